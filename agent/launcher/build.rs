@@ -11,6 +11,7 @@ use std::process::Command;
 fn main() {
     println!("cargo::rerun-if-changed=init");
     println!("cargo::rerun-if-changed=build.rs");
+
     let variable = |name: &str| {
         std::env::var_os(name).unwrap_or_else(|| panic!("cargo sets {name} for build scripts"))
     };
@@ -21,6 +22,7 @@ fn main() {
         architecture.display(),
         architecture.display(),
     );
+
     let source = PathBuf::from(variable("CARGO_MANIFEST_DIR")).join("init/main.rs");
     let output = PathBuf::from(variable("OUT_DIR")).join("mezzo-init");
 
@@ -52,6 +54,7 @@ fn main() {
     if let Some(linker) = std::env::var_os("RUSTC_LINKER") {
         compiler.arg("-C").arg(format!("linker={}", linker.display()));
     }
+
     let status = compiler.arg("-o").arg(&output).arg(&source).status();
     match status {
         Ok(status) if status.success() => {}

@@ -115,6 +115,7 @@ impl Context {
             .unwrap();
         let dir = tempfile::tempdir().unwrap();
         let layout = mezzo_store::Layout::new("agent", 1, []);
+
         Context {
             view,
             meter: Meter::idle(),

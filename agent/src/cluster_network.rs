@@ -58,6 +58,7 @@ pub(crate) fn start(
         IpAddr::V4(address) => Some(address),
         IpAddr::V6(address) => address.to_ipv4_mapped(),
     };
+
     AbortOnDropHandle::new(tokio::spawn(async move {
         let maps = containers.accounts().stable_addresses().await;
         let addresses = Addresses::new(maps, names.clone(), containers.runtime_dir());
@@ -103,12 +104,14 @@ impl Follower {
             self.names.set_syncing(true);
             let outcome = self.follow_stream(channel.clone(), agent_id.to_owned()).await;
             self.names.set_syncing(false);
+
             let Err(status) = outcome else { return };
             if status.code() == Code::Unimplemented {
                 tracing::debug!("the master's release has no cluster network");
                 self.assign(Assignment::Off).await;
                 return;
             }
+
             let reason = status.message();
             tracing::debug!(reason, "the stream of the cluster network broke");
             let pause = failures.add(opened.elapsed());
@@ -118,6 +121,7 @@ impl Follower {
                 let problem = format!("the agent gets no updates from the master: {reason}");
                 self.assign(Assignment::Refused(problem)).await;
             }
+
             if timeout(pause, self.registration_ended()).await.is_ok() {
                 return;
             }
@@ -137,11 +141,13 @@ impl Follower {
         let requests = WatchStream::new(reports.clone())
             .map(move |report| request(&agent_id, address, report))
             .chain(futures::stream::pending());
+
         let mut client = NamesClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
         let mut responses = tokio::select! {
             opened = client.watch(requests) => opened?.into_inner(),
             () = self.registration_ended() => return Ok(()),
         };
+
         self.addresses.lock().begin_snapshot();
         let mut topology = Topology::default();
         let mut gateway = self.gateway.clone();
@@ -183,6 +189,7 @@ impl Follower {
         if let Some(network) = &self.network {
             network.update_roles(response.roles.iter().map(role_update).collect()).await;
         }
+
         let ends_snapshot = response.synced;
         let conditions = topology.conditions(&reports.borrow(), *self.gateway.borrow());
         let addresses = Arc::clone(&self.addresses);

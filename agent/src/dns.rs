@@ -58,6 +58,7 @@ impl AgentDns {
         if flags.no_dns {
             return dns;
         }
+
         let server = DnsServer {
             dns: Dns::new(Arc::new(master), flags.dns_resolvers.clone()),
             sockets,
@@ -66,6 +67,7 @@ impl AgentDns {
         dns.stable_names = server.dns.stable_names().clone();
         names_file::load(runtime_dir, &dns.stable_names);
         dns.cache_file = Some(CacheFile::open(runtime_dir, server.dns.clone()));
+
         let file = runtime_dir.join(ADDRESS_FILE);
         let previous = fs::read_to_string(&file).ok().and_then(|text| text.trim().parse().ok());
         let host_sockets = match server.inherit(HOST_SOCKETS) {
@@ -86,6 +88,7 @@ impl AgentDns {
                 {
                     tracing::warn!(%error, "could not record the DNS address, so a restart may change it");
                 }
+
                 tracing::info!(nameserver = %address, "answering DNS queries");
                 dns.host_address = Some(address);
                 dns.host_task.spawn(server.serve(HOST_SOCKETS, udp, tcp));
@@ -96,6 +99,7 @@ impl AgentDns {
                  below .mesos; bind other DNS servers to specific addresses, and restart the agent"
             ),
         }
+
         dns.server = Some(server);
         dns
     }

@@ -225,6 +225,7 @@ impl Flags {
             Some(AclsFlag::Authorizer(socket)) => Some(socket.clone()),
             _ => None,
         };
+
         // For a plugin's socket, hide the whole parent directory from tasks. If only the socket
         // were hidden, tasks would see the new socket when the plugin recreates it.
         let socket_directory =
@@ -261,6 +262,7 @@ impl Flags {
             ("insecure", Some(self.insecure.to_string())),
             ("plugin", (!plugins.is_empty()).then(|| plugins.join(";"))),
         ];
+
         let flag = |(name, value): (&str, Option<String>)| {
             value.map(|value| v1::Flag { name: name.to_owned(), value: Some(value) })
         };
@@ -323,6 +325,7 @@ mod tests {
                 <CommandLine as clap::Parser>::try_parse_from(["agent", flag.as_str(), value])
                     .map(drop)
             };
+
             parse(bound).expect(&flag);
             let error = parse(beyond).expect_err(&flag).to_string();
             assert!(error.contains(bound), "{error}");
@@ -341,9 +344,11 @@ mod tests {
             ];
             <CommandLine as clap::Parser>::try_parse_from(line).map(|line| line.flags.machine)
         };
+
         let flags = parse(&format!("file://{}", file.path().display())).expect("reads the file");
         assert_eq!(flags.resources.as_deref(), Some("cpus:2;mem:64"));
         assert_eq!(flags.attributes, flags.resources);
+
         let error = parse("file:///nowhere").expect_err("there is no such file").to_string();
         assert!(error.contains("could not read /nowhere"), "{error}");
     }

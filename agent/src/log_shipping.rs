@@ -94,6 +94,7 @@ impl LogShipper {
         metrics: &Metrics,
     ) -> Result<Option<LogShipper>, LogShippingError> {
         let Some(sink) = Sink::from_flags(&flags.log_sink)? else { return Ok(None) };
+
         let records = Records::new(store.clone());
         let (sender, chunks) = Sender::new(sink, records.clone(), metrics);
         let locks = containers.sandboxes().locks();
@@ -107,6 +108,7 @@ impl LogShipper {
             stages: BTreeMap::new(),
             tasks: JoinSet::new(),
         };
+
         shipper.tasks.spawn(sender.run());
         shipper.recover(view)?;
         Ok(Some(shipper))
@@ -117,6 +119,7 @@ impl LogShipper {
             let exists = self.records.container(&record.container_id)?.is_some();
             self.follow(record, if exists { TaskStage::Running } else { TaskStage::Ended });
         }
+
         // The remaining containers were launched while the agent had no sink.
         for running in view.meter_targets(None) {
             if !self.stages.contains_key(&running.container)
@@ -152,6 +155,7 @@ impl LogShipper {
         else {
             return;
         };
+
         let Tenant { principal, role } = spec.tenant();
         let record = LogStreamRecord {
             container_id: container_id.to_string(),

@@ -165,6 +165,7 @@ impl Meter {
     /// recently denied to the task, oldest first.
     pub(crate) fn measure_task(&self, key: &(FrameworkId, TaskId)) -> (Readings, Vec<Denial>) {
         let Some(containers) = &self.containers else { return Default::default() };
+
         let _guard = self.measuring.lock();
         let features = Features::new(containers.features());
         let accounts = containers.accounts();
@@ -173,6 +174,7 @@ impl Meter {
             self.view.meter_targets(Some(key)).into_iter(),
             &features,
         );
+
         let denied_accesses =
             tasks.iter().flat_map(|task| accounts.denials(&task.target.container));
         let denials = denied_accesses.filter_map(|access| kernel::denial(&access)).collect();
@@ -242,6 +244,7 @@ fn statistics(target: &MeterTarget, usage: &Usage, timestamp: f64) -> v1::Resour
         net_tx_rate_limit: bandwidth.egress_bits_per_second.map(|bits| bits / 8),
         ..v1::ResourceStatistics::default()
     };
+
     if let Some(cpu) = &usage.cpu {
         let seconds = |ns: u64| Some(ns as f64 / 1e9);
         statistics.cpus_user_time_secs = seconds(cpu.user_ns);
@@ -250,6 +253,7 @@ fn statistics(target: &MeterTarget, usage: &Usage, timestamp: f64) -> v1::Resour
         statistics.cpus_nr_throttled = to_u32(cpu.throttled_periods);
         statistics.cpus_throttled_time_secs = seconds(cpu.throttled_ns);
     }
+
     if let Some(memory) = &usage.memory {
         let limit = |bytes: u64| (bytes != u64::MAX).then_some(bytes);
         statistics.mem_total_bytes = Some(memory.bytes);
@@ -267,6 +271,7 @@ fn statistics(target: &MeterTarget, usage: &Usage, timestamp: f64) -> v1::Resour
         statistics.mem_swap_bytes = Some(memory.swap_bytes);
         statistics.mem_kmem_tcp_usage_bytes = Some(memory.tcp_bytes);
     }
+
     statistics
 }
 
@@ -307,6 +312,7 @@ mod tests {
             ..MemoryUsage::default()
         };
         let usage = Usage { cpu: Some(cpu), memory: Some(memory), pids: Some(3) };
+
         let reported = statistics(&target, &usage, 1.5);
         assert_eq!((reported.timestamp, reported.cpus_user_time_secs), (1.5, Some(1.5)));
         assert_eq!(
@@ -320,10 +326,12 @@ mod tests {
             (None, Some(32 << 20))
         );
         assert_eq!(reported.threads, Some(3));
+
         let memory = MemoryUsage { soft_limit_bytes: u64::MAX, ..MemoryUsage::default() };
         let usage = Usage { memory: Some(memory), ..Usage::default() };
         let requested = statistics(&target, &usage, 1.5).mem_soft_limit_bytes;
         assert_eq!(requested, Some(48 << 20), "the kernel has no soft limit");
+
         let unmeasured = statistics(&target, &Usage::default(), 1.5);
         assert_eq!((unmeasured.cpus_soft_limit, unmeasured.cpus_user_time_secs), (Some(0.5), None));
         assert_eq!((unmeasured.mem_total_bytes, unmeasured.threads), (None, None));

@@ -71,6 +71,7 @@ pub(crate) fn register(
 pub(crate) fn register_store(metrics: &Metrics, store: &Store) {
     let syncs = metrics.timer("slave/store_sync_ms");
     store.observe_syncs(move |duration| syncs.observe(duration));
+
     let store = store.clone();
     metrics.source(move |readings| {
         let counts = store.counts();
@@ -130,6 +131,7 @@ fn read_view(view: &View, readings: &mut Readings) {
     let counts = view.counts();
     readings.gauge("slave/registered", f64::from(u8::from(counts.registered)));
     readings.gauge("slave/frameworks_active", counts.frameworks as f64);
+
     let mut set_task_gauge = |name: &str, states: &[TaskState]| {
         let tasks = states.iter().filter_map(|state| counts.tasks.get(state)).sum::<usize>();
         readings.gauge(name, tasks as f64);
@@ -137,10 +139,12 @@ fn read_view(view: &View, readings: &mut Readings) {
     for (state, name) in ACTIVE_STATES {
         set_task_gauge(name, &[state]);
     }
+
     let executors = &counts.executors;
     readings.gauge("slave/executors_registering", executors.registering as f64);
     readings.gauge("slave/executors_running", executors.running as f64);
     readings.gauge("slave/executors_terminating", executors.terminating as f64);
+
     for name in &RESOURCES {
         let amount = |quantities: &Quantities| quantities.get(name).to_f64();
         let total = amount(&counts.total);
@@ -183,6 +187,7 @@ fn read_statistics(statistics: &Statistics, readings: &mut Readings) {
     for (state, name) in TERMINAL_STATES {
         readings.counter(name, ended(state));
     }
+
     for (name, value) in [
         ("slave/container_launch_errors", statistics.container_launch_errors),
         ("slave/valid_status_update_acknowledgements", statistics.acknowledgements_valid),
@@ -220,6 +225,7 @@ mod tests {
         let errors = Counter::default();
         let fetches = Fetches::default();
         register_containers(&metrics, errors.clone(), fetches.clone(), || 7);
+
         errors.inc();
         fetches.succeeded.add(3);
         fetches.failed.add(2);

@@ -94,6 +94,7 @@ impl NestedContainers {
             let entry = self.table.lock().insert(record);
             supervisors.push((Supervisor::new(self, &entry), entry));
         }
+
         let mut observed =
             self.containerizer.recover(records).await.map_err(AgentError::Containers)?;
         for (supervisor, entry) in supervisors {
@@ -157,9 +158,11 @@ impl NestedContainers {
             principal: record.owner.principal.clone(),
             ..ContainerRecord::default()
         };
+
         let entry = self.add(record)?;
         self.records.put(&entry.record).inspect_err(|_| self.forget(&entry))?;
         mezzo_fault_points::hit!("agent.nested.recorded");
+
         let supervisor = Supervisor::new(self, &entry);
         self.containerizer.launch_with_output(spec, output);
         supervisor.spawn(ObservedState::Launching);

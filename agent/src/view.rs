@@ -179,6 +179,7 @@ impl View {
                 if info.capabilities.iter().any(|capability| capability.r#type() == hidden) {
                     mezzo_legacy_json::hide_agent_conditions(Arc::make_mut(&mut info));
                 }
+
                 if state.framework_user(&id).as_ref() != Some(&info.user) {
                     state.forget_history_of_other_users(&id, &info.user);
                 }
@@ -217,6 +218,7 @@ impl View {
                 state.operations.remove(&uuid);
             }
         }
+
         // As in Mesos, a drain is over when no frameworks or operations remain.
         if state.frameworks.is_empty() && state.operations.is_empty() {
             state.drain = None;
@@ -275,6 +277,7 @@ impl View {
         } else {
             active
         };
+
         let Some(first) = found.first() else { return Ok(None) };
         let owner = &first.task.framework_id;
         if found.iter().any(|entry| entry.task.framework_id != *owner) {
@@ -308,6 +311,7 @@ impl View {
                 user: info.command.as_ref().and_then(|command| command.user.clone()),
             })
         };
+
         let executor_container = |executor: &ExecutorView| KnownContainer {
             framework: executor.framework_id.clone(),
             executor: executor.executor_id.clone(),
@@ -315,6 +319,7 @@ impl View {
             role: executor.role.clone(),
             user: executor.info.command.as_ref().and_then(|command| command.user.clone()),
         };
+
         let tasks = state.tasks.values().chain(state.completed.iter()).filter_map(task_container);
         let executors = state.executors.values().chain(state.completed_executors.iter());
         tasks.chain(executors.map(|executor| executor_container(executor))).collect()
@@ -345,6 +350,7 @@ impl View {
         let Some(key) = only else {
             return state.meter_targets(0..usize::MAX);
         };
+
         let Some(entry) = state.tasks.get(key) else { return Vec::new() };
         match &entry.task.executor_id {
             Some(executor) if !is_in_pod(&entry.task.info) => {
@@ -379,12 +385,14 @@ impl View {
             frameworks: state.frameworks.len(),
             ..Counts::default()
         };
+
         let quantities = |resources: &[v1::Resource]| {
             mezzo_types::Resources::from_proto(resources).unwrap_or_default().quantities()
         };
         if let Some(agent) = &state.agent {
             counts.total = quantities(&agent.resources);
         }
+
         for entry in state.tasks.values().filter(|entry| entry.task.stage != TaskStage::Ended) {
             let newest = entry.task.status.as_ref().map(|status| status.state());
             let state = newest.unwrap_or(v1::TaskState::TaskStaging);
@@ -396,6 +404,7 @@ impl View {
         for executor in state.executors.values() {
             counts.executors.count(executor.phase);
         }
+
         counts.used = state.used().non_revocable().quantities();
         counts
     }
@@ -565,6 +574,7 @@ impl Entry {
         if self.task.executor_id.is_some() {
             return None;
         }
+
         let info = &self.task.info;
         #[expect(deprecated, reason = "Mesos sets `source`, and tools read it")]
         let info = v1::ExecutorInfo {
@@ -586,11 +596,13 @@ impl Entry {
         if self.task.stage == TaskStage::Ended || !self.task.has_own_container() {
             return None;
         }
+
         let info = &self.task.info;
         let resources = mezzo_types::Resources::from_proto(&info.resources).unwrap_or_default();
         let cpus = resources.cpus().to_f64();
         let limit = info.limits.get("cpus").map_or(cpus, |limit| limit.value);
         let status = self.task.status.as_ref();
+
         Some(MeterTarget {
             framework: self.task.framework_id.clone(),
             task: self.task.task_id.clone(),
@@ -679,6 +691,7 @@ mod tests {
         put_task(&view, "f", TaskStage::Launching, v1::TaskState::TaskStarting);
         let location = view.locate(&anonymous(), None, &"t".into()).unwrap().unwrap();
         assert_eq!(*location.stage.borrow(), TaskStage::Launching);
+
         put_task(&view, "f", TaskStage::Running, v1::TaskState::TaskRunning);
         put_task(&view, "f", TaskStage::Running, v1::TaskState::TaskRunning);
         assert_eq!(*location.stage.borrow(), TaskStage::Running);
@@ -686,9 +699,11 @@ mod tests {
         assert_eq!(tasks.launched_tasks[0].statuses.len(), 2);
         assert_eq!(view.counts().tasks[&v1::TaskState::TaskRunning], 1);
         assert_eq!(view.meter_targets(None).len(), 1);
+
         put_task(&view, "f", TaskStage::Ended, v1::TaskState::TaskFinished);
         assert_eq!(view.tasks().terminated_tasks.len(), 1);
         assert!(view.counts().tasks.is_empty() && view.meter_targets(None).is_empty());
+
         view.apply(ViewChange::TaskGone("f".into(), "t".into()));
         assert_eq!(view.tasks().completed_tasks.len(), 1);
         assert_eq!(*location.stage.borrow(), TaskStage::Ended);
@@ -735,6 +750,7 @@ mod tests {
             }
             view.apply(ViewChange::TaskGone("f".into(), task.to_string().into()));
         }
+
         let completed = view.tasks().completed_tasks;
         assert!(completed.iter().all(|task| task.statuses.len() == 1));
         assert_eq!(completed.len(), COMPLETED_BYTES_MAX / LARGE);
@@ -753,6 +769,7 @@ mod tests {
             put_task(&view, "f", TaskStage::Ended, v1::TaskState::TaskFinished);
             view.apply(ViewChange::TaskGone("f".into(), "t".into()));
         }
+
         let template = view.state.read().completed.iter().next().unwrap().task.clone();
         for id in 0..16_000 {
             let mut task = template.clone();
@@ -760,6 +777,7 @@ mod tests {
             task.container = None;
             view.apply(ViewChange::Task(task));
         }
+
         let start = Instant::now();
         for _ in 0..100 {
             assert!(view.locate(&anonymous(), None, &"t".into()).unwrap().is_some());
@@ -773,13 +791,16 @@ mod tests {
         let drain = || view.apply(ViewChange::Drain(Some((v1::DrainConfig::default(), 5))));
         drain();
         assert_eq!(view.drain(), None, "the drain must end at once on an idle agent");
+
         view.apply(ViewChange::Framework("f".into(), Arc::default()));
         drain();
         put_task(&view, "f", TaskStage::Running, v1::TaskState::TaskRunning);
         assert_eq!(view.drain(), Some((v1::DrainConfig::default(), 5)));
+
         view.apply(ViewChange::TaskGone("f".into(), "t".into()));
         view.apply(ViewChange::FrameworkGone("f".into()));
         assert_eq!(view.drain(), None);
+
         // A launch that arrives after the drain adds its framework to the view again, even if the
         // launch is rejected. That must not make the finished drain reappear.
         view.apply(ViewChange::Framework("f".into(), Arc::default()));

@@ -123,6 +123,7 @@ pub fn find_process(name: &str, mark: &str) -> Result<i32> {
         let command = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
         comm.trim_end() == name && String::from_utf8_lossy(&command).contains(mark)
     };
+
     let found = Vec::from_iter(processes()?.filter(is_match));
     match found.as_slice() {
         [pid] => Ok(*pid),
@@ -153,6 +154,7 @@ mod tests {
         while cpu_nanoseconds(pid).expect("CPU time should be readable") == begin {
             work = std::hint::black_box(work + 1);
         }
+
         assert!(memory_kib(pid).expect("memory usage should be readable") > 100.0);
         assert!(resident_kib(pid).expect("memory usage should be readable") > 100.0);
         assert!(context_switches(pid).expect("context switches should be readable") > 0);

@@ -36,6 +36,7 @@ async fn launch_rate(enforcing: &mut Driver, sizes: &Sizes) -> Result<Measuremen
     let cluster =
         Cluster::start(Options { agent_flags: flags.map(str::to_owned).into(), ..options() })?;
     let mut unlimited = Driver::connect(cluster.address()).await?;
+
     let conditions = Conditions::now()?;
     let mut with = Vec::new();
     let mut without = Vec::new();
@@ -44,6 +45,7 @@ async fn launch_rate(enforcing: &mut Driver, sizes: &Sizes) -> Result<Measuremen
         without.push(batch_rate(&mut unlimited, sizes.batch).await?);
     }
     unlimited.teardown().await?;
+
     Ok(Measurement {
         name: "disks/launch-rate",
         value: Baseline::paired(&with, &without).ratio,

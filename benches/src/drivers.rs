@@ -39,6 +39,7 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/src/drivers/Batch.java");
     let jars = install_with(MESOS_JARS_INSTALLER, "mesos-jars")?;
     let java = JavaProgram::compile(source.as_ref(), jars)?;
+
     let contenders = [
         Contender {
             name: "drivers/v0",
@@ -51,6 +52,7 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
             command: &|| java.command("1.11.0"),
         },
     ];
+
     let conditions = Conditions::now()?;
     let mut grpc = Vec::new();
     let mut samples = vec![Vec::new(); contenders.len()];
@@ -60,6 +62,7 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
             seconds.push(contender.measure(tasks)?);
         }
     }
+
     for (Contender { name, description, .. }, seconds) in contenders.into_iter().zip(samples) {
         let baseline = Baseline::paired(&seconds, &grpc);
         report(Measurement {

@@ -51,6 +51,7 @@ fn packets(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement)
         with_ebpf.push(work.cpu_ns_per_event(EVENTS)?);
         accounting.discard()?;
     }
+
     // Divide by two to get the cost per packet: the eBPF programs see each datagram when it is sent
     // and again when it is received.
     let costs = Vec::from_iter(
@@ -58,6 +59,7 @@ fn packets(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement)
     );
     let kernel_times = kernel_run_times(fixture, &mut work, false, &["egress", "ingress"])?;
     let spread = format_range(&costs);
+
     report(Measurement {
         name: "ebpf/packet",
         value: median(&costs),
@@ -88,12 +90,14 @@ fn switches(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement
             with_ebpf.push(work.cpu_ns_per_event(EVENTS)?);
             accounting.discard()?;
         }
+
         // A round trip is two context switches.
         let costs = Vec::from_iter(
             with_ebpf.iter().zip(&without_ebpf).map(|(with, without)| (with - without) / 2.0),
         );
         let kernel_times = kernel_run_times(fixture, &mut work, delays, &["sched_switch"])?;
         let spread = format_range(&costs);
+
         report(Measurement {
             name,
             value: median(&costs),
@@ -121,6 +125,7 @@ fn requests(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement
     let mut work = WorkloadProcess::start("requests", &fixture.task)?;
     // Warm up the caches.
     work.cpu_ns_per_event(REQUESTS)?;
+
     let mut without_ebpf = Vec::new();
     let mut with_ebpf = Vec::new();
     for round in 0..sizes.batches * 2 {
@@ -132,6 +137,7 @@ fn requests(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement
             accounting.discard()?;
             Ok(())
         };
+
         if round % 2 == 0 {
             without_ebpf.push(work.cpu_ns_per_event(REQUESTS)?);
             measure(&mut work, &mut with_ebpf)?;
@@ -140,6 +146,7 @@ fn requests(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement
             without_ebpf.push(work.cpu_ns_per_event(REQUESTS)?);
         }
     }
+
     let overheads = Vec::from_iter(
         with_ebpf.iter().zip(&without_ebpf).map(|(with, without)| (with / without - 1.0) * 100.0),
     );
@@ -174,6 +181,7 @@ fn snapshot(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement
     for group in &groups {
         accounting.admit(TaskId::of(group)?, &Grant::default())?;
     }
+
     let mut snapshot_cpu_ms = Vec::new();
     let mut baseline_cpu_ms = Vec::new();
     let mut times = Vec::new();
@@ -191,6 +199,7 @@ fn snapshot(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement
         }
         snapshot_cpu_ms.push((process_cpu_ns()? - before) / REPEATS as f64 / 1e6);
         times.push(begin.elapsed().as_secs_f64() * 1e3 / REPEATS as f64);
+
         let before = process_cpu_ns()?;
         for group in &groups {
             read_files(group)?;
@@ -198,6 +207,7 @@ fn snapshot(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement
         baseline_cpu_ms.push((process_cpu_ns()? - before) / 1e6);
     }
     accounting.discard()?;
+
     let baseline = Baseline::paired(&snapshot_cpu_ms, &baseline_cpu_ms);
     report(Measurement {
         name: "ebpf/snapshot",
@@ -251,6 +261,7 @@ fn kernel_run_times(
         bpf_run_time_statistics().context("cannot enable the kernel's eBPF run-time statistics")?;
     work.cpu_ns_per_event(EVENTS)?;
     drop(statistics);
+
     let mut entries = Vec::new();
     for name in names {
         let path = fixture.pin_directory()?.join(format!("link_{name}"));
@@ -261,6 +272,7 @@ fn kernel_run_times(
         let mean_ns = program.run_time_ns as f64 / program.run_cnt.max(1) as f64;
         entries.push(format!("{name} {mean_ns:.0} ns"));
     }
+
     accounting.discard()?;
     Ok(format!(
         "run time of each eBPF program according to the kernel's statistics: {}",

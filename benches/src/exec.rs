@@ -39,6 +39,7 @@ fn command(cluster: &Cluster, image: &str, rounds: usize) -> Result<Measurement>
         command.env("MEZZO_MASTER", cluster.address());
         command
     };
+
     run_command(
         mezzo().args(["run", "--detach", "--name=box", "--image", image, "--"]).args(SLEEP),
     )?;
@@ -55,12 +56,14 @@ fn command(cluster: &Cluster, image: &str, rounds: usize) -> Result<Measurement>
             times.push(begin.elapsed().as_secs_f64() * 1e3);
         }
     }
+
     let note = "`mezzo exec TASK true` through the master; baseline: `podman exec` with runc";
     Ok(compare("exec/command", &ours, &theirs, 0.2, conditions, note))
 }
 
 async fn pod(cluster: &Cluster, image: &str, rounds: usize) -> Result<Measurement> {
     let mut driver = Driver::connect(cluster.address()).await?;
+
     let conditions = Conditions::now()?;
     let mut pods = Vec::new();
     let mut singles = Vec::new();
@@ -75,6 +78,7 @@ async fn pod(cluster: &Cluster, image: &str, rounds: usize) -> Result<Measuremen
         }
     }
     driver.teardown().await?;
+
     let note = "from ACCEPT until the three tasks of a pod run in a cached image, on the host's \
         network; baseline: three single tasks in one ACCEPT";
     Ok(compare("exec/pod-start", &pods, &singles, 1.0, conditions, note))

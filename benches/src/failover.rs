@@ -91,6 +91,7 @@ impl Fixture {
         masters.start_founders()?;
         let addresses = masters.addresses();
         let directory = tempfile::tempdir().context("cannot create a temporary directory")?;
+
         let mut tenants = Tenants::subscribe(&addresses, size.frameworks).await?;
         let agents = size.agents;
         let tasks = size.tasks_per_agent;
@@ -107,6 +108,7 @@ impl Fixture {
         };
         let simulators = Simulators::start(&addresses, &options, directory.path())?;
         tenants.fill(agents as usize, tasks as usize).await?;
+
         let probe = Probe::subscribe(&addresses).await?;
         Ok(Fixture {
             masters,
@@ -128,21 +130,25 @@ impl Fixture {
         self.probe.wait_for_offer_after(Instant::now() - TIMEOUT).await?;
         self.wait_until_settled()?;
         let conditions = Conditions::now()?;
+
         eprintln!("  {} leaders killed", size.kills);
         let mut killed = Vec::new();
         for _ in 0..size.kills {
             killed.push(self.kill_leader().await?);
         }
+
         eprintln!("  {} leaders stopped", size.stops);
         let mut stopped = Vec::new();
         for _ in 0..size.stops {
             stopped.push(self.stop_leader().await?);
         }
+
         let select_times =
             |select: fn(&RecoveryTimes) -> Duration| Times::from_iter(killed.iter().map(select));
         let commit = select_times(|gap| gap.commit);
         let offer = select_times(|gap| gap.offer);
         let reregistration = select_times(|gap| gap.reregistration);
+
         let state =
             format!("{} agents and {} tasks", size.agents, size.agents * size.tasks_per_agent);
         let row = |name, value, unit, goal, note: String| Measurement {
@@ -154,6 +160,7 @@ impl Fixture {
             conditions: conditions.clone(),
             note,
         };
+
         let mut rows = Vec::new();
         let pairs = [
             (
@@ -181,6 +188,7 @@ impl Fixture {
                 Some(Goal::AtMost(50.0)),
                 note,
             ));
+
             let note = format!(
                 "99th percentile of the same failovers as the previous row; longest {:.1} ms",
                 times.quantile_ms(1.0)
@@ -193,6 +201,7 @@ impl Fixture {
                 note,
             ));
         }
+
         let seconds = reregistration.quantile_ms(0.5) / 1e3;
         rows.push(row(
             "failover/agents",
@@ -202,6 +211,7 @@ impl Fixture {
             format!("re-registration rate after a failover; time until all agents have re-registered with their \
                  tasks: {seconds:.2} s, median"),
         ));
+
         let stopped = Times::from_iter(stopped);
         rows.push(row(
             "failover/host-loss",
@@ -227,9 +237,11 @@ impl Fixture {
             .await
             .context("the task that writes to the masters panicked or was cancelled")??
             .duration_since(failed_at);
+
         let offer = self.probe.wait_for_offer_after(failed_at).await?.duration_since(failed_at);
         self.wait_for_all_agents()?;
         let reregistration = failed_at.elapsed();
+
         self.masters.start_founder(leader)?;
         self.wait_until_settled()?;
         Ok(RecoveryTimes { commit, offer, reregistration })
@@ -243,6 +255,7 @@ impl Fixture {
             .write(leader)
             .await
             .context("the task that writes to the masters panicked or was cancelled")?;
+
         // Kill the old leader, which is still frozen by SIGSTOP, and start it again. This benchmark
         // does not measure what happens when a frozen leader resumes.
         self.masters.signal_and_wait(leader, Signal::SIGKILL)?;
@@ -258,6 +271,7 @@ impl Fixture {
         self.writes += 1;
         let weight = f64::from(self.writes) + 0.5;
         let others = [1, 2].map(|next| self.masters.address((failed_leader + next) % 3).to_owned());
+
         tokio::spawn(async move {
             let deadline = Instant::now() + TIMEOUT;
             for address in others.iter().cycle() {

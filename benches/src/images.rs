@@ -28,6 +28,7 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let cluster = Cluster::start(Options { resources, ..Options::default() })?;
     let registry = Registry::start()?;
     let podman = Podman::new()?;
+
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let result = runtime.context("cannot start the async runtime")?.block_on(async {
         let image = registry.push_busybox("busybox", "", &[])?;
@@ -63,6 +64,7 @@ async fn concurrent_pulls(
     let seconds = driver.run_tasks(tasks.into()).await?.as_secs_f64();
     let manifests = registry.downloads().0 - manifests;
     let blobs = registry.downloads().1 - blobs;
+
     Ok(Measurement {
         name: "images/pulls-of-crowd",
         value: manifests as f64,
@@ -87,6 +89,7 @@ async fn starts(
     sizes: &Sizes,
 ) -> Result<[Measurement; 2]> {
     let conditions = Conditions::now()?;
+
     // Both tasks run the same static program.
     let mut run = async |image: Option<&str>| {
         let mut task = driver.task(&["/bin/busybox", "true"]);
@@ -102,12 +105,14 @@ async fn starts(
         tokio::time::sleep(CLEANUP_PAUSE).await;
         anyhow::Ok([started, ended].map(|time| time.as_secs_f64() * 1e3))
     };
+
     let mut without_image = Vec::new();
     let mut in_image = Vec::new();
     for _ in 0..sizes.rounds {
         without_image.push(run(None).await?[0]);
         in_image.push(run(Some(image)).await?[0]);
     }
+
     podman.pull(image)?;
     let mut mezzo_ms = Vec::new();
     let mut podman_ms = Vec::new();
@@ -115,6 +120,7 @@ async fn starts(
         mezzo_ms.push(run(Some(image)).await?[1]);
         podman_ms.push(podman.run(image)?.as_secs_f64() * 1e3);
     }
+
     let without_image = median(&without_image);
     let in_image = median(&in_image);
     Ok([
@@ -160,12 +166,14 @@ async fn pulls(
     let (megabytes, rounds) = if sizes.quick { (40, 1) } else { (300, 5) };
     let image = layers::push(registry, megabytes, LAYERS)?;
     let conditions = Conditions::now()?;
+
     let mut mezzo_seconds = Vec::new();
     let mut podman_seconds = Vec::new();
     for _ in 0..rounds {
         agent.remove_unused_images(Vec::new()).await?;
         podman.remove_images()?;
         ensure!(agent.images().await?.is_empty(), "the agent still has images");
+
         // Flush the disk first, so that the pull does not wait for earlier writes.
         nix::unistd::sync();
         let begin = Instant::now();
@@ -173,6 +181,7 @@ async fn pulls(
         mezzo_seconds.push(begin.elapsed().as_secs_f64());
         podman_seconds.push(podman.pull(&image)?.as_secs_f64());
     }
+
     let baseline = Baseline::paired(&mezzo_seconds, &podman_seconds);
     Ok(Measurement {
         name: "images/pull-podman",

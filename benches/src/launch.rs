@@ -111,6 +111,7 @@ async fn run_all(
         }
     };
     report(step("start to serving", async { start::measure(sizes) }).await?);
+
     let mut driver = Driver::connect(cluster.address()).await?;
     report(step("open loop", open_loop::latency(&mut driver, sizes)).await?);
     report(step("request to exec", exec::measure(&mut driver, cluster, sizes)).await?);

@@ -116,6 +116,7 @@ fn measure_latency(
     let count = size.entries_per_round;
     let [mut baseline_single, mut mezzo_single, mut baseline_replicated, mut mezzo_replicated] =
         [(); 4].map(|()| Latencies::default());
+
     // Round 0 is a warm-up.
     for round in 0..=size.rounds {
         let round_latencies = [
@@ -136,6 +137,7 @@ fn measure_latency(
             }
         }
     }
+
     let rounds = size.rounds;
     let mut add_measurement = |name, goal, mezzo: &Latencies, baseline: &Latencies, note: &str| {
         let ratio = Baseline::paired(&mezzo.medians_us, &baseline.medians_us).ratio;
@@ -154,6 +156,7 @@ fn measure_latency(
             ),
         });
     };
+
     add_measurement(
         "log/commit",
         1.3,
@@ -202,6 +205,7 @@ fn measure_throughput(
             }
         }
     }
+
     let bursts = size.bursts;
     let mut add_measurement = |name, goal, rates: &[f64], note: &str| {
         let ratio = Baseline::paired(rates, &baseline_rates).ratio;
@@ -221,6 +225,7 @@ fn measure_throughput(
             ),
         });
     };
+
     // Set a performance goal only for the variant with many commands per log entry, because that is
     // how real masters use the log.
     let goal = Some(Goal::AtLeast(100.0));
@@ -273,6 +278,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a temporary directory should be created");
         let mut baseline =
             BaselineLog::start(dir.path(), ENTRY_BYTES).expect("the process should start");
+
         assert_eq!(
             baseline.append_single(3).expect("the baseline should append to one file").len(),
             3
@@ -282,6 +288,7 @@ mod tests {
             4
         );
         drop(baseline);
+
         let length = |number: u64| {
             let file = dir.path().join(format!("baseline-{number}"));
             std::fs::metadata(file).expect("the path should exist").len()

@@ -143,6 +143,7 @@ fn main() -> ExitCode {
         [command, other, names @ ..] if command == "against" => compare(Path::new(other), names),
         arguments => run(arguments),
     };
+
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -168,6 +169,7 @@ fn run(arguments: &[String]) -> Result<()> {
         bail!("unknown flag `{unknown}`; the only flag is {QUICK}");
     }
     let sizes = if flags.is_empty() { Sizes::FULL } else { Sizes::QUICK };
+
     let known_names = BENCHES.map(|(name, _)| name);
     let selects = |argument: &str, name: &str| {
         name.strip_prefix(argument).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
@@ -176,6 +178,7 @@ fn run(arguments: &[String]) -> Result<()> {
     if let Some(unknown) = names.iter().find(is_unknown) {
         bail!("unknown benchmark `{unknown}`; valid names are: {}", known_names.join(", "));
     }
+
     for (name, bench) in BENCHES {
         if names.is_empty() || names.iter().any(|argument| selects(argument, name)) {
             eprintln!("bench {name}");

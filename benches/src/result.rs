@@ -189,8 +189,10 @@ mod tests {
         let line = measurement.to_json_line();
         assert!(line.contains(r#""met":true"#) && line.contains(r#""ratio":4.0"#), "{line}");
         assert!(line.contains(r#""class":"normal","load":0.25"#), "{line}");
+
         measurement.goal = Some(Goal::AtLeast(3.0));
         assert!(measurement.to_json_line().contains(r#""goal":">= 3","met":false"#));
+
         measurement.goal = None;
         assert!(measurement.to_json_line().contains(r#""goal":null,"met":null"#));
     }

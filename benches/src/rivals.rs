@@ -46,6 +46,7 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let workload = if sizes.quick { Workload::QUICK } else { Workload::FULL };
     let install_dir = install()?;
     let libmesos = install_with(mezzo_tests_harness::LIBMESOS_INSTALLER, "libmesos")?;
+
     let conditions = Conditions::now()?;
     let samples = network::isolated(|| measure(&install_dir, &libmesos, &workload))?;
     for measurement in figures::compare(&samples, &workload, &conditions) {
@@ -68,6 +69,7 @@ pub fn install_with(installer: &str, name: &str) -> Result<PathBuf> {
         .nth(2)
         .context("this executable is not in Cargo's `target` directory")?;
     let directory = target.join(name);
+
     let mut script = Command::new("bash");
     // Stdout is reserved for results.
     script.arg(installer).arg(&directory).stdout(std::io::stderr());
@@ -84,6 +86,7 @@ fn measure(install_dir: &Path, libmesos: &Path, workload: &Workload) -> Result<S
         ("Mesos", &|| Ok(Box::new(Mesos::start(libmesos)?)), &mut samples.mesos),
         ("Nomad", &|| Ok(Box::new(Nomad::start(&install_dir.join("nomad"))?)), &mut samples.nomad),
     ];
+
     for number in 1..=workload.rounds {
         for (name, start, samples) in &mut systems {
             let sample = round::measure(start, workload);

@@ -26,6 +26,7 @@ const MANY_ROUTES: usize = 10_000;
 pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let (_, open_files_max) = getrlimit(Resource::RLIMIT_NOFILE)?;
     setrlimit(Resource::RLIMIT_NOFILE, open_files_max, open_files_max)?;
+
     let mut servers = Servers::new(rivals::install()?.join("proxies"))?;
     let rows = rivals::network::isolated(|| {
         let _backend = servers.start_backend()?;
@@ -34,6 +35,7 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
         rows.push(measure_memory(&mut servers, "router/idle-https", Scheme::Https)?);
         Ok(rows)
     });
+
     for row in rows? {
         report(row);
     }
@@ -45,6 +47,7 @@ fn measure_cpu(servers: &mut Servers, rounds: usize) -> Result<Vec<Measurement>>
     let large = servers.start_mezzo(MANY_ROUTES)?;
     let nginx = servers.start_nginx()?;
     let traefik = servers.start_traefik()?;
+
     let compare = |name, scheme, ours: &Server, theirs: &Server, goal| {
         let mut samples = Samples::default();
         for _ in 0..rounds {
@@ -54,6 +57,7 @@ fn measure_cpu(servers: &mut Servers, rounds: usize) -> Result<Vec<Measurement>>
         let subject = format!("requests per CPU second of {}", ours.name);
         samples.ratio(name, Goal::AtLeast(goal), &subject, &format!("of {}", theirs.name))
     };
+
     Ok(vec![
         compare("router/http-nginx", Scheme::Http, &mezzo, &nginx, 1.0)?,
         compare("router/https-nginx", Scheme::Https, &mezzo, &nginx, 1.0)?,

@@ -48,6 +48,7 @@ fn start(cluster: &ServiceCluster, rounds: usize, brokers: &str) -> Result<Measu
         cluster.mezzo("service delete kafka --data --wait")?;
         theirs.push(script(&["start", brokers, "128m"])? / 1e3);
     }
+
     Ok(Measurement {
         name: "services/kafka-start",
         value: median(&ours),
@@ -73,6 +74,7 @@ fn throughput(cluster: &ServiceCluster, rounds: usize, records: &str) -> Result<
         cluster.mezzo("service delete kafka --data --wait")?;
         theirs.push(script(&["start_and_produce", records])?);
     }
+
     Ok(Measurement {
         name: "services/kafka-throughput",
         value: median(&ours),

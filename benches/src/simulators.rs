@@ -59,6 +59,7 @@ impl Simulators {
         let output = process.stdout.take();
         let mut simulators = Simulators { process, registration_time: Duration::ZERO };
         let output = output.context("the stdout of the simulated agents is not piped")?;
+
         let (sender, receiver) = mpsc::channel();
         std::thread::spawn(move || {
             let mut text = String::new();
@@ -66,6 +67,7 @@ impl Simulators {
             // Sending fails if the caller has timed out and dropped the receiver.
             sender.send(result).ok();
         });
+
         let first_line = receiver.recv_timeout(TIMEOUT);
         simulators.registration_time = begin.elapsed();
         match first_line {

@@ -54,6 +54,7 @@ impl Tracefs {
         let instance = candidates.into_iter().find(|path| !path.exists()).unwrap_or_default();
         fs::create_dir(&instance).context("cannot create a tracing instance")?;
         let counter = Counter { instance, _tracefs: self };
+
         if children {
             write(&counter.instance.join("options/event-fork"), "1")?;
         }
@@ -62,6 +63,7 @@ impl Tracefs {
             threads.extend(counters::threads(*pid)?.iter().map(i32::to_string));
         }
         write(&counter.instance.join("set_event_pid"), &threads.join(" "))?;
+
         for event in events {
             let enable = counter.instance.join("events").join(event).join("enable");
             write(&enable, "1").with_context(|| format!("cannot enable the tracepoint {event}"))?;
@@ -139,6 +141,7 @@ mod tests {
         let tracefs = Tracefs::mount().expect("tracefs should mount; run as root");
         let counter =
             tracefs.count(SYNCS, &[pid], false).expect("the tracepoint counter should start");
+
         let file = tempfile::NamedTempFile::new().expect("a temporary file should be created");
         for _ in 0..3 {
             File::open(file.path())

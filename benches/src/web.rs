@@ -69,6 +69,7 @@ async fn first_rows(cluster: &Fixture, size: &Size) -> Result<Measurement> {
     let Size { agents, tasks, rounds, .. } = size;
     let mut small = Fixture::start()?;
     let _running = fill(&mut small, 5, FEW_TASKS).await?;
+
     let conditions = Conditions::now()?;
     let [few, many] =
         in_browser("first-rows", *rounds, &[small.address(), cluster.address()]).await?;
@@ -94,6 +95,7 @@ async fn launches(cluster: &Fixture, load: &mut Load, size: &Size) -> Result<Mea
     let Size { tasks, rounds, batch, .. } = *size;
     // Fill the history of completed tasks, so that the size of the state stays the same.
     run_batch(load, batch).await?;
+
     let conditions = Conditions::now()?;
     let mut with_tabs = Vec::new();
     let mut without_tabs = Vec::new();
@@ -104,6 +106,7 @@ async fn launches(cluster: &Fixture, load: &mut Load, size: &Size) -> Result<Mea
         with_tabs.push(run_batch(load, batch).await?.as_secs_f64());
         bytes += tabs.close()?;
     }
+
     Ok(Measurement {
         name: "web/launches",
         value: Baseline::paired(&with_tabs, &without_tabs).ratio,
@@ -130,6 +133,7 @@ async fn heap(cluster: &Fixture, load: &mut Load, size: &Size) -> Result<Measure
         samples = in_browser("heap", heap_seconds, &masters) => samples?,
         Err(error) = load.request_at_rate(CHANGE_RATE, Duration::MAX) => return Err(error),
     };
+
     Ok(Measurement {
         name: "web/heap",
         value: bytes.iter().copied().fold(0.0, f64::max) / 1e6,

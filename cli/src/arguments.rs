@@ -330,6 +330,7 @@ pub(crate) fn add_tip(mut error: clap::Error, line: &[OsString]) -> clap::Error 
     let context = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
     let usage = context(ContextKind::Usage);
     let is_flag = context(ContextKind::InvalidArg).starts_with('-');
+
     let tip = match error.kind() {
         ErrorKind::UnknownArgument if usage.contains("mezzo run ") && !is_flag => {
             format!("put -- before the command: {}", corrected_run(line))
@@ -344,6 +345,7 @@ pub(crate) fn add_tip(mut error: clap::Error, line: &[OsString]) -> clap::Error 
         }
         _ => return error,
     };
+
     error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
     error
 }
@@ -425,6 +427,7 @@ mod tests {
             let line = Vec::from_iter(["mezzo"].iter().chain(words).map(OsString::from));
             add_tip(Arguments::try_parse_from(&line).expect_err("invalid"), &line).to_string()
         };
+
         for (words, corrected) in [
             (&["run", "echo", "hi"][..], "mezzo run -- echo hi"),
             (&["run", "--name", "ls", "ls", "-l"], "mezzo run [OPTIONS] -- ls -l"),

@@ -132,6 +132,7 @@ fn lower_oom_score(command: &Command) {
     if !is_daemon(command) {
         return;
     }
+
     let wanted = match command {
         Command::AppScheduler(_) | Command::ServiceScheduler(_) | Command::Router(_) => {
             SCHEDULER_OOM_SCORE

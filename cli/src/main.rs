@@ -61,6 +61,7 @@ fn run() -> ExitCode {
     {
         return failure.report();
     }
+
     #[cfg(feature = "daemons")]
     if let Err(failure) = daemon::prepare_process(&arguments.command) {
         return failure.report();
@@ -71,6 +72,7 @@ fn run() -> ExitCode {
             return Failure::from_error("could not start the runtime's threads", &error).report();
         }
     };
+
     let global = arguments.global.clone();
     let outcome = runtime
         .block_on(dispatch(arguments, &matches))
@@ -78,6 +80,7 @@ fn run() -> ExitCode {
     // The runtime's blocking threads may hang, for example in a write to a terminal paused with
     // Ctrl-S.
     runtime.shutdown_timeout(platform::SHUTDOWN_TIMEOUT);
+
     let code = match outcome {
         Ok(code) => code,
         Err(failure) => {
@@ -89,6 +92,7 @@ fn run() -> ExitCode {
             failure.code()
         }
     };
+
     // Ignore the error: stdout may be closed, and the process is about to exit.
     let _ = std::io::stdout().flush();
     // RocksDB threads may still be running. A normal exit would destroy the statics they use, and
@@ -104,6 +108,7 @@ async fn dispatch(arguments: Arguments, matches: &ArgMatches) -> Result<u8, Fail
     if command.uses_context() {
         context::renew_certificate(&global).await;
     }
+
     let result = match command {
         #[cfg(feature = "daemons")]
         Command::Master(flags) => daemon::master::run(&global, *flags).await,

@@ -83,6 +83,7 @@ pub(crate) fn table<R: Row>(rows: &[R]) -> String {
     let mut table = Table::new();
     table.load_style(NOTHING);
     table.set_content_arrangement(ContentArrangement::Disabled);
+
     // The last column needs no padding, so its cells are appended afterwards, in full.
     let mut last_cells = Vec::new();
     for mut cells in lines(rows) {
@@ -94,6 +95,7 @@ pub(crate) fn table<R: Row>(rows: &[R]) -> String {
     for column in table.column_iter_mut() {
         column.set_padding((0, 2));
     }
+
     let mut text = String::new();
     for (line, last) in table.lines().zip(&last_cells) {
         let aligned = line.trim_end().strip_suffix(PLACEHOLDER).unwrap_or_default();
@@ -107,6 +109,7 @@ pub(crate) fn table<R: Row>(rows: &[R]) -> String {
 fn lines<R: Row>(rows: &[R]) -> Vec<Vec<String>> {
     let mut lines = vec![Vec::from_iter(R::HEADINGS.iter().map(|heading| (*heading).to_owned()))];
     lines.extend(rows.iter().map(R::cells));
+
     for (column, heading) in R::HEADINGS.iter().enumerate().rev() {
         if R::OPTIONAL_HEADINGS.contains(heading)
             && lines[1..].iter().all(|cells| cells[column].is_empty())

@@ -54,6 +54,7 @@ pub(crate) async fn service(global: &Global, arguments: ServiceArguments) -> Res
         ServiceCommand::Plan(command) => change_plans(command),
         ServiceCommand::Node(command) => change_nodes(command)?,
     };
+
     change.send(&client.await?).await.map(drop)
 }
 
@@ -62,12 +63,14 @@ async fn create(client: &Client, flags: Create) -> Result<(), Failure> {
         return Err(Failure::new("--secrets has no effect with --output json")
             .hint("run `mezzo service endpoints NAME --secrets` after the creation"));
     }
+
     let source = package::source(flags.package)?;
     let service = match (flags.name, &source) {
         (Some(name), _) => name,
         (None, PackageSource::BuiltIn(name)) => name.clone(),
         (None, PackageSource::Files(files)) => package::parse(files.clone())?.summary().name,
     };
+
     let mut parameters = flags.settings.values()?;
     if let Some(role) = &client.global.default_role {
         parameters.entry("role".to_owned()).or_insert_with(|| json!(role));
@@ -77,6 +80,7 @@ async fn create(client: &Client, flags: Create) -> Result<(), Failure> {
     }
     let changes =
         Changes { package: Some(source), profile: flags.profile, parameters, ..Changes::default() };
+
     let shows_endpoints = flags.mode.wait && client.global.output == Format::Table;
     let target = Target { name: Name { service: service.clone() }, mode: flags.mode };
     Change::new(target, Method::POST, "", json!(changes)).send(client).await?;
@@ -91,6 +95,7 @@ async fn update(client: &Client, flags: Update) -> Result<(), Failure> {
     let package = package.map(package::source).transpose()?;
     let changes =
         Changes { package, profile: None, parameters: settings.values()?, generate, retire };
+
     let service = target.name.service.clone();
     let shows_warnings = target.mode.wait && client.global.output == Format::Table;
     let status = Change::new(target, Method::PATCH, "", json!(changes)).send(client).await?;
@@ -136,6 +141,7 @@ fn change_nodes(command: NodeCommand) -> Result<Change, Failure> {
         NodeCommand::Restart(stop) => (NodeAction::Restart, stop),
         NodeCommand::Replace(stop) => (NodeAction::Replace, stop),
     };
+
     let selection = NodeSelection { nodes: nodes.names, parameters };
     let path = format!("/nodes/{action}");
     Ok(Change::new(nodes.target, Method::POST, &path, json!(selection)).with("force", force))

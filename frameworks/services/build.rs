@@ -5,6 +5,7 @@ use std::{env, fs};
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-changed=packages");
+
     let mut entries = Vec::new();
     for package in fs::read_dir("packages")? {
         let package = package?;
@@ -15,6 +16,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         }
     }
     entries.sort();
+
     Ok(fs::write(
         Path::new(&env::var("OUT_DIR")?).join("packages.rs"),
         format!("&[{}]", entries.join(",\n")),

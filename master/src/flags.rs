@@ -321,6 +321,7 @@ impl Flags {
             ("registry_max_agent_age", Some(format_duration(self.registry_max_agent_age))),
             ("registry_max_agent_count", Some(self.registry_max_agent_count.to_string())),
         ];
+
         let flag = |(name, value): (&str, Option<String>)| {
             value.map(|value| v1::Flag { name: name.to_owned(), value: Some(value) })
         };

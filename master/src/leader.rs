@@ -275,9 +275,11 @@ impl<L: Log> Leader<L> {
         let mut detector_timer = Timer::default();
         let mut core_timer = Timer::default();
         let mut append_timer = Timer::default();
+
         loop {
             let detector_due = self.detection.due_ns().map(|due| self.clock.instant(due));
             let core_due = self.core.poll_timeout().map(|due| self.clock.instant(due));
+
             // The arms are polled in order of priority:
             // 1. The watchdog's heartbeat and the detector's timer, which are rarely due and so
             //    cannot starve the other arms.
@@ -324,6 +326,7 @@ impl<L: Log> Leader<L> {
                     }
                 }
             }
+
             self.apply_effects()?;
             self.meters.dispatches.set(notifications.len() as f64);
             self.meters.queued.set(self.unappended.len() as f64);
@@ -392,12 +395,14 @@ impl<L: Log> Leader<L> {
                 return;
             }
         };
+
         mezzo_fault_points::hit!("master.input.taken");
         if let Some(acls) = self.acls.take_changed() {
             self.core.handle(self.clock.now(), Input::Acls(acls));
             self.view.disconnect_listeners();
         }
         self.check_disk_space(&input);
+
         self.audit.input(&input);
         self.core.handle(self.clock.now(), input);
         self.collect_effects();
@@ -507,8 +512,10 @@ impl<L: Log> Leader<L> {
                 Effect::Halt(reason) => anyhow::bail!(reason),
             }
         }
+
         self.network_feeds.end_round(self.confirmations.view_position());
         self.audit.forget_closed();
+
         if urgent || self.unappended.len() >= REMOVALS_MAX {
             self.append_due = Some(Instant::now());
         } else if !self.unappended.is_empty() && self.append_due.is_none() {
@@ -517,11 +524,13 @@ impl<L: Log> Leader<L> {
         if self.append_due.is_some_and(|due| due <= Instant::now()) {
             self.append()?;
         }
+
         if let Some(token) = self.confirmations.next_round()
             && !self.log.confirm(token)?
         {
             self.confirmations.confirmed(token);
         }
+
         self.statistics.send_replace(self.core.statistics());
         Ok(())
     }
@@ -540,6 +549,7 @@ impl<L: Log> Leader<L> {
                 self.append_due = None;
                 break;
             };
+
             self.in_flight.push_back(InFlight { last_position, bytes, since: Instant::now() });
             self.in_flight_bytes += bytes;
             mezzo_fault_points::hit!("master.log.appending");
@@ -589,6 +599,7 @@ impl<L: Log> Leader<L> {
             self.refuse_unlogged(to, outgoing);
             return;
         }
+
         // Send heartbeats and pings at once, ahead of messages that wait for a commit. The
         // exception is a connection whose first message (SUBSCRIBED or `Registered`) has not been
         // sent yet, because that message must come first.
@@ -596,6 +607,7 @@ impl<L: Log> Leader<L> {
             self.deliver(to, outgoing);
             return;
         }
+
         if let Some(outgoing) = self.outbox.push(to, after, outgoing) {
             self.deliver(to, outgoing);
         }
@@ -613,6 +625,7 @@ impl<L: Log> Leader<L> {
         if outgoing.is_greeting() && self.is_open(to) {
             self.first_message_sent.insert(to);
         }
+
         match (to, outgoing) {
             (Destination::Stream(stream), Outgoing::Event(event)) => {
                 mezzo_fault_points::hit!("master.event.sending");
@@ -638,6 +651,7 @@ impl<L: Log> Leader<L> {
                     );
                     return;
                 }
+
                 let bytes = queued_bytes(&message);
                 if let Err(full) = messages.send_counted(message, bytes, unsent) {
                     let _span = self.spans.enter_link(link);

@@ -129,6 +129,7 @@ fn read_statistics(statistics: &Statistics, clock: Clock, readings: &mut Reading
     for (state, name) in COUNTER_STATES {
         readings.counter(name, count_for(&statistics.tasks_reached, state));
     }
+
     let registered_agents = statistics.agents_connected + statistics.agents_disconnected;
     for (name, value) in [
         ("master/frameworks_connected", statistics.frameworks_connected),
@@ -147,6 +148,7 @@ fn read_statistics(statistics: &Statistics, clock: Clock, readings: &mut Reading
     ] {
         readings.gauge(name, value as f64);
     }
+
     for (name, value) in [
         ("master/slave_registrations", statistics.agents_registered),
         ("master/slave_reregistrations", statistics.agents_reregistered),

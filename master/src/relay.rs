@@ -88,6 +88,7 @@ async fn admit(
     if request.extensions().get::<Arc<Lockout>>().is_some_and(|lockout| lockout.is_revoked()) {
         return Ok(next.run(request).await);
     }
+
     let is_forwarded = Follower::restore_sender(&mut request);
     for _ in 0..LEADERS_MAX {
         let leader = match elected(&mut role).await {
@@ -97,6 +98,7 @@ async fn admit(
             Role::Following { .. } if is_forwarded => return Err(RelayError::NoLeader),
             Role::Following { leader } => leader.ok_or(RelayError::NoLeader)?,
         };
+
         let mut replaced = Box::pin(wait_for_replacement(role.clone(), leader.clone()));
         let connecting = follower.connect(&leader, request.extensions());
         let connection = tokio::select! {

@@ -86,10 +86,13 @@ impl Dispatcher {
         if let Some(file) = serve_file(request.method(), request.uri().path(), accepts_gzip) {
             return file;
         }
+
         let role = self.role.borrow().clone();
         if let Role::Leading(api, ..) = role {
             return serve_as_leader(api, request).await;
         }
+
+        // A follower answers some requests itself, without waiting for an election.
         if let Some(answer) = api::idle::answer(&self.metrics, &self.store, &request) {
             return answer;
         }
@@ -97,6 +100,7 @@ impl Dispatcher {
             let readers = self.standby_readers.borrow().clone();
             return api::stale::answer(&readers, request).await;
         }
+
         match elected(&mut self.role).await {
             Role::Leading(api, ..) => serve_as_leader(api, request).await,
             Role::Following { leader } => redirect_to_leader(&request, leader.as_deref()),
@@ -128,6 +132,7 @@ fn redirect_to_leader(request: &Request, leader: Option<&str>) -> Response {
     let Some(leader) = leader else {
         return (StatusCode::SERVICE_UNAVAILABLE, "No leader elected\n").into_response();
     };
+
     // The `Location` header has no scheme (`//host:port/path`), as in Mesos, whose clients expect
     // that form.
     let path = match request.uri().path_and_query() {
@@ -147,6 +152,7 @@ fn not_leader_status(leader: Option<&str>) -> Status {
         status.metadata_mut().insert(ErrorCode::HEADER, code);
         return status;
     };
+
     let mut status =
         Status::unavailable(format!("this master is not the leader; the leader is {leader}"));
     if let Ok(leader) = MetadataValue::try_from(leader) {

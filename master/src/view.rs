@@ -151,6 +151,7 @@ impl View {
         if roles.len() > limit || roles.name_bytes() > limit.saturating_mul(ROLE_BYTES_MAX) {
             return Vec::new();
         }
+
         let usage_by_role = roles.with_ancestors(quotas.keys().map(String::as_str));
         let figures = |(name, usage): (String, RoleUse)| RoleFigures {
             consumed: usage.consumed(),

@@ -13,6 +13,7 @@ pub fn generate(schema: &Schema, set: &FileDescriptorSet) -> String {
     let requests: BTreeSet<&str> = methods.iter().map(|method| method.input_type()).collect();
     let responses = methods.iter().map(|method| method.output_type());
     let responses: BTreeSet<&str> = responses.filter(|name| !requests.contains(name)).collect();
+
     let mut out = String::new();
     for (names, decode) in
         [(requests, "decode_checked(bytes)"), (responses, "Ok(Self::decode(bytes)?)")]

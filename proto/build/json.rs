@@ -42,6 +42,7 @@ pub fn generate(schema: &Schema) -> String {
             value.values
         );
     }
+
     for message in schema.messages.values().filter(|m| is_v1(&m.name)) {
         implement(&mut out, schema, message);
     }
@@ -63,6 +64,7 @@ fn implement(out: &mut String, schema: &Schema, message: &Message) {
             fn write_fields(&self, out: &mut Fields<'_>) {{\n",
         message.rust_path
     );
+
     let has_empty_lists = WITH_EMPTY_LISTS.contains(&message.name.as_str());
     let has_extensions = WITH_EXTENSIONS.contains(&message.name.as_str());
     let is_written = |field: &&Field| has_extensions || field.number <= MESOS_FIELDS_MAX;
@@ -77,6 +79,7 @@ fn implement(out: &mut String, schema: &Schema, message: &Message) {
             write_field(out, schema, field);
         }
     }
+
     out.push_str(
         "}
         fn read_field(&mut self, name: &str, value: &Json<'_>, at: &mut Context) -> Result<(), JsonError> {
@@ -110,6 +113,7 @@ fn write_field(out: &mut String, schema: &Schema, field: &Field) {
         );
         return;
     }
+
     // A field with an explicit default in the `.proto` file is written even when unset, as Mesos
     // does.
     let is_always_written =
@@ -159,6 +163,7 @@ fn read_field(out: &mut String, schema: &Schema, field: &Field) {
         };
         return;
     }
+
     let _ = match (field.label, &enum_path) {
         (Cardinality::Required | Cardinality::Implicit, Some(enum_path)) => {
             writeln!(

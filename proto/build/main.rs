@@ -56,6 +56,7 @@ fn main() -> anyhow::Result<()> {
     let out = PathBuf::from(std::env::var("OUT_DIR")?);
     println!("cargo::rerun-if-changed=mezzo");
     println!("cargo::rerun-if-changed=build");
+
     let mut files = Vec::new();
     collect(&root.join("mezzo"), &mut files)?;
     files.sort();

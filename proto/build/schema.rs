@@ -82,6 +82,7 @@ impl Schema {
                 schema.add_enum(value, file.package(), &module);
             }
         }
+
         for path in boxed {
             schema.put_in_box(path);
         }
@@ -107,6 +108,7 @@ impl Schema {
         for value in &proto.enum_type {
             self.add_enum(value, &name, &nested_module);
         }
+
         let mut map_values = BTreeMap::new();
         for nested in &proto.nested_type {
             if nested.options.as_ref().is_some_and(|o| o.map_entry()) {
@@ -115,6 +117,7 @@ impl Schema {
                 self.add_message(nested, &name, &nested_module, proto3);
             }
         }
+
         let fields = proto.field.iter().map(|field| {
             let oneof = match field.oneof_index {
                 Some(index) if !field.proto3_optional() => {
@@ -144,6 +147,7 @@ impl Schema {
                 kind = value.clone();
                 label = Cardinality::Map;
             }
+
             Field {
                 name: field.name().to_owned(),
                 ident: if oneof.is_some() { camel(field.name()) } else { snake(field.name()) },
@@ -157,6 +161,7 @@ impl Schema {
             }
         });
         let fields = fields.collect();
+
         let rust_path = format!("{module}::{}", camel(proto.name()));
         self.messages.insert(name.clone(), Message { name, rust_path, fields });
     }

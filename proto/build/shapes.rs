@@ -14,6 +14,7 @@ pub fn generate(schema: &Schema) -> String {
             shape_name(message)
         );
         let _ = writeln!(out, "static {}: Shape = Shape {{ fields: &[", shape_name(message));
+
         let mut fields: Vec<&Field> = message.fields.iter().collect();
         // The decoder finds fields by binary search.
         fields.sort_by_key(|field| field.number);
@@ -22,6 +23,7 @@ pub fn generate(schema: &Schema) -> String {
             .filter(|field| !matches!(field.label, Cardinality::Repeated | Cardinality::Map))
             .map(|field| field.number)
             .collect();
+
         for field in fields {
             let required = field.label == Cardinality::Required;
             let inner = match &field.kind {
@@ -45,6 +47,7 @@ pub fn generate(schema: &Schema) -> String {
                 Kind::String => "Inner::String".to_owned(),
                 _ => "Inner::Opaque".to_owned(),
             };
+
             let element_bytes = element_bytes_expr(schema, message, field);
             // List only the fields that a scan must look at: fields that are required, use heap
             // memory, or have content to validate or measure.
@@ -70,6 +73,7 @@ fn element_bytes_expr(schema: &Schema, message: &Message, field: &Field) -> Stri
         // Those hold only a few numbers, so 64 bytes are enough.
         None => "64".to_owned(),
     };
+
     match (field.label, &field.kind) {
         (Cardinality::Repeated, Kind::Message(name)) => size(name),
         // A map is a `BTreeMap`, whose nodes may be half empty, so count twice the size of each

@@ -94,6 +94,7 @@ impl Descriptors {
         if let Some(items) = json.as_array() {
             return items.iter().find_map(|item| self.extension_field_in(name, item));
         }
+
         self.messages.get(name)?.field.iter().find_map(|field| {
             let value = json.get(field.name())?;
             // Mesos clients never receive the payloads of Mezzo's own calls and events.
@@ -132,6 +133,7 @@ impl Generator<'_> {
         let mut oneofs_set = Vec::new();
         let extension_fields = self.options.extension_fields;
         let is_included = |number| extension_fields || number <= MESOS_FIELDS_MAX;
+
         for field in message.field.iter().filter(|field| is_included(field.number())) {
             let path = match path {
                 "" => field.name().to_owned(),
@@ -145,6 +147,7 @@ impl Generator<'_> {
                 self.value(field, &path, depth, out);
                 continue;
             }
+
             match field.label() {
                 Label::Required => {
                     match &mut self.options.drop_required {
@@ -211,6 +214,7 @@ impl Generator<'_> {
             encode_key(number as u32, WireType::Varint, out);
             encode_varint(value, out);
         };
+
         match field.r#type() {
             Type::Message => {
                 let mut inner = Vec::new();

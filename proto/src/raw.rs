@@ -46,6 +46,7 @@ pub fn task_infos(call: &Bytes) -> Result<Vec<Bytes>, DecodeError> {
             operations.extend(occurrences(agent, COMMIT_AGENT_OPERATIONS)?);
         }
     }
+
     let mut found = Vec::new();
     for operation in operations {
         for launch in occurrences(operation, OPERATION_LAUNCH)? {
@@ -88,6 +89,7 @@ pub fn connect_request(request: &Bytes) -> Result<ConnectRequest, DecodeError> {
             _ => {}
         }
     }
+
     let call = match call {
         Cow::Borrowed(part) => request.slice_ref(part),
         Cow::Owned(parts) => Bytes::from(parts),

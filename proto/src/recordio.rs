@@ -89,6 +89,7 @@ impl Decoder {
         if let Some(error) = &self.error {
             return Err(error.clone());
         }
+
         let length = match self.length {
             Some(length) => length,
             None => match self.take_length() {
@@ -101,6 +102,7 @@ impl Decoder {
                 }
             },
         };
+
         if self.buffer.len() < length {
             self.length = Some(length);
             return Ok(None);
@@ -130,17 +132,20 @@ impl Decoder {
         let digits = &head[..end.unwrap_or(head.len())];
         let bad_length =
             || RecordError::BadLength { got: String::from_utf8_lossy(head).into_owned() };
+
         // Reject an invalid length at its first bad byte, without waiting for a newline.
         if !digits.iter().all(u8::is_ascii_digit) || (end.is_none() && head.len() > MAX_DIGITS) {
             return Err(bad_length());
         }
         let Some(end) = end else { return Ok(None) };
+
         let length: u64 = std::str::from_utf8(digits)
             .ok()
             .and_then(|text| text.parse().ok())
             .ok_or_else(bad_length)?;
         let checked_length = usize::try_from(length).ok().filter(|length| *length <= self.limit);
         let length = checked_length.ok_or(RecordError::TooLong { length, limit: self.limit })?;
+
         let _ = self.buffer.split_to(end + 1);
         Ok(Some(length))
     }

@@ -179,6 +179,7 @@ impl Traversal {
         if depth == MAX_DEPTH {
             return Err(DecodeError::TooDeep { limit: MAX_DEPTH });
         }
+
         let mut on_stack = [0usize; STACK_FIELDS_MAX];
         let mut on_heap = Vec::new();
         let counts = match on_stack.get_mut(..shape.fields.len()) {
@@ -188,6 +189,7 @@ impl Traversal {
                 &mut on_heap[..]
             }
         };
+
         let mut singular: Vec<(usize, Cow<'_, [u8]>)> = Vec::new();
         for field in Fields(bytes) {
             let (number, wire) = field?;
@@ -198,6 +200,7 @@ impl Traversal {
                 _ => 1,
             };
             self.count(element.saturating_mul(elements))?;
+
             match (inner, wire) {
                 // If an enum field occurs several times, protobuf uses the last value. The field
                 // counts as present only if that value is a known variant.
@@ -232,12 +235,14 @@ impl Traversal {
             }
             counts[i] += 1;
         }
+
         for (i, merged) in singular {
             let FieldShape { name, inner, .. } = &shape.fields[i];
             if let Inner::One(shape) = inner {
                 self.nested_message(merged, shape, depth + 1, &Path::Field(path, name))?;
             }
         }
+
         for (field, count) in shape.fields.iter().zip(counts) {
             if field.required && *count == 0 && self.missing.len() < MAX_MISSING {
                 self.missing.push(Path::Field(path, field.name).to_string());
@@ -284,6 +289,7 @@ impl fmt::Display for Path<'_> {
             | Path::Item(parent, name, _)
             | Path::Entry(parent, name, _) => (parent, name),
         };
+
         if !matches!(parent, Path::Top) {
             write!(f, "{parent}.")?;
         }

@@ -25,6 +25,7 @@ fn check<T: Required + JsonMessage + PartialEq + std::fmt::Debug>(
     let round_tripped: T =
         decode_checked(&message.encode_to_vec()).expect("the encoded message should decode");
     assert_eq!(message, round_tripped, "{name}");
+
     let text = json::to_vec(&message);
     assert!(!text.contains(&b'\n'), "a newline in {name}");
     let round_tripped: T = json::from_slice(&text).expect("the encoded JSON should parse");
@@ -38,6 +39,7 @@ fn check<T: Required + JsonMessage + PartialEq + std::fmt::Debug>(
     let text = json::to_vec(&message);
     let round_tripped: T = json::from_slice(&text).expect("the encoded JSON should parse");
     assert_eq!(text, json::to_vec(&round_tripped), "{name}");
+
     // The JSON must contain none of the fields that Mezzo adds to Mesos' messages, because strict
     // Mesos clients reject unknown fields.
     let tree = serde_json::from_slice(&text).expect("the encoded JSON should parse");
@@ -117,11 +119,13 @@ proptest! {
         let accept = scheduler::call::Accept::decode(accept.as_slice()).unwrap();
         let call = scheduler::Call { accept: Some(accept), ..Default::default() };
         let bytes = bytes::Bytes::from(call.encode_to_vec());
+
         let mut decoded = Vec::new();
         for operation in &call.accept.as_ref().unwrap().operations {
             decoded.extend(operation.launch.iter().flat_map(|l| &l.task_infos));
             decoded.extend(operation.launch_group.iter().flat_map(|g| &g.task_group.tasks));
         }
+
         let raw = task_infos(&bytes).unwrap();
         prop_assert_eq!(raw.len(), decoded.len());
         for (raw, decoded) in raw.iter().zip(decoded) {
@@ -159,6 +163,7 @@ proptest! {
                     _ => bytes.insert(index, bytes[index]),
                 }
             }
+
             let _ = decode_checked::<scheduler::Call>(&bytes);
             let _ = json::from_slice::<scheduler::Call>(&bytes);
             let _ = task_infos(&bytes.into());

@@ -126,6 +126,7 @@ fn run(mut messages: mpsc::Receiver<Message>, mut output: impl Write, dropped: &
             }
         }
         is_failing = result.is_err();
+
         batch.clear();
         thread::sleep(LOG_PAUSE);
     }

@@ -97,6 +97,7 @@ impl ActiveRoutes {
                 self.unlist(&listed.route, now);
             }
         }
+
         self.listed.lock().append(&mut kept);
         activities
     }
@@ -119,6 +120,7 @@ impl Listed {
         let statistics = counters.read();
         let increase = statistics.since(&baseline.statistics);
         baseline.statistics = statistics;
+
         let window = now - self.window_start;
         if window >= CONCURRENCY_WINDOW {
             let request_time = counters.concurrency.request_time(now);
@@ -130,6 +132,7 @@ impl Listed {
             self.window_start = now;
             self.concurrency = busy.div_duration_f64(window);
         }
+
         Some(Activity { route: key.clone(), increase, concurrency: self.concurrency })
     }
 }
@@ -150,6 +153,7 @@ mod tests {
         let key = RouteKey::http("web", "/");
         table.set(&key, &Route::default()).unwrap();
         let route = table.get(&key).unwrap();
+
         let epoch = Instant::now();
         for round in [0, 10_000] {
             let at = |millis: u64| epoch + Duration::from_millis(round + millis);
@@ -157,9 +161,11 @@ mod tests {
                 let activity = table.active.take(at(millis)).pop()?;
                 Some((activity.increase.requests, activity.concurrency))
             };
+
             route.counters.start_request(at(0));
             table.active.insert(&route, at(0));
             assert_eq!([1, 1000, 1001].map(take), [(1, 0.0), (0, 1.0), (0, 1.0)].map(Some));
+
             route.counters.end_request(at(1250), false);
             assert_eq!([2000, 3000].map(take), [Some((0, 0.25)), None]);
             assert!(table.active.listed.lock().is_empty());

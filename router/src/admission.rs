@@ -56,6 +56,7 @@ impl Slot {
         if !is_trusted && !shared.admission.shares.lock().try_take(&holder_of(address)) {
             return None;
         }
+
         workers[worker].connections.fetch_add(1, Relaxed);
         Some(Slot {
             shared: Arc::clone(shared),

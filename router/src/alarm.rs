@@ -19,6 +19,7 @@ impl Alarm {
         if deadline < sleep.deadline() {
             sleep.as_mut().reset(deadline);
         }
+
         loop {
             // A flooding peer uses up the task's budget in every poll, which must not hide the
             // deadline.

@@ -105,6 +105,7 @@ impl<'a> Attempts<'a> {
                 }
             }
         }
+
         first_answer(&mut stalled).await.ok_or(ProxyError::Backend)
     }
 
@@ -121,11 +122,13 @@ impl<'a> Attempts<'a> {
                 (lease, link, Instant::now())
             }
         };
+
         self.remaining -= 1;
         let backend = Arc::clone(&lease.backend);
         let connection = Connection::new(link, lease, Rc::clone(self.transfer));
         let mut exchange =
             connection.exchange(Request::from_parts(self.head.clone(), mem::take(&mut self.body)));
+
         let silence = async {
             self.patience.until(|| sent_at + RESPONSE_PATIENCE).await;
             Box::pin(backend.silence()).await;
@@ -139,6 +142,7 @@ impl<'a> Attempts<'a> {
                 return Ok(Outcome::Stalled(exchange));
             }
         };
+
         match result {
             Ok(answer) => return Ok(Outcome::Answered(answer)),
             Err(Failure::Unsent(body)) => self.body = body,
@@ -190,6 +194,7 @@ impl<'a> Attempts<'a> {
                 return Err(ProxyError::NotStarted("the client has closed its side of the connection"));
             }
         };
+
         // The app gets the full time for its response.
         transfer.record_progress();
         Ok(connection)

@@ -56,6 +56,7 @@ impl Backend {
             health.is_monitored |= needs_monitor;
             *health != before
         });
+
         if needs_monitor {
             let probes = Arc::clone(&self.probes);
             self.probes.runtime.spawn(monitor(
@@ -98,6 +99,7 @@ async fn monitor(backend: Weak<Backend>, mut health: watch::Receiver<Health>, pr
         permit = probes.routine_permits.acquire() => permit.ok(),
         _ = health.wait_for(|health| health.is_probe_requested || !health.needs_probe()) => None,
     };
+
     let start = Instant::now();
     if let Some(backend) = backend.upgrade()
         && health.borrow().needs_probe()
@@ -107,6 +109,7 @@ async fn monitor(backend: Weak<Backend>, mut health: watch::Receiver<Health>, pr
         tracing::debug!(backend = %backend.address(), ?contact, "probed a backend");
         backend.update(|health| health.record(contact));
     }
+
     sleep_until(start + CONNECT_STAGGER).await;
     drop(permit);
     sleep_until(start + PROBE_INTERVAL).await;

@@ -87,6 +87,7 @@ impl Balancer {
             // Otherwise the successor of a dead backend would get two turns.
             self.turn.fetch_add(skipped, Relaxed);
         }
+
         let backend = Arc::clone(after(skipped));
         backend.endpoint.start_request();
         Ok(Lease { backend, rank })

@@ -52,6 +52,7 @@ mod tests {
         let mut socket = Socket::plain(listener.accept().await.unwrap().0);
         socket.set_batch(Some(Batch::default()));
         yield_now().await;
+
         let mut sent = Vec::new();
         while socket.is_flushed() {
             let message = sent.len().to_be_bytes().repeat(499);
@@ -59,6 +60,7 @@ mod tests {
             sent.extend(message);
             yield_now().await;
         }
+
         let mut received = Vec::new();
         tokio::try_join!(socket.shutdown(), peer.read_to_end(&mut received)).unwrap();
         assert!(received == sent);

@@ -155,6 +155,7 @@ fn server_names(leaf: &X509Certificate<'_>) -> Result<Vec<String>, InvalidCertif
     if usage.is_some_and(|usage| !usage.value.server_auth && !usage.value.any) {
         return Err(InvalidCertificate::NotForServers);
     }
+
     let extension = leaf.subject_alternative_name().map_err(|_| InvalidCertificate::Malformed)?;
     let mut names = Vec::new();
     for name in extension.iter().flat_map(|extension| &extension.value.general_names) {

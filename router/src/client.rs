@@ -67,6 +67,7 @@ async fn run(worker: Rc<Worker>, Accepted { stream, protocol, slot }: Accepted) 
         idle_since: Cell::new(Instant::now()),
         task: Cell::new(None),
     });
+
     let mut socket = match protocol {
         Protocol::Http => Socket::plain(stream),
         Protocol::Https => Box::pin(handshake(client.shared(), stream)).await?,
@@ -74,6 +75,7 @@ async fn run(worker: Rc<Worker>, Accepted { stream, protocol, slot }: Accepted) 
             return Box::pin(tunnel::serve_tcp(&client, Socket::plain(stream), port)).await;
         }
     };
+
     // HTTP/2 may only start a connection. Later, its preface could be a request that was smuggled
     // through a balancer.
     let mut is_new = true;
@@ -86,6 +88,7 @@ async fn run(worker: Rc<Worker>, Accepted { stream, protocol, slot }: Accepted) 
             return Ok(());
         }
     }
+
     socket.shutdown().now_or_never().unwrap_or(Ok(()))
 }
 

@@ -76,6 +76,7 @@ mod tests {
         for age in [0, (1 << (64 - COUNT_BITS)) - 25] {
             let gauge = Gauge::default();
             let at = |micros: u64| gauge.epoch + Duration::from_micros(age + micros);
+
             gauge.start(at(0));
             gauge.start(at(20));
             gauge.end(at(30));
@@ -83,6 +84,7 @@ mod tests {
             assert_eq!(first.since(RequestTime::default()).as_micros(), 110);
             assert_eq!(gauge.request_time(at(150)).since(first).as_micros(), 50);
             assert_eq!(gauge.in_flight(), 1);
+
             gauge.end(at(99));
             assert_eq!(gauge.request_time(at(150)).since(first), Duration::ZERO);
         }

@@ -54,6 +54,7 @@ impl Connection {
         let has_body = !request.body().is_end_stream();
         self.upload_method = has_body.then(|| request.method().clone());
         let response = self.link.send(request);
+
         Box::pin(async move {
             let mut response = pin!(response);
             let result = poll_fn(|context| {
@@ -64,6 +65,7 @@ impl Connection {
                 Ok(response) => return Ok((response, self)),
                 Err(failure) => failure,
             };
+
             let unsent = failure.take_message().map(Request::into_body);
             tracing::debug!(backend = %self.lease.backend.address(), error = ?failure.into_error(), "could not forward a request");
             // A failed upload may be the client's fault, so it does not count against the backend.

@@ -35,6 +35,7 @@ pub(crate) async fn dial(
         tried.insert(lease.backend.address().clone());
         Some(connect(lease))
     });
+
     let mut connects = FuturesUnordered::from_iter([connect(first)]);
     loop {
         let more = match timeout(CONNECT_STAGGER, connects.next()).await {

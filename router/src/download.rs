@@ -105,6 +105,7 @@ impl Download {
             self.source = Source::Truncated;
             return Poll::Ready(None);
         };
+
         let data = frame.as_ref().and_then(Frame::data_ref);
         record.bytes += data.map_or(0, Bytes::len) as u64;
         self.transfer.record_progress();
@@ -130,6 +131,7 @@ impl Body for Download {
         if !matches!(self.source, Source::Truncated) {
             return Poll::Ready(frame.map(Ok));
         }
+
         if !self.transfer.is_truncated.replace(true) {
             // An immediate error would make hyper discard the status and the bytes that it has not
             // sent yet.

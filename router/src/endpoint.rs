@@ -58,10 +58,12 @@ impl Endpoints {
         if let Some(endpoint) = self.get(&address) {
             return endpoint;
         }
+
         if self.by_address.len() >= self.sweep_at {
             self.by_address.retain(|_, endpoint| endpoint.strong_count() > 0);
             self.sweep_at = 2 * self.by_address.len();
         }
+
         self.last_id += 1;
         let endpoint = Arc::new(Endpoint {
             id: self.last_id,

@@ -18,6 +18,7 @@ pub(crate) fn proxy_has_tls(headers: &HeaderMap, client: &Client) -> Option<bool
     if !client.is_trusted() {
         return None;
     }
+
     let scheme = elements(headers, &PROTO).next().or_else(|| {
         let mut pairs = elements(headers, &FORWARDED)
             .next()?
@@ -59,6 +60,7 @@ pub(crate) fn describe_client(
         None
     };
     headers.insert(&FOR, addresses.unwrap_or_else(|| client.forwarded_for.clone()));
+
     let (scheme, default_port) = if is_secure { ("https", "443") } else { ("http", "80") };
     headers.entry(&HOST).or_insert(host);
     headers

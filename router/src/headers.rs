@@ -44,6 +44,7 @@ pub(crate) fn remove_hop_by_hop(
         // message in its body.
         headers.remove(header::CONTENT_LENGTH);
     }
+
     let options = elements(headers, &header::CONNECTION).filter(|name| !is_hop_by_hop(name));
     for name in Vec::from_iter(options.flat_map(HeaderName::try_from)) {
         // Balancers pass `Connection` on, so a client could use it to remove their headers.
@@ -54,6 +55,7 @@ pub(crate) fn remove_hop_by_hop(
     while let Some(name) = headers.keys().find(|name| is_hop_by_hop(name.as_str())).cloned() {
         headers.remove(name);
     }
+
     if is_websocket {
         headers.insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
         headers.insert(header::UPGRADE, HeaderValue::from_static("websocket"));
@@ -74,6 +76,7 @@ pub(crate) fn rewrite_request(
     if accepts_trailers {
         headers.insert(header::TE, HeaderValue::from_static("trailers"));
     }
+
     // The framing comes from the body that the router sends, so the backend cannot disagree about
     // its end.
     let had_length = headers.remove(header::CONTENT_LENGTH).is_some();
@@ -82,8 +85,10 @@ pub(crate) fn rewrite_request(
         Some(length) => headers.insert(header::CONTENT_LENGTH, length.into()),
         None => headers.insert(header::TRANSFER_ENCODING, HeaderValue::from_static("chunked")),
     };
+
     // The upload adds this header again if the backend's answer can reach the client.
     headers.remove(header::EXPECT);
+
     // HTTP/2 splits this header, but HTTP/1 allows only one (RFC 9113, section 8.2.3).
     if request.version == Version::HTTP_2
         && headers.get_all(header::COOKIE).iter().nth(1).is_some()

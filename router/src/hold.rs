@@ -46,12 +46,14 @@ pub(crate) async fn hold(
     if !queue.is_announced.swap(true, Relaxed) {
         shared.table.active.announce();
     }
+
     let _charge = Charge::take(shared, app)?;
     let limits = &shared.config.limits;
     let limit = route.options.read().timeout.unwrap_or(limits.response).min(HOLD_MAX);
     if let Ok(result) = timeout_at(arrived_at + limit, queue.connect(&route.balancer)).await {
         return result;
     }
+
     let reason = if limits.table_age.is_some_and(|age_max| shared.table.age() > age_max) {
         "the router cannot ask for an instance"
     } else if !route.balancer.is_empty() {
@@ -93,6 +95,7 @@ impl Queue {
             if !self.is_enabled() {
                 return Err(ProxyError::NoBackend);
             }
+
             // No event tells another machine that a process has begun to listen.
             let wait = if balancer.is_empty() { FOREVER } else { pause };
             pause = match timeout(wait, settings.changed()).await {

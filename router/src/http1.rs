@@ -55,6 +55,7 @@ pub(crate) async fn serve(client: &Rc<Client>, socket: &Socket) -> io::Result<Co
             Ok::<_, Infallible>(response)
         })
     });
+
     let header_bytes = client.config().limits.header_bytes;
     let mut connection = Builder::new()
         .header_read_timeout(None)
@@ -63,6 +64,7 @@ pub(crate) async fn serve(client: &Rc<Client>, socket: &Socket) -> io::Result<Co
         .max_buf_size(header_bytes.max(BUFFER_BYTES))
         .preserve_header_case(true)
         .serve_connection(TokioIo::new(socket.clone()), service);
+
     let mut watchdog = Watchdog {
         client,
         socket,
@@ -80,6 +82,7 @@ pub(crate) async fn serve(client: &Rc<Client>, socket: &Socket) -> io::Result<Co
         Poll::Ready(Ok(End::Finished))
     });
     let end = end.await.inspect_err(|_| socket.abort())?;
+
     socket.put_back(&connection.into_parts().read_buf);
     match (end, websocket.take()) {
         (End::Idle, _) => return Ok(ControlFlow::Continue(())),
@@ -116,6 +119,7 @@ impl Watchdog<'_> {
                 return Poll::Ready(Ok(End::Idle));
             }
         }
+
         let deadline = match self.client.latest_transfer() {
             Some(transfer) if transfer.is_truncated.get() && self.socket.is_flushed() => {
                 // HTTP/1.0 has no chunks, so only a reset shows that a body is incomplete.

@@ -60,6 +60,7 @@ async fn serve_streams(client: &Rc<Client>, socket: &Socket) -> io::Result<()> {
         Box::pin(proxy::respond(Transfer::start(client, Version::HTTP_2), request))
             .map(Ok::<_, Infallible>)
     });
+
     let connection =
         Builder::new(Streams { client: Rc::clone(client), resets: Rc::clone(&resets) })
             .max_concurrent_streams(limits.streams)
@@ -71,6 +72,7 @@ async fn serve_streams(client: &Rc<Client>, socket: &Socket) -> io::Result<()> {
             .max_send_buf_size(BUFFER_BYTES)
             .serve_connection(TokioIo::new(socket.clone()), service);
     let mut connection = Box::pin(connection);
+
     let mut draining = pin!(client.worker.draining.cancelled());
     let mut alarm = Alarm::default();
     let mut is_closing = false;
@@ -81,6 +83,7 @@ async fn serve_streams(client: &Rc<Client>, socket: &Socket) -> io::Result<()> {
         if let Poll::Ready(result) = connection.poll_unpin(context) {
             return Poll::Ready(result.map_err(io::Error::other));
         }
+
         let deadline = client.idle_since().map(|idle_since| {
             // After GOAWAY, the end of the last response may still be on its way to a slow client.
             let latest = idle_since + limits.head + limits.idle;
@@ -90,6 +93,7 @@ async fn serve_streams(client: &Rc<Client>, socket: &Socket) -> io::Result<()> {
                 (true, false) => latest,
             }
         });
+
         let is_due = deadline.is_some_and(|deadline| alarm.poll(context, deadline).is_ready());
         if is_closing && is_due {
             return Poll::Ready(Err(ErrorKind::TimedOut.into()));
@@ -113,6 +117,7 @@ impl<F: Future<Output = ()> + 'static> Executor<F> for Streams {
             if resets.is_excessive.get() {
                 return;
             }
+
             // The body cannot watch the time, because hyper does not poll it while the client's
             // window is closed.
             tokio::select! {
@@ -120,6 +125,7 @@ impl<F: Future<Output = ()> + 'static> Executor<F> for Streams {
                 () = stream => {}
                 () = transfer.stalled() => {}
             }
+
             // A proxy's connection carries the requests of many users.
             if !transfer.is_answered.get() && !transfer.client.is_trusted() {
                 resets.count();

@@ -47,6 +47,7 @@ impl Link {
         let header_bytes = client.config().limits.header_bytes;
         socket.defer_write_errors();
         let stream = TokioIo::new(socket.clone());
+
         let (sender, driver) = if version == Version::HTTP_2 {
             // gRPC servers disconnect a client that sends frequent pings.
             socket.enable_keepalive()?;
@@ -69,6 +70,7 @@ impl Link {
             let (sender, connection) = handshake.await.map_err(io::Error::other)?;
             (Sender::Http1(sender), Some(connection))
         };
+
         Ok(Box::new(Link { socket, sender, driver, subtask: Subtask::new() }))
     }
 

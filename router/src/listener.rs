@@ -54,6 +54,7 @@ pub(crate) fn start(
     let _runtime = shared.runtime.enter();
     listener.set_nonblocking(true)?;
     let listener = TcpListener::from_std(listener)?;
+
     let stop = shared.draining.child_token();
     let guard = stop.clone().drop_guard();
     let accepting = accept_all(Arc::clone(shared), listener, protocol);
@@ -94,6 +95,7 @@ async fn accept(
         futures::pending!();
         return Ok(());
     };
+
     let (stream, address) = accepted?;
     let stream = stream.into_std()?;
     match Slot::take(shared, permit, address.ip().to_canonical()) {

@@ -16,6 +16,7 @@ pub(crate) fn lookup_key(host: &str, path: &str) -> Result<Vec<u8>, ProxyError> 
     let mut key = Vec::with_capacity(host.len() + path.len());
     key.extend_from_slice(host.trim_end_matches('.').as_bytes());
     key.make_ascii_lowercase();
+
     for segment in Cow::from(percent_decode_str(path)).split(|byte| matches!(byte, b'/' | b'\\')) {
         match segment.split(|byte| *byte == b';').next().unwrap_or_default() {
             b"." | b".." => return Err(ProxyError::DotSegment),

@@ -30,6 +30,7 @@ pub(crate) fn respond(
     let (mut head, body) = request.into_parts();
     let upload = Upload::new(body, &head.headers, &transfer);
     let is_http2_upload = transfer.version == Version::HTTP_2 && !upload.is_end_stream();
+
     async move {
         let mut record = Record::new(&transfer.client, Some(&head), transfer.active_at());
         let mut response =
@@ -37,16 +38,19 @@ pub(crate) fn respond(
                 record.error = Some(error);
                 text(error.status(), format!("{error}\n"))
             });
+
         // A stream beyond the limit must not wait for the client's window.
         let omits_text = head.method == Method::HEAD
             || matches!(record.error, Some(ProxyError::TooManyRequests));
         if omits_text && matches!(response.body(), Source::Text(_)) {
             *response.body_mut() = Source::Empty;
         }
+
         let status = response.status();
         transfer.is_answered.set(true);
         transfer.record_progress();
         record.set_status(status, transfer.active_at());
+
         let mut response = response.map(|source| Download::new(source, status, record, transfer));
         if is_http2_upload && !status.is_success() {
             Box::pin(response.body_mut().read_ahead()).await;
@@ -68,6 +72,7 @@ async fn route(
     if head.headers.len() > HEADERS_MAX {
         return Err(ProxyError::TooManyHeaders);
     }
+
     let client = &transfer.client;
     let authority = headers::authority(head).ok_or(ProxyError::BadRequest)?;
     let has_path = head.uri.path().starts_with('/')
@@ -75,6 +80,7 @@ async fn route(
     if head.method == Method::CONNECT || !has_path {
         return Err(ProxyError::BadRequest);
     }
+
     let host = authority.host();
     if let Some(challenges) = &client.config().challenges
         && let Some(answer) = challenges.ask(host, head)
@@ -82,12 +88,14 @@ async fn route(
     {
         return Ok(text(StatusCode::OK, authorization));
     }
+
     let found = client.shared().table.find(host, head.uri.path());
     if found.is_err() {
         client.shared().unrouted_requests.fetch_add(1, Relaxed);
     }
     let route = record.set_route(found?);
     let options = *route.options.read();
+
     let proxy_has_tls = forwarded::proxy_has_tls(&head.headers, client);
     let is_secure = proxy_has_tls.unwrap_or(client.is_tls);
     if options.requires_tls && !is_secure {
@@ -102,6 +110,7 @@ async fn route(
     let is_websocket = may_upgrade && headers::is_websocket(&head.headers);
     headers::rewrite_request(head, upload.size_hint().exact(), is_websocket)?;
     address_to_backend(head, authority, client, is_secure, options.is_grpc)?;
+
     let (mut response, connection) = forward(transfer, route, options, head, upload).await?;
     record.set_backend(&connection.lease);
     rewrite_response(&mut response, is_websocket)?;
@@ -126,6 +135,7 @@ fn address_to_backend(
         }
     };
     forwarded::describe_client(&mut head.headers, client, host, authority.port_u16(), is_secure);
+
     let mut target = std::mem::take(&mut head.uri).into_parts();
     target.scheme = is_grpc.then_some(Scheme::HTTP);
     target.authority = is_grpc.then_some(authority);
@@ -152,6 +162,7 @@ async fn forward(
     let timeout = route_timeout.unwrap_or(limits.response);
     // The idle limit must not abort a request that is about to get 504.
     transfer.idle_limit.set(timeout + limits.idle);
+
     let [mut patience, mut alarm] = transfer.client.alarms.take();
     let mut attempts = Attempts::new(route, transfer, &mut patience, head, upload);
     let overdue = async {
@@ -168,6 +179,7 @@ async fn forward(
         result = attempts.run() => result,
         error = overdue => Err(error),
     };
+
     transfer.client.alarms.set([patience, alarm]);
     transfer.idle_limit.set(limits.idle.max(route_timeout.unwrap_or_default()));
     result
@@ -181,6 +193,7 @@ fn rewrite_response(
     if is_upgrade && !(is_websocket && headers::is_websocket(response.headers())) {
         return Err(ProxyError::Backend);
     }
+
     headers::remove_hop_by_hop(response.headers_mut(), is_upgrade)
         .map_err(|_| ProxyError::Backend)?;
     if response.status() == StatusCode::NO_CONTENT {

@@ -36,6 +36,7 @@ impl Record {
             }
             None => Box::new(Line::tcp(client.address())),
         });
+
         Record {
             client: Rc::clone(client),
             started_at,
@@ -74,6 +75,7 @@ impl Drop for Record {
             let has_failed = statuses.iter().flatten().any(StatusCode::is_server_error);
             route.counters.end_request(Instant::now(), has_failed);
         }
+
         if let Some(mut line) = self.line.take()
             && let Some(log) = &self.client.config().access_log
         {

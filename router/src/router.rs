@@ -62,6 +62,7 @@ impl Router {
     /// The process has run out of threads or file descriptors.
     pub fn start(mut config: Config) -> io::Result<Self> {
         config.limits = config.limits.clamped();
+
         let stop = CancellationToken::new();
         let stop_guard = stop.clone().drop_guard();
         let threads = config.threads.or_else(|| available_parallelism().ok());
@@ -69,6 +70,7 @@ impl Router {
             .map(|index| WorkerThread::start(index, stop.child_token()))
             .collect::<io::Result<Vec<_>>>()?;
         let runtime = workers[0].runtime.clone();
+
         let certificates = Arc::<Certificates>::default();
         let connections = config.limits.connections;
         let held = Shares::new(
@@ -90,6 +92,7 @@ impl Router {
             failed_handshakes: AtomicU64::new(0),
             unrouted_requests: AtomicU64::new(0),
         });
+
         if let Some(age_max) = shared.config.limits.table_age {
             let shared = Arc::clone(&shared);
             runtime.spawn(async move { shared.table.supervise(age_max).await });

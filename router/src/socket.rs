@@ -190,6 +190,7 @@ impl State {
             _ => transport.poll_write_vectored(context, slices),
         });
         self.written_at = Instant::now();
+
         match result {
             Err(error) if self.defers_write_errors && !self.has_input_ended => {
                 self.write_error.get_or_insert(error.kind());
@@ -233,6 +234,7 @@ impl State {
             Err(error) if error.kind() == ErrorKind::UnexpectedEof => {}
             result => result?,
         }
+
         if space > 0 && buffer.remaining() == space {
             self.has_input_ended = true;
             // The kernel reports a reset only once, and then pretends that the input is complete.
@@ -290,6 +292,7 @@ impl AsyncWrite for Socket {
             batch.add(self.clone());
             return Poll::Ready(Ok(length));
         }
+
         ready!(state.poll_send_unsent(context))?;
         state.poll_send(context, slices)
     }

@@ -82,6 +82,7 @@ impl Table {
         let timeout = route.timeout.map(|timeout| timeout.min(FOREVER));
         let options = Options { requires_tls: route.requires_tls, is_grpc: route.is_grpc, timeout };
         let on_demand = route.on_demand.clone();
+
         let mut changes = self.changes.lock();
         let new_backend = |address| {
             let backend = Backend::new(changes.endpoints.intern(address), Arc::clone(&self.probes));
@@ -93,6 +94,7 @@ impl Table {
             entry.queue.update(on_demand, || entry.balancer.replace(addresses, new_backend));
             return Ok(());
         }
+
         let entry = Entry {
             key: key.clone(),
             options: RwLock::new(options),
@@ -102,6 +104,7 @@ impl Table {
             tracking: Tracking::default(),
         };
         entry.queue.update(on_demand, || entry.balancer.replace(addresses, new_backend));
+
         let text = key.to_string().into_bytes();
         let mut index = self.index.write();
         index.key_bytes_max = index.key_bytes_max.max(text.len());
@@ -132,6 +135,7 @@ impl Table {
             path::prefixes(&key).filter(|prefix| prefix.len() <= index.key_bytes_max);
         let route =
             prefixes.find_map(|prefix| index.routes.get(prefix)).ok_or(ProxyError::NoRoute)?;
+
         // URL parsers read `//api/admin` as the path `/admin` of a host `api`, which is outside of
         // the route `/api`.
         if matches!(path.as_bytes(), [b'/', b'/' | b'\\', ..])
@@ -175,11 +179,13 @@ impl Table {
         if std::mem::replace(&mut changes.is_stale, is_stale) == is_stale {
             return;
         }
+
         for backend in self.index.read().routes.values().flat_map(|entry| entry.balancer.backends())
         {
             backend.update(|health| health.set_stale(is_stale));
         }
         drop(changes);
+
         if is_stale {
             tracing::warn!("the routes may be out of date; probing all backends")
         } else {

@@ -37,6 +37,7 @@ pub(crate) async fn serve_tcp(client: &Rc<Client>, socket: Socket, port: u16) ->
         let first = route.balancer.lease(&HashSet::new(), Instant::now())?;
         Ok((dial(&route.balancer, first, HashSet::new()).await?, idle_limit))
     };
+
     match connecting.await {
         Ok(((lease, backend), idle_limit)) => {
             record.set_backend(&lease);
@@ -60,6 +61,7 @@ impl Tunnel {
             socket.defer_write_errors();
             socket.set_batch(None);
         }
+
         let deadline = || {
             // After one side has closed, the other side could otherwise hold the tunnel for ever.
             let is_half_closed = sockets.iter().any(Socket::has_input_ended);
@@ -70,12 +72,14 @@ impl Tunnel {
             client.flush().await?;
             copy_bidirectional(&mut client, &mut backend).await
         };
+
         let mut alarm = Alarm::default();
         let result = tokio::select! {
             biased;
             result = copying => result,
             () = alarm.until(deadline) => Err(ErrorKind::TimedOut.into()),
         };
+
         match &result {
             Ok((_, downloaded)) => record.bytes = *downloaded,
             // One side has closed in order while the other side was still sending.

@@ -37,6 +37,7 @@ impl Upload {
         if body.is_end_stream() {
             return Upload(None);
         }
+
         let expects_continue = transfer.version == Version::HTTP_11
             && headers
                 .get(EXPECT)
@@ -60,9 +61,11 @@ impl Upload {
         if remainder.transfer.upload.get() != UploadState::Withheld {
             return;
         }
+
         let sender = Arc::new(Notify::new());
         let continued = Arc::clone(&sender).notified_owned();
         remainder.permission = Some(timeout(CONTINUE_TIMEOUT, continued).map(drop).boxed_local());
+
         request.headers_mut().insert(EXPECT, http::HeaderValue::from_static("100-continue"));
         hyper::ext::on_informational(request, move |response| {
             if response.status() == StatusCode::CONTINUE {
@@ -87,6 +90,7 @@ impl Body for Upload {
             ready!(waiting.poll_unpin(context));
             *permission = None;
         }
+
         transfer.upload.set(UploadState::WaitingForClient);
         let mut frame =
             ready!(poll_complete(body, transfer.version, context, ProxyError::Incomplete));
@@ -96,6 +100,7 @@ impl Body for Upload {
             // Some servers merge trailers into the headers, and proxies do not check trailers.
             forwarded::remove_forged(trailers, false);
         }
+
         let state = match &frame {
             Some(Ok(frame)) if frame.is_data() && !body.is_end_stream() => {
                 UploadState::WaitingForBackend

@@ -63,6 +63,7 @@ impl WorkerThread {
                 }
             }
         })?;
+
         let runtime = started.recv().map_err(io::Error::other)??;
         Ok(WorkerThread { runtime, connections: AtomicU64::new(0), queue })
     }
@@ -81,6 +82,7 @@ impl Worker {
             (CLIENT_STREAMS_MAX.min(limits.connections / 2) / workers).max(limits.streams as usize);
         // One address reaches all workers, so a few addresses could fill many small shares.
         let streams = (limits.connections / workers.min(4)).max(2 * per_client);
+
         Worker {
             pool: Pool::default(),
             batch: Batch::default(),

@@ -37,6 +37,7 @@ async fn execute(transport: Transport) -> Result<(), Failure> {
     let mut sleepers: JoinSet<v1::TaskId> = JoinSet::new();
     let mut running: HashMap<String, AbortHandle> = HashMap::new();
     let mut shutting_down = false;
+
     // Keep running until the agent has acknowledged every update, or updates could be lost.
     while !shutting_down || calls.unconfirmed() > 0 {
         tokio::select! {
@@ -93,6 +94,7 @@ async fn schedule(master: &str, durations: &[String], transport: Transport) -> R
     let framework = Framework::new("sleepers", user);
     let scheduler = Scheduler::new(master, framework).transport(transport);
     let (calls, mut events) = scheduler.start().await?;
+
     let mut waiting = Vec::from_iter(durations.iter().enumerate());
     let mut unfinished = waiting.len();
     while unfinished > 0 {
@@ -124,6 +126,7 @@ async fn schedule(master: &str, durations: &[String], transport: Transport) -> R
             _ => {}
         }
     }
+
     Ok(calls.teardown().await?)
 }
 
@@ -151,6 +154,7 @@ fn task(
         resources: vec![resource::scalar("cpus", 0.1), resource::scalar("mem", 64.0)],
         ..Default::default()
     };
+
     Ok(v1::TaskInfo {
         name: id.clone(),
         task_id: v1::TaskId { value: id },

@@ -19,6 +19,7 @@ pub async fn hello(master: &str, user: &str) -> Result<(), Box<dyn std::error::E
         .map(|task| task.shell("echo hello from $MESOS_TASK_ID"))
         .collect();
     let mut launched: Vec<TaskId> = Vec::new();
+
     while !(waiting.is_empty() && launched.is_empty()) {
         match events.next().await? {
             // Catch up on updates that were missed while disconnected.
@@ -43,5 +44,6 @@ pub async fn hello(master: &str, user: &str) -> Result<(), Box<dyn std::error::E
             _ => {}
         }
     }
+
     Ok(calls.teardown().await?)
 }

@@ -33,6 +33,7 @@ pub async fn run(
         .acknowledgement(Acknowledgement::Manual)
         .start()
         .await?;
+
     let task = Task::command("command", "command").cpus(0.1).mem(32.0).shell(command);
     let mut launched_on: Option<v1::AgentId> = None;
     loop {

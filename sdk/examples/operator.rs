@@ -23,6 +23,7 @@ pub async fn summary(master: &Master) -> Result<String, Box<dyn std::error::Erro
     let agents = master.agents().await?;
     let frameworks = master.frameworks().await?;
     let tasks = master.tasks().await?;
+
     let mut text = format!("a master with the API of Mesos {}\n", version.version);
     for agent in &agents.agents {
         let state = if agent.active { "active" } else { "inactive" };

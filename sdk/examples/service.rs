@@ -32,6 +32,7 @@ async fn keep_running(
         framework = framework.id(id);
     }
     let (calls, mut events) = Scheduler::connect(master, framework).await?;
+
     loop {
         match events.next().await? {
             Event::Subscribed { framework_id, .. } => {
@@ -55,6 +56,7 @@ async fn keep_running(
                         record.task = Some(task.id().to_owned());
                         record.write(file)?;
                     }
+
                     // If `placed` is `None`, the task list is empty, and `launch` declines the
                     // offer.
                     if let Err(error) = calls.launch(offer, placed.into_iter().collect()).await {

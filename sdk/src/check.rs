@@ -172,6 +172,7 @@ impl HealthCheck {
             consecutive_failures: self.consecutive_failures,
             ..Default::default()
         };
+
         let kind = match &self.probe {
             Probe::Command(command) => {
                 message.command = Some(command.clone());
@@ -248,6 +249,7 @@ impl Check {
             timeout_seconds: self.timing.timeout.map(|timeout| timeout.as_secs_f64()),
             ..Default::default()
         };
+
         let kind = match &self.probe {
             Probe::Command(command) => {
                 message.command = Some(Command { command: command.clone() });
@@ -324,6 +326,7 @@ mod tests {
         assert_eq!(http.protocol(), Protocol::IPv6);
         assert_eq!(health.consecutive_failures, Some(2));
         assert_eq!(info.check.and_then(|check| check.tcp).map(|tcp| tcp.port), Some(31_000));
+
         let missing = Task::command("t", "t").check(Check::tcp(CheckPort::Own(3)));
         let missing = task_info(missing).check.and_then(|check| check.tcp);
         assert_eq!(missing.map(|tcp| tcp.port), Some(0));
@@ -338,6 +341,7 @@ mod tests {
         assert_eq!((health.delay_seconds, health.grace_period_seconds), (Some(0.5), Some(0.0)));
         assert_eq!((health.interval_seconds, health.timeout_seconds), (None, None));
         assert_eq!(health.command.and_then(|command| command.value).as_deref(), Some("true"));
+
         let check = Check::argv(["ready", "-q"]).interval(half_second).timeout(half_second);
         let check = task_info(Task::command("t", "t").check(check)).check.expect("a check");
         assert_eq!((check.interval_seconds, check.timeout_seconds), (Some(0.5), Some(0.5)));

@@ -42,6 +42,7 @@ impl Detector {
         let settings = DetectorSettings { default_port, ..DetectorSettings::default() };
         let inner = election::Detector::with_settings(text, settings)
             .map_err(|error| address_error(server, error))?;
+
         if let (ServerKind::Agent, Locator::ZooKeeper(url)) = (server, inner.locator()) {
             let problem = "zk:// works only for masters, not for agents";
             return Err(ConnectError::Address {

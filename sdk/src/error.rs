@@ -378,6 +378,7 @@ impl OperatorError {
         let address = address.to_owned();
         let call = call.to_owned();
         let message = status.message().to_owned();
+
         // tonic attaches a source to transport failures, but not to a status that the server sent.
         let is_transport_error = std::error::Error::source(&status).is_some();
         match status.code() {
@@ -472,6 +473,7 @@ mod tests {
             let error = ConnectError::Unreachable { server, address, source: "refused".into() };
             unreachable.merge(error).to_string()
         };
+
         assert_eq!(
             message("127.0.0.1:5050"),
             "no master answers at 127.0.0.1:5050; to start a local cluster, run `mezzo dev`"
@@ -488,6 +490,7 @@ mod tests {
             tonic::Status::unavailable("broken pipe"),
         );
         assert!(lost.is_lost() && !lost.is_not_found());
+
         let missing = OperatorError::from_status(
             ServerKind::Agent,
             "h:1",

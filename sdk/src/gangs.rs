@@ -85,6 +85,7 @@ impl Gangs {
             if let Some(event) = self.placer.events.pop_front() {
                 return Ok(event);
             }
+
             let due = self.placer.next_due();
             tokio::select! {
                 event = events.next() => self.placer.handle(Instant::now(), event?),

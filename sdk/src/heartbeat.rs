@@ -64,12 +64,15 @@ mod tests {
         let mut watchdog = Watchdog::new(Duration::from_secs(15));
         watchdog.received(start);
         assert_eq!(watchdog.deadline(), None, "no interval was announced");
+
         watchdog.record_heartbeat(start);
         assert_eq!(watchdog.deadline(), at(75));
+
         watchdog.announced(Some(Duration::from_secs(2)), start);
         assert_eq!(watchdog.deadline(), at(10));
         watchdog.received(start + Duration::from_secs(9));
         assert_eq!(watchdog.deadline(), at(19));
+
         watchdog.announced(Some(Duration::ZERO), start);
         assert_eq!(watchdog.deadline(), None);
     }

@@ -123,11 +123,13 @@ impl NetworkSettings {
     ) {
         container.bandwidth = self.bandwidth;
         let Some(name) = self.selected() else { return };
+
         if let Some(docker) = &mut container.docker {
             let convert = |PortMapping { host_port, container_port, protocol }| {
                 docker_info::PortMapping { host_port, container_port, protocol }
             };
             docker.port_mappings.extend(port_mappings.drain(..).map(convert));
+
             match name {
                 // Only a `NetworkInfo` carries these settings to the master, which checks that the
                 // network has them.
@@ -138,6 +140,7 @@ impl NetworkSettings {
                 _ => docker.set_network(Network::User),
             }
         }
+
         let name = Some(name.to_owned());
         container.network_infos = vec![v1::NetworkInfo {
             name,
@@ -182,6 +185,7 @@ mod tests {
             let network = capacity.fit(task)?.container?.network_infos.pop()?;
             Some(Vec::from_iter(network.port_mappings.iter().map(|mapping| mapping.host_port)))
         };
+
         assert_eq!(host_ports(&task), Some(vec![31001, 31000, 31000]));
         assert_eq!(host_ports(&task), None);
         assert_eq!(host_ports(&Task::command("b", "b").publish(Port::tcp(80))), Some(vec![1024]));

@@ -43,6 +43,8 @@ impl OfferCapacity {
         if task.volume_drivers().any(|driver| !self.volume_drivers.contains(driver)) {
             return None;
         }
+
+        // Work on copies, so that a task that does not fit takes nothing.
         let demand = task.demand();
         let mut remaining = self.remaining.clone();
         let mut special = self.special.clone();
@@ -53,6 +55,7 @@ impl OfferCapacity {
                 wanted,
             )?);
         }
+
         let mut revocable =
             Vec::from_iter(special.extract_if(.., |resource| resource.revocable.is_some()));
         for (name, amount) in [
@@ -65,10 +68,12 @@ impl OfferCapacity {
             let source = if is_borrowed { &mut revocable } else { &mut remaining };
             take_scalar(source, name, thousandths(amount), &mut taken)?;
         }
+
         for port in task.fixed_ports().map(u64::from) {
             take_ports(&mut remaining, 1, &[(port, port)], &mut taken)?;
         }
         take_ports(&mut remaining, demand.ports, &UNNAMED_PORTS, &mut taken)?;
+
         special.append(&mut revocable);
         self.remaining = remaining;
         self.special = special;
@@ -163,6 +168,7 @@ fn take_matching(remaining: &mut [v1::Resource], wanted: &v1::Resource) -> Optio
         **offered == like_offered && amount_of(offered) >= amount_of(wanted).max(1)
     };
     let offered = remaining.iter_mut().find(is_same)?;
+
     // A shared resource is not subtracted from the offer, because several tasks can use it at once.
     if offered.shared.is_none() {
         let rest = amount_of(offered) - amount_of(wanted);
@@ -183,6 +189,7 @@ fn take_scalar(
         if part <= 0 {
             continue;
         }
+
         let mut piece = remaining[position].clone();
         piece.scalar = Some(v1::value::Scalar { value: part as f64 / 1000.0 });
         taken.push(piece);
@@ -204,6 +211,7 @@ fn take_ports(
         let mut piece = Vec::new();
         let mut rest = remaining[position].ranges.take().unwrap_or_default().range;
         rest.retain(|range| range.begin <= range.end);
+
         for &(lowest, highest) in bounds {
             for range in std::mem::take(&mut rest) {
                 let begin = range.begin.max(lowest);
@@ -212,6 +220,7 @@ fn take_ports(
                     rest.push(range);
                     continue;
                 }
+
                 let end = end.min(begin.saturating_add(wanted as u64 - 1));
                 wanted -= (end - begin + 1) as usize;
                 piece.push(v1::value::Range { begin, end });
@@ -224,6 +233,7 @@ fn take_ports(
                 }
             }
         }
+
         if !piece.is_empty() {
             let mut resource = remaining[position].clone();
             resource.ranges = Some(v1::value::Ranges { range: piece });
@@ -298,6 +308,7 @@ mod tests {
         ]));
         let task = Task::command("t", "t").cpus(1.0).disk(5.0);
         assert_eq!(capacity.fit(&task), None);
+
         let placed = capacity.fit(&task.clone().revocable()).unwrap();
         assert_eq!(placed.resources, [lent("cpus", 1.0), scalar("disk", 5.0)]);
         assert!(capacity.fit_pod(&Pod::new("p").revocable().task(task.clone())).is_some());

@@ -156,6 +156,7 @@ mod tests {
             ];
             assert_eq!(bodies.iter().filter(|is_set| **is_set).count(), 1, "{operation:?}");
         };
+
         check(launch([]), Type::Launch);
         check(launch_group(v1::ExecutorInfo::default(), []), Type::LaunchGroup);
         check(reserve([disk()]), Type::Reserve);
@@ -168,6 +169,7 @@ mod tests {
         let mount = v1::resource::disk_info::source::Type::Mount;
         check(create_disk(disk(), mount, None), Type::CreateDisk);
         check(destroy_disk(disk()), Type::DestroyDisk);
+
         let id = with_id(reserve([disk()]), "op-1").id.map(|id| id.value);
         assert_eq!(id.as_deref(), Some("op-1"));
     }

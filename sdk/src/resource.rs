@@ -71,12 +71,14 @@ mod tests {
         let volume = volume(disk, "data-1", "data");
         assert_eq!(volume.scalar.as_ref().map(|scalar| scalar.value), Some(64.0));
         assert_eq!(volume.reservations[0].role.as_deref(), Some("db"));
+
         let info = volume.disk.expect("disk");
         let persistence = info.persistence.expect("persistence");
         assert_eq!(
             (persistence.id.as_str(), persistence.principal.as_deref()),
             ("data-1", Some("me"))
         );
+
         let mount = info.volume.expect("volume");
         assert_eq!((mount.container_path.as_str(), mount.mode()), ("data", v1::volume::Mode::Rw));
     }

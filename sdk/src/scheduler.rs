@@ -226,10 +226,12 @@ impl Scheduler {
         };
         let mut finder = Finder::new(detector.with_identity(self.identity), transport);
         finder.prefer(self.likely_leader);
+
         let mut subscription =
             Subscription::new(self.framework, self.suppressed_roles, self.offer_constraints);
         subscription.fence = self.fence;
         subscription.watches_agent_conditions = self.watches_agent_conditions;
+
         let deadline = Instant::now() + self.start_timeout;
         let mut backoff = Backoff::new(self.pauses, random_seed());
         let subscribed = loop {
@@ -251,6 +253,7 @@ impl Scheduler {
         let calls = Calls::new(commands, subscribed.framework_id.clone());
         let events =
             Events::new(events, calls.clone(), self.acknowledgement, self.implicit_reconciliation);
+
         let connection = Connection {
             finder,
             subscription,

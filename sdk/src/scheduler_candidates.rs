@@ -15,6 +15,7 @@ pub fn scheduler_candidates<'a>(
     named.retain(|framework| {
         framework.framework_info.name == kind.name && has_subscribed(framework)
     });
+
     let proves = |framework: &&Framework| framework.authenticated_principal() == kind.name;
     // A master without authentication lists no authenticated principals.
     let claims = |framework: &&Framework| framework.framework_info.principal() == kind.name;
@@ -49,10 +50,13 @@ mod tests {
             registered_time: Some(TimeInfo { nanoseconds: 1 }),
             ..Framework::default()
         };
+
         let reported =
             Framework { registered_time: None, ..framework("reported", "marathon", false) };
         let mut all = GetFrameworks { frameworks: vec![reported], ..GetFrameworks::default() };
         assert!(scheduler_candidates(SchedulerKind::APPS, &all).is_empty());
+
+        // Each framework takes precedence over the frameworks before it.
         for (user, claimed, is_proved) in
             [("tenant", "ann", true), ("claimed", "marathon", false), ("proved", "marathon", true)]
         {

@@ -352,12 +352,14 @@ impl Task {
         let mappings = self.network.mappings(&host_ports);
         // Checks run in the task's network namespace.
         let ports = Vec::from_iter(host_ports.iter().map(|&port| container_port(&mappings, port)));
+
         let mut container = self.container_message();
         if self.network != NetworkSettings::default() {
             let r#type = v1::container_info::Type::Mesos as i32;
             let plain = v1::ContainerInfo { r#type, ..Default::default() };
             self.network.apply(mappings, container.get_or_insert(plain));
         }
+
         v1::TaskInfo {
             name: self.name.clone(),
             task_id: v1::TaskId { value: self.id.clone() },
@@ -398,6 +400,7 @@ impl Task {
             None if self.volumes.is_empty() && io_limits.is_none() && !has_input => return None,
             None => v1::container_info::Type::Mesos,
         };
+
         Some(v1::ContainerInfo {
             r#type: kind as i32,
             docker: self.image.as_ref().map(Image::message),

@@ -17,6 +17,7 @@ impl Task {
         if port_count > 0 {
             quantities.insert("ports".to_owned(), v1::value::Scalar { value: port_count as f64 });
         }
+
         scheduler::Demand {
             quantities,
             ports,

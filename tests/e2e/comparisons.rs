@@ -49,6 +49,7 @@ fn redis_saves_its_data_without_cap_kill() {
         stream.write_all(b"INCR starts\r\n").ok()?;
         BufReader::new(stream).lines().next()?.ok()?.strip_prefix(':')?.parse::<u32>().ok()
     };
+
     let result = compare("redis", |engine| {
         [(); 2].map(|()| {
             let server = engine.start(&["volume=data:/data", "cap-drop=KILL"]);

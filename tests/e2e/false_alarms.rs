@@ -46,6 +46,7 @@ fn agent_upgrade_starts_no_spare_even_with_blocked_port() -> Result<()> {
     Site::with(SiteOptions::default(), |site| {
         let open = site.agents[0];
         let blocked = site.agents[1];
+
         // The master learns of a firewall when the agent registers.
         site.machine(blocked).drop_incoming(&["tcp dport 5051"])?;
         restart(site, blocked, Duration::ZERO)?;
@@ -54,6 +55,7 @@ fn agent_upgrade_starts_no_spare_even_with_blocked_port() -> Result<()> {
             ensure!(report.contains("5051"), "{report}");
             Ok(())
         })?;
+
         check_harmless(site, |site| {
             restart(site, open, PAUSE / 2)?;
             restart(site, blocked, PAUSE / 2)
@@ -90,6 +92,7 @@ fn repeated_partitions_add_one_spare_and_run_nothing_else_twice() -> Result<()> 
         site.run("app create single -- sleep 1000")?;
         site.run("app create store --instances 3 --persistent-volume data:16M -- sleep 1000")?;
         site.run("job create batch --completions 3 --parallelism 3 -- sleep 1000")?;
+
         let (agent, originals) = retry("an agent with a task of each kind", || {
             let originals = site.inits();
             let mut agents = site.agents.iter().map(|agent| site.machine(*agent));
@@ -110,6 +113,7 @@ fn repeated_partitions_add_one_spare_and_run_nothing_else_twice() -> Result<()> 
             agent.reconnect()?;
             site.wait_for_states(&["ready"; 4])?;
         }
+
         site.wait_for_states(&["ready"; 3])?;
         let running = site.inits();
         ensure!(running == originals, "{running:#?} run instead of {originals:#?}");

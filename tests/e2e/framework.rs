@@ -112,6 +112,7 @@ impl Probe {
                 self.handle_event(event).await;
             }
         };
+
         if tokio::time::timeout(scaled_timeout(TIMEOUT_S), run).await.is_err() {
             panic!(
                 "waited {} s for {description}; updates: {:#?}",
@@ -133,6 +134,7 @@ impl Probe {
                 }
             }
         };
+
         let result = tokio::time::timeout(scaled_timeout(TIMEOUT_S), run).await;
         let waited = scaled_timeout(TIMEOUT_S).as_secs();
         let updates = &self.updates;
@@ -196,6 +198,7 @@ impl Probe {
                 self.accept(offer).await;
                 continue;
             }
+
             let mut capacity = OfferCapacity::of(offer);
             let mut placed: Vec<_> =
                 self.waiting.iter().map_while(|task| capacity.fit(task)).collect();
@@ -204,6 +207,7 @@ impl Probe {
                 task.max_completion_time =
                     self.completion_limits.get(&task.task_id.value).map(duration);
             }
+
             self.has_declined |= placed.is_empty();
             match self.calls.launch(offer, placed).await {
                 Ok(()) => {}
@@ -285,6 +289,7 @@ pub(crate) async fn until_both_run(first: (&mut Probe, &str), second: (&mut Prob
         };
         probe.until("both tasks to run", both_running).await;
     }
+
     let first_runs = Cell::new(false);
     let second_runs = Cell::new(false);
     tokio::select! {

@@ -43,6 +43,7 @@ pub fn assert_key_is_private(master: &Machine) -> Result<()> {
         let (_, key) = stored.split_once("BEGIN PRIVATE KEY").context("found no key")?;
         Ok(key.split("\\n").nth(2).context("the key is too short")?.to_owned())
     })?;
+
     let backup = master.directory().join("backup").display().to_string();
     master.run(&["log", "backup", &backup])?;
     let mut grep = Command::new("grep");
@@ -93,9 +94,11 @@ fn developer_renews_certificate_in_secret_without_restart() -> Result<()> {
     let store = |value: &str| ann.run_with_input(&words("secret set tls"), value);
     let visit =
         |site: &HttpsSite| ann.host().run(|| site.request(&first.https_address(), "GET", "/"));
+
     create_app(&ann)?;
     let add_route = format!("{ADD_ROUTE} --certificate tls --wait");
     assert_contains(&ann.error_of(&words(&add_route))?, "has no secret 'tls'");
+
     let old = HttpsSite::generate(HOST)?;
     store(old.pem())?;
     ann.run(&words(&add_route))?;

@@ -97,6 +97,7 @@ fn evicted_run_fails_although_its_command_exits_cleanly() {
         script,
     ]);
     wait_for_text(&mut cluster, "logs batch", "ready");
+
     mezzo(&cluster, "run --cpus 4 -- true");
     let output = batch.expect("mezzo should start").wait_with_output().expect("mezzo should end");
     assert!(!output.status.success(), "{output:?}");

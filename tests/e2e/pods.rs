@@ -58,6 +58,7 @@ async fn tasks_share_network_and_volumes_across_restarts() {
         Cluster::start(Options { agent_flags, root_submissions: false, ..Options::default() })
             .unwrap();
     let mut probe = Probe::connect(&cluster).await;
+
     let pod = Pod::new("web").publish(Port::tcp(80).on_host(31080));
     let health = HealthCheck::http(80, "/")
         .delay(Duration::ZERO)
@@ -68,6 +69,7 @@ async fn tasks_share_network_and_volumes_across_restarts() {
         .volume(Volume::pod("files", "/srv").read_only())
         .health_check(health)
         .shell("exec httpd -f -h /srv");
+
     probe.launch_pod(
         pod.clone().task(server).task(member("writer", "printf hello >shared/index.html")),
     );
@@ -82,10 +84,12 @@ async fn tasks_share_network_and_volumes_across_restarts() {
     cluster.start_agent().unwrap();
     // Skip the offers of the previous master.
     while !matches!(probe.events.next().await.unwrap(), Event::Subscribed { .. }) {}
+
     probe.launch_pod(
         pod.task(member("client", "busybox wget -qO- 127.0.0.1 | cmp shared/index.html")),
     );
     let client = ends_as(&mut probe, "client", TaskFinished).await;
+
     mezzo(&cluster, &["kill", "server"]);
     let server = ends_as(&mut probe, "server", TaskKilled).await;
     let [client, server] =
@@ -101,6 +105,7 @@ async fn exceeded_memory_limit_ends_only_the_group_of_the_task() {
     let mut probe = Probe::connect(&cluster).await;
     probe.launch_pod(Pod::new("p").task(member("server", "exec sleep 1000").mem(512.0)));
     probe.until_running("server").await;
+
     let sidecar = member("sidecar", "trap 'exit 7' TERM; touch shared/trapped; sleep 1000 & wait")
         .check(Check::shell("touch shared/checked").delay(Duration::ZERO))
         .kill_grace(Duration::from_secs(600));
@@ -109,6 +114,7 @@ async fn exceeded_memory_limit_ends_only_the_group_of_the_task() {
     let hog =
         "until ls shared/trapped shared/checked; do sleep 0.1; done; head -c 200M /dev/zero | tail";
     probe.launch_pod(Pod::new("p").task(sidecar).task(member("hog", hog)));
+
     assert_eq!(
         ends_as(&mut probe, "hog", TaskFailed).await.reason(),
         Reason::ContainerLimitationMemory
@@ -120,9 +126,11 @@ async fn exceeded_memory_limit_ends_only_the_group_of_the_task() {
     wait("the explanation", || {
         mezzo(&cluster, &["explain", "pod", "p"]).ends_with(cause).then_some(())
     });
+
     probe.launch_pod(Pod::new("p").task(member("later", "test -e shared/trapped")));
     ends_as(&mut probe, "later", TaskFinished).await;
     assert_eq!(probe.updates["server"].last().unwrap().state(), TaskState::TaskRunning);
+
     probe
         .calls
         .shutdown_executor(sidecar.agent_id.unwrap(), sidecar.executor_id.unwrap())
@@ -139,14 +147,17 @@ async fn persistent_volume_is_shared_and_outlives_the_pod() {
     let data = volume(disk.clone(), "data", "files");
     let mut probe = Probe::connect_in_role(&cluster, "db").await;
     probe.apply([operation::reserve([disk]), operation::create([data.clone()])]);
+
     let check =
         Check::shell("exit $(cat shared/code)").delay(Duration::ZERO).interval(CHECK_INTERVAL);
     let first = Pod::new("first").resource(data.clone());
     probe.launch_pod(first.clone().task(member("server", "exec sleep 1000").check(check)));
     probe.until_running("server").await;
+
     probe.launch_pod(first.task(member("hook", "echo 10 >shared/code")));
     let exit_code = |status: &TaskStatus| status.check_status?.command?.exit_code;
     until_status(&mut probe, "server", |status| exit_code(status) == Some(10)).await;
+
     mezzo(&cluster, &["kill", "server"]);
     probe.launch_pod(
         Pod::new("second").resource(data).task(member("reader", "grep 10 shared/code")),
@@ -194,11 +205,13 @@ async fn command_line_and_web_interface_show_each_task_of_a_pod() {
     let script = "touch $MESOS_TASK_ID.txt; echo $MESOS_TASK_ID; exec sleep 1000";
     probe.launch(task("alone").shell(script));
     probe.launch_pod(Pod::new("pair").task(member("left", script)).task(member("right", script)));
+
     for id in ["alone", "left", "right"] {
         probe.until_running(id).await;
         wait("the log", || (mezzo(&cluster, &["logs", id]) == id).then_some(()));
         assert!(mezzo(&cluster, &["fs", id]).contains(&format!("{id}.txt")));
     }
+
     mezzo(&cluster, &["exec", "left", "--", "sh", "-c", "echo left > shared/file"]);
     assert_eq!(mezzo(&cluster, &["cp", "right:shared/file", "-"]), "left");
     assert!(mezzo(&cluster, &["stats", "left"]).contains("left"));

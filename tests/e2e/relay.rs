@@ -40,6 +40,7 @@ impl Secured {
         let [ca, certificate, key] = certificates.flags_for("master");
         let known = keys.flag("credentials", "known");
         let issuers = keys.flag("jwt-keys", "issuers");
+
         let mut masters = Masters::prepare(count).expect("the masters should be set up");
         masters.set_flags(
             &[&[&*ca, &certificate, &key, &known, &issuers, ACLS, "--root-submissions"], flags]

@@ -45,6 +45,7 @@ fn five_commands_build_a_cluster_that_runs_the_app_of_a_developer() -> Result<()
     let mut cluster = JoinedCluster::init(&[])?;
     let instructions = cluster.instructions.clone();
     let [agent, second, third, _] = printed_commands(&instructions)?;
+
     let mut machines = Vec::new();
     for command in [&second, &third, &agent, &agent] {
         let mut machine = cluster.machine()?;
@@ -63,12 +64,14 @@ fn five_commands_build_a_cluster_that_runs_the_app_of_a_developer() -> Result<()
     for master in [&cluster.first, &machines[0], &machines[1]] {
         master.wait_for_user("ann")?;
     }
+
     let mut app = words("web --instances 2 --route web.example.org --wait -- sh -c");
     app.push("exec python3 -m http.server $PORT0");
     let deploy = |verb: &str| laptop.run(&[&["app", verb], &app[..]].concat());
     // During an election, `create` may fail whether or not it has created the app.
     retry("the app", || deploy("create").or_else(|error| deploy("update").context(error)))?;
     wait_for(&cluster.first, "ps", 2, "RUNNING")?;
+
     let router = machines[1].router_address();
     eventually("the route", || {
         let reply = laptop.host().run(|| http_request(&router, "web.example.org", "GET", "/", ""));
@@ -100,6 +103,7 @@ fn cluster_restarts_without_the_master_that_its_tokens_name() -> Result<()> {
             fs::read_to_string(&list).ok().filter(|list| list.split(',').count() == 3)
         })?;
     }
+
     cluster.first.run(&words("run --detach -- sleep 1000"))?;
     wait_for(&cluster.first, "ps", 1, "RUNNING")?;
     // Both followers must have stored the entries that made them voters.
@@ -124,6 +128,7 @@ fn interrupted_join_is_repeated_with_a_token_that_works_once() -> Result<()> {
     let mut cluster = JoinedCluster::init(&[])?;
     let mut machine = cluster.machine()?;
     let join = format!("cluster join {}", cluster.token(&["master"])?);
+
     // A directory in the place of a file ends the join at that step.
     for file in ["master/ca.pem", "services/cert.pem", "marathon.env"] {
         let obstacle = machine.config_dir().join(file);
@@ -131,9 +136,11 @@ fn interrupted_join_is_repeated_with_a_token_that_works_once() -> Result<()> {
         assert_refused(&machine, &format!("{join} --foreground"), file);
         fs::remove_dir(obstacle)?;
     }
+
     let port = machine.host().run(|| std::net::TcpListener::bind((machine.ip(), 8080)))?;
     assert_refused(&machine, &format!("{join} --foreground"), "the app scheduler failed");
     drop(port);
+
     machine.start(&words(&join))?;
     wait_for(&machine, "masters", 1, "following")?;
     assert_eq!(eventually("a leader", || machine.rows(&["masters"]).ok())?.len(), 2);
@@ -154,10 +161,12 @@ fn single_machine_serves_tasks_services_and_the_web_interface() -> Result<()> {
     admin.run(&printed_commands::<4>(&cluster.instructions)?[3])?;
     let developer = cluster.add_user("ann", &["--role", "shop"])?;
     wait_for(&admin, "agents", 1, "active")?;
+
     for client in [&cluster.first, &admin, &developer] {
         assert_eq!(client.run(&words("run -- id -un"))?, "nobody\n");
         assert!(client.run(&["ui", "--direct"])?.contains(":6060/ui/#ticket="));
     }
+
     admin.run(&words("app create nap --wait -- sleep 1000"))?;
     let flags = words("--profile dev --set runtime=host --set servers=1 --wait");
     admin.run(&[&["service", "create", EXAMPLE_PACKAGE], &flags[..]].concat())?;
@@ -180,6 +189,7 @@ fn repeated_init_keeps_the_cluster_and_refuses_conflicts() -> Result<()> {
     let foreign = JoinedCluster::init(&[])?.token(&["master"])?;
     let first = &mut cluster.first;
     let tokens = first.rows(&words("cluster token ls"))?;
+
     assert_refused(first, "cluster init --foreground", "stop that command first");
     first.stop()?;
     assert_refused(first, "cluster init --foreground --hostname m1", "already a master");
@@ -203,6 +213,7 @@ fn daemons_end_with_a_killed_supervisor_and_tasks_survive() -> Result<()> {
     wait_for(&machine, "agents", 1, "active")?;
     machine.run(&words("run --detach --name nap -- sleep 1000"))?;
     wait_for(&machine, "ps", 1, "RUNNING")?;
+
     let daemons = ["master", "agent", "router", "app-scheduler", "service-scheduler"]
         .map(|name| machine.pid(name).unwrap());
     machine.signal(Signal::SIGKILL)?;
@@ -214,6 +225,7 @@ fn daemons_end_with_a_killed_supervisor_and_tasks_survive() -> Result<()> {
             (status.contains("State:\tZ") && status.contains("Threads:\t1\n")).then_some(())
         })?;
     }
+
     machine.kill();
     machine.start(&["cluster", "init"])?;
     eventually("the task", || machine.run(&words("exec nap true")).ok()).map(drop)

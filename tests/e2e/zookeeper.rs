@@ -102,6 +102,7 @@ async fn wait_for_leader(detector: &Detector, number: u8) {
         if found.as_ref().is_ok_and(|found| found[0] == expected) {
             return;
         }
+
         let current = found.ok().and_then(|found| found.into_iter().next());
         let leader_change = detector.leader_other_than(current.as_ref());
         if tokio::time::timeout_at(deadline, leader_change).await.is_err() {

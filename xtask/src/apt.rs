@@ -43,6 +43,7 @@ pub fn install(required: &[Package], optional: &[Package]) -> Result<()> {
     if missing.is_empty() {
         return Ok(());
     }
+
     for package in &missing {
         println!("missing: {} ({})", package.name, package.purpose);
     }
@@ -56,6 +57,7 @@ pub fn install(required: &[Package], optional: &[Package]) -> Result<()> {
         println!("Continuing without the missing packages. To install them, {advice}");
         return Ok(());
     }
+
     // The package lists may be outdated, and a fresh image often has no lists. One broken source
     // must not stop the installation from the other sources.
     if let Err(error) = apt_get(&["update"]) {
@@ -65,6 +67,7 @@ pub fn install(required: &[Package], optional: &[Package]) -> Result<()> {
     if let Err(error) = apt_get(&arguments) {
         bail!("{error:#}; fix the cause above and try again, or {advice}");
     }
+
     if let Some(package) = missing.iter().find(|package| !package.is_present()) {
         bail!(
             "installed {0}, but its files are missing; run `apt-get reinstall {0}`",
@@ -96,6 +99,7 @@ fn apt_get(arguments: &[&str]) -> Result<()> {
         sudo.args(["--non-interactive", "env"]);
         sudo
     };
+
     command.args(["DEBIAN_FRONTEND=noninteractive", "NEEDRESTART_SUSPEND=1", "apt-get", "--quiet"]);
     // Another installation may hold apt's lock.
     command.args(["-o", "DPkg::Lock::Timeout=600"]);
@@ -116,6 +120,7 @@ pub fn find_or_unpack(program: &str, package: &str) -> Result<PathBuf> {
     if let Some(path) = host::find(program) {
         return Ok(path);
     }
+
     let directory = cargo::binaries()?.join(package);
     let path = directory.join("usr/bin").join(program);
     if !path.exists() {
@@ -132,6 +137,7 @@ pub fn find_or_unpack(program: &str, package: &str) -> Result<PathBuf> {
             format!("cannot unpack {package}; run `apt-get update`, or put {program} on the PATH")
         })?;
     }
+
     if !path.exists() {
         bail!("the package {package} lacks {program}; put {program} on the PATH");
     }

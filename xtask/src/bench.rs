@@ -62,6 +62,7 @@ pub fn run(options: &Options) -> Result<()> {
     } else {
         host::prepare(&[EXAMPLES, IMAGES, PODMAN, LIBMESOS, BENCHMARKS])?;
     }
+
     let profile = if *release { RELEASE_PROFILE } else { DEFAULT_PROFILE };
     let arguments = ["build", "--locked", "--profile", profile];
     let mut build =
@@ -81,9 +82,11 @@ pub fn run(options: &Options) -> Result<()> {
         None => benches.args(quick.then_some("--quick")).args(names),
     };
     benches.env("MEZZO_BENCH_PROFILE", profile).stdout(Stdio::piped());
+
     let program_path = program.display();
     let mut child = benches.spawn().with_context(|| format!("cannot start {program_path}"))?;
     let output = child.stdout.take().context("the stdout of the benchmarks is not piped")?;
+
     let mut results = Vec::new();
     for line in BufReader::new(output).lines() {
         let line = line.context("cannot read the benchmark output")?;
@@ -94,6 +97,7 @@ pub fn run(options: &Options) -> Result<()> {
         results.push(result);
     }
     let status = child.wait().context("cannot wait for the benchmarks")?;
+
     // Keep the results so far, even if a later benchmark failed.
     if let Some(file) = json {
         write(file, &json_lines(&results))?;
@@ -118,6 +122,7 @@ fn store_results(new: Vec<Value>) -> Result<()> {
     let old: Result<Vec<Value>, _> =
         serde_json::Deserializer::from_str(&before).into_iter().collect();
     let old = old.with_context(|| format!("{RESULTS_FILE} contains invalid JSON"))?;
+
     let results = latest(old.into_iter().chain(new));
     write(&file, &json_lines(&results))?;
     write(&cargo::root().join(PAGE), &page(results.iter()))
@@ -169,6 +174,7 @@ fn page<'a>(results: impl Iterator<Item = &'a Value>) -> String {
          | Bench | Value | Unit | Goal | Met | Baseline | Ratio | Profile | Class | Load | Note |\n\
          |---|---:|---|---|---|---:|---:|---|---|---:|---|\n",
     );
+
     for result in results {
         let columns = [
             "name", "value", "unit", "goal", "met", "baseline", "ratio", "profile", "class",
@@ -221,6 +227,7 @@ mod tests {
             "met": true, "baseline": 1, "ratio": null, "class": "FIFO", "load": 0.5,
             "note": "p50 | idle", "profile": "release",
         });
+
         let page = page([&result].into_iter());
         let last = page.lines().last().unwrap();
         assert_eq!(

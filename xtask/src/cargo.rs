@@ -27,12 +27,14 @@ pub fn command<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Command {
 pub fn in_workspace(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
     command.current_dir(root());
+
     let mut path = vec![host::search_path()];
     let node = prebuilt::node_directory().join("bin");
     if node.exists() {
         path.insert(0, node.into_os_string());
     }
     command.env("PATH", path.join(OsStr::new(":")));
+
     // Remove two kinds of variables that the outer `cargo run` has set. The first kind describes
     // the xtask crate. Some build scripts, such as ring's, read these variables. A plain
     // `cargo build` does not set them, so alternating between it and xtask would rerun those

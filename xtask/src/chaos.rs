@@ -34,6 +34,7 @@ impl Options {
         let limit_s = BASE_LIMIT_S + LIMIT_PER_FAULT_S * u64::from(count.unwrap_or(0));
         let mut command = std::process::Command::new("timeout");
         command.args(["--foreground", &limit_s.to_string()]).arg(program);
+
         command.args(count.map(|count| format!("{count_flag}={count}")));
         if let Some(seed) = self.seed {
             command.args(["--seed", &seed.to_string()]);
@@ -44,6 +45,7 @@ impl Options {
         if let Some(keep) = &self.keep {
             command.arg("--keep").arg(keep);
         }
+
         cargo::run(command)
     }
 }

@@ -97,6 +97,7 @@ pub fn run(options: &Options) -> Result<()> {
         None => true,
     });
     preflight.announce()?;
+
     let mode = Mode::detect()?;
     let binaries = match &options.binaries {
         Some(directory) => std::path::absolute(directory)?,
@@ -108,6 +109,7 @@ pub fn run(options: &Options) -> Result<()> {
     if outcome.is_err() {
         cluster.print_logs();
     }
+
     println!("cleaning up");
     let cleanup_result = cluster.clean_up();
     preflight.print();
@@ -145,6 +147,7 @@ fn run_scenarios(cluster: &mut Cluster, scenarios: &[Scenario]) -> Result<()> {
         // shown as failed.
         cluster.check_interrupted()?;
     }
+
     print_table(&results);
     let failed = results.iter().filter(|result| result.outcome.is_err()).count();
     if failed > 0 {

@@ -170,6 +170,7 @@ const OWNED_RECORDS: &[(&str, &str)] = &[
 pub fn run() -> Result<()> {
     let metadata = Metadata::read()?;
     let workspace = Workspace::read(&metadata)?;
+
     let mut violations = workspace.violations();
     violations.extend(features::violations()?);
     violations.extend(test_features::violations(&metadata)?);
@@ -183,12 +184,14 @@ pub fn run() -> Result<()> {
             format!("{path}: `{record}::{field}` is visible to other parts; add a method instead")
         }));
     }
+
     if !violations.is_empty() {
         bail!(
             "the dependency rules of ARCHITECTURE.md are violated:\n  {}",
             violations.join("\n  ")
         );
     }
+
     let pure_count = workspace.transitive.len();
     println!(
         "the dependency rules hold: {} crates, {pure_count} of them pure",
@@ -248,6 +251,7 @@ impl Workspace {
                 ));
             }
         }
+
         for (name, member) in &self.members {
             for dependency in &member.dependencies {
                 violations.extend(self.violation(name, dependency));
@@ -269,6 +273,7 @@ impl Workspace {
         {
             return Some(format!("{name} is not part of the {other}, but depends on {dependency}"));
         }
+
         if name == "xtask" && self.members.contains_key(dependency) {
             return Some(format!(
                 "xtask must not depend on product crates, but depends on {dependency}"
@@ -287,6 +292,7 @@ impl Workspace {
                 "{name} must not depend on {dependency}; see AGENT_LAYERS in xtask/src/dependency_rules.rs"
             ));
         }
+
         let owner = ONE_IMPORTER.iter().find(|(reserved, _)| *reserved == dependency)?.1;
         if name == owner || OTHER_IMPORTERS.contains(&(dependency, name)) {
             return None;
@@ -380,6 +386,7 @@ mod tests {
             ("xtask", "mezzo-types", "must not depend on product crates"),
             ("mezzo", "mezzo-agent-simulated", "is a standalone tool"),
         ];
+
         for (name, dependency, expected) in cases {
             let broken = workspace(&[(name, &[dependency]), ("mezzo-types", &[])]);
             let broken = match *name {

@@ -75,6 +75,7 @@ pub fn run(options: &Options) -> Result<()> {
         let licenses = release.write(&format!("{name}-licenses.txt"), &licenses::windows()?)?;
         archives::zip(&release, &name, &program, &licenses)?;
     }
+
     if wants(Format::Deb) || wants(Format::Tar) {
         build_linux(&options.profile)?;
         let name = format!("mezzo-{VERSION}-linux-{}", std::env::consts::ARCH);
@@ -86,6 +87,7 @@ pub fn run(options: &Options) -> Result<()> {
             archives::tar(&release, &name, &licenses)?;
         }
     }
+
     release.write_checksums()
 }
 
@@ -141,6 +143,7 @@ impl Release {
             }
         }
         names.sort_unstable();
+
         let mut sums = String::new();
         for name in names {
             let path = self.output.join(&name);

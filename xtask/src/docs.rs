@@ -54,6 +54,7 @@ pub fn run(options: &Options) -> Result<()> {
     if runs_samples {
         apt::install(&[EXAMPLES, IMAGES, GUIDES].concat(), &[])?;
     }
+
     if let Some(binaries) = &options.binaries {
         return build(&std::path::absolute(binaries)?, runs_samples);
     }
@@ -88,6 +89,7 @@ fn build(binaries: &Path, runs_samples: bool) -> Result<()> {
         let appendix = generated.get(*page).map_or("", String::as_str);
         write(&directory.join("src").join(page), read_source(page)? + appendix)?;
     }
+
     let mut mdbook = Command::new(prebuilt::MDBOOK.install()?);
     mdbook.arg("build").arg(&directory);
     cargo::run(mdbook)?;
@@ -119,8 +121,10 @@ fn generate(
         agent.table()
     );
     check_alerts(&read_source("docs/operations/alerts.md")?, &metrics)?;
+
     let commands = reference::commands(&binaries.join("mezzo"), &[])?;
     command_lines::check(&commands, listed)?;
+
     let pages = [
         ("commands", commands),
         ("calls", reference::calls()?),
@@ -128,6 +132,7 @@ fn generate(
         ("permissions", reference::permissions()?),
         ("metrics", metrics),
     ];
+
     if runs_samples {
         let scrapes =
             tutorial::run(binaries).context("the commands in docs/get-started.md failed")?;
@@ -139,6 +144,7 @@ fn generate(
             .with_context(|| format!("the exported metrics do not match the file {AGENT}"))?;
         samples::run(binaries)?;
     }
+
     let path = |name| PathBuf::from(format!("docs/reference/{name}.md"));
     Ok(pages.into_iter().map(|(name, text)| (path(name), text)).collect())
 }

@@ -61,6 +61,7 @@ pub fn check(report: &mut Report) -> Result<()> {
     let toolchain = Toolchain::prepare()?;
     let object = compile(&toolchain)?;
     let built = Manifest::new(&object, &sources_digest()?, &toolchain);
+
     if built.same_tools(&committed) {
         if built.object != committed.object {
             bail!(
@@ -74,6 +75,7 @@ pub fn check(report: &mut Report) -> Result<()> {
         println!("the committed object matches a fresh build");
         return Ok(());
     }
+
     println!(
         "this build used {}, the committed object used {}; the tools differ, so the object is tested instead of \
          compared",
@@ -157,6 +159,7 @@ fn flags(toolchain: &Toolchain) -> Result<OsString> {
         flag.push(to);
         flags.push(flag);
     };
+
     remap(&toolchain.library, "/rust");
     if let Ok(canonical_path) = toolchain.library.canonicalize() {
         remap(&canonical_path, "/rust");
@@ -168,6 +171,7 @@ fn flags(toolchain: &Toolchain) -> Result<OsString> {
     // Remap the target directory separately, because `CARGO_TARGET_DIR` may be outside the
     // repository.
     remap(&cargo::target()?, "/mezzo/target");
+
     Ok(flags.join(&OsString::from("\u{1f}")))
 }
 
@@ -180,6 +184,7 @@ fn registries() -> Result<Vec<PathBuf>> {
                 .join(".cargo")
         }
     };
+
     let sources = home.join("registry/src");
     let entries =
         std::fs::read_dir(&sources).with_context(|| format!("cannot list {sources:?}"))?;

@@ -28,6 +28,7 @@ pub fn prepare() -> Result<()> {
         // again.
         return Ok(());
     }
+
     let mut variables = Vec::new();
     if !is_compiled && let Some(library) = prebuilt::rocksdb()? {
         variables.push(("ROCKSDB_LIB_DIR", library.join("lib")));
@@ -39,10 +40,12 @@ pub fn prepare() -> Result<()> {
     if cfg!(target_arch = "x86_64") && jemalloc.exists() {
         variables.push(("JEMALLOC_OVERRIDE", jemalloc));
     }
+
     let text = file_text(&variables);
     if std::fs::read_to_string(&file).is_ok_and(|current| current == text) {
         return Ok(());
     }
+
     // Write a temporary file and rename it, so that a concurrent cargo never reads a partial file.
     let temporary = file.with_extension("new");
     std::fs::create_dir_all(cargo::root().join("target"))

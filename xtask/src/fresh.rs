@@ -40,6 +40,7 @@ pub fn run() -> Result<()> {
     let lock =
         File::create(directory.with_extension("lock")).context("cannot create fresh.lock")?;
     lock.try_lock().context("the suite fresh is already running; wait for its end")?;
+
     let marker = |step: &str| directory.join(format!("{step}.passed"));
     let can_resume = marker(CREATE).exists() && !marker(LAST_STEP).exists();
     if directory.exists() && !can_resume {
@@ -48,12 +49,14 @@ pub fn run() -> Result<()> {
         std::fs::remove_dir_all(&directory)
             .with_context(|| format!("cannot remove {}", directory.display()))?;
     }
+
     let mut steps = Steps::default();
     for step in STEPS {
         if let Ok(commit) = std::fs::read_to_string(marker(step)) {
             println!("{step} has passed in an earlier run, on commit {}", commit.trim());
             continue;
         }
+
         let has_passed = steps.run(step, || {
             let mut describe = cargo::in_workspace("git");
             describe.args(["rev-parse", "--short", "HEAD"]);

@@ -30,6 +30,7 @@ pub struct Options {
 /// When building fails, or the harness finds a violation.
 pub fn run(options: &Options) -> Result<()> {
     host::prepare_to_test(&[])?;
+
     // Both builds include `mezzo-tests-kills`, which turns on the cargo feature for fault points in
     // the daemons.
     let binaries = if options.release {
@@ -41,5 +42,6 @@ pub fn run(options: &Options) -> Result<()> {
         cargo::build_all(Cache::Incremental)?;
         cargo::binaries()?
     };
+
     options.chaos.run(&binaries.join("mezzo-kills"), "--kills", Some(options.kills))
 }

@@ -41,6 +41,7 @@ pub fn rocksdb() -> Result<Option<PathBuf>> {
     let version = library_version(&lock).with_context(|| {
         format!("cannot find the RocksDB version in the entry of {CRATE} in Cargo.lock")
     })?;
+
     let name = format!("rocksdb-{version}");
     let directory = library_parent().join(&name);
     // Another path would make Cargo compile most crates again when a user takes over root's build.
@@ -49,6 +50,7 @@ pub fn rocksdb() -> Result<Option<PathBuf>> {
             return Ok(Some(installed));
         }
     }
+
     let Some(manager) = manager() else {
         return Ok(None);
     };
@@ -109,6 +111,7 @@ impl Tool {
                 install.env("CARGO_PROFILE_DEV_DEBUG", "false").env("CARGO_INCREMENTAL", "0");
                 cargo::run(install)?;
             }
+
             std::fs::rename(&staged, &directory)
                 .with_context(|| format!("cannot move {name} out of its staging directory"))?;
         }
@@ -169,16 +172,19 @@ pub fn rustc_with_sources(parent: &Path) -> Result<PathBuf> {
     let version = ask("--version")?;
     let version = version.split(' ').nth(1).context("rustc printed no version")?;
     let directory = parent.join(format!("rust-{version}"));
+
     if !directory.exists() {
         std::fs::create_dir_all(parent)?;
         let staging = tempfile::tempdir_in(parent)?;
         let staged = staging.path().join("installed");
         let manager = manager().context("cannot download Rust's sources; install micromamba")?;
         create_environment(manager, &staged, &[&format!("rust-src={version}")])?;
+
         let mut copy = Command::new("cp");
         copy.current_dir(ask("--print=sysroot")?.trim());
         copy.args(["-RL", "--remove-destination", "bin", "lib"]).arg(&staged);
         cargo::run(copy)?;
+
         std::fs::rename(&staged, &directory)
             .context("cannot move rustc out of its staging directory")?;
     }
@@ -233,6 +239,7 @@ fn install_rocksdb(manager: &str, version: &str, directory: &Path) -> Result<()>
     // package manager's cache.
     patch.arg("--output").arg(&renamed).arg(&library);
     cargo::run(patch)?;
+
     std::fs::rename(&renamed, &library).context("cannot replace the library")?;
     std::fs::rename(&staged, directory).context("cannot move RocksDB out of its staging directory")
 }

@@ -36,6 +36,7 @@ pub fn push_busybox(directory: &Path, image: &str) -> Result<()> {
     let mut build = Command::new(cargo::root().join("tests/harness/src/busybox_image.sh"));
     build.args([&layout, "echo hello >greeting", "--config.cmd=sh"]);
     cargo::read(build)?;
+
     let mut copy = Command::new("skopeo");
     copy.args([
         "--insecure-policy",

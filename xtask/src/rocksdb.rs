@@ -80,6 +80,7 @@ mod tests {
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             File::create(path).unwrap().set_modified(modified).unwrap();
         }
+
         assert_eq!(count_objects(target.path(), start), 1);
     }
 }

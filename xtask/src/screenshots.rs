@@ -60,6 +60,7 @@ pub fn run(options: &Options) -> Result<()> {
 fn start(cluster: &mut Cluster) -> Result<()> {
     resolve_hostnames(cluster).context("cannot give the agents host names")?;
     cluster.start_master(&["--cluster", "production", "--domain", "eu-west/eu-west-a"])?;
+
     // The agents share this machine, so each agent gets its own range of ports.
     for ((hostname, zone, cpus), port) in AGENTS.into_iter().zip((31_000..).step_by(100)) {
         let mem = cpus * 4096;

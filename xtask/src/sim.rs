@@ -13,6 +13,7 @@ pub fn run(tier: u64, seed: u64, count: u64, steps: Option<u64>, trace: bool) ->
     let arguments =
         ["build", "--quiet", "--profile=test", "--workspace", "--bin=mezzo-sim", "--locked"];
     cargo::run(cargo::command(arguments))?;
+
     let mut program = Command::new(cargo::binaries()?.join("mezzo-sim"));
     program
         .arg("--tier")

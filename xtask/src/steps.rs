@@ -36,6 +36,7 @@ impl Steps {
             let mark = if outcome.is_ok() { "ok    " } else { "FAILED" };
             println!("{mark}  {seconds:>8.1} s  {name}");
         }
+
         let failed = self.results.iter().filter_map(|(name, _, outcome)| {
             let error = outcome.as_ref().err()?;
             Some(format!("{name}: {error:#}"))

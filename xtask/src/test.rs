@@ -75,6 +75,7 @@ pub fn run(options: &Options) -> Result<()> {
         preflight.announce()?;
         session.run_default_tests(&scope, &selection);
     }
+
     let suites = if options.full { Suite::value_variants() } else { &options.suites };
     for suite in suites {
         session.run_suite(*suite);

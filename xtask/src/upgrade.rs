@@ -22,11 +22,13 @@ pub fn prepare() -> Result<()> {
     if host::succeeds(&cache.join("mezzo").to_string_lossy(), &["--version"]) {
         return Ok(());
     }
+
     // Below the root, Cargo also reads this checkout's configuration, which names the prebuilt
     // libraries.
     let sources = cargo::root().join("target").join(COMMIT);
     extract(&sources)?;
     build(&sources)?;
+
     fs::create_dir_all(&cache).with_context(|| format!("cannot create {}", cache.display()))?;
     // `mezzo` comes last, because it marks the cache as complete.
     for program in ["mezzo-launcher", "mezzo"] {

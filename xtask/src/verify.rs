@@ -23,6 +23,7 @@ pub fn run() -> Result<()> {
     let can_lint_scripts = preflight.allows("actionlint and ShellCheck", Requirement::Conda);
     preflight.announce()?;
     host::prepare(&[])?;
+
     let mut steps = Steps::default();
     steps.run("format", || {
         cargo::run(cargo::command(["fmt", "--all", "--check"]))?;
@@ -47,6 +48,7 @@ pub fn run() -> Result<()> {
         if pages.exists() {
             std::fs::remove_dir_all(pages)?;
         }
+
         let mut doc = cargo::command(["doc", "--workspace", "--no-deps", "--quiet"]);
         // With `--examples`, cargo selects the same features as for the lints, and reuses their
         // checked dependencies.
@@ -54,6 +56,7 @@ pub fn run() -> Result<()> {
         doc.env("RUSTDOCFLAGS", "-D warnings");
         cargo::run(doc)
     });
+
     preflight.print();
     steps.finish()
 }

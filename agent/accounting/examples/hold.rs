@@ -22,6 +22,7 @@ fn hold() -> Result<(), Box<dyn Error>> {
     let [root, pins, range] = arguments.as_slice() else {
         return Err("usage: hold ROOT PINS FIRST-LAST".into());
     };
+
     let (first, last) = range
         .split_once('-')
         .ok_or("invalid port range: use FIRST-LAST, for example 31000-32000")?;
@@ -29,6 +30,7 @@ fn hold() -> Result<(), Box<dyn Error>> {
     let ports =
         PortRule { policy: PortPolicy::Enforce, ephemeral: false, ranges, own_network: false };
     let grant = Grant { ports, ..Grant::default() };
+
     let mut running = Vec::new();
     for entry in std::fs::read_dir(root)? {
         let path = entry?.path();
@@ -36,8 +38,10 @@ fn hold() -> Result<(), Box<dyn Error>> {
             running.push((TaskId::of(&path)?, grant.clone()));
         }
     }
+
     let accounting = Accounting::open(&Options::new(root, pins), &running)?;
     println!("{:?} {:?}", accounting.state().reuse, accounting.state().warnings());
+
     let mut events = accounting.events()?;
     loop {
         events.wait(Duration::from_secs(3600))?;

@@ -103,6 +103,7 @@ impl Accounting {
         let second_root = options.second_root.as_deref().map(Root::open).transpose()?;
         let roots = Vec::from_iter([&root].into_iter().chain(&second_root));
         let pins = Pins::open(&options.pins)?;
+
         let previous = provenance::read(&pins);
         let complete = previous == Some(provenance::record(&root, Some(&options.object)))
             && PROGRAMS.iter().all(|program| {
@@ -112,6 +113,7 @@ impl Accounting {
         if complete {
             return Self::reuse(options, pins, running);
         }
+
         let root_changed = previous
             .is_some_and(|previous| (previous.root, previous.level) != (root.id, root.level));
         if root_changed {
@@ -120,6 +122,7 @@ impl Accounting {
             // can be deleted.
             pins.clear()?;
         }
+
         pins.inherit_maps(&stable_addresses::MAPS)?;
         let load = || {
             let types = &options.kernel_types;
@@ -127,10 +130,12 @@ impl Accounting {
             LoadedObject::load(&options.object, &root, &pins, types, capacity)
         };
         let mut loaded = load()?;
+
         provenance::write(&pins, &root, None)?;
         let mut accounting = Self::with_maps(options, pins, running)?;
         let failures = loaded.attach(&roots, &accounting.pins);
         provenance::write(&accounting.pins, &root, Some(&options.object))?;
+
         let other_layout = accounting.pins.clear_other_layouts()?;
         accounting.state = State {
             reuse: match (previous, root_changed || other_layout) {
@@ -155,6 +160,7 @@ impl Accounting {
         let maps = Maps::open(&pins)?;
         let features = statuses(&BTreeMap::new());
         let state = State { reuse: ReuseOutcome::Fresh, features };
+
         let mut devices = HashMap::<u64, Vec<DeviceKey>>::new();
         let entries = maps.devices.map.visit_entries(|key, _| {
             if let Ok(key) = DeviceKey::read_from_bytes(key)
@@ -168,9 +174,11 @@ impl Accounting {
             path: pins.map("DEVICES"),
             source,
         })?;
+
         let devices = Mutex::new(devices);
         let daemon_ports = Mutex::default();
         let accounting = Accounting { pins, maps, state, devices, daemon_ports };
+
         if running.is_empty() {
             // No task is running, so reset the set of denied daemon ports; it may contain ports
             // that no daemon uses any more. While tasks run, the set is kept, because a master that
@@ -178,14 +186,17 @@ impl Accounting {
             accounting.maps.set_daemon_ports(&PortSet::EMPTY).map_err(OpenError::Admit)?;
         }
         accounting.reserve_daemon_ports(&options.daemon_ports).map_err(OpenError::Admit)?;
+
         for device in &SAFE_DEVICES {
             let key = device.key(EVERY_TASK);
             accounting.maps.allow_device(&key, device.access.bits()).map_err(OpenError::Admit)?;
         }
         accounting.set_delay_histograms(options.delays).map_err(OpenError::Admit)?;
+
         for (task, grant) in running {
             accounting.write_entries(*task, grant, UNKNOWN_PROCESS).map_err(OpenError::Admit)?;
         }
+
         // Do this last: attached programs would drop the traffic of running tasks that are not in
         // the maps yet.
         accounting.maps.set_offered_ports(&options.offered_ports).map_err(OpenError::Admit)?;
@@ -223,6 +234,7 @@ impl Accounting {
     /// first process, or 0 if that process has not started yet.
     fn write_entries(&self, task: TaskId, grant: &Grant, first_pid: u32) -> Result<(), AdmitError> {
         self.maps.add_counters(task.0)?;
+
         let granted: &[_] = match &grant.devices {
             Devices::Unguarded => &[],
             Devices::Only(devices) => devices,
@@ -237,6 +249,7 @@ impl Accounting {
                 .filter(|key| !keys.contains(key))
                 .copied(),
         );
+
         // Remember the keys before inserting them into the eBPF device map, so that the entries can
         // still be found and removed if an insertion fails halfway.
         keys_by_task.entry(task.0).or_default().extend(&keys);
@@ -247,12 +260,14 @@ impl Accounting {
             let removed = self.maps.devices.remove(key.as_bytes());
             removed.map_err(|error| AdmitError::Map { map: error.map, source: error.source })?;
         }
+
         if keys.is_empty() {
             keys_by_task.remove(&task.0);
         } else {
             keys_by_task.insert(task.0, keys);
         }
         drop(keys_by_task);
+
         self.maps.guard_ports(task.0, &grant.ports.record())?;
         self.maps.guard_devices(task.0, matches!(grant.devices, Devices::Only(_)), first_pid)
     }
@@ -307,6 +322,7 @@ impl Accounting {
         let Some(bytes) = lookup.map_err(|source| counters.read_error(source))? else {
             return Ok(None);
         };
+
         let delay_bytes =
             delays.map.get(task.0.as_bytes()).map_err(|source| delays.read_error(source))?;
         Ok(Some(Usage {

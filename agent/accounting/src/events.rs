@@ -169,6 +169,7 @@ fn decode(record: &record::Event) -> Option<Event> {
         kind::FIRST_EXIT => EventKind::FirstExit { status: i32::try_from(first).ok()? },
         _ => return None,
     };
+
     let name = record.command.split(|byte| *byte == 0).next().unwrap_or_default();
     Some(Event {
         task: TaskId(record.task),

@@ -34,6 +34,7 @@ impl PortRule {
         if self.own_network {
             return Ports { policy: policy::OWN_NETWORK, ephemeral: 1, allowed: PortSet::ALL };
         }
+
         let mut record = Ports {
             policy: match self.policy {
                 PortPolicy::Off => policy::OFF,

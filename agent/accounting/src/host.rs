@@ -56,6 +56,7 @@ impl Root {
         if filesystem.filesystem_type() != CGROUP2_SUPER_MAGIC {
             return Err(OpenError::NotUnified { path });
         }
+
         let metadata = directory.metadata().map_err(root_error)?;
         let mut level = 1;
         let mut top = path.as_path();
@@ -65,6 +66,7 @@ impl Root {
             top = parent;
             level += 1;
         }
+
         // Fail if only a subtree of the v2 tree is mounted, because `level` would then be wrong.
         // Only the true root of the tree lacks the file `cgroup.type`.
         if top.join("cgroup.type").exists() {

@@ -29,6 +29,7 @@ pub fn probe_features(tree: &Path) -> Result<State, OpenError> {
     host::require_capabilities()?;
     let root = Root::open_any(tree)?;
     let Options { pins, object, kernel_types, .. } = Options::new(tree, BPFFS);
+
     let probe = || {
         mount_private_bpffs(&pins).map_err(|source| OpenError::Pin {
             action: "mount",
@@ -41,6 +42,7 @@ pub fn probe_features(tree: &Path) -> Result<State, OpenError> {
             .filter_map(|program| Some((program.name, loaded.verify(program).err()?)));
         Ok(State { reuse: ReuseOutcome::Fresh, features: statuses(&failures.collect()) })
     };
+
     thread::scope(|scope| scope.spawn(probe).join())
         .unwrap_or_else(|payload| panic::resume_unwind(payload))
 }
@@ -77,6 +79,7 @@ impl Programs {
                 _ => true,
             })
         };
+
         let features = Feature::ALL.into_iter().filter(|feature| supported.is_on(*feature));
         let (attached, missing) =
             features.flat_map(Feature::programs).copied().partition(is_attached);

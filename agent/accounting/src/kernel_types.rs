@@ -53,10 +53,13 @@ impl KernelTypes {
         if read_u16(&data, 0)? != MAGIC {
             return None;
         }
+
         let header = read_u32(&data, 4)? as usize;
         let begin = header.checked_add(read_u32(&data, 8)? as usize)?;
         let end = begin.checked_add(read_u32(&data, 12)? as usize)?;
         let strings_offset = header.checked_add(read_u32(&data, 16)? as usize)?;
+
+        // Records vary in size, so note where each starts. Type 0 is `void` and has no record.
         let mut types = vec![0];
         let mut offset = begin;
         while offset < end {
@@ -65,6 +68,8 @@ impl KernelTypes {
             offset = offset
                 .checked_add(12 + trailing_size(info >> 24 & 0x1f, (info & 0xffff) as usize)?)?;
         }
+
+        // Index the structs and the tracepoints by name.
         let structs = HashMap::new();
         let tracepoints = HashMap::new();
         let mut parsed = KernelTypes { data, strings_offset, types, structs, tracepoints };
@@ -131,6 +136,7 @@ impl KernelTypes {
         if prototype.kind != kind::FUNCTION_PROTOTYPE || index >= prototype.count {
             return None;
         }
+
         let argument =
             self.underlying_type(read_u32(&self.data, prototype.offset + 12 + index * 8 + 4)?)?;
         if argument.kind != kind::POINTER {
@@ -153,6 +159,7 @@ impl KernelTypes {
         if !matches!(parent.kind, kind::STRUCT | kind::UNION) || depth > MAX_DEPTH {
             return None;
         }
+
         for index in 0..parent.count {
             let member_offset = parent.offset + 12 + index * 12;
             let field_type = read_u32(&self.data, member_offset + 4)?;
@@ -249,6 +256,7 @@ mod tests {
             });
             found.expect("a string") as u32 + 1
         };
+
         let types = [
             // BTF type 1: `int`.
             vec![offset_of(b"int"), 1 << 24, 4, 32],
@@ -272,6 +280,7 @@ mod tests {
             vec![offset_of(b"outer"), 4 << 24 | 2, 20, offset_of(b"x"), 1, 0, 0, 4, 32],
         ];
         let types: Vec<u8> = types.concat().iter().flat_map(|word| word.to_ne_bytes()).collect();
+
         let mut data = Vec::new();
         data.extend(0xeb9f_u16.to_ne_bytes());
         data.extend([1, 0]);

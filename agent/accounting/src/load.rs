@@ -49,12 +49,14 @@ impl LoadedObject {
         let types = data.and_then(KernelTypes::parse);
         let offsets = Offsets::find(types.as_ref());
         let globals = Vec::from_iter(offsets.all());
+
         let mut loader = EbpfLoader::new();
         loader.btf(btf.as_ref()).default_map_pin_directory(pins.directory());
         loader.override_global("LEVEL", &root.level, true);
         for (name, value) in &globals {
             loader.override_global(name, value, true);
         }
+
         for map in PER_TASK {
             loader.map_max_entries(map, capacity);
         }
@@ -62,6 +64,7 @@ impl LoadedObject {
         loader.map_max_entries("BACKENDS", capacity.saturating_mul(BACKENDS_PER_TASK));
         // The definition of a socket storage cannot ask for pinning.
         loader.map_pin_path("TRANSLATIONS", pins.map("TRANSLATIONS"));
+
         let ebpf = loader.load(object.bytes()).map_err(OpenError::Object)?;
         Ok(LoadedObject { ebpf, types, btf, offsets })
     }
@@ -114,6 +117,7 @@ impl LoadedObject {
         {
             return Err(ProgramFailure::NoArgument { tracepoint: name, structure });
         }
+
         if let Some(field) = self.offsets.missing(program.offsets) {
             return Err(match self.types {
                 Some(_) => ProgramFailure::NoField(field),
@@ -128,6 +132,7 @@ impl LoadedObject {
         use aya::programs::Program as Kind;
         let missing = || ProgramFailure::NotInObject(program.name);
         let aya_program = self.ebpf.program_mut(program.name).ok_or_else(missing)?;
+
         let loaded = match (&mut *aya_program, program.attach_point, &self.btf) {
             (Kind::CgroupSkb(aya_program), ..) => aya_program.load(),
             (Kind::CgroupSock(aya_program), ..) => aya_program.load(),
@@ -139,6 +144,7 @@ impl LoadedObject {
             }
             _ => return Err(missing()),
         };
+
         let fd = loaded.and_then(|()| aya_program.fd());
         fd.map(|fd| fd.as_fd())
             .map_err(|error| ProgramFailure::Load { program: program.name, error })

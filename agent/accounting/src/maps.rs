@@ -152,6 +152,7 @@ impl NamedMap {
         for _ in 0..self.map.copies() {
             values.extend_from_slice(value);
         }
+
         let mut pauses = ENOMEM_RETRY_DELAYS.into_iter();
         loop {
             match (self.map.set(key, &values), pauses.next()) {

@@ -48,6 +48,7 @@ impl StableAddresses {
         });
         let path = pins.map(backends.name);
         read.map_err(|source| OpenError::Pin { action: "read", path, source })?;
+
         Ok(Self { backends, network: NamedMap::open(pins, "CLUSTER_NETWORK")?, lists })
     }
 
@@ -133,6 +134,7 @@ impl List<'_> {
             // The other entries must not take the last free entry of the map.
             self.write(0, first, 1)?;
         }
+
         let mut count = 1;
         let mut outcome = Ok(());
         for &backend in rest {
@@ -142,6 +144,7 @@ impl List<'_> {
             }
             count += 1;
         }
+
         self.write(0, first, count)?;
         self.truncate(count)?;
         outcome
@@ -207,6 +210,7 @@ mod tests {
             // An agent that is killed during a change can leave a backend in two entries.
             (&[1, 3, 3], &[1, 3, 2]),
         ];
+
         for (old, new) in cases {
             let arranged = arrange(old.iter().map(backend), &new.iter().map(backend).collect());
             assert_eq!(Vec::from_iter(arranged.iter().map(SocketAddrV4::port)), new);

@@ -22,6 +22,7 @@ impl Usage {
         if total == 0 {
             return None;
         }
+
         let rank = (total as f64 * quantile).ceil().max(1.0) as u64;
         let mut seen = 0;
         let reached = |count: &u64| {
@@ -84,6 +85,7 @@ pub(crate) fn sum<T: FromBytes + IntoBytes + Default>(values: &[u8], copies: usi
     if values.len() != size_of_val(words) * copies {
         return None;
     }
+
     for copy in values.chunks_exact(size_of_val(words)) {
         let copy = <[Unalign<u64>]>::ref_from_bytes(copy).ok()?;
         for (total, word) in words.iter_mut().zip(copy) {

@@ -59,6 +59,7 @@ pub(crate) async fn run_limited<T: Send + 'static, P: Future>(
             (Poll::Ready(output), _) => return Ok(output),
             (Poll::Pending, future) => future,
         };
+
         drop(permit);
         wakeup.0.notified().await;
     }
@@ -76,6 +77,7 @@ pub(crate) async fn run_delayable(work: impl FnOnce() + Clone + Send + 'static) 
         let _ = ended.await;
         return;
     }
+
     let pool_task = spawn(move || {
         let _permit = permit;
         work();

@@ -150,6 +150,7 @@ impl Checks {
             Probe::Http { .. } | Probe::Tcp { .. } => &self.connections,
         };
         let permits = limiter.acquire(&target.framework, &target.tenant).await;
+
         match probe {
             Probe::Command(command) => {
                 command::run_probe(Arc::clone(self), target, command, timeout, permits, launcher)

@@ -45,6 +45,7 @@ pub(crate) async fn keep(shared: Arc<Shared>) {
 async fn watch(shared: &Arc<Shared>) -> io::Result<()> {
     let inotify = AsyncInotify::open()?;
     inotify.add(&File::open("/etc")?, AddWatchFlags::IN_CREATE | AddWatchFlags::IN_MOVED_TO)?;
+
     let mut pending = shared.containers.ids();
     loop {
         if !pending.is_empty() {
@@ -68,6 +69,7 @@ async fn next_replacement(inotify: &AsyncInotify) -> io::Result<()> {
         // The queue has overflowed.
         None => true,
     };
+
     let mut is_replaced = false;
     while !is_replaced {
         let mut events = inotify.next().await?;
@@ -92,6 +94,7 @@ fn restore_all(shared: &Shared, ids: Vec<ContainerId>) -> Vec<ContainerId> {
             starting.push(id);
             continue;
         };
+
         if let Err(error) = restore(shared, &id, process) {
             tracing::warn!(container = %id, %error, "could not restore a container's files in /etc");
         }

@@ -105,6 +105,7 @@ impl Exec {
         spec: ExecSpec,
     ) -> Result<Exec, ExecError> {
         let (target, permits) = admit(shared, id).await?;
+
         let ExecSpec { command, terminal, executable } = spec;
         let program = if command.shell() { "/bin/sh" } else { command.value() }.to_owned();
         let request = EnterRequest { command, session: Some(Session { terminal, executable }) };
@@ -113,6 +114,7 @@ impl Exec {
             move || shared.link.client().ok()
         };
         let socket = shared.checks.enter(target, request, permits, launcher).await?;
+
         let stream = OutputStream::new(socket).map_err(EnterError::from)?;
         let mut exec = Exec { stream, is_terminal: terminal.is_some() };
         match CheckReport::parse(exec.stream.receive().await.unwrap_or_default()) {

@@ -136,10 +136,12 @@ impl Containerizer {
         let recovered = recovered.unwrap_or(Err(StartError::Stopping))?;
         let observed = recovered.into_iter().map(|container| self.resume(container)).collect();
         self.shared.mailboxes.end_recovery();
+
         // Look for the sandboxes of earlier containers, so that they can be garbage-collected. Do
         // that in the background, because there may be many.
         let sandboxes = self.shared.sandboxes.clone();
         task::spawn_blocking(move || sandboxes.scan(&recorded));
+
         self.spawn(collect_images(
             self.images().clone(),
             self.shared.config.sandboxes.disk_watch_interval,
@@ -167,6 +169,7 @@ impl Containerizer {
                 // In this state, the core waits for the container's next event.
                 return (recovered.id, ObservedState::Launching);
             }
+
             if !recovered.has_launcher && matches!(recovered.state(), State::Running(_)) {
                 self.shared.mailboxes.send(recovered.id.as_str(), Message::LauncherLost);
             }
@@ -189,6 +192,7 @@ impl Containerizer {
         let fail = |stage, message| {
             self.emit(span.in_scope(|| LaunchError { stage, message }.report(&id)));
         };
+
         let paths = match self.paths(&spec.agent_id, &spec.framework_id, &spec.executor_id, &id) {
             Ok(paths) => paths,
             Err(error) => {
@@ -196,6 +200,7 @@ impl Containerizer {
                 return;
             }
         };
+
         match ContainerTask::new(&self.shared, id.clone(), paths.sandbox) {
             Some(task) => {
                 if spec.is_pod() {
@@ -277,6 +282,7 @@ impl Containerizer {
     pub fn forget(&self, container: &ContainerId) {
         self.shared.gpus().release(container);
         self.shared.events.unsubscribe(container);
+
         let shared = Arc::clone(&self.shared);
         let id = container.clone();
         // The cleanup is not awaited: nothing depends on it, and the next start of the agent would
@@ -285,12 +291,14 @@ impl Containerizer {
             if Path::new(id.as_str()).file_name() != Some(id.as_str().as_ref()) {
                 return; // No container can have this invalid id.
             }
+
             mezzo_fault_points::hit!("agent.forget.exit_file");
             remove_runtime_file(&shared.context_path(&id));
             // A pod has its own file instead of an exit file.
             if !remove_runtime_file(&shared.exit_path(&id)) {
                 remove_runtime_file(&shared.pods.path(&id));
             }
+
             mezzo_fault_points::hit!("agent.forget.launcher");
             // The reply may be queued behind many launches, and would occupy a thread meanwhile. A
             // refusal is harmless: a restarted launcher does not know the container.
@@ -384,6 +392,7 @@ impl Containerizer {
         let mut features = self.shared.accounts.features();
         let plan = self.shared.isolators.prepare(&ContainerDemand::default()).unwrap_or_default();
         let grant = plan.grant;
+
         let checks = [
             (
                 Feature::Ports,
@@ -475,6 +484,7 @@ impl Containerizer {
         if let Some(detection) = self.find_device_guard() {
             let _ = detection.await;
         }
+
         let shared = Arc::clone(&self.shared);
         let result = task::spawn_blocking(move || shared.link.shut_down()).await;
         let is_shut_down = match result {
@@ -484,6 +494,7 @@ impl Containerizer {
             }
             _ => true,
         };
+
         self.stop().await;
         if is_shut_down && let Ok(group) = self.shared.cgroups.launcher() {
             let _ = group.wait_empty(LAUNCHER_SHUTDOWN_TIMEOUT).await;

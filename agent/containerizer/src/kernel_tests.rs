@@ -70,12 +70,14 @@ impl Drop for Root {
         for name in container_cgroups(&self.0).iter().map(String::as_str).chain(["launcher"]) {
             dirs.splice(0..0, hierarchies().map(|dir| dir.join(&self.0).join(name)));
         }
+
         for pid in dirs.iter().flat_map(|dir| pids_in(dir)) {
             if let Ok(process) = mezzo_agent_sys::PidFd::open(pid) {
                 let _ = process.signal(nix::libc::SIGKILL);
                 let _ = process.wait(Some(WAIT_TIMEOUT));
             }
         }
+
         for dir in &dirs {
             let _ = fs::remove_dir(dir);
             // Removing the parent succeeds only after its last child is gone.
@@ -127,6 +129,7 @@ impl Fixture {
         // eBPF accounting is covered by the tests of the whole agent instead.
         config.accounts.enabled = false;
         config.agent_endpoint = "127.0.0.1:5051".to_owned();
+
         let (sender, events) = mpsc::channel(16);
         let containers = Containerizer::start(config, sender).await.expect("root and cgroups");
         (containers, events)

@@ -72,11 +72,13 @@ impl LauncherLink {
         {
             return Ok(Arc::clone(&connection.client));
         }
+
         *current = None;
         let mut connection = self.connect()?;
         if let Some(reconnected) = self.upgrade(&connection.client) {
             connection = reconnected?;
         }
+
         let client = Arc::clone(&connection.client);
         if let Some(socket) = &self.port_reservation
             && let Err(error) = client.hold_port(socket.as_fd())
@@ -94,6 +96,7 @@ impl LauncherLink {
                  agent restarts"
             );
         }
+
         *current = Some(connection);
         Ok(client)
     }
@@ -133,6 +136,7 @@ impl LauncherLink {
                 mailboxes.deliver(event);
             }
         };
+
         let (client, spawned) = self.launcher.connect_or_spawn(on_event)?;
         tracing::info!(spawned, socket = %self.launcher.socket.display(), "connected to the launcher");
         Ok(Connection { client: Arc::new(client), alive })
@@ -180,6 +184,7 @@ impl LauncherLink {
         if !connection.alive.swap(false, Ordering::AcqRel) {
             return Ok(());
         }
+
         match connection.client.shutdown() {
             Err(e @ ClientError::Refused { .. }) => {
                 connection.alive.store(true, Ordering::Release);

@@ -64,6 +64,7 @@ pub fn empty_directory(path: &Path) -> Result<(), RemovalError> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         directory => directory.map_err(failed)?,
     };
+
     for entry in fs::read_dir(&directory).map_err(failed)? {
         let entry = entry.map_err(failed)?;
         let name = entry.file_name();
@@ -99,6 +100,7 @@ mod tests {
         let sandbox = work.join("slaves/s");
         let foreign = work.join("disk/volumes/foreign");
         assert_eq!(missing_disks(work, &resources), [work.join("disk")].into());
+
         for path in all.iter().chain([&sandbox, &foreign]) {
             fs::create_dir_all(path.join("data")).unwrap();
         }
@@ -107,6 +109,7 @@ mod tests {
         remove_container_files(work).unwrap();
         assert!(!sandbox.exists() && all[0].join("data").exists());
         assert_eq!(volumes(work, &resources), all);
+
         remove_volumes(work, &resources).unwrap();
         assert!(foreign.exists() && !all.iter().any(|path| path.exists()));
     }

@@ -133,6 +133,7 @@ impl ContainerTask {
                 () = self.exit_watch.wait_for_exit() => self.handle_exit(self.recorded_exit()).await,
             }
         }
+
         self.destroy().await;
     }
 
@@ -189,6 +190,7 @@ impl ContainerTask {
         }
         let process = if let State::Running(process) = state { Some(process) } else { None };
         self.shared.containers.set_process(&self.id, process);
+
         let is_live = process.is_some() || state == State::Pod;
         self.breach = match self.container() {
             Some(container) if is_live => self.shared.isolators.watch(&container),
@@ -214,6 +216,7 @@ impl ContainerTask {
     fn check(&mut self, process: Process, check: Check) {
         // Drops the results of finished checks.
         while self.checks.try_join_next().is_some() {}
+
         let Check { framework, kind, probe, timeout } = check;
         let target = Target::new(&self.shared, &self.id, framework, process, self.sandbox.clone());
         let shared = Arc::clone(&self.shared);
@@ -221,10 +224,12 @@ impl ContainerTask {
         let refused_forks = Arc::clone(&self.refused_forks);
         let needs_baseline = kind.is_health() && !self.has_probed_health;
         self.has_probed_health |= needs_baseline;
+
         let run = async move {
             if needs_baseline {
                 record_baseline(&target, Arc::clone(&refused_forks)).await;
             }
+
             let launcher = {
                 let shared = Arc::clone(&shared);
                 move || shared.link.client().ok()
@@ -234,6 +239,7 @@ impl ContainerTask {
             if kind.is_health() {
                 outcome = excuse_failure(outcome, &target, refused_forks).await;
             }
+
             if let CheckOutcome::Unavailable(reason) = &outcome {
                 tracing::warn!(
                     ?kind,
@@ -265,6 +271,7 @@ impl ContainerTask {
         let has_volumes = update.has_volumes();
         let tenant = self.container().map(|container| container.tenant.clone()).unwrap_or_default();
         let limits = &self.shared.launch_limits;
+
         // Linking volumes blocks a thread for as long as the executor keeps its sandbox locked. An
         // update with volumes therefore counts towards the same concurrency limits as a launch.
         let permits = || async {
@@ -272,6 +279,7 @@ impl ContainerTask {
         };
         let apply = update.apply(Arc::clone(&self.shared), self.id.clone());
         let applying = blocking::run_limited(apply, permits);
+
         // The container's own processes may hold the lock that the update waits for. The kill must
         // therefore not wait for the update.
         let destroy_requested = &self.destroy_requested;
@@ -290,6 +298,7 @@ impl ContainerTask {
             outcome = applying => outcome,
             never = kill_on_request => never,
         };
+
         let container = self.id.clone();
         let event = match outcome.unwrap_or_else(|panic| Err(panic.into())) {
             Ok(()) => ContainerEvent::Updated { container, resize_seq },

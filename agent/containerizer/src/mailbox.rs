@@ -75,6 +75,7 @@ impl Mailboxes {
         if table.by_container.contains_key(&id) {
             return None;
         }
+
         let (mailbox, receiver) = mpsc::channel(MAILBOX_SIZE);
         for message in table.early_events.remove(&id).unwrap_or_default() {
             push(&mailbox, message);
@@ -169,6 +170,7 @@ fn push(mailbox: &mpsc::Sender<Message>, message: Message) -> bool {
     if matches!(message, Message::Check(_)) && mailbox.capacity() <= RESERVED_FOR_EVENTS {
         return false;
     }
+
     match mailbox.try_send(message) {
         Ok(()) => true,
         Err(mpsc::error::TrySendError::Closed(_)) => false,

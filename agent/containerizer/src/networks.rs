@@ -135,6 +135,7 @@ impl ContainerNetworks {
         if request.network == NetworkMode::Host {
             return Ok(None);
         }
+
         let stage = LaunchStage::Network;
         // A pod may map the ports of its tasks, which only the master can verify.
         if !spec.is_pod() {
@@ -149,6 +150,7 @@ impl ContainerNetworks {
                 message: "only the host's network is available".to_owned(),
             });
         };
+
         let bytes = |bits: Option<u64>| NonZeroU64::new(bits? / 8);
         let joined = request.network.networks();
         let request = Request {
@@ -161,6 +163,7 @@ impl ContainerNetworks {
             api_port: (spec.executor().is_some() && !spec.is_pod()).then_some(settings.api_port),
             pin: spec.is_pod(),
         };
+
         let attached = networks.attach(spec.container_id.as_str(), request).await;
         let (attachment, namespace) = attached.map_err(LaunchError::at_stage(stage))?;
         Ok(Some(OwnNetwork::new(settings, attachment, namespace)))
@@ -254,6 +257,7 @@ fn membership(network: &NetworkRequest, spec: &ContainerSpec) -> Membership {
         AllowFrom::All => Clients::All,
         AllowFrom::Roles(roles) => Clients::Roles(roles.iter().cloned().collect()),
     };
+
     Membership {
         name: network.name.clone(),
         ports: ports.collect(),

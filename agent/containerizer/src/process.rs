@@ -71,6 +71,7 @@ impl Process {
             let name = fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
             name.trim_end() == INIT_NAME
         });
+
         // Take the oldest process named `mezzo-init`. A task can give its own processes that name,
         // but they all start later than the real init. A task cannot rename the real init.
         inits

@@ -70,6 +70,7 @@ pub(crate) async fn recover(
     // Containers of another boot have ended, and their pids may have been reused.
     records.retain(|record| record.boot_id == shared.boot_id);
     let mut recovered = find_all(&shared, &records)?;
+
     recover_networks(&shared, &recovered).await?;
     recover_plugins(&shared, &recovered);
     let containers = Vec::from_iter(
@@ -92,6 +93,7 @@ pub(crate) async fn recover(
         shared.accounts.start_init(accounts.clone());
     }
     *shared.recovered_accounts.lock() = accounts;
+
     for entry in &mut recovered {
         let _span = entry.span.clone().entered();
         add_missed_events(&shared, entry);
@@ -117,6 +119,7 @@ fn recover_plugins(shared: &Shared, recovered: &[RecoveredContainer]) {
         }
         described
     };
+
     shared.config.plugins.recover(recovered.iter().map(describe).collect());
 }
 
@@ -131,6 +134,7 @@ async fn recover_networks(
         .recover(&shared.config, &live, &shared.problems)
         .await
         .map_err(StartError::Networks)?;
+
     for RecoveredContainer { id, .. } in recovered {
         if let Some(container) = shared.networks.attachment(id).and(shared.containers.get(id)) {
             let mut container = Arc::unwrap_or_clone(container);
@@ -158,11 +162,13 @@ fn find_all(
         .copied()
         .chain(cgroups.iter().map(String::as_str))
         .collect();
+
     let recovered = ids.iter().map(|&id| {
         find(shared, id.into(), records.get(id).copied(), listed.get(id).copied())
             .map_err(|source| StartError::Inspect { container: id.to_owned(), source })
     });
     let recovered = recovered.collect::<Result<_, _>>()?;
+
     for dir in [shared.exit_dir(), shared.context_dir(), shared.pods.directory.clone()] {
         remove_stale_files(&dir, &ids);
     }
@@ -199,9 +205,11 @@ fn find(
         None if is_pod => ObservedState::Ended { exit: CommandExit::Unknown, limitation: None },
         None => observe_without_launcher(shared, &id, record, cgroup.as_ref())?,
     };
+
     if let Some(record) = record {
         shared.gpus().recover(&id, &record.gpus, observed != ObservedState::NotStarted);
     }
+
     let sandbox = record.map(|record| PathBuf::from(&record.sandbox));
     if let Some(cgroup) = cgroup {
         let process = match observed {
@@ -212,11 +220,13 @@ fn find(
         };
         let layer = shared.provisioner.writable_layer(&id);
         let privileged = layer.as_ref().is_some_and(|layer| layer.is_privileged);
+
         // Containers are found in the order of their ids, so a pod precedes its tasks.
         let parent = id.parent().and_then(|parent| shared.containers.get(&parent));
         // The record of a nested container may have no role.
         let inherited = parent.as_ref().map(|parent| parent.tenant.clone());
         let pod_ports = parent.map(|parent| parent.demand.resources.ports()).unwrap_or_default();
+
         shared.containers.insert(Container {
             id: id.clone(),
             tenant: inherited.or_else(|| record.map(tenant)).unwrap_or_default(),
@@ -233,6 +243,7 @@ fn find(
             process,
         });
     }
+
     Ok(RecoveredContainer {
         span: record.map_or_else(|| span::of_orphan(&id), span::of_record),
         id,
@@ -274,6 +285,7 @@ fn observe_without_launcher(
     {
         return Ok(ObservedState::Running { pid, start_time_ticks, limitation: None });
     }
+
     let exit_file = shared.exit_path(id);
     Ok(match (process, recorded_exit(&exit_file)) {
         // No process and no exit status were found, but the file for the exit status exists. The
@@ -348,6 +360,7 @@ fn remove_stale_files(dir: &Path, known: &BTreeSet<&str>) {
             return;
         }
     };
+
     for entry in entries.filter_map(Result::ok) {
         let name = entry.file_name();
         if name.to_str().is_some_and(|name| known.contains(name)) {

@@ -184,6 +184,7 @@ impl Sandbox {
         let runs = path.parent().unwrap_or(work_dir);
         create_traversable(runs)
             .map_err(|source| SandboxError::Create { path: runs.to_owned(), source })?;
+
         // A crash between creating a directory and setting its mode leaves the umask in effect.
         // Only `runs` and the top directory can be closed on purpose.
         let top = work_dir.join(SANDBOXES);
@@ -191,6 +192,7 @@ impl Sandbox {
             make_traversable(parent)
                 .map_err(|source| SandboxError::Create { path: parent.to_owned(), source })?;
         }
+
         // Create the sandbox non-recursively, so that an existing directory is an error. The mode
         // gives the group no access, because other users may be in the same group as the task's
         // user.
@@ -202,11 +204,13 @@ impl Sandbox {
         let directory = open(&path, flags | OFlag::O_RDONLY, Mode::empty())
             .map_err(|errno| SandboxError::Open { path: path.clone(), source: errno.into() })?;
         set_owner(&directory, &path, owner)?;
+
         let stdout = create_output_file(&directory, &path, "stdout", owner)?;
         let stderr = create_output_file(&directory, &path, "stderr", owner)?;
         if ids.container.parent().is_none() {
             update_latest_link(runs, ids.container.as_str())?;
         }
+
         Ok(Sandbox { path, directory, stdout, stderr })
     }
 
@@ -292,12 +296,14 @@ mod tests {
             first.path,
             work.path().join("slaves/a-1/frameworks/f-1/executors/my task/runs/c1")
         );
+
         for path in [first.path.clone(), first.path.join("stdout"), first.path.join("stderr")] {
             let meta = fs::symlink_metadata(&path).expect("metadata");
             assert_eq!((meta.uid(), meta.gid()), (65534, 65534), "{path:?}");
         }
         let mode = fs::metadata(&first.path).expect("metadata").mode();
         assert_eq!(mode & 0o777, 0o700, "only the owner should have access");
+
         assert_eq!(SandboxId::from_path(work.path(), &first.path), Some(sandbox_id("c1")));
         assert_eq!(SandboxId::from_path(work.path(), &first.path.join("stdout")), None);
         let runs = first.path.parent().expect("parent");

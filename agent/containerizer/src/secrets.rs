@@ -136,6 +136,7 @@ impl Secrets {
             Some(key) => format!("{}/{key}", reference.name),
             None => reference.name.clone(),
         };
+
         let value = match self {
             Secrets::Disabled => return Err(SecretError::NoStore { name, role: role.to_owned() }),
             Secrets::Directory(directory) => read(directory, &name, role).map_err(|source| {
@@ -196,6 +197,7 @@ fn read_beneath(directory: &Path, name: &Path) -> io::Result<Vec<u8>> {
             "the secret is not a regular file; set or correct `key` in the secret's reference",
         ));
     }
+
     let mut data = Vec::new();
     file.take(MAX_BYTES + 1).read_to_end(&mut data)?;
     Ok(data)
@@ -224,6 +226,7 @@ mod tests {
         fs::write(store.join("roles/ops/key"), "k").expect("written");
         fs::write(temp_dir.path().join("other"), "o").expect("written");
         std::os::unix::fs::symlink("../../other", store.join("all/link")).expect("a link");
+
         let secrets = Secrets::new(Some(&store), &Monitor::default());
         let framework = v1::FrameworkInfo::default();
         let recipient = |role| Recipient { framework: &framework, role };
@@ -231,11 +234,13 @@ mod tests {
         let get = |name, key| {
             secrets.resolve(&secret_reference(name, key), recipient("web/front"), &cancellation)
         };
+
         assert_eq!(get("token", None).expect("the role's secret should resolve"), b"w");
         let shared =
             secrets.resolve(&secret_reference("token", None), recipient("*"), &cancellation);
         assert_eq!(shared.expect("the shared secret should resolve"), b"t");
         assert_eq!(get("/db", Some("password")).expect("the secret should resolve"), b"p");
+
         for (name, key) in [
             ("../../other", None),
             ("link", None),
@@ -249,10 +254,12 @@ mod tests {
         ] {
             get(name, key).expect_err(name);
         }
+
         let error = Secrets::default()
             .resolve(&secret_reference("token", None), recipient("*"), &cancellation)
             .expect_err("no store");
         assert!(error.to_string().contains("has no secret 'token'"), "{error}");
+
         let without_value =
             v1::Secret { r#type: Some(Type::Value as i32), ..v1::Secret::default() };
         let result = secrets.resolve(&without_value, recipient("*"), &cancellation);
@@ -277,6 +284,7 @@ mod tests {
             v1::Secret { r#type: Some(Type::Value as i32), value: Some(value), reference: None };
         let framework = v1::FrameworkInfo::default();
         let recipient = Recipient { framework: &framework, role: "*" };
+
         let error = Secrets::default()
             .resolve(&secret, recipient, &CancellationToken::new())
             .expect_err("too large");

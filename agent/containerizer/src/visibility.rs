@@ -72,6 +72,7 @@ pub(crate) fn restrict(
 ) -> Result<(), BoxError> {
     let work_dir = &config.work_dir;
     let volumes = Visibility::new(work_dir, &config.volume_roots, resources)?;
+
     // Hide `/sys/fs/bpf`, although `/sys` is read-only: a process that can open a pinned eBPF map
     // can change the map even on a read-only mount.
     let agent_dirs = ["/sys/fs/bpf".into(), config.runtime_dir.clone(), work_dir.join(REMOVING)];
@@ -81,6 +82,7 @@ pub(crate) fn restrict(
     let proc_mounts = proc_mounts.mount_points()?;
     confinement.hidden.extend(proc_mounts.iter().map(path_bytes));
     confinement.hidden.extend(hidden_sockets(work_dir).map(path_bytes));
+
     confinement.read_only.push(path_bytes("/sys"));
     confinement.volumes.extend(volumes.visible.iter().map(path_bytes));
     confinement.sandboxes = path_bytes(work_dir.join(SANDBOXES));
@@ -126,11 +128,13 @@ mod tests {
             hide_pins(&mut confinement, directory.path());
             confinement.hidden.clone()
         };
+
         let before = hide();
         mount_bpffs(directory.path()).expect("a bpffs");
         let once = hide();
         let twice = hide();
         umount(directory.path()).expect("unmounts");
+
         assert!(before.is_empty(), "{before:?}");
         assert_eq!(once, [path_bytes(directory.path())]);
         assert_eq!(twice, once);

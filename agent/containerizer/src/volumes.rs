@@ -173,6 +173,7 @@ impl Volumes {
             }
             remover.remove(removed_dir);
         }
+
         Volumes { work_dir: work_dir.to_owned(), remover, removals: Mutex::default() }
     }
 
@@ -190,6 +191,7 @@ impl Volumes {
             // that the volume survives a power loss.
             changed.extend(location.path.ancestors().take(4).map(Path::to_path_buf));
         }
+
         // Syncing after all changes lets the file system write them together. Children come before
         // their parents.
         for path in changed.into_iter().rev() {
@@ -253,12 +255,14 @@ pub(crate) fn locate(work_dir: &Path, volume: &Resource) -> Result<VolumeLocatio
     let no_volume = || VolumeError::NoVolume { volume: volume.to_string() };
     let id = volume.persistence_id().ok_or_else(no_volume)?;
     let role = volume.reservation_role().ok_or_else(no_volume)?;
+
     // The volume's id and role were validated when the resource was parsed, so the path built from
     // them cannot lead out of the `volumes` directory.
     let role = role.replace('/', " ");
     if role.len() > NAME_MAX {
         return Err(VolumeError::LongRole { role });
     }
+
     let root = disk_root(work_dir, volume)?.map_or_else(|| work_dir.to_owned(), |(root, _)| root);
     let volumes = root.join("volumes");
     Ok(VolumeLocation {
@@ -282,6 +286,7 @@ fn disk_root(
             return Err(VolumeError::NoVolume { volume: resource.to_string() });
         }
     };
+
     let root = source.root.as_deref();
     let root = root.ok_or_else(|| VolumeError::NoRoot { volume: resource.to_string(), kind })?;
     // As in Mesos, a relative root is relative to the work directory.
@@ -296,6 +301,7 @@ fn create_volume_directory(location: &VolumeLocation) -> Result<(), VolumeError>
     if let Some(parent) = path.parent() {
         fs::create_dir_all(parent).map_err(create_error)?;
     }
+
     // As with a sandbox, only the owner may access the volume.
     match DirBuilder::new().mode(0o700).create(path) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
@@ -303,6 +309,7 @@ fn create_volume_directory(location: &VolumeLocation) -> Result<(), VolumeError>
         }
         _ => {}
     }
+
     // An empty directory is fine: the agent may have stopped while creating this volume.
     if !is_empty(path).map_err(create_error)? {
         return Err(VolumeError::Occupied { path: path.clone() });
@@ -399,10 +406,12 @@ mod tests {
         let work = tempfile::tempdir().unwrap();
         let volumes = Volumes::start(work.path(), &Resources::new());
         let resources = Resources::from(volume("eng/web", "v-1", ""));
+
         volumes.create(&resources).unwrap();
         let path = work.path().join("volumes/roles/eng web/v-1");
         assert!(path.is_dir());
         volumes.create(&resources).unwrap();
+
         fs::write(path.join("data"), "mine").unwrap();
         let error = volumes.create(&resources).unwrap_err().to_string();
         assert!(error.contains("holds files that belong to no volume"), "{error}");
@@ -411,12 +420,14 @@ mod tests {
             b"mine",
             "the existing file should be kept"
         );
+
         volumes.remove(&resources);
         assert!(!path.exists());
         volumes.create(&resources).unwrap();
         assert_eq!(path.read_dir().unwrap().count(), 0);
         volumes.finish_removals();
         wait_until_empty(&work.path().join("volumes/.removed"));
+
         // Removal is idempotent.
         volumes.remove(&resources);
         volumes.remove(&resources);
@@ -443,6 +454,7 @@ mod tests {
         let volumes = Volumes::start(work.path(), &Resources::new());
         let role = work.path().join("volumes/roles/web");
         let removed = work.path().join("volumes/.removed");
+
         for id in ["a", "b", "c"] {
             let resources = Resources::from(volume("web", id, ""));
             volumes.create(&resources).unwrap();
@@ -450,6 +462,7 @@ mod tests {
             assert!(!role.join(id).exists());
         }
         assert_eq!(volumes.removals.lock().to_sync, BTreeSet::from([role, removed.clone()]));
+
         volumes.finish_removals();
         assert!(volumes.removals.lock().to_sync.is_empty());
         wait_until_empty(&removed);
@@ -472,10 +485,12 @@ mod tests {
         let volumes = Volumes::start(work.path(), &Resources::new());
         let source = format!(r#""source": {{"type": "PATH", "path": {{"root": "{root}"}}}},"#);
         let path_volume = Resources::from(volume("web", "v", &source));
+
         volumes.create(&path_volume).unwrap();
         assert!(disk.path().join("volumes/roles/web/v").is_dir());
         volumes.remove(&path_volume);
         assert!(!disk.path().join("volumes/roles/web/v").exists());
+
         let source_without_root = r#""source": {"type": "PATH"},"#;
         let error = volumes
             .create(&volume("web", "v", source_without_root).into())
@@ -500,6 +515,7 @@ mod tests {
         let resource = volume("web", "v", &source);
         let path = locate(work.path(), &resource).unwrap().path;
         let mount_volume = Resources::from(resource);
+
         volumes.create(&mount_volume).unwrap();
         let old_directory = File::open(&path).unwrap();
         std::os::unix::fs::symlink(victim.path(), path.join(REMOVED)).unwrap();
@@ -508,6 +524,7 @@ mod tests {
         volumes.finish_removals();
         wait_until_empty(&disk.path().join("volumes/.removed"));
         assert!(victim.path().join("precious").exists());
+
         volumes.create(&mount_volume).unwrap();
         fs::write(path.join("secret"), "x").unwrap();
         nix::fcntl::openat(
@@ -598,8 +615,10 @@ mod tests {
         let roles = work.path().join("volumes/roles/web");
         fs::create_dir_all(&roles).unwrap();
         std::os::unix::fs::symlink(elsewhere.path(), roles.join("v")).unwrap();
+
         let resources = Resources::from(volume("web", "v", ""));
         assert!(volumes.create(&resources).is_err());
+
         volumes.remove(&resources);
         volumes.finish_removals();
         wait_until_empty(&work.path().join("volumes/.removed"));

@@ -72,6 +72,7 @@ mod tests {
         };
         let mut info = v1::TaskInfo { executor: Some(executor), ..v1::TaskInfo::default() };
         let sent = Bytes::from(info.encode_to_vec());
+
         let raw = with_framework(&info, sent, &"f".into());
         if let Some(executor) = &mut info.executor {
             executor.framework_id = Some(v1::FrameworkId { value: "f".to_owned() });

@@ -89,6 +89,7 @@ impl Checks {
             .and_then(|latest| latest.check_status)
             .or_else(|| info.check.as_ref().and_then(empty_status));
         let ready = latest.and_then(|latest| latest.ready);
+
         let mut schedules = Vec::new();
         let mut health = Vec::new();
         for kind in CheckKind::PERIODIC.into_iter().filter(|kind| kind.probe(info).is_some()) {
@@ -102,6 +103,7 @@ impl Checks {
                 }
                 (None, None) => continue,
             };
+
             if kind != CheckKind::Readiness || ready.is_none() {
                 let mut schedule = Schedule::new(command_start, delay, interval, timeout);
                 if let Some(check) = definition
@@ -193,10 +195,12 @@ impl Checks {
         let (Some(result), Some((_, health))) = (outcome.verdict(), health) else {
             return CheckAction::Unchanged;
         };
+
         let action = if result.is_ok() { health.pass(run) } else { health.fail(now) };
         if action == HealthAction::Unchanged {
             return CheckAction::Unchanged;
         }
+
         let message = result.err().map(|cause| match health.failures() {
             0 | 1 => format!("The health check failed: {cause}"),
             failures => format!("The health check failed {failures} times in a row: {cause}"),
@@ -205,6 +209,7 @@ impl Checks {
         if action == HealthAction::Healthy && !all_pass {
             return CheckAction::Unchanged;
         }
+
         self.healthy = Some(all_pass);
         CheckAction::Report { message, kill: action == HealthAction::Kill }
     }
@@ -220,6 +225,7 @@ impl Checks {
         if !passed {
             return CheckAction::Unchanged;
         }
+
         self.schedules.retain(|(kind, _)| *kind != CheckKind::Readiness);
         self.ready = Some(true);
         CheckAction::Report { message: None, kill: false }
@@ -248,6 +254,7 @@ impl Checks {
         if self.postponed.is_some() || latest.state() != TaskState::TaskRunning {
             return None;
         }
+
         let reason = if kind.is_health() {
             Reason::TaskHealthCheckStatusUpdated
         } else {

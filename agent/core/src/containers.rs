@@ -44,6 +44,7 @@ impl Core {
     ) {
         let Some((framework_id, executor_id)) = self.containers.executor_key(&id) else { return };
         let Some(framework) = self.frameworks.info(&framework_id).cloned() else { return };
+
         let agent_id = self.identity.id().cloned().unwrap_or_default().into();
         let spec = ContainerSpec {
             container_id: id.clone(),
@@ -55,6 +56,7 @@ impl Core {
             user,
             resources: resources.clone(),
         };
+
         let launch = Effect::Launch { spec: Box::new(spec), after: self.output.position() };
         self.lending.submit(&id, &resources, launch, &mut self.output);
     }
@@ -72,6 +74,7 @@ impl Core {
                 self.executor_resources(key).iter().map(Resource::to_proto).collect()
             }
         };
+
         let mut record = self.containers.record(id, &self.config.boot_id, resources)?;
         if let Some(framework) = self.frameworks.info(&record.framework_id.as_str().into()) {
             record.principal = short_principal(framework);
@@ -247,6 +250,7 @@ impl Core {
             self.register_if_ready();
             return;
         }
+
         // The container sends no events after `Destroyed`. If its task or executor is still live,
         // end it now.
         if self.containers.pid(id).is_some() {
@@ -255,6 +259,7 @@ impl Core {
             let cause = "the container was destroyed before its command started";
             self.end_unstarted_owner(now, id, LaunchStage::Launch, cause);
         }
+
         self.containers.remove(id, &mut self.output);
         if let Some(ContainerOwner::Executor(key)) =
             id.parent().and_then(|pod| self.live_owner(&pod))
@@ -282,6 +287,7 @@ impl Core {
                 format!("{}: {cause}", MesosPhrase::LaunchFailed),
             ),
         };
+
         match self.live_owner(id) {
             Some(ContainerOwner::Task(key)) => {
                 self.command_launch_failed(now, &key, stage, &failure)

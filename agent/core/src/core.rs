@@ -120,6 +120,7 @@ impl Core {
             Input::MachineShutdown => self.begin_shutdown(now),
             Input::MachineShutdownCancelled => self.cancel_shutdown(),
         }
+
         self.advance_shutdown(now);
         self.advance_resizes(now);
         self.settle_lending(now);
@@ -139,6 +140,7 @@ impl Core {
                 self.destroy_undrained_executors();
             }
         }
+
         self.advance_shutdown(now);
         self.lending.handle_timeout(now, &mut self.output);
         self.settle_lending(now);

@@ -86,11 +86,13 @@ impl Core {
         if !self.containers.is_empty() || self.tasks.iter().any(|(_, task)| !task.has_ended()) {
             return;
         }
+
         self.departure.begin_unregistering(None);
         self.unregister();
         // Delete the agent's id from the checkpoint here too, because `unregister` does nothing if
         // no master is connected. The agent then leaves without telling the master.
         self.departure.end_membership(&mut self.identity, &mut self.output);
+
         let keys = self.tasks.keys_where(|_, _| true);
         let deletions = keys.iter().flat_map(|key| self.remove_task(key)).collect();
         self.output.persist_if_any(deletions);

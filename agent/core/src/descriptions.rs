@@ -102,6 +102,7 @@ impl Descriptions {
         let executors = executors.iter_mut().filter(|record| record.summarized);
         let mut executors: BTreeMap<_, _> =
             executors.filter_map(|record| Some((executor_key(record)?, record))).collect();
+
         let mut descriptions = Self::default();
         for record in records {
             let key = DescriptionKey::of(&record);
@@ -270,6 +271,7 @@ impl Descriptions {
             }
             used
         };
+
         self.frameworks.retain(|id, _| keep(DescriptionKey::Framework(id.clone())));
         self.tasks.retain(|key, _| keep(DescriptionKey::Task(key.0.clone(), key.1.clone())));
         self.executors

@@ -43,6 +43,7 @@ impl Core {
             self.send_framework_ended(id);
             return;
         }
+
         self.frameworks.begin_shutdown(id);
         self.shut_down_executors(now, |key| key.0 == *id);
         for key in self.tasks.keys_where(|key, _| key.0 == *id) {
@@ -50,6 +51,7 @@ impl Core {
                 self.forget_task(now, &key);
                 continue;
             }
+
             self.update_task(&key, Task::abandon);
             let deletions = self.updates.discard(&key);
             self.persist_task(&key, deletions);

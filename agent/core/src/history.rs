@@ -55,6 +55,7 @@ impl History {
                 publish(record, output);
             }
         }
+
         output.persist_if_any(deletions);
         history
     }
@@ -101,6 +102,7 @@ fn publish(record: CompletedTaskRecord, output: &mut Output) {
         waiting: false,
         status: None,
     };
+
     output.view(ViewChange::Framework(framework_id.clone(), Arc::new(framework)));
     for status in record.statuses {
         let status = Some(Box::new(status));

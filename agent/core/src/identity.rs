@@ -65,6 +65,7 @@ impl IdentityState {
             highest_term: record.as_ref().map_or(0, |old| old.highest_term),
             last_launch,
         };
+
         let startup = match record {
             Some(old) if keeps_id(config, &old)? => {
                 identity.info.id = old.info.as_ref().and_then(|info| info.id.clone());
@@ -83,6 +84,7 @@ impl IdentityState {
                 Startup::NewAgent
             }
         };
+
         identity.publish(output);
         Ok((identity, startup))
     }
@@ -114,6 +116,7 @@ impl IdentityState {
         if term < highest {
             return Err(RegisteredError::StaleTerm { term, highest });
         }
+
         match self.id() {
             Some(own_id) if own_id.value != message.agent_id => Err(RegisteredError::OtherId {
                 assigned: message.agent_id.clone(),
@@ -185,6 +188,7 @@ fn keeps_id(config: &Config, record: &AgentIdentity) -> Result<bool, RecoverErro
     if config.any_port {
         new.port = old.port;
     }
+
     match compatibility::check(config.reconfiguration_policy, &old, &new) {
         Ok(()) => Ok(true),
         // The record was rebuilt by `mezzo agent repair`, which can restore only the agent id. Such

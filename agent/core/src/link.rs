@@ -58,6 +58,7 @@ impl Core {
         if self.departure.has_left() || self.link.id() != Some(id) {
             return;
         }
+
         self.link.note_message(now);
         if self.link.registered_id().is_none() || is_never_deferred(&message) {
             self.dispatch(now, id, message);
@@ -66,6 +67,7 @@ impl Core {
         if !self.accept_position(id, &message) {
             return;
         }
+
         // A CREATE passes through the queue even if the queue is empty. The queue needs the
         // dependencies of the CREATE to decide which later messages must wait.
         if is_create(&message) || self.operations.is_creating_volumes() {
@@ -88,6 +90,7 @@ impl Core {
             self.dispatch(now, id, message);
             return;
         }
+
         deferred.push(&message, dependencies, self.operations.total());
         self.dispatch_deferred(now);
         self.limit_deferred(now);
@@ -174,6 +177,7 @@ impl Core {
         } else {
             ("a launch", &mut self.statistics.launches_repeated)
         };
+
         let term = self.link.term();
         if term != Some(position.term) {
             let reason = format!(
@@ -184,6 +188,7 @@ impl Core {
             self.close_link(link, reason);
             return false;
         }
+
         let last = [self.identity.last_launch(), self.link.last_deferred_position()];
         let is_new = last.into_iter().all(|last| launch_order(position) > launch_order(last));
         if !is_new {

@@ -77,9 +77,11 @@ mod tests {
         for framework in &greedy {
             budget.take(framework, Some("greedy"), 10);
         }
+
         let new = FrameworkId::from("new");
         assert!(budget.fits(&new, Some("other"), 400) && !budget.fits(&new, Some("other"), 401));
         assert!(budget.fits(&new, Some("greedy"), 9) && !budget.fits(&new, Some("greedy"), 10));
+
         for framework in &greedy {
             budget.release(framework, 10);
         }

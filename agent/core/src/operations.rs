@@ -49,11 +49,13 @@ impl Core {
             self.output.persist(vec![self.identity.last_launch_record()]);
             return;
         }
+
         let request = Request { uuid, framework_id: apply.framework_id, info };
         if request.info.resize.is_some() {
             self.begin_resize(now, request);
             return;
         }
+
         let validated = match self.validate_operation(&request.info) {
             Ok(validated) => validated,
             Err(failure) => {
@@ -61,6 +63,7 @@ impl Core {
                 return;
             }
         };
+
         if let ResourceOperation::Create { volumes } = &validated.operation {
             let volumes = volumes.clone();
             self.output.when_durable(|after| Effect::MakeVolumes {
@@ -88,8 +91,10 @@ impl Core {
         {
             return Err(OperationError::Host { message: shortage.clone() });
         }
+
         let total = self.operations.total().convert(&operation.conversions());
         let total = total.map_err(OperationError::NotApplicable)?;
+
         // Reject a volume that already exists. The master checks this too, but assumes that its
         // earlier DESTROY operations succeed. Creating the volume again would read its directory,
         // which a task can keep locked for hours.
@@ -98,6 +103,7 @@ impl Core {
         {
             return Err(OperationError::VolumeExists { id: id.to_owned(), role: role.to_owned() });
         }
+
         if let ResourceOperation::Destroy { volumes } = &operation {
             let used = volumes.iter().find_map(|volume| Some((volume, self.volume_user(volume)?)));
             if let Some((volume, task)) = used {
@@ -105,6 +111,7 @@ impl Core {
                 return Err(OperationError::VolumeInUse { task: task.to_owned(), volume });
             }
         }
+
         Ok(ValidatedOperation { operation, total })
     }
 

@@ -74,6 +74,7 @@ impl Core {
             checkpoint.last_launch,
             &mut output,
         )?;
+
         let mut core = Core::empty(config, identity, operations, seed, output);
         core.statistics.recovery_errors = checkpoint.unreadable;
         core.history = History::recover(checkpoint.completed_tasks, startup, &mut core.output);
@@ -108,6 +109,7 @@ impl Core {
         for (id, networks) in checkpoint.networks {
             core.containers.set_networks(&id, networks);
         }
+
         let mut updates = UpdateRecords::new(checkpoint.updates);
         for record in checkpoint.tasks {
             core.recover_task(now, record, &mut updates, startup, observed);

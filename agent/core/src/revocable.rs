@@ -94,11 +94,13 @@ impl Lending {
         if !resources.iter().any(|resource| resource.revocable) {
             return Ok(());
         }
+
         let Request { regular, borrowed } = Request::from(resources);
         let left = self.lendable(now) - self.ledger.borrowed() - regular;
         if borrowed.fits(left) {
             return Ok(());
         }
+
         // Report even a small decrease, or the master would repeat the offer.
         self.reporter.report_any_decrease();
         self.is_changed = true;
@@ -159,12 +161,14 @@ impl Lending {
     ) -> Option<(ContainerId, Cause)> {
         self.is_sampling = false;
         self.is_changed = true;
+
         let was_throttling = self.qos.is_throttling();
         let victim = self.qos.observe(now, &self.ledger.record(now, samples));
         if self.qos.is_throttling() != was_throttling {
             statistics.qos_throttles += u64::from(!was_throttling);
             output.push(Effect::Throttle(!was_throttling));
         }
+
         if victim.is_some() {
             self.suspended_until_ns = Some(now.plus(SUSPENSION));
         }
@@ -187,6 +191,7 @@ impl Lending {
                 return Vec::new();
             }
         }
+
         self.deficit_due_ns = None;
         let cause = if needs_room {
             Cause::Reclaimed { pool, borrowed }
@@ -214,6 +219,7 @@ impl Lending {
         statistics.borrowed = self.ledger.borrowed();
         self.reporter.report(now, link, statistics.pool, output);
         self.release_waiting(containers, output);
+
         if self.mode == Lend::Unused
             || self.qos.needs_samples(statistics.borrowed != Amount::default())
         {
@@ -229,12 +235,14 @@ impl Lending {
         for waiting in &mut self.waiting {
             waiting.last_eviction.get_or_insert(self.ledger.last_eviction());
         }
+
         let has_room = self.ledger.borrowed().fits(self.ledger.pool())
             || is_on(Bug::AgentLaunchesBeforeEviction);
         let oldest = if has_room { None } else { self.ledger.oldest_eviction() };
         let ready = self
             .waiting
             .partition_point(|waiting| oldest.is_none() || waiting.last_eviction < oldest);
+
         for Waiting { container, effect, .. } in self.waiting.drain(..ready) {
             // A kill may have overtaken the launch.
             if !containers.is_destroying(&container) {

@@ -135,6 +135,7 @@ impl Core {
                 master_due_ns.or(Some(now.plus(MASTER_TIMEOUT)))
             };
         }
+
         while let Some(stage) = self.next_shutdown_stage(now) {
             self.shutdown = Some(stage);
             if stage == ShutdownStage::Stopping {
@@ -148,6 +149,7 @@ impl Core {
         let is_overdue = stage.deadline().is_some_and(|due_ns| now.reached(due_ns));
         let all_ended = || self.awaited_tasks().all(|(_, task)| task.has_ended());
         let all_reported = || self.awaited_tasks().next().is_none();
+
         match stage {
             ShutdownStage::Moving { .. } if is_overdue || all_ended() => {
                 Some(ShutdownStage::Stopping)

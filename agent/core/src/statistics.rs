@@ -69,6 +69,7 @@ impl Statistics {
             _ if kind.is_health() => outcome.verdict().is_some_and(|verdict| verdict.is_err()),
             _ => matches!(outcome, CheckOutcome::Failed(_)),
         };
+
         let (total_count, failed_count) = if kind.is_health() {
             (&mut self.health_checks, &mut self.health_checks_failed)
         } else {

@@ -111,6 +111,7 @@ impl Core {
         {
             status.message = Some(explanation.to_owned());
         }
+
         if task.is_abandoned() {
             self.forget_task(now, key);
         } else {
@@ -147,6 +148,7 @@ impl Core {
         {
             self.release_from_executor(&executor, &key.1);
         }
+
         let mut deletions = self.updates.discard(key);
         deletions.push(Change::DeleteTask(key.0.clone(), key.1.clone()));
         deletions.extend(self.descriptions.remove_task(key));

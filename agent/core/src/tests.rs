@@ -193,6 +193,7 @@ impl World {
             starts: 1,
             effects: Vec::new(),
         };
+
         world.collect_effects();
         world.effects.clear();
         world

@@ -61,11 +61,13 @@ impl Core {
             // the end of such a task as the end of an executor.
             self.statistics.executors_ended += u64::from(former_executor.is_none());
         }
+
         if self.add_update(now, key, uuid, status, &mut changes) {
             self.record_task(key, &mut changes);
         }
         self.output.persist(changes);
         self.publish_task(key);
+
         if let Some(executor) = former_executor {
             self.release_from_executor(&executor, &key.1);
         }
@@ -85,6 +87,7 @@ impl Core {
         // Copy `data`. It shares the buffer of the received message, and would keep that whole
         // buffer in memory.
         status.data = status.data.map(|data| Bytes::copy_from_slice(&data));
+
         let Some(state_changed) = self.update_task(key, |task| task.apply_status(&status)) else {
             return false;
         };
@@ -93,6 +96,7 @@ impl Core {
             principal: self.frameworks.principal(&key.0),
             role: task.top_level_role(),
         };
+
         let separate_record =
             self.updates.push(now, key, owner, status, self.output.position().next());
         let in_task_record = separate_record.is_none();
@@ -131,12 +135,14 @@ impl Core {
             // `Closed` case below.
             self.link.discard_deferred_kills(&key);
         }
+
         let mut changes = Vec::new();
         let Some(outcome) = self.updates.acknowledge(now, &key, &message.uuid, &mut changes) else {
             self.statistics.acknowledgements_invalid += 1;
             return;
         };
         self.statistics.acknowledgements_valid += 1;
+
         match outcome {
             AcknowledgeOutcome::Duplicate => {}
             AcknowledgeOutcome::Advanced => {

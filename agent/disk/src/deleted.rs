@@ -91,6 +91,7 @@ fn inspect(
         Err(error) if error.kind() == ErrorKind::InvalidFilename => PathBuf::new(),
         Err(_) => return None,
     };
+
     let stat =
         statx(CWD, link, AtFlags::STATX_DONT_SYNC, StatxFlags::BASIC_STATS | StatxFlags::MNT_ID)
             .ok()?;
@@ -98,6 +99,7 @@ fn inspect(
     if stat.stx_nlink > 0 || is_remote(device) || !seen.insert((device, stat.stx_ino)) {
         return None;
     }
+
     let kind = statfs(link).map(|stats| stats.f_type);
     let is_on_overlay = kind == Ok(OVERLAYFS_SUPER_MAGIC);
     let mut usage = Usage::of_file(stat.stx_blocks);

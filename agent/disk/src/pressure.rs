@@ -86,6 +86,7 @@ impl History {
     fn growth(&self, shortage: &Shortage) -> Usage {
         let History { baseline, latest, .. } = self;
         let mut growth = latest.files.beyond(baseline.files);
+
         // A container that has not run is not the writer of a shared volume.
         let has_run = latest.cpu_ns.is_none() || latest.cpu_ns != baseline.cpu_ns;
         // Stopping the writer of a volume frees nothing, so it waits while there is room for a
@@ -93,6 +94,7 @@ impl History {
         if has_run && shortage.is_serious() {
             growth += latest.volumes.beyond(baseline.volumes);
         }
+
         // Trimming takes care of logs, unless the container outruns or prevents it.
         if shortage.is_critical() {
             growth += latest.logs.beyond(baseline.logs);
@@ -121,6 +123,7 @@ impl<Id: Ord> Growth<Id> {
             history.baseline = Footprint { files: earlier.files, logs: earlier.logs, ..footprint };
             containers.insert(id, history);
         }
+
         let added = containers.values().map(|history| history.growth(shortage)).sum();
         if shortage.missing.exceeds(added) {
             for history in containers.values_mut() {
@@ -140,6 +143,7 @@ impl<Id: Ord> Growth<Id> {
             history.ended_at.get_or_insert(now);
             history.is_releasing(now)
         });
+
         for (id, footprint) in footprints {
             let history = self.containers.entry(id).or_insert_with(|| History::new(footprint));
             history.latest = footprint;

@@ -47,6 +47,7 @@ pub fn rename_uncounted(directory: BorrowedFd<'_>, from: &str, to: &str) -> io::
         Err(Errno::XDEV) => {}
         result => return Ok(result?),
     }
+
     let file = open_regular(directory, from)?;
     project.with_room(Usage::of_file(file.metadata()?.blocks()) + ENTRY, || {
         set_project_id(&file, project.id, false)?;

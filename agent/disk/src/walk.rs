@@ -49,6 +49,7 @@ pub fn walk(
     let mut count = Count { is_xfs: fstatfs(&root)?.f_type == XFS_SUPER_MAGIC, ..Count::default() };
     let mut cursor = Cursor { current: Dir::new(root)?, ancestors: Vec::new() };
     count.add(&cursor.current.stat()?);
+
     while let Some(entry) = cursor.next_entry()?
         && proceed(count.usage)
     {
@@ -57,6 +58,7 @@ pub fn walk(
         let Some(stat) = unless_changed(statat(cursor.current.fd()?, name, flags))? else {
             continue;
         };
+
         let kind = FileType::from_raw_mode(stat.st_mode);
         if kind.is_file() && cursor.ancestors.is_empty() && name.to_str().is_ok_and(&is_excluded) {
             continue;
@@ -81,10 +83,12 @@ impl Count {
         if self.seen.contains(&id(stat)) {
             return false;
         }
+
         let mut usage = Usage::of_file(stat.st_blocks as u64);
         if self.is_xfs {
             usage = usage.without_preallocation(stat.st_size as u64);
         }
+
         if (stat.st_nlink > 1 || usage.bytes >= REMEMBERED_BYTES_MIN)
             && self.seen.len() < REMEMBERED_MAX
         {

@@ -43,6 +43,7 @@ pub(crate) fn of_instances(
     let mut response = empty(request, code);
     response.metadata.authoritative = true;
     let Some(question) = request.queries.first() else { return response };
+
     let record = |name: &Name, data| Record::from_rdata(name.clone(), TTL_S, data);
     let is_wanted = |kind| [kind, RecordType::ANY].contains(&question.query_type);
     if selection.protocol.is_none() {
@@ -59,8 +60,10 @@ pub(crate) fn of_instances(
             response.answers.push(record(&question.name, RData::SRV(SRV::new(0, 1, port, target))));
         }
     }
+
     // Many clients use the first answer, so the order balances the load.
     fastrand::shuffle(&mut response.answers);
+
     // The SOA record tells caches how long a negative answer is valid (RFC 2308).
     if response.answers.is_empty()
         && let Some(zone) = zone_of(&question.name)
@@ -106,6 +109,7 @@ fn endpoints(instances: &[Instance], selection: &Selection) -> BTreeSet<(IpAddr,
         (port.protocol.is_empty() || selection.protocol.as_ref() == Some(&port.protocol))
             && selection.port_name.as_ref().is_none_or(|name| *name == port.name)
     };
+
     let ports_by_address = instances.iter().flat_map(|instance| {
         let own: &[_] = if selection.only_hosts { &[] } else { &instance.addresses };
         own.iter()
@@ -130,11 +134,13 @@ pub(crate) fn encode(
         Transport::Udp => request.max_payload().min(UDP_BYTES_MAX),
         Transport::Tcp => u16::MAX,
     };
+
     loop {
         let packet = response.to_vec().ok()?;
         if packet.len() <= usize::from(bytes_max) || response.answers.is_empty() {
             return Some(packet);
         }
+
         if std::mem::take(&mut response.additionals).is_empty() {
             response.metadata.truncation = true;
             response.answers.truncate(response.answers.len() / 2);

@@ -84,6 +84,7 @@ impl Cache {
             let bytes = instances.iter().map(mezzo_proto::memory_of).sum::<usize>();
             (ANSWER_OVERHEAD_BYTES + bytes).try_into().unwrap_or(u32::MAX)
         };
+
         // The default policy may reject a new entry before the waiting queries have read it.
         let answers = moka::sync::Cache::builder().eviction_policy(EvictionPolicy::lru());
         let recent = moka::sync::Cache::builder().eviction_policy(EvictionPolicy::lru());
@@ -137,6 +138,7 @@ impl Cache {
             }
             None => return self.answers.get(key),
         };
+
         let patience = if self.contains(key) { STALE_AFTER } else { LOOKUP_TIMEOUT };
         timeout_at(lookup.started + patience, lookup.is_absent.changed()).await.ok();
         self.answers.get(key).or_else(|| lookup.is_absent.borrow().then(Arc::default))
@@ -149,6 +151,7 @@ impl Cache {
             let Ok(Some(response)) = timeout(LOOKUP_TIMEOUT, cache.fetch(&key)).await else {
                 return;
             };
+
             let has_changed = *cache.answers.get(&key).unwrap_or_default() != *response.instances;
             if response.instances.is_empty() {
                 cache.answers.invalidate(&key);
@@ -169,9 +172,11 @@ impl Cache {
         if !self.contains(key) {
             self.directory.connected().await;
         }
+
         let _permit = self.lookups.acquire().await.ok()?;
         let request = key.request();
         let response = self.directory.lookup(request.clone()).await?;
+
         // A new leader may lack some of the cached instances. Let it decide which of them to keep.
         if let Some(cached) = self.answers.get(key)
             && response.incomplete

@@ -33,12 +33,14 @@ pub(crate) async fn resolve(
         // address arrives.
         timeout(SYNC_TIMEOUT, stable_names.synced()).await.ok();
     }
+
     if let Some(address) = stable_names.address_of(name) {
         return Some(Arc::new([answer::instance_at(address.into())]));
     }
     if stable_names.covers(name) {
         return cache.get(&key, may_look_up).await;
     }
+
     let lookup = cache.get(&key, || cache.has_master() && may_look_up());
     Some(timeout(UNRELATED_TIMEOUT, lookup).await.ok().flatten().unwrap_or_default())
 }

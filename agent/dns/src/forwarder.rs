@@ -51,11 +51,13 @@ impl Forwarder {
         } else {
             Arc::clone(&self.configured)
         };
+
         let mut attempts = FuturesUnordered::new();
         for (position, &resolver) in (0..).zip(resolvers.iter()) {
             attempts
                 .push(timeout(QUERY_TIMEOUT, ask(resolver, STAGGER * position, query, transport)));
         }
+
         while let Some(attempt) = attempts.next().await {
             if let Ok(Ok(response)) = attempt
                 && is_usable(&response)
@@ -89,11 +91,13 @@ async fn ask(
     if !delay.is_zero() {
         sleep(delay).await;
     }
+
     if transport == Transport::Tcp {
         let mut stream = TcpStream::connect(resolver).await?;
         write_message(&mut stream, query).await?;
         return read_message(&mut stream, usize::MAX).await;
     }
+
     // A new socket has a random port, which makes responses hard to forge (RFC 5452).
     let any: IpAddr = if resolver.is_ipv4() {
         Ipv4Addr::UNSPECIFIED.into()
@@ -103,6 +107,7 @@ async fn ask(
     let socket = UdpSocket::bind((any, 0)).await?;
     socket.connect(resolver).await?;
     socket.send(query).await?;
+
     let mut buffer = vec![0; DATAGRAM_BYTES_MAX];
     loop {
         let length = socket.recv(&mut buffer).await?;

@@ -54,6 +54,7 @@ impl Query {
         if queries.max(answers).max(authorities).max(additionals) > SECTION_ENTRIES_MAX {
             return None;
         }
+
         let message = Message::from_vec(packet).ok()?;
         let subject = match &message.queries[..] {
             _ if message.metadata.message_type != MessageType::Query => return None,
@@ -82,6 +83,7 @@ fn subject_of(name: &Name) -> Subject {
             None => Subject::Error(ResponseCode::NXDomain),
         };
     }
+
     let labels = Vec::from_iter(labels.iter().map(String::as_str));
     let (name, framework, only_hosts) = match &labels[..] {
         // `_leader._tcp.mesos`
@@ -93,6 +95,7 @@ fn subject_of(name: &Name) -> Subject {
     if let ([], Some(address)) = (name, parse_address(framework)) {
         return Subject::Address(address);
     }
+
     let (name, protocol) = match name {
         [name @ .., protocol @ ("_tcp" | "_udp")] => (name, Some(dns_label(protocol))),
         _ => (name, None),
@@ -103,6 +106,7 @@ fn subject_of(name: &Name) -> Subject {
         }
         _ => (name, None),
     };
+
     let name = dns_label(&name.join("."));
     let framework = match *framework {
         // Each `mezzo run` is a framework with its own zone, so that different principals can own

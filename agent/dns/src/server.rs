@@ -97,6 +97,7 @@ impl Dns {
             }
             self.clients.admit(Client { listener, address, gateway, transport }, Pool::Prompt)
         };
+
         let mut queries = FuturesUnordered::new();
         let mut connections = FuturesUnordered::new();
         let mut buffer = vec![0; DATAGRAM_BYTES_MAX];
@@ -127,6 +128,7 @@ impl Dns {
                 },
             }
         }
+
         while queries.next().await.is_some() {}
     }
 
@@ -160,6 +162,7 @@ impl Dns {
             _ => Pool::Prompt,
         };
         slot.move_to(pool)?;
+
         let response = match subject {
             Subject::Error(code) => answer::empty(&message, code),
             Subject::Foreign => match self.forwarder.forward(packet, transport).await {

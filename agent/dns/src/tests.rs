@@ -55,6 +55,7 @@ impl Directory for FakeMaster {
             Link::Silent => return Box::pin(pending()),
             Link::Closed => return Box::pin(ready(None)),
         }
+
         let port = |number, protocol: &str, name: &str| Port {
             number,
             protocol: protocol.into(),
@@ -67,6 +68,7 @@ impl Directory for FakeMaster {
             host_ports: vec![port(31000, "tcp", "http"), port(31001, "tcp", "admin")],
             ..Instance::default()
         };
+
         let count = match (&*request.name, &*request.framework) {
             ("web-prod", "f") => 1,
             ("many", "f") => 200,
@@ -158,6 +160,7 @@ async fn tells_missing_names_from_failures_and_refusals() {
     let server = Server::start().await;
     let mut update = query("example.org", RecordType::SOA);
     update.metadata.op_code = OpCode::Update;
+
     for (query, code) in [
         (query("missing.f.mesos", RecordType::A), ResponseCode::NXDomain),
         (query("unreported.f.mesos", RecordType::A), ResponseCode::ServFail),
@@ -208,6 +211,7 @@ async fn answers_known_name_while_other_queries_wait_for_dead_resolver_and_lost_
             dns.import_name(name);
         }
         let server = Server::serve(dns).await;
+
         let client = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         for number in 0..=OPEN_PER_CLIENT_MAX {
             for domain in ["example.org", "f.mesos"] {
@@ -225,6 +229,7 @@ async fn cache_miss_waits_for_registration_and_stop_waits_for_its_answer() {
     master.link.send_replace(Link::Closed);
     let dns = Dns::new(master.clone(), Vec::new());
     let server = Server::serve(dns.clone()).await;
+
     let query = query("web-prod.f.mesos", RecordType::A);
     let stop_and_register = async {
         while master.link.is_closed() {

@@ -84,6 +84,7 @@ pub(crate) fn unpack(
             unpack_tar(LimitedDecoder::new(content, context), tree, evictor, context)
         }),
     };
+
     // Check for cancellation first, because the decoders report a cancelled read as a damaged
     // archive.
     context.check_cancelled().and(result)
@@ -119,6 +120,7 @@ fn unpack_tar(
             // Skip the entry `./`, with which many archives begin.
             continue;
         }
+
         let refuse = |rule| Err(FetchFault::Entry { path: entry.path.display().to_string(), rule });
         match entry.kind {
             TarEntryKind::Directory => tree.make_directory(&path, entry.mode)?,
@@ -141,6 +143,7 @@ fn unpack_tar(
             }
         }
     }
+
     if entries == 0 {
         return Err(FetchFault::BadArchive(io::Error::other(
             "the file is empty or not a tar archive",
@@ -166,6 +169,7 @@ fn unpack_zip(
     if archive.len() as u64 > context.limits.entries {
         return Err(FetchFault::TooManyEntries { limit: context.limits.entries });
     }
+
     let mut unpacked_bytes = 0;
     for index in 0..archive.len() {
         context.check_cancelled()?;
@@ -175,6 +179,7 @@ fn unpack_zip(
         let is_directory = entry.is_dir();
         let is_symlink = entry.is_symlink();
         let mode = entry.unix_mode();
+
         if path.as_os_str().is_empty() {
             continue;
         }
@@ -192,6 +197,7 @@ fn unpack_zip(
             };
             return Err(FetchFault::Entry { path: path.display().to_string(), rule });
         }
+
         // Start the byte counter at the total size of the earlier entries, because the size limit
         // applies to the whole archive.
         let mut content =
@@ -249,6 +255,7 @@ fn copy(from: &mut impl Read, to: &File, path: &Path) -> Result<(), FetchFault> 
         |source| FetchFault::Sandbox { step: "write", path: path.display().to_string(), source };
     let mut to = SparseWriter::new(to);
     let mut chunk = vec![0; BUFFER];
+
     loop {
         let length = match from.read(&mut chunk) {
             Ok(0) => return to.finish().map_err(write_fault),

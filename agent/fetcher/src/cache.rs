@@ -27,6 +27,7 @@ pub(crate) fn download(
     // file for another tenant. The key is hashed because the URI may contain a password.
     let Tenant { principal, role } = context.tenant;
     let key = Sha256::digest(format!("{:?}", (user.map(|user| user.uid), principal, role, uri)));
+
     let is_cancelled = || context.check_cancelled().is_err();
     let fill = |entry: &File| {
         download::download(source, Destination::Cache(entry), user, context).map(drop)
@@ -39,6 +40,7 @@ pub(crate) fn download(
                 CacheError::Store(error) => FetchFault::Cache(error),
             },
         )?;
+
     download::copy_file(&mut cached.open().map_err(FetchFault::ReadSource)?, to, context)?;
     Ok(WEB_MODE)
 }

@@ -236,10 +236,12 @@ mod tests {
             assert_eq!(content, b"content");
             Ok::<_, FetchFault>(archive)
         };
+
         let first = open("one", zstd_file(b"content", true)).expect("opens");
         open("other", xz_file(b"content", 9)).expect("another principal does not wait");
         open("one", zstd_file(b"content", false)).expect("usual archives do not wait");
         open("one", xz_file(b"content", 6)).expect("usual archives do not wait");
+
         std::thread::scope(|scope| {
             let (opened_sender, opened_receiver) = mpsc::channel();
             let open = &open;
@@ -250,9 +252,11 @@ mod tests {
             opened_receiver
                 .recv_timeout(Duration::from_millis(100))
                 .expect_err("the second decoder should wait");
+
             drop(first);
             opened_receiver.recv().expect("the second decoder should open after the first closes");
         });
+
         let _first = open("one", zstd_file(b"content", true)).expect("opens");
         cancel.cancel();
         let cancelled = open("one", zstd_file(b"content", true)).err();

@@ -59,6 +59,7 @@ pub(crate) fn download(
     context: &Context<'_>,
 ) -> Result<u32, FetchFault> {
     context.check_cancelled()?;
+
     let mut hasher = Hasher::for_checksum(source.checksum.as_ref());
     let mode = match &source.location {
         Location::Local(path) => {
@@ -77,6 +78,7 @@ pub(crate) fn download(
             WEB_MODE
         }
     };
+
     hasher.check(source.checksum.as_ref())?;
     Ok(mode)
 }
@@ -103,6 +105,7 @@ fn copy(
     let mut writer = SparseWriter::new(to.file());
     let mut chunk = vec![0; CHUNK];
     let mut copied = 0u64;
+
     loop {
         context.check_cancelled()?;
         let length = match from.read(&mut chunk) {
@@ -111,11 +114,13 @@ fn copy(
             Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
             Err(error) => return Err(fault(copied, error)),
         };
+
         copied += length as u64;
         let limit = context.limits.fetched_bytes;
         if copied > limit {
             return Err(FetchFault::TooLarge { limit });
         }
+
         hasher.update(&chunk[..length]);
         writer.write(&chunk[..length]).map_err(write_fault)?;
     }

@@ -85,12 +85,14 @@ mod tests {
         let large_archives = LargeArchives::default();
         cancel.cancel();
         let context = context(&cancel, &large_archives);
+
         let sandbox = tempfile::tempdir().unwrap();
         let tree = Tree::open(sandbox.path(), None).unwrap();
         let mut file = file_with(&b"PK\x01\x02".repeat(1000));
         let name = Path::new("a.zip");
         let input = file.try_clone().unwrap();
         let mut evictor = Evictor::new(&cancel);
+
         let result = archive::unpack(Kind::Zip, input, name, &tree, &mut evictor, &context);
         assert!(matches!(result, Err(FetchFault::Cancelled)), "{result:?}");
         assert_eq!(file.stream_position().unwrap(), 0, "the file was searched");

@@ -185,6 +185,7 @@ impl Fetcher {
             fetched.map_err(|fault| FetchError { uri: source::redacted(&uri.value), fault })
         };
         let fetched: Result<Vec<PathBuf>, FetchError> = uris.into_iter().map(fetch).collect();
+
         match &fetched {
             Ok(files) if files.is_empty() => {}
             Ok(_) => self.fetches.succeeded.inc(),
@@ -236,6 +237,7 @@ fn fetch_one(
     let source = Source::parse(&uri.value)?;
     let name = output_path(uri, &source)?;
     let file = tree.create_file(&name)?;
+
     let to = Destination::Sandbox { file: &file, path: &name };
     let mode = match cache {
         Some(store) if uri.cache() && source.is_remote() => {
@@ -243,12 +245,14 @@ fn fetch_one(
         }
         _ => download::download(&source, to, user, context)?,
     };
+
     let executable = uri.executable();
     tree.finish_file(&file, &name, if executable { 0o755 } else { mode }, None)?;
     if let Some(kind) = archive_kind(uri, &name) {
         let input = file.try_clone().map_err(FetchFault::ReadSource)?;
         archive::unpack(kind, input, &name, tree, evictor, context)?;
     }
+
     // Evict an archive only after unpacking it, because reading would cache it again.
     evictor.add(file, &name)?;
     evictor.flush()?;

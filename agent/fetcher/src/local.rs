@@ -55,6 +55,7 @@ pub(crate) fn open(
         }
         Ok(file)
     };
+
     // A non-root agent cannot switch users, and its tasks run as the agent's user.
     let user = match user {
         Some(user) if geteuid().is_root() => user,
@@ -84,6 +85,7 @@ fn open_regular(path: &str) -> Result<File, FetchFault> {
         Errno::ELOOP => FetchFault::Links,
         errno => FetchFault::OpenSource(errno.into()),
     })?;
+
     let file_system = fstatfs(&path_fd).map_err(|errno| FetchFault::OpenSource(errno.into()))?;
     if file_system.filesystem_type() == PROC_SUPER_MAGIC {
         return Err(FetchFault::Procfs);
@@ -95,6 +97,7 @@ fn open_regular(path: &str) -> Result<File, FetchFault> {
     if !path_file.metadata().map_err(FetchFault::OpenSource)?.is_file() {
         return Err(FetchFault::NotAFile);
     }
+
     // Reopen the checked file for reading through `/proc/self/fd`, because its path may lead to
     // another file by now. Without `O_NONBLOCK`, a task could block this call by holding a lease on
     // the file (`F_SETLEASE`).

@@ -41,6 +41,7 @@ impl Fetcher {
             ..self.limits
         };
         let context = Context { limits, ..self.context(tenant, cancel) };
+
         let mut failure = None;
         // In a sandbox, later URIs overwrite the files of earlier URIs.
         for uri in uris.iter().rev() {
@@ -75,11 +76,13 @@ fn read_config(
     if path != wanted && !matches!(kind, Some(Kind::Tar | Kind::Zip)) {
         return Ok(None);
     }
+
     let mut file = memfd_create(c"login", MFdFlags::MFD_CLOEXEC)
         .map(File::from)
         .map_err(|errno| FetchFault::ReadSource(errno.into()))?;
     download(&source, Destination::Sandbox { file: &file, path: &path }, user, context)?;
     file.rewind().map_err(FetchFault::ReadSource)?;
+
     if let Some(kind) = kind {
         return archive::read_file(kind, file, wanted, context);
     }

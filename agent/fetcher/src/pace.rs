@@ -38,6 +38,7 @@ impl SpeedCheck {
         if self.waited < self.period {
             return Ok(());
         }
+
         let SpeedCheck { minimum, waited, received, .. } = *self;
         let speed = (received as f64 / waited.as_secs_f64()) as u64;
         if speed < minimum {
@@ -79,6 +80,7 @@ mod tests {
         for _ in 0..10 {
             speed_check.record(50 * SECOND, 60 << 10).expect("the minimum speed on average");
         }
+
         // A fast period does not make up for a later slow period.
         speed_check.record(SECOND, 1 << 40).expect("fast");
         let is_too_slow = (0..10).any(|_| speed_check.record(59 * SECOND, 1).is_err());

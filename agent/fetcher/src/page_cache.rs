@@ -58,6 +58,7 @@ impl<'a> Evictor<'a> {
             self.cached_bytes += bytes;
             return Ok(());
         }
+
         self.evict_down_to(PENDING_MAX - 1)?;
         start_writeback(&file, 0, STEP_BYTES).map_err(|error| write_fault(path, error))?;
         self.pending.push_back(PendingFile { file, path: path.to_owned(), length });

@@ -78,6 +78,7 @@ impl Fetcher {
         let mut context = self.context(request.tenant, cancel);
         context.limits.fetched_bytes = limit;
         context.limits.unpacked_bytes = limit;
+
         let mut evictor = Evictor::new(cancel);
         let mut bytes = 0;
         for (done, uri) in request.uris.iter().enumerate() {
@@ -93,6 +94,7 @@ impl Fetcher {
                 )
             });
             fetched.map_err(|fault| FetchError { uri: source::redacted(&uri.value), fault })?;
+
             bytes = 0;
             walk(directory, cancel, |_, metadata| {
                 bytes += metadata.len().max(ENTRY_BYTES_MIN);
@@ -102,6 +104,7 @@ impl Fetcher {
                 return Err(SharedError::TooLarge { limit });
             }
         }
+
         walk(directory, cancel, seal)?;
         Ok(bytes)
     }
@@ -134,6 +137,7 @@ fn walk(
             ancestors.pop();
             continue;
         };
+
         let path = entry?.path();
         let metadata = path.symlink_metadata()?;
         visit(&path, &metadata)?;

@@ -40,11 +40,13 @@ impl Source {
         if uri.is_empty() {
             return Err(FetchFault::EmptyUri);
         }
+
         let (base, fragment) = match uri.rsplit_once('#') {
             Some((base, fragment)) => (base, Some(fragment)),
             None => (uri, None),
         };
         let checksum = fragment.map(Checksum::parse).transpose()?.flatten();
+
         let location = match uri.split_once("://") {
             Some((scheme, rest)) => match scheme.to_ascii_lowercase().as_str() {
                 "http" | "https" => Location::Web(base.to_owned()),
@@ -55,6 +57,7 @@ impl Source {
             None if checksum.is_some() => Location::Local(base.to_owned()),
             None => Location::Local(uri.to_owned()),
         };
+
         match &location {
             Location::Local(path) if !path.starts_with('/') => Err(FetchFault::RelativePath),
             _ => Ok(Source { location, checksum }),
@@ -72,6 +75,7 @@ impl Source {
                 path.split_once('/').map_or("", |(_, path)| path)
             }
         };
+
         match path.rsplit('/').next().unwrap_or_default() {
             "" | "." | ".." => Err(FetchFault::NoFileName),
             name => Ok(name),
@@ -100,6 +104,7 @@ impl Checksum {
         if !CHECKSUM_PREFIXES.iter().any(|prefix| algorithm.starts_with(prefix)) {
             return Ok(None);
         }
+
         let is_hex = digits.bytes().all(|byte| byte.is_ascii_hexdigit());
         let digits = digits.to_ascii_lowercase();
         match (algorithm.as_str(), digits.len(), is_hex) {
@@ -158,12 +163,14 @@ mod tests {
                 true,
             ),
         ];
+
         for (uri, location, name, has_checksum) in cases {
             let source = Source::parse(&uri).unwrap();
             assert_eq!(source.file_name().unwrap(), name, "{uri}");
             assert_eq!(source.checksum.is_some(), has_checksum, "{uri}");
             assert_eq!(source.location, location, "{uri}");
         }
+
         let lower = Source::parse(&format!("/x#SHA256={hash}")).unwrap().checksum;
         assert_eq!(lower, Some(Checksum::Sha256("ab".repeat(32))));
     }
@@ -177,6 +184,7 @@ mod tests {
             };
             fault.to_string()
         };
+
         assert_eq!(error_message(" "), "the URI is empty");
         assert!(
             error_message("a/b").starts_with("the URI is a relative path; give an absolute path")
@@ -189,6 +197,7 @@ mod tests {
             error_message("file://other/x"),
             "the host of a `file://` URI must be empty or `localhost`, not `other`"
         );
+
         assert_eq!(
             error_message("http://host"),
             "the URI does not end in a file name; set `output_file`"
@@ -201,6 +210,7 @@ mod tests {
             error_message("/opt/.."),
             "the URI does not end in a file name; set `output_file`"
         );
+
         for bad in ["sha256=12", "md5=d41d8cd98f00b204e9800998ecf8427e", "sha1=00"] {
             let expected = format!(
                 "invalid checksum `{bad}`; use #sha256= with 64 or #sha512= with 128 hexadecimal digits"

@@ -28,6 +28,7 @@ fn serve(handler: impl Fn(&str, &mut TcpStream) + Send + Sync + 'static) -> Stri
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
     let handler: Arc<PathHandler> = Arc::new(handler);
+
     thread::spawn(move || {
         for stream in listener.incoming() {
             let mut stream = stream.unwrap();
@@ -134,6 +135,7 @@ fn write_errors_name_the_destination() {
         tenant: &Tenant::default(),
         large_archives: &LargeArchives::default(),
     };
+
     for (to, expected) in [
         (Destination::Sandbox { file: &file, path }, "could not write `bin/tool` in the sandbox"),
         (Destination::Cache(&file), "could not use the agent's fetcher cache"),
@@ -142,6 +144,7 @@ fn write_errors_name_the_destination() {
         let fault = download::copy_file(&mut from, to, &context).unwrap_err();
         assert!(fault.to_string().starts_with(expected), "{fault}");
     }
+
     let tree = Tree::open(&fixture.sandbox(), None).unwrap();
     let fault = tree.finish_file(&file, path, 0o644, None).unwrap_err();
     assert!(fault.to_string().contains("the permissions of `bin/tool`"), "{fault}");
@@ -153,12 +156,15 @@ fn copies_local_files_and_marks_executables() {
     let tool = fixture.source("tool.sh", b"#!/bin/sh\n");
     assert_eq!(fixture.fetch(uri(&tool)).unwrap(), [PathBuf::from("tool.sh")]);
     assert_eq!((fixture.read("tool.sh").as_str(), fixture.mode("tool.sh")), ("#!/bin/sh\n", 0o644));
+
     let executable = Uri { executable: Some(true), ..uri(&format!("file://{tool}")) };
     fixture.fetch(executable).unwrap();
     assert_eq!(fixture.mode("tool.sh"), 0o755);
+
     let renamed = Uri { output_file: Some("bin/./deep/t".into()), ..uri(&tool) };
     assert_eq!(fixture.fetch(renamed).unwrap(), [PathBuf::from("bin/deep/t")]);
     assert_eq!(fixture.read("bin/deep/t"), "#!/bin/sh\n");
+
     fs::set_permissions(&tool, fs::Permissions::from_mode(0o775)).unwrap();
     fixture.fetch(uri(&tool)).unwrap();
     assert_eq!(
@@ -176,12 +182,14 @@ fn counts_only_non_empty_fetches() {
         .fetcher
         .fetch(&[], &fixture.sandbox(), None, &Tenant::default(), &CancellationToken::new())
         .unwrap();
+
     let uris = [uri(&file), Uri { output_file: Some("y".into()), ..uri(&file) }];
     fixture
         .fetcher
         .fetch(&uris, &fixture.sandbox(), None, &Tenant::default(), &CancellationToken::new())
         .unwrap();
     fixture.fetch_error(uri("/nonexistent/x"));
+
     let fetches = fixture.fetcher.fetches();
     assert_eq!((fetches.succeeded.get(), fetches.failed.get()), (1, 1));
 }
@@ -195,6 +203,7 @@ fn explains_why_local_file_cannot_be_fetched() {
     );
     assert_eq!(fixture.fetch_error(uri("/dev/null")), "the path is not a regular file");
     assert_eq!(fixture.fetch_error(uri("/etc")), "the path is not a regular file");
+
     let small_limit_fixture =
         Fixture::with_limits(Limits { fetched_bytes: 4, ..Limits::default() });
     let five_byte_file = small_limit_fixture.source("five", b"12345");
@@ -220,6 +229,7 @@ fn output_files_stay_in_the_sandbox() {
         );
         assert_eq!(fixture.fetch_error(uri_with_output(name)), expected);
     }
+
     let outside = fixture.directory.path().join("outside");
     fs::create_dir(&outside).unwrap();
     symlink(&outside, fixture.sandbox().join("link")).unwrap();
@@ -228,6 +238,7 @@ fn output_files_stay_in_the_sandbox() {
         "`link` leads out of the sandbox through a symbolic link"
     );
     assert!(fs::read_dir(&outside).unwrap().next().is_none());
+
     // A symbolic link at the destination is replaced, not followed.
     let target = fixture.source("target", b"keep");
     symlink(&target, fixture.sandbox().join("y")).unwrap();
@@ -246,6 +257,7 @@ fn verifies_checksums() {
     let sha512 = hex::encode(Sha512::digest(b"content"));
     fixture.fetch(uri(&format!("{file}#sha256={}", sha256.to_uppercase()))).unwrap();
     fixture.fetch(uri(&format!("file://{file}#sha512={sha512}"))).unwrap();
+
     let wrong = "0".repeat(64);
     assert_eq!(
         fixture.fetch_error(uri(&format!("{file}#sha256={wrong}"))),
@@ -267,16 +279,19 @@ fn fetches_over_http_and_follows_redirects() {
         }
         _ => respond(stream, "404 Not Found", "", b"no"),
     });
+
     let fixture = Fixture::new();
     assert_eq!(
         fixture.fetch(uri(&format!("{server}/a/file?q=1#top"))).unwrap(),
         [PathBuf::from("file")]
     );
     assert_eq!(fixture.read("file"), "over http");
+
     fixture.fetch(uri(&format!("{server}/moved"))).unwrap();
     assert_eq!(fixture.read("moved"), "over http");
     fixture.fetch(uri(&format!("{server}/chunked"))).unwrap();
     assert_eq!(fixture.read("chunked"), "hello");
+
     assert_eq!(
         fixture.fetch_error(uri(&format!("{server}/none"))),
         "the server answered with status 404 (Not Found)"
@@ -285,6 +300,7 @@ fn fetches_over_http_and_follows_redirects() {
         fixture.fetch_error(uri(&format!("{server}/round"))),
         "the server redirected more than 10 times"
     );
+
     let url_with_password = server.replace("http://", "http://user:secret@");
     let error = fixture.fetch(uri(&format!("{url_with_password}/none"))).unwrap_err().to_string();
     assert!(!error.contains("secret"), "{error}");
@@ -325,6 +341,7 @@ fn asks_proxies_for_whole_urls() {
         Fixture::new().fetch(uri(&url)).unwrap();
         return;
     }
+
     let (proxy, request) = listen_once();
     let proxy = proxy.replace("http://", "http://me:secret@");
     let name = "tests::asks_proxies_for_whole_urls";
@@ -334,6 +351,7 @@ fn asks_proxies_for_whole_urls() {
         .output()
         .unwrap();
     assert!(output.status.success(), "{output:?}");
+
     let request = request.join().unwrap();
     assert!(request.starts_with("get http://files.invalid/x?y http/1.1"), "{request}");
     assert!(request.contains("proxy-authorization: basic"), "{request}");
@@ -353,16 +371,19 @@ fn reports_stalled_interrupted_and_refused_downloads() {
             let _ = release_rx.lock().recv();
         }
     });
+
     assert_eq!(
         fixture.fetch_error(uri(&format!("{server}/silent"))),
         "the server sent nothing for 0 seconds"
     );
     drop(release_tx);
+
     let interrupted_error = fixture.fetch_error(uri(&format!("{server}/short")));
     assert!(
         interrupted_error.starts_with("the download was interrupted after 5 bytes: "),
         "{interrupted_error}"
     );
+
     let closed_address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let message = fixture.fetch_error(uri(&format!("http://{closed_address}/x")));
     assert!(
@@ -383,6 +404,7 @@ fn a_cancelled_fetch_ends_though_the_server_is_silent() {
     });
     let fixture = Fixture::new();
     let cancel = CancellationToken::new();
+
     thread::scope(|scope| {
         let fetch = scope.spawn(|| {
             fixture.fetcher.fetch(
@@ -394,6 +416,7 @@ fn a_cancelled_fetch_ends_though_the_server_is_silent() {
             )
         });
         request_rx.recv().unwrap();
+
         let start = Instant::now();
         cancel.cancel();
         let error = fetch.join().unwrap().unwrap_err();
@@ -401,6 +424,7 @@ fn a_cancelled_fetch_ends_though_the_server_is_silent() {
         assert!(start.elapsed() < Limits::default().stall_timeout / 2);
     });
     drop(release_tx);
+
     assert!(
         fixture
             .fetcher
@@ -418,16 +442,19 @@ fn files_belong_to_the_task_and_are_read_with_its_permissions() {
     let private = fixture.source("closed", b"secret");
     fs::set_permissions(&readable, PermissionsExt::from_mode(0o644)).unwrap();
     fs::set_permissions(&private, PermissionsExt::from_mode(0o640)).unwrap();
+
     fixture.fetch_as(&readable, TASK_USER).unwrap();
     for name in ["open.tar", "dir", "dir/run", "made", "made/on/the/way", "link", "away"] {
         let metadata = fs::symlink_metadata(fixture.sandbox().join(name)).unwrap();
         assert_eq!((metadata.uid(), metadata.gid()), (TASK_USER.uid, TASK_USER.gid), "{name}");
     }
+
     fixture.fetch_as(&private, FileAccess { uid: 0, gid: 0, groups: &[] }).unwrap();
     let expected = format!(
         "failed to fetch `{private}`: the task's user (uid 12345) has no permission to read the file"
     );
     assert_eq!(fixture.fetch_as(&private, TASK_USER).unwrap_err().to_string(), expected);
+
     std::os::unix::fs::chown(&private, None, Some(12_347)).unwrap();
     fixture.fetch_as(&private, FileAccess { groups: &[12_347], ..TASK_USER }).unwrap();
     // Only a temporary thread assumed the user's permissions; this thread is still root.
@@ -469,12 +496,14 @@ fn refuses_files_on_procfs_and_links_of_procfs() {
         .gid(TASK_USER.gid)
         .spawn()
         .unwrap();
+
     let process = format!("/proc/{}", victim.id());
     let link = fixture.directory.path().join("link");
     symlink(&process, &link).unwrap();
     let procfs_mount = fixture.directory.path().join("elsewhere");
     fs::create_dir(&procfs_mount).unwrap();
     mount(Some("/proc"), &procfs_mount, None::<&str>, MsFlags::MS_BIND, None::<&str>).unwrap();
+
     let paths = [
         format!("{process}/environ"),
         format!("{process}/maps"),
@@ -490,6 +519,7 @@ fn refuses_files_on_procfs_and_links_of_procfs() {
         "/proc/self/fd/0".to_owned(),
         "/proc/thread-self/root/etc/hosts".to_owned(),
     ];
+
     let root = FileAccess { uid: 0, gid: 0, groups: &[] };
     let mut outcomes = Vec::new();
     for path in &paths {
@@ -509,6 +539,7 @@ fn refuses_files_on_procfs_and_links_of_procfs() {
     umount(&procfs_mount).unwrap();
     victim.kill().unwrap();
     victim.wait().unwrap();
+
     for (path, outcome) in outcomes {
         let fault = outcome.expect_err(path).fault;
         // `NotReadable` is acceptable for root: without `CAP_SYS_PTRACE`, root cannot follow links
@@ -536,6 +567,7 @@ fn refuses_files_of_the_agent_by_every_path() {
     }
     symlink(path_of("work/slaves"), path_of("public/directory")).unwrap();
     symlink(path_of("work/slaves/other/stdout"), path_of("public/link")).unwrap();
+
     let hidden = vec![path_of("work"), path_of("work/slaves"), path_of("key"), path_of("none")];
     let fetcher = Fetcher::new(Limits::default(), hidden);
     let fetch = |path: &str| {
@@ -550,6 +582,7 @@ fn refuses_files_of_the_agent_by_every_path() {
             )
             .map_err(|e| e.fault)
     };
+
     let fetch_via_bind_mount = |from: &str, path: &str| {
         mount(
             Some(&path_of(from)),
@@ -563,6 +596,7 @@ fn refuses_files_of_the_agent_by_every_path() {
         umount(&path_of("bound")).unwrap();
         fetched
     };
+
     let refused = [
         fetch("work/slaves/other/stdout"),
         fetch("public/../work/slaves/other/stdout"),
@@ -575,6 +609,7 @@ fn refuses_files_of_the_agent_by_every_path() {
     for (number, fetched) in refused.into_iter().enumerate() {
         assert!(matches!(fetched, Err(FetchFault::Hidden)), "{number}: {fetched:?}");
     }
+
     fetch("public/file").unwrap();
     fetch("working").unwrap();
 }
@@ -585,6 +620,7 @@ fn refuses_paths_in_any_bpffs() {
     let bpffs = fixture.directory.path().join("bpf");
     fs::create_dir(&bpffs).unwrap();
     mount(Some("bpf"), &bpffs, Some("bpf"), MsFlags::empty(), None::<&str>).unwrap();
+
     let uris = [uri(bpffs.to_str().unwrap())];
     let fetched = fixture.fetcher.fetch(
         &uris,
@@ -594,6 +630,7 @@ fn refuses_paths_in_any_bpffs() {
         &CancellationToken::new(),
     );
     umount(&bpffs).unwrap();
+
     let fault = fetched.unwrap_err().fault;
     assert!(matches!(fault, FetchFault::Hidden), "{fault}");
 }
@@ -640,6 +677,7 @@ fn ends_a_download_that_is_slower_than_the_minimum_speed() {
             }
         }
     });
+
     for (path, expected) in [
         ("head", "the server did not answer within 1 seconds"),
         ("body", "downloads slower than 1024 bytes per second"),

@@ -67,6 +67,7 @@ impl Tree {
             fchown(file, Some(uid), Some(gid))
                 .map_err(|errno| fault("change the owner of", path, errno))?;
         }
+
         // Set the mode after the owner, because changing the owner can clear mode bits.
         fchmod(file, Mode::from_bits_truncate(mode & PERMISSIONS))
             .map_err(|errno| fault("set the permissions of", path, errno))?;
@@ -88,6 +89,7 @@ impl Tree {
             // not change that directory's permissions.
             return Ok(());
         }
+
         let (parent, name) = self.parent(path)?;
         // A symbolic link at this path is replaced, not followed.
         let flags = OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW;
@@ -100,6 +102,7 @@ impl Tree {
             }
             Err(errno) => return Err(fault("open", path, errno)),
         };
+
         // `fchmod` does not work on an O_PATH descriptor.
         let flags = OFlag::O_RDONLY | OFlag::O_DIRECTORY;
         let directory =
@@ -143,6 +146,7 @@ impl Tree {
             Err(Errno::ENOENT) => {}
             Err(errno) => return Err(fault("open", path, errno)),
         }
+
         // Part of the path does not exist, so walk it and create each missing directory. Open each
         // prefix from the sandbox's root, not from its parent, so that `RESOLVE_BENEATH` allows
         // symbolic links to other parts of the sandbox.
@@ -226,6 +230,7 @@ pub(crate) fn confined_path(path: &[u8]) -> Result<PathBuf, PathFault> {
     if path.contains(&0) {
         return Err(PathFault::Nul);
     }
+
     let mut clean = PathBuf::new();
     for component in Path::new(OsStr::from_bytes(path)).components() {
         match component {

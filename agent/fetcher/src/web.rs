@@ -46,6 +46,7 @@ impl<'a> WebResponse<'a> {
     pub(crate) fn get(url: &str, context: &'a Context<'a>) -> Result<WebResponse<'a>, FetchFault> {
         let runtime = Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| FetchFault::Request(error.to_string()))?;
+
         let request = async { client()?.get(url).send().await.map_err(request_fault) };
         let request = LOOKUPS.run(&context.tenant.principal, &context.tenant.role, request);
         let response = match runtime.block_on(with_stall_timeout(context, request)) {
@@ -61,6 +62,7 @@ impl<'a> WebResponse<'a> {
                 return Err(fault);
             }
         };
+
         let speed_check =
             SpeedCheck::new(context.limits.stall_timeout, context.limits.minimum_speed);
         Ok(WebResponse {
@@ -137,6 +139,7 @@ async fn with_stall_timeout<T>(
     let stall = context.limits.stall_timeout;
     let deadline = Instant::now() + stall;
     let mut work = pin!(work);
+
     loop {
         let remaining = deadline.saturating_duration_since(Instant::now());
         tokio::select! {
@@ -157,6 +160,7 @@ fn request_fault(error: reqwest::Error) -> FetchFault {
     if error.is_redirect() {
         return FetchFault::Redirects { limit: REDIRECTS_MAX };
     }
+
     // Report the innermost cause. The outer errors only say that a request failed, and repeat the
     // URL.
     let mut cause: &dyn Error = &error;
@@ -190,6 +194,7 @@ mod tests {
         let chain = [vec![0, 0, 51 * 4], [0, 0, 1, b'0'].repeat(51)].concat();
         let key = [[3, 0, 29, 32].as_slice(), &[1; 32], &[8, 7, 0, 64], &[1; 64]].concat();
         let flight = [record(2, &hello), record(11, &chain), record(12, &key), record(14, &[])];
+
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("https://{}/", listener.local_addr().unwrap());
         let serving = async {
@@ -198,6 +203,7 @@ mod tests {
             stream.write_all(&flight.concat()).await.unwrap();
             stream
         };
+
         let (_stream, response) = tokio::join!(serving, client().unwrap().get(url).send());
         let error = format!("{:?}", response.unwrap_err());
         assert!(error.contains("sent 50 CA certificates"), "{error}");

@@ -125,10 +125,12 @@ mod tests {
             }
             zip.finish().unwrap()
         };
+
         let mut short_archive = open(archive(10), 16 << 20).unwrap();
         let mut content = String::new();
         short_archive.by_index(9).unwrap().read_to_string(&mut content).unwrap();
         assert_eq!(content, "content");
+
         let error = open(archive(300), 16 << 20).err().expect("18 MB of names");
         assert!(error.to_string().contains("more than 16 MiB"), "{error}");
     }
@@ -158,12 +160,14 @@ mod tests {
         for field in [entries, entries, entries * ENTRY_BYTES_MIN, entries] {
             archive.extend(field.to_le_bytes());
         }
+
         // The locator of the ZIP64 record, and the ordinary end record.
         archive.extend(b"PK\x06\x07\0\0\0\0");
         archive.extend(end.to_le_bytes());
         archive.extend(b"\x01\0\0\0PK\x05\x06\0\0\0\0");
         archive.extend([0xff_u8; 12]);
         archive.extend([0_u8; 2]);
+
         let error = open(Cursor::new(archive), 2 << 20).err().expect("2.3 MB of entries");
         assert!(error.to_string().contains("more than 2 MiB"), "{error}");
     }

@@ -39,6 +39,7 @@ fn append_tree(
     if !metadata.is_file() && !metadata.is_dir() && !metadata.is_symlink() {
         return Ok(1);
     }
+
     let mut skipped = 0;
     let unreadable = failed("read", path.display());
     append(path, metadata, name, archive).map_err(&unreadable)?;
@@ -62,6 +63,7 @@ fn append(
     let mode = metadata.mode() & 0o777;
     let mtime = metadata.mtime().try_into().unwrap_or(0);
     let header = Header { path: name.to_owned(), mode, mtime, ..Header::default() };
+
     if metadata.is_dir() {
         // The receiver must be able to fill and move the directory.
         Header { kind: DIRECTORY, mode: mode | 0o700, ..header }.write(archive)?;
@@ -83,8 +85,10 @@ fn append_file(file: &File, header: Header, archive: &mut impl Write) -> io::Res
     if size < buffer.len() as u64 {
         return Err(io::Error::other("the file's size is unknown; use `mezzo exec` with cat"));
     }
+
     let header = Header { kind: FILE, size, ..header };
     header.write(archive)?;
+
     let mut length = buffer.len();
     let mut rest = file.take(size - length as u64);
     while length > 0 {
@@ -92,6 +96,7 @@ fn append_file(file: &File, header: Header, archive: &mut impl Write) -> io::Res
         fingerprint.write_all(&buffer[..length])?;
         length = rest.read(&mut buffer)?;
     }
+
     if rest.limit() > 0 || !fingerprint.matches(file)? {
         return Err(io::Error::other("the file was truncated or overwritten during the copy"));
     }

@@ -61,6 +61,7 @@ impl Header {
                 archive.write_all(&[bytes, &[0; BLOCK_BYTES][..long.padding()]].concat())?;
             }
         }
+
         for (field, number) in
             [(MODE, self.mode.into()), (UID, 0), (GID, 0), (SIZE, self.size), (MTIME, self.mtime)]
         {
@@ -68,6 +69,7 @@ impl Header {
         }
         block[KIND] = self.kind;
         block[MAGIC].copy_from_slice(GNU_MAGIC);
+
         let sum = checksum(block);
         put_number(&mut block[CHECKSUM], sum);
         archive.write_all(&block)
@@ -87,6 +89,7 @@ impl Header {
                     return Ok(Some(Header { path, target, ..header }));
                 }
             };
+
             let mut content = vec![0; header.size as usize + header.padding()];
             archive.read_exact(&mut content)?;
             *long = Some(text(&content));
@@ -103,6 +106,7 @@ impl Header {
         if &block[MAGIC] != GNU_MAGIC || number(&block[CHECKSUM]) != checksum(block) {
             return Err(io::Error::other("not a tar archive in the GNU format"));
         }
+
         Ok(Some(Header {
             kind: block[KIND],
             path: text(&block[PATH]),

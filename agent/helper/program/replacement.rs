@@ -22,6 +22,7 @@ pub(crate) fn write(
     let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
     let in_place =
         || File::options().write(true).create(true).truncate(true).mode(mode).open(&path);
+
     let old = match path.symlink_metadata() {
         Err(error) if error.kind() == NotFound => None,
         // A rename would not need the permission to write the file.
@@ -30,6 +31,7 @@ pub(crate) fn write(
         }
         _ => return fill(&mut in_place()?),
     };
+
     let mut partial = match Partial::create(&path, mode, old.as_ref()) {
         Err(error) if is_refusal(&error) => return fill(&mut in_place()?),
         created => created?,
@@ -39,6 +41,7 @@ pub(crate) fn write(
         // A network file system may report a full disk only now.
         partial.file.sync_data()?;
     }
+
     if !partial.owns_path() {
         return Err(io::Error::other("another upload is writing the same file"));
     }
@@ -80,6 +83,7 @@ impl Partial {
         path.as_mut_os_string().push(SUFFIX);
         // If a leftover cannot be removed, the creation fails.
         let _ = fs::remove_file(&path);
+
         let mode = if old.is_some() { 0o600 } else { mode };
         let file =
             File::options().read(true).write(true).create_new(true).mode(mode).open(&path)?;

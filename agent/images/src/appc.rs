@@ -62,6 +62,7 @@ impl AppcImage {
     /// Finds the archive, verifies it against the pull's reference, and reads its manifest.
     pub(crate) async fn open(pull: &Pull, name: &AppcName) -> Result<AppcImage, PullError> {
         let archive = discovery::fetch(pull, name.file_name(&pull.config.architecture)).await?;
+
         let cancellation = CancellationToken::new();
         let _cancel_on_drop = cancellation.clone().drop_guard();
         let bytes_max = UnpackLimits::default().bytes_max;
@@ -70,11 +71,13 @@ impl AppcImage {
         let scanned = blocking(move || read_layer(blob, &expected, &cancellation, scan)).await;
         let ((id, manifest), diff_id) =
             scanned.map_err(|error| AppcError::Archive(error.into()))?;
+
         if name.id.as_ref().is_some_and(|wanted| *wanted != id)
             || pull.reference.digest.is_some_and(|wanted| wanted != diff_id)
         {
             return Err(AppcError::Mismatch.into());
         }
+
         let manifest = manifest.ok_or(ManifestError::Invalid("it has no file named 'manifest'"))?;
         let config = blocking(move || manifest::parse(&manifest)).await?;
         // As an OCI layer, the same archive unpacks to different files, so it must not get the same

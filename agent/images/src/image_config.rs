@@ -84,6 +84,7 @@ impl ImageConfig {
         layer_count: usize,
     ) -> Result<(ImageConfig, Vec<LayerIds>), ManifestError> {
         let document: Document = parse_json("configuration", bytes)?;
+
         let or_default = |field: Option<String>, default: &String| {
             field.filter(|value| !value.is_empty()).unwrap_or_else(|| default.clone())
         };
@@ -96,6 +97,7 @@ impl ImageConfig {
                 ..Platform::default()
             }]));
         }
+
         if layer_count > LAYERS_MAX {
             return Err(ManifestError::TooManyLayers(layer_count));
         }
@@ -104,6 +106,7 @@ impl ImageConfig {
             let reason = "its manifest and its configuration list different numbers of layers";
             return Err(ManifestError::Invalid(reason));
         }
+
         let defaults = document.config.unwrap_or_default();
         let config = ImageConfig {
             user: defaults.user.unwrap_or_default(),

@@ -69,6 +69,7 @@ impl Images {
                 blocking(move || images.store().cloned()).await?
             }
         };
+
         let reference = Arc::new(self.qualify(reference));
         let access = Access::of(&role, credentials.as_deref());
         let role = top_level_role(&role);
@@ -78,6 +79,7 @@ impl Images {
         {
             return self.0.budgets.charge(&owner, role, image);
         }
+
         let config = self.0.config.clone();
         let pull = Pull { config, store, reference, always_pull, credentials, access };
         let image = self.0.flights.join(pull, &owner, role, progress).await?;

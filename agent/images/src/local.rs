@@ -82,9 +82,11 @@ impl LocalImage {
         let Some(path) = [&tagged, &untagged].into_iter().find(|path| path.exists()) else {
             return Err(LocalError::NotSaved { name, path: tagged });
         };
+
         // Allow any path: the operator, not a task, placed these files and any links to them.
         let files = LocalFiles::open(path, &[PathBuf::from("/")], false)?;
         let is_docker = files.contains(Path::new(DOCKER_MANIFEST));
+
         // Choose what to look for inside the archive. A file named `NAME:TAG.tar` already matches
         // the requested tag, so the tags inside it are ignored. In `NAME.tar`, the image is
         // selected by its tag.
@@ -118,6 +120,7 @@ fn read_oci(
     let Manifest::Index(entries) = Manifest::parse(&read(&files, Path::new(OCI_INDEX))?)? else {
         return Err(ManifestError::Invalid("its index.json is not an OCI image index").into());
     };
+
     let tag = |entry: &Descriptor| entry.annotations.as_ref()?.get(OCI_TAG_ANNOTATION).cloned();
     let is_selected = |entry: &&Descriptor| match selector {
         Selector { digest: Some(digest), .. } => entry.digest == digest,
@@ -128,6 +131,7 @@ fn read_oci(
     if selected.is_empty() {
         return Err(selector.no_such_image_error(&files, quote(entries.iter().filter_map(tag))));
     }
+
     let platform = Platform::linux(&config.architecture);
     let mut descriptor = platform.select(selected)?;
     let digest = descriptor.digest;
@@ -151,6 +155,7 @@ fn read_oci(
 fn read_docker(files: LocalFiles, selector: Selector<'_>) -> Result<LocalImage, LocalError> {
     let manifest = read(&files, Path::new(DOCKER_MANIFEST))?;
     let images: Vec<SavedImage> = parse_json(DOCKER_MANIFEST, &manifest)?;
+
     let wanted = selector.tag.and_then(canonical_name);
     let is_selected = |image: &&SavedImage| match selector {
         // In Docker's archives, the file name of an image's configuration is the digest of that
@@ -164,11 +169,13 @@ fn read_docker(files: LocalFiles, selector: Selector<'_>) -> Result<LocalImage, 
     let missing =
         || selector.no_such_image_error(&files, quote(images.iter().flat_map(SavedImage::tags)));
     let image = images.iter().find(is_selected).ok_or_else(missing)?;
+
     let config = read(&files, &image.config)?;
     let digest = Digest::of(&config);
     if selector.digest.is_some_and(|wanted| wanted != digest) {
         return Err(missing());
     }
+
     let layer = |name: &PathBuf| {
         Ok(LocalLayer { name: name.clone(), size: files.file(name)?.len(), digest: None })
     };

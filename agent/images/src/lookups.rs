@@ -75,6 +75,7 @@ mod tests {
         // Occupy the only blocking thread, so that no lookup can end.
         let (release, released) = mpsc::channel::<()>();
         runtime.spawn_blocking(move || released.recv().is_ok());
+
         let limits = LookupLimits::default();
         for _ in 0..REQUESTS_PER_ROLE {
             assert_eq!(limits.run("a", "shop", resolves_localhost()).now_or_never(), None);
@@ -82,6 +83,7 @@ mod tests {
         assert_eq!(limits.run("a", "shop/more", ready(())).now_or_never(), None);
         assert_eq!(limits.run("a", "bank", ready(())).now_or_never(), Some(()));
         assert_eq!(limits.run("b", "shop", ready(())).now_or_never(), Some(()));
+
         drop(release);
         assert!(runtime.block_on(limits.run("a", "shop", resolves_localhost())));
     }

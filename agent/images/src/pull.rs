@@ -55,6 +55,7 @@ impl Pull {
             }
             return Ok(image);
         }
+
         let source = Source::open(&self, &reporter).await?;
         let key = ImageKey::new(&self.reference, source.digest());
         if let Some(content) = self.store.content(&key) {
@@ -63,12 +64,14 @@ impl Pull {
             }
             return self.commit(content).await;
         }
+
         let plan = source.plan(&self.config).await?;
         tracing::debug!(
             image = %key, layers = plan.steps.len(),
             "read the manifest and the configuration of an image"
         );
         let mut result = self.install(&key, &plan, &reporter).await;
+
         // After a network failure, keep the downloaded data, so that the next pull can resume from
         // it.
         let keep_data = result.as_ref().is_err_and(PullError::is_transient);
@@ -82,6 +85,7 @@ impl Pull {
             store.collect(0);
         })
         .await;
+
         match &result {
             Ok(_) => {
                 tracing::info!(image = %self.reference, digest = %key.digest, "pulled an image");
@@ -104,6 +108,7 @@ impl Pull {
             self.refresh(source).await
         };
         let result = tokio::time::timeout(REFRESH_TIMEOUT, refresh).await;
+
         if content.is_outdated() {
             content.has_refresh_failed.store(true, Ordering::Relaxed);
             tracing::warn!(
@@ -133,6 +138,7 @@ impl Pull {
         if plan.missing_bytes(&self.store) >= self.store.space()?.total {
             return self.disk_full_error(plan);
         }
+
         let stored_layers = || plan.chain_ids().into_iter().filter_map(|id| self.store.layer(id));
         // Hold references to the stored layers that this pull needs, so that garbage collection
         // cannot remove those layers meanwhile.
@@ -141,6 +147,7 @@ impl Pull {
         if !result.as_ref().is_err_and(PullError::is_disk_full) {
             return result;
         }
+
         reporter.set_retrying(Some("the disk is full; removing unused images".to_owned()));
         leases.extend(stored_layers());
         let store = self.store.clone();
@@ -182,6 +189,7 @@ impl Pull {
         let reference = self.reference.clone();
         let access = self.access;
         let (image, ticket) = blocking(move || store.commit(reference, access, content)).await?;
+
         if let Some(ticket) = ticket {
             tracing::debug!(
                 image = %self.reference,

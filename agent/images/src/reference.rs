@@ -115,12 +115,14 @@ impl Reference {
         if text.len() > REFERENCE_MAX || text.contains(char::is_control) {
             return Err(Rule::Text);
         }
+
         let (name, digest) = match text.rsplit_once('@') {
             Some((name, digest)) if !digest.contains('/') => {
                 (name, Some(digest.parse().map_err(|_| Rule::Digest)?))
             }
             _ => (text, None),
         };
+
         if let Some(name) = name.strip_prefix(appc::SCHEME) {
             let location = Location::Appc(AppcName::parse(name)?);
             return Ok(Reference { location, tag: None, digest });
@@ -135,6 +137,7 @@ impl Reference {
             let tag = (!tag.is_empty()).then(|| tag.to_owned());
             return Ok(Reference { location, tag, digest });
         }
+
         let name = name.strip_prefix("docker://").unwrap_or(name);
         let (name, tag) = match name.rsplit_once(':') {
             Some((name, tag)) if !tag.contains('/') => (name, Some(tag)),

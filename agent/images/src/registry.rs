@@ -105,6 +105,7 @@ impl Repository {
         if path.starts_with("manifests/") {
             headers.insert(ACCEPT, MANIFEST_TYPES);
         }
+
         let mut attempts = Attempts::new(self, capability);
         loop {
             let endpoint = attempts.next().await?;

@@ -35,6 +35,7 @@ pub(crate) fn blocking<T: Send + 'static>(
         drop(permit);
         value
     });
+
     async {
         match task.await.map_err(|error| error.try_into_panic()) {
             Ok(value) => value,

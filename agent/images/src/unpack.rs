@@ -120,12 +120,14 @@ mod tests {
         File::create(lower.path().join("sparse")).unwrap().set_len(8 << 20).unwrap();
         let lower = [lower.path().to_owned()];
         let deep = format!("{}link", "d/".repeat(40));
+
         for (kind, path) in [(EntryType::Link, "link"), (EntryType::Symlink, deep.as_str())] {
             let mut header = Header::new_gnu();
             header.set_entry_type(kind);
             header.set_path(path).unwrap();
             header.set_link_name("sparse").unwrap();
             header.set_cksum();
+
             let mut free_bytes: u64 = 64 << 10;
             let mut reserve = |bytes: u64| -> io::Result<()> {
                 free_bytes = free_bytes.checked_sub(bytes).ok_or(ErrorKind::StorageFull)?;
@@ -134,6 +136,7 @@ mod tests {
             let target = TempDir::new().unwrap();
             let limits = UnpackLimits::default();
             let archive = &header.as_bytes()[..];
+
             let result = unpack_guarded(archive, None, target.path(), &lower, limits, &mut reserve);
             let Err(UnpackError::Entry { source, .. }) = &result else { panic!("{result:?}") };
             assert_eq!(source.kind(), ErrorKind::StorageFull);

@@ -82,6 +82,7 @@ impl Accounts {
             }
             Ok(String::from_utf8_lossy(&bytes).into_owned())
         };
+
         Ok(Accounts { passwd: read("/etc/passwd")?, group: read("/etc/group")? })
     }
 
@@ -96,11 +97,13 @@ impl Accounts {
                 (entry.uid, Some(entry))
             }
         };
+
         let name = entry.as_ref().map(|entry| entry.name);
         let gid = match group {
             "" => entry.as_ref().map_or(0, |entry| entry.gid),
             group => self.gid(group)?,
         };
+
         // Add the primary group to the supplementary groups too. Otherwise a process could leave
         // that group by running a setgid program, and so bypass file permissions that deny the
         // group access (CVE-2022-2989).
@@ -113,6 +116,7 @@ impl Accounts {
         }
         groups.sort_unstable();
         groups.dedup();
+
         let home = entry.map(|entry| entry.home).filter(|home| !home.is_empty()).unwrap_or("/");
         Ok(ImageUser { name: name.map(str::to_owned), uid, gid, groups, home: home.to_owned() })
     }
@@ -122,10 +126,12 @@ impl Accounts {
         if groups.is_empty() {
             return Ok(Vec::new());
         }
+
         let mut by_name = HashMap::new();
         for entry in self.groups() {
             by_name.entry(entry.name).or_insert(entry.gid);
         }
+
         let resolve = |group: &String| -> Result<u32, UserError> {
             let gid = numeric_id(group)?.or_else(|| by_name.get(group.as_str()).copied());
             gid.ok_or_else(|| UserError::UnknownGroup { name: group.clone() })

@@ -30,6 +30,7 @@ pub fn supervise(command: i32, signals: i32, mut input: Input, mut output: Outpu
             break;
         }
     }
+
     kill_descendants(command);
     syscall::exit(0)
 }

@@ -77,6 +77,7 @@ impl<'o> Command<'o> {
         if pid < 0 {
             return Err(-pid);
         }
+
         // SAFETY: the child no longer uses this memory. The read goes through the same pointer as
         // the child's write.
         match unsafe { (&raw const (*shared).errno).read_volatile() } {
@@ -89,6 +90,7 @@ impl<'o> Command<'o> {
         let command = shared.cast::<Command<'_>>();
         syscall::new_session();
         syscall::unblock_all_signals();
+
         // SAFETY: `shared` points to the `Command` that `spawn` created. The parent is suspended in
         // `spawn` until this child calls exec or exits. The caller of `spawn` guarantees that
         // `argv` and `environment` are valid.
@@ -143,6 +145,7 @@ unsafe fn execute(argv: *mut *const u8, environment: *const *const u8) -> i32 {
         if program.contains(&b'/') {
             return execute_at(*argv.add(1), argv, environment);
         }
+
         let path = variable(environment, b"PATH=").unwrap_or(DEFAULT_PATH);
         let mut denied = false;
         let mut errno = ENOENT;
@@ -153,12 +156,14 @@ unsafe fn execute(argv: *mut *const u8, environment: *const *const u8) -> i32 {
                 errno = ENAMETOOLONG;
                 continue;
             }
+
             let candidate = (&raw mut CHILD_MEMORY.candidate).cast::<u8>();
             let mut end = candidate;
             for &byte in directory.iter().chain(b"/").chain(program).chain(b"\0") {
                 end.write_volatile(byte);
                 end = end.add(1);
             }
+
             errno = execute_at(candidate, argv, environment);
             match errno {
                 EACCES => denied = true,
@@ -179,6 +184,7 @@ unsafe fn execute_at(path: *const u8, argv: *mut *const u8, environment: *const 
         if errno != ENOEXEC {
             return errno;
         }
+
         let shell = c"/bin/sh".as_ptr().cast::<u8>();
         *argv.add(1) = shell;
         *argv.add(2) = path;

@@ -44,6 +44,7 @@ impl Forwarder {
         if self.has_command_ended {
             return;
         }
+
         let signal = match received {
             SIGTERM => self.options.stop_signal.into(),
             KILL_REQUEST if self.options.rootless => processes::SIGKILL,
@@ -54,6 +55,7 @@ impl Forwarder {
             self.last_signalled_pid =
                 Some(if to_group { processes::last_pid().unwrap_or(i32::MAX) } else { 0 });
         }
+
         if to_group {
             syscall::signal_group(self.command, signal);
         } else {

@@ -84,6 +84,7 @@ impl Input {
             self.receive();
             return;
         }
+
         match syscall::write_once(self.writer, self.pending) {
             EAGAIN if !polled.is_hung_up() => {}
             written @ 1.. => {
@@ -105,6 +106,7 @@ impl Input {
             let length = syscall::read(self.agent, buffer, PACKET_SIZE);
             core::slice::from_raw_parts(buffer, length.max(0) as usize)
         };
+
         match (packet, self.command) {
             ([], _) => self.agent = -1,
             ([DATA, bytes @ ..], _) if self.writer >= 0 => self.pending = bytes,

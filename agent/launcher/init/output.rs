@@ -84,6 +84,7 @@ impl Output {
             let [signals, stdout, stderr] = [signals, stdout, stderr].map(PollFd::new);
             let mut files = [input.interest(), signals, PollFd::closed(agent), stdout, stderr];
             syscall::poll(&mut files, true);
+
             input.advance(&files[0]);
             let [_, signals, agent, stdout, stderr] = files.map(|file| file.is_ready());
             self.copy([stdout, stderr]);
@@ -117,6 +118,7 @@ impl Output {
             if !is_ready {
                 continue;
             }
+
             // SAFETY: there is one thread, and it has no other reference to the buffer.
             let buffer = unsafe { &mut *(&raw mut BUFFER) };
             let [kind, data @ ..] = buffer;

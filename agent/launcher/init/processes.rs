@@ -67,6 +67,7 @@ pub fn signal_others(group: i32, last: i32, signal: i32) {
     if directory < 0 {
         return;
     }
+
     // The buffer stays uninitialized, because zeroing it would need `memset`, and this program has
     // no libc.
     let mut list = MaybeUninit::<[u64; LIST_SIZE]>::uninit();
@@ -77,6 +78,7 @@ pub fn signal_others(group: i32, last: i32, signal: i32) {
         if length == 0 {
             break;
         }
+
         let mut offset = 0;
         while offset < length {
             // SAFETY: the kernel has written whole directory entries up to `length`. Each entry is
@@ -89,6 +91,7 @@ pub fn signal_others(group: i32, last: i32, signal: i32) {
                 )
             };
             offset += size as usize;
+
             if let Some(pid) = parse_pid(name)
                 && (pid > last || syscall::group_of(pid) != group)
             {
@@ -96,6 +99,7 @@ pub fn signal_others(group: i32, last: i32, signal: i32) {
             }
         }
     }
+
     syscall::close(directory);
 }
 
@@ -126,6 +130,7 @@ pub fn kill_descendants(command: i32) {
             syscall::signal_group(command, SIGKILL);
             return;
         };
+
         let mut found = false;
         // Ignore the text after the last space: a full buffer may have cut off the last pid. The
         // next iteration of the loop reads the list again.
@@ -136,6 +141,7 @@ pub fn kill_descendants(command: i32) {
                 syscall::kill(pid, SIGKILL);
             }
         }
+
         if !found || !syscall::wait_for_child() {
             return;
         }

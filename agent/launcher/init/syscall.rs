@@ -230,6 +230,7 @@ pub fn drop_capabilities(dropped: u32) -> Result<(), i32> {
             errno => Err(-errno as i32),
         }
     };
+
     let mut halves = [[0; 3]; 2];
     transfer(number::CAPGET, &mut halves)?;
     halves[0] = halves[0].map(|set| set & !dropped);

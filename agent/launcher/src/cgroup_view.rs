@@ -41,6 +41,7 @@ impl CgroupView {
     pub fn in_new_namespace() -> io::Result<Self> {
         let table = fs::read_to_string("/proc/self/cgroup")?;
         unshare(CloneFlags::CLONE_NEWCGROUP)?;
+
         let mut cgroups = table.lines().filter_map(|line| line.split_once(':')?.1.split_once(':'));
         let top = path(MOUNT_POINT.to_bytes());
         if statfs(top)?.filesystem_type() == CGROUP2_SUPER_MAGIC {
@@ -48,6 +49,7 @@ impl CgroupView {
             let directory = unified.and_then(|(_, cgroup)| find_directory(top, cgroup));
             return Self::of_directory(&directory.ok_or(io::ErrorKind::NotFound)?);
         }
+
         let mut hierarchies = Vec::new();
         for (controllers, cgroup) in cgroups {
             let name = if controllers.is_empty() {

@@ -65,9 +65,11 @@ pub fn send_message(
             format!("a launcher message has {length} bytes, but the limit is {MAX_MESSAGE}"),
         ));
     }
+
     if length <= MAX_INLINE {
         return send_packet(socket, &inline_packet(message), descriptors, true);
     }
+
     let memfd = sealed_memfd(c"mezzo-launcher-message", &message.encode_to_vec())?;
     let mut all_descriptors = vec![memfd.as_fd()];
     all_descriptors.extend_from_slice(descriptors);
@@ -138,6 +140,7 @@ fn read_memfd(file: File) -> Result<Vec<u8>, ReceiveError> {
     if !seals.is_ok_and(|seals| seals.contains(needed)) {
         return Err(ReceiveError::Unsealed);
     }
+
     let length = file.metadata().map_err(ReceiveError::Memfd)?.len();
     let size = usize::try_from(length).ok().filter(|size| *size <= MAX_MESSAGE);
     let mut body = vec![0; size.ok_or(ReceiveError::TooLarge(length))?];
@@ -174,6 +177,7 @@ mod tests {
             assert_eq!(received, request);
             assert_eq!(descriptors.len(), 2);
         }
+
         let spec = ProcessSpec { program: vec![0; MAX_MESSAGE], ..ProcessSpec::default() };
         let request = Request { sequence: 4, call: Some(Call::Launch(spec)) };
         let error = send_message(left.as_fd(), &request, &[]).expect_err("too large");
@@ -187,15 +191,18 @@ mod tests {
             send_packet(left.as_fd(), bytes, &[], true).expect("send");
             receive(&right).expect_err("nonsense");
         }
+
         // The body is in a regular file instead of a memfd.
         let file = tempfile::tempfile().expect("file");
         send_packet(left.as_fd(), &[IN_MEMFD], &[file.as_fd()], true).expect("send");
         let error = receive(&right).expect_err("unsealed");
         assert!(matches!(error, ReceiveError::Unsealed), "{error}");
+
         let call = Call::Kill(ContainerCall { container: "a".into(), signal: 0 });
         let request = Request { sequence: 1, call: Some(call) };
         send_message(left.as_fd(), &request, &[]).expect("send");
         assert_eq!(receive(&right).expect("receive").expect("message").0, request);
+
         drop(left);
         assert!(receive(&right).expect("receive").is_none());
     }

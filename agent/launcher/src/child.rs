@@ -85,6 +85,7 @@ pub(crate) fn run(plan: &ExecPlan, child_context: &ChildContext, status: Borrowe
             return 255;
         }
     };
+
     // Each descriptor's index in this array becomes its number in `mezzo-init`.
     const _: () = assert!(EXIT_FD == 3 && STATUS_FD == 4 && PROC_FD == 5);
     let [stdin, stdout, stderr] = &plan.files.stdio;
@@ -145,6 +146,7 @@ fn prepare(
         mount(None::<&str>, "/", None::<&str>, flags, None::<&str>)
             .map_err(failed_at(Step::Mounts))?;
     }
+
     if !spec.secrets.is_empty() {
         secrets::mount_secrets(spec)
             .map_err(|error| Failure::new(Step::Secrets, errno_of(&error)))?;
@@ -156,12 +158,14 @@ fn prepare(
     if spec.mount_namespace {
         file_systems::set_up(plan)?;
     }
+
     if let Some(hostname) = &spec.hostname {
         sethostname(hostname).map_err(failed_at(Step::Hostname))?;
     }
     if let Some(socket) = &files.pause {
         pause(socket).map_err(failed_at(Step::Pause))?;
     }
+
     set_open_files_and_umask(child_context)?;
     plan.credentials().apply()?;
     if spec.rootfs.is_some() && spec.user_namespace {
@@ -224,6 +228,7 @@ pub(crate) fn enter(plan: &EnterPlan, child_context: &ChildContext) -> i32 {
     let try_enter = || -> Result<i32, Failure> {
         kill_unless_exec_within(ENTER_TIMEOUT_SECONDS).map_err(enter_failure)?;
         join_cgroups(&plan.cgroup_procs)?;
+
         // The container's process could exit, and its pid be reused, while its `/proc` directory is
         // read below. That is harmless: `fork_into_namespaces` uses the pidfd and would then fail,
         // so data of the wrong process is never used for a command.
@@ -231,6 +236,7 @@ pub(crate) fn enter(plan: &EnterPlan, child_context: &ChildContext) -> i32 {
         // Use the container's OOM score. Otherwise a task could allocate its memory in a health
         // check to evade the OOM killer.
         set_oom_score(child_context, oom_score_of(&proc_dir).map_err(enter_failure)?)?;
+
         // Merge the environment variables here, where the task's cgroup limits apply. A task can
         // have more than 100,000 variables, and the launcher's only thread must not spend its time
         // on them for each check.
@@ -244,11 +250,13 @@ pub(crate) fn enter(plan: &EnterPlan, child_context: &ChildContext) -> i32 {
             }
         };
         let environment = merge_environments(base, &plan.environment);
+
         fork_into_namespaces(plan.pidfd.as_fd(), || {
             run_in_namespaces(plan, &environment, child_context)
         })
         .map_err(enter_failure)
     };
+
     match try_enter() {
         Ok(_) => 0,
         Err(failure) => {
@@ -281,6 +289,7 @@ fn run_in_namespaces(
         // over `mezzo-check` could otherwise signal the checks of other tasks.
         setsid().map_err(|errno| Failure::new(Step::Session, errno))?;
         set_open_files_and_umask(child_context)?;
+
         let enter_sandbox = || {
             chdir(plan.directory.as_c_str()).map_err(|errno| Failure::new(Step::Directory, errno))
         };
@@ -298,10 +307,12 @@ fn run_in_namespaces(
         set_dumpable(false).map_err(|errno| Failure::new(Step::Uid, errno))?;
         if plan.user_namespace { enter_sandbox() } else { Ok(()) }
     };
+
     if let Err(failure) = set_up() {
         report(plan.report.as_fd(), failure);
         return 255;
     }
+
     // Open the output file only after switching to the task's user. The task can replace that file,
     // and could otherwise make root open a file that the task may not write.
     let opened = open_for_append(&plan.output);
@@ -310,6 +321,7 @@ fn run_in_namespaces(
         // sandbox instead.
         let _ = chdir(plan.working_directory.as_c_str());
     }
+
     let output = opened.as_ref().map_or(plan.stdin.as_fd(), AsFd::as_fd);
     let stdin = plan.stdin.as_fd();
     const _: () = assert!(EXIT_FD == 3 && STATUS_FD == 4);

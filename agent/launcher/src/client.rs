@@ -119,6 +119,7 @@ impl LauncherClient {
                 .name("launcher-client".to_owned())
                 .spawn(move || read_messages(&socket, &calls, on_event))?
         };
+
         Ok(LauncherClient {
             socket,
             send_lock: Mutex::new(()),
@@ -249,11 +250,13 @@ impl LauncherClient {
                 return;
             }
         }
+
         let request = Request { sequence, call: Some(call) };
         let sent = {
             let _send_lock = self.send_lock.lock();
             send_message(self.socket.as_fd(), &request, descriptors)
         };
+
         if let Err(error) = sent {
             // If the connection was lost meanwhile, the reader thread may already have removed this
             // call and reported the error. Report the error only if the call is still registered.
@@ -355,6 +358,7 @@ fn read_messages(socket: &OwnedFd, calls: &Calls, mut on_event: impl FnMut(Event
             }
         }
     }
+
     // Fail all waiting calls. Later calls fail immediately.
     let unanswered = calls.lock().take().unwrap_or_default();
     for pending in unanswered.into_values() {

@@ -49,6 +49,7 @@ impl ConfinementPlan {
             Some(b'/') => c_string("the confinement path", bytes.clone()),
             _ => Err(RequestError::RelativeConfinementPath(String::from_utf8_lossy(bytes).into())),
         };
+
         if path_below(&spec.sandboxes, &spec.sandbox).is_none_or(<[u8]>::is_empty) {
             return Err(RequestError::MisplacedSandbox);
         }
@@ -58,6 +59,7 @@ impl ConfinementPlan {
             let volume = String::from_utf8_lossy(volume);
             return Err(RequestError::VolumeNotHidden(volume.into_owned()));
         }
+
         Ok(Self {
             read_only: spec.read_only.iter().map(path).collect::<Result<_, _>>()?,
             hidden: spec.hidden.iter().map(path).collect::<Result<_, _>>()?,
@@ -82,8 +84,10 @@ impl ConfinementPlan {
     /// container's own sandbox at its path again. The other directories to hide are covered with
     /// bind mounts from the same ramfs, which is cheaper than creating more file systems.
     fn hide_directories(&self) -> io::Result<()> {
+        // Copy the volumes' mounts while their paths are still visible.
         let volumes = self.volumes.iter().map(|path| copy_directory_mount(path));
         let volumes = volumes.collect::<io::Result<Vec<_>>>()?;
+
         let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
         // ramfs is created twice as fast as tmpfs, and nothing written here needs a size limit.
         mount(Some(c"mezzo"), self.sandboxes.as_c_str(), Some(c"ramfs"), flags, NONE)?;
@@ -94,11 +98,13 @@ impl ConfinementPlan {
         let covers = (0..).zip(&self.hidden).map(|(number, path)| self.make_cover(number, path));
         let covers = covers.collect::<io::Result<Vec<_>>>()?;
         forbid(&self.sandboxes, MountRestriction::Writing)?;
+
         // The working directory is still the covered sandbox. A detached copy would cost a
         // temporary mount namespace.
         mount(Some(c"."), self.sandbox.as_c_str(), NONE, MsFlags::MS_BIND | MsFlags::MS_REC, NONE)?;
         chdir(self.sandbox.as_c_str())?;
         forbid(c".", MountRestriction::Privileges)?;
+
         for (path, cover) in self.hidden.iter().zip(&covers) {
             // Hide the path by bind-mounting a directory of the ramfs over it. The bind mount
             // inherits the read-only flag of the ramfs mount.
@@ -114,6 +120,7 @@ impl ConfinementPlan {
             };
             ignore_missing(covered)?;
         }
+
         for (path, volume) in self.volumes.iter().zip(volumes) {
             attach_mount(volume.as_fd(), path)?;
             forbid(path, MountRestriction::Privileges)?;
@@ -131,6 +138,7 @@ impl ConfinementPlan {
         if suffixes.peek().is_none() {
             return Ok(None);
         }
+
         let cover = format!("{}-{number}", String::from_utf8_lossy(EMPTY_DIR));
         let cover = [self.sandboxes.as_bytes(), cover.as_bytes()].concat();
         mkdir(cover.as_slice(), DIRECTORY_MODE)?;

@@ -64,6 +64,7 @@ impl Connection {
                 Err(error) => return Err(ConnectionLost(error.to_string())),
             }
         }
+
         self.queued_bytes += packet.len();
         if self.queued_bytes > MAX_QUEUED_BYTES {
             return Err(ConnectionLost(format!(
@@ -110,12 +111,14 @@ mod tests {
                 .expect("socketpair");
         let mut connection = Connection::new(left);
         let packet = |number: u32| [number.to_le_bytes().to_vec(), vec![0; 10_000]].concat();
+
         let mut sent = 0;
         while connection.queue.len() < 20 {
             connection.send(packet(sent)).expect("queued");
             sent += 1;
         }
         assert!(connection.has_queued_packets());
+
         let mut buffer = vec![0; 20_000];
         for number in 0..sent {
             let received = receive_packet(right.as_fd(), &mut buffer, false).expect("receive");
@@ -125,6 +128,7 @@ mod tests {
         }
         assert!(!connection.has_queued_packets());
         assert_eq!(connection.queued_bytes, 0);
+
         let ConnectionLost(reason) =
             (0..).find_map(|n| connection.send(packet(n)).err()).expect("lost");
         assert!(reason.contains("reads too slowly"), "{reason}");

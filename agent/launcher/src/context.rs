@@ -136,6 +136,7 @@ mod tests {
         let request_variables = vec![b"A=3".to_vec()];
         let mut call =
             EnterCall { groups: vec![0], environment: request_variables, ..EnterCall::default() };
+
         context.apply(&mut call);
         assert_eq!((call.uid, call.gid, call.groups), (7, 8, vec![8, 9]));
         assert_eq!((call.capabilities, call.system_calls), (Some(3), vec![1; 8]));

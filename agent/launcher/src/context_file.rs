@@ -30,6 +30,7 @@ pub fn write_context_file(path: &Path, spec: &ProcessSpec) -> io::Result<()> {
             bytes.len()
         )));
     }
+
     let create =
         || OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path);
     let mut file = match (create(), path.parent()) {
@@ -64,6 +65,7 @@ mod tests {
             secrets: vec![b"secret".to_vec()],
             ..ProcessSpec::default()
         };
+
         write_context_file(&path, &spec).expect("write");
         // Field 1 is the user id, and field 4 the capabilities.
         assert_eq!(fs::read(&path).expect("read"), [1 << 3, 7, 4 << 3, 3]);

@@ -60,6 +60,7 @@ impl Credentials<'_> {
     pub fn apply(&self) -> Result<(), Failure> {
         let failed_at = |step| move |errno| Failure::new(step, errno);
         let io_failed_at = |step| move |error| Failure::new(step, errno_of(&error));
+
         if self.user_namespace.is_some() || !self.rlimits.is_empty() {
             // Make this process non-dumpable. It has a copy of the launcher's memory, with the
             // environments of all containers, which the task must not read through ptrace or a core
@@ -72,10 +73,12 @@ impl Credentials<'_> {
         for ResourceLimit { resource, soft, hard } in self.rlimits {
             set_resource_limit(*resource, *soft, *hard).map_err(io_failed_at(Step::Limits))?;
         }
+
         // A rootless launcher has no privileges to give up.
         if self.uid != 0 && self.uid == geteuid().as_raw() && self.user_namespace.is_none() {
             return set_no_new_privs().map_err(failed_at(Step::Confinement));
         }
+
         if let Some(namespace) = self.user_namespace {
             setns(namespace, CloneFlags::CLONE_NEWUSER).map_err(failed_at(Step::UserNamespace))?;
         }
@@ -89,6 +92,7 @@ impl Credentials<'_> {
         if !self.system_calls.is_empty() {
             filter_system_calls(self.system_calls).map_err(io_failed_at(Step::SystemCalls))?;
         }
+
         if self.ambient_capabilities != 0 {
             set_keepcaps(true).map_err(failed_at(Step::Confinement))?;
         }
@@ -109,6 +113,7 @@ impl Credentials<'_> {
             Some(_) => id_in_container(host_id).ok_or(Errno::EINVAL),
             None => Ok(host_id),
         };
+
         let groups = self.groups.iter().map(|group| local_id(*group).map(Gid::from_raw));
         let groups = groups.collect::<Result<Vec<_>, _>>();
         groups.and_then(|groups| setgroups(&groups)).map_err(failed_at(Step::Groups))?;

@@ -84,14 +84,17 @@ pub fn serve(config: ServerConfig) -> Result<(), ServeError> {
     // Close any descriptors that the caller leaked; otherwise they would stay open for the
     // launcher's lifetime.
     drop(inherited_descriptors().map_err(ServeError::Daemon)?);
+
     let lock = lock(&config.socket)?;
     mezzo_fault_points::hit!("launcher.start.locked");
     for path in &config.cgroup_procs {
         let join = || OpenOptions::new().write(true).open(path)?.write_all(b"0");
         join().map_err(|source| ServeError::Cgroup { path: path.clone(), source })?;
     }
+
     let log = open_log(&config)?;
     let init = init_memfd()?;
+
     let listen_error = |source| ServeError::Listen { path: config.socket.clone(), source };
     match std::fs::remove_file(&config.socket) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(listen_error(error)),
@@ -110,13 +113,16 @@ pub fn serve(config: ServerConfig) -> Result<(), ServeError> {
             ChildContext { init, open_files, oom_protected: is_oom_protected() },
         )
         .map_err(ServeError::Events)?;
+
         log_line(format_args!("listening at {:?}", server.socket()));
         mezzo_fault_points::hit!("launcher.start.listening");
         server.run().map_err(ServeError::Events)
     };
+
     if foreground {
         return run();
     }
+
     let child = || match run() {
         Ok(()) => 0,
         Err(error) => {
@@ -139,9 +145,11 @@ pub fn resume(config: ResumeConfig) -> Result<(), ServeError> {
     let mut inherited = inherited_descriptors().map_err(wrap)?;
     name_process().and_then(|()| hide_memory()).map_err(wrap)?;
     default_signals();
+
     let missing = || wrap(io::Error::other("the file descriptor that --resume names is not open"));
     let state = inherited.remove(&config.state).map(File::from).ok_or_else(missing)?;
     let bytes = read_all(&state).map_err(wrap)?;
+
     let resumed = init_memfd()
         .map_err(RestoreError::Setup)
         .and_then(|init| Server::resume(config.socket.clone(), init, &bytes, &mut inherited));
@@ -207,9 +215,11 @@ fn lock(socket: &Path) -> Result<File, ServeError> {
     if let Some(directory) = socket.parent().filter(|directory| !directory.as_os_str().is_empty()) {
         DirBuilder::new().recursive(true).mode(0o700).create(directory).map_err(wrap)?;
     }
+
     let mut options = OpenOptions::new();
     options.write(true).create(true).truncate(false).mode(0o600);
     let file = options.open(&path).map_err(wrap)?;
+
     // This process takes the lock before it forks the daemon and exits. The daemon keeps the lock,
     // because it inherits the open file.
     match file.try_lock() {
@@ -234,6 +244,7 @@ fn detach(log: Option<File>, foreground: bool) -> io::Result<()> {
     // Reset all signal dispositions, because containers would inherit them.
     default_signals();
     chdir("/")?;
+
     let null = OpenOptions::new().read(true).write(true).open("/dev/null")?;
     dup2_stdin(&null)?;
     if !foreground {

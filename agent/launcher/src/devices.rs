@@ -70,6 +70,7 @@ fn create_dev_mount(root_id: u32) -> io::Result<OwnedFd> {
         (c"uid", &root),
         (c"gid", &root),
     ])?;
+
     let previous_mask = umask(Mode::empty());
     let filled = populate_dev(&mount);
     umask(previous_mask);

@@ -204,6 +204,7 @@ impl EnterPlan {
             let output = String::from_utf8_lossy(&call.output);
             return Err(RequestError::OutputPath(output.into_owned()));
         }
+
         let executable = descriptors.pop_if(|_| call.executable);
         let count = descriptors.len();
         let cgroup_procs = descriptors.split_off(ENTER_DESCRIPTORS.min(count));
@@ -214,6 +215,7 @@ impl EnterPlan {
                 return Err(RequestError::Descriptors { request, count, min: ENTER_DESCRIPTORS });
             }
         };
+
         let letters = [
             (option::INPUT, call.session),
             (option::OUTPUT_PACKETS, call.session),
@@ -225,6 +227,7 @@ impl EnterPlan {
         let mut arguments =
             vec![CHECK_NAME.to_owned(), options, c_string("the program", call.program)?];
         arguments.extend(c_strings("an argument", call.arguments)?);
+
         Ok(EnterPlan {
             arguments,
             environment: c_strings("the environment", call.environment)?,
@@ -344,6 +347,7 @@ mod tests {
         check(|call| call.directory = b"tmp".to_vec(), "\"tmp\" is not absolute");
         check(|call| call.directory = b"/\0".to_vec(), "zero byte at 1");
         check(|call| call.output = b"../x".to_vec(), "must be in the working directory");
+
         for count in [0, 2, 20] {
             let call = EnterCall {
                 arguments: vec![b"sh".to_vec()],

@@ -32,6 +32,7 @@ pub fn read_exit_file(file: &File) -> io::Result<Option<i32>> {
     let Some(end) = bytes.iter().position(|&byte| byte == b'\n') else {
         return Ok(None);
     };
+
     let text = String::from_utf8_lossy(&bytes[..end]);
     text.parse().map(Some).map_err(|error| {
         io::Error::new(
@@ -60,13 +61,16 @@ mod tests {
         let path = directory.path().join("exit");
         let file = create_exit_file(&path).expect("create");
         assert_eq!(read_exit_file(&file).expect("read"), None);
+
         for (text, status) in [("0\n", 0), ("768\n", 768), ("9\n", 9), ("139\n", 139)] {
             file.write_at(text.as_bytes(), 0).expect("write");
             assert_eq!(read_exit_file(&file).expect("read"), Some(status));
         }
+
         file.write_at(b"x1\n", 0).expect("write");
         let error = read_exit_file(&file).expect_err("no number");
         assert_eq!(error.kind(), io::ErrorKind::InvalidData);
+
         let error = create_exit_file(&path).expect_err("exists");
         assert_eq!(error.kind(), io::ErrorKind::AlreadyExists);
     }

@@ -147,6 +147,7 @@ impl fmt::Display for Failure {
             Step::UserNamespace => f.write_str("enter the user namespace"),
             Step::Exec => f.write_str("execute the command"),
         }?;
+
         match self.status {
             Some(status) if status & 0x7f != 0 => write!(f, ": killed by signal {}", status & 0x7f),
             Some(status) => write!(f, ": ended with code {}", status >> 8 & 0xff),

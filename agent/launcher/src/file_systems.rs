@@ -60,6 +60,7 @@ pub(crate) fn set_up(plan: &ExecPlan) -> Result<(), Failure> {
         }
         return attach_volumes(&volumes);
     };
+
     let new_root = NewRoot::open(rootfs, &mut overlays, !spec.ipc_namespace)
         .map_err(failed_at(Step::Image))?;
     new_root.enter(plan.devices.as_ref(), owners).map_err(failed_at(Step::Rootfs))?;
@@ -70,12 +71,14 @@ pub(crate) fn set_up(plan: &ExecPlan) -> Result<(), Failure> {
             Failure::new(Step::Rootfs, errno)
         })?;
     }
+
     for volume in &mut volumes {
         volume
             .open_in_rootfs(owners)
             .map_err(|error| volume_failure(plan, volume.target(), &error))?;
     }
     attach_volumes(&volumes)?;
+
     // A nested pid namespace gets its `/proc` later. A mount of init's `/proc` must not exist below
     // it, because the command could reach init through a working directory in that mount.
     if !spec.has_separate_init() {
@@ -105,6 +108,7 @@ fn mount_shared_memory(spec: &ProcessSpec) -> Result<(), Failure> {
     if !spec.ipc_namespace {
         return Ok(());
     }
+
     let options = match spec.shm_bytes {
         0 => "mode=1777".to_owned(),
         bytes => format!("mode=1777,size={bytes}"),

@@ -49,6 +49,7 @@ impl ExecPlan {
         check_spec(&spec)?;
         let files = LaunchFiles::from_descriptors(&spec, descriptors)?;
         check_exit_file(&files.exit_file)?;
+
         let mut arguments = vec![
             INIT_NAME.to_owned(),
             c_string("the options", init_options(&spec))?,
@@ -113,6 +114,7 @@ fn check_spec(spec: &ProcessSpec) -> Result<(), RequestError> {
         return Err(RequestError::NoArguments);
     }
     check_ids(spec.uid, spec.gid, &spec.groups)?;
+
     if spec.pid_namespace && !spec.mount_namespace {
         return Err(RequestError::ProcNeedsMountNamespace);
     }
@@ -130,6 +132,7 @@ fn check_spec(spec: &ProcessSpec) -> Result<(), RequestError> {
             return Err(RequestError::Hostname { name: name.clone(), limit: MAX_HOSTNAME });
         }
     }
+
     if !spec.mount_namespace && (spec.confinement.is_some() || !spec.secrets.is_empty()) {
         return Err(RequestError::ConfinementNeedsMountNamespace);
     }
@@ -139,6 +142,7 @@ fn check_spec(spec: &ProcessSpec) -> Result<(), RequestError> {
     if spec.rootfs.as_ref().is_some_and(|rootfs| !rootfs.working_directory.starts_with(b"/")) {
         return Err(RequestError::RelativeDirectoryInImage);
     }
+
     mounts::check_mounts(&spec.mounts, spec.rootfs.is_some())?;
     check_environment(&spec.environment)
 }
@@ -148,6 +152,7 @@ fn check_exit_file(exit_file: &OwnedFd) -> Result<(), RequestError> {
     if mode.map(|flags| flags & OFlag::O_ACCMODE) != Ok(OFlag::O_RDWR) {
         return Err(RequestError::ExitFileMode);
     }
+
     // Require a regular file: the event loop reads it when the container ends, and must not block.
     let status = fstat(exit_file).map_err(RequestError::ExitFileStat)?;
     if SFlag::from_bits_retain(status.st_mode) & SFlag::S_IFMT != SFlag::S_IFREG {
@@ -252,16 +257,19 @@ mod tests {
             let error = ExecPlan::new(valid_spec(), descriptors(count)).expect_err("wrong count");
             assert!(error.to_string().contains("descriptors"), "{error}");
         }
+
         let mut wrong = descriptors(4);
         let null = File::options().write(true).open("/dev/null").expect("/dev/null");
         wrong.push(null.into());
         let error = ExecPlan::new(valid_spec(), wrong).expect_err("write only");
         assert!(error.to_string().contains("reading and writing"), "{error}");
+
         let mut wrong = descriptors(4);
         let null = File::options().read(true).write(true).open("/dev/null").expect("/dev/null");
         wrong.push(null.into());
         let error = ExecPlan::new(valid_spec(), wrong).expect_err("a device");
         assert!(error.to_string().contains("regular file"), "{error}");
+
         let mut wrong = descriptors(4);
         wrong.push(tempfile::tempfile().expect("file").into());
         let error = ExecPlan::new(valid_spec(), wrong).expect_err("an empty file");

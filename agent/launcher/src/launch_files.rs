@@ -60,6 +60,7 @@ impl LaunchFiles<OwnedFd> {
         let user_namespace = descriptors.pop_if(|_| spec.user_namespace);
         let pause = descriptors.pop_if(|_| spec.pause);
         let late_limit = descriptors.pop_if(|_| !spec.late_limit.is_empty());
+
         let count = descriptors.len();
         let cgroup_procs = descriptors.split_off(REQUIRED_DESCRIPTORS.min(count));
         match <[OwnedFd; REQUIRED_DESCRIPTORS]>::try_from(descriptors) {

@@ -38,6 +38,7 @@ fn main() -> ExitCode {
         print!("{}", formats_line());
         return ExitCode::SUCCESS;
     }
+
     if let Err(problem) = mezzo_fault_points::arm() {
         eprintln!("mezzo-launcher: {problem}");
         return ExitCode::from(EXIT_USAGE);
@@ -49,6 +50,7 @@ fn main() -> ExitCode {
             return ExitCode::from(EXIT_USAGE);
         }
     };
+
     // The modes of mount points and other files must not depend on the umask of the parent process.
     umask(Mode::S_IWGRP | Mode::S_IWOTH);
     match command.run() {
@@ -96,6 +98,7 @@ fn parse(arguments: Vec<OsString>) -> Result<Command, UsageError> {
     let mut foreground = false;
     let mut state = None;
     let mut rollback_reason = None;
+
     let mut arguments = arguments.into_iter();
     while let Some(argument) = arguments.next() {
         let name = argument.to_string_lossy().into_owned();
@@ -119,6 +122,7 @@ fn parse(arguments: Vec<OsString>) -> Result<Command, UsageError> {
             _ => return Err(UsageError::UnknownOption(name)),
         }
     }
+
     let socket = socket.ok_or(UsageError::NoSocket)?;
     if !socket.is_absolute() {
         return Err(UsageError::RelativeSocket(socket));

@@ -45,6 +45,7 @@ pub(crate) fn check_mounts(mounts: &[Mount], has_rootfs: bool) -> Result<(), Req
     if mounts.len() > MOUNTS_MAX {
         return Err(RequestError::TooManyMounts { count: mounts.len(), limit: MOUNTS_MAX });
     }
+
     for Mount { target, source, .. } in mounts {
         let target = path(target);
         if source.is_none() {
@@ -103,9 +104,11 @@ impl<'a> OpenMount<'a> {
             }
             Some(MountSource::Overlay(overlay)) => copy_mount(overlays.mount(overlay)?.as_fd())?,
         };
+
         if mount.source_inode != 0 && fstat(&source)?.st_ino != mount.source_inode {
             return Err(Errno::ESTALE.into());
         }
+
         forbid_at(source.as_fd(), MountRestriction::Privileges)?;
         if mount.read_only {
             seal_read_only(source.as_fd())?;
@@ -123,6 +126,7 @@ impl<'a> OpenMount<'a> {
             Err(Errno::EEXIST) => return Ok(()),
             opened => opened?,
         };
+
         // A mount here would hide the volumes in the sandbox.
         if contains_sandbox(&directory)? {
             return Ok(());
@@ -131,6 +135,7 @@ impl<'a> OpenMount<'a> {
             let (uid, gid) = owners.user;
             fchownat(&directory, "", Some(uid.into()), Some(gid.into()), AtFlags::AT_EMPTY_PATH)?;
         }
+
         let source = copy_mount(directory.as_fd())?;
         if self.mount.read_only {
             seal_read_only(source.as_fd())?;
@@ -154,6 +159,7 @@ impl<'a> OpenMount<'a> {
         if matches!(self.mount.source, Some(MountSource::RootfsPath(_))) {
             return Ok(());
         }
+
         // As in Docker, a tmpfs takes the mode of the directory that it covers.
         let covered = open_path(self.target(), ResolveFlag::RESOLVE_NO_MAGICLINKS).and_then(fstat);
         let mode = covered.map_or(0o1777, |directory| directory.st_mode & 0o7777);
@@ -162,6 +168,7 @@ impl<'a> OpenMount<'a> {
             options.push(format!("size={bytes}"));
         }
         options.extend_from_slice(&self.mount.tmpfs_options);
+
         let mut flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
         flags.set(MsFlags::MS_NOEXEC, self.mount.tmpfs_no_exec);
         mount_tmpfs_at(&self.open_target(true, owners)?, flags, &options.join(","))
@@ -241,6 +248,8 @@ pub(crate) fn open_or_create(
         _ if path.as_os_str().is_empty() => open_without_links(Path::new(".")),
         _ => open_without_links(path),
     };
+
+    // Open the nearest ancestor that exists.
     let mut missing = Vec::new();
     let mut ancestors = path.ancestors();
     let mut opened = loop {
@@ -250,6 +259,7 @@ pub(crate) fn open_or_create(
             opened => break opened?,
         }
     };
+
     let root = (owners.root, owners.root);
     if !missing.is_empty() {
         let search = || check_search_permission(&opened, path.is_absolute());
@@ -258,6 +268,7 @@ pub(crate) fn open_or_create(
             checked => checked?,
         }
     }
+
     while let Some(next) = missing.pop() {
         let name = next.file_name().ok_or(Errno::ENOENT)?;
         let create = || {
@@ -289,6 +300,7 @@ pub(crate) fn create_link(link: &Link, owners: Owners) -> Result<(), Errno> {
     let location = path(&link.path);
     let (parent, name) = location.parent().zip(location.file_name()).ok_or(Errno::EINVAL)?;
     let parent = open_or_create(parent, true, owners)?;
+
     let create = || symlinkat(path(&link.target), &parent, name);
     if is_in_image(&parent)? {
         match unlinkat(&parent, name, UnlinkatFlags::NoRemoveDir) {

@@ -35,6 +35,7 @@ pub(crate) fn create(
 ) -> io::Result<OwnedFd> {
     let init = PidFd::open(getpid().as_raw())?;
     let (init_end, helper_end) = UnixStream::pair()?;
+
     let fail = |failure| {
         report(status, failure);
         255
@@ -51,8 +52,10 @@ pub(crate) fn create(
             Err(error) => fail(Failure::new(Step::Proc, errno_of(&error))),
         }
     };
+
     let keep = KeptFds::only(&[init.as_fd(), helper_end.as_fd(), status]);
     fork(Parent::Caller, CloneFlags::empty(), keep, helper)?;
+
     match existing {
         Some(namespace) => setns(namespace, CloneFlags::CLONE_NEWPID)?,
         None => unshare(CloneFlags::CLONE_NEWPID)?,

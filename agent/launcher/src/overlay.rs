@@ -41,6 +41,7 @@ impl<'a> Overlays<'a> {
         let directory = open_directory(path(&overlay.directory))?;
         let options = options(&overlay.layers, &descriptor_path(&directory))?;
         let target = path(&overlay.directory).join(OVERLAY_WORK);
+
         let previous = open_directory(Path::new("."))?;
         // Change to the image store, so that the mount options can name the layers by relative
         // paths. That keeps the options within the kernel's size limit, even for hundreds of
@@ -54,6 +55,7 @@ impl<'a> Overlays<'a> {
             Some(options.as_str()),
         )?;
         fchdir(previous)?;
+
         Ok(open_directory(&target)?)
     }
 

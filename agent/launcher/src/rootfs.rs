@@ -58,6 +58,7 @@ impl<'a> NewRoot<'a> {
             host_devices: copy_if(spec.privileged, "/dev")?,
             host_shared_memory: copy_if(shares_ipc, "/dev/shm")?,
         };
+
         forbid_at(new.sandbox.as_fd(), MountRestriction::Privileges)?;
         Ok(new)
     }
@@ -69,6 +70,7 @@ impl<'a> NewRoot<'a> {
     /// image cannot reach this process's open files through `/proc/self/fd`.
     pub fn enter(&self, devices: Option<&OwnedFd>, owners: Owners) -> io::Result<()> {
         replace_root(&self.root)?;
+
         if let Some(devices) = self.host_devices.as_ref().or(devices) {
             attach_mount(devices.as_fd(), c"/dev")?;
         }
@@ -78,10 +80,12 @@ impl<'a> NewRoot<'a> {
         if let Some(shared_memory) = &self.host_shared_memory {
             attach_mount(shared_memory.as_fd(), c"/dev/shm")?;
         }
+
         let mut flags = NOSUID_NOEXEC | MsFlags::MS_NODEV;
         flags.set(MsFlags::MS_RDONLY, !self.spec.privileged);
         mount(Some("sysfs"), "/sys", Some("sysfs"), flags, NONE)?;
         self.cgroups.attach(self.spec.privileged)?;
+
         attach_mount(self.sandbox.as_fd(), &CString::new(SANDBOX_IN_IMAGE)?)?;
         Ok(chdir(SANDBOX_IN_IMAGE)?)
     }

@@ -29,6 +29,7 @@ pub(crate) fn mount_secrets(spec: &ProcessSpec) -> io::Result<()> {
     let mut flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
     flags.set(MsFlags::MS_NOEXEC, !any_mode_has(0o111));
     let options = if any_mode_has(0o077) { "mode=0511" } else { "mode=0500" };
+
     // Name the mount point by its descriptor instead of its path, because the task's user could
     // replace the path with a symbolic link.
     let mount_point = open_secrets_dir()?;
@@ -39,6 +40,7 @@ pub(crate) fn mount_secrets(spec: &ProcessSpec) -> io::Result<()> {
         flags,
         Some(options),
     )?;
+
     let ramfs_root = open_secrets_dir()?;
     let ramfs_path = PathBuf::from(descriptor_path(&ramfs_root));
     for (number, secret) in spec.secrets.iter().enumerate() {
@@ -49,6 +51,7 @@ pub(crate) fn mount_secrets(spec: &ProcessSpec) -> io::Result<()> {
         fchown(&file, Some(spec.uid), Some(spec.gid))?;
     }
     fchown(&ramfs_root, Some(spec.uid), Some(spec.gid))?;
+
     let flags = flags | MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MsFlags::MS_RDONLY;
     Ok(mount(None::<&str>, &ramfs_path, None::<&str>, flags, None::<&str>)?)
 }

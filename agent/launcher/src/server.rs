@@ -206,6 +206,7 @@ impl Server {
                 Err(Errno::EINTR) => continue,
                 Err(errno) => return Err(errno.into()),
             };
+
             self.resume_accepting();
             for event in events.iter().take(count) {
                 match event.data() {
@@ -246,6 +247,7 @@ impl Server {
                 }
             }
         }
+
         self.reap()
     }
 
@@ -259,6 +261,7 @@ impl Server {
                 self.read_status(token);
                 self.close(token);
             }
+
             let ended = self.table.reaped(pid, status).map(|container| {
                 let record = Record::from(container);
                 match container.state {
@@ -272,6 +275,7 @@ impl Server {
                 mezzo_fault_points::hit!("launcher.exit.told");
             }
         }
+
         // Signals coalesce, so the remaining children cause no further SIGCHLD. Send one to wake
         // the loop again.
         Ok(kill(Pid::this(), Signal::SIGCHLD)?)
@@ -304,9 +308,11 @@ impl Server {
             Err(_) => None,
             Ok(length) => record.get(..length).and_then(parse_report),
         };
+
         let container = container.clone();
         self.launching.remove(&container);
         self.close(token);
+
         let started = report
             .and_then(|report: Report| self.table.report(&container, report))
             .map(|container| Body::Started(Record::from(container)));
@@ -341,6 +347,7 @@ impl Server {
                     return;
                 }
             };
+
             if let Some(Source::Connection(connection)) = self.sources.get_mut(&token) {
                 connection.mark_request_received();
             }
@@ -358,6 +365,7 @@ impl Server {
         if !unsupported.is_empty() {
             return CallReply::Unsupported(unsupported);
         }
+
         match call {
             Some(Call::Launch(call)) => self.launch(call, descriptors),
             Some(Call::Enter(call)) => self.enter(call, descriptors),
@@ -461,12 +469,14 @@ impl Server {
                 Err(refusal) => return refusal.into(),
             }
         }
+
         let plan = match EnterPlan::new(call, descriptors) {
             Ok(plan) => EnterPlan { base_environment, ..plan },
             Err(error) => {
                 return CallReply::from((RefusalCode::Invalid, Chain(&error).to_string()));
             }
         };
+
         let mut keep = plan.descriptors();
         keep.push(self.child_context.init.as_fd());
         let child = || child::enter(&plan, &self.child_context);
@@ -493,12 +503,14 @@ impl Server {
         if let Err(refusal) = self.check_open_files() {
             return refusal.into();
         }
+
         plan.devices = match self.devices.take(&plan.spec) {
             Ok(devices) => devices,
             Err(error) => {
                 return syscall_refusal(errno_of(&error), "create the container's /dev".to_owned());
             }
         };
+
         let (reader, writer) = match pipe2(OFlag::O_CLOEXEC | OFlag::O_NONBLOCK) {
             Ok(ends) => ends,
             Err(errno) => {
@@ -513,6 +525,7 @@ impl Server {
         {
             return syscall_refusal(errno, "add the container's status pipe to epoll".to_owned());
         }
+
         mezzo_fault_points::hit!("launcher.launch.forking");
         let pid = match self.start(&plan, confinement, writer.as_fd()) {
             Ok(pid) => pid,
@@ -522,6 +535,7 @@ impl Server {
             }
         };
         mezzo_fault_points::hit!("launcher.launch.forked");
+
         // The start time can be read even if the child has already exited, because its `/proc`
         // entry exists until the launcher reaps it.
         let start_time_ticks = start_time(pid).unwrap_or_else(|error| {
@@ -531,6 +545,7 @@ impl Server {
         if plan.devices.take().is_some() {
             self.devices.refill();
         }
+
         let context = CommandContext::of(&plan);
         let id = plan.spec.container;
         let exit_file = plan.files.exit_file;
@@ -578,6 +593,7 @@ impl Server {
                 Err(ZygoteError::Gone) => {}
             }
         }
+
         child::start(plan, &self.child_context, status)
             .map_err(|error| fork_failed(errno_of(&error)))
     }
@@ -655,6 +671,7 @@ impl Server {
             self.close(token);
             return;
         }
+
         let Some(Source::Connection(connection)) = self.sources.get(&token) else { return };
         let writable = if connection.has_queued_packets() {
             EpollFlags::EPOLLOUT

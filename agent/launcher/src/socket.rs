@@ -48,6 +48,7 @@ fn address(path: &Path) -> io::Result<(UnixAddr, Option<File>)> {
     if path.as_os_str().len() <= MAX_PATH {
         return Ok((UnixAddr::new(path)?, None));
     }
+
     let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
         return Err(io::Error::new(
             io::ErrorKind::InvalidInput,
@@ -69,6 +70,7 @@ mod tests {
         let directory = tempfile::tempdir().expect("directory");
         let deep = directory.path().join("d".repeat(90)).join("e".repeat(90));
         std::fs::create_dir_all(&deep).expect("directories");
+
         for path in [directory.path().join("s"), deep.join("launcher.sock")] {
             connect_to(&path).expect_err("connecting without a listener should fail");
             let listener = listen_at(&path).expect("listen");

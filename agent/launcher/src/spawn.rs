@@ -68,6 +68,7 @@ impl Launcher {
                 Err(_) => {}
             }
         };
+
         let client = LauncherClient::from_socket(socket, on_event).map_err(connect_error)?;
         Ok((client, spawned))
     }
@@ -82,18 +83,21 @@ impl Launcher {
         for procs in &self.cgroup_procs {
             command.arg("--cgroup-procs").arg(procs);
         }
+
         // The agent's environment must reach neither the launcher nor a task.
         command.env_clear().stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
         command.envs(mezzo_fault_points::variables());
         if let Some((soft, hard)) = self.open_files {
             limit_open_files(&mut command, soft, hard);
         }
+
         let output = command
             .output()
             .map_err(|source| SpawnError::Run { program: self.program.clone(), source })?;
         if output.status.success() {
             return Ok(());
         }
+
         let text = String::from_utf8_lossy(&output.stderr);
         let message = match text.trim() {
             "" => output.status.to_string(),

@@ -116,6 +116,7 @@ impl Table {
             }
         }
         self.context_bytes += context.size();
+
         if context.system_calls == self.filter {
             context.system_calls = self.filter.clone();
         } else {
@@ -170,6 +171,7 @@ impl Table {
         let entry = self.entries.get_mut(&id)?;
         let live = entry.live.take()?;
         self.context_bytes -= live.context.as_ref().map_or(0, CommandContext::size);
+
         entry.container.state = match (entry.container.state, live.failure) {
             (ContainerState::Launching, Some(failure)) => ContainerState::Failed(failure),
             (ContainerState::Launching, None) => ContainerState::Failed(Failure {
@@ -185,6 +187,7 @@ impl Table {
                 Ok(None) | Err(_) => ContainerState::Exited { status, recorded: false },
             },
         };
+
         self.last_end_sequence += 1;
         entry.end_sequence = self.last_end_sequence;
         self.by_end.insert(self.last_end_sequence, id.clone());
@@ -293,12 +296,14 @@ mod tests {
             assert_eq!(table.live_pid(id), Ok(pid));
         }
         assert_eq!(table.live_count(), 2);
+
         table.reaped(10, 3 << 8).expect("ended");
         table.reaped(11, 9).expect("ended");
         let ended = |status, recorded| Some(ContainerState::Exited { status, recorded });
         assert_eq!(state(&table, "a"), ended(768, true));
         assert_eq!(state(&table, "b"), ended(9, false));
         assert_eq!(table.live_pid("a").expect_err("ended").0, RefusalCode::Ended);
+
         table.forget("a").expect("forget");
         assert_eq!(table.forget("a").expect_err("unknown").0, RefusalCode::Unknown);
         assert!(table.reaped(10, 0).is_none());
@@ -328,12 +333,14 @@ mod tests {
         let container = Container { id: "groups".into(), pid: 13, start_time_ticks: 5, state };
         let context = CommandContext { groups: vec![1; MAX_SMALL_CONTEXT], ..Default::default() };
         table.insert(container, file(""), None, Some(context));
+
         let stored = |table: &Table, id| {
             table.context(id).map(|context| context.environment.len()).map_err(|(code, _)| code)
         };
         assert_eq!(stored(&table, "small"), Ok(10));
         assert_eq!(stored(&table, "late"), Ok(0));
         assert_eq!(stored(&table, "groups"), Err(RefusalCode::Unknown));
+
         table.reaped(10, 0).expect("ended");
         assert_eq!(stored(&table, "large"), Err(RefusalCode::Ended));
         insert(&mut table, "next", 14, "", 1);

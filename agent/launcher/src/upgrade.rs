@@ -62,12 +62,14 @@ impl Launcher {
         if has_same_content(&program, &running_program).map_err(compare_error)? {
             return Ok(Upgrade::Current);
         }
+
         // Ask the new binary which state formats it can read. This also proves that the binary can
         // run on this machine.
         let mut command = Command::new(format!("/proc/self/fd/{}", program.as_raw_fd()));
         command.arg("--formats").env_clear().stdin(Stdio::null());
         let output =
             command.output().map_err(|source| UpgradeError::Run { path: path(), source })?;
+
         let line = String::from_utf8_lossy(&output.stdout);
         let formats = if output.status.success() { parse_formats(&line) } else { None };
         let Some(formats) = formats else {
@@ -78,6 +80,7 @@ impl Launcher {
         if !formats.contains(&running.format) {
             return Err(UpgradeError::Format { path: path(), format: running.format });
         }
+
         client.upgrade(program.as_fd()).map_err(UpgradeError::Upgrade)?;
         Ok(Upgrade::Done)
     }
@@ -99,6 +102,7 @@ fn has_same_content(left: &File, right: &File) -> io::Result<bool> {
     if left.metadata()?.len() != right.metadata()?.len() {
         return Ok(false);
     }
+
     let mut left = left;
     let mut right = right;
     let mut buffers = [vec![0; CHUNK], vec![0; CHUNK]];
@@ -134,6 +138,7 @@ mod tests {
         let long = vec![7; CHUNK + 1];
         let mut other = long.clone();
         other[CHUNK] = 8;
+
         assert!(has_same_content(&file(&long), &file(&long)).expect("read"));
         assert!(!has_same_content(&file(&long), &file(&other)).expect("read"));
         assert!(!has_same_content(&file(&long), &file(&long[1..])).expect("read"));

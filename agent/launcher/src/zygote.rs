@@ -127,6 +127,7 @@ impl Zygote {
         let (socket, child_socket) =
             socketpair(AddressFamily::Unix, SockType::SeqPacket, None, flags)?;
         setsockopt(&socket, sockopt::ReceiveTimeout, &REPLY_TIMEOUT)?;
+
         let keep = KeptFds::only(&[child_socket.as_fd(), child_context.init.as_fd()]);
         let zygote_main =
             || match confinement.apply().and_then(|()| event_loop(&child_socket, child_context)) {
@@ -135,6 +136,7 @@ impl Zygote {
             };
         let process = PidFd::open(fork(Parent::Caller, CloneFlags::empty(), keep, zygote_main)?)?;
         drop(child_socket);
+
         let zygote = Zygote { confinement, process, socket };
         match zygote.receive_reply() {
             Some(_) => Ok(zygote),
@@ -183,6 +185,7 @@ fn event_loop(socket: &OwnedFd, child_context: &ChildContext) -> io::Result<()> 
     set_name(c"mezzo-zygote")?;
     let reply = |number: i32| send_packet(socket.as_fd(), &number.to_ne_bytes(), &[], true);
     reply(0)?;
+
     let mut buffer = vec![0; PACKET_BUFFER];
     loop {
         let received = receive_raw_packet(socket.as_fd(), &mut buffer, true);
@@ -190,6 +193,7 @@ fn event_loop(socket: &OwnedFd, child_context: &ChildContext) -> io::Result<()> 
         if request.is_empty() {
             return Ok(());
         }
+
         let mut keep: Vec<BorrowedFd<'_>> = descriptors.iter().map(AsFd::as_fd).collect();
         keep.push(child_context.init.as_fd());
         let keep = KeptFds::only(&keep);
@@ -207,6 +211,7 @@ fn run(request: &[u8], descriptors: Vec<OwnedFd>, child_context: &ChildContext) 
     let (request, mut descriptors) = parse_packet::<Request>(request, descriptors).ok()??;
     let status = descriptors.pop()?;
     let Call::Launch(mut spec) = request.call? else { return None };
+
     // Do not apply the seccomp filter and the capability bounding set again: this process has
     // inherited both from the zygote. The exception is a container with a user namespace, because
     // entering the namespace resets the bounding set.
@@ -216,6 +221,7 @@ fn run(request: &[u8], descriptors: Vec<OwnedFd>, child_context: &ChildContext) 
     {
         confinement.capabilities = ALL_CAPABILITIES;
     }
+
     let devices = descriptors.pop_if(|_| needs_devices(&spec));
     let plan = ExecPlan { devices, ..ExecPlan::new(spec, descriptors).ok()? };
     Some(child::run(&plan, child_context, status.as_fd()))

@@ -142,16 +142,19 @@ impl Bridge {
                 .upgrade()
                 .map_err(failed_to("convert the filter for IP forwarding")),
         );
+
         let mut state = self.state.lock();
         for lease in running {
             state.pool.insert(lease);
         }
         self.problem.send_replace(fs::read_to_string(&self.problem_file).ok());
+
         // Tasks on other networks may be using the tunnel.
         let has_tunnel = state.settings().is_some_and(|settings| settings.tunnel.is_some());
         if state.pool.is_empty() && !has_tunnel {
             log_failure(tear_down(self.owner));
         }
+
         // Only a probe can end the problem, and the probe needs the network.
         let is_needed = !state.pool.is_empty() || self.problem.borrow().is_some();
         if is_needed && (self.kind == Kind::Bridge || state.settings().is_some()) {
@@ -159,11 +162,13 @@ impl Bridge {
         }
         log_failure(self.reconcile(&mut state));
         drop(state);
+
         match monitor::start(self) {
             Ok(monitor) => self.state.lock().monitor = Some(monitor),
             // Such an agent cannot have a bridge network either.
             Err(error) => tracing::debug!(%error, "could not subscribe to changes of nftables"),
         }
+
         for lease in ended {
             log_failure(self.conntrack.forget_udp_flows(&lease));
         }
@@ -181,10 +186,12 @@ impl Bridge {
             if let Some(cluster) = &state.cluster {
                 cluster.check_assignment(&state.pool)?;
             }
+
             let &Host { subnets, gateway, mut mtu, .. } = self.set_up(state)?;
             if let Some(ClusterSettings { tunnel: Some(tunnel), .. }) = state.settings() {
                 mtu = mtu.min(tunnel.mtu().max(subnets.mtu_min()));
             }
+
             let lease = match state.cluster.as_mut().zip(network.cluster) {
                 Some((cluster, access)) => {
                     let number =
@@ -195,6 +202,7 @@ impl Bridge {
             };
             (lease, gateway, mtu)
         };
+
         let connect = || {
             veth::create(gateway, &lease, namespace, mtu, bandwidth)?;
             if let State { pool, host: Some(host), .. } = &mut *self.state.lock() {
@@ -220,8 +228,10 @@ impl Bridge {
             log_failure(host.rules.remove(lease, pool));
             host.gateway
         };
+
         log_failure(self.reconcile_lease(lease));
         log_failure(self.conntrack.forget_udp_flows(lease));
+
         let bridge = Arc::downgrade(self);
         let number = lease.number;
         let delete = async move {
@@ -248,11 +258,13 @@ impl Bridge {
     fn delete_links(&self, gateway: Gateway, number: u32) -> io::Result<()> {
         let mut links = Links::open()?;
         let indexes = veth::existing(&mut links, gateway, number)?;
+
         // The names may belong to the next container by now. Links that are created after this
         // check get new indexes.
         let state = self.state.lock();
         let is_unused = state.host.is_some() && !state.pool.contains(number);
         drop(state);
+
         if is_unused {
             for index in indexes {
                 links.delete(index)?;

@@ -115,6 +115,7 @@ impl Cni {
                 attachment.dns = result.dns;
             }
         }
+
         let needs_dns_port = request.ports().any(|mapping| mapping.container_port == DNS_PORT);
         if attachment.dns.nameservers.is_empty() && !needs_dns_port {
             attachment.dns.nameservers.push(LOCAL_ADDRESS);
@@ -144,6 +145,7 @@ impl Cni {
                     endpoint.plugins.insert(0, plugin);
                 }
             }
+
             if !endpoint.plugins.is_empty() {
                 endpoints.insert(0, endpoint);
             }
@@ -182,6 +184,7 @@ impl Cni {
         let pin = self.namespace_dir.join(id);
         let plugin_path =
             std::env::join_paths(&self.config.cni_plugin_dirs).map_err(std::io::Error::other);
+
         let mut command = Command::new(self.locate(plugin)?);
         command
             .env("PATH", search_path())
@@ -193,6 +196,7 @@ impl Cni {
                 "CNI_PATH",
                 plugin_path.map_err(failed_to("list the directories of the CNI plugins"))?,
             );
+
         let input = plugin.input(endpoint.result.as_ref());
         let output =
             process::run(command, &self.namespace_dir, &input, self.config.cni_timeout).await;

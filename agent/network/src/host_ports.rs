@@ -27,6 +27,7 @@ pub(crate) async fn reserve_all(request: &Request) -> Result<Vec<Socket>, Networ
     for address in BTreeSet::from_iter(addresses.filter(|address| !address.is_loopback())) {
         unblock(move || check_address(address)).await?;
     }
+
     let attempt = || request.ports().map(reserve).collect();
     match attempt() {
         Err(NetworkError::PortTaken { .. }) => {
@@ -71,9 +72,11 @@ fn bind(address: IpAddr, port: u16, protocol: Protocol) -> io::Result<Socket> {
     if address.is_ipv6() {
         socket.set_only_v6(false)?;
     }
+
     // Closed connections of the port's previous owner are no conflict.
     socket.set_reuse_address(is_tcp)?;
     socket.bind(&address.into())?;
+
     if is_tcp {
         // With `SO_REUSEADDR`, only `listen` claims the port. After `shutdown` the socket is still
         // bound.

@@ -189,6 +189,7 @@ fn family(address: IpAddr) -> AddressFamily {
 
 fn parse_link(reply: Message) -> Option<Link> {
     let Message::NewLink(message) = reply else { return None };
+
     let is_running = message.header.flags.contains(LinkFlags::Running);
     let mut link = Link { index: message.header.index, is_running, ..Link::default() };
     for attribute in message.attributes {
@@ -212,6 +213,7 @@ fn parse_link(reply: Message) -> Option<Link> {
 /// Returns the index of a link and one of its addresses.
 fn parse_address(reply: Message) -> Option<(u32, IpAddr)> {
     let Message::NewAddress(message) = reply else { return None };
+
     let mut local = None;
     let mut other = None;
     for attribute in message.attributes {
@@ -228,6 +230,7 @@ fn parse_address(reply: Message) -> Option<(u32, IpAddr)> {
 fn parse_route(reply: Message) -> Option<Route> {
     let Message::NewRoute(message) = reply else { return None };
     let subnet = |address| IpNet::new(address, message.header.destination_prefix_length).ok();
+
     let mut route = Route::default();
     for attribute in message.attributes {
         match attribute {

@@ -71,6 +71,7 @@ impl Netlink {
         messages: impl IntoIterator<Item = (M, u16)>,
     ) -> io::Result<()> {
         self.sequence = self.sequence.wrapping_add(1);
+
         let mut datagram = Vec::new();
         for (message, flags) in messages {
             let mut header = NetlinkHeader::default();
@@ -78,10 +79,12 @@ impl Netlink {
             header.sequence_number = self.sequence;
             let mut message = NetlinkMessage::new(header, NetlinkPayload::InnerMessage(message));
             message.finalize();
+
             let start = datagram.len();
             datagram.resize(start + message.buffer_len(), 0);
             message.serialize(&mut datagram[start..]);
         }
+
         if datagram.len() > DATAGRAM_BYTES {
             // A transaction must fit into the send buffer.
             setsockopt(&self.socket, sockopt::SndBufForce, &datagram.len())?;
@@ -99,6 +102,7 @@ impl Netlink {
             datagram.clear();
             // The kernel answers during `send` and `recv`, so waiting could only hang.
             self.socket.recv(&mut datagram, libc::MSG_DONTWAIT)?;
+
             for reply in
                 decode(&datagram).filter(|reply| reply.header.sequence_number == self.sequence)
             {

@@ -103,10 +103,12 @@ impl Networks {
     ) -> Result<(Attachment, OwnedFd), NetworkError> {
         cni::validate_id(id)?;
         request.validate()?;
+
         let kind = self.0.built_in_network(&request).await?;
         if kind == Some(Kind::Cluster) {
             self.0.cluster.wait_for_subnet().await;
         }
+
         let container = Arc::new(Container::default());
         let mut resources = container.resources.clone().lock_owned().await;
         let shared = self.0.clone();
@@ -115,6 +117,7 @@ impl Networks {
             Entry::Occupied(_) => return Err(NetworkError::AlreadyAttached(id)),
             Entry::Vacant(entry) => entry.insert(container.clone()),
         };
+
         let work = async move {
             let (attachment, namespace) =
                 shared.acquire(&id, kind, request, &mut resources).await?;
@@ -210,6 +213,7 @@ impl Shared {
                 }
                 _ => continue,
             };
+
             if request.networks.len() > 1 {
                 return Err(NetworkError::NotAlone(name));
             }
@@ -230,10 +234,12 @@ impl Shared {
         resources: &mut Resources,
     ) -> Result<(Attachment, Namespace), NetworkError> {
         resources.host_ports = host_ports::reserve_all(&request).await?;
+
         let record = &mut resources.record;
         let uses_cni = kind.is_none() && !request.networks.is_empty();
         let needs_pin = request.pin || uses_cni || request.api_port.is_some();
         let namespace = create_namespace(needs_pin.then(|| self.namespace_dir.join(id))).await?;
+
         let (mut attachment, namespace) = if uses_cni {
             record.cni = self.cni.plan(&request).await?;
             // Plugins keep state on disk, so they need their DEL even after a power loss.
@@ -258,6 +264,7 @@ impl Shared {
         }
         attachment.dns.search = [request.search_domains, attachment.dns.search].concat();
         attachment.api = request.api_port.map(|port| (LOCAL_ADDRESS, port).into());
+
         resources.servers = self.serve(id, &attachment)?;
         record.attachment = Some(attachment.clone());
         self.records.put(id, record).await?;
@@ -279,12 +286,15 @@ impl Shared {
             host_ports,
             servers,
         } = resources;
+
         drop(servers);
         self.services.close_dns(DnsClients::Container(&id));
+
         if !endpoints.is_empty() {
             self.cluster.remove_guest(&id).await;
         }
         self.cni.delete(&id, &mut endpoints).await;
+
         let shared = self.clone();
         let pin = self.namespace_dir.join(&id);
         unblock(move || {
@@ -298,6 +308,7 @@ impl Shared {
         })
         .await;
         drop(host_ports);
+
         if endpoints.is_empty() {
             log_failure(self.records.delete(&id));
         } else {
@@ -327,6 +338,7 @@ async fn retry_delete(shared: Weak<Shared>, id: String, mut endpoints: Vec<cni::
             break;
         }
     }
+
     if !endpoints.is_empty() {
         tracing::error!(
             "giving up on the CNI plugins' DEL; they may still hold resources of this container"

@@ -53,6 +53,7 @@ impl Request {
                 return Err(NetworkError::TooMany { items, count, limit });
             }
         }
+
         if self.ports().any(|mapping| mapping.host_port == 0 || mapping.container_port == 0) {
             return Err(NetworkError::PortZero);
         }

@@ -130,6 +130,7 @@ pub(crate) fn serve_inside(
             services.serve_api(id, listener, namespace),
         )));
     }
+
     if attachment.dns.nameservers.contains(&LOCAL_ADDRESS) {
         let clients = DnsClients::Container(id);
         let sockets = match DnsSockets::inherit(services, clients, LOCAL_ADDRESS) {
@@ -139,6 +140,7 @@ pub(crate) fn serve_inside(
         };
         servers.push(sockets.serve(services, clients)?);
     }
+
     Ok(servers)
 }
 

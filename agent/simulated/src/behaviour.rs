@@ -34,6 +34,7 @@ impl CommandBehaviour {
             behaviour.step(program.rsplit('/').next().unwrap_or(program), argument);
             return behaviour;
         }
+
         let mut behaviour = CommandBehaviour { run_time: Some(Duration::ZERO), exit_code: 0 };
         for part in value.split(';').flat_map(|part| part.split("&&")) {
             let mut words = part.split_whitespace();
@@ -124,6 +125,7 @@ mod tests {
                 ..Default::default()
             })
         };
+
         let run_time = Some(Duration::from_secs(2));
         assert_eq!(
             behaviour("/bin/sleep", &["/bin/sleep", "2"]),

@@ -113,6 +113,7 @@ impl Stream for IncomingStream {
             Poll::Pending if self.close_signal.poll(context).is_ready() => None,
             Poll::Pending => return Poll::Pending,
         };
+
         if message.is_none() {
             self.stream = None;
         }
@@ -140,6 +141,7 @@ impl ConnectionDriver {
         });
         let agents = Vec::from_iter(agents);
         let to_dial = (0..).take(agents.len()).collect();
+
         ConnectionDriver {
             clock,
             counters,
@@ -160,6 +162,7 @@ impl ConnectionDriver {
         let mut armed_deadline = None;
         loop {
             self.dial();
+
             let due = self.timers.first().map(|(due, _, _)| *due);
             if let Some(deadline) = due
                 && due != armed_deadline
@@ -167,6 +170,7 @@ impl ConnectionDriver {
                 sleep.as_mut().reset(self.clock.instant(deadline));
                 armed_deadline = due;
             }
+
             // All arms are cancel-safe: streams, timers and the watch lose nothing.
             tokio::select! {
                 Some((agent, link, message)) = self.incoming.next(), if !self.incoming.is_empty() => {
@@ -202,6 +206,7 @@ impl ConnectionDriver {
         {
             let state = self.agents.get_mut(agent as usize).filter(|state| !state.left);
             let Some(state) = state else { continue };
+
             state.last_link_id += 1;
             let link = LinkId(state.last_link_id);
             let (sender, messages, close_signal) = outgoing();
@@ -225,6 +230,7 @@ impl ConnectionDriver {
                     close_signal,
                     stream: Some(stream),
                 });
+
                 let Some(state) = self.agents.get_mut(agent as usize) else { return };
                 state.link = Some((link, sender));
                 state.machine.link_up(now, link, &mut self.requests);
@@ -263,6 +269,7 @@ impl ConnectionDriver {
                 let registered_for =
                     state.registered_at.map(|since| now.mono_ns.saturating_sub(since));
                 state.machine.link_down(now, link, &mut self.requests);
+
                 // If the agent was registered for at least `STABLE_LINK_DURATION`, reconnect
                 // without backoff. The likely cause of the disconnection is a failover, and a new
                 // leader is probably ready.
@@ -311,6 +318,7 @@ impl ConnectionDriver {
                     {
                         register.answers_heartbeats = self.answers_heartbeats;
                     }
+
                     let Some((_, sender)) =
                         state.link.as_ref().filter(|(current, _)| *current == link)
                     else {
@@ -344,6 +352,7 @@ impl ConnectionDriver {
                 }
             }
         }
+
         // Reschedule the agent's timer only if its deadline has moved earlier. If it has moved
         // later, the timer fires too early, which is harmless and cheaper than rescheduling after
         // every message.

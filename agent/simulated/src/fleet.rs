@@ -100,6 +100,7 @@ impl Fleet {
             Some(text) => Attributes::parse(text).map_err(FleetError::Attributes)?.to_proto(),
             None => Vec::new(),
         };
+
         let clock = Clock::start();
         let (registered, registered_receiver) = watch::channel(0);
         let counters = Arc::new(FleetCounters {
@@ -109,6 +110,7 @@ impl Fleet {
         });
         let (stop, stop_receiver) = watch::channel(false);
         let mut seeds = IdSource::new([random_seed(), random_seed()]);
+
         let mut drivers = JoinSet::new();
         let mut first = 0;
         while first < flags.agents {
@@ -126,6 +128,7 @@ impl Fleet {
                 let seed = [seeds.next_u64(), seeds.next_u64()];
                 machines.push(Machine::new(clock.now(), config, seed).map_err(FleetError::Agent)?);
             }
+
             let route = Route::new(&masters, &identity, Arc::clone(&counters));
             let jitter = IdSource::new([seeds.next_u64(), seeds.next_u64()]);
             let driver = ConnectionDriver::new(
@@ -139,6 +142,7 @@ impl Fleet {
             drivers.spawn(driver.run(stop_receiver.clone()));
             first = end;
         }
+
         Ok(Fleet { registered: registered_receiver, agents: flags.agents, _stop: stop, drivers })
     }
 

@@ -170,16 +170,19 @@ impl Machine {
             self.core.handle(now, Input::Container(failed));
             return;
         };
+
         let behaviour = CommandBehaviour::of(command);
         let pid = self.next_pid;
         self.next_pid = self.next_pid.checked_add(1).unwrap_or(1);
         self.running.insert(container.clone(), behaviour);
+
         let started = Input::Container(ContainerEvent::Started {
             container: container.clone(),
             pid,
             start_time_ticks: now.mono_ns,
         });
         self.core.handle(now, started);
+
         if let Some(run_time) = behaviour.run_time {
             requests.push(DriverRequest::EndAt(now.plus(run_time), container));
         }
@@ -226,9 +229,11 @@ mod tests {
             let config = Config::new(info, "0", "simulated", "127.0.0.1");
             let machine = Machine::new(now, config, [1, 2]).unwrap();
             let mut world = World { machine, now, sequence: 0 };
+
             let mut requests = Vec::new();
             world.machine.link_up(now, LINK, &mut requests);
             assert!(matches!(&requests[..], [DriverRequest::Send(LINK, _)]), "{requests:?}");
+
             let registered = Registered {
                 agent_id: "S0".into(),
                 term: 7,
@@ -263,6 +268,7 @@ mod tests {
                 id: Some(v1::FrameworkId { value: "f".into() }),
                 ..Default::default()
             };
+
             self.on_message(master_to_agent::Message::RunTask(Box::new(RunTask {
                 position: Some(LaunchPosition { term: 7, sequence: self.sequence }),
                 framework_info: Some(framework),
@@ -308,13 +314,16 @@ mod tests {
         let requests = world.run("sleep 2; exit 3");
         let (due, container) = find_end_at(&requests).expect("an end");
         assert_eq!(due, world.now.mono_ns + 2_000_000_000);
+
         let (starting, latest) = find_update(&requests).expect("an update");
         // The agent generates TASK_STARTING and TASK_RUNNING at the same time. So the TASK_STARTING
         // update already has TASK_RUNNING as the task's latest state.
         assert_eq!((starting.state(), latest), (TaskState::TaskStarting, TaskState::TaskRunning));
+
         let running = world.acknowledge(&requests);
         assert_eq!(find_update(&running).expect("an update").0.state(), TaskState::TaskRunning);
         world.acknowledge(&running);
+
         let mut requests = Vec::new();
         world.machine.end_command(world.now, &container, &mut requests);
         let (failed, _) = find_update(&requests).expect("an update");
@@ -322,6 +331,7 @@ mod tests {
         assert!(failed.message().contains('3'), "{failed:?}");
         world.acknowledge(&requests);
         assert!(world.machine.running.is_empty());
+
         // A second call to `end_command` must have no effect. Killing a command does not cancel its
         // timer, so the method can be called for a command that has already ended.
         world.machine.end_command(world.now, &container, &mut Vec::new());
@@ -335,6 +345,7 @@ mod tests {
         for _ in 0..2 {
             requests = world.acknowledge(&requests);
         }
+
         let kill = KillTask { framework_id: "f".into(), task_id: "t1".into(), kill_policy: None };
         let mut requests = world.on_message(master_to_agent::Message::KillTask(kill));
         while let Some((status, _)) = find_update(&requests) {
@@ -359,6 +370,7 @@ mod tests {
             user: String::new(),
             resources: Default::default(),
         };
+
         let mut requests = Vec::new();
         world.machine.launch(world.now, &spec, &mut requests);
         assert!(requests.is_empty() && world.machine.running.is_empty());

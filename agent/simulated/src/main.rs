@@ -50,6 +50,7 @@ fn run(arguments: &Arguments) -> Result<(), Box<dyn std::error::Error>> {
         let mut interrupt = signal(SignalKind::interrupt())?;
         let mut terminate = signal(SignalKind::terminate())?;
         let mut fleet = Fleet::start(&arguments.flags)?;
+
         let mut ready = false;
         loop {
             // All arms are cancel-safe.
@@ -62,6 +63,7 @@ fn run(arguments: &Arguments) -> Result<(), Box<dyn std::error::Error>> {
                 }
             }
         }
+
         fleet.shutdown().await;
         Ok(())
     })

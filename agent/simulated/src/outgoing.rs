@@ -57,6 +57,7 @@ impl Sender {
         if shared.waiting.len() >= WAITING_MAX {
             return Err(QueueFull);
         }
+
         shared.waiting.push_back(message);
         let waker = shared.message_waker.take();
         drop(shared);

@@ -98,6 +98,7 @@ impl Route {
         if status.code() != Code::Unavailable {
             return false;
         }
+
         match std::mem::replace(&mut self.state, State::Transitioning) {
             State::Found { mut leader_search, leader_since, .. } => {
                 if let Some(since) = leader_since {

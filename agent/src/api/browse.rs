@@ -65,6 +65,7 @@ impl Files {
                 path.len()
             )));
         }
+
         let files = self.clone();
         let caller = caller.clone();
         let path = path.to_owned();
@@ -80,6 +81,7 @@ impl Files {
                     path.len()
                 )));
             }
+
             let mut users = BTreeMap::new();
             let mut groups = BTreeMap::new();
             let info = |entry| file_info(&path, entry, &mut users, &mut groups);
@@ -105,6 +107,7 @@ impl Files {
             if max == 0 {
                 return Ok((size, Bytes::new()));
             }
+
             let (_, data) = source.read(span.unrotated + offset, max)?;
             Ok((size, data))
         })
@@ -191,12 +194,14 @@ async fn read(files: &Files, caller: &Caller, query: Option<&str>) -> Result<Res
     let path = path_parameter(query)?;
     let offset = number_parameter(query, "offset")?;
     let length = number_parameter(query, "length")?;
+
     // If `offset` is absent or -1, read no data. The response then carries the file's size in its
     // `offset` field.
     let (size, data) = match offset {
         None => files.read_range(caller, &path, 0, Some(0)).await?,
         Some(offset) => files.read_range(caller, &path, offset, length).await?,
     };
+
     // Echo the requested offset, even if it is past the end of the file.
     let offset = offset.unwrap_or(size);
     json_response(query, &json!({ "offset": offset, "data": String::from_utf8_lossy(&data) }))
@@ -228,6 +233,7 @@ async fn download(
         code: StatusCode::TOO_MANY_REQUESTS,
         message: format!("{error}\n"),
     })?;
+
     let opened = files.with_sandbox_path(caller, &path, |sandbox_path, files| {
         let source = files.open(&sandbox_path)?;
         let span = source.span()?;
@@ -236,6 +242,7 @@ async fn download(
     let (source, span) = opened.await?;
     let source = Arc::new(source);
     let threads = files.threads.of(caller);
+
     // Read each chunk only when the connection is ready for it, so that nothing is buffered for a
     // slow client.
     let chunks =
@@ -252,6 +259,7 @@ async fn download(
                 }
                 io::Result::Ok(data)
             };
+
             async move {
                 if position >= span.end {
                     return io::Result::Ok(None);
@@ -261,6 +269,7 @@ async fn download(
                 Ok(Some((data, (position, permit))))
             }
         });
+
     let name = path.rsplit('/').find(|part| !part.is_empty()).unwrap_or("file");
     let content_type = mime::from_file_name(name);
     let name: String =
@@ -305,6 +314,7 @@ pub(super) fn json_text_response(
     let Some(function) = query_value(query, "jsonp") else {
         return Ok(([(header::CONTENT_TYPE, "application/json")], json).into_response());
     };
+
     // The name becomes part of a script, so guard against injection.
     let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '$' | '.');
     if function.is_empty() || !function.chars().all(allowed) {
@@ -312,6 +322,7 @@ pub(super) fn json_text_response(
             "'{function}' is not a valid JSONP function name.\n"
         )));
     }
+
     let content_type = [(header::CONTENT_TYPE, "text/javascript")];
     Ok((content_type, [function.as_bytes(), b"(", json.as_slice(), b");"].concat()).into_response())
 }
@@ -325,11 +336,13 @@ fn file_info(
     let Entry { name, stat } = entry;
     let user = |id| User::from_uid(Uid::from_raw(id)).ok().flatten().map(|user| user.name);
     let group = |id| Group::from_gid(Gid::from_raw(id)).ok().flatten().map(|group| group.name);
+
     let owner = users.entry(stat.st_uid);
     let owner = owner.or_insert_with_key(|id| user(*id).unwrap_or_else(|| id.to_string()));
     let group_name = groups.entry(stat.st_gid);
     let group_name =
         group_name.or_insert_with_key(|id| group(*id).unwrap_or_else(|| id.to_string()));
+
     let nanoseconds = stat.st_mtime.saturating_mul(1_000_000_000);
     FileInfo {
         path: format!("{}/{name}", directory.trim_end_matches('/')),
@@ -384,12 +397,14 @@ mod tests {
     async fn get(name: &str, path: &str, query: &str) -> (u16, String, String) {
         let (work, files) = sandbox();
         std::fs::write(work.path().join("slaves/S0").join(RUN).join(name), b"sixbyt").unwrap();
+
         let query = format!("path=/{RUN}/{name}{query}");
         let response =
             handle(&files, &Caller::new(None, Default::default()), path, Some(query)).await;
         if path == "/files/download" {
             assert_eq!(response.headers()["cross-origin-resource-policy"], "same-origin");
         }
+
         let code = response.status().as_u16();
         let content_type = response.headers()[header::CONTENT_TYPE].to_str().unwrap().to_owned();
         let body = axum::body::to_bytes(response.into_body(), 1 << 20).await.unwrap();
@@ -433,6 +448,7 @@ mod tests {
         for number in 0..5000 {
             std::fs::write(run.join(number.to_string()), "").unwrap();
         }
+
         let caller = Caller::new(None, Default::default());
         for (agent_bytes, code) in [(10, None), (3500, Some(StatusCode::BAD_REQUEST))] {
             let path =
@@ -466,6 +482,7 @@ mod tests {
             waiting: false,
             status: None,
         })));
+
         let acls = r#"{"view_tasks": [
             {"principals": {"values": ["bob"]}, "users": {"values": ["bob"]}},
             {"principals": {"type": "ANY"}, "users": {"type": "NONE"}}]}"#;
@@ -488,12 +505,14 @@ mod tests {
         }
         let large = vec![0; 16 * CHUNK_BYTES];
         std::fs::write(directory.join("large"), large).unwrap();
+
         let get = |path: &'static str, name: &str| {
             let files = files.clone();
             let query = Some(format!("path=/{RUN}/{name}"));
             let caller = Caller::new(None, Default::default());
             async move { handle(&files, &caller, path, query).await }
         };
+
         let mut unread = Vec::new();
         for _ in 0..100 {
             unread.push(get("/files/download", "large").await);
@@ -503,6 +522,7 @@ mod tests {
             lists.spawn(get("/files/browse", ""));
         }
         tokio::task::yield_now().await;
+
         assert_eq!(get("/files/read", "large").await.status(), StatusCode::OK);
         let finished_listings = std::iter::from_fn(|| lists.try_join_next()).count();
         assert!(

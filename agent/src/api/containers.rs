@@ -106,6 +106,7 @@ impl ContainerApi {
             let stage = stage.unwrap_or_else(|| self.follow_container(name.clone()));
             return Ok(Target { id: name.clone(), owner, stage, entry: None });
         }
+
         let unknown = || {
             HttpError::new(
                 StatusCode::NOT_FOUND,
@@ -150,6 +151,7 @@ fn parse_name(id: &v1::ContainerId) -> Result<ContainerId, HttpError> {
     let invalid = |rule: &dyn std::fmt::Display| {
         HttpError::bad_request(format!("invalid container_id: {rule}"))
     };
+
     for (level, id) in std::iter::successors(Some(id), |id| id.parent.as_deref()).enumerate() {
         validate_id(&id.value).map_err(|error| invalid(&error))?;
         if id.value.contains(['.', ' ']) {

@@ -38,6 +38,7 @@ impl Encoding {
         let Some(value) = headers.get(name) else {
             return Err(HttpError::bad_request(format!("Expecting '{name}' to be present")));
         };
+
         let value = String::from_utf8_lossy(value.as_bytes());
         match media_type(&value) {
             "application/json" => Ok(Encoding::Json),
@@ -96,6 +97,7 @@ impl Encoding {
             })
             .collect();
         let accepts = |wanted: &[&str]| values.iter().any(|value| wanted.contains(&value.as_str()));
+
         if values.is_empty() || accepts(&["application/json", "application/*", "*/*"]) {
             Ok(Encoding::Json)
         } else if accepts(&["application/x-protobuf"]) {

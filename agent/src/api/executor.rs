@@ -175,6 +175,7 @@ mod tests {
         let authorization =
             HeaderValue::from_str(&format!("Bearer {}", tokens.issue(&claims))).unwrap();
         let context = Context { tokens: Some(tokens), ..Context::idle(View::default()) };
+
         let call = |framework: &str, executor: &str| Call {
             framework_id: v1::FrameworkId { value: framework.to_owned() },
             executor_id: v1::ExecutorId { value: executor.to_owned() },
@@ -185,6 +186,7 @@ mod tests {
                 .and_then(|claims| check_claims(claims.as_ref(), call));
             admitted.err().map(|error| error.code.as_u16())
         };
+
         assert_eq!(error_code(Some(&authorization), &call("f", "e")), None);
         assert_eq!(error_code(Some(&authorization), &call("f", "other")), Some(403));
         assert_eq!(error_code(Some(&authorization), &call("other", "e")), Some(403));
@@ -205,6 +207,7 @@ mod tests {
             let json = encode(&event, Encoding::Json);
             let decoded_event = Event::decode(protobuf.clone()).expect("protobuf");
             assert_eq!(decoded_event, json::from_slice::<Event>(&json).expect("JSON"));
+
             let unknown = protobuf.windows(3).filter(|part| *part == [0xa0, 0x38, 0x07]).count();
             let tasks = decoded_event.launch.iter().count()
                 + decoded_event

@@ -59,6 +59,7 @@ impl Api {
         let authorization = metadata.into_headers().remove(AUTHORIZATION);
         let claims = executor::authenticate(&self.context, authorization.as_ref())
             .map_err(|error| Status::unauthenticated(error.message))?;
+
         let Some(first) = calls.message().await? else {
             return Err(Status::invalid_argument("the stream ended before SUBSCRIBE"));
         };
@@ -68,9 +69,11 @@ impl Api {
             return Err(Status::failed_precondition("the first call must be SUBSCRIBE"));
         }
         validate_call(&call).map_err(|error| Status::invalid_argument(error.to_string()))?;
+
         let admitted = executor::check_claims(claims.as_ref(), &call);
         let container = admitted.map_err(|error| Status::permission_denied(error.message))?;
         ConnectionPrincipal::record(&extensions, &call.framework_id.value);
+
         let subscribed = self.context.executors.subscribe(call, container).await;
         let subscription = subscribed
             .map_err(|error| Status::unavailable(error.to_string()))?
@@ -80,16 +83,19 @@ impl Api {
                 ExecutorRefusal::StaleToken(_) => Status::permission_denied(refusal.to_string()),
                 _ => Status::failed_precondition(refusal.to_string()),
             })?;
+
         let (results, receiver) = mpsc::channel(RESULTS_MAX);
         let subscribe_result = CallResult { seq: first.seq, code: 200, message: String::new() };
         results
             .try_send((subscribe_result, None))
             .map_err(|error| Status::internal(error.to_string()))?;
+
         // The event stream owns `close_guard`. When the stream ends or is dropped, `closed`
         // resolves and `read_calls` stops.
         let (close_guard, closed) = oneshot::channel::<()>();
         let errors = QueuedErrors::from_extensions(&extensions);
         tokio::spawn(read_calls(calls, self.clone(), claims, closed, results, errors));
+
         let events = executor::events(subscription).map(|event| RawResponse {
             event: Some(executor::encode(&event, Encoding::Protobuf)),
             result: None,
@@ -112,6 +118,7 @@ impl Api {
             Ok(container) => container,
             Err(error) => return (u32::from(error.code.as_u16()), error.message),
         };
+
         match self.context.executors.call(call, container).await {
             Ok(Ok(ExecutorAnswer::Accepted | ExecutorAnswer::Subscribed)) => (202, String::new()),
             Ok(Err(refusal)) => code_and_message(&refusal),
@@ -153,9 +160,11 @@ async fn read_calls(
         };
         let Ok(Some(bytes)) = request else { return };
         let Ok(ConnectRequest { seq, call }) = parse(bytes).await else { return };
+
         let (code, mut message) = api.handle_call(claims.as_ref(), call.unwrap_or_default()).await;
         message.truncate(message.floor_char_boundary(MESSAGE_BYTES_MAX));
         message.shrink_to_fit();
+
         // Release the memory reserved for this call before sending its result, because `send` waits
         // indefinitely if the executor reads no results.
         calls.release();
@@ -185,6 +194,7 @@ mod tests {
     async fn open_stream(calls: Vec<Call>) -> (Executors, ExecutorStreamId, BodyDataStream) {
         let (handle, mut messages) = ExecutorHandle::new();
         let context = Context { executors: handle, ..Context::idle(View::default()) };
+
         let subscribe = Call {
             r#type: Some(call::Type::Subscribe as i32),
             subscribe: Some(call::Subscribe::default()),
@@ -197,9 +207,11 @@ mod tests {
             body.extend(u32::try_from(message.len()).unwrap().to_be_bytes());
             body.extend(message);
         }
+
         let request = http::Request::post("/mezzo.v1.executor.Executor/Connect");
         let request = request.body(Body::from(body)).unwrap();
         let response = tokio::spawn(router(context).await.unwrap().oneshot(request));
+
         let mut executors = Executors::new();
         let input = executors.accept_message(messages.recv().await.unwrap());
         let Input::ExecutorCall { request, stream: Some(stream), .. } = input else {
@@ -218,6 +230,7 @@ mod tests {
         let accepted = ConnectResponse::decode(&accepted[5..]).unwrap().message;
         let result = CallResult { seq: 1, code: 200, message: String::new() };
         assert_eq!(accepted, Some(connect_response::Message::Result(result)));
+
         let message = Some(event::Message { data: vec![7; 100_000].into() });
         let event = Event { message, ..Event::default() };
         assert!(executors.send(stream, ExecutorEvent::Other(event.clone()), |_| None));
@@ -241,6 +254,7 @@ mod tests {
             update: Some(call::Update { status }),
             ..Call::default()
         };
+
         let (mut executors, stream, body) = open_stream(vec![update]).await;
         executors.close(stream);
         let chunks: Vec<_> = body.collect().await;
@@ -260,6 +274,7 @@ mod tests {
             let blocking_task = tokio::task::spawn_blocking(move || released.recv().ok());
             let mut parsed = std::pin::pin!(parse(request.encode_to_vec().into()));
             assert!(futures::poll!(parsed.as_mut()).is_pending());
+
             drop(release);
             blocking_task.await.unwrap();
             assert_eq!(parsed.await.unwrap().seq, 7);

@@ -34,12 +34,14 @@ async fn answer(context: Context, request: Request) -> Result<Response, HttpErro
             return Err(error);
         }
     };
+
     let encoding = Encoding::of_body(&parts.headers)?;
     let (call, _charge): (Call, _) =
         encoding.read_call(&context, &parts.headers, body, MAX_EXECUTOR_BYTES).await?;
     validate_call(&call).map_err(|error| HttpError::bad_request(error.to_string()))?;
     let container = executor::check_claims(claims.as_ref(), &call)?;
     ConnectionPrincipal::record(&parts.extensions, &call.framework_id.value);
+
     if call.r#type == Some(call::Type::Subscribe as i32) {
         let response_encoding = Encoding::accepted(&parts.headers)?;
         let subscription =
@@ -49,6 +51,7 @@ async fn answer(context: Context, request: Request) -> Result<Response, HttpErro
             response_encoding,
         ));
     }
+
     let outcome = context.executors.call(call, container).await.map_err(unavailable)?;
     outcome.map_err(refusal_to_http_error)?;
     Ok(StatusCode::ACCEPTED.into_response())

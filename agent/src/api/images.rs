@@ -49,6 +49,7 @@ pub(super) fn pull(
         Ok(reference) => reference,
         Err(error) => return audit(audit_guard, Err(error)),
     };
+
     let (progress, mut updates) = watch::channel(Progress::default());
     let request = PullRequest {
         reference: reference.clone(),
@@ -76,6 +77,7 @@ pub(super) fn pull(
             () = reports.closed() => return,
             () = report => return,
         };
+
         let final_report =
             pulled.map_err(|error| http_error(StatusCode::CONFLICT, &error)).map(|image| {
                 let message = format!("Pulled image {}", image.reference());
@@ -84,6 +86,7 @@ pub(super) fn pull(
         // Ignore a failed send: the caller may have disconnected.
         let _ = reports.send(audit(audit_guard, final_report)).await;
     };
+
     tokio::spawn(pull.in_current_span());
     Ok(receiver)
 }

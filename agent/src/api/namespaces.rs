@@ -82,12 +82,14 @@ impl Services for NamespaceServices {
         let mut api = self.api.subscribe();
         let tokens = Some(self.key.tokens(id));
         let container = ContainerId::from(id);
+
         Box::pin(async move {
             let opened = api.wait_for(Option::is_some).await.ok().and_then(|api| api.clone());
             let Some((context, limiter)) = opened else { return };
             let limits = context.limits;
             let budget = context.budget.clone();
             let Ok(address) = listener.local_addr() else { return };
+
             let own_network = Some((container.clone(), namespace));
             let drivers = Drivers::start(&context, address, own_network, |id| *id == container);
             let router = drivers.wrap(executor_router(Context { tokens, ..context }));

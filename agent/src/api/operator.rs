@@ -39,9 +39,11 @@ async fn answer(context: Context, request: Request) -> Result<Response, HttpErro
     if containers::is_input_stream(&parts.headers) {
         return context.containers()?.receive_input(&parts, body, context.limits.body).await;
     }
+
     let encoding = Encoding::of_body(&parts.headers)?;
     let (call, _charge): (Call, _) =
         encoding.read_call(&context, &parts.headers, body, MAX_MESSAGE_BYTES).await?;
+
     // Reject unimplemented calls before checking the `Accept` header, as Mesos does.
     if let Some(error) = not_implemented(&call) {
         return Err(error);
@@ -49,10 +51,12 @@ async fn answer(context: Context, request: Request) -> Result<Response, HttpErro
     if let Some(containers) = &context.containers {
         containers.check_call_in_scope(call.r#type())?;
     }
+
     let caller = Caller::of(&parts.extensions);
     if matches!(call.r#type(), Type::LaunchNestedContainerSession | Type::AttachContainerOutput) {
         return context.containers()?.send_output(&caller, &parts.headers, call).await;
     }
+
     let response_encoding = Encoding::accepted(&parts.headers)?;
     let encode = move |response: OperatorResponse| {
         if response == OperatorResponse::default() {
@@ -112,9 +116,11 @@ pub(super) async fn invoke<T: Send + 'static>(
             return invoke_other(context, caller, &call).await.map(render);
         }
     };
+
     // For the calls that list state, only the call's type (`kind`) matters. Drop the rest, because
     // it could hold much memory while the request waits for a blocking thread.
     drop(call);
+
     let view = context.view.clone();
     let caller = caller.clone();
     let list = move || {
@@ -206,6 +212,7 @@ async fn invoke_other(
             return context.containers()?.invoke(caller, call).await;
         }
     }
+
     response.r#type = response_type(kind);
     Ok(response)
 }
@@ -255,6 +262,7 @@ fn set_level(change: &SetLoggingLevel) -> Result<(), HttpError> {
             "set_logging_level.duration is {nanoseconds} ns: it must not be negative"
         ))
     })?;
+
     let verbosity = Verbosity::of_this_process().ok_or_else(|| {
         unimplemented(
             "cannot set the log level: logging is not initialized in this process".to_owned(),
@@ -289,6 +297,7 @@ mod tests {
     async fn builds_lists_on_blocking_threads() {
         let context = Context::idle(View::default());
         let caller = Caller::new(None, Default::default());
+
         for kind in [
             Type::GetState,
             Type::GetTasks,
@@ -313,12 +322,14 @@ mod tests {
         let info = v1::FrameworkInfo { name: "n".repeat(700_000), ..Default::default() };
         view.apply(ViewChange::Framework("f".into(), Arc::new(info)));
         let context = Context::idle(view);
+
         let request = http::Request::post("/api/v1")
             .header(header::CONTENT_TYPE, "application/json")
             .extension(Caller::new(None, Default::default()))
             .body(Body::from(r#"{"type":"GET_FRAMEWORKS"}"#));
         let unread = handle(context.clone(), request.unwrap()).await;
         context.budget.charge(700_000).expect("the budget should have room for a large request");
+
         let body = axum::body::to_bytes(unread.into_body(), usize::MAX).await.unwrap();
         assert!(body.len() > 700_000);
     }

@@ -55,6 +55,7 @@ impl Operator for Api {
             .read(&caller, request.into_inner())
             .await
             .map_err(file_error_status)?;
+
         let chunks = futures::stream::unfold(reader, async |mut reader| {
             let chunk = reader.next().await?;
             Some((chunk.map_err(file_error_status), reader))

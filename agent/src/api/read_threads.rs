@@ -67,6 +67,7 @@ mod tests {
             let threads = ReadThreads::new();
             let threads_of =
                 |name: &str| threads.of(&Caller::new(Some(Principal(name.into())), Arc::default()));
+
             let mut releases = Vec::new();
             for _ in 0..2 * THREADS_PER_PRINCIPAL {
                 let (release, released) = mpsc::channel::<()>();
@@ -76,6 +77,7 @@ mod tests {
                     threads_of("blocked").run(move || released.recv().is_ok()).now_or_never();
                 assert!(read.is_none());
             }
+
             let read =
                 tokio::time::timeout(Duration::from_secs(60), threads_of("other").run(|| ())).await;
             read.expect("a thread should be free").unwrap();

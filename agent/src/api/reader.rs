@@ -69,10 +69,12 @@ impl Content {
         if position >= end {
             return Ok((position, Bytes::new()));
         }
+
         let data_start =
             if self.skips_holes { self.source.next_written(position)? } else { position };
         let is_hole = data_start.saturating_sub(position) >= HOLE_BYTES_MIN;
         let position = if is_hole { data_start } else { position };
+
         let remaining = usize::try_from(end.saturating_sub(position)).unwrap_or(usize::MAX);
         let (position, data) = self.source.read(position, remaining.min(CHUNK_BYTES))?;
         if let Some(fingerprint) = &self.fingerprint {
@@ -159,6 +161,7 @@ impl Reader {
                 State::Waiting => self.wait().await,
                 State::Finished => return Ok(None),
             }
+
             let before = self.cursor;
             let chunk = self.read().await?;
             // A gap at the end of the file moves the cursor too, and gives an empty chunk.
@@ -189,6 +192,7 @@ impl Reader {
             Some(follow) => *follow.stage.borrow_and_update() == TaskStage::Ended,
             None => true,
         };
+
         let content = Arc::clone(&self.content);
         let position = self.cursor.position;
         let read = self.threads.run(move || {
@@ -203,6 +207,7 @@ impl Reader {
         if has_changed {
             return Err(FileError::Lost { path: self.path.clone(), loss: Loss::Changed });
         }
+
         self.state = match (data.is_empty(), has_ended) {
             (false, _) => State::Reading,
             (true, false) => State::Waiting,

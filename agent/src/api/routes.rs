@@ -70,6 +70,7 @@ pub(crate) async fn router(context: Context) -> Result<axum::Router, RoutesError
     let executor = ExecutorService::new(executor_grpc::Api::new(context.clone()));
     health.set_serving::<ExecutorService>().await;
     let images = ImagesServer::new(images_grpc::Api(context.images.clone()));
+
     let mut routes = tonic::service::Routes::new(operator)
         .add_service(images)
         .add_service(executor)
@@ -82,6 +83,7 @@ pub(crate) async fn router(context: Context) -> Result<axum::Router, RoutesError
     if let Some(volumes) = context.volumes.clone().map(VolumesServer::new) {
         routes = routes.add_service(volumes.max_decoding_message_size(SMALL_MESSAGE_BYTES));
     }
+
     Ok(grpc_router(routes).fallback_service(axum::routing::any(dispatch).with_state(context)))
 }
 
@@ -121,6 +123,7 @@ async fn dispatch(State(context): State<Context>, request: Request) -> Response 
     let json = |text: String| {
         json_text_response(query.as_deref(), text).unwrap_or_else(IntoResponse::into_response)
     };
+
     match path {
         "/health" => health(&context),
         "/version" => json(operator::version_json()),
@@ -285,15 +288,19 @@ mod tests {
             };
             let content_type =
                 |response: &Response| response.headers()[header::CONTENT_TYPE].clone();
+
             let plain = router().await.oneshot(get("")).await.unwrap();
             assert_eq!(content_type(&plain), "application/json", "{path}");
+
             let script = router().await.oneshot(get("?jsonp=show")).await.unwrap();
             assert_eq!(content_type(&script), "text/javascript", "{path}");
             let script = to_bytes(script.into_body(), 1 << 20).await.unwrap();
             assert!(script.starts_with(b"show(") && script.ends_with(b");"), "{path}");
+
             let bad = router().await.oneshot(get("?jsonp=alert(1)")).await.unwrap();
             assert_eq!(bad.status(), StatusCode::BAD_REQUEST, "{path}");
         }
+
         let get = async |path: &str| send_request("GET", path, &[], "").await;
         assert_eq!(get("/containers?executor_id=e").await.0, 400);
         assert_eq!(get("/monitor/statistics?executor_id=e").await.0, 200);
@@ -316,14 +323,17 @@ mod tests {
         let call = async |headers: &[(&str, &str)], body: &str| {
             send_request("POST", "/slave(1)/api/v1/executor", headers, body).await
         };
+
         assert_eq!(send_request("GET", "/api/v1/executor", &[], "").await.0, 405);
         assert_eq!(call(&[], "{}").await.0, 400);
         assert_eq!(call(&[("Content-Type", "text/plain")], "{}").await.0, 415);
         assert_eq!(call(&[JSON], "{").await.0, 400);
+
         let ids = r#""framework_id":{"value":"f"},"executor_id":{"value":"e"}"#;
         let missing_type = call(&[JSON], &format!("{{{ids}}}")).await;
         let message = "Failed to validate Executor::Call: Expecting 'type' to be present";
         assert_eq!(missing_type, (400, message.into()));
+
         let subscribe = format!(r#"{{{ids},"type":"SUBSCRIBE","subscribe":{{}}}}"#);
         assert_eq!(call(&[JSON, ("Accept", "text/html")], &subscribe).await.0, 406);
         // The call is valid, but fails with 503 because this test runs no event loop to receive it.
@@ -335,8 +345,10 @@ mod tests {
         let call = async |headers: &[(&str, &str)], body: &str| {
             send_request("POST", "/api/v1/", headers, body).await
         };
+
         let health = call(&[JSON], r#"{"type":"GET_HEALTH"}"#).await;
         assert_eq!(health, (200, r#"{"type":"GET_HEALTH","get_health":{"healthy":true}}"#.into()));
+
         assert_eq!(call(&[], "{}").await.0, 400);
         assert_eq!(call(&[("Content-Type", "text/plain")], "{}").await.0, 415);
         assert_eq!(call(&[JSON], "{").await.0, 400);

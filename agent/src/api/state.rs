@@ -51,6 +51,7 @@ fn by_framework(overview: &Overview) -> HashMap<&str, Executors<'_>> {
         let executor = task.executor_id.as_ref().map_or("", |id| id.value.as_str());
         (task.framework_id.value.as_str(), executor)
     }
+
     let mut tasks: HashMap<(&str, &str), Tasks<'_>> = HashMap::new();
     for task in &overview.tasks.launched_tasks {
         tasks.entry(key(task)).or_default().launched.push(task);
@@ -65,6 +66,7 @@ fn by_framework(overview: &Overview) -> HashMap<&str, Executors<'_>> {
     for task in overview.tasks.completed_tasks.iter().chain(&overview.tasks.terminated_tasks) {
         tasks.entry(key(task)).or_default().ended.push(task);
     }
+
     let mut frameworks: HashMap<&str, Executors<'_>> = HashMap::new();
     for (executors, is_running) in
         [(&overview.executors, true), (&overview.completed_executors, false)]
@@ -101,6 +103,7 @@ fn state(context: &Context, caller: &Caller) -> Vec<u8> {
         let key = (framework.to_string(), executor.to_string());
         runs.insert(key, (container.to_string(), directory.unwrap_or_default()));
     }
+
     let flags = if caller.may(Action::ViewFlags, None) { context.flags.as_slice() } else { &[] };
     let snapshot = StateSnapshot { overview: view.seen_by(caller).overview(), runs, flags };
     let mut out = Vec::new();
@@ -116,6 +119,7 @@ fn write_state(out: &mut Vec<u8>, context: &Context, snapshot: &StateSnapshot<'_
     object.number("build_time", 0.0);
     object.text("build_user", "");
     object.number("start_time", context.start_time);
+
     object.text("id", info.id.as_ref().map_or("", |id| &id.value));
     object.text("pid", &format!("slave(1)@{}:{}", info.hostname, info.port()));
     object.text("hostname", &info.hostname);
@@ -129,6 +133,7 @@ fn write_state(out: &mut Vec<u8>, context: &Context, snapshot: &StateSnapshot<'_
         object.message("drain_config", config);
         object.integer("estimated_drain_start_time_seconds", since / 1_000_000_000);
     }
+
     object.field("resources", |out| legacy::resources(out, total));
     legacy::by_role(&mut object, "reserved_resources", total, legacy::resources);
     object.field("unreserved_resources", |out| legacy::resources(out, &total.unreserved()));
@@ -139,6 +144,7 @@ fn write_state(out: &mut Vec<u8>, context: &Context, snapshot: &StateSnapshot<'_
     object.field("unreserved_resources_allocated", |out| {
         legacy::resources(out, &allocated.unreserved());
     });
+
     object.field("resource_providers", |out| out.extend_from_slice(b"[]"));
     object.field("attributes", |out| legacy::attributes(out, &info.attributes));
     if snapshot.overview.registered {
@@ -149,6 +155,7 @@ fn write_state(out: &mut Vec<u8>, context: &Context, snapshot: &StateSnapshot<'_
             object.text(&flag.name, flag.value.as_deref().unwrap_or_default());
         }
     });
+
     let executors = by_framework(&snapshot.overview);
     let GetFrameworks { frameworks, completed_frameworks } = &snapshot.overview.frameworks;
     for (name, list) in [("frameworks", frameworks), ("completed_frameworks", completed_frameworks)]
@@ -184,6 +191,7 @@ impl StateSnapshot<'_> {
             #[expect(deprecated, reason = "Mesos clients without MULTI_ROLE use the old field")]
             object.text("role", info.role.as_deref().unwrap_or("*"));
         }
+
         let no_executors = Executors::default();
         let Executors { running, completed } = executors.get(id).unwrap_or(&no_executors);
         for (name, list) in [("executors", running), ("completed_executors", completed)] {
@@ -209,6 +217,7 @@ impl StateSnapshot<'_> {
         let active_tasks = tasks.launched.iter().chain(&tasks.queued);
         let resources = active_tasks.map(|task| Resources::from_proto(&task.resources));
         let resources: Resources = resources.map(Result::unwrap_or_default).sum();
+
         let mut object = Object::begin(out);
         object.text("id", id);
         object.text("name", info.name.as_deref().unwrap_or_default());
@@ -222,6 +231,7 @@ impl StateSnapshot<'_> {
         object.field("resources", |out| {
             legacy::resources(out, &(resources + executor.own_resources.clone()));
         });
+
         let role = info.resources.first().and_then(|resource| resource.allocation_info.as_ref());
         if !info.resources.is_empty() {
             object.text("role", role.and_then(|info| info.role.as_deref()).unwrap_or("*"));
@@ -232,6 +242,7 @@ impl StateSnapshot<'_> {
         if info.r#type.is_some() {
             object.text("type", info.r#type().as_str_name());
         }
+
         object.list("tasks", tasks.launched.iter().copied(), legacy::task);
         object.list("queued_tasks", &tasks.waiting, |out, task| {
             legacy::task_info(out, &task.info, id)
@@ -328,12 +339,14 @@ mod tests {
         put_task(&view, "handed-over", Some("e"), 1.0, false);
         put_task(&view, "waits", Some("e"), 2.0, true);
         put_task(&view, "command", None, 4.0, false);
+
         let state = state_json(&view);
         assert_eq!(state["unreserved_resources_allocated"]["cpus"], 7.5);
         let executors = &state["frameworks"][0]["executors"];
         assert_eq!((&executors[0]["id"], &executors[1]["id"]), (&json!("e"), &json!("command")));
         assert_eq!(executors[0]["resources"]["cpus"], 3.5);
         assert_eq!(executors[1]["resources"]["cpus"], 4.0);
+
         // A completed executor no longer includes the resources of its tasks.
         view.apply(ViewChange::TaskGone("f".into(), "waits".into()));
         view.apply(ViewChange::TaskGone("f".into(), "handed-over".into()));
@@ -349,9 +362,11 @@ mod tests {
         let view = view();
         put_executor(&view, "e", 0.5);
         put_task(&view, "t", Some("e"), 1.0, true);
+
         let tasks = view.tasks();
         assert_eq!((tasks.queued_tasks.len(), tasks.launched_tasks.len()), (1, 0));
         assert_eq!(tasks.queued_tasks[0].state(), v1::TaskState::TaskStaging);
+
         let executor = |state: Value| state["frameworks"][0]["executors"][0].clone();
         let while_queued = executor(state_json(&view));
         assert_eq!(while_queued["tasks"], json!([]));
@@ -361,6 +376,7 @@ mod tests {
             "command": { "value": "run", "argv": [], "uris": [] }, "executor_id": "e",
         }]);
         assert_eq!(while_queued["queued_tasks"], expected);
+
         put_task(&view, "t", Some("e"), 1.0, false);
         let after_launch = executor(state_json(&view));
         assert_eq!(
@@ -377,6 +393,7 @@ mod tests {
         for absent in ["drain_config", "estimated_drain_start_time_seconds", "master_hostname"] {
             assert_eq!(state.get(absent), None, "{absent}");
         }
+
         view.apply(ViewChange::Registered(Some(1)));
         let config = v1::DrainConfig { mark_gone: Some(true), ..v1::DrainConfig::default() };
         view.apply(ViewChange::Drain(Some((config, 5_900_000_000))));
@@ -384,6 +401,7 @@ mod tests {
         assert_eq!(state["drain_config"], json!({ "mark_gone": true }));
         assert_eq!(state["estimated_drain_start_time_seconds"], json!(5));
         assert_eq!(state["master_hostname"], "master.example");
+
         view.apply(ViewChange::FrameworkGone("f".into()));
         assert_eq!(state_json(&view).get("drain_config"), None);
     }

@@ -93,6 +93,7 @@ pub(super) async fn task_statistics(
             return Err(HttpError::bad_request(message));
         }
     };
+
     let meter = context.meter.clone();
     let (readings, mut denials) = match selected_task.clone() {
         Some(key) => {
@@ -107,6 +108,7 @@ pub(super) async fn task_statistics(
             message: format!("no task '{task}' of framework '{framework}' runs here"),
         });
     }
+
     let Readings { tasks, features } = readings;
     let statistics = |reading: Reading| TaskStatistics {
         framework_id: Some((&reading.target.framework).into()),
@@ -134,6 +136,7 @@ pub(super) async fn usage_history(
     let UsageHistoryRequest { framework_id, task_id_prefix, container_id, current_only } = request;
     let meter = context.meter.clone();
     let view = context.view.clone();
+
     let read = move || {
         let viewer = view.seen_by(&caller);
         meter.usage_history(current_only, |target| {
@@ -191,6 +194,7 @@ pub(super) async fn containers_json(
         Ok(filter) => filter,
         Err(error) => return error.into_response(),
     };
+
     let meter = context.meter.clone();
     let render = |readings: Readings| readings_to_json(&readings, entry_with_status);
     let text = if filter == Filter::default() {
@@ -274,6 +278,7 @@ mod tests {
             memory_bytes: 0,
             bandwidth: None,
         };
+
         for (query, expected) in [
             (None, true),
             (Some("jsonp=show"), true),
@@ -288,6 +293,7 @@ mod tests {
         ] {
             assert_eq!(Filter::of(query).unwrap().accepts(&target), expected, "{query:?}");
         }
+
         for bad in
             ["executor_id=e", "container_id=c&framework_id=f", "container_id=c&executor_id=e"]
         {

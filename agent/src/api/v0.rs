@@ -37,6 +37,7 @@ impl Drivers {
         if !context.serves_v0 {
             return Drivers(None);
         }
+
         // A container's own network already identifies the caller.
         let tokens = if own_network.is_none() { context.tokens.clone() } else { None };
         let (container, namespace) = own_network.unzip();
@@ -107,6 +108,7 @@ impl Agent for Api {
         validate(&call)?;
         let handle = self.executors.for_upid(from.upid.to_string());
         let subscription = outcome(handle.subscribe(call, self.container_of(from)).await)?;
+
         let events = executor::events(subscription).flat_map(|event| {
             stream::iter(match event {
                 ExecutorEvent::Launch(task) => vec![Event::Launch(task.raw)],

@@ -84,6 +84,7 @@ impl Files {
             }
             None => path.strip_prefix('/').unwrap_or(path),
         };
+
         if let Some((name, path)) = child("containers/", relative) {
             let entry = self.nested.as_ref()?.get(name)?;
             let owner = &entry.record.owner;
@@ -93,6 +94,7 @@ impl Files {
                 ParsedSandboxPath { framework, executor, container: Some(entry.id()), path };
             return Some(self.descend(parsed, name.to_owned()));
         }
+
         let mut parts = relative.splitn(7, '/');
         let mut id_after = |segment: &str| {
             if parts.next()? != segment {
@@ -108,6 +110,7 @@ impl Files {
         };
         let path = parts.next().unwrap_or_default().trim_end_matches('/');
         let mut parsed = ParsedSandboxPath { framework, executor, container, path };
+
         let ParsedSandboxPath { framework, executor, container, .. } = &parsed;
         if let Some((task, rest)) = child("tasks/", path)
             && let Some(id) =
@@ -116,6 +119,7 @@ impl Files {
             parsed.container = Some(id);
             parsed.path = rest;
         }
+
         if child("containers/", parsed.path).is_some()
             && let Some(run) =
                 self.find_run(&parsed.framework, &parsed.executor, parsed.container.clone())

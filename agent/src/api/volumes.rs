@@ -40,6 +40,7 @@ impl VolumeApi {
         caller
             .check_all(Action::DestroyVolumes)
             .map_err(|denied| http_error_status(denied.into()))?;
+
         let disks = Arc::clone(&self.disks);
         let storage = Arc::clone(&self.storage).lock_owned().await;
         let removal =

@@ -57,6 +57,7 @@ impl Addresses {
                 has_unsaved_names |= names.remove(address);
             }
         }
+
         Self {
             maps,
             names,
@@ -82,6 +83,7 @@ impl Addresses {
         // Restoring an old backup can turn the network off. Running tasks then keep their
         // addresses.
         let Some(conditions) = conditions else { return };
+
         let mut changed = BTreeSet::new();
         for address in response.removed_addresses.into_iter().map(Ipv4Addr::from_bits) {
             self.announced.remove(&address);
@@ -92,6 +94,7 @@ impl Addresses {
             self.announced.insert(address, entry);
             changed.insert(address);
         }
+
         if self.conditions != Some(conditions) {
             self.configure(conditions);
             changed.extend(self.announced.keys());
@@ -99,6 +102,7 @@ impl Addresses {
         if std::mem::take(&mut self.needs_sweep) {
             changed.extend(self.leftovers());
         }
+
         for address in changed {
             self.update(address);
         }
@@ -106,6 +110,7 @@ impl Addresses {
         while let Some(&address) = self.incomplete.first()
             && self.update(address)
         {}
+
         self.save_names();
     }
 
@@ -148,6 +153,7 @@ impl Addresses {
             let Some(maps) = &mut self.maps else { return Ok(()) };
             return write_ports(maps, address, &Ports::new());
         };
+
         let mut names = AddressNames { names: entry.names.clone(), is_translated: false };
         let mut outcome = Ok(());
         if let Some(maps) = &mut self.maps {
@@ -193,6 +199,7 @@ fn ports_of(entry: &StableAddress, unreachable: Option<Ipv4Net>) -> Ports {
     if !entry.names.is_empty() {
         ports.insert(0, BTreeSet::new());
     }
+
     for list in &entry.ports {
         let Ok(port) = u16::try_from(list.port) else { continue };
         let backends = ports.entry(port).or_default();

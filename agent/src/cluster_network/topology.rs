@@ -40,6 +40,7 @@ impl Topology {
             let parsed = Peer { subnet, address: peer.address.into(), mtu: peer.mtu, hostname };
             self.peers.insert(peer.subnet.clone(), parsed);
         }
+
         self.is_synced |= response.synced;
         let has_changed = response.synced
             || response.membership.is_some()

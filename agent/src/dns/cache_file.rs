@@ -54,11 +54,13 @@ async fn save_changes(dns: Dns, path: PathBuf, stop: CancellationToken) {
             () = dns.cache_changed() => {}
             () = stop.cancelled() => return,
         }
+
         let dns = dns.clone();
         let path = path.clone();
         if let Ok(Err(error)) = task::spawn_blocking(move || save(&dns, &path)).await {
             tracing::warn!(%error, "could not save the DNS cache");
         }
+
         stop.run_until_cancelled(sleep(SAVE_PAUSE)).await;
     }
 }

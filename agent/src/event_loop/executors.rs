@@ -149,9 +149,11 @@ impl ExecutorHandle {
         let updates =
             call.subscribe.as_ref().map_or(0, |subscribe| subscribe.unacknowledged_updates.len());
         let bytes = call_bytes + (1 + updates.min(REPLAYED_UPDATES_MAX)) * EFFECT_BYTES;
+
         let call = self.memory.hold(&framework, None, call_bytes, Box::new(call));
         let call = call.ok_or(DispatchError::Busy)?;
         let slots = self.slots.acquire(framework, 1 + updates).await;
+
         let (answer, receiver) = oneshot::channel();
         let message = ExecutorMessage::Call {
             call,
@@ -325,13 +327,16 @@ mod tests {
         let message = event::Message { data: vec![7; 4 << 20].into() };
         let event =
             || ExecutorEvent::Other(Event { message: Some(message.clone()), ..Event::default() });
+
         let sent = (0..100).take_while(|_| executors.send(stream, event(), |_| None)).count();
         assert_eq!(sent, 31);
+
         let mut received = 0;
         while subscription.next().await.is_some() {
             received += 1;
         }
         assert_eq!(received, sent);
+
         let framework = FrameworkId::new("");
         assert!(
             executors.memory.hold(&framework, None, 100 << 20, ()).is_some(),
@@ -350,12 +355,14 @@ mod tests {
             assert!(handle.queue(call.clone(), None, None).await.is_ok());
         }
         assert_eq!(handle.queue(call, None, None).await.err(), Some(DispatchError::Busy));
+
         let mut executors = Executors::new();
         for _ in 0..2 {
             assert!(executors.has_capacity());
             executors.accept_message(messages.recv().await.unwrap());
         }
         assert!(!executors.has_capacity());
+
         executors.answer(RequestId(1), Ok(ExecutorAnswer::Accepted));
         assert!(executors.has_capacity());
     }
@@ -376,10 +383,12 @@ mod tests {
             let call = Call { framework_id, subscribe: Some(subscribe), ..Call::default() };
             tokio::task::unconstrained(handle.queue(call, None, None)).now_or_never().is_some()
         };
+
         assert!(is_queued("large", 1000));
         assert!(!is_queued("large", 0));
         assert_eq!((0..CALLS_MAX).take_while(|_| is_queued("small", 0)).count(), FRAMEWORK_SLOTS);
         assert!(is_queued("other", 0));
+
         Executors::new().accept_message(messages.try_recv().unwrap());
         assert!(is_queued("large", 0), "the event loop has taken the earlier call");
     }
@@ -391,12 +400,14 @@ mod tests {
             assert!(executors.send(stream, event(), |_| None));
         }
         assert!(!executors.send(stream, event(), |_| None), "the queue is full");
+
         // The events queued before the disconnect still arrive; then the stream ends.
         let mut received = 0;
         while subscription.next().await.is_some() {
             received += 1;
         }
         assert_eq!(received, STREAM_EVENTS_MAX);
+
         drop(subscription);
         assert!(matches!(
             executors.accept_message(messages.recv().await.unwrap()),

@@ -183,9 +183,11 @@ mod tests {
         let launch = Action::Effect(Box::new(Effect::Launch { spec, after }));
         let kill =
             |id: &str| Action::Effect(Box::new(Effect::Destroy { container: id.into(), after }));
+
         assert!(matches!(full_disk.decide(launch), Verdict::Wait(_)));
         assert!(matches!(full_disk.decide(kill("new")), Verdict::Wait(_)));
         assert!(matches!(full_disk.decide(kill("running")), Verdict::Now(_)));
+
         assert!(full_disk.mark_launched(&"new".into()));
         assert!(matches!(full_disk.decide(kill("new")), Verdict::Now(_)));
     }

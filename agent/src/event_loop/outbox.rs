@@ -139,6 +139,7 @@ mod tests {
             }
         }
         assert_eq!(seen, ["first", "urgent", "second", "third"]);
+
         outbox.mark_synced(Position(3));
         assert_eq!(drain_ready(&mut outbox), ["second", "third"]);
         assert!(!outbox.has_reviewed());

@@ -72,6 +72,7 @@ mod tests {
         let limiter = ConnectionLimiter::new(1, false);
         let mut load = PortLoad::new(&listener, limiter, Vec::new()).expect("a copy");
         assert!(!load.check_overload());
+
         let overloaded = (0..attempts).any(|_| {
             // A connection stays in the accept queue even if it is closed. Once the queue is full,
             // connecting times out.

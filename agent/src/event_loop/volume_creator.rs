@@ -78,6 +78,7 @@ impl VolumeCreator {
         let (Some(task), Some((operation, deadline))) = (&mut self.task, self.waiting) else {
             return pending().await;
         };
+
         let outcome = match timeout_at(deadline, task).await {
             Ok(joined) => {
                 self.task = None;

@@ -113,6 +113,7 @@ impl VolumeQueue {
         if self.running.is_some() || self.next.destroyed.is_empty() {
             return;
         }
+
         let batch = std::mem::take(&mut self.next);
         let volumes = Arc::clone(&self.volumes);
         let destroyed = batch.destroyed.clone();
@@ -147,6 +148,7 @@ impl VolumeQueue {
             Some(deadline) => timeout_at(deadline, &mut job.task).await,
             None => Ok((&mut job.task).await),
         };
+
         let mut actions = std::mem::take(&mut job.batch.postponed);
         match finished {
             Ok(outcome) => {
@@ -231,6 +233,7 @@ mod tests {
             let mut queue = VolumeQueue::new(Volumes::start(work.path(), &Resources::new()));
             queue.timeout = Duration::ZERO;
             make_volume(&queue, "web").unwrap();
+
             // Block the removal by occupying the only thread.
             let (unblock, unblocked) = mpsc::channel::<()>();
             let _blocker = spawn_blocking(move || unblocked.recv().is_ok());

@@ -35,6 +35,7 @@ impl EventLoop {
         match &mut change {
             Change::PutContainer(record) => {
                 self.agent.assign_gpus(record);
+
                 let agent =
                     self.agent.core.info().and_then(|info| info.id.clone()).unwrap_or_default();
                 let paths = self.agent.containers.paths(
@@ -56,6 +57,7 @@ impl EventLoop {
             }
             _ => {}
         }
+
         checkpoint::add_change(batch, change);
     }
 
@@ -63,10 +65,12 @@ impl EventLoop {
     pub(super) fn write(&mut self) -> Result<(), LoopError> {
         let Some(UnwrittenChanges { changes, sync }) = self.unwritten.take() else { return Ok(()) };
         mezzo_fault_points::hit!("agent.records.writing");
+
         let batch = changes.into_batch();
         let position = self.position;
         self.bytes_since_write = 0;
         let done = self.write_callback(position);
+
         let store = &self.agent.records;
         let is_pending = if sync {
             store.write_synced(batch, done).map_err(LoopError::Write)?;
@@ -75,6 +79,7 @@ impl EventLoop {
             store.write(batch, done).map_err(LoopError::Write)? == Progress::Held
         };
         mezzo_fault_points::hit!("agent.records.written");
+
         self.outbox.mark_written(position, is_pending);
         Ok(())
     }
@@ -104,6 +109,7 @@ impl EventLoop {
         if let Some(error) = write_error {
             return Err(LoopError::Sync(error));
         }
+
         mezzo_fault_points::hit!("agent.records.synced");
         self.outbox.mark_synced(position);
         Ok(())
@@ -125,6 +131,7 @@ impl EventLoop {
         if !self.outbox.has_reviewed() {
             self.full_disk = FullDisk::default();
         }
+
         let mut urgent = Vec::new();
         let mut failed_creations = Vec::new();
         self.outbox.review(|action| match self.full_disk.decide(action) {
@@ -177,6 +184,7 @@ impl Agent {
             record.gpus = self.containers.reassign_gpus(&id, &resources);
             return;
         }
+
         match self.containers.assign_gpus(&id, &resources) {
             Ok(gpus) => record.gpus = gpus,
             Err(error) => {

@@ -144,6 +144,7 @@ impl AccessFlags {
         let plaintext =
             if self.allow_plaintext { Plaintext::Allowed } else { Plaintext::LocalOnly };
         let acceptor = Acceptor::for_daemon(identity, plaintext)?;
+
         let can_identify = self.has_credential_source() || acceptor.is_some();
         let required_by_default = self.requires_authentication(can_identify);
         let tokens = if self.authenticate_http_executors.unwrap_or(required_by_default) {
@@ -151,6 +152,7 @@ impl AccessFlags {
         } else {
             None
         };
+
         let verifiers =
             Verifiers::read(self.http_credentials.as_deref(), self.jwt_keys.as_deref())?;
         let agent_key = verifiers.agent_key.clone();
@@ -162,6 +164,7 @@ impl AccessFlags {
         // its own.
         let authenticator = (can_identify || self.acls.is_some())
             .then(|| Authenticator::new(verifiers, None, realm_of));
+
         Ok(Access { authenticator, acceptor, tokens, agent_key })
     }
 
@@ -222,6 +225,7 @@ fn realm(path: &str, readonly: bool, readwrite: bool) -> Realm {
     if path == HEALTH_CHECK {
         return Realm::Open;
     }
+
     let service = path.strip_prefix('/').and_then(|path| path.split_once('/'));
     let (name, is_required) = match service.map(|(service, _)| service) {
         Some("mezzo.v1.executor.Executor") => return Realm::CheckedByHandler,
@@ -249,6 +253,7 @@ mod tests {
     fn maps_paths_to_realms() {
         let readonly = Realm::Closed("mesos-agent-readonly");
         let readwrite = Realm::Closed("mesos-agent-readwrite");
+
         for (path, expected) in [
             ("/slave(1)/health", Realm::Open),
             ("/slave(1)/state", readonly),
@@ -274,16 +279,19 @@ mod tests {
         use std::os::unix::fs::PermissionsExt;
         let directory = tempfile::tempdir().expect("a directory");
         let flags = AccessFlags::default();
+
         let key = flags.executor_key(directory.path()).expect("made");
         assert_eq!(
             (key.len(), &flags.executor_key(directory.path()).expect("found")),
             (KEY_BYTES, &key)
         );
+
         let mode = fs::metadata(directory.path().join(EXECUTOR_KEY))
             .expect("the file should exist")
             .permissions()
             .mode();
         assert_eq!(mode & 0o777, 0o600);
+
         let with_key_file =
             AccessFlags { jwt_secret_key: Some("/none".into()), ..AccessFlags::default() };
         with_key_file.executor_key(directory.path()).expect_err("a configured key file must exist");

@@ -93,6 +93,7 @@ pub(super) fn environment_variables(text: &str) -> Result<Variables, String> {
     };
     let object: std::collections::BTreeMap<String, serde_json::Value> =
         serde_json::from_str(&json).map_err(|error| format!("not a JSON object: {error}"))?;
+
     let variable = |(name, value): (String, serde_json::Value)| match value {
         serde_json::Value::String(value) if !name.is_empty() && !name.contains(['=', '\0']) => {
             Ok((name, value))
@@ -129,6 +130,7 @@ mod tests {
         {
             assert!(variables(bad).unwrap_err().contains(reason), "{bad}");
         }
+
         assert_eq!(parse_fraction("0.25"), Ok(0.25));
         for bad in ["", "1.1", "-0.1", "NaN", "10%"] {
             parse_fraction(bad).expect_err(bad);

@@ -50,6 +50,7 @@ async fn dial_from_reserved_port(server: &str) -> io::Result<TcpStream> {
                 }
                 Err(error) => last_error = error,
             }
+
             if !matches!(
                 last_error.kind(),
                 io::ErrorKind::AddrInUse | io::ErrorKind::AddrNotAvailable
@@ -90,10 +91,12 @@ pub(crate) mod tests {
             assert!(
                 Command::new("ip").args(["link", "set", "lo", "up"]).status().unwrap().success()
             );
+
             fs::write("/proc/sys/net/ipv4/ip_local_port_range", "40000 40003").unwrap();
             let _taken =
                 (40000..=40003).map(|port| TcpListener::bind(("127.0.0.9", port)).unwrap());
             let _taken = Vec::from_iter(_taken);
+
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
             runtime.unwrap().block_on(test);
         };

@@ -89,10 +89,12 @@ impl LocalMasters {
         if self.local_addresses.lock().contains(address.as_str()) {
             return;
         }
+
         // Ignore a failed lookup: the attempt to connect to this host fails too.
         let Ok(resolved) = lookup_host(address.as_str()).await else { return };
         let is_local = |address: &SocketAddr| is_local_address(address.ip()).unwrap_or(false);
         let mut local = resolved.filter(is_local).peekable();
+
         // Cache the address only if it resolves to this machine. A remote master's host name is
         // resolved again each time, because the name may later point to this machine.
         if local.peek().is_some() {
@@ -115,6 +117,7 @@ impl LocalMasters {
             .await
             .map_err(|error| DialError::Connect(error.into()))?;
         self.check_owner(&stream).await?;
+
         let mut stream = Some(TokioIo::new(stream));
         // Give tonic a connector that returns the checked connection once and fails afterwards.
         // Otherwise the tonic channel would reconnect by itself, without checking the owner of the

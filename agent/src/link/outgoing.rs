@@ -67,6 +67,7 @@ impl LinkHandle {
                 let framework = FrameworkId::from(executor_message.framework_id.as_str());
                 let principal = principal_of(&framework);
                 let bytes = executor_message.data.len() + MESSAGE_OVERHEAD_BYTES;
+
                 // Executor messages must not make the agent stop reading from the master, which
                 // affects all frameworks.
                 let has_capacity = queue_length(&self.outgoing) < OUTGOING_PAUSE / 2;
@@ -84,6 +85,7 @@ impl LinkHandle {
             }
             _ => QueuedMessage::uncounted(message),
         };
+
         match self.outgoing.try_send(message) {
             Ok(()) => Ok(()),
             Err(mpsc::error::TrySendError::Full(_)) => Err(LinkCongested),
@@ -217,6 +219,7 @@ mod tests {
             };
             AgentToMaster { message: Some(agent_to_master::Message::ExecutorMessage(message)) }
         };
+
         for _ in 0..20 {
             handle.send(message("greedy"), |_| None).unwrap();
         }

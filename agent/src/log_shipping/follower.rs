@@ -122,6 +122,7 @@ impl Followers {
                 }
                 sleep(MEASURE_PAUSE).await;
             }
+
             tokio::select! {
                 // Both are cancel-safe. The channel closes before the container's end only if the
                 // agent stops.
@@ -150,6 +151,7 @@ impl Followers {
             if progress.is_finished() {
                 return;
             }
+
             if progress.lag_bytes() > 0 {
                 let read = move |this: &Self, stream: &Arc<Stream>| this.read(stream, progress);
                 let ((chunk, done), _turn) = self.in_turn(&self.reading, stream, read).await;
@@ -171,15 +173,18 @@ impl Followers {
             Some(log) => output_file::read(&log, progress.sent)?,
             None => (progress.end, Vec::new()),
         };
+
         let is_last = progress.is_complete && start + output.len() as u64 >= progress.end;
         let header = Header::new(Timestamp::now(), &self.hostname, &stream.record);
         let (messages, used) = header.encode(start, &output, is_last);
+
         let mut range = start..start + used;
         if progress.is_complete && range.end <= progress.sent {
             // The file has shrunk since its last measurement, for example because the sandbox is
             // being removed.
             range = progress.end..progress.end;
         }
+
         let (_done, done) = oneshot::channel();
         Ok((
             Chunk { stream: Arc::clone(stream), requested: progress.sent, range, messages, _done },
@@ -200,6 +205,7 @@ impl Followers {
         loop {
             let role = top_level_role(&record.role).to_owned();
             let turn = turns.acquire(record.principal.clone(), role).await;
+
             let this = Arc::clone(self);
             let stream = Arc::clone(stream);
             let thread = spawn_blocking(move || io::Result::Ok((work(&this, &stream)?, turn)));

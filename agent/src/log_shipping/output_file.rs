@@ -45,6 +45,7 @@ pub(super) fn read(log: &Log, mut start: u64) -> io::Result<(u64, Vec<u8>)> {
         }
         output.extend_from_slice(&data);
     }
+
     // A task can make its file terabytes long without writing anything.
     if output.iter().all(|byte| *byte == 0) {
         return Ok((log.next_written(start + READ_BYTES as u64)?, Vec::new()));

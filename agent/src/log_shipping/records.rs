@@ -32,6 +32,7 @@ impl Records {
                 }
             }
         }
+
         self.write(deletions);
         Ok(records)
     }

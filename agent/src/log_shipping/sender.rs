@@ -80,6 +80,7 @@ impl Sender {
                 }
                 Err(error) => error,
             };
+
             tracing::warn!(sink = %self.sink.address, error = %chain(&error), "could not send to the log sink; retrying");
             sleep(backoff.next_delay()).await;
         }
@@ -90,6 +91,7 @@ impl Sender {
     async fn serve(&mut self, connection: Connection) -> SinkError {
         tracing::info!(sink = %self.sink.address, "connected to the log sink");
         self.connected.set(1.0);
+
         let (mut reader, writer) = io::split(connection.transport);
         let mut discarded = io::sink();
         let mut window = Window::new();
@@ -100,6 +102,7 @@ impl Sender {
             read = io::copy(&mut reader, &mut discarded) => read.err().map_or(SinkError::Closed, SinkError::from),
             Err(error) = self.send(writer, &connection.socket, &mut window) => error.into(),
         };
+
         self.connected.set(0.0);
         for stream in window.into_unsettled().filter_map(|mark| mark.stream.upgrade()) {
             stream.rewind();
@@ -127,6 +130,7 @@ impl Sender {
                 // The agent is stopping.
                 else => std::future::pending().await,
             };
+
             if chunk.stream.advance(chunk.requested, chunk.range.clone()) {
                 let mark =
                     Mark { stream: Arc::downgrade(&chunk.stream), position: chunk.range.end };
@@ -147,6 +151,7 @@ fn settle(records: &Records, marks: Vec<Mark>) {
             latest.insert(Arc::as_ptr(&stream), (stream, position));
         }
     }
+
     // Store first, because the follower deletes the record as soon as its stream is settled to the
     // end.
     let updated = latest
@@ -174,6 +179,7 @@ mod tests {
             let record = LogStreamRecord { stream: name.into(), ..Default::default() };
             Arc::new(Stream::new(record, Totals::default()))
         });
+
         let mark = |stream, position| Mark { stream: Arc::downgrade(stream), position };
         settle(&records, vec![mark(&stdout, 10), mark(&stderr, 5), mark(&stdout, 20)]);
         let resumed = || {
@@ -183,6 +189,7 @@ mod tests {
             )
         };
         assert_eq!(resumed(), [5, 20]);
+
         records.delete(&stderr.record);
         assert_eq!(resumed(), [20]);
     }

@@ -71,6 +71,7 @@ impl Sink {
             ca: flags.log_sink_ca.clone(),
             identity: flags.log_sink_identity.clone(),
         };
+
         if matches!(sink.address, SinkAddress::Tls(..)) {
             sink.load_tls()?;
         } else if sink.ca.is_some() || sink.identity.is_some() {
@@ -90,6 +91,7 @@ impl Sink {
             SinkAddress::Tls(authority, name) => {
                 let stream = connect_tcp(authority).await?;
                 let socket = stream.as_fd().try_clone_to_owned()?;
+
                 // The certificates may have been renewed since the last connection.
                 let sink = self.clone();
                 let tls =

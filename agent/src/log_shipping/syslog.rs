@@ -23,6 +23,7 @@ impl Header {
     pub(super) fn new(time: Timestamp, hostname: &str, record: &LogStreamRecord) -> Header {
         let host = hostname.replace(|character: char| !character.is_ascii_graphic(), "_");
         let stream = &record.stream;
+
         let mut text =
             format!("{PRIORITY_AND_VERSION} {time:.6} {host} {APP_NAME} - {stream} [{DATA_ID}");
         for (name, value) in [

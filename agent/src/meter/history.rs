@@ -44,6 +44,7 @@ impl Meter {
             if due.is_empty() {
                 continue;
             }
+
             let meter = self.clone();
             if let Err(error) = tokio::task::spawn_blocking(move || meter.record_round(due)).await {
                 tracing::warn!(%error, "could not sample the usage of tasks");
@@ -75,6 +76,7 @@ impl Meter {
             usage.running = true;
             usage.samples.push(sample(reading, &readings.features));
         }
+
         UsageHistoryResponse {
             timestamp: self.clock.now().unix_secs_f64(),
             containers: containers.into_values().collect(),

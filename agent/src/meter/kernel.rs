@@ -21,6 +21,7 @@ pub(super) fn statistics(usage: &Usage, enabled: &BTreeSet<Feature>) -> proto::K
     let counters = &usage.counters;
     let is_on = |feature| enabled.contains(&feature);
     let has_access_control = is_on(Feature::Ports) || is_on(Feature::Devices);
+
     proto::KernelStatistics {
         network: is_on(Feature::Network).then(|| proto::NetworkStatistics {
             ipv4: Some(family_traffic(&counters.ipv4)),
@@ -84,6 +85,7 @@ fn delays(usage: &Usage) -> Vec<proto::DelayBucket> {
     if buckets.iter().all(|count| *count == 0) {
         return Vec::new();
     }
+
     let bucket = |(index, count): (usize, &u64)| proto::DelayBucket {
         below_ns: (index + 1 < DELAY_BUCKETS).then(|| delay_bound_ns(index)),
         count: *count,
@@ -114,6 +116,7 @@ pub(super) fn fill_mesos_statistics(
         (statistics.net_tx_bytes, statistics.net_tx_packets) =
             sum(|flows| [&flows.tcp_out, &flows.udp_out, &flows.other_out]);
     }
+
     if enabled.contains(&Feature::Block) {
         statistics.blkio_statistics = Some(blkio_statistics(counters));
     }
@@ -173,6 +176,7 @@ pub(super) fn denial(access: &DeniedAccess) -> Option<proto::Denial> {
         }
         EventKind::OomKill { .. } | EventKind::FirstExit { .. } => return None,
     };
+
     Some(proto::Denial {
         timestamp: access.time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64(),
         process: access.process,
@@ -215,6 +219,7 @@ mod tests {
         assert_eq!((statistics.net_rx_bytes, statistics.net_rx_packets), (Some(1100), Some(11)));
         assert_eq!((statistics.net_tx_bytes, statistics.net_tx_packets), (Some(116), Some(3)));
         assert_eq!(statistics.net_tcp_rtt_microsecs_p50, None);
+
         let blkio = statistics.blkio_statistics.expect("block I/O is counted");
         let [totals] = blkio.throttling.try_into().expect("one entry");
         assert_eq!(totals.device, None);
@@ -248,6 +253,7 @@ mod tests {
             |usage: &Usage| statistics(usage, &all).scheduler.expect("scheduler statistics");
         assert_eq!(scheduler_statistics(&sample_usage()).run_delays, []);
         assert_eq!(scheduler_statistics(&sample_usage()).run_delay_p99_ns, None);
+
         let mut usage = sample_usage();
         usage.delays = Delays { buckets: [0; DELAY_BUCKETS] };
         usage.delays.buckets[1] = 98;
@@ -271,6 +277,7 @@ mod tests {
             command: "nginx".to_owned(),
             kind,
         };
+
         let port = EventKind::PortDenied {
             denial: Denial::BindEphemeral,
             transport: Transport::Udp,
@@ -291,6 +298,7 @@ mod tests {
             port: 40000,
         };
         assert_eq!(reported.what, Some(proto::denial::What::Port(expected)));
+
         let device = EventKind::DeviceDenied(Device::character(10, 200, Access::READ_WRITE));
         let reported = denial(&denied_access(device)).expect("a denial");
         assert!(reported.enforced);
@@ -302,6 +310,7 @@ mod tests {
             ..proto::DeviceDenial::default()
         };
         assert_eq!(reported.what, Some(proto::denial::What::Device(expected)));
+
         assert_eq!(denial(&denied_access(EventKind::FirstExit { status: 0 })), None);
     }
 }

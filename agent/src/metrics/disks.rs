@@ -10,11 +10,13 @@ use mezzo_telemetry::{Families, Labels, Metrics};
 pub(crate) fn register(metrics: &Metrics, disks: Arc<Disks>) {
     let evictions = disks.evictions().clone();
     metrics.source(move |readings| readings.counter("slave/disk_evictions", evictions.get()));
+
     metrics.family_source(move |families| {
         for (path, has_quotas) in disks.methods() {
             let labels = Labels::new([("path", &*path.to_string_lossy())]);
             families.gauge("disk_project_quotas", &labels, f64::from(u8::from(has_quotas)));
         }
+
         for volume in disks.volumes() {
             let kind = if volume.resource.is_some() { "persistent" } else { "named" };
             let labels =

@@ -132,6 +132,7 @@ pub(super) fn add(
             families.counter(NETWORK_PACKETS.for_scope(scope), &labels, flow.packets as f64);
         }
     }
+
     for (feature, name, extra_label, unit, read_value) in COUNTERS {
         if enabled.contains(&feature) {
             let value = read_value(counters) as f64;
@@ -143,10 +144,12 @@ pub(super) fn add(
             families.counter(name.for_scope(scope), &labels.with(extra_label), value);
         }
     }
+
     if enabled.contains(&Feature::Ports) || enabled.contains(&Feature::Devices) {
         let unreported = counters.unreported_denials as f64;
         families.counter(UNREPORTED.for_scope(scope), labels, unreported);
     }
+
     // All buckets are empty if the histogram is disabled.
     let has_samples = usage.delays.buckets.iter().any(|count| *count > 0);
     if enabled.contains(&Feature::Scheduler) && has_samples {
@@ -199,6 +202,7 @@ mod tests {
         usage.delays.buckets[DELAY_BUCKETS - 1] = 4;
         let labels = Labels::new([("task", "web")]);
         let all = BTreeSet::from(Feature::ALL);
+
         let rendered = render(MetricScope::Task, labels, usage, all.clone());
         for line in [
             r#"mezzo_task_network_bytes_total{task="web",family="ipv6",protocol="udp",direction="out"} 76.0"#,
@@ -214,6 +218,7 @@ mod tests {
             assert!(rendered.lines().any(|actual| actual == line), "{line} is not in:\n{rendered}");
         }
         assert_eq!(rendered.matches("run_queue_delay_seconds_bucket").count(), DELAY_BUCKETS / 2);
+
         let rendered = render(MetricScope::AllTasks, Labels::default(), usage, all);
         assert!(rendered.contains("\nmezzo_tasks_cpu_wait_seconds_total 2.0\n"), "{rendered}");
     }

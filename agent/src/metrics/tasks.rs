@@ -32,6 +32,7 @@ pub(crate) fn register(metrics: &Metrics, meter: Meter) {
                 kernel::add(families, MetricScope::Task, &labels, usage, enabled);
             }
         }
+
         let no_labels = Labels::default();
         kernel::add(families, MetricScope::AllTasks, &no_labels, &totals.usage, enabled);
         add_ebpf_metrics(families, &readings.features, &totals);
@@ -66,6 +67,7 @@ fn add_cgroup_metrics(families: &mut Families, labels: &Labels, reading: &Readin
             families.counter(name, labels, value);
         }
     }
+
     if let Some(memory) = &reading.usage.memory {
         let limit = match memory.limit_bytes {
             u64::MAX => f64::INFINITY,
@@ -82,6 +84,7 @@ fn add_cgroup_metrics(families: &mut Families, labels: &Labels, reading: &Readin
             families.gauge(name, labels, value);
         }
     }
+
     if let Some(pids) = reading.usage.pids {
         families.gauge("task_threads", labels, pids as f64);
     }

@@ -123,6 +123,7 @@ impl Records {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
             entries => entries.map_err(|error| failed(&self.0, error))?,
         };
+
         let mut records = Vec::new();
         for entry in entries {
             let path = entry.map_err(|error| failed(&self.0, error))?.path();

@@ -43,6 +43,7 @@ impl Supervisor {
                 None => std::future::pending().await,
             }
         };
+
         // All branches are cancel-safe.
         let termination = tokio::select! {
             biased;
@@ -51,6 +52,7 @@ impl Supervisor {
             () = parent_ended() => killed(),
         };
         self.destroy(termination).await;
+
         if entry.forgotten.run_until_cancelled(parent_ended()).await.is_some() {
             // The sandbox stays for the garbage collector, like the parent's.
             containers.records.delete(&entry.record);
@@ -63,6 +65,7 @@ impl Supervisor {
         if let Some(stored) = termination.as_ref().or(pending_termination.as_ref()) {
             return stored.clone();
         }
+
         match state {
             ObservedState::Running { limitation: Some(limitation), .. }
             | ObservedState::Ended { limitation: Some(limitation), .. } => {
@@ -78,6 +81,7 @@ impl Supervisor {
             }
             ObservedState::Launching => {}
         }
+
         while let Some(event) = self.events.recv().await {
             match event {
                 ContainerEvent::Started { pid, start_time_ticks, .. } => {
@@ -109,19 +113,23 @@ impl Supervisor {
     async fn destroy(&mut self, termination: Termination) {
         let containerizer = &self.containers.containerizer;
         let id = self.entry.id();
+
         if self.record.termination.is_none() {
             self.record.pending_termination = Some(termination.clone());
             self.store();
             mezzo_fault_points::hit!("agent.nested.ending");
         }
+
         self.entry.ending.cancel();
         containerizer.destroy(&id);
         while !matches!(self.events.recv().await, None | Some(ContainerEvent::Destroyed { .. })) {}
+
         if self.record.termination.is_none() {
             mezzo_fault_points::hit!("agent.nested.destroyed");
             self.record.termination = self.record.pending_termination.take();
             self.store();
         }
+
         containerizer.forget(&id);
         if !self.record.is_session {
             containerizer.keep_sandbox(&id, self.record.container.sandbox.as_ref()).await;

@@ -72,6 +72,7 @@ impl Reset {
         if has_never_run {
             return Ok(());
         }
+
         match drain(self.flags.clone(), max_grace).await {
             Err(error) if force && !matches!(*error, AgentError::Marker(_)) => {
                 tracing::warn!(error = %chain(&*error), "the agent failed; killing its tasks");
@@ -91,6 +92,7 @@ impl Reset {
         self.erase_records()?;
         leftovers::remove_container_files(work_dir)?;
         leftovers::empty_directory(&work_dir.join(PLUGINS))?;
+
         for path in [
             work_dir.join(EXECUTOR_KEY),
             runtime_dir.join(dns::cache_file::FILE),

@@ -35,9 +35,11 @@ pub fn reset_term(work_dir: &Path) -> Result<u64, ResetTermError> {
     if !store_path(work_dir).exists() {
         return Err(ResetTermError::NoRecords(work_dir.to_owned()));
     }
+
     let store = CheckpointStore::open(work_dir)?;
     let Some(mut identity) = store.load()?.identity else { return Ok(0) };
     let previous_term = std::mem::take(&mut identity.highest_term);
+
     let mut batch = Batch::new();
     add_change(&mut batch, Change::PutIdentity(Box::new(identity)));
     // Also reset the position (master term and sequence number) of the last task launch. The agent
@@ -59,6 +61,7 @@ mod tests {
     fn forgets_the_term_and_keeps_the_identity() {
         let work = tempfile::tempdir().expect("a directory");
         assert!(matches!(reset_term(work.path()), Err(ResetTermError::NoRecords(_))));
+
         let info = v1::AgentInfo { hostname: "a1".to_owned(), ..v1::AgentInfo::default() };
         let identity = AgentIdentity {
             info: Some(info),
@@ -72,6 +75,7 @@ mod tests {
         add_change(&mut batch, Change::PutLastLaunch(position));
         let store = CheckpointStore::open(work.path()).expect("opens");
         store.store().write_and_sync(batch).expect("writes");
+
         // The store is locked, as it is while the agent runs.
         assert!(matches!(reset_term(work.path()), Err(ResetTermError::Records(_))));
         drop(store);

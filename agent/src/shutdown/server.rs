@@ -147,6 +147,7 @@ async fn accept_request(listener: &UnixListener) -> io::Result<Request> {
     if ![0, geteuid().as_raw()].contains(&stream.peer_cred()?.uid()) {
         return Err(io::ErrorKind::PermissionDenied.into());
     }
+
     let mut lines = BufReader::new((&mut stream).take(REQUEST_BYTES_MAX)).lines();
     let line = timeout(REQUEST_TIMEOUT, lines.next_line()).await??;
     match line.as_deref() {

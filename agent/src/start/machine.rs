@@ -63,12 +63,14 @@ pub(crate) fn with_detected(
     let configured_names: Vec<String> =
         resources.names().iter().map(|name| name.as_str().to_owned()).collect();
     let missing = |name: &str| !configured_names.iter().any(|given_name| given_name == name);
+
     let wanted = usize::try_from(resources.gpus().thousandths() / 1000).unwrap_or(usize::MAX);
     match gpus {
         Some(found) if wanted > found => return Err(ResourcesError::TooManyGpus { wanted, found }),
         None if wanted > 0 => return Err(ResourcesError::GpusNotIsolated { wanted }),
         _ => {}
     }
+
     let mut detected = Vec::new();
     if missing("cpus") {
         let cpus = std::thread::available_parallelism().map_or(1, |n| n.get());
@@ -91,6 +93,7 @@ pub(crate) fn with_detected(
     if let Some(found) = gpus.filter(|found| *found > 0 && missing("gpus")) {
         detected.push(format!("gpus:{found}"));
     }
+
     let detected =
         Resources::parse(&detected.join(";"), default_role).map_err(ResourcesError::Flag)?;
     resources += &detected;
@@ -165,12 +168,14 @@ mod tests {
             let result = resources(&given, gpus);
             result.map(|total| total.gpus().to_string()).map_err(|error| error.to_string())
         };
+
         assert_eq!(offered_gpus("", Some(2)), Ok("2".to_owned()));
         assert_eq!(offered_gpus(";gpus:1", Some(2)), Ok("1".to_owned()));
         assert_eq!(offered_gpus(";gpus(ml):1;gpus:1", Some(2)), Ok("2".to_owned()));
         for gpus in [None, Some(0)] {
             assert_eq!(offered_gpus("", gpus), Ok("0".to_owned()), "{gpus:?}");
         }
+
         for (given, gpus, fragment) in [
             (";gpus:3", Some(2), "specifies 3 GPUs, but 2 are available"),
             (";gpus(ml):2;gpus:1", Some(2), "specifies 3 GPUs, but 2 are available"),
@@ -180,6 +185,7 @@ mod tests {
             let error = offered_gpus(given, gpus).expect_err(fragment);
             assert!(error.contains(fragment), "{error}");
         }
+
         let fraction = resources("gpus:0.5", Some(1));
         assert!(matches!(fraction, Err(ResourcesError::Flag(_))));
     }

@@ -91,6 +91,7 @@ mod tests {
                 _ => None,
             }
         };
+
         assert_eq!(rejected_ports("31000-32000", "\n"), None);
         assert_eq!(rejected_ports("31000-33000", "\n").unwrap(), "[32768-33000]");
         assert_eq!(rejected_ports("31000-33000", "80,32768-32999\n").unwrap(), "[33000-33000]");

@@ -38,6 +38,7 @@ pub(crate) async fn listen(address: SocketAddr) -> io::Result<(TcpListener, Owne
         bound => bound,
     };
     let listener = socket?.listen(BACKLOG)?;
+
     setsockopt(&listener, sockopt::ReusePort, &true)?;
     let reservation = bind(listener.local_addr()?, true)?;
     reservation.set_reuseaddr(false)?;

@@ -41,12 +41,14 @@ pub fn give_up_privileges() -> Result<(), PrivilegesError> {
     if !nix::unistd::geteuid().is_root() {
         return Ok(());
     }
+
     // Install the seccomp filter before dropping capabilities, because installing it needs a
     // capability. An agent that re-executed itself already has the filter.
     if !filters_system_calls() {
         let filter = Filter::for_agent()?;
         filter_system_calls(filter.program()).map_err(PrivilegesError::SystemCalls)?;
     }
+
     let mask = |names| parse_capabilities(names).unwrap_or_default();
     bound_capabilities(!mask(FORBIDDEN))
         .and_then(|()| limit_capabilities(mask(REQUIRED)))

@@ -36,6 +36,7 @@ impl View {
             );
             return Some((owner?, Some(entry.stage.subscribe())));
         }
+
         let executor =
             state.executors.values().find(|executor| executor.container == *container)?;
         let info = &executor.info;
@@ -100,6 +101,7 @@ impl State {
         // The master has authorized the launch by the same rule.
         let request = ContainerRequest::parse(container).unwrap_or_default();
         let is_root = request.is_root_equivalent();
+
         Some(Owner {
             framework: framework.to_string(),
             executor: executor.to_string(),
@@ -132,6 +134,7 @@ impl State {
                 services.extend(name.service().map(str::to_owned));
             }
         };
+
         for entry in self.newest_tasks() {
             if entry.task.framework_id == *framework && entry.executor_id() == *executor {
                 v1::TaskInfo::clone(&entry.task.info).each_secret(&mut collect);

@@ -62,6 +62,7 @@ mod tests {
             history.push(item, bytes, None);
             history.iter().copied().collect::<Vec<u8>>()
         };
+
         for item in 1..=3 {
             push(item, 10);
         }

@@ -64,6 +64,7 @@ impl View {
             executor: entry.executor_id(),
             info: entry.task.info.clone(),
         };
+
         Overview {
             agent: state.agent.as_deref().cloned().unwrap_or_default(),
             registered: state.registered_term.is_some(),

@@ -93,6 +93,7 @@ impl State {
             let user = self.user_of_command(framework, found.info.command.as_ref());
             return Some(SandboxOwner { user, role: found.role.clone() });
         }
+
         // Search the newest entries first, because an executor id can be reused.
         let mut tasks = self.tasks.values().chain(self.completed.iter().rev());
         let entry = tasks.find(|entry| {
@@ -291,6 +292,7 @@ impl Viewer<'_> {
         if self.users.is_none() {
             return overview;
         }
+
         overview.total = self.caller.visible_resources(&overview.total);
         overview.used = self.caller.visible_resources(&overview.used);
         overview.tasks = self.visible_tasks(overview.tasks);
@@ -351,6 +353,7 @@ mod tests {
         for name in ["ann", "bob"] {
             put_framework(&view, name, name);
         }
+
         for (framework, id, user) in TASKS {
             let user = user.map(str::to_owned);
             let info = v1::TaskInfo {
@@ -397,11 +400,13 @@ mod tests {
             }
         };
         check();
+
         let ann = caller("ann");
         let metered = view.meter_targets(None);
         let viewer = view.seen_by(&ann);
         let visible = metered.iter().filter(|target| viewer.sees_container(target));
         assert_eq!(Vec::from_iter(visible.map(|target| target.task.as_str())), ["task-ann"]);
+
         // Completed tasks and frameworks are hidden too.
         for (framework, id, _) in TASKS {
             view.apply(ViewChange::TaskGone(framework.into(), id.into()));
@@ -458,6 +463,7 @@ mod tests {
             phase: ExecutorPhase::Subscribed,
             resources: Resources::default(),
         })));
+
         view.apply(ViewChange::ExecutorGone("bob".into(), "executor-bob".into()));
         view.apply(ViewChange::TaskGone("bob".into(), "task-bob".into()));
         view.apply(ViewChange::FrameworkGone("bob".into()));
@@ -470,6 +476,7 @@ mod tests {
     fn later_framework_with_same_id_inherits_no_sandboxes_or_history() {
         let view = view_after_bob();
         put_framework(&view, "bob", "ann");
+
         for id in ["task-bob", "executor-bob"] {
             let container = ContainerId::from(format!("c-{id}").as_str());
             let may_read = |principal: &str| {

@@ -213,12 +213,14 @@ impl BpfMap {
         let mut capacity = BATCH;
         let mut keys = vec![0u8; capacity * self.key_length];
         let mut values = vec![0u8; capacity * stride];
+
         // The kernel's opaque cursor: 4 bytes for a hash map, a key for other map types.
         let mut cursor = [0u64; 8];
         let mut next = [0u64; 8];
         if self.key_length > size_of_val(&cursor) {
             return Err(io::Error::from_raw_os_error(libc::EINVAL));
         }
+
         let mut first = true;
         loop {
             let mut attributes = Batch {
@@ -230,6 +232,7 @@ impl BpfMap {
                 map: self.fd.as_raw_fd() as u32,
                 ..Batch::default()
             };
+
             // SAFETY: the kernel writes at most `count` keys and values, which fit into `keys` and
             // `values`. It also writes a cursor of at most 64 bytes, which fits into `next`.
             let outcome = unsafe { bpf(MAP_LOOKUP_BATCH, &mut attributes) };
@@ -246,11 +249,13 @@ impl BpfMap {
                 }
                 Err(error) => return Err(error),
             };
+
             let count = attributes.count as usize;
             let keys = keys.chunks_exact(self.key_length).take(count);
             for (key, value) in keys.zip(values.chunks_exact(stride)) {
                 visit(key, value);
             }
+
             if is_last_batch {
                 return Ok(());
             }

@@ -84,6 +84,7 @@ fn change_sets(set: u64, change: impl Fn(&mut CapUserData, u32)) -> io::Result<(
     if unsafe { libc::syscall(libc::SYS_capget, &raw mut header, halves.as_mut_ptr()) } == -1 {
         return Err(io::Error::last_os_error());
     }
+
     for (half, set) in halves.iter_mut().zip([set as u32, (set >> 32) as u32]) {
         change(half, set);
     }

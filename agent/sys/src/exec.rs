@@ -33,16 +33,19 @@ pub fn execute(
             .iter()
             .map(|descriptor| duplicate_above(*descriptor, first_free))
             .collect::<io::Result<Vec<_>>>()?;
+
         for (number, source) in (0..first_free).zip(&sources) {
             duplicate_to(source.as_fd(), number)?;
         }
         close_on_exec_from(first_free)?;
+
         let flags = AtFlags::AT_EMPTY_PATH;
         match execveat(program.as_fd(), c"", arguments, environment, flags) {
             Ok(never) => match never {},
             Err(errno) => Err::<std::convert::Infallible, _>(io::Error::from(errno)),
         }
     })();
+
     let Err(error) = error;
     on_failure(report_copy.as_ref().map_or(report, |copy| copy.as_fd()), error);
     // SAFETY: ends this forked child; its parent does the cleanup.

@@ -54,6 +54,7 @@ fn switch_to_user(user: FileAccess<'_>) -> io::Result<()> {
     if unsafe { libc::syscall(libc::SYS_setgroups, groups.len(), groups.as_ptr()) } != 0 {
         return Err(io::Error::last_os_error());
     }
+
     let uid = Uid::from_raw(uid);
     let gid = Gid::from_raw(gid);
     setfsgid(gid);
@@ -63,6 +64,7 @@ fn switch_to_user(user: FileAccess<'_>) -> io::Result<()> {
     if setfsgid(gid) != gid || setfsuid(uid) != uid {
         return Err(io::Error::from_raw_os_error(libc::EPERM));
     }
+
     limit_capabilities(if uid.is_root() { FILE_CAPABILITIES } else { 0 })
 }
 
@@ -83,6 +85,7 @@ mod tests {
             fs::set_permissions(&path, fs::Permissions::from_mode(mode)).expect("root");
             with_file_access(user, || File::open(&path).is_ok()).expect("root")
         };
+
         let user = FileAccess { uid: 4001, gid: 4002, groups: &[4003] };
         let cases = [
             (0o400, 4001, 0, true),
@@ -95,6 +98,7 @@ mod tests {
         for (mode, owner, group, expected) in cases {
             assert_eq!(can_open(mode, owner, group, user), expected, "{mode:o} {owner} {group}");
         }
+
         assert!(can_open(0, 4001, 4002, FileAccess { uid: 0, gid: 0, groups: &[] }));
         File::open(&path).expect("the thread should be root again");
         fs::remove_file(path).expect("removes");

@@ -92,11 +92,13 @@ pub(crate) fn copy_process(
              allowed"
         )));
     }
+
     let parent = match parent {
         Parent::Caller => 0,
         Parent::CallersParent => libc::CLONE_PARENT,
     };
     let flags = libc::c_long::from(namespaces.bits() | parent | libc::SIGCHLD);
+
     // JUSTIFICATION: libc's fork() cannot create the child in new namespaces, and
     // unshare(CLONE_NEWPID) would cost a second fork.
     // SAFETY: clone without CLONE_VM and without a stack behaves like fork. The process has one

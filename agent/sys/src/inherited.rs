@@ -22,6 +22,7 @@ pub fn inherited_descriptors() -> io::Result<BTreeMap<RawFd, OwnedFd>> {
             "the inherited file descriptors can be taken only once, and were taken already",
         ));
     }
+
     let mut found = BTreeMap::new();
     for entry in fs::read_dir("/proc/self/fd")? {
         let name = entry?.file_name();
@@ -33,6 +34,7 @@ pub fn inherited_descriptors() -> io::Result<BTreeMap<RawFd, OwnedFd>> {
         if number < FIRST_NON_STDIO_FD || flags == -1 || flags & libc::FD_CLOEXEC != 0 {
             continue;
         }
+
         // SAFETY: the descriptor predates this program, so it has no owner; `TAKEN` ensures that it
         // is taken only once.
         let descriptor = unsafe { OwnedFd::from_raw_fd(number) };
@@ -60,6 +62,7 @@ mod tests {
         // SAFETY: makes a new descriptor.
         let inherited = unsafe { libc::dup(owned_file.as_raw_fd()) };
         assert!(inherited >= FIRST_NON_STDIO_FD);
+
         let taken = inherited_descriptors().expect("take");
         assert!(taken.contains_key(&inherited));
         assert!(
@@ -69,6 +72,7 @@ mod tests {
         // SAFETY: reads a flag.
         let flags = unsafe { libc::fcntl(inherited, libc::F_GETFD) };
         assert_eq!(flags, libc::FD_CLOEXEC);
+
         inherited_descriptors().expect_err("a second call should fail");
     }
 }

@@ -15,6 +15,7 @@ pub fn join_new_session_keyring() -> io::Result<()> {
     if unsafe { libc::syscall(libc::SYS_keyctl, KEYCTL_JOIN_SESSION_KEYRING, name) } >= 0 {
         return Ok(());
     }
+
     let error = io::Error::last_os_error();
     match error.raw_os_error() {
         Some(libc::ENOSYS | libc::EPERM) => Ok(()),

@@ -16,11 +16,13 @@ pub fn kill_unless_exec_within(seconds: u16) -> io::Result<()> {
     event.sigev_notify = libc::SIGEV_SIGNAL;
     event.sigev_signo = libc::SIGKILL;
     expiry.it_value.tv_sec = seconds.into();
+
     let mut timer: libc::timer_t = null_mut();
     // SAFETY: both pointers refer to local variables that outlive the call.
     let result =
         unsafe { libc::timer_create(libc::CLOCK_MONOTONIC, &raw mut event, &raw mut timer) };
     Errno::result(result)?;
+
     // SAFETY: `timer` has just been created, `expiry` outlives the call, and the last pointer may
     // be null.
     Errno::result(unsafe { libc::timer_settime(timer, 0, &raw const expiry, null_mut()) })?;

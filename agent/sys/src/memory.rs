@@ -25,9 +25,11 @@ pub fn free_memory_last() -> io::Result<()> {
     // The `mezzo-memory` child blocks reading this pipe, to which nothing is ever written. The
     // write end closes when this process exits, and the child then reads end of file.
     let [read_fd, _write] = ends;
+
     // Leak the child's stack, because the child uses it as long as the address space exists.
     let stack = Box::leak(vec![0_u128; STACK_UNITS].into_boxed_slice());
     let top = stack.as_mut_ptr_range().end.cast();
+
     let mut signals = MaybeUninit::uninit();
     let mut old_mask = MaybeUninit::uninit();
     // JUSTIFICATION: no library creates a process that shares memory but not files.
@@ -80,6 +82,7 @@ mod tests {
     #[test]
     fn keeper_shares_memory_but_not_files() {
         free_memory_last().expect("a keeper");
+
         let own_pid = std::process::id().to_string();
         let is_keeper = |stat: &str| {
             let (name, rest) = stat.rsplit_once(')')?;
@@ -93,6 +96,7 @@ mod tests {
                 is_keeper(&stat).is_some()
             })
         };
+
         // Wait until the `mezzo-memory` child has only one descriptor left. Finding it by name is
         // not enough, because it sets its name before it closes its descriptors.
         let files = |keeper: &std::path::Path| {
@@ -104,6 +108,7 @@ mod tests {
                 _ => std::thread::yield_now(),
             }
         };
+
         let size = |process: &str| {
             let status = fs::read_to_string(format!("{process}/statm")).expect("a process");
             status.split(' ').next().map(str::to_owned)

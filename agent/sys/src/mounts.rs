@@ -41,6 +41,7 @@ pub fn create_tmpfs(options: &[(&CStr, &CStr)]) -> io::Result<OwnedFd> {
     // SAFETY: passes a C string and flags, and gets a new descriptor.
     let context =
         unsafe { owned_fd(libc::syscall(libc::SYS_fsopen, c"tmpfs".as_ptr(), FSOPEN_CLOEXEC)) }?;
+
     let settings =
         options.iter().map(|(name, value)| (FSCONFIG_SET_STRING, name.as_ptr(), value.as_ptr()));
     for (command, name, value) in settings.chain([(FSCONFIG_CMD_CREATE, null(), null())]) {
@@ -53,6 +54,7 @@ pub fn create_tmpfs(options: &[(&CStr, &CStr)]) -> io::Result<OwnedFd> {
             return Err(io::Error::last_os_error());
         }
     }
+
     // SAFETY: passes an open descriptor and flags, and gets a new descriptor.
     unsafe {
         owned_fd(libc::syscall(
@@ -202,6 +204,7 @@ pub fn in_mount_namespace<T: Send>(
             }
             work()
         })?;
+
         thread.join().unwrap_or_else(|_| {
             Err(io::Error::other(
                 "the thread that entered the container's mount namespace panicked",

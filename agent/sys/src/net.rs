@@ -17,6 +17,7 @@ pub fn tcp_socket_in_namespace(pidfd: BorrowedFd<'_>, ipv6: bool) -> io::Result<
             if unsafe { libc::setns(pidfd.as_raw_fd(), libc::CLONE_NEWNET) } != 0 {
                 return Err(io::Error::last_os_error());
             }
+
             let family = if ipv6 { libc::AF_INET6 } else { libc::AF_INET };
             let kind = libc::SOCK_STREAM | libc::SOCK_CLOEXEC | libc::SOCK_NONBLOCK;
             // SAFETY: takes no pointers.
@@ -24,6 +25,7 @@ pub fn tcp_socket_in_namespace(pidfd: BorrowedFd<'_>, ipv6: bool) -> io::Result<
             // SAFETY: `socket` has just created this descriptor, so it has no other owner.
             unsafe { owned_fd(number.into()) }
         })?;
+
         thread.join().unwrap_or_else(|_| {
             Err(io::Error::other(
                 "the thread that entered the container's network namespace panicked",
@@ -36,6 +38,7 @@ pub fn tcp_socket_in_namespace(pidfd: BorrowedFd<'_>, ipv6: bool) -> io::Result<
 /// `ethtool -K INTERFACE tx off`.
 pub fn disable_checksum_offload(interface: &str) -> io::Result<()> {
     const ETHTOOL_STXCSUM: u32 = 0x17;
+
     let socket = std::os::unix::net::UnixDatagram::unbound()?;
     let mut command_and_value = [ETHTOOL_STXCSUM, 0];
     let ifru_data = command_and_value.as_mut_ptr().cast();
@@ -44,6 +47,7 @@ pub fn disable_checksum_offload(interface: &str) -> io::Result<()> {
     for (target, byte) in request.ifr_name[..libc::IFNAMSIZ - 1].iter_mut().zip(interface.bytes()) {
         *target = byte as libc::c_char;
     }
+
     // SAFETY: this request accesses one `ifreq`, whose name ends with a zero byte, and the two
     // numbers that it points to.
     let result = unsafe { libc::ioctl(socket.as_raw_fd(), libc::SIOCETHTOOL, &raw mut request) };

@@ -35,6 +35,7 @@ pub fn fork_into_namespaces(pidfd: BorrowedFd<'_>, child: impl FnOnce() -> i32) 
     if crate::is_rootless() {
         return copy_process(Parent::CallersParent, CloneFlags::empty(), KeptFds::all(), child);
     }
+
     // If the pid has been reused, this opens the wrong namespace, but `setns` with the pidfd then
     // fails.
     let pid_namespace = File::open(proc_directory(pidfd)?.join("ns/pid_for_children"));
@@ -43,6 +44,7 @@ pub fn fork_into_namespaces(pidfd: BorrowedFd<'_>, child: impl FnOnce() -> i32) 
         return Err(io::Error::last_os_error());
     }
     setns(pid_namespace?, CloneFlags::CLONE_NEWPID)?;
+
     copy_process(Parent::CallersParent, CloneFlags::empty(), KeptFds::all(), child)
 }
 

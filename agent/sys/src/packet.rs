@@ -45,12 +45,14 @@ pub fn send_packet(
             ),
         ));
     }
+
     let mut control = [0u64; CONTROL_WORDS];
     let mut part = libc::iovec { iov_base: bytes.as_ptr().cast_mut().cast(), iov_len: bytes.len() };
     // SAFETY: an all-zero `msghdr` is valid and describes an empty message.
     let mut header: libc::msghdr = unsafe { std::mem::zeroed() };
     header.msg_iov = &raw mut part;
     header.msg_iovlen = 1;
+
     let payload_len = size_of_val(descriptors);
     if payload_len > 0 {
         header.msg_control = control.as_mut_ptr().cast();
@@ -68,6 +70,7 @@ pub fn send_packet(
             }
         }
     }
+
     let flags = libc::MSG_NOSIGNAL | if wait { 0 } else { libc::MSG_DONTWAIT };
     loop {
         // SAFETY: header, part and control outlive the call, which only reads them.
@@ -93,6 +96,7 @@ pub fn receive_packet(socket: BorrowedFd<'_>, buffer: &mut [u8], wait: bool) -> 
     header.msg_iovlen = 1;
     header.msg_control = control.as_mut_ptr().cast();
     header.msg_controllen = size_of_val(&control) as _;
+
     let flags = libc::MSG_CMSG_CLOEXEC | if wait { 0 } else { libc::MSG_DONTWAIT };
     let length = loop {
         // SAFETY: the kernel writes into buffer and control within the given lengths.
@@ -105,6 +109,7 @@ pub fn receive_packet(socket: BorrowedFd<'_>, buffer: &mut [u8], wait: bool) -> 
             return Err(error);
         }
     };
+
     let mut descriptors = Vec::new();
     // SAFETY: the kernel has filled `control` up to `msg_controllen`, and the `CMSG_*` macros stay
     // within that length, even if the data was truncated. Each received descriptor is new and has
@@ -125,6 +130,7 @@ pub fn receive_packet(socket: BorrowedFd<'_>, buffer: &mut [u8], wait: bool) -> 
             message = libc::CMSG_NXTHDR(&raw const header, message);
         }
     }
+
     let kernel_truncated = header.msg_flags & (libc::MSG_TRUNC | libc::MSG_CTRUNC) != 0;
     // Check the count as well as `MSG_CTRUNC`: the control buffer has room for more than
     // `MAX_DESCRIPTORS` descriptors, so the kernel does not flag every excess.
@@ -153,11 +159,13 @@ mod tests {
         let (reader, writer) = nix::unistd::pipe2(nix::fcntl::OFlag::O_CLOEXEC).expect("pipe");
         send_packet(left.as_fd(), b"hello", &[reader.as_fd(), writer.as_fd()], true).expect("send");
         drop((reader, writer));
+
         let mut buffer = [0; 64];
         let mut packet = receive_packet(right.as_fd(), &mut buffer, true).expect("receive");
         assert_eq!(&buffer[..packet.length], b"hello");
         assert!(!packet.truncated);
         assert_eq!(packet.descriptors.len(), 2);
+
         let writer = packet.descriptors.pop().expect("writer");
         nix::unistd::write(&writer, b"through").expect("write");
         drop(writer);

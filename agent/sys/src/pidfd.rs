@@ -105,12 +105,15 @@ mod tests {
         let mut child = Command::new("sleep").arg("1000").spawn().expect("sleep");
         let pid = i32::try_from(child.id()).expect("pid");
         let ticks = start_time(pid).expect("start time");
+
         let pidfd =
             PidFd::open_started(pid, ticks).expect("open").expect("the process should be running");
         assert!(PidFd::open_started(pid, ticks + 1).expect("open").is_none());
         assert!(!pidfd.wait(Some(Duration::ZERO)).expect("poll"));
+
         pidfd.signal(libc::SIGKILL).expect("signal");
         assert!(pidfd.wait(None).expect("poll"));
+
         child.wait().expect("reap");
         assert!(PidFd::open_started(pid, ticks).expect("open").is_none());
         let error = pidfd.signal(libc::SIGKILL).expect_err("gone");

@@ -25,6 +25,7 @@ pub fn start_time(pid: i32) -> io::Result<u64> {
         }
         other => other?,
     };
+
     let text = line.get(..length).unwrap_or_default();
     parse_start_time(text).ok_or_else(|| {
         let text = String::from_utf8_lossy(text).into_owned();

@@ -12,10 +12,12 @@ pub fn clear_protection(file: impl AsFd) -> io::Result<bool> {
     if unsafe { libc::ioctl(fd, libc::FS_IOC_GETFLAGS, &raw mut flags) } != 0 {
         return Err(io::Error::last_os_error());
     }
+
     let protection_flags = FS_IMMUTABLE | FS_APPEND;
     if flags & protection_flags == 0 {
         return Ok(false);
     }
+
     flags &= !protection_flags;
     // SAFETY: the descriptor is open, and the kernel reads one int.
     if unsafe { libc::ioctl(fd, libc::FS_IOC_SETFLAGS, &raw const flags) } != 0 {

@@ -15,12 +15,14 @@ pub fn filter_system_calls(program: &[u8]) -> io::Result<()> {
         let k = u32::from_ne_bytes([k0, k1, k2, k3]);
         Some(libc::sock_filter { code, jt, jf, k })
     };
+
     let instructions =
         program.chunks(INSTRUCTION_BYTES).map(instruction).collect::<Option<Vec<_>>>();
     let invalid_program = || io::Error::from_raw_os_error(libc::EINVAL);
     let mut instructions = instructions.ok_or_else(invalid_program)?;
     let len = instructions.len().try_into().map_err(|_| invalid_program())?;
     let program = libc::sock_fprog { len, filter: instructions.as_mut_ptr() };
+
     // Without this flag, older kernels enable a Spectre mitigation (SSBD) that slows down every
     // filtered process.
     let flags = libc::SECCOMP_FILTER_FLAG_SPEC_ALLOW;

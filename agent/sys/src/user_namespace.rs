@@ -53,6 +53,7 @@ fn create_namespace_in_child(owner: u32) -> io::Result<Pid> {
     let argument = std::ptr::without_provenance_mut(owner as usize);
     let mut stack = Stack([0; _]);
     let top = stack.0.as_mut_ptr_range().end;
+
     let old_mask = SigSet::all().thread_swap_mask(SigmaskHow::SIG_SETMASK)?;
     // SAFETY: the child runs only `enter_new_namespace`, on its own aligned stack. It runs no
     // signal handler, because all signals are blocked. This thread sleeps until the child has

@@ -38,6 +38,7 @@ impl BaselineAllocator {
     pub fn cycle(&mut self) -> Duration {
         self.allocated.fill([0; 3]);
         self.offers.clear();
+
         let begin = Instant::now();
         let mut shares: BinaryHeap<_> =
             (0..self.allocated.len() as u32).map(|framework| Reverse((0, framework))).collect();
@@ -52,6 +53,7 @@ impl BaselineAllocator {
             self.offers.push(Offer { agent: agent as u32, framework, amounts: *amounts });
         }
         let time = begin.elapsed();
+
         // Read the offers, so that the compiler cannot optimize them away.
         let checksum =
             |offer: &Offer| u64::from(offer.agent ^ offer.framework) ^ offer.amounts[0] as u64;

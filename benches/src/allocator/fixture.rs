@@ -29,6 +29,7 @@ impl Fixture {
             frameworks: (0..frameworks).map(|index| format!("cluster-{index:05}").into()).collect(),
             now: Now::default(),
         };
+
         for (index, framework) in fixture.frameworks.iter().enumerate() {
             let roles = BTreeSet::from([role(index)]);
             let options = FrameworkOptions { roles, ..FrameworkOptions::default() };
@@ -64,6 +65,7 @@ impl Fixture {
                 self.allocator.poll_timeout().filter(|due| *due < self.now.mono_ns + HORIZON_NS);
             let Some(due) = due else { return (all_offers, time) };
             self.now.mono_ns = self.now.mono_ns.max(due);
+
             let begin = Instant::now();
             let offers = self.allocator.allocate(self.now);
             time += begin.elapsed();

@@ -38,6 +38,7 @@ pub fn draw() -> Result<()> {
         lines.push(Line { name: format!("full cycle, by {dimension}"), points: cycles });
         lines.push(Line { name: format!("freed task to offer, by {dimension}"), points: events });
     }
+
     let title = format!("{AGENTS} agents, {FRAMEWORKS} frameworks, one role; one of these grows");
     plot::log_log(
         "allocator-growth.svg",
@@ -53,6 +54,7 @@ fn measure([agents, frameworks, roles]: [usize; 3]) -> Result<(f64, f64)> {
     let machine = machine()?;
     let mut fixture = Fixture::new(frameworks, |index| format!("role{}", index % roles));
     fixture.add_agents(agents, |_| machine.clone());
+
     let mut cycles = Vec::new();
     let mut offers = Vec::new();
     for _ in 0..CYCLES {
@@ -66,11 +68,13 @@ fn measure([agents, frameworks, roles]: [usize; 3]) -> Result<(f64, f64)> {
         offers = cycle_offers;
         cycles.push(time.as_secs_f64() * 1e6);
     }
+
     let task_resources = Resources::parse("cpus:1;mem:128", "*")?;
     let mut events = Times::default();
     for offer in offers.iter().cycle().take(EVENTS) {
         let resources = task_resources.allocate(offer.role.clone());
         let task = Allocation { resources, ..offer.clone() };
+
         let begin = Instant::now();
         fixture.decline(std::slice::from_ref(&task), None);
         let (new_offers, _) = fixture.cycle();
@@ -80,10 +84,12 @@ fn measure([agents, frameworks, roles]: [usize; 3]) -> Result<(f64, f64)> {
             "expected one offer after a task ended, got {}",
             new_offers.len()
         );
+
         // Give the resources back to the task's original framework, because a later iteration may
         // end the same task again.
         fixture.decline(&new_offers, None);
         fixture.charge(&task);
     }
+
     Ok((median(&cycles), events.quantile_ms(0.5) * 1e3))
 }

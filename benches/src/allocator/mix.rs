@@ -53,6 +53,7 @@ pub fn draw() -> Result<(Outcome, Outcome)> {
     let mut lines =
         Vec::from_iter(NAMES.map(|name| Line { name: name.to_owned(), points: Vec::new() }));
     let shared = simulate_sharing(&mut lines)?;
+
     let quarter = 100.0 / NAMES.len() as f64;
     let points = vec![(0.0, quarter), (SECONDS as f64, quarter)];
     lines.push(Line { name: "static partition".to_owned(), points });
@@ -62,6 +63,7 @@ pub fn draw() -> Result<(Outcome, Outcome)> {
         ("seconds", "% of all cores"),
         &lines,
     )?;
+
     Ok((shared, simulate_partitioning()))
 }
 
@@ -86,18 +88,21 @@ fn simulate_sharing(lines: &mut [Line]) -> Result<Outcome> {
     let machine = Resources::parse(&format!("cpus:{CORES};mem:{}", CORES * 1024), "*")?;
     fixture.add_agents(MACHINES, |_| machine.clone());
     let core = Resources::parse("cpus:1;mem:1024", "*")?;
+
     let mut queues: [Queue; 4] = Default::default();
     let mut tasks_by_end_time = BTreeMap::<u64, Vec<(usize, Allocation)>>::new();
     let mut running = [0usize; 4];
     let mut used = 0u64;
     let mut waited = 0u64;
     let mut started = 0u64;
+
     for second in 0..SECONDS {
         fixture.advance(Duration::from_secs(1));
         for (framework, task) in tasks_by_end_time.remove(&second).unwrap_or_default() {
             running[framework] -= 1;
             fixture.decline(&[task], None);
         }
+
         for (framework, (queue, workload)) in queues.iter_mut().zip(&WORKLOADS).enumerate() {
             let idle = queue.waiting.is_empty();
             queue.arrive(workload, second);
@@ -106,15 +111,18 @@ fn simulate_sharing(lines: &mut [Line]) -> Result<Outcome> {
                 fixture.allocator.revive(fixture.now(), &id, &[]);
             }
         }
+
         loop {
             let (offers, _) = fixture.cycle_now();
             if offers.is_empty() {
                 break;
             }
+
             for offer in offers {
                 let framework = fixture.frameworks.iter().position(|id| *id == offer.framework);
                 let framework =
                     framework.context("the allocator made an offer to an unknown framework")?;
+
                 let task_resources = core.allocate(offer.role.clone());
                 let mut rest = offer.resources.clone();
                 let workload = &WORKLOADS[framework];
@@ -131,17 +139,20 @@ fn simulate_sharing(lines: &mut [Line]) -> Result<Outcome> {
                         .or_default()
                         .push((framework, task));
                 }
+
                 if !rest.is_empty() {
                     let rest = Allocation { resources: rest, ..offer };
                     fixture.decline(&[rest], Some(Duration::from_secs(5)));
                 }
             }
         }
+
         for (line, running) in lines.iter_mut().zip(running) {
             line.points.push((second as f64, percent(running)));
         }
         used += running.iter().sum::<usize>() as u64;
     }
+
     Ok(outcome(used, waited, started))
 }
 
@@ -150,6 +161,7 @@ fn simulate_partitioning() -> Outcome {
     let mut used = 0;
     let mut waited = 0;
     let mut started = 0;
+
     for workload in &WORKLOADS {
         let mut queue = Queue::default();
         let mut running = 0;
@@ -168,6 +180,7 @@ fn simulate_partitioning() -> Outcome {
             used += running as u64;
         }
     }
+
     outcome(used, waited, started)
 }
 

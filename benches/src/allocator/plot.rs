@@ -73,6 +73,7 @@ where
     let draw_error = |error: &dyn std::fmt::Display| anyhow!("cannot draw {file}: {error}");
     let area = SVGBackend::new(&path, SIZE).into_drawing_area();
     area.fill(&WHITE).map_err(|error| draw_error(&error))?;
+
     let mut chart = ChartBuilder::on(&area)
         .caption(title, ("sans-serif", 18))
         .margin(12)
@@ -83,6 +84,7 @@ where
     let mut mesh = chart.configure_mesh();
     mesh.x_desc(x_label).y_desc(y_label).light_line_style(TRANSPARENT);
     mesh.draw().map_err(|error| draw_error(&error))?;
+
     for (line, color) in lines.iter().zip(COLORS.iter().cycle()) {
         let series = LineSeries::new(line.points.iter().copied(), color.stroke_width(2));
         let series = if has_markers { series.point_size(3) } else { series };
@@ -90,11 +92,13 @@ where
         let key = move |(x, y)| PathElement::new(vec![(x, y), (x + 18, y)], color.stroke_width(3));
         annotation.label(&line.name).legend(key);
     }
+
     let mut legend = chart.configure_series_labels();
     legend
         .background_style(WHITE.mix(0.8))
         .border_style(BLACK.mix(0.3))
         .label_font(("sans-serif", 13));
     legend.position(SeriesLabelPosition::UpperLeft).draw().map_err(|error| draw_error(&error))?;
+
     area.present().with_context(|| format!("cannot write {}", path.display()))
 }

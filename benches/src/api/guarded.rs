@@ -36,6 +36,7 @@ pub async fn measure(size: &Size) -> Result<Vec<Measurement>> {
         agent_flags: keys.agent_flags(),
         ..Options::default()
     };
+
     let unsecured = start(unsecured)?;
     let secured = start(secured)?;
     let result = compare(&unsecured, &secured, keys.identity()?, size).await;
@@ -61,6 +62,7 @@ async fn compare(
     let mut unsecured = Load::subscribe(unsecured.address(), 1, TaskDuration::Zero).await?;
     let mut secured =
         Load::subscribe_as(identity, secured.address(), 1, TaskDuration::Zero).await?;
+
     let mut durations = [Vec::new(), Vec::new()];
     // Round 0 is a warm-up. Alternate the order, because the second run benefits from warm caches.
     for round in 0..=rounds {
@@ -71,8 +73,10 @@ async fn compare(
         }
     }
     let [secured_times, unsecured_times] = durations.map(|times| times[1..].to_vec());
+
     unsecured.shutdown().await?;
     secured.shutdown().await?;
+
     Ok(vec![Measurement {
         name: "api/guarded-launches",
         value: Baseline::paired(&secured_times, &unsecured_times).ratio,

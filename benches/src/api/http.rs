@@ -65,6 +65,7 @@ fn exchange(address: &str, request: &str, mut on_body: impl FnMut(&[u8])) -> Res
     let mut stream = TcpStream::connect(address).context("cannot connect to the master")?;
     stream.set_read_timeout(Some(TIMEOUT)).context("cannot set a timeout")?;
     stream.write_all(request.as_bytes()).context("cannot send the call")?;
+
     let mut buffer = vec![0; BUFFER_BYTES];
     let mut head = Vec::new();
     let mut first_byte = Duration::ZERO;
@@ -77,11 +78,13 @@ fn exchange(address: &str, request: &str, mut on_body: impl FnMut(&[u8])) -> Res
         if first_byte.is_zero() {
             first_byte = begin.elapsed();
         }
+
         if bytes > 0 || head.ends_with(b"\r\n\r\n") {
             bytes += length;
             on_body(&buffer[..length]);
             continue;
         }
+
         head.extend_from_slice(&buffer[..length]);
         let Some(end) = head.windows(4).position(|window| window == b"\r\n\r\n") else { continue };
         let body = head.split_off(end + 4);
@@ -89,6 +92,7 @@ fn exchange(address: &str, request: &str, mut on_body: impl FnMut(&[u8])) -> Res
         bytes += body.len();
         on_body(&body);
     }
+
     ensure!(bytes > 0, "the response has no body: {}", String::from_utf8_lossy(&head));
     Ok(Timings { first_byte, total: begin.elapsed(), bytes })
 }
@@ -105,6 +109,7 @@ pub fn loopback_baseline(bytes: usize) -> Result<Duration> {
         stream.read_exact(&mut [0])?;
         stream.write_all(&payload)
     });
+
     let begin = Instant::now();
     let mut stream = TcpStream::connect(address).context("cannot connect to the baseline")?;
     stream.write_all(&[1]).context("cannot send the request to the baseline")?;
@@ -116,6 +121,7 @@ pub fn loopback_baseline(bytes: usize) -> Result<Duration> {
         remaining = remaining.saturating_sub(length);
     }
     let elapsed = begin.elapsed();
+
     sender
         .join()
         .map_err(|_| anyhow::anyhow!("the baseline's sender thread panicked"))?
@@ -143,12 +149,14 @@ impl Chunks {
                 piece = rest;
                 continue;
             }
+
             let (byte, rest) = piece.split_at(1);
             piece = rest;
             self.line.extend_from_slice(byte);
             if !self.line.ends_with(b"\n") {
                 continue;
             }
+
             let line = std::mem::take(&mut self.line);
             let text = std::str::from_utf8(&line).context("the chunk size is not UTF-8")?.trim();
             // The CRLF after a chunk appears as an empty line.
@@ -179,6 +187,7 @@ mod tests {
                 "wrong content when the input is split every {split_size} bytes"
             );
         }
+
         Chunks::default().decode(b"x\r\n", &mut Vec::new()).unwrap_err();
     }
 

@@ -114,12 +114,14 @@ impl Load {
         let shared = Arc::new(Shared { counts, recorded: Mutex::new(None) });
         let pending_launches = Arc::new(Semaphore::new(0));
         let (stop, stop_receiver) = watch::channel(false);
+
         let mut workers = JoinSet::new();
         for number in 0..frameworks {
             let framework = Framework::new(format!("load-{number}"), "nobody");
             let scheduler = Scheduler::new(master, framework).identity(identity.clone());
             let connected = scheduler.event_queue(65_536).start().await;
             let (calls, events) = connected.context("cannot subscribe the framework")?;
+
             let worker = Worker {
                 number,
                 task_duration,
@@ -136,6 +138,7 @@ impl Load {
             };
             workers.spawn(worker.run());
         }
+
         Ok(Load { shared, counts: counts_receiver, pending_launches, stop, workers })
     }
 
@@ -181,6 +184,7 @@ impl Load {
                 result.context("all frameworks have ended")?;
                 return Ok(());
             }
+
             self.check_workers()?;
             if Instant::now() > deadline {
                 bail!("waited {} s for {description}: {:?}", TIMEOUT.as_secs(), self.counts());
@@ -238,6 +242,7 @@ impl Worker {
                 }
             }
         }
+
         self.calls.teardown().await.context("cannot tear down the framework")
     }
 
@@ -254,6 +259,7 @@ impl Worker {
                     self.shared.note(|recorded| recorded.to_running.push(latency));
                     self.shared.counts.send_modify(|counts| counts.started += 1);
                 }
+
                 if is_terminal(state) {
                     if state != TaskState::TaskFinished {
                         bail!("a task did not finish successfully: {status:?}");
@@ -279,6 +285,7 @@ impl Worker {
             self.pending_launches.add_permits(1);
             return;
         };
+
         let mut capacity = OfferCapacity::of(&offer);
         let mut task_infos = Vec::new();
         let mut ids = Vec::new();
@@ -295,11 +302,13 @@ impl Worker {
             }
         }
         self.pending_launches.add_permits(permits);
+
         let accepted = Instant::now();
         self.launched += task_infos.len() as u64;
         self.shared.counts.send_modify(|counts| counts.launched += task_infos.len() as u64);
         let launched_task = |run_time| LaunchedTask { accepted, run_time, running: false };
         self.tasks.extend(ids.into_iter().map(|(id, run_time)| (id, launched_task(run_time))));
+
         let calls = self.calls.clone();
         // If `task_infos` is empty, this call declines the offer. The master offers the agent's
         // resources again when more of them are free.

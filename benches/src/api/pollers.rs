@@ -37,6 +37,7 @@ async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measuremen
     // Warm up with an unmeasured batch of tasks. It fills the master's history of completed tasks,
     // so the size of the state stays the same during the measurements.
     run_batch(&mut load, size.tasks).await?;
+
     let mut rows = Vec::new();
     for (name, pause, goal, description) in [
         ("api/pollers", SLOW_POLL_INTERVAL, Some(Goal::AtMost(1.05)), "each polling once a second"),
@@ -56,6 +57,7 @@ async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measuremen
             polls += pollers.stop()?;
             with_pollers.push(elapsed?.as_secs_f64());
         }
+
         let paired = Baseline::paired(&with_pollers, &without_pollers);
         rows.push(Measurement {
             name,
@@ -79,6 +81,7 @@ async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measuremen
             ),
         });
     }
+
     load.shutdown().await?;
     Ok(rows)
 }
@@ -102,6 +105,7 @@ impl Pollers {
     fn start(address: &str, count: usize, pause: Duration) -> Pollers {
         let stop = Arc::new(AtomicBool::new(false));
         let polls = Arc::new(AtomicU64::new(0));
+
         let threads = (0..count).map(|number| {
             let stop = Arc::clone(&stop);
             let polls = Arc::clone(&polls);
@@ -119,6 +123,7 @@ impl Pollers {
                 Ok(())
             })
         });
+
         Pollers { threads: threads.collect(), stop, polls }
     }
 

@@ -98,8 +98,10 @@ pub async fn measure(size: &Size) -> Result<Vec<Measurement>> {
             rounds[2][index].push(calls);
         }
     }
+
     unsecured.load.shutdown().await?;
     secured.load.shutdown().await?;
+
     let Size { agents, rounds: count, tasks, calls } = size;
     let rows = [
         (
@@ -117,6 +119,7 @@ pub async fn measure(size: &Size) -> Result<Vec<Measurement>> {
         ),
         ("api/secured-calls", None, format!("{calls} sequential calls on one connection")),
     ];
+
     let row = |([secured, unsecured], (name, goal, workload)): ([Vec<f64>; 2], (_, _, String))| {
         Measurement {
             name,
@@ -152,6 +155,7 @@ impl Keys {
             "`mezzo certs` failed: {}",
             String::from_utf8_lossy(&output.stderr)
         );
+
         std::fs::write(directory.path().join("acls"), ACLS).context("cannot write the ACLs")?;
         Ok(Keys { directory })
     }

@@ -43,21 +43,25 @@ async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measuremen
     eprintln!("  {} agents", size.agents);
     let slots = size.tasks_per_agent;
     fixture.start_agents(size.agents, &format!("cpus:{slots};mem:{}", slots * 1024))?;
+
     let tasks = u64::from(size.agents * size.tasks_per_agent);
     eprintln!("  {tasks} tasks");
     load.request_tasks(usize::try_from(tasks)?);
     load.wait_until("all tasks to run", |counts| counts.started >= tasks).await?;
+
     let master = fixture.master_pid()?;
     let simulators = fixture.simulators_pid()?;
     // Measure memory before requesting the state, because building the responses grows the master's
     // heap.
     let memory = [counters::resident_kib(master)?, counters::resident_kib(simulators)?];
+
     eprintln!("  reads");
     let address = fixture.address().to_owned();
     let agents = size.agents as usize;
     let reads = size.reads;
     let read = move || -> Result<Vec<Measurement>> {
         check_state(&address, agents, usize::try_from(tasks)?)?;
+
         let conditions = Conditions::now()?;
         let mut rows = Vec::new();
         for (encoding, names) in [
@@ -87,6 +91,7 @@ async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measuremen
     let mut rows = tokio::task::spawn_blocking(read)
         .await
         .context("the thread that reads the state panicked or was cancelled")??;
+
     rows.push(Measurement {
         name: "api/state-memory",
         value: (memory[0] - fixture.empty_kib) / tasks as f64,
@@ -101,6 +106,7 @@ async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measuremen
             memory[1] / tasks as f64,
         ),
     });
+
     // Do not tear down the frameworks, which have up to 400,000 tasks. The whole cluster is about
     // to be stopped anyway.
     Ok(rows)
@@ -119,6 +125,7 @@ fn path_row(
     for _ in 0..reads {
         times.push(http::get(address, path)?.total.as_secs_f64() * 1e3);
     }
+
     Ok(Measurement {
         name,
         value: median(&times),
@@ -141,6 +148,7 @@ fn check_state(address: &str, agents: usize, tasks: usize) -> Result<()> {
     let mut body = Vec::new();
     let mut framed = Vec::new();
     http::read(address, CALL, Encoding::Protobuf, |piece| framed.extend_from_slice(piece))?;
+
     // The body may or may not use chunked encoding. Try to decode it as it is, and remove the chunk
     // framing if that fails.
     let response = match Response::decode(framed.as_slice()) {
@@ -150,6 +158,7 @@ fn check_state(address: &str, agents: usize, tasks: usize) -> Result<()> {
             Response::decode(body.as_slice()).context("cannot decode the GET_STATE response")?
         }
     };
+
     let state = response.get_state.context("the GET_STATE response contains no state")?;
     let found_tasks = state.get_tasks.map_or(0, |tasks| tasks.tasks.len());
     let found_agents = state.get_agents.map_or(0, |agents| agents.agents.len());
@@ -175,6 +184,7 @@ impl StateReads<'_> {
         // Warm up the master's caches and the CPU caches.
         let warm_up = http::read(address, CALL, encoding, |_| {})?;
         http::loopback_baseline(warm_up.bytes)?;
+
         let mut total_times = Vec::new();
         let mut first_byte_times = Vec::new();
         let mut baseline_ms = Vec::new();
@@ -187,6 +197,7 @@ impl StateReads<'_> {
         }
         let cpu_ms_per_read =
             (counters::cpu_nanoseconds(master)? - before) as f64 / 1e6 / reads as f64;
+
         let ms =
             |times: &[Duration]| Vec::from_iter(times.iter().map(|time| time.as_secs_f64() * 1e3));
         let baseline = || Some(Baseline::paired(&ms(&total_times), &baseline_ms));
@@ -204,6 +215,7 @@ impl StateReads<'_> {
             conditions: conditions.clone(),
             note,
         };
+
         let times = Times::from_iter(total_times.iter().copied());
         Ok(vec![
             row(

@@ -61,6 +61,7 @@ async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measuremen
         Load::subscribe(fixture.address(), FRAMEWORKS, TaskDuration::Normal(MEAN_RUN_TIME_S))
             .await?;
     fixture.start_agents(size.agents, "cpus:16;mem:16384")?;
+
     eprintln!("  {} watchers", size.watchers);
     let statistics = Arc::new(WatcherStatistics::default());
     let (subscribed, mut ready) = watch::channel(0);
@@ -76,6 +77,7 @@ async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measuremen
         ));
     }
     drop(subscribed);
+
     tokio::select! {
         // Both arms are cancel-safe.
         result = ready.wait_for(|count| *count == size.watchers) => {
@@ -83,9 +85,11 @@ async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measuremen
         }
         Some(joined) = watcher_tasks.join_next() => joined.context("an event subscriber ended early")??,
     }
+
     let per_second = size.updates_per_second / UPDATES_PER_TASK;
     eprintln!("  {} updates/s", per_second * UPDATES_PER_TASK);
     load.request_at_rate(per_second, WARM_UP).await?;
+
     let conditions = Conditions::now()?;
     let before = load.counts();
     let cpu_before = counters::cpu_seconds(fixture.master_pid()?, false)?;
@@ -95,15 +99,18 @@ async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measuremen
     let cpu_seconds = counters::cpu_seconds(fixture.master_pid()?, false)? - cpu_before;
     let after = load.counts();
     let seconds = f64::from(size.seconds);
+
     if let Some(joined) = watcher_tasks.try_join_next() {
         joined.context("an event subscriber ended early")??;
         bail!("the stream of an event subscriber ended early");
     }
+
     let lags = std::mem::take(&mut *statistics.lags.lock());
     ensure!(!lags.is_empty(), "no event subscriber received a task update");
     let lags = Times::from_iter(lags.into_iter().map(Duration::from_micros));
     let decoder_count = size.watchers.div_ceil(DECODER_RATIO);
     let bytes = statistics.bytes.load(Ordering::Relaxed) as f64;
+
     let rows = vec![Measurement {
         name: "api/watchers",
         value: lags.quantile_ms(0.99),
@@ -126,6 +133,7 @@ async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measuremen
             cpu_seconds / seconds,
         ),
     }];
+
     watcher_tasks.shutdown().await;
     load.shutdown().await?;
     Ok(rows)
@@ -141,6 +149,7 @@ async fn watch_events(
     let mut stream = TcpStream::connect(&address).await.context("cannot connect to the master")?;
     let request = http::request(&address, CALL, Encoding::Protobuf, false);
     stream.write_all(request.as_bytes()).await.context("cannot subscribe to the event stream")?;
+
     let mut buffer = vec![0; 64 * 1024];
     let mut head = Vec::new();
     let mut in_body = false;
@@ -149,6 +158,7 @@ async fn watch_events(
     loop {
         let length = stream.read(&mut buffer).await.context("cannot read from the event stream")?;
         ensure!(length > 0, "the master closed the event stream");
+
         let mut body = buffer.get(..length).unwrap_or_default().to_vec();
         if !in_body {
             head.extend_from_slice(&body);
@@ -159,6 +169,7 @@ async fn watch_events(
             ensure!(head.starts_with(b"HTTP/1.1 200"), "{}", String::from_utf8_lossy(&head));
             in_body = true;
         }
+
         if statistics.recording.load(Ordering::Relaxed) {
             statistics.bytes.fetch_add(body.len() as u64, Ordering::Relaxed);
         }
@@ -167,6 +178,7 @@ async fn watch_events(
         if subscribed.is_none() && !decodes {
             continue;
         }
+
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         for record in records.decode(&body)? {
             let event = Event::decode(record.as_slice()).context("cannot decode an event")?;
@@ -204,6 +216,7 @@ struct Records {
 impl Records {
     fn decode(&mut self, piece: &[u8]) -> Result<Vec<Vec<u8>>> {
         self.chunks.decode(piece, &mut self.content)?;
+
         let mut records = Vec::new();
         let mut offset = 0;
         while let Some(rest) = self.content.get(offset..)
@@ -217,6 +230,7 @@ impl Records {
             records.push(record.to_vec());
             offset += end + 1 + length;
         }
+
         self.content.drain(..offset);
         Ok(records)
     }

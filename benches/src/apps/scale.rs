@@ -32,6 +32,7 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let count = if sizes.quick { 1000 } else { 10_000 };
     let conditions = Conditions::now()?;
     let mut installations = Installation::start_pair(count, |number| app(number, 0))?;
+
     let mut times_ms = [Vec::new(), Vec::new()];
     for version in 1..=sizes.rounds / 3 {
         for (installation, times_ms) in installations.iter_mut().zip(&mut times_ms) {
@@ -40,6 +41,7 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
             })?);
         }
     }
+
     let setup = format!("{count} apps with one instance each, on {AGENTS} simulated agents");
     let note = format!(
         "{setup}; from the change of one app to the end of its deployment; baseline: {FEW_APPS} apps"
@@ -67,6 +69,7 @@ pub fn run_sleeping(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Resul
     for installation in &installations {
         installation.deployer.wait_for_no_task()?;
     }
+
     let conditions = Conditions::now()?;
     let mut times_ms = [Vec::new(), Vec::new()];
     for _ in 0..5 {
@@ -77,6 +80,7 @@ pub fn run_sleeping(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Resul
             times_ms.push(counters::cpu_nanoseconds(pid)?.saturating_sub(before) as f64 / 1e6);
         }
     }
+
     let note = format!(
         "CPU time of scheduler and router in {IDLE_WINDOW:?}, with {count} sleeping apps and no \
          task; baseline: {FEW_APPS} sleeping apps"

@@ -17,12 +17,14 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let count = sizes.concurrent_tasks;
     let rounds = if sizes.quick { 1 } else { 3 };
     let conditions = Conditions::now()?;
+
     let mut app_ms = Vec::new();
     let mut bare_ms = Vec::new();
     for _ in 0..rounds {
         app_ms.push(start_app(count)?);
         bare_ms.push(start_tasks(count)?);
     }
+
     let note = format!(
         "{count} instances of `sleep`, from the request to the end of the deployment; baseline: a framework \
          that stores nothing, until its last TASK_RUNNING"

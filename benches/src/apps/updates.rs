@@ -29,12 +29,14 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let count = if sizes.quick { 4 } else { 20 };
     let prefix = rivals::install()?.join("nomad");
     let conditions = Conditions::now()?;
+
     let (ours, theirs) = network::isolated(|| {
         let mut ours = Service::new(count)?;
         let mut theirs = Service::new(count)?;
         let cluster = Cluster::start(launch::options())?;
         let mut deployer = Deployer::start(&cluster)?;
         let nomad = Nomad::start(&prefix)?;
+
         // One update is enough: it has `count` equal steps, and takes Nomad more than half a
         // minute.
         for version in 0..=1 {
@@ -43,6 +45,7 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
         }
         Ok((ours, theirs))
     })?;
+
     let baseline = format!("all waiting times are zero; baseline: {}", nomad::SETUP);
     let note = format!(
         "{count} instances, one at a time, from the request to the start of the last new instance; {baseline}"
@@ -54,6 +57,7 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
         &conditions,
         &note,
     ));
+
     let note = format!("from SIGKILL to the start of the next process; {baseline}");
     report(compare(
         "apps/replacement",
@@ -112,6 +116,7 @@ impl Service {
     fn round(&mut self, version: usize, deploy: impl FnOnce(&str) -> Result<()>) -> Result<()> {
         let port = self.listener.local_addr()?.port();
         let script = format!("read < /dev/tcp/127.0.0.1/{port}; kill -KILL $$ # version {version}");
+
         let begin = Instant::now();
         let (instances, elapsed) = std::thread::scope(|scope| {
             let starts = scope.spawn(|| (self.accept(self.count), begin.elapsed()));
@@ -123,6 +128,7 @@ impl Service {
             return Ok(());
         }
         self.updates_ms.push(elapsed.as_secs_f64() * 1e3);
+
         for _ in 0..self.count {
             std::thread::sleep(PAUSE);
             let elapsed_ms = time_ms(|| {

@@ -38,6 +38,7 @@ fn measure(rounds: usize) -> Result<Measurement> {
     let cluster = Cluster::start(Options::default())?;
     let registry = Registry::start()?;
     let image = registry.push_busybox("busybox", "", &[])?;
+
     let mut deployer = Deployer::start(&cluster)?;
     deployer.deploy([json!({
         "id": "/web", "args": SERVER, "cpus": 1, "mem": 32,
@@ -45,6 +46,7 @@ fn measure(rounds: usize) -> Result<Measurement> {
         "container": {"type": "DOCKER", "docker": {"image": image}, "portMappings": [{"containerPort": 80}]},
         "mezzo": {"routes": [{"host": HOST}], "autoscale": {"min": 0, "max": 1, "idleAfter": 1}},
     })])?;
+
     let podman = Podman::new()?;
     run_command(podman.command().args(["pull", "--quiet", "--tls-verify=false", &image]))?;
     // Mezzo's first start is not measured either.
@@ -58,6 +60,7 @@ fn measure(rounds: usize) -> Result<Measurement> {
         podman_ms.push(start_with_podman(&podman, &image)?);
         mezzo_ms.push(time_ms(|| get(deployer.router_address()))?);
     }
+
     let note = "one request to a sleeping BusyBox server in a cached image, with a mapped port; \
                 baseline: from `podman run -p` with runc to the first answer";
     Ok(compare("apps/wake", &[mezzo_ms, podman_ms], 0.25, &conditions, note))
@@ -68,6 +71,7 @@ fn start_with_podman(podman: &Podman, image: &str) -> Result<f64> {
     let mut command = podman.run_command_on("bridge");
     command.args(["--memory=32m", &format!("-p={PODMAN_ADDRESS}:80"), image]).args(SERVER);
     let mut child = command.stdin(Stdio::null()).spawn()?;
+
     let address = PODMAN_ADDRESS.parse()?;
     let time = time_ms(|| {
         while probe(&address).is_err() {
@@ -76,6 +80,7 @@ fn start_with_podman(podman: &Podman, image: &str) -> Result<f64> {
         }
         Ok(())
     });
+
     run_command(podman.command().args(["rm", "--all", "--force", "--time=0"]))?;
     child.wait()?;
     time

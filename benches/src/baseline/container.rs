@@ -51,6 +51,7 @@ impl MinimalContainer {
             HIERARCHIES.map(|name| base.join(name)).into_iter().filter(|dir| dir.is_dir()).collect()
         };
         ensure!(!parents.is_empty(), "there are no control groups in {MOUNT_POINT}");
+
         for parent in &mut parents {
             parent.push(format!("mezzo-baseline-{}", std::process::id()));
             fs::create_dir(&parent)
@@ -59,6 +60,7 @@ impl MinimalContainer {
             let control = parent.join("cgroup.subtree_control");
             let _ = fs::write(control, "+cpu +memory +pids");
         }
+
         Ok(MinimalContainer {
             root: root.context("cannot create a temporary directory")?,
             parents,
@@ -83,6 +85,7 @@ impl MinimalContainer {
                 let _ = write_existing(&group.join(file), value);
             }
         }
+
         let root = self.root.path();
         let child = || match enter_container(root, &start_reader) {
             Ok(never) => match never {},
@@ -97,6 +100,7 @@ impl MinimalContainer {
             | CloneFlags::CLONE_NEWUTS;
         let pid = fork(Parent::Caller, namespaces, KeptFds::all(), child)
             .context("cannot fork the container process")?;
+
         for group in &groups {
             write_existing(&group.join("cgroup.procs"), &pid.to_string()).with_context(|| {
                 format!("cannot move the child into the cgroup {}", group.display())
@@ -104,6 +108,7 @@ impl MinimalContainer {
         }
         write(&start_writer, b"x").context("cannot signal the child to continue")?;
         drop(error_writer);
+
         // Read the error pipe until the child's end closes: on exec, or when the child exits after
         // reporting an error.
         let mut message = String::new();
@@ -111,11 +116,13 @@ impl MinimalContainer {
             .read_to_string(&mut message)
             .context("cannot read from the child's error pipe")?;
         let exec = begin.elapsed();
+
         let status = waitpid(Pid::from_raw(pid), None).context("cannot wait for the child")?;
         for group in &groups {
             fs::remove_dir(group).with_context(|| format!("cannot remove {}", group.display()))?;
         }
         let lifetime = begin.elapsed();
+
         match status {
             WaitStatus::Exited(_, 0) => Ok(Round { exec, lifetime }),
             status => bail!("the hand-written container failed: {message} ({status:?})"),
@@ -138,8 +145,10 @@ fn enter_container(
 ) -> Result<std::convert::Infallible, String> {
     let step_error = |step: &'static str| move |errno: nix::Error| format!("{step}: {errno}");
     let none = None::<&str>;
+
     read(start_reader.as_fd(), &mut [0]).map_err(step_error("wait"))?;
     unshare(CloneFlags::CLONE_NEWCGROUP).map_err(step_error("cgroup namespace"))?;
+
     let private = MsFlags::MS_REC | MsFlags::MS_PRIVATE;
     mount(none, "/", none, private, none).map_err(step_error("private mounts"))?;
     mount(Some("/"), root, none, MsFlags::MS_BIND, none).map_err(step_error("bind"))?;
@@ -147,9 +156,11 @@ fn enter_container(
     pivot_root(".", ".").map_err(step_error("pivot_root"))?;
     umount2(".", MntFlags::MNT_DETACH).map_err(step_error("umount"))?;
     chdir("/").map_err(step_error("chdir"))?;
+
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
     mount(Some("proc"), "/proc", Some("proc"), flags, none).map_err(step_error("proc"))?;
     sethostname("baseline").map_err(step_error("hostname"))?;
+
     let program = std::ffi::CString::new(PROGRAM).map_err(|error| error.to_string())?;
     execve(&program, &[&program], &[] as &[&std::ffi::CStr]).map_err(step_error("exec"))
 }

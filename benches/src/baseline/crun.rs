@@ -41,6 +41,7 @@ impl Crun {
     pub fn start() -> Result<Crun> {
         let bundle = tempfile::Builder::new().prefix("mezzo-crun-").tempdir();
         let bundle = bundle.context("cannot create a directory for crun")?;
+
         let root = bundle.path().join("rootfs");
         for directory in ["usr", "proc", "dev", "tmp"] {
             fs::create_dir_all(root.join(directory)).context("cannot create crun's root")?;
@@ -50,6 +51,7 @@ impl Crun {
         }
         fs::write(bundle.path().join("config.json"), config().to_string())
             .context("cannot write crun's configuration")?;
+
         let mut command = Command::new("unshare");
         command.args(["--mount", "sh", "-c", SCRIPT, "sh"]).arg(bundle.path());
         command.stdin(Stdio::piped()).stdout(Stdio::piped());

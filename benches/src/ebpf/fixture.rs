@@ -25,9 +25,11 @@ impl Fixture {
         let tree = tree
             .and_then(|line| line.split(' ').nth(4))
             .context("no cgroup v2 hierarchy is mounted")?;
+
         let root = Path::new(tree).join(format!("mezzo-bench-ebpf-{}", std::process::id()));
         let task = root.join("task");
         fs::create_dir_all(&task).with_context(|| format!("cannot create {task:?}"))?;
+
         let fixture = Fixture {
             root,
             task,

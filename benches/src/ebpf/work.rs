@@ -34,6 +34,7 @@ impl WorkloadProcess {
             .arg(cgroup)
             .arg(executable);
         shell.args(["ebpf-work", name]).stdin(Stdio::piped()).stdout(Stdio::piped());
+
         let mut child = shell.spawn().with_context(|| format!("cannot start `{name}`"))?;
         let replies = child.stdout.take().context("the workload has no stdout")?;
         let commands = child.stdin.take();
@@ -71,12 +72,14 @@ pub fn serve(name: &str) -> Result<()> {
     let mut processors = CpuSet::new();
     processors.set(0).context("cannot add CPU 0 to the affinity mask")?;
     sched_setaffinity(Pid::from_raw(0), &processors).context("cannot set the CPU affinity")?;
+
     let mut event: Box<dyn FnMut() -> Result<()>> = match name {
         "datagrams" => datagrams()?,
         "switches" => switches()?,
         "requests" => requests()?,
         _ => bail!("unknown workload `{name}`"),
     };
+
     for line in std::io::stdin().lock().lines() {
         let count: u32 = line?.trim().parse().context("invalid event count")?;
         let before = process_cpu_ns()?;
@@ -136,6 +139,7 @@ fn requests() -> Result<Box<dyn FnMut() -> Result<()>>> {
     for end in [&client, &server] {
         end.set_nodelay(true)?;
     }
+
     std::thread::spawn(move || serve_requests(server));
     let mut response = [0; RESPONSE_BYTES];
     Ok(Box::new(move || {
@@ -152,6 +156,7 @@ fn serve_requests(mut server: TcpStream) -> Result<()> {
     let mut state = 1u64;
     for number in 1.. {
         server.read_exact(&mut request)?;
+
         let mut numbers = Vec::from_iter((0..NUMBERS).map(|_| {
             // Generate pseudo-random numbers to sort, with Knuth's linear congruential generator.
             // Their quality does not matter.
@@ -165,12 +170,14 @@ fn serve_requests(mut server: TcpStream) -> Result<()> {
         for (byte, number) in reply.iter_mut().zip(&numbers) {
             *byte = number.to_le_bytes()[0];
         }
+
         if number % WRITE_EACH == 0 {
             file.write_all(&reply)?;
         }
         if number % SPAWN_EACH == 0 {
             Command::new("true").status().context("cannot start `true`")?;
         }
+
         server.write_all(&reply)?;
     }
     Ok(())

@@ -23,6 +23,7 @@ impl Probe {
         let framework = Framework::new("probe", "nobody").roles([ROLE]).failover_timeout(TIMEOUT);
         let connected = Scheduler::connect(masters, framework).await;
         let (calls, mut events) = connected.context("cannot subscribe the probe framework")?;
+
         let (first_offer_sender, first_offer) = watch::channel(None);
         tokio::spawn(async move {
             // Keep `calls` alive: the subscription ends when either `calls` or `events` is dropped.

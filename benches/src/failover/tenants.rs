@@ -46,6 +46,7 @@ impl Tenants {
                 running_sender.clone(),
             ));
         }
+
         let all_running =
             tokio::time::timeout(TIMEOUT, running.wait_for(|running| *running >= wanted));
         let ended = async { self.running_frameworks.join_next().await };
@@ -84,6 +85,7 @@ async fn run_framework(
             }
             _ => {}
         }
+
         while starting.len() < STARTING_MAX
             && let Some(offer) = offers.pop_front()
         {
@@ -94,6 +96,7 @@ async fn run_framework(
             };
             let task_infos = (launched..launched + tasks).map_while(|n| capacity.fit(&task(n)));
             let task_infos = Vec::from_iter(task_infos);
+
             starting
                 .extend((launched..launched + task_infos.len()).map(|n| format!("{number}.{n}")));
             launched += task_infos.len();

@@ -40,6 +40,7 @@ pub fn launches(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()
     let measure = |agent_flags| {
         with_master(agent_flags, |fixture| Runtime::new()?.block_on(launch_tasks(fixture, sizes)))
     };
+
     let mut with = Vec::new();
     let mut without = Vec::new();
     let mut suspicions = 0.0;
@@ -50,6 +51,7 @@ pub fn launches(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()
         with.push(sample.launches_per_second);
         without.push(measure(&[NO_HEARTBEATS])?.launches_per_second);
     }
+
     report(Measurement {
         name: "heartbeats/launches",
         value: median(&with),
@@ -80,9 +82,11 @@ pub fn cpu(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let agents = if sizes.quick { CONNECTED_AGENTS / 20 } else { CONNECTED_AGENTS };
     let time = Duration::from_secs(sizes.seconds.into());
     let conditions = Conditions::now()?;
+
     // The simulator inherits the limit, and needs a descriptor for each agent.
     let (_, hard_limit) = getrlimit(Resource::RLIMIT_NOFILE)?;
     setrlimit(Resource::RLIMIT_NOFILE, hard_limit, hard_limit)?;
+
     let idle_cores = |agent_flags| {
         with_master(agent_flags, |fixture| {
             fixture.start_agents(agents, RESOURCES)?;
@@ -93,6 +97,7 @@ pub fn cpu(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     };
     let with = idle_cores(&[OWN_CONNECTIONS])?;
     let without = idle_cores(&[OWN_CONNECTIONS, NO_HEARTBEATS])?;
+
     report(Measurement {
         name: "heartbeats/cpu",
         value: with - without,
@@ -128,6 +133,7 @@ async fn launch_tasks(fixture: &mut Fixture, sizes: &Sizes) -> Result<Sample> {
         elapsed += run_batch(&mut load, BATCH).await?;
         tasks += BATCH;
     }
+
     let sample = Sample {
         launches_per_second: tasks as f64 / elapsed.as_secs_f64(),
         suspicions: fixture.master_metric("master/slave_suspicions")?,

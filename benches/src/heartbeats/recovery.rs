@@ -38,6 +38,7 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
             lose_agent(&network, &mut cluster, agents, phase).with_context(|| cluster.logs())
         })
     })?;
+
     let loss = format!("time from the loss of a real agent among {agents} simulated agents");
     let note = format!("{loss} until its two instances are shown as unknown");
     report(series.row("heartbeats/recovery-suspect", |times| times.suspect, 12.5, &note));
@@ -63,6 +64,7 @@ fn lose_agent(
     let reply = marathon.request("POST", "/v2/apps", &app())?;
     ensure!(reply.status < 300, "the app was refused: {reply:?}");
     wait_for_instances(&marathon, "ready", 2)?;
+
     // The second real agent starts only now, so that both instances are on the agent that is lost.
     cluster.start_agent_alone()?;
     retry("the registration of all agents", || {

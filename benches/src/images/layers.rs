@@ -19,10 +19,12 @@ pub(super) fn push(registry: &Registry, megabytes: u64, layers: u64) -> Result<S
     let list = work.path().join("list");
     let archive = work.path().join("layer.tar");
     run(Command::new("umoci").args(["new", "--image", &image]))?;
+
     let mut files = Vec::new();
     for directory in ["/usr/bin", "/usr/include", "/usr/lib", "/usr/share"] {
         collect_files(Path::new(directory), &mut files);
     }
+
     let mut files = files.into_iter();
     for _ in 0..layers {
         let mut names = Vec::new();
@@ -34,6 +36,7 @@ pub(super) fn push(registry: &Registry, megabytes: u64, layers: u64) -> Result<S
             bytes += size;
         }
         fs::write(&list, names)?;
+
         let mut tar = Command::new("tar");
         run(tar
             .args(["--create", "--directory=/", "--null", "--file"])
@@ -42,6 +45,7 @@ pub(super) fn push(registry: &Registry, megabytes: u64, layers: u64) -> Result<S
             .arg(&list))?;
         run(Command::new("umoci").args(["raw", "add-layer", "--image", &image]).arg(&archive))?;
     }
+
     registry.push("large")
 }
 

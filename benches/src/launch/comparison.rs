@@ -26,6 +26,7 @@ pub fn run(other: &Path, sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> 
     let clusters = [start(&binary("mezzo")?)?, start(other)?];
     let [this_build, other_build] =
         super::runtime()?.block_on(measure_alternately(&clusters, sizes))?;
+
     for (this_rounds, other_rounds) in this_build.into_iter().zip(other_build) {
         let values = |rounds: &[Measurement]| Vec::from_iter(rounds.iter().map(|row| row.value));
         let this_values = values(&this_rounds);
@@ -58,6 +59,7 @@ async fn measure_alternately(
         Driver::connect(clusters[0].address()).await?,
         Driver::connect(clusters[1].address()).await?,
     ];
+
     let mut results = [Vec::new(), Vec::new()];
     for round in 0..sizes.batches {
         // Each build goes first in every other round, because the kernel is still cleaning up after

@@ -18,6 +18,7 @@ pub(super) async fn measure(
     let [master, agent, launcher] = super::many_tasks::daemons(cluster)?;
     driver.run_batch(&["true"], 1).await?;
     let zygote = super::many_tasks::zygote(cluster)?;
+
     let row = |name, total: f64, unit, note: &str| Measurement {
         name,
         value: total / tasks as f64,
@@ -41,6 +42,7 @@ pub(super) async fn measure(
     let switches = || -> Result<u64> {
         [master, agent, launcher, zygote].into_iter().map(counters::context_switches).sum()
     };
+
     let times_before = times()?;
     let switches_before = switches()?;
     let bytes_before = counters::loopback_bytes()?;

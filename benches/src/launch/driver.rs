@@ -93,6 +93,7 @@ impl Driver {
         } else {
             self.launch(offer, tasks)?;
         }
+
         let mut running = 0;
         while running < tasks.len() {
             let Some(status) = self.next().await? else { continue };
@@ -206,6 +207,7 @@ impl Driver {
             result
                 .context("the async task that sends an ACCEPT call panicked or was cancelled")??;
         }
+
         let event = tokio::time::timeout(TIMEOUT, self.events.next()).await;
         match event
             .context("timed out waiting for an event from the master")?

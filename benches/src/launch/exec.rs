@@ -24,11 +24,13 @@ pub(super) async fn measure(
     for _ in 0..sizes.rounds {
         let round = container.rounds(1)?;
         baseline_ms.extend(round.iter().map(|round| round.exec.as_secs_f64() * 1e3));
+
         let task = driver.task(&["true"]);
         driver.start(&task).await?;
         driver.wait_for_update(task.id(), is_terminal).await?;
         agent_ms.push(latest_launch_ms(cluster)?);
     }
+
     let baseline = Baseline::paired(&agent_ms, &baseline_ms);
     Ok(vec![Measurement {
         name: "launch/request-to-exec",

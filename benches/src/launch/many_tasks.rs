@@ -58,11 +58,13 @@ fn memory(
     let conditions = Conditions::now()?;
     let launcher_growth =
         (counters::memory_kib(launcher)? - launcher_before) / running_tasks.len() as f64;
+
     let mut total_init_kib = 0.0;
     for status in running_tasks {
         total_init_kib += counters::memory_kib(init_pid(status)?)?;
     }
     let mean_init_kib = total_init_kib / running_tasks.len() as f64;
+
     Ok(Measurement {
         name: "launch/memory-per-task",
         value: launcher_growth + mean_init_kib,
@@ -91,9 +93,11 @@ async fn exit_latency(
     let mut baseline_ms = Vec::new();
     for _ in 0..sizes.rounds {
         baseline_ms.push(time_plain_kill()?.as_secs_f64() * 1e3);
+
         let task = driver.task(&FOREVER);
         let (status, _) = driver.start(&task).await?;
         let command = command_pid(cluster, &status)?;
+
         let begin = Instant::now();
         kill(Pid::from_raw(command), Signal::SIGKILL).context("cannot kill a task's command")?;
         driver.wait_for_update(task.id(), is_terminal).await?;
@@ -101,6 +105,7 @@ async fn exit_latency(
         times.add(time);
         mezzo_ms.push(time.as_secs_f64() * 1e3);
     }
+
     let row = |name, quantile, goal, note: String| Measurement {
         name,
         value: times.quantile_ms(quantile),
@@ -154,6 +159,7 @@ async fn idle(cluster: &Cluster, sizes: &Sizes) -> Result<Measurement> {
             counters::cpu_nanoseconds(launcher)?,
         ])
     };
+
     // Wait for the last task's cleanup to finish and for idle threads to exit.
     tokio::time::sleep(Duration::from_secs(2)).await;
     let begin = Instant::now();
@@ -161,6 +167,7 @@ async fn idle(cluster: &Cluster, sizes: &Sizes) -> Result<Measurement> {
     tokio::time::sleep(Duration::from_secs(sizes.seconds.into())).await;
     let after = cpu_times()?;
     let elapsed_ns = begin.elapsed().as_nanos() as f64;
+
     let percent = [0, 1, 2]
         .map(|index| after[index].saturating_sub(before[index]) as f64 / elapsed_ns * 100.0);
     Ok(Measurement {
@@ -186,6 +193,7 @@ fn recovery(cluster: &mut Cluster, sizes: &Sizes) -> Result<Measurement> {
         cluster.kill_agent()?;
         cluster.start_agent()?;
         total_ms.push(cluster.agent_startup_time().as_secs_f64() * 1e3);
+
         let text = http_get(cluster.agent_address(), "/metrics/snapshot")?;
         let snapshot: serde_json::Value =
             serde_json::from_str(&text).context("the agent's metrics are not valid JSON")?;
@@ -200,6 +208,7 @@ fn recovery(cluster: &mut Cluster, sizes: &Sizes) -> Result<Measurement> {
             .context("the agent's metrics have no recovery time")?;
         reported_ms.push(seconds * 1e3);
     }
+
     Ok(Measurement {
         name: "launch/recovery",
         value: median(&total_ms),

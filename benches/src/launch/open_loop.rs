@@ -50,6 +50,7 @@ pub(super) async fn syncs(
     let conditions = Conditions::now()?;
     let [master, agent, launcher] = super::many_tasks::daemons(cluster)?;
     let tracefs = Tracefs::mount()?;
+
     let count = (SYNCED_STARTS_PER_SECOND * sizes.seconds) as usize;
     let mut syncs_per_task = Vec::new();
     for tasks_per_tick in [1, TASKS_PER_ACCEPT] {
@@ -60,6 +61,7 @@ pub(super) async fn syncs(
             [agent_counter.events()?, master_counter.events()?].map(|n| n as f64 / count as f64),
         );
     }
+
     let row = |name, value, goal, note: String| Measurement {
         name,
         value,
@@ -112,6 +114,7 @@ impl Driver {
         let mut ticks =
             interval(Duration::from_secs(1) * u32::try_from(tasks_per_tick)? / per_second);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Burst);
+
         let mut waiting = VecDeque::new();
         let mut created_at = HashMap::new();
         let mut running = Times::default();

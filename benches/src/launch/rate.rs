@@ -17,17 +17,21 @@ pub(super) async fn measure(driver: &mut Driver, sizes: &Sizes) -> Result<Vec<Me
     let mut spawn = BaselineProcess::start("spawn")?;
     let mut container = BaselineProcess::start("container")?;
     let mut crun = Crun::start()?;
+
     for _ in 0..sizes.batches {
         let rounds = spawn.rounds(sizes.batch)?;
         let seconds: f64 = rounds.iter().map(|round| round.lifetime.as_secs_f64()).sum();
         spawn_rates.push(sizes.batch as f64 / seconds);
+
         let elapsed = driver.run_batch(&["true"], sizes.batch).await?;
         mezzo_rates.push(sizes.batch as f64 / elapsed.as_secs_f64());
         crun_rates.push(sizes.crun as f64 / crun.run(sizes.crun)?.as_secs_f64());
+
         let rounds = container.rounds(sizes.batch)?;
         let seconds: f64 = rounds.iter().map(|round| round.lifetime.as_secs_f64()).sum();
         container_rates.push(sizes.batch as f64 / seconds);
     }
+
     let value = median(&mezzo_rates);
     let row = |name, goal, baseline_rates: &[f64], note: String| Measurement {
         name,

@@ -18,6 +18,7 @@ pub(super) fn measure(sizes: &Sizes) -> Result<Vec<Measurement>> {
         let mut cluster = Cluster::start(Options::default())?;
         first[0].add(cluster.master_startup_time());
         first[1].add(cluster.agent_startup_time());
+
         cluster.end_agent(Signal::SIGTERM)?;
         cluster.kill_master()?;
         cluster.start_master()?;
@@ -25,6 +26,7 @@ pub(super) fn measure(sizes: &Sizes) -> Result<Vec<Measurement>> {
         restart[0].add(cluster.master_startup_time());
         restart[1].add(cluster.agent_startup_time());
     }
+
     let names = [
         ("launch/start-master", "is leader and serves requests"),
         ("launch/start-agent", "has a launcher and serves requests"),

@@ -31,6 +31,7 @@ impl BaselineLog {
         if !compiled.context("cannot start the C compiler")?.success() {
             bail!("the baseline cannot be compiled");
         }
+
         let mut command = Command::new(&program);
         command.arg(dir).arg(bytes.to_string()).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = command.spawn().context("cannot start the baseline")?;

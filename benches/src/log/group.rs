@@ -27,6 +27,7 @@ impl Group {
     pub fn start(dir: &Path, size: usize) -> Result<Group> {
         let executable =
             std::env::current_exe().context("cannot find the path of this executable")?;
+
         let listeners = (0..size).map(|_| TcpListener::bind("127.0.0.1:0"));
         let listeners = listeners
             .collect::<Result<Vec<_>, _>>()
@@ -35,6 +36,7 @@ impl Group {
         let addresses = addresses.collect::<Result<Vec<_>>>()?;
         // Release the ports for the nodes to bind.
         drop(listeners);
+
         let (sender, output_lines) = mpsc::channel();
         let mut nodes = Vec::new();
         for index in 0..size {
@@ -48,6 +50,7 @@ impl Group {
             let mut child = command.spawn().context("cannot start a log node")?;
             let output = child.stdout.take().context("the stdout of a log node is not piped")?;
             let commands = child.stdin.take();
+
             let sender = sender.clone();
             std::thread::spawn(move || {
                 for line in BufReader::new(output).lines().map_while(Result::ok) {
@@ -58,6 +61,7 @@ impl Group {
             });
             nodes.push((child, commands));
         }
+
         let mut group = Group { nodes, output_lines, leader: 0 };
         let (leader, line) =
             group.output_lines.recv_timeout(TIMEOUT).context("no leader was elected")?;

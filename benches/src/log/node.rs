@@ -63,9 +63,11 @@ pub fn serve(arguments: &[String]) -> Result<()> {
     let addresses = addresses.iter().map(|address| address.parse());
     let addresses =
         addresses.collect::<Result<Vec<SocketAddr>, _>>().context("invalid node address")?;
+
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     let runtime = runtime.worker_threads(2).enable_all().build();
     let runtime = runtime.context("cannot start the async runtime")?;
+
     let layout = Layout::new("bench", 1, FAMILIES.into_iter().chain([STATE]));
     let store = Store::open(Path::new(dir), &layout)?;
     let state = StateFamilies { families: vec![STATE], applied: (STATE, b"applied") };
@@ -82,6 +84,7 @@ pub fn serve(arguments: &[String]) -> Result<()> {
         }
         Box::new(peers)
     })?;
+
     let own_address = addresses[id as usize - 1];
     let server = Server::builder().add_service(service(log.inbox()));
     let listener = runtime
@@ -89,10 +92,12 @@ pub fn serve(arguments: &[String]) -> Result<()> {
         .context("cannot listen on this node's address")?;
     let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
     runtime.spawn(server.serve_with_incoming(incoming));
+
     let current_run = CurrentRun::default();
     let commands = (log.clone(), Arc::clone(&current_run));
     // This thread runs until the process exits.
     std::thread::spawn(move || read_commands(&commands.0, &commands.1));
+
     let consumer_runtime = tokio::runtime::Builder::new_current_thread().build()?;
     consumer_runtime.block_on(consume(&store, &log, events, &current_run))
 }
@@ -113,6 +118,7 @@ fn start_run(line: &str, log: &Log, current_run: &CurrentRun) -> Result<()> {
     let mut words = line.split(' ');
     let kind = words.next().context("the benchmark node read an empty command from stdin")?;
     let numbers: Vec<usize> = words.map(str::parse).collect::<Result<_, _>>()?;
+
     let (mut entries, window, ms): (Entries, _, _) = match (kind, numbers.as_slice()) {
         ("one", &[remaining, bytes]) => {
             let payload = vec![7; bytes];
@@ -134,6 +140,7 @@ fn start_run(line: &str, log: &Log, current_run: &CurrentRun) -> Result<()> {
         }
         _ => bail!("unknown command; expected `one`, `many` or `place`, followed by numbers"),
     };
+
     // Hold the lock while proposing, so that no commit is handled until all `window` entries have
     // been proposed.
     let mut current_run = current_run.lock();
@@ -177,6 +184,7 @@ async fn consume(
                 _ => {}
             }
         }
+
         if let Some(index) = applied {
             store.write_derived(Batch::new().put(STATE, "applied", index.to_be_bytes()))?;
             log.applied(index);
@@ -198,6 +206,7 @@ fn on_commit(log: &Log, current_run: &CurrentRun) -> Result<()> {
                 propose(log, payload.clone());
                 return Ok(());
             }
+
             let latencies: Vec<String> =
                 latencies.iter().map(|took| took.as_nanos().to_string()).collect();
             print_line(&latencies.join(" "));
@@ -208,6 +217,7 @@ fn on_commit(log: &Log, current_run: &CurrentRun) -> Result<()> {
                 propose(log, entries()?);
                 return Ok(());
             }
+
             *in_flight -= 1;
             if *in_flight > 0 {
                 return Ok(());
@@ -216,6 +226,7 @@ fn on_commit(log: &Log, current_run: &CurrentRun) -> Result<()> {
         }
         None => return Ok(()),
     }
+
     *current_run = None;
     Ok(())
 }

@@ -61,6 +61,7 @@ impl Placements {
             pending_commands: CommandBatch::default(),
             accepted: 0,
         };
+
         let framework_info = v1::FrameworkInfo {
             user: "nobody".to_owned(),
             name: "bench".to_owned(),
@@ -76,6 +77,7 @@ impl Placements {
             call: Box::new(call),
             principal: None,
         })?;
+
         for number in 0..AGENTS {
             let agent_info = v1::AgentInfo {
                 hostname: format!("agent-{number}"),
@@ -96,6 +98,7 @@ impl Placements {
                 message,
             })?;
         }
+
         Ok(placements)
     }
 
@@ -122,6 +125,7 @@ impl Placements {
             accept: Some(accept),
             ..Call::default()
         };
+
         self.accepted += 1;
         self.handle_input(Input::Call {
             request: RequestId(self.accepted),
@@ -158,6 +162,7 @@ impl Placements {
             if let Some(offer) = self.offers.pop_front() {
                 return Ok(offer);
             }
+
             let due = due.context("the master's core has no offer and no pending timeout")?;
             std::thread::sleep(Duration::from_nanos(due.saturating_sub(now.mono_ns)));
         }

@@ -46,6 +46,7 @@ fn measure(sizes: &Sizes) -> Result<[Measurement; 3]> {
     let podman = Podman::new()?;
     let image = registry.push_busybox("busybox", "", &[])?;
     run_command(podman.command().args(["pull", "--quiet", "--tls-verify=false", &image]))?;
+
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let result = runtime.context("cannot start the async runtime")?.block_on(async {
         let mut bench = Bench { driver: Driver::connect(cluster.address()).await?, podman, image };
@@ -77,6 +78,7 @@ impl Bench {
             bridge.push(self.mezzo_rate(sizes.batch, publish).await?);
             podman.push(self.podman_rate()?);
         }
+
         let compare = |name, reference: &[f64], factor: f64, description: &str| Measurement {
             name,
             value: median(&bridge),
@@ -121,6 +123,7 @@ impl Bench {
         let task = self.task(&SERVER).cpus(2.0).publish(Port::tcp(80).on_host(MEZZO_PORT));
         self.driver.start(&task).await?;
         run_command(&mut self.container(&["--detach", &format!("-p={PODMAN_PORT}:80")], &SERVER))?;
+
         let conditions = Conditions::now()?;
         let mut mezzo = Vec::new();
         let mut podman = Vec::new();
@@ -128,6 +131,7 @@ impl Bench {
             mezzo.push(download_gbit_per_second(MEZZO_PORT)?);
             podman.push(download_gbit_per_second(PODMAN_PORT)?);
         }
+
         Ok(Measurement {
             name: "network/throughput-podman",
             value: median(&mezzo),

@@ -47,10 +47,12 @@ fn measure(near: &Machine, far: &Machine, sizes: &Sizes) -> Result<Vec<Measureme
             near.run(&["run", "--agent", &agent, "--network", network, "--", "true"])?;
         }
     }
+
     administrator::run_on(near, async |mut driver, master| {
         let mut rows = vec![rate(&mut driver, sizes).await?];
         let tasks = Tasks::start(&mut driver, near, far).await?;
         rows.push(tasks.throughput(sizes)?);
+
         for (name, numbers) in CONNECT_ROWS {
             let count = numbers.end;
             tasks.publish(&driver, &master, numbers).await?;

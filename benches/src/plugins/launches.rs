@@ -50,12 +50,14 @@ pub(super) async fn measure(
             changed = hanging.changed() => changed?,
         }
     }
+
     let mut latencies = Samples::default();
     for _ in 0..rounds {
         latencies.with.push(latency_ms(&mut with).await?);
         latencies.without.push(latency_ms(&mut without).await?);
     }
     ensure!(cluster.master_metric("master/tasks_failed")? == 0.0, "the hanging calls timed out");
+
     let subject =
         format!("ms from ACCEPT to TASK_RUNNING while {HANGING} launches hang in Isolate");
     report(latencies.ratio(

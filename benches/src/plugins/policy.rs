@@ -37,6 +37,7 @@ pub(super) fn measure(rounds: usize, report: &mut dyn FnMut(Measurement)) -> Res
             samples.with.push(microseconds_per_offer(&mut with, plugin)?);
             samples.without.push(microseconds_per_offer(&mut without, Plugin::Absent)?);
         }
+
         let subject = format!("µs per offer, with {AGENTS} agents and {ROLES} weighted roles");
         report(samples.ratio(name, Goal::AtMost(1.1), &subject, REFERENCE)?);
     }
@@ -87,6 +88,7 @@ fn microseconds_per_offer(fixture: &mut Fixture, plugin: Plugin) -> Result<f64> 
         }
         fixture.decline(&offers, None);
         time += begin.elapsed();
+
         ensure!(offers.len() == AGENTS, "only {} agents were offered", offers.len());
     }
     Ok(time.as_secs_f64() * 1e6 / (SECONDS_PER_ROUND * AGENTS) as f64)

@@ -117,6 +117,7 @@ fn lose_one(site: &Site, phase: Phase) -> Result<Times> {
     let replacement = replacement?;
     let suspect = suspect?;
     let dns = dns?;
+
     let capacity = outage.until_capacity(&visitors)?;
     visitors.check_no_failure()?;
     let routers = outage.last_slow_request(&visitors);

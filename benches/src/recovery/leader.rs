@@ -36,6 +36,7 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
             capacity: until_capacity(phase)?,
         })
     })?;
+
     let note = "time from the power loss of the leading master until `mezzo app scale` has started an instance";
     report(series.row("recovery/launch", |times| times.launch, 4.0, note));
     let note = "as recovery/launch, when that machine also ran the leading app scheduler";
@@ -78,10 +79,12 @@ fn lose_leader(site: &Site, scheduler: Scheduler, phase: Phase) -> Result<(Workl
         if are_together == (scheduler == Scheduler::WithLeader) {
             return Ok(leader);
         }
+
         // Another master takes over, and the machine restarts this master.
         kill(site.machine(leader).pid("master").context("the master has ended")?, Signal::SIGKILL)?;
         bail!("the leader was on {leader}")
     })?;
+
     let others = Vec::from_iter(site.masters.iter().copied().filter(|master| *master != leader));
     let workload = Workload::start(site, &others, phase)?;
     ensure!(site.laptop.leading_master()? == leader, "the leader has changed without a fault");

@@ -33,6 +33,7 @@ pub fn lose_client(prefix: &Path, phase: Phase) -> Result<Duration> {
         let servers = start_servers(&network, prefix)?;
         let clients = start_clients(&network, prefix)?;
         let probe = Probe::bind(Network::address(LAPTOP))?;
+
         request(SERVERS.start, "POST", "/v1/jobs", &job(&instance_script(&probe)?).to_string())?;
         probe.wait_for(REPLICAS).with_context(|| clients[0].logs())?;
         servers[0].until_ready(|| {

@@ -52,6 +52,7 @@ impl Endpoint {
             stream_id.unwrap_or_default(),
             body.len(),
         );
+
         let stream = TcpStream::connect(address);
         let mut stream = stream.with_context(|| format!("cannot connect to {address}"))?;
         stream.set_read_timeout(Some(TIMEOUT)).context("cannot set a timeout")?;
@@ -65,6 +66,7 @@ fn read_head(response: &mut impl BufRead) -> Result<Option<String>> {
     let mut lines = response.by_ref().lines();
     let mut next_line =
         || lines.next().context("the response is incomplete")?.context("cannot read the response");
+
     let status = next_line()?;
     let mut stream_id = None;
     while let Some((name, value)) = next_line()?.split_once(':') {
@@ -72,6 +74,7 @@ fn read_head(response: &mut impl BufRead) -> Result<Option<String>> {
             stream_id = Some(value.trim().to_owned());
         }
     }
+
     if !status.starts_with("HTTP/1.1 2") {
         let reason = std::io::read_to_string(response).unwrap_or_default();
         bail!("the request was refused: {status}: {reason}");

@@ -111,6 +111,7 @@ mod tests {
             nomad: rounds([4.0, 36.0, 8.0]),
         };
         let conditions = Conditions { class: "normal".to_owned(), load: 0.0 };
+
         let rows = compare(&samples, &Workload::FULL, &conditions);
         for (name, setup, expected) in [
             ("rivals/latency-mesos", mesos::SETUP, (2.0, 4.0, 0.5)),

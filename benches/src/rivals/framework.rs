@@ -35,6 +35,7 @@ impl Framework {
             "subscribe": {"framework_info": {"name": "bench", "user": "root", "checkpoint": true}},
         }))?;
         let id = events.wait_for("SUBSCRIBED")?["subscribed"]["framework_id"].take();
+
         let (sender, offers) = sync_channel(MAX_QUEUED_OFFERS);
         let framework = Framework { master: master.clone(), id: id.clone(), offers, launched: 0 };
         std::thread::spawn(move || {
@@ -51,6 +52,7 @@ impl Framework {
         while capacity(&offers) < count {
             offers.push(self.offers.recv_timeout(TIMEOUT).context("no offer arrived in time")??);
         }
+
         let numbers = self.launched..self.launched + count;
         self.launched = numbers.end;
         let tasks = numbers.map(|number| task(number, &offers[0]["agent_id"], script));
@@ -78,6 +80,7 @@ fn handle_events(
         for offer in elements(&event["offers"]["offers"]) {
             offers.send(Ok(offer.clone())).context("the framework has ended")?;
         }
+
         let status = &event["update"]["status"];
         if status["uuid"].is_string() {
             master.post(&json!({

@@ -46,6 +46,7 @@ impl Nomad {
         group["RestartPolicy"] = json!({"Attempts": 100, "Delay": 0, "Mode": "fail"});
         // Times are in nanoseconds. `Stagger` must not be zero.
         group["Update"] = json!({"MaxParallel": 1, "HealthCheck": "task_states", "MinHealthyTime": 0, "Stagger": 1});
+
         Endpoint::new(ADDRESS, "/v1/jobs").post(&json!({"Job": job}))?;
         self.daemon.until_ready(|| {
             // Ask rarely, so that the requests do not slow Nomad down.

@@ -24,14 +24,17 @@ pub fn requests_per_cpu_second(servers: &Servers, proxy: &Server, scheme: Scheme
         Scheme::Http => format!("http://{HOST}:{}", proxy.port),
         Scheme::Https => format!("https://{HOST}:{}", proxy.port + 1),
     };
+
     let processes = proxy.daemon.processes()?;
     let nanoseconds =
         || processes.iter().copied().map(counters::cpu_nanoseconds).sum::<Result<u64>>();
     let mut wrk = servers.command("bin/wrk");
     wrk.args(["--threads=1", "--connections=64", "--duration=1s", &url]);
+
     let before = nanoseconds()?;
     let output = wrk.output().context("cannot start wrk")?;
     let seconds = (nanoseconds()? - before) as f64 / 1e9;
+
     let requests = successful_requests(&String::from_utf8_lossy(&output.stdout));
     Ok(requests.with_context(|| format!("requests to {} failed: {output:?}", proxy.name))?
         / seconds)
@@ -70,6 +73,7 @@ pub fn request_once(server: &Server, scheme: Scheme) -> Result<Box<dyn Read>> {
 
 fn exchange(mut stream: impl Read + Write + 'static) -> Result<Box<dyn Read>> {
     stream.write_all(format!("GET / HTTP/1.1\r\nHost: {HOST}\r\n\r\n").as_bytes())?;
+
     let mut response = String::new();
     while !response.ends_with("\r\n\r\nok") {
         let mut buffer = [0; 1024];

@@ -68,6 +68,7 @@ impl Servers {
             },
             "tls": {"certificates": [{"certFile": "site.pem", "keyFile": "site.pem"}]},
         });
+
         let mut command = self.command("bin/traefik");
         command.args(["--global.checknewversion=false", "--providers.file.filename=routes.yaml"]);
         command.arg(format!("--entrypoints.plain.address=127.0.0.1:{port}"));

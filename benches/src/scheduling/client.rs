@@ -110,6 +110,7 @@ impl Client {
             while let Ok(outcome) = tokio::time::timeout_at(end, self.step()).await {
                 outcome?;
             }
+
             self.calls
                 .decline(
                     self.offers.drain(..).map(|offer| offer.id).collect(),
@@ -131,9 +132,11 @@ impl Client {
             let calls = self.calls.clone();
             self.launches.spawn(async move { calls.launch(&offer, tasks).await });
         }
+
         while let Some(response) = self.launches.try_join_next() {
             response??;
         }
+
         let next = async {
             match &mut self.gangs {
                 Some(gangs) => gangs.next(&mut self.events).await,

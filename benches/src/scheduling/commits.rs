@@ -36,6 +36,7 @@ pub fn latency(sizes: &Sizes, report: Report<'_>) -> Result<()> {
         hoarder.submit(4, 2.0, FOREVER);
         hoarder.until_started().await?;
         let hoarder = tokio::spawn(async move { hoarder.hoard().await });
+
         let mut committer = Client::connect(fixture.address(), Mode::Commits).await?;
         launch_ms(&mut committer).await?;
         let mut pairs = Vec::new();
@@ -49,6 +50,7 @@ pub fn latency(sizes: &Sizes, report: Report<'_>) -> Result<()> {
             pairs.push([by_commit, launch_ms(&mut classic).await?]);
             classic.teardown().await?;
         }
+
         if hoarder.is_finished() {
             hoarder.await??;
         }
@@ -74,6 +76,7 @@ pub fn cost(sizes: &Sizes, report: Report<'_>) -> Result<()> {
         filler.submit(agents, 16.0, FOREVER);
         filler.until_started().await?;
         filler.retire().await?;
+
         let master = fixture.master_pid()?;
         let tasks = agents * 10;
         let run = async |mode| {
@@ -84,6 +87,7 @@ pub fn cost(sizes: &Sizes, report: Report<'_>) -> Result<()> {
             let microseconds = (cpu_nanoseconds(master)? - before) as f64 / 1e3 / f64::from(tasks);
             anyhow::Ok((microseconds, counts.iter().map(|counts| counts.conflicts).sum::<u32>()))
         };
+
         let mut times = Vec::new();
         let mut conflicts = Vec::new();
         for _ in 0..sizes.batches.div_ceil(2) {
@@ -91,6 +95,7 @@ pub fn cost(sizes: &Sizes, report: Report<'_>) -> Result<()> {
             times.push([time, run(Mode::Offers).await?.0]);
             conflicts.push([count, count + tasks].map(f64::from));
         }
+
         report(ratio("scheduling/commit-cpu", AtMost(1.5), &times, "µs per task by ACCEPT")?);
         report(ratio("scheduling/commit-conflicts", AtMost(0.1), &conflicts, "commits")?);
         Ok(())
@@ -128,9 +133,11 @@ pub fn fairness(sizes: &Sizes, report: Report<'_>) -> Result<()> {
                 }
                 finished.push(client.counts.finished);
             }
+
             client.teardown().await?;
             anyhow::Ok(f64::from(finished[1] - finished[0]))
         };
+
         let pair = tokio::try_join!(run(Mode::Commits), run(Mode::Offers))?.into();
         report(ratio("scheduling/commit-share-min", AtLeast(0.9), &[pair], "tasks by offer")?);
         report(ratio("scheduling/commit-share-max", AtMost(1.1), &[pair], "tasks by offer")?);
@@ -150,12 +157,14 @@ pub fn gangs(sizes: &Sizes, report: Report<'_>) -> Result<()> {
             }
             client.teardown().await
         };
+
         let gangs = if sizes.quick { 2 } else { 10 };
         let begin = Instant::now();
         tokio::try_join!(run(gangs), run(gangs))?;
         let competing = begin.elapsed().as_secs_f64();
         run(2 * gangs).await?;
         let pair = [competing, begin.elapsed().as_secs_f64() - competing];
+
         report(ratio("scheduling/gangs", AtMost(1.25), &[pair], "s in series")?);
         Ok(())
     })

@@ -28,6 +28,7 @@ async fn measure(cluster: &mut Cluster, sizes: &Sizes, report: Report<'_>) -> Re
     let master = Master::connect(cluster.address()).await?;
     let task = driver.task(&["sh", "-c", LOOP]);
     driver.start(&task).await?;
+
     // The command line of the container's init contains the loop too.
     let is_loop = |pid: &i32| {
         std::fs::read_to_string(format!("/proc/{pid}/cmdline"))
@@ -36,6 +37,7 @@ async fn measure(cluster: &mut Cluster, sizes: &Sizes, report: Report<'_>) -> Re
     // All samples come from this process, so a restart fails the benchmark.
     let pid =
         cluster.wait("the loop", |cluster| cluster.other_processes().into_iter().find(is_loop))?;
+
     let resize = async |driver: &mut Driver, cpus| {
         let begin = Instant::now();
         master
@@ -44,6 +46,7 @@ async fn measure(cluster: &mut Cluster, sizes: &Sizes, report: Report<'_>) -> Re
         driver.wait_for_update(task.id(), |state| state == TaskState::TaskRunning).await?;
         let latency = begin.elapsed();
         driver.settle().await?;
+
         // A new quota starts with a full period's allowance.
         tokio::time::sleep(SAMPLE_TIME / 10).await;
         let begin = Instant::now();
@@ -54,11 +57,13 @@ async fn measure(cluster: &mut Cluster, sizes: &Sizes, report: Report<'_>) -> Re
             (cpu_nanoseconds(pid)? - before) as f64 / begin.elapsed().as_nanos() as f64,
         ))
     };
+
     let mut uses = Vec::new();
     let mut latencies = Vec::new();
     for _ in 0..sizes.batches {
         let (latency, large) = resize(&mut driver, 0.3).await?;
         uses.push([large, resize(&mut driver, 0.1).await?.1]);
+
         let other = driver.task(&["true"]);
         let begin = Instant::now();
         // A shrink leaves an offer without memory, which `start` would not skip.
@@ -66,6 +71,7 @@ async fn measure(cluster: &mut Cluster, sizes: &Sizes, report: Report<'_>) -> Re
         latencies.push([latency, begin.elapsed()].map(|time| time.as_secs_f64() * 1e3));
         driver.wait_for_update(other.id(), is_terminal).await?;
     }
+
     report(ratio("scheduling/resize-use-min", AtLeast(2.7), &uses, "CPUs")?);
     report(ratio("scheduling/resize-use-max", AtMost(3.3), &uses, "CPUs")?);
     report(ratio("scheduling/resize-latency", AtMost(1.0), &latencies, "ms for a launch")?);

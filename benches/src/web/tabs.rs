@@ -18,6 +18,7 @@ impl Tabs {
             for (method, params) in requests(number) {
                 tab.call(method, params)?;
             }
+
             let mut stream = tab.into_stream();
             Ok((
                 stream.try_clone()?,

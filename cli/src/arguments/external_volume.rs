@@ -30,6 +30,7 @@ impl<'a> ExternalVolumeFlag<'a> {
         if matches!(driver, "" | "local") {
             return Err(ExternalVolumeError::NoPlugin);
         }
+
         let mut flag = ExternalVolumeFlag { name, target, driver, ..Self::default() };
         for item in list.split(',') {
             match Vec::from_iter(item.splitn(3, '='))[..] {

@@ -47,6 +47,7 @@ pub(crate) fn read_file_flag(text: &str) -> Result<ConfigFile, FileFlagError> {
     if path.ends_with('/') || Path::new(local).is_dir() {
         return Err(FileFlagError::Directory);
     }
+
     let mut file = ConfigFile { path: path.to_owned(), ..ConfigFile::default() };
     for option in options.split_terminator(',') {
         match option.split_once('=') {
@@ -59,6 +60,7 @@ pub(crate) fn read_file_flag(text: &str) -> Result<ConfigFile, FileFlagError> {
             _ => return Err(FileFlagError::UnknownOption(option.to_owned())),
         }
     }
+
     file.content = read_text(local)?;
     if file.template {
         check_template(&file.content)?;
@@ -79,6 +81,7 @@ pub(crate) fn check_volume_source(source: &str, target: &str) -> Result<(), Fail
         }
         return Ok(());
     }
+
     let problem =
         format!("--volume {source} names a path in the task's sandbox, not on this machine");
     if Path::new(source).is_file() {

@@ -66,9 +66,11 @@ mod tests {
                 || flag.get_id().as_str().ends_with("timeout")
         });
         assert!(!flags.is_empty());
+
         for flag in &flags {
             let id = flag.get_id().as_str();
             assert_eq!(value_name(flag), "TIME", "{id}");
+
             // This flag has a maximum of 15 seconds.
             let seconds = if id == "executor_reregistration_timeout" { 3 } else { 30 };
             for unit in ["s", "secs"] {
@@ -88,6 +90,7 @@ mod tests {
         // This flag has a maximum below one megabyte.
         flags.retain(|flag| flag.get_id() != "max_header_size");
         assert!(!flags.is_empty());
+
         for flag in &flags {
             let id = flag.get_id().as_str();
             // Memory has a minimum of 32 MB.

@@ -41,6 +41,7 @@ impl Agents<'_> {
             return Err(Failure::new("found no agent that is connected to the master")
                 .hint("`mezzo agents` lists the agents and their states"));
         }
+
         let call_agent = async |agent: &get_agents::Agent| {
             let host = &agent.agent_info.hostname;
             let result = async { call(master.agent(agent).await?, &agent.agent_info).await }.await;

@@ -114,6 +114,7 @@ impl<'a> Condition<'a> {
         let Some(suspicion) = &report.suspicion else {
             return report.shutting_down().then_some(Condition::ShuttingDown);
         };
+
         let cause = match suspicion.cause() {
             _ if report.shutting_down() => Cause::Shutdown,
             suspicion::Cause::Machine => Cause::Machine,
@@ -189,6 +190,7 @@ pub(crate) mod tests {
             active: true,
             ..Agent::default()
         };
+
         let suspicion = Some(Suspicion {
             cause: Some(suspicion::Cause::Machine.into()),
             silent_since: Some(TimeInfo { nanoseconds: i64::MAX }),

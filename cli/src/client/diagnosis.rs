@@ -43,11 +43,13 @@ pub(crate) async fn diagnose(global: &Global, failure: Failure) -> Failure {
     let Ok(Ok(addresses)) = timeout(PROBE_TIMEOUT, detector.candidates()).await else {
         return failure;
     };
+
     let probes = addresses.iter().map(|address| probe(address.to_string()));
     let masters = join_all(probes).await;
     if failure.error_code() == Some(ErrorCode::NoLeader) {
         return no_leader(&masters);
     }
+
     match masters.iter().find(|(_, probe)| *probe == Probe::RequiresTls) {
         Some((address, _)) if !identity.is_encrypted() => {
             Failure::new(format!("the master at {address} requires TLS")).hint(
@@ -70,6 +72,7 @@ async fn probe(address: String) -> (String, Probe) {
         stream.read_buf(&mut response).await?;
         std::io::Result::Ok(String::from_utf8_lossy(&response).into_owned())
     };
+
     let tls_header = format!("{}: {}", ErrorCode::HEADER, ErrorCode::TlsRequired.as_str());
     let probe = match timeout(PROBE_TIMEOUT, exchange).await {
         Ok(Ok(response)) if response.lines().any(|line| line == tls_header) => Probe::RequiresTls,
@@ -90,6 +93,7 @@ fn no_leader(masters: &[(String, Probe)]) -> Failure {
             "try again; if the error remains, list all masters in --master, and check that they can reach each other",
         );
     }
+
     let verb = if unresponsive.len() == 1 { "does" } else { "do" };
     Failure::new(format!(
         "no leader: {} of {} masters {verb} not respond ({})",

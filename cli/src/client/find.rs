@@ -40,6 +40,7 @@ fn task_and_matches<'t>(
     framework: Option<&str>,
 ) -> Result<(&'t Task, usize), Failure> {
     check_one_owner(tasks, &[wanted], framework)?;
+
     let (ended, active): (Vec<&Task>, Vec<&Task>) =
         listed_tasks(tasks, framework).partition(|task| is_terminal(task.state()));
     let is_id = |task: &&&Task| task.task_id.value == wanted;
@@ -50,6 +51,7 @@ fn task_and_matches<'t>(
         has_id_prefix(id, wanted)
             && instance_of(id).is_none_or(|(app, _)| wanted.len() >= app.len())
     };
+
     let matchers: [&dyn Fn(&&&Task) -> bool; 3] = [&is_id, &is_name, &is_prefix];
     for matcher in matchers {
         let active: Vec<&Task> = active.iter().filter(matcher).copied().collect();
@@ -59,12 +61,14 @@ fn task_and_matches<'t>(
             [] => {}
             several => return Err(ambiguous(wanted, several)),
         }
+
         let ended = ended.iter().filter(matcher).copied();
         if let Some(task) = ended.max_by(|a, b| last_status_time(a).total_cmp(&last_status_time(b)))
         {
             return Ok((task, matches));
         }
     }
+
     let framework_suffix = framework.map_or(String::new(), |id| format!(" of the framework {id}"));
     let failure = Failure::new(format!("task {wanted:?}{framework_suffix} was not found"));
     // The tasks of the app `/shop/web` are named `web.shop`. Only suggest them, so that `kill`
@@ -157,11 +161,13 @@ pub(crate) async fn task_in_list_or_agents(
         (reported.tasks, agents) =
             search_agents(master, wanted, framework).await.into_iter().unzip();
     }
+
     let tasks = if agents.is_empty() { tasks } else { &reported };
     let (task, matches) = task_and_matches(tasks, wanted, framework)?;
     if let Some(text) = choice_note(wanted, task, matches) {
         note(&text);
     }
+
     let origin = reported.tasks.iter().zip(agents).find(|(listed, _)| *listed == task);
     Ok((task.clone(), origin.map(|(_, agent)| agent)))
 }
@@ -177,6 +183,7 @@ async fn search_agents(
     if agents.len() > QUERIED_AGENTS_MAX {
         return Vec::new();
     }
+
     let mut waiting = agents.into_iter();
     let mut queries = JoinSet::new();
     let mut found = Vec::new();
@@ -193,6 +200,7 @@ async fn search_agents(
                 Some((tasks, agent))
             });
         }
+
         let Some(joined) = queries.join_next().await else { return found };
         let Ok(Some((tasks, agent))) = joined else { continue };
         for task in listed_tasks(&tasks, framework).filter(|task| owners::matches(task, wanted)) {
@@ -249,6 +257,7 @@ async fn agents(
         }
         Some(MatchCandidate { id: info.id.as_ref()?.value.clone(), names })
     };
+
     let registered = all.agents.iter().map(|agent| &agent.agent_info);
     let unreachable = all.unreachable_agents.iter().map(|agent| &agent.agent_info);
     let unregistered = all.recovered_agents.iter().chain(unreachable);
@@ -321,6 +330,7 @@ fn choose(kind: &str, wanted: &str, items: &[MatchCandidate]) -> Result<Option<S
             || (!wanted.is_empty() && item.id.rsplit('-').next() == Some(wanted))
     };
     let is_prefix = |item: &&MatchCandidate| has_id_prefix(&item.id, wanted);
+
     let matchers: [&dyn Fn(&&MatchCandidate) -> bool; 3] = [&is_issued_id, &is_word, &is_prefix];
     for matcher in matchers {
         let ids: Vec<&str> = items.iter().filter(matcher).map(|item| item.id.as_str()).collect();

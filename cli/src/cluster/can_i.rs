@@ -47,6 +47,7 @@ pub(crate) async fn can_i(global: &Global, arguments: CanIArguments) -> Result<u
             return Ok(0);
         }
     };
+
     let verdict = match (&object, &role) {
         (Some(name), Some(role)) => {
             acls.authorize_on(Some(&principal), action, Object::new(name, role))

@@ -97,6 +97,7 @@ async fn remove(agents: &Agents<'_>, image: &str) -> Result<(), Failure> {
         Err(error) if error.is_not_found() => Ok(false),
         Err(error) => Err(error),
     };
+
     let outcomes = agents.for_each_agent(remove).await?;
     outcomes.check()?;
     if !outcomes.results.contains(&true) {

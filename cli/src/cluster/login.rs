@@ -24,13 +24,16 @@ pub(crate) async fn login(arguments: LoginArguments) -> Result<(), Failure> {
     if token.kind != TokenKind::User {
         return Err(wrong_command(token.kind));
     }
+
     let name = arguments.name.map_or_else(|| default_name(&token).parse(), Ok);
     let name = name.map_err(|error| Failure::of(&error))?;
     let contexts = ContextsFile::locate()?;
     let directory = Directory::new(contexts.identity_directory(&name));
+
     let joined =
         mezzo_enrollment::join(&token, None, &[], &[(Holder::User, directory.clone())]).await?;
     let user = joined.user.ok_or_else(|| Failure::new("the master's response names no user"))?;
+
     save_context(&contexts, &name, context(&directory, &user.grant))?;
     note(&format!(
         "logged in as {}; the current context is {name}",

@@ -97,6 +97,7 @@ pub(super) async fn init(arguments: InitArguments) -> Result<(), Failure> {
     if let Some(Record { origin: Origin::Init { .. }, .. }) = previous {
         network.check_unchanged(&config.settings(Daemon::Master)?)?;
     }
+
     let record = match previous {
         Some(record) if record.node == node && matches!(record.origin, Origin::Init { .. }) => {
             record
@@ -112,6 +113,7 @@ pub(super) async fn init(arguments: InitArguments) -> Result<(), Failure> {
             create_cluster(&config, &node, lifetime, &network.resolve(&node, &routes)?)?
         }
     };
+
     let announce = async {
         print_text(&format!("This machine is {node}.\n"))?;
         if let Origin::Init { has_printed_tokens: false } = record.origin {
@@ -151,9 +153,11 @@ pub(super) async fn join(arguments: JoinArguments) -> Result<(), Failure> {
     if token.kind == TokenKind::User {
         return Err(wrong_command(token.kind));
     }
+
     let (config, previous) = start.prepare()?;
     let node =
         node.resolve(token.kind, &token.masters, previous.as_ref().map(|record| &record.node))?;
+
     let origin = Origin::Join { token_id: token.secret.id() };
     match previous {
         Some(record) if record.ca != token.ca => {
@@ -177,6 +181,7 @@ pub(super) async fn join(arguments: JoinArguments) -> Result<(), Failure> {
             configure(&config, &record, acls, &joined.masters, &Settings::new())?;
         }
     }
+
     start.run(&config, &node, async { print_text(&format!("This machine is {node}.\n")) }).await
 }
 
@@ -219,6 +224,7 @@ impl StartFlags {
         if !self.foreground {
             systemd::check_available(&self.config_dir)?;
         }
+
         let config = ConfigDir::open(&self.config_dir)?;
         let record = config.record()?;
         if record.as_ref().is_some_and(|record| record.reset.is_some()) {
@@ -244,6 +250,7 @@ impl StartFlags {
             start_daemons(config, node, async |daemon| systemd::start(config, daemon)).await?;
             return announce.await;
         }
+
         let mut signals = Signals::listen()?;
         let mut supervisor = Supervisor::default();
         config.use_foreground()?;
@@ -254,6 +261,7 @@ impl StartFlags {
             print_text("ready\n")?;
             supervisor.wait().await
         };
+
         // The supervisor owns the daemons, so `serve` can be cancelled.
         let outcome = tokio::select! {
             biased;

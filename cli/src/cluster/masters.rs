@@ -152,9 +152,11 @@ async fn resolve_node_id(leader: &Master, master: &str) -> Result<u64, Failure> 
     if let Ok(number) = master.parse() {
         return Ok(number);
     }
+
     let masters = leader.masters().await?.masters;
     let masters_at = |host: &str| Vec::from_iter(masters.iter().filter(|it| is_at(it, host)));
     let host = find::host(leader, master, |host| !masters_at(host).is_empty()).await?;
+
     let problem = match host.as_deref().map(masters_at).unwrap_or_default()[..] {
         [found] => return Ok(found.node_id),
         [] => format!("no master has the address or name {master}"),

@@ -61,6 +61,7 @@ pub(super) async fn remove(global: &Global, name: &str) -> Result<(), Failure> {
         Failure::new(format!("machine {name:?} was not found"))
             .hint("`mezzo cluster ls` lists the machines")
     })?;
+
     if member.is_master() {
         move_leadership(global, member).await?;
     }
@@ -70,6 +71,7 @@ pub(super) async fn remove(global: &Global, name: &str) -> Result<(), Failure> {
     }
     client.remove_machine(&member.machine.name).await?;
     note(&format!("machine {name} is removed and locked out"));
+
     if member.keys.contains_key(&Holder::Router) {
         warn(
             "its router keeps serving its last routes, and has the keys of their certificates; take the machine out of your DNS records, and run `mezzo cluster reset` there",

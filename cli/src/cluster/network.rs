@@ -60,6 +60,7 @@ impl NetworkCommand {
         let to_ranges = |ranges: Vec<String>| {
             if ranges == ["none"] { Ranges::default() } else { Ranges { ranges } }
         };
+
         UpdateNetworkRequest {
             enable,
             range: flags.range.map(|range| range.to_string()),
@@ -77,9 +78,11 @@ pub(super) async fn run(global: &Global, command: Option<NetworkCommand>) -> Res
     let Some(command) = command else {
         return show(global.output, master.cluster_network(details).await?);
     };
+
     let request = command.into_request();
     let has_new_port = request.enable || request.port.is_some();
     let settings = master.update_cluster_network(request).await?;
+
     for machine in master.cluster_network(details).await?.machines {
         // An agent that has reported its address may still be applying the change, so its problem
         // may be outdated.
@@ -94,6 +97,7 @@ pub(super) async fn run(global: &Global, command: Option<NetworkCommand>) -> Res
             settings.port
         ));
     }
+
     match global.output {
         Format::Json => print_json(&settings_json(&settings)),
         Format::Table => print_text(&settings_text(&settings)),
@@ -104,6 +108,7 @@ fn show(format: Format, response: GetNetworkResponse) -> Result<(), Failure> {
     let GetNetworkResponse { settings, names, mut machines } = response;
     machines.sort_by(|first, second| first.hostname.cmp(&second.hostname));
     let machines = Vec::from_iter(machines.into_iter().map(MachineRow::new));
+
     if format == Format::Json {
         let names = names.iter().map(|name| json!({"name": name.name, "problem": name.problem}));
         return print_json(&json!({
@@ -112,6 +117,7 @@ fn show(format: Format, response: GetNetworkResponse) -> Result<(), Failure> {
             "names": Vec::from_iter(names),
         }));
     }
+
     let Some(settings) = settings else {
         return print_text(
             "The cluster network is off. `mezzo cluster network enable` turns it on.\n",

@@ -42,12 +42,14 @@ async fn list(global: &Global, agent_filter: Option<&str>) -> Result<(), Failure
             return output::print(global.output, &rows);
         }
     }
+
     let fetch_rows = async |agent: Agent, info: &AgentInfo| {
         let row = |status| PluginRow::new(status, Some(info.hostname.clone()));
         Ok(Vec::from_iter(agent.plugins().await?.into_iter().map(row)))
     };
     let mut outcomes = Agents { global, agent_filter }.for_each_agent(fetch_rows).await?;
     rows.extend(outcomes.results.drain(..).flatten());
+
     rows.sort_by(|a, b| a.agent.cmp(&b.agent));
     output::print(global.output, &rows)?;
     outcomes.check()

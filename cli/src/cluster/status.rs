@@ -38,6 +38,7 @@ pub(crate) async fn status(global: &Global) -> Result<u8, Failure> {
     let (masters, agents, frameworks, tasks) =
         tokio::try_join!(master.masters(), master.agents(), master.frameworks(), master.tasks())?;
     let conditions = Conditions::new(&agents);
+
     let (metrics, key, apps, https, services, volumes) = tokio::join!(
         master.metrics(),
         secrets::fetch(&master),
@@ -50,6 +51,7 @@ pub(crate) async fn status(global: &Global) -> Result<u8, Failure> {
         Err(OperatorError::Refused { code: 403, .. }) => Vec::new(),
         metrics => metrics?,
     };
+
     let mut findings = vec![cluster::masters(&masters), cluster::storage(&metrics)];
     findings.extend(agents::findings(&agents, &conditions));
     findings.extend(releases::finding(&masters, &agents));
@@ -69,5 +71,6 @@ pub(crate) async fn status(global: &Global) -> Result<u8, Failure> {
     }
     findings.extend(volumes.findings(|volume| Owner::find(volume, &apps.items, &services.items)));
     findings.extend(cluster::certificate(&metrics));
+
     findings::print(global.output, &findings)
 }

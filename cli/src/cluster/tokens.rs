@@ -132,6 +132,7 @@ pub(super) async fn create(
             &[TokenRow { token: Some(token.to_string()), ..info.into() }],
         );
     }
+
     let place = match &info.purpose {
         Purpose::Agent => "as root on each new agent".to_owned(),
         Purpose::Master => "as root on one new master".to_owned(),

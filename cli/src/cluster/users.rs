@@ -139,11 +139,13 @@ async fn put(client: &Client, name: &str, flags: GrantFlags) -> Result<(), Failu
         }
         _ => Failure::of(&error),
     })?;
+
     for role in grant.roles() {
         if let Err(error) = role.parse::<PathId>() {
             warn(&format!("the role '{role}' cannot have apps or jobs: {error}"));
         }
     }
+
     let summary = describe(name, &grant);
     client.put_user(name, grant).await?;
     note(&format!("{} the user {summary}", if current.is_some() { "updated" } else { "added" }));

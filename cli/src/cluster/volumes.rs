@@ -52,10 +52,12 @@ pub(crate) async fn volumes(global: &Global, arguments: VolumesArguments) -> Res
     };
     let mut outcomes =
         Agents { global, agent_filter: agent.as_deref() }.for_each_agent(fetch_rows).await?;
+
     let mut rows = Vec::from_iter(outcomes.results.drain(..).flatten());
     rows.retain(|row| role.as_ref().is_none_or(|role| row.role == *role));
     rows.retain(|row| kind.as_ref().is_none_or(|kind| row.kind == kind));
     rows.sort_by(|a, b| (&a.name, &a.role, &a.agent).cmp(&(&b.name, &b.role, &b.agent)));
+
     match command.unwrap_or(VolumesCommand::Ls) {
         VolumesCommand::Ls => output::print(global.output, &rows).and(outcomes.check()),
         VolumesCommand::Rm { volume } => {

@@ -151,11 +151,13 @@ pub(crate) async fn run(global: &Global, flags: Flags) -> Result<(), Failure> {
         }
         None => {}
     }
+
     init_logging(flags.log_level.as_deref()).map_err(|error| Failure::of(&error))?;
     let manager = ServiceManager::from_environment().map_err(|error| Failure::of(&error))?;
     let mut signals = Signals::listen()?;
     let mut leave = signal(SignalKind::user_defined1())
         .map_err(|error| Failure::from_error("could not handle signals", &error))?;
+
     let heartbeat = manager.heartbeat();
     let shutdown_notifier = manager.clone();
     let shutdown = async move {
@@ -171,6 +173,7 @@ pub(crate) async fn run(global: &Global, flags: Flags) -> Result<(), Failure> {
         manager.ready(&format!("serving at {address}"));
         announce(address);
     };
+
     let agent = mezzo_agent::Flags { identity: global.identity.clone(), ..flags.agent };
     let running = mezzo_agent::run(agent, heartbeat, Box::new(ready), Box::pin(shutdown));
     running.await.map_err(|error| match &error {

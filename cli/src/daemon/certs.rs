@@ -108,16 +108,19 @@ pub(crate) fn issue(
     fs::create_dir_all(dir).map_err(|error| write_failure(dir, &error))?;
     let authority =
         if dir.join("ca.pem").exists() { load_authority(dir)? } else { create_authority(dir)? };
+
     let certificate_error = |error| Failure::from_error("could not create the certificate", &error);
     let certified = Certified { principal: principal.to_owned(), hosts: host.to_vec() };
     let lifetime = Duration::from_hours(24 * days.unsigned_abs());
     let key = KeyPair::generate().map_err(certificate_error)?;
     let certificate = authority.sign(certified, &key, lifetime).map_err(certificate_error)?;
+
     let path = |name: &str| dir.join(name);
     let tls_cert = path(&format!("{principal}.pem"));
     let tls_key = path(&format!("{principal}-key.pem"));
     write_file(&tls_key, &key.serialize_pem())?;
     write_file(&tls_cert, &certificate)?;
+
     Ok(IdentityFlags {
         tls_ca: Some(path("ca.pem")),
         tls_cert: Some(tls_cert),

@@ -46,6 +46,7 @@ pub(crate) async fn doctor(global: &Global, arguments: DoctorArguments) -> Resul
     } else {
         check_daemon(arguments.daemon).await?
     };
+
     if findings.is_empty() {
         note("no daemon is set up on this machine; checking whether it can run an agent");
         if let Command::Agent(flags) = parse(vec!["agent".into()])?.command {
@@ -55,6 +56,7 @@ pub(crate) async fn doctor(global: &Global, arguments: DoctorArguments) -> Resul
             findings.extend(masters::check(&global.master, &global.identity()?).await);
         }
     }
+
     findings::print(global.output, &findings)
 }
 
@@ -63,6 +65,7 @@ async fn check_daemon(line: Vec<OsString>) -> Result<Vec<Finding>, Failure> {
         Failure::new("the command after -- starts no daemon")
             .hint("use master, agent, router, app-scheduler or service-scheduler")
     };
+
     let Arguments { global, command } = parse(line)?;
     Ok(match command {
         Command::Master(flags) => daemon::master(&flags.into_server().ok_or_else(no_daemon)?).await,

@@ -177,6 +177,7 @@ fn recover(work_dir: &Path, accept_loss: bool) -> Result<(), Failure> {
     if recovery.is_done() {
         return Ok(());
     }
+
     Err(Failure::new(
         "the cluster was not recovered from this master, because that can lose data and needs \
          confirmation; nothing was changed in the work directory",
@@ -199,6 +200,7 @@ async fn serve(flags: mezzo_master::Flags, log_level: Option<String>) -> Result<
             "could not start the helper process mezzo-memory; failover will be slower if this master is killed"
         );
     }
+
     let manager = ServiceManager::from_environment().map_err(|error| Failure::of(&error))?;
     let mut signals = Signals::listen()?;
     let watchdog = manager.clone();
@@ -212,6 +214,7 @@ async fn serve(flags: mezzo_master::Flags, log_level: Option<String>) -> Result<
         announce(address);
     };
     let heartbeat = Box::new(move || watchdog.heartbeat());
+
     let running = mezzo_master::run(flags, heartbeat, Box::new(ready), Box::pin(shutdown));
     running.await.map_err(|error| match &error {
         mezzo_master::MasterError::Restart(_) | mezzo_master::MasterError::StepDownTimeout => {

@@ -140,6 +140,7 @@ fn print_summary(format: Format, summary: &Summary) -> Result<(), Failure> {
     if format == Format::Json {
         return print_text(&output::json(std::slice::from_ref(summary))?);
     }
+
     let none = || "none yet".to_owned();
     let master = |master: &MasterLine| {
         let address = master.address.as_deref().unwrap_or("an unknown address");
@@ -150,6 +151,7 @@ fn print_summary(format: Format, summary: &Summary) -> Result<(), Failure> {
     let vote = summary.vote.map_or_else(none, |vote| vote.to_string());
     let entries =
         format!("{} to {} ({} bytes)", summary.first_index, summary.last_index, summary.log_bytes);
+
     let mut fields = vec![
         (
             "cluster",
@@ -170,6 +172,7 @@ fn print_summary(format: Format, summary: &Summary) -> Result<(), Failure> {
         ("weights", summary.weights.to_string()),
         ("quotas", summary.quotas.to_string()),
     ]);
+
     let lines: String = fields.iter().map(|(name, value)| format!("{name:<12}{value}\n")).collect();
     print_text(&lines)
 }
@@ -184,8 +187,10 @@ fn verify(location: &WorkDir) -> Result<(), Failure> {
             summary.last_index, summary.agents, summary.frameworks, summary.tasks
         ));
     }
+
     let lines: String = faults.iter().map(|fault| format!("problem: {fault}\n")).collect();
     print_text(&lines)?;
+
     let count = faults.len();
     let problem_count =
         if count == 1 { "1 problem".to_owned() } else { format!("{count} problems") };

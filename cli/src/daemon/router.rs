@@ -48,6 +48,7 @@ pub(crate) async fn run(global: &Global, mut flags: RouterFlags) -> Result<u8, F
     if flags.background_drain && main_process.is_none() {
         return worker::supervise().await;
     }
+
     let sockets = inherited_sockets();
     init_logging(flags.log_level.as_deref()).map_err(failure)?;
     let mut signals = Signals::listen()?;
@@ -59,6 +60,7 @@ pub(crate) async fn run(global: &Global, mut flags: RouterFlags) -> Result<u8, F
     let address = server.admin_address();
     manager.ready(&format!("health and metrics at {address}"));
     announce(address);
+
     let heartbeat = manager.heartbeat();
     let outcome = match main_process {
         Some(main_process) => {

@@ -17,12 +17,14 @@ impl Signals {
         let install = |kind| {
             signal(kind).map_err(|error| Failure::from_error("could not handle signals", &error))
         };
+
         let mut hangup = install(SignalKind::hangup())?;
         tokio::spawn(async move {
             while hangup.recv().await.is_some() {
                 tokio::task::spawn_blocking(reload).await.ok();
             }
         });
+
         Ok(Self {
             interrupt: install(SignalKind::interrupt())?,
             terminate: install(SignalKind::terminate())?,

@@ -43,6 +43,7 @@ mod tests {
         let arguments = Arguments::command();
         let master = arguments.find_subcommand("master").expect("a command");
         let join = master.find_subcommand("join").expect("a command");
+
         for command in [master, join] {
             let flags = command.get_arguments().filter(|argument| !argument.is_positional());
             let mut count = 0;
@@ -51,6 +52,7 @@ mod tests {
                 let expected = format!("MEZZO_MASTER_{}", name.to_uppercase().replace('-', "_"));
                 let variable = flag.get_env().map(|variable| variable.to_string_lossy());
                 assert_eq!(variable.as_deref(), Some(expected.as_str()), "--{name}");
+
                 // An environment variable holds a single string, so a repeatable flag needs a
                 // delimiter to take several values from it.
                 let is_list = matches!(flag.get_action(), clap::ArgAction::Append);

@@ -179,6 +179,7 @@ impl From<ConnectError> for Failure {
         if let ConnectError::NotReady { error_code, .. } = error {
             failure.error_code = error_code;
         }
+
         let names_master = matches!(
             &error,
             ConnectError::Address { server: ServerKind::Master, .. }
@@ -208,6 +209,7 @@ impl From<OperatorError> for Failure {
             OperatorError::Lost { server: ServerKind::Master, .. }
                 | OperatorError::Refused { server: ServerKind::Master, code: 500, .. }
         );
+
         let mut failure = Failure { is_master_unavailable, ..Failure::of(&error) };
         if let OperatorError::Lost { error_code, .. } = error {
             failure.error_code = error_code;

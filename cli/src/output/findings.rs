@@ -94,6 +94,7 @@ pub(crate) fn print(format: Format, findings: &[Finding]) -> Result<u8, Failure>
 fn section(findings: &[Finding]) -> String {
     let daemon = findings.first().and_then(|finding| finding.daemon.as_ref());
     let mut text = daemon.map(|daemon| format!("{daemon}:\n")).unwrap_or_default();
+
     let width = findings.iter().map(|finding| finding.check.len()).max().unwrap_or_default();
     let line = |level, check, text| format!("{level:7}  {check:width$}  {}\n", escape_name(text));
     for Finding { check, level, message, remedy, .. } in findings {

@@ -34,6 +34,7 @@ fn widths<const N: usize>(headings: [&str; N], rows: &[NarrowRow<N>], total: usi
             longest => longest.unwrap_or(0).max(headings[column].len()).min(total),
         }
     });
+
     let needed = widths.iter().filter(|&&width| width > 0).map(|width| width + GAP.len()).sum();
     for _ in total..needed {
         // Users copy the first column into commands, so it may stay twice as wide as other columns.

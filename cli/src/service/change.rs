@@ -61,12 +61,14 @@ impl Change {
         let mode = &self.target.mode;
         let is_deletion = self.method == Method::DELETE;
         let mut status = self.submit(client).await?;
+
         if mode.wait {
             let started = status.plans.iter().find(|plan| Some(&plan.name) == self.plan.as_ref());
             let started = started.map(|plan| plan.id);
             wait(client, &mut status, is_deletion).await?;
             // The change has succeeded in any case, and the endpoints warn of a missing copy.
             let _ = timeout(COPY_TIMEOUT, wait_for_copy(client, name)).await;
+
             match status.plans.iter().find(|plan| Some(plan.id) == started) {
                 Some(plan) if plan.state == PlanState::Cancelled => {
                     return Err(Failure::new(format!("{} was cancelled", plan.name)));
@@ -77,6 +79,7 @@ impl Change {
                 _ => {}
             }
         }
+
         match client.global.output {
             Format::Json => show::print_json(&status)?,
             Format::Table if mode.wait => note(&format!("{name} is {}", status.state)),
@@ -119,6 +122,7 @@ async fn wait(
                 || !has(status, &[PlanState::Waiting, PlanState::Running, PlanState::Paused])
         }
     };
+
     status.reasons.clear();
     while let Err(error) = follow(client, status, is_over).await {
         if is_deletion && matches!(error, RequestError::Refused(StatusCode::NOT_FOUND, _)) {
@@ -128,10 +132,12 @@ async fn wait(
         if !error.is_temporary() {
             return Err(error.into());
         }
+
         warn(&format!("{}; trying again", Failure::from(error)));
         sleep(RECONNECT_PAUSE).await;
         client.relocate().await;
     }
+
     if status.held && has(status, &[PlanState::Waiting, PlanState::Running]) {
         return Err(Failure::new(format!("the change waits, because {} is held", status.name))
             .hint(format!("continue with `mezzo service adopt {}`", status.name)));
@@ -179,6 +185,7 @@ async fn follow(
         if is_over(status) {
             return Ok(());
         }
+
         changes.next().await?;
         sleep(MERGE_PAUSE).await;
         while let Some(queued) = changes.next().now_or_never() {

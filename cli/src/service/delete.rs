@@ -15,10 +15,12 @@ pub(super) async fn delete(client: &Client, flags: Delete) -> Result<(), Failure
     let has_several = flags.services.len() > 1;
     let order =
         if has_several { checked_order(client, &flags).await? } else { flags.services.clone() };
+
     for (index, service) in order.iter().enumerate() {
         if has_several && dry_run && client.global.output == Format::Table {
             print_text(&format!("{service}:\n"))?;
         }
+
         let later = &order[index + 1..];
         // The next service may be in use until this deletion has ended.
         let wait = flags.mode.wait || !(later.is_empty() || dry_run);
@@ -51,6 +53,7 @@ async fn checked_order(client: &Client, flags: &Delete) -> Result<Vec<String>, R
                 Err(error) => return Err(error),
             }
         }
+
         match conflict {
             None => return Ok(order),
             Some(error) if order.len() == checked => return Err(error),

@@ -35,6 +35,7 @@ pub(super) async fn of_nodes(client: &Client, status: &ServiceStatus) -> Vec<Str
     if failed.is_empty() {
         return Vec::new();
     }
+
     let search = async {
         let master = client.global.connect().await?;
         let tasks = master.tasks().await?;
@@ -67,6 +68,7 @@ async fn tail(agent: &Agent, task: &Task, path: &str) -> Result<String, Failure>
         with_rotated: true,
     };
     let mut reader = agent.read_file(request).await?;
+
     let mut bytes = Vec::new();
     while let Some(chunk) = reader.next().await? {
         bytes.extend_from_slice(&chunk.data);
@@ -83,6 +85,7 @@ fn error_lines<'a>(stdout: &'a str, stderr: &'a str) -> Vec<&'a str> {
     };
     let lines = stdout.lines().chain(stderr.lines()).rev();
     let mut lines = lines.filter(|line| line.starts_with(|first: char| !first.is_whitespace()));
+
     let errors = lines.clone().skip_while(|line| !is_error(line)).take_while(is_error);
     let mut errors = Vec::from_iter(errors.take(LINES_MAX));
     if errors.is_empty() {

@@ -72,6 +72,7 @@ pub(super) async fn show(client: &Client, package: Option<String>) -> Result<(),
     if client.global.output == Format::Json {
         return print_json(&summary);
     }
+
     let parameters = Vec::from_iter(
         summary.parameters.into_iter().map(|(name, parameter)| ParameterRow(name, parameter)),
     );
@@ -87,6 +88,7 @@ fn read(directory: &Path) -> Result<Files, Failure> {
     let failure = |path: &Path, error: io::Error| {
         Failure::from_error(format!("could not read {}", path.display()), &error)
     };
+
     let mut files = Files::new();
     for entry in fs::read_dir(directory).map_err(|error| failure(directory, error))? {
         let entry = entry.map_err(|error| failure(directory, error))?;

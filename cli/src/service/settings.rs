@@ -30,6 +30,7 @@ impl Settings {
             };
             let text = text
                 .map_err(|error| Failure::from_error(format!("could not read {path}"), &error))?;
+
             if values.contains_key(&name) {
                 return Err(Failure::new(format!("the parameter '{name}' has two values"))
                     .hint("pass either --set or one --set-file for it"));

@@ -77,9 +77,11 @@ pub(crate) async fn explain(global: &Global, command: ExplainCommand) -> Result<
             return output::print(global.output, &history::status_rows(&task));
         }
     };
+
     let about_agent = matches!(subject, Subject::AgentId(_));
     let explanation = master.explain(subject).await?;
     output::print(global.output, &rows(&explanation, about_agent))?;
+
     for (name, pool) in &explanation.revocable {
         let borrowed = explanation.borrowed.get(name).copied().unwrap_or_default();
         eprintln!("revocable {name}: {borrowed} of {pool} are lent or offered");
@@ -173,6 +175,7 @@ fn rows(explanation: &ExplainResponse, about_agent: bool) -> Vec<ExplanationRow>
             policy: PolicyFields::new(explanation, claim),
             preemption: Some(claim.preemption.clone()).filter(|state| !state.is_empty()),
         };
+
         rows.extend(claim.commits.as_ref().map(|commits| row(0, describe_commits(commits), None)));
         rows.extend(claim.offer_holders.iter().map(|holder| row(0, describe_holder(holder), None)));
         if claim.agents.is_empty() {
@@ -271,6 +274,7 @@ fn format_quota(quota: &ConsumedQuota) -> String {
             part.push_str(&format!(", {word} {amount}"));
         }
     }
+
     let preemptible = quota.preemptible.then(|| "preemptible".to_owned());
     parts.into_values().chain(preemptible).collect::<Vec<_>>().join("; ")
 }
@@ -318,6 +322,7 @@ mod tests {
             dominant_resource: String::new(),
             ..claim.clone()
         };
+
         let consumed = [("cpus".to_owned(), 3.0)].into();
         let limits = [("cpus".to_owned(), 4.0)].into();
         let quota =
@@ -325,6 +330,7 @@ mod tests {
         let quotas = vec![quota];
         let explanation =
             ExplainResponse { claims: vec![claim, suppressed], quotas, ..Default::default() };
+
         let cells =
             Vec::from_iter(rows(&explanation, false).iter().map(|row| row.cells().join(" | ")));
         assert_eq!(

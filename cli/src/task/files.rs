@@ -72,6 +72,7 @@ pub(crate) async fn fs(global: &Global, arguments: &FsArguments) -> Result<(), F
         }
         Err(error) => return Err(Failure::of(&error)),
     };
+
     let request = request(&task, &arguments.path);
     match agent.read_file(request.clone()).await {
         // The path is not a regular file either.
@@ -89,6 +90,7 @@ pub(crate) async fn cp(global: &Global, arguments: &CpArguments) -> Result<(), F
     // As in scp, `TASK:` means the default directory.
     let lacks_path = to.ends_with(':') && (is_upload || !to.contains(is_separator));
     let to = if lacks_path { format!("{to}.") } else { to.clone() };
+
     if is_upload || is_remote(&to) {
         if is_remote(from) && !Path::new(from).exists() {
             return Err(Failure::new("cannot copy from one task to another")
@@ -97,6 +99,7 @@ pub(crate) async fn cp(global: &Global, arguments: &CpArguments) -> Result<(), F
         let (agent, task, path) = open_file(global, &to, filter).await?;
         return archive::upload(&agent, &task, Path::new(from), path).await;
     }
+
     let (agent, task, path) = open_file(global, from, filter).await?;
     let local = destination(Path::new(&to), path);
     let is_stdout = to == "-" || to == "/dev/stdout";
@@ -105,6 +108,7 @@ pub(crate) async fn cp(global: &Global, arguments: &CpArguments) -> Result<(), F
         return Err(Failure::new(format!("{} is not a regular file", local.display()))
             .hint("copy to -, and redirect the output"));
     }
+
     // After a rotation, the file `stdout` alone would be only the end of the output.
     let with_rotated = matches!(path.trim_start_matches("./"), "stdout" | "stderr");
     let request = FileRequest { with_rotated, ..request(&task, path) };
@@ -138,15 +142,18 @@ async fn save(agent: &Agent, request: FileRequest, to: &Path) -> Result<(), Fail
     let write_error = |error: std::io::Error| {
         Failure::from_error(format!("could not write {}", to.display()), &error)
     };
+
     let reader = agent.read_file(request.clone()).await?;
     let mut interrupts = Interrupts::listen()?;
     let temporary = temporary_next_to(to).map_err(write_error)?;
     let mut file = File::from_std(temporary.as_file().try_clone().map_err(write_error)?);
+
     // Returning removes the partial file, which the default action of a signal would not do.
     let bytes = tokio::select! {
         copied = copy(reader, request, &mut file, write_error) => copied?,
         _ = interrupts.next() => return Err(Failure::new("the copy was interrupted")),
     };
+
     // A network file system may report a full disk only now.
     file.sync_data().await.map_err(write_error)?;
     drop(file);
@@ -173,6 +180,7 @@ async fn open_file<'a>(
         return Err(Failure::new(format!("{from:?} is not of the form TASK:PATH"))
             .hint("name a task and a file in its sandbox, for example web:stdout"));
     }
+
     let lookup = Lookup::new(global, filter).await?;
     // The name of an app has no colon, so no task can claim a part of the path after it.
     if parts.len() > 1 && lookup.app(parts[0].0).await?.is_some() {
@@ -183,6 +191,7 @@ async fn open_file<'a>(
         find::check_one_owner(&lookup.tasks, &words, lookup.framework.as_deref())?;
         parts.sort_by_key(|(id, _)| !find::has_exact_match(&lookup.tasks, id));
     }
+
     let mut failures = Vec::new();
     for (id, path) in parts {
         match open(&lookup, id).await {
@@ -265,6 +274,7 @@ async fn copy(
         }
         sink.write_all(&chunk.data).await.map_err(&write_failure)?;
     }
+
     sink.flush().await.map_err(write_failure)?;
     Ok(cursor.offset())
 }
@@ -330,9 +340,11 @@ mod tests {
         let secret = directory.path().join("secret");
         std::fs::write(&secret, "secret").expect("written");
         std::os::unix::fs::symlink(&secret, &to).expect("linked");
+
         let temporaries =
             [temporary_next_to(&to).expect("created"), temporary_next_to(&to).expect("created")];
         assert_ne!(temporaries[0].path(), temporaries[1].path());
+
         let [temporary, _] = temporaries;
         std::fs::write(temporary.path(), "copy").expect("written");
         temporary.persist(&to).expect("renamed");

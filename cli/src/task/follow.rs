@@ -109,6 +109,7 @@ pub(crate) async fn copy(
                 }
             }
         };
+
         retry.rejected_tokens =
             if failure.is_unauthenticated() { retry.rejected_tokens + 1 } else { 0 };
         // Retry only errors that may be temporary. "Not found" is such an error: the master returns
@@ -121,6 +122,7 @@ pub(crate) async fn copy(
         if !is_transient || unavailable_for >= timeout {
             return Err(CopyError::Read(failure.to_string()));
         }
+
         if unavailable_for >= WARN_AFTER && !std::mem::replace(&mut retry.has_warned, true) {
             let minutes = RETRY_TIMEOUT.as_secs() / 60;
             warn(&format!("{failure}; retrying for {minutes} minutes"));

@@ -24,9 +24,11 @@ pub(crate) fn waiting_run<'f>(
         info.name.strip_prefix("mezzo run ") == Some(wanted) && info.id.iter().any(is_selected)
     });
     let [run] = Vec::from_iter(runs)[..] else { return None };
+
     let label = run.labels.as_ref()?.labels.iter().find(|label| label.key == COUNT_LABEL)?;
     let id = run.id.as_ref()?;
     let count = label.value().parse::<usize>().ok()?;
+
     let all = tasks.tasks.iter().chain(&tasks.unreachable_tasks).chain(&tasks.completed_tasks);
     let (launched, foreign): (Vec<&Task>, Vec<&Task>) = all
         .filter(|task| task.name == wanted && is_selected(&task.framework_id))
@@ -51,6 +53,7 @@ pub(crate) fn named<'t>(
             task.name == wanted || task.task_id.value == wanted || split_id(task).0 == wanted
         })
         .collect();
+
     let is_active = |task: &Task| !is_terminal(task.state());
     let newest = *instances.iter().max_by(|a, b| {
         is_active(a).cmp(&is_active(b)).then(last_status_time(a).total_cmp(&last_status_time(b)))
@@ -60,6 +63,7 @@ pub(crate) fn named<'t>(
         is_active(task) || (in_framework(task) && split_id(task).0 == split_id(newest).0)
     });
     instances.sort_by_key(|&task| split_id(task));
+
     let is_one_run =
         instances.iter().all(|task| in_framework(task) && task.task_id.value != wanted);
     (is_one_run && instances.len() > 1).then_some(instances)
@@ -93,6 +97,7 @@ mod tests {
             let instances = named(tasks, "web", framework).unwrap_or_default();
             Vec::from_iter(instances.iter().map(|task| task.task_id.value.clone()))
         };
+
         let mut tasks = GetTasks {
             tasks: vec![task("web.10", "new", TaskState::TaskRunning)],
             completed_tasks: vec![
@@ -102,6 +107,7 @@ mod tests {
             ..GetTasks::default()
         };
         assert_eq!(ids(&tasks, None), ["web.9", "web.10"]);
+
         tasks.tasks.push(task("web.1", "other", TaskState::TaskRunning));
         assert!(ids(&tasks, None).is_empty());
         assert_eq!(ids(&tasks, Some("new")).len(), 2);

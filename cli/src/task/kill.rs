@@ -34,20 +34,24 @@ pub(crate) async fn kill(global: &Global, arguments: KillArguments) -> Result<()
     let task_id = TaskId { value: arguments.task.clone() };
     let tasks = find::visible_tasks(&master).await?;
     find::check_one_owner(&tasks, &[&arguments.task], framework.as_deref())?;
+
     // Try the argument as a full id first, which also finds a task that the user may not view.
     match master.kill_task(task_id, framework_id, arguments.grace).await {
         Err(OperatorError::Refused { code: 404, .. }) => {}
         response => return report_outcome(&arguments.task, response?),
     }
+
     if end_waiting_run(&master, &tasks, &arguments.task, framework.as_deref()).await {
         return Ok(());
     }
+
     let mut active =
         instances::named(&tasks, &arguments.task, framework.as_deref()).unwrap_or_default();
     active.retain(|task| !is_terminal(task.state()));
     if !active.is_empty() {
         return kill_instances(&master, &active, arguments.grace).await;
     }
+
     let task = find::task(&tasks, &arguments.task, framework.as_deref())?;
     if is_terminal(task.state()) {
         return Err(Failure::new(format!("task {} has already ended", task.task_id.value))

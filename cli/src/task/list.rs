@@ -86,16 +86,19 @@ pub(crate) async fn tasks(global: &Global, arguments: &PsArguments) -> Result<()
             Some((id.value.as_str(), agent.agent_info.hostname.as_str()))
         })
         .collect();
+
     let now = now_seconds();
     let listed: Vec<&v1::Task> = all_tasks(&tasks)
         .filter(|task| arguments.all || !is_terminal(task.state()))
         .filter(|task| framework.as_ref().is_none_or(|id| task.framework_id.value == *id))
         .filter(|task| arguments.pod.as_deref().is_none_or(|pod| pod_of(task) == Some(pod)))
         .collect();
+
     let conditions = Conditions::new(&agents);
     if let Some(unlisted) = conditions.unlisted_tasks() {
         warn(&unlisted);
     }
+
     let answering = agents.agents.iter().filter(|agent| !conditions.is_suspect(&agent.agent_info));
     let is_narrow = global.output == Format::Table && !arguments.wide;
     let usage = if is_narrow {
@@ -103,6 +106,7 @@ pub(crate) async fn tasks(global: &Global, arguments: &PsArguments) -> Result<()
     } else {
         DiskUsage::fetch(&master, answering, &listed).await
     };
+
     let mut rows = Vec::from_iter(listed.into_iter().map(|task| {
         let hostname = hostnames.get(task.agent_id.value.as_str()).copied();
         TaskRow::new(task, hostname, now)
@@ -153,6 +157,7 @@ pub(crate) async fn agents(global: &Global, arguments: &AgentsArguments) -> Resu
     let agents = master.agents().await?;
     let now = now_seconds();
     let conditions = Conditions::new(&agents);
+
     let registered =
         agents.agents.iter().map(|agent| (&agent.agent_info, AgentRow::registered(agent, now)));
     let recovered = agents.recovered_agents.iter().map(|info| (info, AgentRow::recovered(info)));
@@ -171,6 +176,7 @@ pub(crate) async fn agents(global: &Global, arguments: &AgentsArguments) -> Resu
         .chain(agents.gone_agents.iter().map(|a| AgentRow::unreachable_or_gone(a, "gone", now)))
         .collect();
     rows.sort_by(|a, b| a.sort_key().cmp(&b.sort_key()));
+
     if global.output == Format::Table && !arguments.wide {
         return output::print_text(&AgentRow::narrow_table(&rows));
     }
@@ -188,11 +194,13 @@ pub(crate) async fn frameworks(
         note(&format!("framework {value} is removed; its tasks are being killed"));
         return Ok(());
     }
+
     let (frameworks, tasks) = tokio::try_join!(master.frameworks(), master.tasks())?;
     let mut active_tasks: HashMap<&str, usize> = HashMap::new();
     for task in tasks.tasks.iter().filter(|task| !is_terminal(task.state())) {
         *active_tasks.entry(task.framework_id.value.as_str()).or_default() += 1;
     }
+
     let now = now_seconds();
     let completed: &[_] =
         if arguments.all { frameworks.completed_frameworks.as_slice() } else { &[] };
@@ -235,6 +243,7 @@ mod tests {
             orphan_tasks: vec![task("alive", TaskKilling)],
             ..GetTasks::default()
         };
+
         let listed = all_tasks(&tasks).map(|task| (task.task_id.value.as_str(), task.state()));
         assert_eq!(Vec::from_iter(listed), [("ended", TaskKilled), ("alive", TaskKilling)]);
     }

@@ -90,12 +90,14 @@ pub(crate) async fn logs(global: &Global, arguments: &LogsArguments) -> Result<(
         }
         return print_instances(master, &app.all().await?, options, short_task_id).await;
     }
+
     find::check_one_owner(tasks, &[wanted], framework.as_deref())?;
     if container.is_none()
         && let Some(instances) = instances::named(tasks, wanted, framework.as_deref())
     {
         return print_instances(master, &instances, options, |id| id).await;
     }
+
     let (task, agent) = lookup.plain_task(wanted).await?;
     print_task(master, &task, agent, options, None).await
 }
@@ -114,6 +116,7 @@ pub(crate) async fn print_instances(
         return Err(Failure::new(message)
             .hint("leave out --follow, or follow one task with `mezzo logs ID`"));
     }
+
     let agents = master.agents().await?.agents;
     let prints = tasks.iter().map(|task| {
         let agent =
@@ -123,6 +126,7 @@ pub(crate) async fn print_instances(
     });
     let mut results =
         stream::iter(prints).buffer_unordered(if options.follow { FOLLOWED_MAX } else { 1 });
+
     let mut failures = 0;
     while let Some(result) = results.next().await {
         match result {
@@ -134,6 +138,7 @@ pub(crate) async fn print_instances(
             }
         }
     }
+
     match failures {
         0 => Ok(()),
         _ => Err(Failure::new(format!(
@@ -159,6 +164,7 @@ async fn print_task(
     let terminal_status = task.statuses.last().filter(|status| is_terminal(status.state()));
     let failure_message =
         terminal_status.and_then(|status| failure_message(&task.task_id.value, status));
+
     let printed = print(options, master, &agent, task, prefix).await;
     let has_run = task.statuses.iter().any(|status| status.state() == TaskState::TaskRunning);
     match (printed, failure_message) {
@@ -227,6 +233,7 @@ async fn copy(
     // The files share a connection, so a slow reader of one file can delay the answers for another
     // file.
     let end = follow::TaskEnd { has_ended, answer_timeout: Duration::MAX };
+
     let copied = match prefix {
         None if to_stderr => follow::copy(source, platform::stderr()?, end).await,
         None => follow::copy(source, platform::stdout()?, end).await,
@@ -236,6 +243,7 @@ async fn copy(
             tokio::try_join!(follow::copy(source, writer, end), lines).map(drop)
         }
     };
+
     match copied {
         Ok(()) => Ok(()),
         Err(CopyError::ReaderGone) => Err(Failure::broken_pipe()),
@@ -263,6 +271,7 @@ async fn prefix_lines(
         if !line.ends_with(b"\n") {
             line.push(b'\n');
         }
+
         if to_stderr {
             platform::write_line(io::stderr(), &line)?
         } else {
@@ -287,6 +296,7 @@ async fn offset_of_last_lines(
             offset.get_or_insert(chunk.offset);
             tail.extend_from_slice(&chunk.data);
         }
+
         let offset = i64::try_from(offset.unwrap_or_default()).unwrap_or(i64::MAX);
         match start_of_last_lines(&tail, lines) {
             Some(start) => return Ok(offset.saturating_add(start as i64)),

@@ -89,6 +89,7 @@ impl<'a> Lookup<'a> {
         let Some(name) = self.container else {
             return find::task_in_list_or_agents(&self.master, &self.tasks, word, framework).await;
         };
+
         // Check all tasks, because only a decoy may have a container with this name.
         find::check_one_owner(&self.tasks, &[word], framework)?;
         let listed = find::listed_tasks(&self.tasks, framework);

@@ -100,17 +100,20 @@ pub(crate) async fn resize(global: &Global, arguments: ResizeArguments) -> Resul
     let framework_id = framework.clone().map(|value| FrameworkId { value });
     let tasks = find::visible_tasks(&master).await?;
     find::check_one_owner(&tasks, &[&arguments.task], framework.as_deref())?;
+
     // Try the argument as a full id first, which also finds a task that the user may not view.
     match resize_task(&master, &arguments.task, framework_id, arguments.size()).await {
         Err(OperatorError::Refused { code: 404, .. }) => {}
         row => return output::print(global.output, &[row?]),
     }
+
     let mut selected =
         instances::named(&tasks, &arguments.task, framework.as_deref()).unwrap_or_default();
     selected.retain(|task| !is_terminal(task.state()));
     if selected.is_empty() {
         selected.push(find::task(&tasks, &arguments.task, framework.as_deref())?);
     }
+
     let mut rows = Vec::new();
     for task in selected {
         let id = &task.task_id.value;

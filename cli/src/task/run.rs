@@ -71,11 +71,13 @@ pub(crate) async fn run(global: &Global, mut arguments: RunArguments) -> Result<
     secrets::check(global, &mut arguments).await?;
     let role = arguments.role(global).to_owned();
     arguments.network.prepare(global, &role).await?;
+
     // Install the handlers early, so that Ctrl-C during startup cannot leave a framework behind.
     let interrupts = Interrupts::listen()?;
     let user = arguments.user(global)?;
     let role = arguments.role(global);
     arguments.network.check_host_ports(global).await?;
+
     let name = arguments.name();
     let framework = Framework::new(format!("mezzo run {name}"), user)
         .roles([role])
@@ -97,6 +99,7 @@ pub(crate) async fn run(global: &Global, mut arguments: RunArguments) -> Result<
     } else {
         framework.failover_timeout(FAILOVER_TIMEOUT)
     };
+
     let constraints = arguments.placement.constraints(global).await?;
     arguments.placement.warn_about_volumes(global, &arguments.container.volume_names()).await?;
     let batch = Batch::new(arguments.tasks(), role, constraints)
@@ -104,6 +107,7 @@ pub(crate) async fn run(global: &Global, mut arguments: RunArguments) -> Result<
     if arguments.name.is_some() {
         check_names(global, &batch).await?;
     }
+
     let framework = if arguments.revocable {
         framework.capability(Capability::RevocableResources)
     } else {

@@ -41,6 +41,7 @@ impl WaitingTasks {
             let mut labels = info.labels.iter().flat_map(|labels| &labels.labels);
             labels.find(|label| label.key == key)?.value.as_deref()
         };
+
         let count = label(COUNT_LABEL)?.parse().ok()?;
         let mut amounts = label(DEMAND_LABEL)?.split(' ').map(|amount| amount.parse::<f64>().ok());
         let mut next = || amounts.next().flatten().filter(|amount| amount.is_finite());
@@ -51,6 +52,7 @@ impl WaitingTasks {
             ports: next()? as usize,
             gpus: next()? as u32,
         };
+
         Some(WaitingTasks {
             count,
             demand,
@@ -66,6 +68,7 @@ impl WaitingTasks {
         if active.is_empty() {
             return "no agent is active".to_owned();
         }
+
         let wanted = [
             ("cpus", "CPUs", demand.cpus),
             ("mem", "MB of memory", demand.mem_mb),
@@ -77,12 +80,14 @@ impl WaitingTasks {
             "ports" => quantity::port_count(&agent.total_resources) as f64,
             name => quantity::scalar(&quantity::split_revocable(&agent.total_resources).0, name),
         };
+
         for (name, unit, amount) in wanted {
             let largest = active.iter().map(|agent| total(agent, name)).fold(0.0, f64::max);
             if amount > largest {
                 return format!("no agent has {amount} {unit}: the largest has {largest}");
             }
         }
+
         let mut large_enough = active;
         large_enough
             .retain(|agent| wanted.iter().all(|(name, _, amount)| *amount <= total(agent, name)));
@@ -143,10 +148,12 @@ mod tests {
         ] {
             assert_eq!(unschedulable_reason(&agents, &DEMAND), expected);
         }
+
         let mut with_gpus = agent(2.0, 64.0);
         let gpus = v1::Resource { name: "gpus".to_owned(), ..with_gpus.total_resources[0].clone() };
         with_gpus.total_resources.push(gpus);
         assert!(unschedulable_reason(&[with_gpus], &DEMAND).contains("--filter-gpu-resources"));
+
         let ports = Demand { ports: 2, ..DEMAND };
         let expected = "no agent has 2 ports: the largest has 0";
         assert_eq!(unschedulable_reason(&[agent(2.0, 64.0)], &ports), expected);

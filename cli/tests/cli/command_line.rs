@@ -115,11 +115,13 @@ fn can_i_checks_local_acl_file() {
         let output = mezzo(&[&["can-i", "--acls", &path], query].concat(), None);
         (output.status.code(), text(&output.stdout).to_owned())
     };
+
     let yes = "yes: rule 1 of run_tasks matches\n".to_owned();
     assert_eq!(can_i(&["ann", "run_tasks", "www"]), (Some(0), yes));
     let no = "no: rule 2 of run_tasks matches\n".to_owned();
     assert_eq!(can_i(&["ann", "run_tasks", "root"]), (Some(1), no));
     assert_eq!(can_i(&["ann", "fly"]), (Some(2), String::new()), "no such action");
+
     std::fs::remove_file(file).expect("the file should exist");
 }
 
@@ -141,6 +143,7 @@ fn master_takes_flags_from_variables_and_the_command_line_wins() {
         .stdout(Stdio::piped())
         .spawn()
         .expect("the binary starts");
+
     let mut ready = String::new();
     BufReader::new(master.stdout.take().expect("piped")).read_line(&mut ready).expect("reads");
     let response = ready.strip_prefix("ready ").map(|address| {
@@ -153,6 +156,7 @@ fn master_takes_flags_from_variables_and_the_command_line_wins() {
     });
     master.kill().expect("runs");
     master.wait().expect("ends");
+
     let response = response.unwrap_or_else(|| panic!("the master does not serve: {ready:?}"));
     for flag in [
         r#""cluster":"of-the-line""#,
@@ -190,11 +194,13 @@ fn daemon_replaces_inherited_umask() {
             .stdout(Stdio::piped())
             .spawn()
             .expect("the shell starts");
+
         let mut ready = String::new();
         BufReader::new(master.stdout.take().expect("piped")).read_line(&mut ready).expect("reads");
         let status = std::fs::read_to_string(format!("/proc/{}/status", master.id()));
         master.kill().expect("runs");
         master.wait().expect("ends");
+
         let status = status.expect("reads");
         assert!(status.contains("Umask:\t0022"), "{ready}{status}");
     }

@@ -93,6 +93,7 @@ async fn sends_requested_settings_to_master() {
     let arguments =
         ["--role", "ads", "--cpus", "1.5", "--env", "A=b", "--name", "web", "--", "exit", "0"];
     let child = start(&cluster, &arguments);
+
     let framework = cluster
         .wait_for(|observation| match observation {
             MasterObservation::Subscribed(info) => Some(info.clone()),
@@ -104,6 +105,7 @@ async fn sends_requested_settings_to_master() {
         ("nobody", &["ads".to_owned()][..])
     );
     assert_eq!(framework.name, "mezzo run web");
+
     let task = cluster.wait_for(launched).await;
     assert_eq!(task.resources[0].scalar.map(|scalar| scalar.value), Some(1.5));
     let environment = task.command.and_then(|command| command.environment).expect("environment");
@@ -133,6 +135,7 @@ async fn an_interrupt_kills_the_task_and_waits_for_its_end() {
     let mut cluster = FakeCluster::start(4.0).await;
     let child = start(&cluster, &["--name", "t", "--", "sleep"]);
     cluster.wait_for(launched).await;
+
     interrupt(&child);
     let killed = cluster
         .wait_for(|observation| match observation {
@@ -175,6 +178,7 @@ async fn explains_oversized_task_and_exits_on_interrupt() {
         start(&cluster, &["--cpus", "64", "--patience", "10ms", "--name", "t", "--", "sleep"]);
     let stderr = child.stderr.take().expect("piped");
     let mut lines = BufReader::new(stderr).lines();
+
     let mut warnings = String::new();
     // Check only the start of the warning. The rest lists the offers received so far, and offers
     // may arrive after the first warning.
@@ -189,6 +193,7 @@ async fn explains_oversized_task_and_exits_on_interrupt() {
         warnings.contains("warning: a task is waiting for an offer with cpus:64; mem:32; "),
         "{warnings}"
     );
+
     interrupt(&child);
     assert_eq!(finish(child).await.0, Some(130));
 }

@@ -108,6 +108,7 @@ mod tests {
         fs::write(&victim, "old").unwrap();
         symlink(&victim, &leftover).unwrap();
         symlink(&victim, &target).unwrap();
+
         let mut draft = Draft::at(&leftover, 0o600).unwrap();
         draft.write_all(b"new").unwrap();
         draft.commit(&target).unwrap();

@@ -79,6 +79,7 @@ impl FromStr for Acls {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         serde_json::from_str::<UniqueKeys>(text).map_err(AclsError::Json)?;
         let fields: Map<String, Value> = serde_json::from_str(text).map_err(AclsError::Json)?;
+
         let mut acls = Acls { json: Value::Object(fields.clone()), ..Acls::default() };
         for (name, value) in fields {
             if name == "permissive" {
@@ -94,6 +95,7 @@ impl FromStr for Acls {
                 acls.grants = Grants::parse(value).map_err(AclsError::Grants)?;
                 continue;
             }
+
             let action = name.parse()?;
             acls.lists.insert(action, parse_rules(action, value)?);
         }
@@ -269,6 +271,7 @@ impl Acls {
     ) -> AclDecision {
         let action = self.deciding_action(action);
         let decision = |is_allowed, reason| AclDecision { is_allowed, action, reason };
+
         // Routers face the internet, so neither a permissive default nor a rule for all principals
         // applies to them.
         if principal.is_some_and(crate::is_router) {
@@ -277,12 +280,14 @@ impl Acls {
         if self.is_administrator(principal) {
             return decision(true, Reason::Administrator);
         }
+
         let mut rules = self.rules(action).iter().zip(1..);
         if let Some((rule, number)) =
             rules.find(|(rule, _)| rule.principals.matches(principal) && applies(rule))
         {
             return decision(rule.allows(), Reason::Rule(number));
         }
+
         let by_grants = self.grants.of(principal).map(|grant| {
             let is_allowed = principal.is_some_and(|name| grant.allows(name, action, object));
             decision(is_allowed, Reason::Grant(grant.permissions()))
@@ -400,6 +405,7 @@ mod tests {
                 acls.authorize(principal, Action::RunTasks, user);
             (is_allowed, reason)
         };
+
         assert_eq!(authorize(Some("foo"), Some("alice")), (true, Reason::Rule(1)));
         assert_eq!(authorize(Some("foo"), Some("guest")), (false, Reason::Rule(2)));
         assert_eq!(authorize(Some("baz"), Some("guest")), (true, Reason::Rule(3)));
@@ -407,6 +413,7 @@ mod tests {
         assert_eq!(authorize(Some("baz"), Some("root")), (false, Reason::Rule(4)));
         assert_eq!(authorize(None, Some("root")), (false, Reason::Rule(4)));
         assert_eq!(authorize(Some("baz"), Some("alice")), (true, Reason::Default));
+
         // The object `None` asks whether the principal may run tasks as every user. Only rules
         // whose `users` are `ANY` or `NONE` match such a request.
         assert_eq!(authorize(Some("foo"), None), (false, Reason::Rule(2)));
@@ -420,6 +427,7 @@ mod tests {
             r#"{"permissive": false, "administrators": {"values": ["ops"]},
                 "run_tasks": [{"principals": {"type": "ANY"}, "users": {"type": "NONE"}}]}"#,
         );
+
         for action in Action::ALL {
             let decision = acls.authorize(Some("ops"), *action, None);
             assert!(decision.is_allowed && acls.allow_all(Some("ops"), *action), "{action}");
@@ -440,6 +448,7 @@ mod tests {
         );
         let is_allowed =
             |principal, role| acls.allow(Some(principal), Action::UpdateQuotas, Some(role));
+
         assert!(
             is_allowed("a", "eng") && is_allowed("a", "eng/web") && is_allowed("a", "eng/web/x")
         );
@@ -481,6 +490,7 @@ mod tests {
         let not_eng = r#"{"principals": {"type": "NONE"}, "roles": {"values": ["eng/%"]}}"#;
         let not_web = r#"{"principals": {"type": "NONE"}, "roles": {"values": ["eng/web"]}}"#;
         let nothing = r#"{"principals": {"values": ["a"]}, "roles": {"type": "NONE"}}"#;
+
         for (permissive, rules, is_allowed) in [
             (false, vec![], false),
             (false, vec![eng], true),
@@ -530,6 +540,7 @@ mod tests {
         let denied = |principal, object| {
             acls.check(principal, Action::RunTasks, object).expect_err("denied").to_string()
         };
+
         assert_eq!(
             denied(Some("a"), Some("root")),
             "Not authorized: 'a' may not run_tasks with users 'root', because rule 1 of run_tasks \

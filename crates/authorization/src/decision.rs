@@ -87,11 +87,13 @@ impl fmt::Display for AccessDenied {
             Some(principal) => write!(f, "'{principal}'")?,
             None => f.write_str("an unauthenticated caller")?,
         }
+
         write!(f, " may not {action}")?;
         match object {
             Some(object) => write!(f, " with {} '{object}'", action.objects())?,
             None => write!(f, " with all {}", action.objects())?,
         }
+
         match reason {
             Reason::Rule(rule) => {
                 write!(f, ", because rule {rule} of {action} in --acls denies it")

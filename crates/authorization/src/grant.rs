@@ -77,6 +77,7 @@ impl Grant {
         if users.is_empty() {
             users.push(DEFAULT_USER.to_owned());
         }
+
         match (permissions, roles.is_empty()) {
             (PermissionSet::Developer, true) => Err(GrantError::NoRole),
             (PermissionSet::Developer | PermissionSet::Viewer, _) | (_, true) => {

@@ -48,6 +48,7 @@ impl Address {
         if authority.contains("://") {
             return Err(BadAddress::Scheme);
         }
+
         let authority = authority.strip_suffix('/').unwrap_or(authority);
         if authority.is_empty() {
             return Err(BadAddress::Empty);
@@ -57,6 +58,7 @@ impl Address {
         }) {
             return Err(BadAddress::ExtraParts);
         }
+
         let (host, port) = split(authority).ok_or(BadAddress::MissingBrackets)?;
         if host.is_empty() || host == "[]" {
             return Err(BadAddress::MissingHost);
@@ -64,6 +66,7 @@ impl Address {
         if without_brackets(host).contains(['[', ']']) {
             return Err(BadAddress::MisplacedBrackets);
         }
+
         let port = match port {
             None => default_port,
             Some(port) => match port.parse::<u16>() {
@@ -114,6 +117,7 @@ fn split(authority: &str) -> Option<(&str, Option<&str>)> {
             _ => rest.strip_prefix(':').map(|port| (host, Some(port))),
         };
     }
+
     match authority.split_once(':') {
         None => Some((authority, None)),
         Some((_, port)) if port.contains(':') => None,

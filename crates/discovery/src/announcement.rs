@@ -77,6 +77,7 @@ pub(crate) fn address(info: &MasterInfo) -> Option<Address> {
         let ip = Ipv4Addr::from(info.ip.to_le_bytes());
         Some((std::net::IpAddr::V4(ip), u16::try_from(info.port).ok()?))
     })?;
+
     if ip.is_unspecified() || port == 0 {
         return None;
     }
@@ -136,6 +137,7 @@ mod tests {
         ] {
             assert!(text.contains(part), "{part} in {text}");
         }
+
         let node = NodeName::parse("json.info_0000000001").expect("a name");
         assert_eq!(node.decode_content(text.as_bytes()), Some(info()));
     }

@@ -142,6 +142,7 @@ impl Detector {
             if let Locator::ZooKeeper(url) = &self.inner.locator {
                 return self.inner.master_lists(url).await.leader_other_than(known).await;
             }
+
             // An address file may contain a ZooKeeper URL. In that case the ZooKeeper watch exists
             // only after `candidates` has read the file for the first time.
             let zookeeper_watch = self.inner.zookeeper_watch.lock().await.clone();
@@ -171,6 +172,7 @@ impl Detector {
                 self.leader_other_than(non_leader).await;
                 continue;
             }
+
             tokio::time::sleep(LEADER_CHANGE_DELAY).await;
             // Return `leader` if ZooKeeper still names it after the sleep. The zero timeout polls
             // once, so this checks only the current leader and does not wait for another change.
@@ -248,6 +250,7 @@ impl Inner {
         else {
             return Err(zookeeper_error("no server answers"));
         };
+
         match master_list {
             MasterList { masters, .. } if !masters.is_empty() => Ok(masters),
             MasterList { problem: Some(problem), .. } => Err(zookeeper_error(&problem)),
@@ -337,6 +340,7 @@ impl LeaderSearch {
                 self.search.candidates_changed();
             }
         }
+
         let candidates = self.detector.candidates().await?;
         self.likely_leader = candidates.first().cloned();
         self.search.begin_round(candidates);
@@ -408,12 +412,15 @@ mod tests {
                 .map(|found| Vec::from_iter(found.iter().map(Address::to_string)))
         };
         assert_eq!(query().await.expect("a list"), ["a:1"]);
+
         std::fs::write(file.path(), "b:2,c:3\n").expect("written");
         assert_eq!(query().await.expect("a list"), ["b:2", "c:3"]);
+
         std::fs::write(file.path(), "file:///x").expect("written");
         assert!(matches!(query().await, Err(DetectError::NestedFile { .. })));
         std::fs::write(file.path(), "zk://a").expect("written");
         assert!(matches!(query().await, Err(DetectError::FileContent { .. })));
+
         drop(file);
         let error = query().await.expect_err("a missing file should be an error");
         assert!(matches!(error, DetectError::File { .. }) && !error.is_temporary(), "{error}");
@@ -425,6 +432,7 @@ mod tests {
         let pauses = Pauses { first: Duration::from_millis(4), longest: Duration::from_secs(1) };
         let mut leader_search = detector.leader_search(pauses);
         let began = tokio::time::Instant::now();
+
         assert_eq!(leader_search.next().await.expect("one").as_str(), "a:1");
         leader_search.refused(Some("c:3"));
         assert_eq!(leader_search.next().await.expect("one").as_str(), "c:3");
@@ -435,9 +443,11 @@ mod tests {
             Duration::ZERO,
             "attempts within a round should not be delayed"
         );
+
         leader_search.refused(None);
         assert_eq!(leader_search.next().await.expect("one").as_str(), "a:1");
         assert!((2..=5).contains(&began.elapsed().as_millis()), "{:?}", began.elapsed());
+
         leader_search.established();
         leader_search.lost(true);
         assert_eq!(
@@ -464,6 +474,7 @@ mod tests {
         let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
         socket.bind(([127, 0, 0, 1], 0).into()).expect("bound");
         let address = socket.local_addr().expect("an address");
+
         let error = candidates(&format!("zk://u:hunter2@{address}/m"))
             .await
             .expect_err("no server should be listening");

@@ -120,6 +120,7 @@ mod tests {
             sleep(Duration::from_millis(delay_ms)).await;
             outcome
         });
+
         let start = Instant::now();
         let mut outcomes = Vec::new();
         while let Some((address, _)) = dialer.next(&mut search).await {

@@ -42,6 +42,7 @@ impl Resolver {
             }
             Err(error) => return Err(srv_error(error)),
         };
+
         let mut records =
             Vec::from_iter(found.answers().iter().filter_map(|record| match &record.data {
                 RData::SRV(srv) => Some(srv),
@@ -66,6 +67,7 @@ impl Resolver {
         if self.name_servers.is_empty() {
             return TokioResolver::builder_tokio()?.build();
         }
+
         let to_config = |address: &SocketAddr| {
             let connections = [ConnectionConfig::udp(), ConnectionConfig::tcp()];
             let connections = connections.map(|mut connection| {
@@ -103,6 +105,7 @@ mod tests {
     async fn name_server(records: Vec<(u16, u16, u16, &'static str)>) -> SocketAddr {
         let socket = tokio::net::UdpSocket::bind("127.0.0.1:0").await.expect("a port");
         let address = socket.local_addr().expect("an address");
+
         tokio::spawn(async move {
             let mut buffer = [0; 4096];
             while let Ok((count, client)) = socket.recv_from(&mut buffer).await {
@@ -120,6 +123,7 @@ mod tests {
                 if records.is_empty() {
                     response.metadata.response_code = ResponseCode::NXDomain;
                 }
+
                 let bytes = response.to_vec().expect("an answer");
                 socket.send_to(&bytes, client).await.expect("sent");
             }

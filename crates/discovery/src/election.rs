@@ -192,6 +192,7 @@ impl Election {
             self.state = State::Idle;
             return;
         }
+
         match self.state {
             State::Idle => self.schedule_campaign(now),
             State::Waiting { until_mono_ns }
@@ -315,6 +316,7 @@ mod tests {
     fn backs_off_while_leader_is_healthy() {
         let mut election = election();
         effect_after(&mut election, 0, Input::Raft(RaftView::Following));
+
         let mut waits = Vec::new();
         for round in 0..4 {
             let began = at_ms(round * 100_000);
@@ -322,13 +324,16 @@ mod tests {
             assert_eq!(election.poll_effect(), None);
             let due = election.poll_timeout().expect("a wait");
             waits.push(due - began.mono_ns);
+
             election.handle_timeout(Now { mono_ns: due, unix_ns: 0 });
             assert_eq!(election.poll_effect(), Some(Effect::Campaign));
+
             election.handle(Now { mono_ns: due, unix_ns: 0 }, Input::Raft(RaftView::Campaigning));
             election.handle(Now { mono_ns: due, unix_ns: 0 }, Input::Raft(RaftView::Following));
             assert_eq!(election.poll_effect(), Some(Effect::MoveToEnd));
             election.handle(Now { mono_ns: due, unix_ns: 0 }, order(2, 3));
         }
+
         assert!(waits.is_sorted() && waits[3] > 2 * waits[0], "{waits:?}");
     }
 

@@ -52,12 +52,14 @@ impl Locator {
                 .map(Locator::ZooKeeper)
                 .map_err(|source| LocatorError::ZooKeeper { source });
         }
+
         if let Some(path) = text.strip_prefix("file://") {
             if !Path::new(path).has_root() {
                 return Err(LocatorError::RelativePath);
             }
             return Ok(Locator::File(PathBuf::from(path)));
         }
+
         if let Some(name) = text.strip_prefix("srv://") {
             let name = name.trim_end_matches('/');
             if !is_domain_name(name) {
@@ -65,6 +67,7 @@ impl Locator {
             }
             return Ok(Locator::Srv(name.to_owned()));
         }
+
         let addresses = Vec::from_iter(text.split(',').take(MAX_ADDRESSES + 1));
         if addresses.len() > MAX_ADDRESSES {
             return Err(LocatorError::TooMany);

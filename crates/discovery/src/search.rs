@@ -230,6 +230,7 @@ mod tests {
             matches!(search.step(), SearchStep::FetchCandidates { .. }),
             "c did not answer in this round"
         );
+
         search.begin_round(addresses("a b c"));
         assert_eq!(search.step(), SearchStep::Try(address("a")));
         search.refused(Some(address("d")));
@@ -259,6 +260,7 @@ mod tests {
             search.begin_round(addresses("a b c"));
             assert_eq!(search.step(), SearchStep::Try(address("a")));
             search.established();
+
             search.lost(true);
             assert_eq!(search.step(), SearchStep::FetchCandidates { after: Duration::ZERO });
             search.begin_round(addresses("a b c"));
@@ -266,6 +268,7 @@ mod tests {
             assert_eq!((tried.len(), tried[2].as_str()), (3, "a"));
             first_choices.insert(tried[0].clone());
         }
+
         assert_eq!(first_choices.len(), 2, "clients spread over the others");
     }
 

@@ -128,6 +128,7 @@ mod tests {
                 other => panic!("polled {other}"),
             }
         };
+
         assert_eq!(detector.wait_for_successor("leader:5050", poll).await.host(), "follower");
         assert_eq!(Instant::now(), election);
     }

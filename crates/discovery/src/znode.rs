@@ -103,6 +103,7 @@ impl Announcement {
     pub fn step(&mut self, now: Now, desired: DesiredState, nodes: &[Node]) -> Step {
         let is_ours = |node: &&Node| node.owner == ZnodeOwner::CurrentSession;
         let position = nodes.iter().position(|node| node.owner == ZnodeOwner::CurrentSession);
+
         // If the response to a create request was lost, the retry may have created a second znode
         // for this master.
         if let Some(duplicate) = nodes.iter().filter(is_ours).nth(1) {
@@ -111,6 +112,7 @@ impl Announcement {
         if let Some(former) = nodes.iter().find(|node| node.owner == ZnodeOwner::EarlierSession) {
             return Step::Delete(former.name.clone());
         }
+
         let Some(position) = position else {
             self.must_step_back = false;
             return match desired {
@@ -125,6 +127,7 @@ impl Announcement {
                 }
             };
         };
+
         let wait = Step::Wait { until_mono_ns: None };
         match desired {
             DesiredState::Absent => Step::Delete(nodes[position].name.clone()),
@@ -175,14 +178,17 @@ mod tests {
         let mut announcement = Announcement::default();
         assert_eq!(announcement.step(at(0), DesiredState::Absent, &others(&[1])), WAIT);
         assert_eq!(announcement.step(at(0), DesiredState::Listed, &others(&[1])), Step::Create);
+
         let mut nodes = others(&[1]);
         nodes.push(node(2, ZnodeOwner::CurrentSession));
         assert_eq!(announcement.step(at(0), DesiredState::Listed, &nodes), WAIT);
+
         nodes.push(node(3, ZnodeOwner::CurrentSession));
         assert!(
             deletes(&announcement.step(at(0), DesiredState::Listed, &nodes), 3),
             "our duplicate znode should be deleted"
         );
+
         nodes.pop();
         assert!(deletes(&announcement.step(at(0), DesiredState::Absent, &nodes), 2));
     }
@@ -208,6 +214,7 @@ mod tests {
             announcement.step(at(0), DesiredState::First, &[node(1, ZnodeOwner::CurrentSession)]),
             WAIT
         );
+
         // A rival leader has deleted our znode.
         assert_eq!(announcement.step(at(5), DesiredState::First, &others(&[2])), Step::Create);
         let mut nodes = others(&[2]);
@@ -221,6 +228,7 @@ mod tests {
             deletes(&announcement.step(at(until), DesiredState::First, &nodes), 2),
             "the other master's znode should be deleted after the dispute period"
         );
+
         announcement.begin_to_lead();
         assert!(
             deletes(&announcement.step(at(6), DesiredState::First, &nodes), 2),
@@ -275,6 +283,7 @@ mod tests {
             };
             let nodes =
                 Vec::from_iter(self.nodes.iter().map(|(seq, index)| node(*seq, owner(*index))));
+
             let step = self.announcements[master].step(now, desired, &nodes);
             match &step {
                 Step::Create => {
@@ -313,6 +322,7 @@ mod tests {
                 let desired = [DesiredState::Absent, DesiredState::Listed, DesiredState::First][usize::from(desired)];
                 ensemble.step(now, master, desired);
             }
+
             ensemble.announcements[leader].begin_to_lead();
             for _ in 0..20 {
                 now = now.advanced(Duration::from_millis(200));
@@ -323,6 +333,7 @@ mod tests {
             }
             prop_assert_eq!(ensemble.nodes.len(), 4);
             prop_assert_eq!(ensemble.nodes[0].1, leader);
+
             let before = ensemble.nodes.clone();
             for master in 0..4 {
                 let desired = if master == leader { DesiredState::First } else { DesiredState::Listed };

@@ -115,12 +115,14 @@ impl ZooKeeperUrl {
                 (Some(Credentials { user, password }), rest)
             }
         };
+
         let slash = rest.find('/').ok_or(BadZooKeeperUrl::MissingPath)?;
         let (servers, path) = rest.split_at(slash);
         let servers = Vec::from_iter(servers.split(',').take(MAX_SERVERS + 1));
         if servers.len() > MAX_SERVERS {
             return Err(BadZooKeeperUrl::TooManyServers);
         }
+
         let parse_server =
             |text: &&str| Address::parse(text, CLIENT_PORT).map_err(|_| BadZooKeeperUrl::Server);
         Ok(ZooKeeperUrl {
@@ -162,6 +164,7 @@ fn check_path(path: &str) -> Result<String, BadZooKeeperUrl> {
     if path.is_empty() {
         return Err(BadZooKeeperUrl::RootPath);
     }
+
     let is_valid = |part: &str| {
         !matches!(part, "" | "." | "..")
             && !part.contains(|c: char| c.is_control() || c == '\u{fffd}')
@@ -240,6 +243,7 @@ mod tests {
         check("zk://:pw@a/mezzo", Err("the user before @"));
         check("zk://a/x//y", Err("a part of the path"));
         check("zk://a/x/../y", Err("a part of the path"));
+
         let error = ZooKeeperUrl::parse("zk://me:hunter2@a").expect_err("no path");
         assert!(!format!("{error} {error:?}").contains("hunter2"));
     }

@@ -36,6 +36,7 @@ pub fn init(
         return Ok(());
     }
     let machine = machine.normalized()?;
+
     // Keep an existing CA, which other machines may already trust.
     let master = directories.iter().find(|(holder, _)| *holder == Holder::Master);
     let (ca, roster) = match master.filter(|(_, directory)| directory.is_enrolled()) {
@@ -47,6 +48,7 @@ pub fn init(
             (Ca::generate()?, Roster { masters: vec![address.to_owned()], ..Roster::default() })
         }
     };
+
     let mut keys = BTreeMap::new();
     let mut certificates = BTreeMap::new();
     for (holder, directory) in directories {
@@ -56,6 +58,7 @@ pub fn init(
         keys.insert(*holder, key.fingerprint());
         certificates.insert(*holder, (subject, certificate));
     }
+
     let now = UNIX_EPOCH.elapsed().unwrap_or_default();
     let response = JoinResponse {
         ca: ca.certificate_pem().to_owned(),

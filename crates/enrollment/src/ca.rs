@@ -97,6 +97,7 @@ impl Ca {
         params.not_after = params.not_after.max(params.not_before + EARLIEST_TIME + CA_LIFETIME);
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+
         Ok(Self { certificate: params.self_signed(&key)?.pem(), issuer: Issuer::new(params, key) })
     }
 
@@ -154,6 +155,7 @@ fn params(name: &str, hosts: Vec<String>, lifetime: Duration) -> Result<Certific
     // The default serial number depends only on the key, so a renewal would repeat it. Firefox
     // refuses that.
     params.serial_number = Some(SerialNumber::from_slice(Uuid::new_v4().as_bytes()));
+
     let now = OffsetDateTime::now_utc();
     params.not_before = now - BACKDATE;
     params.not_after = now + lifetime.min(CA_LIFETIME);

@@ -187,6 +187,7 @@ impl Directory {
         let issued = response.certificates.get(&holder).cloned();
         let (subject, certificate) =
             issued.ok_or_else(|| EnrollmentError::response("a certificate is missing"))?;
+
         self.write(CA, &response.ca)?;
         if let (Holder::Master, Some(key)) = (holder, &response.ca_key) {
             self.write(CA_KEY, key)?;
@@ -196,12 +197,14 @@ impl Directory {
         } else {
             self.save_masters(&response.roster.masters)?;
         }
+
         let pending = self.0.join(PENDING_KEY);
         let path = self.0.join(KEY);
         if pending.exists() {
             fs::rename(pending, &path).map_err(|source| EnrollmentError::Write { path, source })?;
         }
         self.save_certificate(&certificate)?;
+
         let lifetime_secs = response.lifetime_secs;
         let member = response.member.clone();
         self.write_json(ENROLLMENT, &Enrollment { subject, lifetime_secs, member })

@@ -53,12 +53,14 @@ pub async fn join(
             routes: routes.to_vec(),
         })
     };
+
     let response = match transport.call(JOIN_PATH, &request(Directory::join_request)?).await {
         Err(EnrollmentError::Refused { status: StatusCode::GONE, .. }) => {
             transport.call(JOIN_PATH, &request(Directory::new_key_request)?).await?
         }
         response => response?,
     };
+
     install(directories, &response)?;
     Ok(Joined { masters: response.roster.masters, acls: response.acls, user: response.user })
 }

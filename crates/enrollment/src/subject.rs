@@ -115,6 +115,7 @@ impl Machine {
         if let Ok(ip) = host.trim_matches(['[', ']']).parse::<IpAddr>() {
             return Ok(ip.to_canonical().to_string());
         }
+
         let name = host.trim_end_matches('.').to_ascii_lowercase();
         let is_reserved =
             name.rsplit_once('.').is_some_and(|(_, top)| RESERVED_DOMAINS.contains(&top));

@@ -83,6 +83,7 @@ impl Transport {
         let mut dialer = Dialer::new(|address: Address| async move {
             timeout(CONNECT_TIMEOUT, self.connect(address.as_str())).await?
         });
+
         while let Some((address, connection)) = dialer.next(&mut search).await {
             let posting = async { self.post(connection?, address.as_str(), path, body).await };
             let error = match posting.await {
@@ -94,6 +95,7 @@ impl Transport {
                 Ok(response) => refusal(response).await,
                 Err(cause) => explain(&address, cause),
             };
+
             match error {
                 EnrollmentError::Refused { .. } if !error.is_temporary() => return Err(error),
                 _ if failure.is_temporary() => failure = error,

@@ -71,6 +71,7 @@ impl Upkeep {
     /// A file in the certificate's directory is missing or invalid.
     pub fn start(flags: &IdentityFlags, identity: &Identity) -> Result<Option<Self>> {
         let Some(directory) = Directory::of(flags) else { return Ok(None) };
+
         let enrollment = directory.enrollment()?;
         let identity = identity.clone();
         let is_master = enrollment.subject.holder == Holder::Master;
@@ -80,6 +81,7 @@ impl Upkeep {
         let rosters = identity.roster().subscribe();
         let is_renewed = watch::Sender::new(false);
         let daemon = Arc::new(Daemon { directory, enrollment, identity, ca, is_renewed });
+
         let mut tasks = JoinSet::new();
         tasks.spawn(Arc::clone(&daemon).keep_renewed());
         tasks.spawn(Arc::clone(&daemon).keep_stored(rosters));
@@ -130,6 +132,7 @@ impl Daemon {
             };
             tracing::info!(holder = ?self.enrollment.subject.holder, "renewed the certificate");
             self.is_renewed.send_replace(true);
+
             timeout(self.enrollment.renewal_interval(), wait_until_invalid(&certificate))
                 .await
                 .ok();
@@ -148,6 +151,7 @@ impl Daemon {
             }
             None => request_renewal(directory, identity).await?.certificate,
         };
+
         let copy = certificate.clone();
         self.write(move |directory| directory.save_certificate(&copy)).await?;
         Ok(certificate)
@@ -191,6 +195,7 @@ impl Daemon {
         let transport =
             Transport::new(Trust::Identity(self.identity.clone()), &self.directory.masters()?)?;
         let mut body = transport.open(ROSTER_PATH, &()).await?;
+
         let mut line = Vec::new();
         while line.len() <= RESPONSE_BYTES_MAX {
             let frame = timeout(3 * HEARTBEAT, body.frame()).await.ok().flatten();
@@ -205,6 +210,7 @@ impl Daemon {
                 }
             }
         }
+
         Err(EnrollmentError::response("the list of users and revocations is too large"))
     }
 

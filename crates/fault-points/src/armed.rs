@@ -80,6 +80,7 @@ pub fn arm() -> Result<(), ArmError> {
     if let Some(path) = &seen_file {
         append(path, "").map_err(|cause| ArmError::SeenFile { path: path.clone(), cause })?;
     }
+
     let config = FaultConfig {
         triggers: parse(&text).map_err(|cause| ArmError::Triggers { text, cause })?,
         hits: POINTS.iter().map(|_| AtomicU32::new(0)).collect(),
@@ -114,6 +115,7 @@ fn run_triggers(point: usize) {
     let (Some(hits), Some(triggers)) = (config.hits.get(point), config.triggers.get(point)) else {
         return;
     };
+
     let hit = hits.fetch_add(1, Ordering::Relaxed) + 1;
     if hit == 1
         && let (Some(seen_file), Some(point)) = (&config.seen_file, POINTS.get(point))
@@ -121,6 +123,7 @@ fn run_triggers(point: usize) {
         // Ignore a write error. The test that reads this file will miss the point's name and fail.
         let _ = append(seen_file, &format!("{}\n", point.name));
     }
+
     for trigger in
         triggers.iter().filter(|trigger| trigger.nth_hit.is_none_or(|nth_hit| nth_hit == hit))
     {
@@ -153,6 +156,7 @@ fn parse(text: &str) -> Result<Vec<Vec<Trigger>>, TriggerError> {
         let found = POINTS.iter().position(|point| point.name == name);
         let found = found.and_then(|found| triggers.get_mut(found));
         let triggers = found.ok_or_else(|| TriggerError::UnknownPoint(name.to_owned()))?;
+
         let (action, nth_hit) = match trigger.split_once('@') {
             Some((action, count)) => {
                 let count = count.parse().ok().filter(|count| *count > 0);
@@ -189,6 +193,7 @@ mod tests {
         assert_eq!(triggers[0], expected);
         assert_eq!(triggers[1], [Trigger { action: sleep(50), nth_hit: None }]);
         assert!(triggers[2..].iter().all(Vec::is_empty));
+
         for wrong in ["x", "x=kill", "=kill"] {
             assert!(parse(wrong).is_err(), "{wrong}");
         }

@@ -86,6 +86,7 @@ pub async fn read_body(
     if content_length.is_some_and(|length| length > limit as u64) {
         return Err(BodyError::TooLong { limit });
     }
+
     let mut partial = PartialBody::new(limits.body, budget.clone());
     let abort_error = |reason, received| match reason {
         AbortReason::Slow => BodyError::TooSlow { received, time: limits.body },
@@ -109,11 +110,13 @@ pub async fn read_body(
                 }
             }
         };
+
         let length = match &frame {
             Some(Ok(frame)) => frame.data_ref().map_or(0, Bytes::len),
             _ => 0,
         };
         partial.received(length).map_err(|reason| abort_error(reason, received))?;
+
         let Some(frame) = frame else { break };
         let Ok(data) = frame.map_err(BodyError::Broken)?.into_data() else { continue };
         if data.is_empty() {
@@ -124,6 +127,7 @@ pub async fn read_body(
             return Err(BodyError::TooLong { limit });
         }
         partial.grow(length).await?;
+
         // Most bodies arrive as a single chunk, which need not be copied.
         match only_chunk.take() {
             None if buffer.is_empty() => only_chunk = Some(data),
@@ -133,6 +137,7 @@ pub async fn read_body(
             }
         }
     }
+
     let bytes = only_chunk.unwrap_or_else(|| buffer.freeze());
     Ok(BufferedBody { bytes, charge: Arc::new(partial.into_charge()) })
 }
@@ -205,11 +210,13 @@ mod tests {
             let frames = futures::stream::iter([first_frame]).chain(futures::stream::pending());
             read(Body::new(http_body_util::StreamBody::new(frames)))
         };
+
         let mut first = stalled();
         let mut second = stalled();
         assert!(
             futures::poll!(&mut first).is_pending() && futures::poll!(&mut second).is_pending()
         );
+
         let other = read(Body::from(vec![b'y'; 200_000]))
             .await
             .expect("the new request gets the stalled body's memory");

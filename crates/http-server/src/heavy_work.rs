@@ -141,6 +141,7 @@ where
     if body.as_ref().len() < LARGE_BODY {
         return parse(body);
     }
+
     let parse = move || {
         let parsed = parse(body);
         drop(memory_guard);
@@ -188,6 +189,7 @@ mod tests {
             let permits = Connection::new(connection_principal).scope(acquire_permits());
             tokio::time::timeout(Duration::from_millis(50), permits).await
         };
+
         let mut held = Vec::new();
         for _ in 0..cpus_divided_by(4) {
             held.push(begin("greedy").await.expect("a slot is free"));

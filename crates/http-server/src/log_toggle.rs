@@ -38,6 +38,7 @@ pub fn parse_log_toggle(query: Option<&str>) -> Result<Option<(u32, Duration)>, 
         (Some(_), None) => return Err(LogToggleError::MissingDuration),
         (None, Some(_)) => return Err(LogToggleError::MissingLevel),
     };
+
     let number: i32 = level.parse().map_err(|_| LogToggleError::NotNumber { level })?;
     let level = u32::try_from(number).map_err(|_| LogToggleError::NegativeLevel(number))?;
     let duration =
@@ -55,6 +56,7 @@ mod tests {
         assert_eq!(parse_log_toggle(Some("jsonp=x")), Ok(None));
         let expected = (2, Duration::from_secs(5));
         assert_eq!(parse_log_toggle(Some("level=2&duration=5secs")), Ok(Some(expected)));
+
         for (query, expected) in [
             (
                 "level=1&duration=1secs&jsonp=f",

@@ -58,6 +58,7 @@ mod tests {
         ] {
             assert_eq!(query_value(query, name).as_deref(), expected, "{name}");
         }
+
         assert_eq!(query_value(None, "path"), None);
         assert_eq!(percent_decoded("%zz%4%41+"), "%zz%4A+");
     }

@@ -28,6 +28,7 @@ pub fn mode_text(mode: u32) -> String {
             (true, false) => 'x',
             (false, false) => '-',
         };
+
     [
         kind,
         flag(0o400, 'r'),

@@ -18,6 +18,7 @@ pub fn resources(out: &mut Vec<u8>, resources: &Resources) {
     for name in STANDARD_RESOURCES {
         scalars.insert(name.to_owned(), 0.0);
     }
+
     for resource in resources.iter() {
         let name = if resource.revocable {
             format!("{}_revocable", resource.name)
@@ -30,6 +31,7 @@ pub fn resources(out: &mut Vec<u8>, resources: &Resources) {
             Value::Set(set) => sets.entry(name).or_default().extend(set.iter()),
         }
     }
+
     object(out, |object| {
         for (name, value) in &scalars {
             // Round to three decimals to remove the floating-point error of the sum.

@@ -22,6 +22,7 @@ pub fn task(out: &mut Vec<u8>, task: &v1::Task) {
         }
         object.text("role", allocation_role(&task.resources));
         object.list("statuses", &task.statuses, status);
+
         if let Some(user) = &task.user {
             object.text("user", user);
         }

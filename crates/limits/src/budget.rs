@@ -102,6 +102,7 @@ mod tests {
         }
         assert_eq!([0, 1, 2, 3, 99].map(|holder| budget.usage(&holder)), [400, 400, 333, 250, 10]);
         assert!(budget.total() < 5 * 1000);
+
         budget.release(&0, 400);
         assert!(
             !budget.fits(&1, 1),

@@ -99,6 +99,7 @@ impl AgentPlugins {
     /// A plugin failed or rejected the container, or two plugins set the same key.
     pub async fn prepare(&self, mut container: Container) -> Result<Hooks, PluginError> {
         self.table.insert(Record::new(container.clone()));
+
         let mut hooks = Hooks { labels: self.labels(&container.parent_id), ..Hooks::default() };
         let mut owners = BTreeMap::new();
         for plugin in self.selected(&container) {
@@ -107,6 +108,7 @@ impl AgentPlugins {
             if plugin.provides_for(&container) {
                 self.table.wait_for_cleanups(plugin.flag.timeout).await;
             }
+
             let PrepareResponse { environment, labels, rejection } =
                 plugin.call(Call::Prepare, &container, response::hooks).await?;
             let name = &plugin.flag.name;
@@ -114,12 +116,14 @@ impl AgentPlugins {
                 let message = shortened(&rejection);
                 return Err(PluginError::Rejected { plugin: name.clone(), message });
             }
+
             claim(&mut owners, name, "variable", environment.keys())?;
             claim(&mut owners, name, "label", labels.keys())?;
             container.labels.extend(labels.clone());
             hooks.labels.extend(labels);
             hooks.environment.extend(environment);
         }
+
         self.table.with(&container.id, |record| {
             record.container.labels = container.labels;
             record.labels = hooks.labels.clone();
@@ -144,6 +148,7 @@ impl AgentPlugins {
             container.cgroups = cgroups;
         });
         let Some(container) = self.table.container(id) else { return Ok(all) };
+
         for plugin in self.selected(&container) {
             let validate = |response| Isolation::resolve(response, &container);
             let Isolation { mounts, devices } =
@@ -153,6 +158,7 @@ impl AgentPlugins {
             all.mounts.extend(mounts);
             all.devices.extend(devices);
         }
+
         // A mount must follow the mounts of its parent directories.
         all.mounts.sort_by_key(|mount| mount.container_path.len());
         self.table.with(id, |record| record.isolation = all.clone());
@@ -199,6 +205,7 @@ impl AgentPlugins {
         {
             return Err(PluginError::LateResources(plugin.flag.name.clone()));
         }
+
         self.table.with(id, |record| record.container.resources = container.resources.clone());
         let mut result = self.save(id);
         for plugin in &self.plugins {

@@ -45,6 +45,7 @@ async fn follow(socket: PathBuf, sender: watch::Sender<Arc<Acls>>, health: Arc<H
     let mut backoff = Backoff::without_jitter(PAUSES);
     let mut is_unreachable = false;
     let mut is_first = true;
+
     loop {
         let started_at = Instant::now();
         // Cancelling `listen` loses nothing: it is cancelled only when all receivers of the ACLs
@@ -53,12 +54,14 @@ async fn follow(socket: PathBuf, sender: watch::Sender<Arc<Acls>>, health: Arc<H
             result = listen(&channel, &sender, &health, &mut is_first) => result,
             () = sender.closed() => return,
         };
+
         // Reset the backoff only if the connection lasted for a while. A plugin that keeps
         // disconnecting thus counts as one outage, with growing delays and a single warning.
         if started_at.elapsed() > PAUSES.longest {
             backoff.reset();
             is_unreachable = false;
         }
+
         let reason = result.err().map_or(
             "the authorizer plugin closed the stream of ACL updates".to_owned(),
             |status| status.to_string(),
@@ -72,6 +75,7 @@ async fn follow(socket: PathBuf, sender: watch::Sender<Arc<Acls>>, health: Arc<H
                  plugin has not sent any ACLs yet, every action is denied"
             );
         }
+
         tokio::time::sleep(backoff.next_delay()).await;
     }
 }
@@ -90,6 +94,7 @@ async fn listen(
         let parsed = policy.acls.parse::<Acls>();
         health.set_up();
         health.count(&parsed);
+
         match parsed {
             Ok(acls) => {
                 let is_first = std::mem::take(is_first);

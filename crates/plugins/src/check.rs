@@ -67,6 +67,7 @@ pub async fn check<E: Display>(
     let (connection, _) = Connection::open(socket).await?;
     let mut checker = Checker { connection: &connection, options, results: Vec::new() };
     checker.agent_plugin().await;
+
     let policy = async || {
         let mut client = PolicyPluginClient::with_origin(connection.clone(), ORIGIN.clone());
         let usage = stream::iter([sample::usage()]).chain(stream::pending());
@@ -74,12 +75,14 @@ pub async fn check<E: Display>(
         validate_policy(policy.ok_or_else(ended_early)?).map_err(invalid)
     };
     checker.probe("PolicyPlugin.Watch", policy).await;
+
     let acls = async || {
         let mut client = AuthorizerClient::with_origin(connection.clone(), ORIGIN.clone());
         let policy = client.watch(WatchRequest {}).await?.into_inner().message().await?;
         policy.ok_or_else(ended_early)?.acls.parse::<Acls>().map(drop).map_err(invalid)
     };
     checker.probe("Authorizer.Watch", acls).await;
+
     let secret = async || {
         let mut client = SecretResolverClient::with_origin(connection.clone(), ORIGIN.clone());
         match client.resolve(sample::secret()).await {
@@ -90,6 +93,7 @@ pub async fn check<E: Display>(
         }
     };
     checker.probe("SecretResolver.Resolve", secret).await;
+
     Ok(checker.results)
 }
 
@@ -103,18 +107,21 @@ impl Checker<'_> {
     /// Takes a sample container through its life.
     async fn agent_plugin(&mut self) {
         use Call::{Attach, Cleanup, Isolate, Prepare, Synchronize, Update, Watch};
+
         let connection = self.connection;
         let describe = async || {
             let response = unary(connection.clone(), "Describe", DescribeRequest {}).await?;
             description::validate(response).map_err(invalid)
         };
         let Some(description) = self.probe("Describe", describe).await else { return };
+
         let new = sample::container(&description);
         let sandbox = self.options.sandbox.display().to_string();
         let isolated = Container { sandbox, ..new.clone() };
         let process = sample::process().await;
         let pid = process.as_ref().and_then(|process| i32::try_from(process.id()?).ok());
         let running = Container { pid: pid.unwrap_or(0), ..isolated.clone() };
+
         let mut is_rejected = false;
         for call in [Synchronize, Prepare, Isolate, Attach, Update, Watch, Cleanup] {
             match call {
@@ -198,6 +205,7 @@ impl Checker<'_> {
             let late = |_| Status::deadline_exceeded(format!("no response within {limit:?}"));
             response.map_err(late)?.map(|response| (response, started.elapsed()))
         };
+
         let (first, first_time) = attempt().await?;
         let problem = match attempt().await {
             Ok((second, time)) if second == first => return Ok((first, first_time.max(time))),

@@ -67,6 +67,7 @@ impl PolicyPlugin {
                     "the allocation policy plugin is down; its last policy applies until it lapses"
                 );
             }
+
             retry.wait().await;
         }
     }
@@ -90,6 +91,7 @@ impl PolicyPlugin {
         let mut client = PolicyPluginClient::with_origin(connection, ORIGIN.clone());
         let policies = client.watch(ReceiverStream::new(usage)).await?.into_inner();
         let mut batches = policies.ready_chunks(POLICIES_MAX);
+
         let mut last_error = None;
         while let Some(mut batch) = batches.next().await {
             let failure = batch.pop_if(|last| last.is_err());
@@ -103,6 +105,7 @@ impl PolicyPlugin {
                 }
                 last_error = error;
             }
+
             sleep(POLICY_INTERVAL).await;
             failure.transpose()?;
         }

@@ -63,6 +63,7 @@ impl Resolver {
         if !request.key.is_empty() {
             validate("key", &request.key)?;
         }
+
         let attempts = async {
             loop {
                 let mut client = SecretResolverClient::new(self.channel.clone());
@@ -78,11 +79,13 @@ impl Resolver {
         let started = Instant::now();
         let answered = tokio::time::timeout(TIMEOUT, attempts).await;
         let answered = answered.map_err(|_| ResolveError::Timeout(self.socket.clone()));
+
         // A refusal is not a failure of the plugin, and its message may name a tenant's secret.
         self.health.observe(started.elapsed());
         self.health.count(&answered);
         let result = answered.inspect_err(|error| _ = self.health.set_down(error))?;
         self.health.set_up();
+
         let response = result.map_err(|status| ResolveError::Refused(Box::new(status)))?;
         Ok(response.into_inner().value)
     }

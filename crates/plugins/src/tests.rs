@@ -35,6 +35,7 @@ async fn applies_latest_valid_policy_from_authorizer() {
     let socket = directory.path().join("authorizer");
     let mut current = current_acls(Some(&AclsFlag::Authorizer(socket.clone())));
     assert_eq!(*current.snapshot(), Acls::closed(), "no policy has arrived yet");
+
     let (sender, policies) = watch::channel(policy(true));
     // Use a separate runtime, so that shutting it down closes all of the plugin's connections.
     let serve = || {
@@ -47,16 +48,19 @@ async fn applies_latest_valid_policy_from_authorizer() {
     };
     let runtime = serve();
     wait_for_decision(&mut current, true).await;
+
     sender.send_replace("no list".to_owned());
     sender.send_replace(policy(false));
     wait_for_decision(&mut current, false).await;
     sender.send_replace(policy(true));
     wait_for_decision(&mut current, true).await;
+
     runtime.shutdown_background();
     assert!(
         current.snapshot().allow(None, Action::RunTasks, None),
         "the last policy still applies"
     );
+
     sender.send_replace(policy(false));
     let runtime = serve();
     wait_for_decision(&mut current, false).await;
@@ -83,12 +87,14 @@ async fn resolver_returns_secret_or_error() {
         })
     };
     let (_sender, policies) = watch::channel(String::new());
+
     // Send the request before the plugin listens.
     let (resolved, ()) = tokio::join!(resolve("greeting"), async {
         tokio::task::yield_now().await;
         tokio::spawn(async move { plugin::serve(&socket, policies).await });
     });
     assert_eq!(resolved.expect("the secret should be resolved"), "hello");
+
     let error = resolve("other").await.expect_err("refused");
     assert_eq!(error.to_string(), "role 'web' has no secret 'other'");
 }
@@ -100,6 +106,7 @@ async fn resolver_sends_only_valid_names_and_keys() {
     let resolver = Resolver::new(&socket, &Monitor::default());
     let (_sender, policies) = watch::channel(String::new());
     tokio::spawn(async move { plugin::serve(&socket, policies).await });
+
     let long = "x".repeat(1025);
     for (name, key, expected) in [
         ("/db/pass..word", "", "role 'web' has no secret"),
@@ -129,12 +136,14 @@ async fn rejects_plugin_of_another_user() {
     let directory = TempDir::new().expect("a directory");
     let path = directory.path().join("other");
     let listener = UnixListener::bind(&path).expect("listens");
+
     // Make the socket appear to belong to user 65534 by calling `listen` on it as that user.
     // `SO_PEERCRED` reports the process that last called `listen`, even after that process has
     // exited.
     let input = OwnedFd::from(listener.try_clone().expect("a descriptor"));
     let status = Command::new("python3").args(["-Ic", LISTEN]).uid(65534).stdin(input).status();
     assert!(status.expect("python3 runs").success());
+
     let mut client = SecretResolverClient::new(socket::channel(&path));
     let error = client.resolve(ResolveRequest::default()).await.expect_err("refused");
     let expected = "the plugin runs as user 65534, but must run as root or user 0";

@@ -25,6 +25,7 @@ async fn count(id: u64, store: Store, log: Log, mut events: Events) -> Result<Ev
                 store.write_derived(state.put(STATE, "applied", index.to_be_bytes()))?;
                 log.applied(index);
                 println!("node {id}: {count}");
+
                 match token {
                     _ if count == 10 => return Ok(events),
                     Some(token) => log.propose(token + 1, b"+1".to_vec())?,
@@ -48,10 +49,12 @@ async fn main() -> Result<(), Failure> {
     let sockets = [(); 3].map(|()| TcpIncoming::bind(([127, 0, 0, 1], 0).into()).expect("a port"));
     let urls =
         sockets.each_ref().map(|socket| format!("http://{}", socket.local_addr().expect("bound")));
+
     for (id, socket) in (1..).zip(sockets) {
         let layout = Layout::new("counter", 1, FAMILIES.into_iter().chain([STATE]));
         let store = Store::open(root.path().join(id.to_string()), &layout)?;
         stores.push(store.clone());
+
         let state = StateFamilies { families: vec![STATE], applied: (STATE, b"applied") };
         let config = Config { founders: vec![1, 2, 3], state: Some(state), ..Config::new(id) };
         let (log, events) = Log::start_with(store.clone(), &config, 0, |inbox| {
@@ -61,10 +64,12 @@ async fn main() -> Result<(), Failure> {
             }
             Box::new(peers)
         })?;
+
         let server = Server::builder().add_service(grpc::service(log.inbox()));
         tokio::spawn(server.serve_with_incoming(socket));
         nodes.push((log.clone(), tokio::spawn(count(id, store, log, events))));
     }
+
     for (_, node) in &mut nodes {
         done.push(node.await??); // Keep each node running until all have the last entry.
     }

@@ -39,6 +39,7 @@ fn start(
     let store = Store::open(root.join(id.to_string()), &layout)?;
     let state = StateFamilies { families: vec![STATE], applied: (STATE, b"applied") };
     let config = Config { founders: IDS.to_vec(), state: Some(state), ..Config::new(id) };
+
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     let endpoints = addresses
@@ -53,6 +54,7 @@ fn start(
         }
         Box::new(peers)
     })?;
+
     let server = Server::builder().add_service(service(log.inbox()));
     listener.set_nonblocking(true)?;
     runtime.spawn(async move {
@@ -60,6 +62,7 @@ fn start(
         server.serve_with_incoming(TcpListenerStream::new(listener)).await?;
         Ok::<(), Box<dyn std::error::Error + Send + Sync>>(())
     });
+
     Ok(Node { runtime, log, events })
 }
 
@@ -71,6 +74,7 @@ fn first_commit(nodes: &mut BTreeMap<u64, Node>) -> Result<u64, Failure> {
             std::thread::sleep(Duration::from_micros(200));
             continue;
         };
+
         let id = *id;
         node.log.propose(1, b"x".to_vec())?;
         let node = nodes.get_mut(&id).ok_or("the node is missing")?;
@@ -92,15 +96,18 @@ fn round(root: &Path) -> Result<Duration, Failure> {
     }
     let address = |(id, listener): (&u64, &TcpListener)| Ok((*id, listener.local_addr()?));
     let addresses = listeners.iter().map(address).collect::<Result<_, Failure>>()?;
+
     let mut nodes = BTreeMap::new();
     for (id, listener) in listeners {
         nodes.insert(id, start(id, root, &addresses, listener)?);
     }
+
     let leader = first_commit(&mut nodes)?;
     let knows_leader = |node: &Node| node.log.status().leader == Some(leader);
     while !nodes.values().all(knows_leader) {
         std::thread::sleep(Duration::from_millis(1));
     }
+
     // Commit proposals for a while before stopping the leader. If a connection breaks right after
     // it was opened, the transport waits before reconnecting, and that wait would inflate the
     // measured failover time.
@@ -108,12 +115,14 @@ fn round(root: &Path) -> Result<Duration, Failure> {
     while warm_up_start.elapsed() < WARM_UP {
         first_commit(&mut nodes)?;
     }
+
     let dead = nodes.remove(&leader).ok_or("the leader is missing")?;
     let begin = Instant::now();
     dead.runtime.shutdown_background();
     drop((dead.log, dead.events));
     first_commit(&mut nodes)?;
     let elapsed = begin.elapsed();
+
     for (_, Node { runtime, log, mut events }) in nodes {
         drop(log);
         while events.blocking_recv().is_some() {}
@@ -136,6 +145,7 @@ fn main() -> Result<(), Failure> {
         durations.push(round(root.path())?);
         println!("{:.1?}", durations[durations.len() - 1]);
     }
+
     durations.sort_unstable();
     println!(
         "median {:.1?}, longest {:.1?}",

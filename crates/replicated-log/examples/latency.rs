@@ -49,12 +49,14 @@ fn propose(name: &str, dir: &Path, window: u64, count: u64) -> Result<(), Failur
     let (log, mut events) = Log::start(store.clone(), &Config::new(1), 0)?;
     let mut proposed_at = vec![Instant::now(); count as usize];
     let mut samples = Vec::with_capacity(count as usize);
+
     let start = Instant::now();
     let syncs_before = store.counts().syncs;
     for token in 0..window.min(count) {
         proposed_at[token as usize] = Instant::now();
         log.propose(token, vec![7; PAYLOAD_BYTES])?;
     }
+
     while samples.len() < count as usize {
         match events.blocking_recv() {
             Some(LogEvent::Committed { index, token: Some(token), .. }) => {
@@ -74,6 +76,7 @@ fn propose(name: &str, dir: &Path, window: u64, count: u64) -> Result<(), Failur
             }
         }
     }
+
     report(name, samples, start.elapsed());
     println!("{:<44} {} syncs for {count} proposals", "", store.counts().syncs - syncs_before);
     Ok(())

@@ -152,6 +152,7 @@ impl Config {
         if self.founders.len() < 2 {
             return None;
         }
+
         let mut founders = self.founders.clone();
         founders.sort_unstable();
         let mut hash = Sha256::new();
@@ -180,6 +181,7 @@ impl Config {
                 limit: MAX_MEMBERS,
             });
         }
+
         if founders != &[*node_id] && self.state.is_none() {
             return Err(StartError::StateUnknown);
         }

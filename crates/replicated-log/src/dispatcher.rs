@@ -48,6 +48,7 @@ impl Dispatcher {
                 let is_blocking = matches!(event, LogEvent::Restoring { .. });
                 self.buffered_bytes += bytes_of(&event);
                 self.buffer.push(event);
+
                 let is_full = self.buffer.len() >= BUFFERED_EVENTS_MAX
                     || self.buffered_bytes >= BUFFERED_BYTES_MAX;
                 if is_blocking || is_full {
@@ -74,6 +75,7 @@ impl Dispatcher {
         let inbox = self.inbox.clone();
         let sink = self.transport.open_state(to);
         let store = inbox.store.lock().clone();
+
         let send = move || {
             let sent = match (sink, store, &inbox.config.state) {
                 (Some(mut sink), Some(store), Some(state)) => {
@@ -88,6 +90,7 @@ impl Dispatcher {
                 }
                 _ => Err(StateError::Ended),
             };
+
             if let Err(error) = &sent {
                 tracing::warn!(
                     to,
@@ -99,6 +102,7 @@ impl Dispatcher {
             }
             inbox.queue.state_sent(recipient, sent.is_ok());
         };
+
         self.snapshot_threads.retain(|thread| !thread.is_finished());
         match std::thread::Builder::new().name("log-state".to_owned()).spawn(send) {
             Ok(thread) => self.snapshot_threads.push(thread),

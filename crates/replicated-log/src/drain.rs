@@ -31,6 +31,7 @@ impl Drain for ToTracing {
                 }
             };
         }
+
         match record.level() {
             Level::Critical | Level::Error => forward!(tracing::Level::ERROR),
             Level::Warning => forward!(tracing::Level::WARN),

@@ -88,6 +88,7 @@ impl Election {
         if has_leader {
             self.early_campaign_ticks = None;
         }
+
         match self.early_campaign_ticks {
             Some(0 | 1) => {
                 self.early_campaign_ticks = None;

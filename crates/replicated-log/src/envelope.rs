@@ -18,6 +18,7 @@ pub(crate) fn check(sender: Option<u64>, message: &[u8]) -> Result<(), MessageEr
     let oversized = |reason| Err(MessageError::Oversized { sender, reason });
     let mut rest = message;
     let mut entries = 0;
+
     while !rest.is_empty() {
         let Some((field, after)) = take_field(rest) else {
             // The message is malformed. Do not reject it here; the protobuf decoder will report the
@@ -25,6 +26,7 @@ pub(crate) fn check(sender: Option<u64>, message: &[u8]) -> Result<(), MessageEr
             return Ok(());
         };
         rest = after;
+
         match field {
             ENTRIES => entries += 1,
             // Snapshots use a separate stream.
@@ -37,6 +39,7 @@ pub(crate) fn check(sender: Option<u64>, message: &[u8]) -> Result<(), MessageEr
             _ => {}
         }
     }
+
     if entries > MAX_ENTRIES {
         return oversized("the message has more entries than a leader ever sends at once");
     }

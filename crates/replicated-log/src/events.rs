@@ -114,9 +114,11 @@ impl EventSender {
             if state.is_receiver_dropped {
                 return;
             }
+
             state.bytes += bytes;
             state.events.push_back(event);
         }
+
         self.channel.notify(state);
     }
 
@@ -217,12 +219,14 @@ mod tests {
                     sent.fetch_add(1, Ordering::SeqCst);
                 }
             });
+
             for received in 0..count {
                 // The sender blocks at the limit and resumes when an event is received.
                 assert!(sent.load(Ordering::SeqCst) <= received + limit, "{received}");
                 assert!(matches!(events.blocking_recv(), Some(LogEvent::Committed { .. })));
             }
         });
+
         let state = events.channel.state.lock();
         assert_eq!((state.bytes, state.events.len()), (0, 0));
     }
@@ -259,6 +263,7 @@ mod tests {
                 () = std::future::ready(()) => {}
             }
         }
+
         let sending = std::thread::spawn(move || {
             sender.send((0..7).map(event));
             sender
@@ -267,6 +272,7 @@ mod tests {
             let remaining = 5 - batch.len();
             assert!(events.recv_many(&mut batch, remaining).await > 0);
         }
+
         drop(sending.join().expect("the sending thread should not panic"));
         assert!(events.recv().await.is_some() && events.recv().await.is_some());
         assert!(events.recv().await.is_none());

@@ -74,6 +74,7 @@ impl<'a> Iterator for FrameRecords<'a> {
         if self.rest.is_empty() {
             return None;
         }
+
         let mut read = || {
             let [family] = take_array(&mut self.rest)?;
             let key_length = u32::from_be_bytes(take_array(&mut self.rest)?) as usize;
@@ -127,12 +128,14 @@ impl Header {
                 "the snapshot format is unknown; run the same release on all nodes",
             ));
         }
+
         let mut read_u64 = || Ok::<_, StateError>(u64::from_be_bytes(take_array(&mut rest)?));
         let recipient = Recipient { to: read_u64()?, from: read_u64()?, term: read_u64()? };
         let conf_index = read_u64()?;
         let group = GroupId(take_array(&mut rest)?);
         let metadata = SnapshotMetadata::decode(take_sized(&mut rest)?)
             .map_err(|_| damaged("the header's raft metadata cannot be decoded"))?;
+
         let mut families = Vec::new();
         while !rest.is_empty() {
             families.push(String::from_utf8_lossy(take_sized(&mut rest)?).into_owned());
@@ -230,6 +233,7 @@ mod tests {
     fn frames_round_trip() {
         let encoded = header().encode();
         assert_eq!(decode(&encoded).expect("the frame should decode"), Frame::Header(header()));
+
         let mut frame = new_records_frame();
         put_record(&mut frame, 0, b"key", b"value");
         put_record(&mut frame, 1, b"", b"");
@@ -237,10 +241,12 @@ mod tests {
         let decoded: Vec<_> =
             decoded.map(|record| record.expect("the frame should decode")).collect();
         assert_eq!(decoded, [(0, &b"key"[..], &b"value"[..]), (1, b"", b"")]);
+
         assert_eq!(
             decode(&rest_frame(b"piece")).expect("the frame should decode"),
             Frame::Rest(b"piece")
         );
+
         let mut checksum = Checksum { records: 2, ..Checksum::default() };
         checksum.add(&encoded);
         checksum.add(&frame);
@@ -254,6 +260,7 @@ mod tests {
     fn truncated_frames_are_rejected_without_panic() {
         let mut frame = new_records_frame();
         put_record(&mut frame, 0, b"key", b"value");
+
         for frame in [header().encode(), frame, end_frame(&Checksum::default())] {
             for length in 0..frame.len() {
                 match decode(&frame[..length]) {

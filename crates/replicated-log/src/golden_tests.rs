@@ -34,6 +34,7 @@ fn check(found: &[(String, String)]) {
     let golden = text.lines().filter_map(|line| line.rsplit_once(' '));
     let golden: BTreeMap<String, String> =
         golden.map(|(name, bytes)| (name.to_owned(), bytes.to_owned())).collect();
+
     let mut new_lines = String::new();
     for (name, bytes) in found {
         match golden.get(name) {
@@ -41,6 +42,7 @@ fn check(found: &[(String, String)]) {
             None => writeln!(new_lines, "{name} {bytes}").expect("a string"),
         }
     }
+
     if std::env::var_os("MEZZO_RECORD").is_some() && !new_lines.is_empty() {
         text.push_str(&new_lines);
         std::fs::write(FILE, text).expect("written");
@@ -82,6 +84,7 @@ fn record_encoding_is_stable() {
         founders: vec![1, 2, 3],
         founding: Some(FoundingTag([9; 32])),
     };
+
     let mut batch = Batch::new();
     records::put_hard_state(&mut batch, &state.hard_state);
     records::put_conf_state(&mut batch, &state.conf_state);
@@ -95,6 +98,7 @@ fn record_encoding_is_stable() {
         records::put_entry(&mut batch, entry);
     }
     store.write_and_sync(batch).expect("writes");
+
     let mut found = Vec::new();
     for family in FAMILIES {
         for record in store.scan(family, b"") {
@@ -107,6 +111,7 @@ fn record_encoding_is_stable() {
         }
     }
     check(&found);
+
     assert_eq!(records::load_state(&store).ok().flatten(), Some(state));
     for entry in entries() {
         assert_eq!(records::entry(&store, entry.index).ok().flatten(), Some(entry));
@@ -127,11 +132,13 @@ fn snapshot_encoding_is_stable() {
     frame::put_record(&mut records_frame, 1, b"applied", &40_u64.to_be_bytes());
     let header_frame = header.encode();
     let rest = frame::rest_frame(b" that goes on");
+
     let mut checksum = Checksum::default();
     for frame in [&header_frame, &records_frame, &rest] {
         checksum.add(frame);
     }
     checksum.records += 2;
+
     let frames = [
         ("header", &header_frame),
         ("records", &records_frame),

@@ -70,6 +70,7 @@ impl Inspection {
             compacted: (base.index, base.term),
             ..Self::default()
         };
+
         match records::load_state(&state) {
             Ok(None) if !entries.is_empty() || applied > 0 => {
                 inspection.faults.push("the log's metadata is missing".to_owned());
@@ -78,6 +79,7 @@ impl Inspection {
             Err(RecordError::Damaged(reason)) => inspection.faults.push(reason),
             Err(RecordError::Read(error)) => inspection.faults.push(error.to_string()),
         }
+
         for (key, value) in entries {
             inspection.add_entry(key, value);
         }
@@ -115,6 +117,7 @@ impl Inspection {
                 return;
             }
         };
+
         let last = self.last();
         let term = self.entries.last().map_or(self.compacted.1, |e| e.term);
         if entry.index != last + 1 {
@@ -127,6 +130,7 @@ impl Inspection {
                 entry.index
             ));
         }
+
         let content = match entry.entry_type() {
             EntryType::EntryNormal => match records::group_of(&entry) {
                 _ if !entry.data.is_empty() => Content::Payload(entry.data),
@@ -146,6 +150,7 @@ impl Inspection {
                 }
             },
         };
+
         self.bytes += value.len() as u64;
         self.entries.push(RetainedEntry { index: entry.index, term: entry.term, content });
     }
@@ -164,12 +169,14 @@ impl Inspection {
                 self.compacted.0
             ));
         }
+
         for (kind, index) in [("applied", applied), ("committed", self.commit)] {
             if index > last {
                 self.faults
                     .push(format!("entry {index} is {kind}, but the log ends at entry {last}"));
             }
         }
+
         if self.term < last_term {
             let term = self.term;
             self.faults.push(format!(
@@ -206,10 +213,12 @@ mod tests {
         let mut node = crate::node::Node::open(store.clone(), &config, 0).expect("opens");
         node.campaign().expect("campaigns");
         node.drive(&mut |_| {}).expect("leads");
+
         for payload in ["one", "two", "three"] {
             node.raw.propose(Vec::new(), payload.into()).expect("proposed");
         }
         node.drive(&mut |_| {}).expect("commits");
+
         FAMILIES.map(|family| {
             let records = store.scan(family, b"").map(|item| item.expect("reads"));
             records.map(|(key, value)| (key.into_vec(), value.into_vec())).collect()
@@ -230,6 +239,7 @@ mod tests {
         assert_eq!(inspection.entries[0].content, Content::Empty);
         assert_eq!(inspection.entries[3].content, Content::Payload(b"three".to_vec()));
         assert_eq!((inspection.term_of(4), inspection.term_of(5)), (Some(1), None));
+
         let empty = Inspection::of(&FamilyContents::new(), &FamilyContents::new(), 0);
         assert_eq!(empty, Inspection::default());
     }
@@ -243,6 +253,7 @@ mod tests {
                 let [mut state, mut entries] = log();
                 damage(&mut state, &mut entries);
                 let inspection = Inspection::of(&state, &entries, applied);
+
                 let dir = TempDir::new().expect("a directory");
                 let store = store(&dir);
                 let mut batch = Batch::new();
@@ -252,6 +263,7 @@ mod tests {
                     }
                 }
                 store.write_and_sync(batch).expect("writes");
+
                 let open_error = LogStorage::open(store, &Config::new(5), applied).map(drop).err();
                 assert_eq!(
                     open_error.is_none(),
@@ -264,6 +276,7 @@ mod tests {
                     "{faults}"
                 );
             };
+
         check("", 0, &|_, _| {});
         check("", 4, &|_, _| {});
         check("entry 5 is applied", 5, &|_, _| {});

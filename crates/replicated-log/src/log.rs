@@ -80,6 +80,7 @@ impl Log {
             known_members: Arc::default(),
             peer_metadata: Arc::new(watch::Sender::new(BTreeMap::new())),
         };
+
         let (sender, events) = events::channel();
         let worker = Worker::new(node, inbox.clone(), transport(inbox.clone()), sender);
         std::thread::Builder::new()

@@ -101,6 +101,7 @@ impl Node {
         let dir = store.dir().to_owned();
         let storage = LogStorage::open(store, config, applied)?;
         spool::clear(&dir)?;
+
         let applied = storage.effective_applied(applied);
         // Cap the applied index at the commit index, as raft requires. The cap is needed because
         // `effective_applied` always counts the first log entry as applied, although a single-node
@@ -127,6 +128,7 @@ impl Node {
         };
         let raw = RawNode::new(&raft_config, storage, &drain::logger())
             .map_err(|error| StartError::Raft { reason: error.to_string() })?;
+
         Ok(Self {
             raw,
             election: Election::new(config.seed, config.node_id, config.election_ticks),
@@ -184,6 +186,7 @@ impl Node {
     /// synced to disk. [`Node::is_writing`] tells whether unsynced entries remain.
     pub fn drive_ahead(&mut self, emit: Emit<'_>) -> Result<(), LogError> {
         self.notify_removed(emit);
+
         loop {
             self.propose_group_id();
             self.request_reads();
@@ -193,6 +196,7 @@ impl Node {
             self.process_ready(emit)?;
             self.election.note_term(self.raw.raft.term);
         }
+
         self.abandon_proposals(emit);
         self.abandon_reads(emit);
         self.answer_reads(emit);
@@ -201,6 +205,7 @@ impl Node {
 
     fn process_ready(&mut self, emit: Emit<'_>) -> Result<(), LogError> {
         let mut ready = self.raw.ready();
+
         let stored = self.raw.store().hard_state();
         let has_new_term_or_vote =
             ready.hs().is_some_and(|new| (new.term, new.vote) != (stored.term, stored.vote));
@@ -214,10 +219,12 @@ impl Node {
             synced_messages.append(&mut messages);
         }
         self.send_messages(messages, emit);
+
         self.notify_leader(emit);
         for state in ready.take_read_states() {
             self.reads.confirm(&state.request_ctx, state.index);
         }
+
         // A membership change must not be applied in the middle of a `Ready`. Defer the first
         // change, and all committed entries after it, until the rest of this `Ready` is processed.
         let mut committed = ready.take_committed_entries();
@@ -227,6 +234,7 @@ impl Node {
             .position(is_change)
             .map_or_else(Vec::new, |position| committed.split_off(position));
         self.deliver(committed, emit)?;
+
         // Decide whether the write may be synced in the background. That is allowed only on a
         // leader, and only if this `Ready` has no new term or vote, no membership change and no
         // snapshot.
@@ -245,6 +253,7 @@ impl Node {
         } else {
             self.install(&ready, emit)?;
         }
+
         if self.is_writing() {
             // The disk sync is still pending, so advance raft without marking this `Ready`'s
             // entries as durable; `finish_write` does that later. No messages or membership changes
@@ -262,6 +271,7 @@ impl Node {
             deferred.append(&mut light_ready.take_committed_entries());
             self.deliver(deferred, emit)?;
         }
+
         self.raw.advance_apply();
         Ok(())
     }
@@ -282,15 +292,18 @@ impl Node {
         if entries.is_empty() && ready.hs().is_none() {
             return Ok(());
         }
+
         if deliberate_bug!(LogForgetsVotes) {
             sync &= !entries.is_empty();
         }
         if deliberate_bug!(LogConfirmsUnsynced) {
             sync &= entries.is_empty();
         }
+
         mezzo_fault_points::hit!("raft.persisting");
         let written = self.raw.mut_store().persist(entries, ready.hs());
         let unsynced = written.map_err(LogError::Write)?;
+
         // If raft requires no sync, then only the commit index has changed, and raft can recover
         // that index after a crash.
         if sync && may_defer_sync {

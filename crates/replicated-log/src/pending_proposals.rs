@@ -78,12 +78,15 @@ mod tests {
         for (index, term) in [(3, 1), (4, 1), (5, 1), (5, 4), (6, 4), (7, 4)] {
             pending.push(index, term, 10 * term + index);
         }
+
         check(&mut pending, (2, 1), None, &[]);
         check(&mut pending, (3, 1), Some(13), &[]);
+
         // Committing an entry of term 2 drops all remaining proposals of term 1.
         check(&mut pending, (4, 2), None, &[14, 15]);
         check(&mut pending, (5, 4), Some(45), &[]);
         check(&mut pending, (6, 4), Some(46), &[]);
+
         // An entry from an older leader was committed at the proposal's index, so the proposal is
         // dropped.
         check(&mut pending, (7, 3), None, &[47]);

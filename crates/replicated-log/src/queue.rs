@@ -142,6 +142,7 @@ impl Queue {
         if bytes > MAX_PAYLOAD_BYTES {
             return Err(ProposeError::TooLarge { bytes, limit: MAX_PAYLOAD_BYTES });
         }
+
         let mut state = self.state.lock();
         if state.closed {
             return Err(ProposeError::Stopped);
@@ -149,6 +150,7 @@ impl Queue {
         if state.proposals.len() >= MAX_QUEUED || state.bytes + bytes > MAX_QUEUED_BYTES {
             return Err(ProposeError::Full);
         }
+
         // The log's thread sleeps only while the queue is empty, so only an input to an empty queue
         // has to wake it.
         let was_idle = state.is_idle();
@@ -172,6 +174,7 @@ impl Queue {
         if state.closed {
             return false;
         }
+
         let bytes = state.message_bytes + incoming.message.len();
         if state.messages.len() < MAX_MESSAGES && bytes <= MAX_MESSAGE_BYTES {
             let was_idle = state.is_idle();
@@ -248,6 +251,7 @@ impl Queue {
         if state.closed {
             return None;
         }
+
         state.message_bytes = 0;
         let mut work = Work {
             proposals: Vec::new(),
@@ -257,6 +261,7 @@ impl Queue {
             synced_ready_number: state.synced_ready_number.take(),
             applied: state.applied.take(),
         };
+
         let mut bytes = 0;
         while bytes < ROUND_BYTES {
             let Some(proposal) = state.proposals.pop_front() else { break };
@@ -314,12 +319,14 @@ mod tests {
         }
         queue.applied(7);
         queue.applied(5);
+
         let work = queue.take(None).expect("open");
         assert_eq!(
             work.proposals.iter().map(|proposal| proposal.token).collect::<Vec<_>>(),
             [0, 1]
         );
         assert_eq!(work.applied, Some(7));
+
         let work = queue.take(None).expect("open");
         assert_eq!((work.proposals.len(), work.applied), (1, None));
     }
@@ -331,12 +338,15 @@ mod tests {
         let too_large =
             ProposeError::TooLarge { bytes: MAX_PAYLOAD_BYTES + 1, limit: MAX_PAYLOAD_BYTES };
         assert_eq!(queue.propose(proposal(0, MAX_PAYLOAD_BYTES + 1)), Err(too_large));
+
         for token in 0..4 {
             queue.propose(proposal(token, MAX_PAYLOAD_BYTES)).expect("the queue should have room");
         }
         assert_eq!(queue.propose(proposal(4, 1)), Err(ProposeError::Full));
+
         assert_eq!(queue.take(None).expect("open").proposals.len(), 1);
         queue.propose(proposal(4, 1)).expect("the queue should have room again");
+
         queue.close();
         assert_eq!(queue.propose(proposal(5, 1)), Err(ProposeError::Stopped));
         assert!(queue.take(None).is_none());

@@ -128,6 +128,7 @@ pub(crate) fn load_state(source: &impl Source) -> Result<Option<StateRecords>, R
     let hard_state = load::<HardState>(source, HARD_STATE)?;
     let conf_state = load::<ConfState>(source, CONF_STATE)?;
     let base = load::<SnapshotMetadata>(source, BASE)?;
+
     match (hard_state, conf_state, base) {
         (None, None, None) => Ok(None),
         (Some(hard_state), Some(conf_state), Some(base)) => Ok(Some(StateRecords {

@@ -33,6 +33,7 @@ pub fn repair(
     let hard_state = decode_record::<HardState>(state, HARD_STATE);
     let base = decode_record::<SnapshotMetadata>(state, BASE);
     let intact = decode_entries(entries, &mut losses);
+
     if applied.is_none() {
         losses.push("the index of the last applied log entry".to_owned());
     }
@@ -41,6 +42,7 @@ pub fn repair(
         .or(base.as_ref().map(|base| base.index))
         .or(first.map(|first| first.saturating_sub(1)))
         .unwrap_or(0);
+
     // Keep only an unbroken run of entries: the log must deliver entries without gaps, so the
     // entries after a missing entry are unusable.
     let start = base.as_ref().map_or(applied, |base| base.index.min(applied));
@@ -50,12 +52,14 @@ pub fn repair(
         kept = contiguous_after(&intact, applied);
         base_index = applied;
     }
+
     let left_out = intact.len() - kept.len();
     let after_gap =
         intact.range(applied + 1..).filter(|(index, _)| !kept.contains_key(index)).count();
     if after_gap > 0 {
         losses.push(format!("{after_gap} entries of the log that follow a lost entry"));
     }
+
     let base_term = base
         .as_ref()
         .filter(|base| base.index == base_index)
@@ -64,6 +68,7 @@ pub fn repair(
         .or(kept.values().next().map(|entry| entry.term))
         .or(hard_state.as_ref().map(|hard_state| hard_state.term))
         .unwrap_or(0);
+
     let highest_term = kept.values().map(|entry| entry.term).max().unwrap_or(0).max(base_term);
     let last = kept.keys().next_back().copied().unwrap_or(base_index);
     let hard_state = match hard_state {
@@ -85,9 +90,11 @@ pub fn repair(
             HardState { term: highest_term + TERMS_SKIPPED, vote: 0, commit: applied }
         }
     };
+
     if losses.is_empty() && left_out == 0 && base.is_some() && state.contains_key(CONF_STATE) {
         return (applied, losses);
     }
+
     let base = SnapshotMetadata { index: base_index, term: base_term, ..Default::default() };
     put_single_node_group(state, node_id, hard_state, base, last);
     entries.retain(|key, _| {
@@ -131,6 +138,7 @@ pub fn begin_after(index: u64, index_term: u64, node_id: u64, term: u64) -> Fami
     };
     let term = term.max(base.term + 1);
     let hard_state = HardState { term, vote: raft::INVALID_ID, commit: base.index };
+
     let last = base.index;
     put_single_node_group(&mut state, node_id, hard_state, base, last);
     state
@@ -149,6 +157,7 @@ fn put_single_node_group(
     let base = SnapshotMetadata { conf_state: Some(conf_state.clone()), ..base };
     state.insert(CONF_INDEX.to_vec(), last.to_be_bytes().to_vec());
     state.insert(NODE.to_vec(), node_id.to_be_bytes().to_vec());
+
     // Use a new group id, so that this node and the former members reject each other.
     let group = GroupId::random().0;
     state.insert(GROUP.to_vec(), group.to_vec());
@@ -158,6 +167,7 @@ fn put_single_node_group(
     // this node would accept it.
     state.insert(FOUNDING_TAG.to_vec(), [group, group].concat());
     state.retain(|key, _| !key.starts_with(KNOWN_MEMBER));
+
     state.insert(HARD_STATE.to_owned(), hard_state.encode_to_vec());
     state.insert(CONF_STATE.to_owned(), conf_state.encode_to_vec());
     state.insert(BASE.to_owned(), base.encode_to_vec());
@@ -231,6 +241,7 @@ mod tests {
         let config = Config { founders: vec![1, 2, 3], state: Some(state), ..Config::new(2) };
         let store = open(&dir);
         let mut node = Node::open(store.clone(), &config, 0).expect("the node should start");
+
         let mut add_learner = entry(3, "");
         add_learner.data = MembershipChange::AddLearner(4).to_raft().encode_to_vec();
         add_learner.set_entry_type(EntryType::EntryConfChange);
@@ -240,6 +251,7 @@ mod tests {
         append.commit = 4;
         append.entries = vec![entry(2, "one"), add_learner, entry(4, "two")];
         append.set_msg_type(MessageType::MsgAppend);
+
         node.step(None, &append.encode_to_vec(), &mut |_| {}).expect("taken");
         node.drive(&mut |_| {}).expect("the node should keep running");
         assert_eq!(node.status().learners, [4]);
@@ -252,6 +264,7 @@ mod tests {
         let group = state.get(GROUP).cloned();
         let founding = state.get(FOUNDING_TAG).cloned();
         state.remove(HARD_STATE).expect("the hard state should exist");
+
         let (applied, losses) = repair(&mut state, &mut entries, 2, Some(1));
         assert_eq!(applied, 1);
         assert!(
@@ -287,6 +300,7 @@ mod tests {
             }
         }
         store.write(batch).expect("writes");
+
         let mut node = Node::open(store, &Config::new(2), applied).expect("starts");
         let mut payloads = Vec::new();
         let mut term = 0;
@@ -298,6 +312,7 @@ mod tests {
             }
             _ => {}
         };
+
         node.drive(&mut emit).expect("the node should keep running");
         node.campaign().expect("campaigns");
         node.drive(&mut emit).expect("the node should keep running");
@@ -309,12 +324,14 @@ mod tests {
         let (mut state, entries) = member_records();
         let group = state.get(GROUP).cloned();
         state.insert([KNOWN_MEMBER, &[1]].concat(), Vec::new());
+
         force_new_group(&mut state, &entries, 2, 5000);
         assert!(state.get(GROUP).is_some_and(|new| group.as_ref() != Some(new)));
         assert!(
             !state.keys().any(|key| key.starts_with(KNOWN_MEMBER)),
             "the old members are forgotten"
         );
+
         let (payloads, term, status) = start_as_leader(state, entries, 1);
         assert_eq!((payloads.len(), term), (2, 5001));
         assert_eq!((status.role, status.voters), (Role::Leader, vec![2]));

@@ -62,6 +62,7 @@ fn is_persisted(store: &Store, message: &Message) -> Result<bool, RecordError> {
         // never persisted.
         return Ok(true);
     }
+
     let HardState { term, vote, .. } = load(store, HARD_STATE)?.unwrap_or_default();
     let has_term = message.term <= term;
     Ok(match kind {

@@ -25,6 +25,7 @@ pub fn send_state(
     let log_state =
         records::load_state(&view)?.ok_or_else(|| inconsistent("the store has no log"))?;
     let group = log_state.group.ok_or_else(|| inconsistent("the raft group has no id yet"))?;
+
     let (family, key) = state.applied;
     let applied = records::load_u64(&view, family, key)?.unwrap_or(0);
     // The first log entry (index 1) never holds an application payload, so it always counts as
@@ -40,6 +41,7 @@ pub fn send_state(
             })?
             .term
     };
+
     // Omit empty column families from the end of the list. A node of an older release may not know
     // the newest families, and would reject a snapshot that names them.
     let mut families = state.families.as_slice();
@@ -48,6 +50,7 @@ pub fn send_state(
     {
         families = before;
     }
+
     let header = Header {
         recipient,
         group,
@@ -57,6 +60,7 @@ pub fn send_state(
     };
     let mut writer = ChecksumSink { checksum: Checksum::default(), sink };
     writer.send(header.encode())?;
+
     let mut frame = frame::new_records_frame();
     for (family_index, family) in (0_u8..).zip(families) {
         for record in view.scan(family, b"") {
@@ -65,6 +69,7 @@ pub fn send_state(
                 let bytes = key.len();
                 return Err(StateError::KeyTooLong { family, bytes, limit: MAX_KEY_BYTES });
             }
+
             let (first, rest) = value.split_at(value.len().min(FRAME_BYTES));
             frame::put_record(&mut frame, family_index, &key, first);
             writer.checksum.records += 1;
@@ -77,6 +82,7 @@ pub fn send_state(
         }
     }
     writer.send(frame)?;
+
     let end = frame::end_frame(&writer.checksum);
     (writer.sink)(end)
 }

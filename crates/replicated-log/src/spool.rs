@@ -55,6 +55,7 @@ impl Spool {
             return Err(damaged("the first frame is not a header"));
         };
         let StateFamilies { families, .. } = config.state.clone().ok_or(StateError::NoFamilies)?;
+
         // The sender's column families must be a prefix of this node's families. A sender of an
         // older release may lack the newest families, which then count as empty.
         let is_compatible = families.len() >= header.families.len()
@@ -66,6 +67,7 @@ impl Spool {
         if !is_compatible {
             return Err(StateError::OtherFamilies { found: header.families });
         }
+
         if let Some(expected) = group.filter(|group| *group != header.group) {
             return Err(StateError::OtherGroup { found: header.group, expected });
         }
@@ -73,6 +75,7 @@ impl Spool {
             return Err(damaged("the snapshot is addressed to another node"));
         }
         validate(&header)?;
+
         store.check_disk_space().map_err(|shortage| StateError::NoSpace { shortage })?;
         let path = store.dir().join(FILE);
         let file = OpenOptions::new()
@@ -82,6 +85,7 @@ impl Spool {
             .open(&path)
             .and_then(|file| fs::remove_file(&path).map(|()| file))
             .map_err(|source| StateError::Spool { path: path.clone(), source })?;
+
         let mut header_checksum = Checksum::default();
         header_checksum.add(header_frame);
         Ok(Self {
@@ -106,6 +110,7 @@ impl Spool {
         if frame.len() > MAX_FRAME_BYTES {
             return Err(damaged("the frame exceeds the maximum size"));
         }
+
         match frame::decode(frame)? {
             Frame::Header(_) => Err(damaged("the snapshot has a second header")),
             Frame::Records(records) => {
@@ -126,6 +131,7 @@ impl Spool {
                 if (records, digest) != (self.checksum.records, self.checksum.digest()) {
                     return Err(damaged("the snapshot's checksum or record count is wrong"));
                 }
+
                 self.file
                     .flush()
                     .map_err(|source| StateError::Spool { path: self.path.clone(), source })?;
@@ -141,6 +147,7 @@ impl Spool {
         if self.bytes > self.limit {
             return Err(StateError::TooLarge { limit: self.limit });
         }
+
         self.checksum.add(frame);
         let length = (frame.len() as u32).to_be_bytes();
         self.file
@@ -161,6 +168,8 @@ impl Spool {
         if !self.is_complete {
             return Err(damaged("the snapshot's end frame is missing"));
         }
+
+        // The snapshot replaces the state, so the batch first deletes all existing records.
         let mut batch = Batch::new();
         for family in &self.families {
             if let Some(last) = store.last_key(family).map_err(StateError::Read)? {
@@ -168,10 +177,12 @@ impl Spool {
                 batch.add_delete_range(family, [], end_key);
             }
         }
+
         let spool_error = |source| StateError::Spool { path: self.path.clone(), source };
         let mut file = self.file.get_ref();
         file.rewind().map_err(spool_error)?;
         let mut file = BufReader::new(file);
+
         let mut checksum = self.header_checksum.clone();
         let mut frame = Vec::new();
         let mut length = [0; 4];
@@ -187,6 +198,7 @@ impl Spool {
             frame.resize(length as usize, 0);
             file.read_exact(&mut frame).map_err(spool_error)?;
             checksum.add(&frame);
+
             match (frame::decode(&frame)?, &mut pending_record) {
                 (Frame::Records(records), pending_record) => {
                     for record in records {
@@ -212,6 +224,7 @@ impl Spool {
         if let Some((family, key, value)) = pending_record {
             batch.add_put(family, key, value);
         }
+
         if checksum.digest() != self.checksum.digest() {
             return Err(damaged("the temporary snapshot file changed after it was written"));
         }
@@ -226,6 +239,7 @@ fn validate(header: &Header) -> Result<(), StateError> {
     let Some(members) = &metadata.conf_state else {
         return Err(damaged("the snapshot does not name the members of the group"));
     };
+
     let ids: Vec<u64> = members.voters.iter().chain(&members.learners).copied().collect();
     let distinct: BTreeSet<u64> = ids.iter().copied().collect();
     if members.voters.is_empty() || distinct.contains(&0) || distinct.len() != ids.len() {
@@ -242,6 +256,7 @@ fn validate(header: &Header) -> Result<(), StateError> {
     {
         return Err(damaged("the snapshot uses raft's joint consensus, which is not supported"));
     }
+
     if metadata.index < FOUNDING.0 || metadata.term == 0 {
         return Err(damaged("the snapshot covers no entry of the log: its index or term is 0"));
     }
@@ -288,6 +303,7 @@ mod tests {
         let dir = TempDir::new().expect("a directory");
         let layout = Layout::new("test", 1, FAMILIES.into_iter().chain([STATE, NEWER_FAMILY]));
         let store = Store::open(dir.path(), &layout).expect("opens");
+
         let state = StateFamilies { families: vec![STATE], applied: (STATE, b"applied") };
         let config = Config { state: Some(state), ..Config::new(1) };
         let mut node = crate::node::Node::open(store.clone(), &config, 0).expect("starts");
@@ -324,8 +340,10 @@ mod tests {
         // Sync, so that the batch is readable on return: the store may delay an unsynced write
         // while the disk is busy.
         store.write_and_sync(batch).expect("writes");
+
         let frames = frames(&store, &config).expect("reads");
         assert!(frames.iter().all(|frame| frame.len() <= MAX_FRAME_BYTES));
+
         let mut spool = Spool::begin(&store, &config, None, &frames[0]).expect("begins");
         let (end, data_frames) = frames[1..].split_last().expect("an end");
         assert!(
@@ -334,6 +352,7 @@ mod tests {
                 .all(|frame| !spool.add(frame).expect("the frame should be accepted"))
         );
         assert!(spool.add(end).expect("the frame should be accepted"));
+
         let batch = spool.read(&store).expect("reads");
         store.write_and_sync(batch).expect("writes");
         for (key, value) in records {
@@ -354,6 +373,7 @@ mod tests {
         newer.state.as_mut().expect("known").families.push(NEWER_FAMILY);
         let put = |family| store.write_and_sync(Batch::new().put(family, "a", "1"));
         put(STATE).expect("writes");
+
         // The column family that only the newer release has is still empty, so a node of the older
         // release accepts the snapshot.
         let sent = frames(&store, &newer).expect("reads");
@@ -389,6 +409,7 @@ mod tests {
         let begin =
             |header: &Header| Spool::begin(&store, &config, None, &header.encode()).map(drop).err();
         assert!(begin(&valid).is_none());
+
         let check = |change: &dyn Fn(&mut Header), part: &str| {
             let mut header = valid.clone();
             change(&mut header);
@@ -400,6 +421,7 @@ mod tests {
             change(&mut members);
             move |header: &mut Header| header.metadata.conf_state = Some(members.clone())
         };
+
         check(&|header| header.metadata.conf_state = None, "does not name the members");
         check(&with_members(&|members| members.voters.clear()), "invalid members");
         check(&with_members(&|members| members.voters.push(0)), "invalid members");

@@ -58,6 +58,7 @@ impl LogStorage {
             None => create(&store, config, applied)?,
         };
         check_node(&state, config)?;
+
         let mut storage = Self {
             hard_state: state.hard_state,
             conf_state: state.conf_state,
@@ -73,6 +74,7 @@ impl LogStorage {
             transfers: Transfers::new(config.heartbeat_ticks, config.election_ticks),
             store: store.clone(),
         };
+
         let first = storage.first();
         for item in records::entries(&store, first, u64::MAX) {
             let (entry, bytes) = item?;
@@ -91,6 +93,7 @@ impl LogStorage {
             }
             storage.index_entry(&entry, bytes);
         }
+
         let last = storage.last();
         if storage.effective_applied(applied) < storage.base.index {
             return Err(StartError::StateBehindLog { applied, first });
@@ -110,9 +113,11 @@ impl LogStorage {
                     .to_owned(),
             ));
         }
+
         // Applied and compacted entries must have been committed, so raise the commit index to
         // cover them.
         storage.hard_state.commit = storage.hard_state.commit.max(applied).max(storage.base.index);
+
         // Releases that supported only single-node groups stored neither a node id nor a group id,
         // so add both now.
         if state.node.is_none() {
@@ -123,6 +128,7 @@ impl LogStorage {
             store.write_and_sync(batch).map_err(StartError::Write)?;
             storage.group = Some(group);
         }
+
         storage.update_founding_tag(config)?;
         Ok(storage)
     }
@@ -215,6 +221,7 @@ impl LogStorage {
         if let Some(hard_state) = hard_state {
             self.hard_state = hard_state.clone();
         }
+
         if let Some(first) = entries.first() {
             self.truncate_from(&mut batch, first.index);
             for entry in entries {
@@ -223,6 +230,7 @@ impl LogStorage {
                 self.tail.push(entry, bytes);
             }
         }
+
         records::put_hard_state(&mut batch, &self.hard_state);
         self.store.write_unsynced(batch)
     }
@@ -236,9 +244,11 @@ impl LogStorage {
             "the membership change at entry {index} must be in the log and newer than the current \
              membership"
         );
+
         self.hard_state.commit = self.hard_state.commit.max(index);
         self.conf_state = members;
         self.conf_index = index;
+
         let mut batch = Batch::new();
         records::put_conf_state(&mut batch, &self.conf_state);
         records::put_conf_index(&mut batch, index);
@@ -272,6 +282,7 @@ impl LogStorage {
     ) -> Result<(), WriteError> {
         let mut batch = state;
         records::delete_entries(&mut batch, 0, u64::MAX);
+
         if let Some(hard_state) = hard_state {
             self.hard_state = hard_state.clone();
         }
@@ -283,10 +294,12 @@ impl LogStorage {
         self.conf_index = conf_index;
         self.group = Some(group);
         self.base = base;
+
         self.sizes.clear();
         self.bytes = 0;
         self.tail.clear();
         self.terms.clear();
+
         records::put_base(&mut batch, &self.base);
         records::put_conf_state(&mut batch, &self.conf_state);
         records::put_conf_index(&mut batch, self.conf_index);
@@ -326,6 +339,7 @@ impl LogStorage {
         if index > last {
             return;
         }
+
         records::delete_entries(batch, index, last);
         self.tail.truncate(index);
         let kept = (index - self.first()) as usize;
@@ -345,11 +359,13 @@ impl LogStorage {
         if index <= self.base.index {
             return Ok(());
         }
+
         let term = self.term_at(index).unwrap_or(self.base.term);
         let first = self.first();
         let dropped = (index - self.base.index) as usize;
         self.bytes -= self.sizes.drain(..dropped).map(u64::from).sum::<u64>();
         self.tail.drop_to(index);
+
         // `terms` holds the first index of each term. Drop the terms whose entries were all
         // compacted, and make the first remaining term start at the first retained entry.
         while self.terms.get(1).is_some_and(|(start, _)| *start <= index + 1) {
@@ -360,6 +376,7 @@ impl LogStorage {
         } else if let Some(run) = self.terms.front_mut() {
             run.0 = index + 1;
         }
+
         self.base = SnapshotMetadata { index, term, conf_state: Some(self.conf_state.clone()) };
         let mut batch = Batch::new();
         records::delete_entries(&mut batch, first, index);
@@ -384,6 +401,7 @@ impl LogStorage {
         assert!(self.hard_state.commit >= self.base.index && self.hard_state.commit <= self.last());
         assert!(self.hard_state.term >= self.term_of_last());
         assert_eq!(self.bytes, self.sizes.iter().copied().map(u64::from).sum::<u64>());
+
         assert_eq!(self.terms.is_empty(), self.sizes.is_empty());
         if let Some((first, _)) = self.terms.front() {
             assert_eq!(*first, self.first());
@@ -428,6 +446,7 @@ fn create(
     if applied > 0 {
         return Err(StartError::StateAheadOfLog { applied, last: 0 });
     }
+
     let mut voters = config.founders.clone();
     voters.sort_unstable();
     let founders = if voters.len() > 1 { voters.clone() } else { Vec::new() };
@@ -446,6 +465,7 @@ fn create(
         founders,
         founding: config.founding_tag(),
     };
+
     let mut batch = Batch::new();
     records::put_hard_state(&mut batch, &state.hard_state);
     records::put_conf_state(&mut batch, &state.conf_state);
@@ -468,6 +488,7 @@ fn create(
 fn check_node(state: &records::StateRecords, config: &Config) -> Result<(), StartError> {
     let node_id = config.node_id;
     let voters = &state.conf_state.voters;
+
     // If the configuration names several initial members, they must be the members that the log was
     // created with. The node would otherwise start a new group, and mistake its old entries for
     // entries of that group's leader.
@@ -476,6 +497,7 @@ fn check_node(state: &records::StateRecords, config: &Config) -> Result<(), Star
     if founders.len() > 1 && founders != state.founders {
         return Err(StartError::OtherFounders { node_id, founders });
     }
+
     match state.node {
         Some(found) if found == node_id => Ok(()),
         // A single-node log may lack the node id, so compare with the only voter.
@@ -528,10 +550,12 @@ impl Storage for LogStorage {
         if high > self.last() + 1 {
             return Err(raft::Error::Store(StorageError::Unavailable));
         }
+
         let limit = max_size.into().unwrap_or(u64::MAX);
         if let Some(entries) = self.tail.entries(low, high, limit) {
             return Ok(entries);
         }
+
         let mut total_bytes = 0_u64;
         let mut entries = Vec::new();
         for item in records::entries(&self.store, low, high) {
@@ -550,6 +574,7 @@ impl Storage for LogStorage {
             }
             entries.push(entry);
         }
+
         if entries.is_empty() && low < high {
             return Err(RecordError::Damaged(format!("log entry {low} is missing")).into());
         }
@@ -585,6 +610,7 @@ impl Storage for LogStorage {
         let Some((family, key)) = self.state.as_ref().map(|state| state.applied) else {
             return Err(unavailable);
         };
+
         let index =
             self.effective_applied(records::load_u64(&self.store, family, key)?.unwrap_or(0));
         // The applied index that was just read can be lower than the start of the log. That happens
@@ -594,6 +620,7 @@ impl Storage for LogStorage {
         if index < request_index || index == 0 || !is_in_log {
             return Err(unavailable);
         }
+
         let conf_state = Some(self.conf_state.clone());
         let metadata = SnapshotMetadata { index, term: self.term(index)?, conf_state };
         Ok(Snapshot { metadata: Some(metadata), ..Snapshot::default() })

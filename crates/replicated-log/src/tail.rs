@@ -102,15 +102,18 @@ mod tests {
             Some(vec![4]),
             "the first entry should be returned regardless of its size"
         );
+
         tail.drop_to(4);
         tail.truncate(7);
         assert_eq!(indexes(&tail, 5, 7, u64::MAX), Some(vec![5, 6]));
         assert_eq!((indexes(&tail, 4, 7, 100), tail.bytes), (None, 20));
+
         // A large entry evicts older entries from the cache.
         push(&mut tail, 7, TAIL_BYTES as u32 - 15);
         assert_eq!(indexes(&tail, 6, 8, u64::MAX), Some(vec![6, 7]));
         push(&mut tail, 8, TAIL_BYTES as u32 + 1);
         assert_eq!((indexes(&tail, 8, 9, 1), tail.bytes), (None, 0));
+
         push(&mut tail, 9, 1);
         tail.clear();
         assert_eq!((tail.first(), tail.bytes), (None, 0));

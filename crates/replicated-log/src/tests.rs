@@ -112,12 +112,14 @@ fn single_node_leads_immediately_and_commits_in_order() {
     let dir = TempDir::new().expect("a directory");
     let mut machine = Machine::start(dir.path(), u64::MAX);
     assert_eq!(machine.events, ["leader in 1"]);
+
     for token in [7, 8] {
         machine.propose(token);
     }
     machine.drive();
     machine.propose(9);
     machine.drive();
+
     let lines = [
         "2 in 1 is payload 7 of Some(7)",
         "3 in 1 is payload 8 of Some(8)",
@@ -183,6 +185,7 @@ fn new_leader_overwrites_uncommitted_entries() {
     let mut machine = Machine::start(dir.path(), u64::MAX);
     machine.propose(1);
     machine.propose(2);
+
     let replacement = Entry { index: 2, term: 5, data: b"payload 99".to_vec(), ..Entry::default() };
     let mut append =
         Message { from: 2, to: 1, term: 5, index: 1, log_term: 1, commit: 2, ..Message::default() };
@@ -193,6 +196,7 @@ fn new_leader_overwrites_uncommitted_entries() {
         .step(None, &append.encode_to_vec(), &mut |_| {})
         .expect("raft should accept the message");
     machine.drive();
+
     // Node 2 has committed an entry of term 5 at index 2. This node's two proposals are from an
     // earlier term and can no longer be committed, so both are dropped.
     let lines = [
@@ -202,9 +206,11 @@ fn new_leader_overwrites_uncommitted_entries() {
         "2 in 5 is payload 99 of None",
     ];
     assert_eq!(machine.events[1..], lines);
+
     machine.node.campaign().expect("campaigns");
     machine.drive();
     assert_eq!(machine.events[5..], ["leader in 6"]);
+
     drop(machine);
     assert_eq!(Machine::start(dir.path(), u64::MAX).payloads(), ["payload 99"]);
 }
@@ -213,6 +219,7 @@ fn new_leader_overwrites_uncommitted_entries() {
 fn compaction_bounds_log_but_keeps_unapplied_entries() {
     let dir = TempDir::new().expect("a directory");
     let mut machine = Machine::start(dir.path(), 1000);
+
     for token in 0..500 {
         machine.propose(token);
         machine.drive();
@@ -222,6 +229,7 @@ fn compaction_bounds_log_but_keeps_unapplied_entries() {
     }
     let status = machine.node.status();
     assert!(status.first_index > 400 && status.last_index == 501, "{status:?}");
+
     // Entries that the application has not applied are kept.
     let applied = machine.applied;
     for token in 500..600 {
@@ -230,6 +238,7 @@ fn compaction_bounds_log_but_keeps_unapplied_entries() {
     machine.drive();
     machine.node.applied(applied).expect("writes");
     assert_eq!(machine.node.status().first_index, applied + 1);
+
     machine.compact();
     assert_eq!(machine.node.status().retained_bytes, 0);
     drop(machine);
@@ -261,6 +270,7 @@ fn log_length(dir: &Path) -> u64 {
 fn a_crash_after_any_step_loses_nothing_that_was_delivered() {
     let dir = TempDir::new().expect("a directory");
     let mut machine = Machine::start(dir.path(), 150);
+
     // Each round proposes and delivers one entry. `delivered` counts the entries of earlier rounds,
     // and also serves as the id (token) of this round's proposal.
     for delivered in 0..12 {
@@ -270,11 +280,13 @@ fn a_crash_after_any_step_loses_nothing_that_was_delivered() {
         let committed = after_crash(dir.path(), 0);
         machine.compact();
         let compacted = after_crash(dir.path(), 0);
+
         for (copy, payload_count) in
             [(proposed, delivered), (committed, delivered + 1), (compacted, delivered + 1)]
         {
             let mut restarted = Machine::start(copy.path(), 150);
             assert_eq!(restarted.payloads(), expected(0..payload_count));
+
             restarted.propose(payload_count);
             restarted.drive();
             restarted.compact();
@@ -282,6 +294,7 @@ fn a_crash_after_any_step_loses_nothing_that_was_delivered() {
             assert_eq!(Machine::start(copy.path(), 150).payloads(), expected(0..payload_count + 1));
         }
     }
+
     assert!(machine.node.status().first_index > 5, "the steps should include compactions");
 }
 
@@ -294,6 +307,7 @@ fn a_power_loss_at_any_byte_leaves_a_log_that_starts() {
         machine.drive();
         machine.compact();
     }
+
     let length = log_length(dir.path());
     let mut seen = std::collections::BTreeSet::new();
     for lost in (0..length).step_by(17) {
@@ -320,6 +334,7 @@ fn start_error(dir: &Path, node_id: u64) -> String {
 fn refuses_to_start_if_log_and_state_are_inconsistent() {
     let dir = TempDir::new().expect("a directory");
     assert!(start_error(dir.path(), 0).contains("number the masters from 1"));
+
     let mut machine = Machine::start(dir.path(), 10);
     for token in 0..5 {
         machine.propose(token);
@@ -328,6 +343,7 @@ fn refuses_to_start_if_log_and_state_are_inconsistent() {
     machine.compact();
     let store = machine.store.clone();
     drop(machine);
+
     let set_applied = |applied: u64| {
         store.write(Batch::new().put(MACHINE, "applied", applied.to_be_bytes())).expect("writes");
     };
@@ -341,16 +357,20 @@ fn refuses_to_start_if_log_and_state_are_inconsistent() {
             .to_string();
         assert!(error.contains(expected_text), "{error}");
     };
+
     check(2, "the voting nodes recorded on disk are [1]");
+
     set_applied(5);
     check(1, "up to log entry 5, but the replicated log begins at entry 7");
     set_applied(7);
     check(1, "up to log entry 7, but the replicated log ends at entry 6");
+
     set_applied(6);
     store.write(Batch::new().put(FAMILIES[1], 8_u64.to_be_bytes(), [])).expect("writes");
     check(1, "entry 0 is stored under");
     store.write(Batch::new().put(FAMILIES[1], 8_u64.to_be_bytes(), [0x18, 0x08])).expect("writes");
     check(1, "found entry 8 but expected entry 7");
+
     store
         .write(Batch::new().delete(FAMILIES[1], 8_u64.to_be_bytes()).delete(FAMILIES[0], "base"))
         .expect("writes");
@@ -365,15 +385,18 @@ fn opens_log_from_before_multi_node_support() {
         machine.propose(token);
     }
     machine.drive();
+
     let batch = Batch::new().delete(FAMILIES[0], "node").delete(FAMILIES[0], "group");
     machine.store.write(batch).expect("writes");
     drop(machine);
+
     assert!(start_error(dir.path(), 2).contains("the voting nodes recorded on disk are [1]"));
     let machine = Machine::start(dir.path(), u64::MAX);
     assert_eq!(machine.events, ["leader in 2"]);
     assert_eq!(machine.payloads(), expected(0..3));
     let group = machine.node.group();
     assert!(group.is_some(), "the group should now have an id");
+
     drop(machine);
     assert_eq!(Machine::start(dir.path(), u64::MAX).node.group(), group);
 }
@@ -387,6 +410,7 @@ fn rejects_invalid_founder_configuration() {
         let error = Node::open(open(dir.path()), &config, 0).map(drop).expect_err("must not start");
         assert!(error.to_string().contains(expected_text), "{error}");
     };
+
     check(&[1, 2, 2], Some(state.clone()), "list each node once");
     check(&[2, 3], Some(state.clone()), "is not among the initial members");
     check(&[1, 0], Some(state.clone()), "number the masters from 1");
@@ -399,6 +423,7 @@ fn rejects_invalid_founder_configuration() {
         Some(crate::StateFamilies { families: vec![], ..state.clone() }),
         "not part of the state",
     );
+
     // A store that initial member 1 has created cannot be opened with another node id.
     let dir = TempDir::new().expect("a directory");
     let config = |node_id| Config {
@@ -409,6 +434,7 @@ fn rejects_invalid_founder_configuration() {
     drop(Node::open(open(dir.path()), &config(1), 0).expect("the node should start"));
     let error = Node::open(open(dir.path()), &config(2), 0).map(drop).expect_err("must not start");
     assert!(error.to_string().contains("belongs to node 1, not to node 2"), "{error}");
+
     // A node with an existing single-node log cannot be an initial member of a larger group,
     // because it would mistake its old entries for entries of that group's leader.
     let dir = TempDir::new().expect("a directory");
@@ -428,6 +454,7 @@ fn rejects_messages_that_would_panic_raft() {
     let dir = TempDir::new().expect("a directory");
     let config = Config { founders: vec![1, 2, 3], state: Some(state), ..Config::new(1) };
     let mut node = Node::open(open(dir.path()), &config, 0).expect("the node should start");
+
     let mut step = |kind: MessageType, change: &dyn Fn(&mut Message)| {
         let mut message = Message { to: 1, from: 2, term: 2, ..Message::default() };
         message.set_msg_type(kind);
@@ -436,6 +463,7 @@ fn rejects_messages_that_would_panic_raft() {
         node.drive(&mut |_| {}).expect("the node should keep running");
         result
     };
+
     let entry = |index, term| Entry { index, term, ..Entry::default() };
     type Case<'a> = (MessageType, &'a dyn Fn(&mut Message));
     let refused: [Case<'_>; 7] = [
@@ -463,6 +491,7 @@ fn rejects_messages_that_would_panic_raft() {
         let error = step(kind, change).expect_err("the message should be rejected");
         assert!(matches!(error, crate::MessageError::Invalid { from: 2, .. }), "{index}: {error}");
     }
+
     step(MessageType::MsgAppend, &|message| {
         message.index = 1;
         message.log_term = 1;
@@ -470,6 +499,7 @@ fn rejects_messages_that_would_panic_raft() {
     })
     .expect("taken");
     assert_eq!((node.status().last_index, node.status().term), (3, 2));
+
     let mut heartbeat = Message { to: 1, from: 2, term: 2, ..Message::default() };
     heartbeat.set_msg_type(MessageType::MsgHeartbeat);
     let error = node
@@ -480,6 +510,7 @@ fn rejects_messages_that_would_panic_raft() {
         "{error}"
     );
     node.step(Some(2), &heartbeat.encode_to_vec(), &mut |_| {}).expect("taken");
+
     let oversized_message = [0x3a, 0].repeat((1 << 20) + 1);
     let error = node
         .step(Some(2), &oversized_message, &mut |_| {})
@@ -494,6 +525,7 @@ fn joining_node_tells_a_former_leader_of_the_term() {
     let config = Config { founders: Vec::new(), state: Some(state), ..Config::new(4) };
     let mut node =
         Node::open(open(dir.path()), &config, 0).expect("the node should start without a group");
+
     let mut step = |kind: MessageType, term: u64| {
         let mut message = Message { to: 4, from: 1, term, ..Message::default() };
         message.set_msg_type(kind);
@@ -505,13 +537,16 @@ fn joining_node_tells_a_former_leader_of_the_term() {
                 );
             }
         };
+
         node.step(Some(1), &message.encode_to_vec(), &mut emit).expect("taken");
         node.drive(&mut emit).expect("the node should keep running");
         response.expect("an answer")
     };
+
     step(MessageType::MsgHeartbeat, 9);
     let response = step(MessageType::MsgAppend, 8);
     assert_eq!((response.term, response.request_snapshot), (9, 0), "{response:?}");
+
     let response = step(MessageType::MsgAppend, 9);
     assert_eq!(response.term, 9);
     assert!(response.reject && response.request_snapshot > 0, "{response:?}");
@@ -527,9 +562,11 @@ fn rejects_leadership_transfer_while_entries_are_unsynced() {
     node.drive(emit).and_then(|()| node.campaign()).and_then(|()| node.drive(emit)).expect("leads");
     node.propose_change(1, MembershipChange::AddLearner(2), emit);
     node.drive(emit).expect("the learner should be added");
+
     node.propose_all(vec![Proposal { token: 2, payload: vec![7] }], emit);
     node.drive_ahead(emit).expect("the node should keep running");
     assert!(node.is_writing());
+
     let mut message =
         Message { to: 1, from: 2, term: node.status().term + 1, ..Message::default() };
     message.set_msg_type(MessageType::MsgTimeoutNow);
@@ -537,6 +574,7 @@ fn rejects_leadership_transfer_while_entries_are_unsynced() {
         .step(Some(2), &message.encode_to_vec(), emit)
         .expect_err("the message should be rejected");
     assert!(error.to_string().contains("before this node has persisted"), "{error}");
+
     node.drive(emit).expect("writes");
     node.step(Some(2), &message.encode_to_vec(), emit).expect("taken");
     node.drive(emit).expect("the node should lead again");
@@ -589,12 +627,14 @@ fn thread_batches_queued_proposals() {
     for token in 0..10_000 {
         log.propose(token, vec![1; 10]).expect("the queue should have room");
     }
+
     let tokens = read_until_committed(&mut events, 9999);
     let replayed = std::iter::repeat_n(None, 6000);
     assert!(
         tokens.into_iter().eq(replayed.chain((0..10_000).map(Some))),
         "every entry should be delivered once, in order"
     );
+
     // The restarted log synced twice: once to store its new raft term, and once for all 10,000
     // proposals together.
     assert_eq!(store.counts().synced_writes - before, 2);
@@ -608,6 +648,7 @@ fn log_stops_when_last_handle_or_receiver_is_dropped() {
     let (log, mut events) = Log::start(open(dir.path()), &Config::new(1), 0).expect("starts");
     log.propose(1, b"x".to_vec()).expect("the queue should have room");
     assert_eq!(read_until_committed(&mut events, 1), [Some(1)]);
+
     let other = log.clone();
     drop(log);
     other.propose(2, b"y".to_vec()).expect("a cloned handle should keep the log running");
@@ -622,6 +663,7 @@ fn log_stops_when_last_handle_or_receiver_is_dropped() {
     std::mem::forget(store.clone());
     let (log, events) = Log::start(store, &Config::new(1), 0).expect("starts");
     drop(events);
+
     let deadline = std::time::Instant::now() + std::time::Duration::from_secs(30);
     // Wait for `Stopped` and ignore other results: proposals may succeed, or find the queue full,
     // until the log notices that the event receiver is gone.

@@ -59,8 +59,10 @@ impl Transfers {
             self.unacknowledged.clear();
             self.retries.clear();
         }
+
         self.running.insert(to);
         self.unacknowledged.insert(to, index);
+
         let (count, due) = self.retries.entry(to).or_default();
         let wait = self.first_wait_ticks << (*count).min(32);
         *count += 1;
@@ -130,6 +132,7 @@ mod tests {
             waits.push(wait(&mut transfers));
         }
         assert_eq!(waits, [2, 4, 8, 16, 32, 64, 128, 160, 160, 160]);
+
         // A snapshot that was sent in full still delays the next transfer, until the recipient
         // acknowledges the snapshot's last index.
         transfers.begin(2, 7, 40);
@@ -139,11 +142,13 @@ mod tests {
         assert!(!transfers.is_due(2, 7));
         transfers.note_matched(2, 40);
         assert!(transfers.is_due(2, 7) && transfers.lowest_needed_index().is_none());
+
         // Even if the recipient has caught up during the transfer, `end` returns true, so that the
         // caller reports the end of the transfer to raft.
         transfers.begin(2, 7, 45);
         transfers.note_matched(2, 45);
         assert!(transfers.end(2, 7, true) && !transfers.end(2, 7, true));
+
         // The backoff from term 7 does not delay a snapshot transfer in term 8.
         transfers.begin(2, 7, 50);
         assert!(transfers.is_due(2, 8) && !transfers.is_due(2, 7));

@@ -97,10 +97,12 @@ impl Inbox {
         if metadata.len() > MAX_METADATA_BYTES {
             return;
         }
+
         self.peer_metadata.send_if_modified(|peer_metadata| {
             if peer_metadata.get(&node_id) == Some(&metadata) {
                 return false;
             }
+
             if peer_metadata.len() >= MAX_PEER_METADATA {
                 let status = self.status.lock();
                 peer_metadata
@@ -119,6 +121,7 @@ impl Inbox {
             known_members.insert(node_id, incarnation.clone());
         }
         drop(known_members);
+
         if self.is_known_member(node_id) {
             return;
         }

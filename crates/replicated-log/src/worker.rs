@@ -53,14 +53,17 @@ impl Worker {
         // Raft panics on errors such as a failed read. Stop only the log, not the process.
         let outcome = catch_unwind(AssertUnwindSafe(|| self.run_loop()))
             .unwrap_or_else(|panic| Err(LogError::Raft { reason: panic_text(&*panic) }));
+
         self.inbox.queue.close();
         self.inbox.status.lock().leading = None;
         self.inbox.store.lock().take();
+
         // Release the store before closing the channel, so that the application can reopen it after
         // the last event.
         let Self { node, dispatcher, .. } = self;
         let events = dispatcher.shut_down();
         drop(node);
+
         if let Err(error) = outcome {
             tracing::error!(
                 error = %error,
@@ -87,16 +90,19 @@ impl Worker {
             self.campaign_early(Duration::ZERO, JITTER);
         }
         self.publish();
+
         loop {
             if self.node.is_at_write_limit() {
                 self.finish_write()?;
             }
+
             let due = self.node.due_ticks().map(|ticks| ticks.min(self.max_ticks_per_wakeup()));
             let max_wait = due.map(|ticks| self.clock.time_until(ticks));
             let Some(work) = self.inbox.queue.take(max_wait) else { return self.drive() };
             if self.dispatcher.events.is_closed() {
                 return Ok(());
             }
+
             let applied = work.applied;
             while work.synced_ready_number.is_some_and(|number| self.node.is_written(number)) {
                 self.finish_write()?;
@@ -104,6 +110,7 @@ impl Worker {
             self.round(work)?;
             self.dispatcher.flush();
             self.sync()?;
+
             if let Some(index) = applied {
                 self.node.applied(index).map_err(LogError::Write)?;
             }
@@ -115,6 +122,7 @@ impl Worker {
         let max_ticks = self.max_ticks_per_wakeup();
         let Self { node, dispatcher, .. } = self;
         let mut emit = |effect| dispatcher.dispatch(effect);
+
         for StateSent { recipient, is_complete } in work.sent_snapshots {
             node.state_sent(recipient, is_complete);
         }
@@ -127,6 +135,7 @@ impl Worker {
                 );
             }
         }
+
         let mut lost = Vec::new();
         for command in work.commands {
             match command {
@@ -156,6 +165,7 @@ impl Worker {
             }
         }
         node.propose_all(work.proposals, &mut emit);
+
         // Advance the clock only after processing the messages. After a stall, this node then sees
         // the leader's heartbeats before its election timeout expires.
         let ticks = self.clock.take_ticks(max_ticks);
@@ -169,6 +179,7 @@ impl Worker {
             node.tick()?;
         }
         node.drive_ahead(&mut emit)?;
+
         if lost.into_iter().any(|node_id| self.node.leader() == Some(node_id)) {
             self.retries = RETRIES;
             self.campaign_early(ELECTION_STAGGER * self.node.campaign_rank(), ELECTION_STAGGER / 4);
@@ -212,12 +223,14 @@ impl Worker {
         if !self.node.needs_sync() {
             return Ok(());
         }
+
         let queue = &self.inbox.queue;
         let has_more_work = self.node.is_at_write_limit() || !queue.is_idle();
         let queue = Arc::clone(queue);
         if has_more_work && self.node.begin_write(move |number| queue.mark_synced(number)) {
             return Ok(());
         }
+
         self.drive()?;
         self.dispatcher.flush();
         Ok(())
@@ -235,12 +248,14 @@ impl Worker {
     /// the status and the leadership.
     fn publish(&mut self) {
         self.dispatcher.flush();
+
         if let Some(group) = self.node.group() {
             self.inbox.group.send_if_modified(|current| current.replace(group) != Some(group));
         }
         if self.inbox.membership.borrow().index != self.node.raw.store().conf_index() {
             self.inbox.membership.send_replace(self.node.membership());
         }
+
         let status = self.node.status();
         let leadership = Leadership { role: status.role, leader: status.leader };
         // Store the status first, because the watchers of the leadership read the term from it.

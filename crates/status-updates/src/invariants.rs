@@ -46,6 +46,7 @@ impl<K: Ord + Clone + Debug, B: Clone> UpdateStreams<K, B> {
             {
                 return Err(Violation::AfterTerminal { stream: name() });
             }
+
             let mut seen = BTreeSet::new();
             let queued = stream.queue.iter().map(|update| update.uuid);
             for uuid in stream.acknowledged.iter().copied().chain(queued) {
@@ -53,6 +54,7 @@ impl<K: Ord + Clone + Debug, B: Clone> UpdateStreams<K, B> {
                     return Err(Violation::RepeatedUuid { stream: name(), uuid: uuid.to_string() });
                 }
             }
+
             if let Some(due) = stream.due_ns {
                 armed += 1;
                 if !self.timers.contains(&(due, key.clone())) || stream.queue.is_empty() {
@@ -63,6 +65,7 @@ impl<K: Ord + Clone + Debug, B: Clone> UpdateStreams<K, B> {
                 return Err(Violation::MissingTimer { stream: name() });
             }
         }
+
         if armed != self.timers.len() {
             return Err(Violation::StrayTimers { timers: self.timers.len(), armed });
         }
@@ -92,6 +95,7 @@ mod tests {
     #[test]
     fn detects_each_violation() {
         assert_eq!(check(|_| {}), Ok(()));
+
         let stream = || "1".to_owned();
         assert_eq!(
             check(|streams| {
@@ -107,6 +111,7 @@ mod tests {
             }),
             Err(Violation::RepeatedUuid { stream: stream(), uuid: Uuid16([2; 16]).to_string() })
         );
+
         let timer = Some(10_000_000_000);
         assert_eq!(
             check(|streams| streams.timers.clear()),

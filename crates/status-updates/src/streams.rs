@@ -100,6 +100,7 @@ impl<K: Ord + Clone + Debug, B: Clone> UpdateStreams<K, B> {
         if stream.has_terminal {
             return Err(PushError::AfterTerminal);
         }
+
         stream.has_terminal = update.terminal;
         stream.queued.insert(update.uuid);
         stream.queue.push_back(update);
@@ -149,6 +150,7 @@ impl<K: Ord + Clone + Debug, B: Clone> UpdateStreams<K, B> {
             let in_flight = first.uuid;
             return Err(InvalidAcknowledgement::WrongUuid { in_flight, acknowledged: uuid });
         }
+
         let terminal = first.terminal;
         stream.queue.pop_front();
         stream.queued.remove(&uuid);
@@ -157,6 +159,7 @@ impl<K: Ord + Clone + Debug, B: Clone> UpdateStreams<K, B> {
         if let Some(due) = stream.due_ns.take() {
             self.timers.remove(&(due, key.clone()));
         }
+
         if terminal {
             self.streams.remove(key);
             return Ok(AcknowledgeOutcome::Closed);
@@ -251,11 +254,13 @@ impl<K: Ord + Clone + Debug, B: Clone> UpdateStreams<K, B> {
         if !self.connected {
             return;
         }
+
         let Some(stream) = self.streams.get_mut(key) else { return };
         let sends_newest = is_on(Bug::UpdatesOutOfOrder);
         let next = if sends_newest { stream.queue.back() } else { stream.queue.front() };
         let Some(update) = next else { return };
         self.effects.push_back(Effect::Send { stream: key.clone(), update: update.clone() });
+
         let due = now.plus(stream.retry_delay);
         stream.retry_delay = self.backoff.next_delay(stream.retry_delay);
         stream.due_ns = Some(due);

@@ -129,6 +129,7 @@ impl fmt::Display for Shortage {
                 "the file system of {dir} has {free} MiB left, and {headroom} MiB are reserved for running work"
             )?;
         }
+
         let restart = if self.is_over_quota {
             "the daemon then restarts itself"
         } else {
@@ -173,6 +174,7 @@ impl SpaceMonitor {
             || space.lacks_inodes
             || space.free < space.headroom()
             || was_low && !space.is_above_resume_threshold();
+
         let shortage = Shortage {
             dir: self.dir.clone(),
             free: space.free,
@@ -181,6 +183,7 @@ impl SpaceMonitor {
             is_over_quota: out_of_space == Some(OutOfSpace::Quota),
             lacks_inodes: space.lacks_inodes,
         };
+
         if low != was_low && self.low.swap(low, Ordering::Relaxed) != low {
             if low {
                 tracing::warn!("{shortage}");
@@ -279,8 +282,10 @@ mod tests {
              running work: new work is rejected; free some space there and try again (no restart \
              is needed)"
         );
+
         let full = Shortage { full: true, free: 0, ..low };
         assert!(full.to_string().contains("/data/store is full (0.0 MiB left): new work"));
+
         let quota = Shortage { is_over_quota: true, ..full };
         let text = quota.to_string();
         assert!(text.starts_with("the disk quota of /data/store is used up: new work"), "{text}");

@@ -218,6 +218,7 @@ impl GroupCommit {
         }
         let mark = state.take_mark();
         drop(state);
+
         let mut options = WriteOptions::default();
         // The writer must not block. If RocksDB would have to wait for a memtable flush, make it
         // return an error instead. The batch is then queued in memory, and the sync thread writes
@@ -225,6 +226,7 @@ impl GroupCommit {
         options.set_no_slowdown(true);
         let logged = self.put(&batch, mark, &options);
         mezzo_fault_points::hit!("store.logged");
+
         match logged {
             Ok(()) => {
                 self.writes.fetch_add(1, Ordering::Relaxed);
@@ -272,11 +274,13 @@ impl GroupCommit {
     ) -> Result<(), rocksdb::Error> {
         let capacity = batch.bytes() + CHANGE_BYTES * batch.len();
         let mut write_batch = WriteBatch::with_capacity_bytes(capacity);
+
         // Put the sync marker first, so that the `wal` module finds it without parsing the rest of
         // the batch.
         if let Some(sequence) = mark {
             write_batch.put(SYNCED_KEY, synced_value(sequence));
         }
+
         for change in &batch.changes {
             match change {
                 BatchOp::Put { family, key, value } => {
@@ -299,6 +303,7 @@ impl GroupCommit {
         if let Some(out_of_space) = WriteError::out_of_space(&error) {
             return Ok(out_of_space);
         }
+
         // If a concurrent write hit the full disk first, RocksDB reports only that an earlier write
         // failed, without the cause. Try a write without data, whose error contains the original
         // cause.
@@ -307,12 +312,14 @@ impl GroupCommit {
         if let Some(out_of_space) = probe.err().and_then(|cause| WriteError::out_of_space(&cause)) {
             return Ok(out_of_space);
         }
+
         // The other writer may not have reported the full disk yet.
         let reported = self.state.lock().out_of_space;
         let suspected = reported.or(is_low_on_space(&self.dir).then_some(OutOfSpace::Space));
         if let Some(out_of_space) = OutOfSpace::of_repeated(error.as_ref(), suspected) {
             return Ok(out_of_space);
         }
+
         let error = WriteError::from_engine(self.dir.clone(), error);
         Err(self.record_failure(&mut self.state.lock(), error))
     }
@@ -324,6 +331,7 @@ impl GroupCommit {
         if state.full_since.is_some() {
             return;
         }
+
         state.full_since = Some(Instant::now());
         let message = match out_of_space {
             OutOfSpace::Space => {
@@ -400,6 +408,7 @@ impl GroupCommit {
     fn sync_round<'a>(&'a self, mut state: MutexGuard<'a, State>) {
         state.dirty_since = None;
         let waiters = std::mem::take(&mut state.waiters);
+
         let outcome = match &state.failure {
             Some(first_error) => Err(self.refusing_error(first_error)),
             None => {
@@ -410,9 +419,11 @@ impl GroupCommit {
                     state.last_check = Some(began);
                 }
                 drop(state);
+
                 let outcome = self.sync(is_check_due);
                 state = self.state.lock();
                 self.record_sync_duration(&mut state, began);
+
                 match outcome {
                     Ok(SyncOutcome::SyncedTo(sequence)) => {
                         state.synced_sequence = state.synced_sequence.max(sequence);
@@ -435,6 +446,7 @@ impl GroupCommit {
                 }
             }
         };
+
         drop(state);
         for callback in waiters {
             callback(outcome.clone());
@@ -450,6 +462,7 @@ impl GroupCommit {
         mezzo_fault_points::hit!("store.syncing");
         let flushed = self.db.flush_wal(true);
         mezzo_fault_points::hit!("store.synced");
+
         if let Err(error) = flushed {
             // Unlike a full disk, an exceeded quota during a sync is fatal, because an unknown part
             // of the WAL is then lost. This happens on network file systems, which may report the
@@ -459,6 +472,7 @@ impl GroupCommit {
             }
             return Ok(SyncOutcome::NoSpace(self.out_of_space(error)?));
         }
+
         if is_check_due {
             // A sync succeeds even if the files were deleted or unmounted, so check that the
             // store's directory still exists.
@@ -521,6 +535,7 @@ impl GroupCommit {
                 state = self.state.lock();
                 continue;
             }
+
             let due = state.dirty_since.map(|since| since + FLUSH_INTERVAL);
             let until_flush = due.map(|due| due.saturating_duration_since(Instant::now()));
             if state.waiters.is_empty() && !state.stopping && until_flush != Some(Duration::ZERO) {
@@ -531,6 +546,7 @@ impl GroupCommit {
                 }
                 continue;
             }
+
             if state.stopping && state.waiters.is_empty() && state.dirty_since.is_none() {
                 return;
             }
@@ -557,10 +573,12 @@ impl GroupCommit {
             }
             return;
         }
+
         let state = self.state.lock();
         let out_of_space = state.out_of_space;
         let mark = state.synced_sequence;
         drop(state);
+
         if out_of_space == Some(OutOfSpace::Quota) {
             if self.space_monitor.has_quota() {
                 let error = WriteError::Reopen { dir: self.dir.clone() };
@@ -568,6 +586,7 @@ impl GroupCommit {
             }
             return;
         }
+
         match self.put(&Batch::new(), Some(mark), &WriteOptions::default()) {
             Ok(()) => {
                 let mut state = self.state.lock();
@@ -578,6 +597,7 @@ impl GroupCommit {
                 let waiting = state.waiters.len();
                 state.dirty_since.get_or_insert_with(Instant::now);
                 drop(state);
+
                 let seconds = since.map(|since| since.elapsed().as_secs()).unwrap_or_default();
                 tracing::info!(
                     store = %self.dir.display(), full_for_seconds = seconds, held_batches = held,
@@ -627,6 +647,7 @@ impl GroupCommit {
             };
             let mark = state.take_mark();
             drop(state);
+
             // Use the default write options, with which RocksDB may block until a memtable is
             // flushed. Writers' threads must not block, but this code runs on the sync thread.
             match self.put(&batch, mark, &WriteOptions::default()) {
@@ -649,6 +670,7 @@ impl GroupCommit {
         self.writes.fetch_add(1, Ordering::Relaxed);
         let mut state = self.state.lock();
         state.dirty_since.get_or_insert_with(Instant::now);
+
         match notification {
             WriteNotification::None => {}
             WriteNotification::Synced(callback) => {

@@ -98,14 +98,17 @@ mod tests {
         assert!(held.push(Batch::new().put("f", "first", "x"), WriteNotification::None).is_ok());
         assert!(held.push(large(), WriteNotification::None).is_ok());
         assert!(held.push(large(), WriteNotification::None).is_err());
+
         let (first, notification) = held.pop().expect("two batches are queued");
         assert_eq!(first, Batch::new().put("f", "first", "x"));
         held.push_front(first, notification);
         assert_eq!(held.len(), 2);
+
         held.pop();
         assert!(held.push(large(), WriteNotification::None).is_err());
         held.pop();
         assert!(held.is_empty() && held.bytes == 0);
+
         let larger = Batch::new().put("f", "k", vec![0; HELD_BYTES_MAX + 1]);
         assert!(
             held.push(larger, WriteNotification::None).is_ok(),

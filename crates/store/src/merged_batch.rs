@@ -47,6 +47,7 @@ impl MergedBatch {
             BatchOp::DeleteRange { .. } => true,
         });
         changes.reverse();
+
         self.bytes = self.batch.bytes();
         self.live_bytes = self.bytes;
     }
@@ -83,6 +84,7 @@ mod tests {
         let keys =
             ["a", "b"].into_iter().flat_map(|family| (0..4).map(move |key| (family, vec![key])));
         let mut records = BTreeMap::from_iter(keys.map(|key| (key, Vec::new())));
+
         for change in changes {
             match change {
                 BatchOp::Put { family, key, value } => {

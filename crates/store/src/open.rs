@@ -69,6 +69,7 @@ pub fn erase(dir: &Path) -> std::io::Result<()> {
 fn lock(dir: &Path) -> Result<File, OpenError> {
     let io_error = |source| OpenError::from_io(dir.to_owned(), source);
     let file = File::options().write(true).open(dir.join("LOCK")).map_err(io_error)?;
+
     let whole_file = libc::flock {
         l_type: libc::F_WRLCK as libc::c_short,
         l_whence: libc::SEEK_SET as libc::c_short,
@@ -88,6 +89,7 @@ fn lock(dir: &Path) -> Result<File, OpenError> {
 fn try_open(dir: &Path, layout: &Layout) -> Result<DB, OpenError> {
     let exists = prepare_directory(dir)?;
     let options = tuning::database();
+
     let mut names = Vec::new();
     if exists {
         let io_error = |error| OpenError::from_io(dir.to_owned(), error);
@@ -103,6 +105,7 @@ fn try_open(dir: &Path, layout: &Layout) -> Result<DB, OpenError> {
         names = DB::list_cf(&options, dir)
             .map_err(|error| OpenError::from_engine(dir.to_owned(), layout.kind, error))?;
     }
+
     let db = DB::open_cf_descriptors(&options, dir, families(names, layout))
         .map_err(|error| OpenError::from_engine(dir.to_owned(), layout.kind, error))?;
     check_marker(&db, dir, layout)?;
@@ -140,6 +143,7 @@ fn prepare_directory(dir: &Path) -> Result<bool, OpenError> {
         }
         Err(error) => return Err(io_error(error)),
     }
+
     let mut foreign = None;
     for entry in fs::read_dir(dir).map_err(io_error)? {
         let name = entry.map_err(io_error)?.file_name().to_string_lossy().into_owned();
@@ -177,12 +181,14 @@ fn check_marker(db: &DB, dir: &Path, layout: &Layout) -> Result<(), OpenError> {
                 found: "a RocksDB database".to_owned(),
             });
         }
+
         let mut sync_options = WriteOptions::default();
         sync_options.set_sync(true);
         return db
             .put_opt(FORMAT_KEY, Marker::of(layout).encode(), &sync_options)
             .map_err(engine_error);
     };
+
     let Some(marker) = Marker::decode(&value) else {
         let found = String::from_utf8_lossy(&value).into_owned();
         return Err(OpenError::NotAStore { dir: dir.to_owned(), found });

@@ -40,6 +40,7 @@ impl fmt::Display for RepairReport {
         if self.is_intact() {
             return writeln!(f, "store {dir} is intact: {}", kept.join(", "));
         }
+
         writeln!(f, "store {dir} is damaged")?;
         for (label, lines) in
             [("damage", &self.damage), ("lost", &self.lost), ("consequence", &self.consequences)]
@@ -52,6 +53,7 @@ impl fmt::Display for RepairReport {
             }
         }
         writeln!(f, "  saved: {}", kept.join(", "))?;
+
         match &self.replaced {
             Some(old_path) => {
                 writeln!(f, "repaired; the damaged store is kept as {}", old_path.display())

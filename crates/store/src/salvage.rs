@@ -78,10 +78,12 @@ impl Salvage {
         if !dir.is_dir() || !looks_like_a_store(dir) {
             return Err(SalvageError::NoStore { dir: dir.to_owned() });
         }
+
         let mut salvage = Self { _lock: Some(lock(dir)?), ..Self::default() };
         for family in &layout.families {
             salvage.families.insert(family, FamilyContents::new());
         }
+
         match wal::check(dir) {
             Ok(Some(damage)) if damage.lost_synced_data => {
                 let log = damage.log();
@@ -95,6 +97,7 @@ impl Salvage {
                 salvage.damage.push(format!("the write-ahead log cannot be read: {error}"))
             }
         }
+
         let is_complete = salvage.read_in_place(dir, layout)?;
         if !is_complete {
             salvage.recover_from_files(dir, layout)?;
@@ -137,6 +140,7 @@ impl Salvage {
             let path = path.to_owned();
             move |source| SalvageError::File { path, source }
         };
+
         remove_leftover(&new_dir)?;
         let store = Store::open(&new_dir, layout).map_err(SalvageError::Open)?;
         let mut batch = Batch::new();
@@ -153,12 +157,14 @@ impl Salvage {
         }
         store.write_and_sync(batch).map_err(SalvageError::Write)?;
         drop(store);
+
         let metadata = fs::metadata(dir).map_err(file_error(dir))?;
         fs::set_permissions(&new_dir, metadata.permissions()).map_err(file_error(&new_dir))?;
         // Swap the old and the new directory atomically. If a crash left no store at `dir`, the
         // daemon would assume that it is starting for the first time.
         renameat2(AT_FDCWD, &new_dir, AT_FDCWD, dir, RenameFlags::RENAME_EXCHANGE)
             .map_err(|errno| file_error(dir)(errno.into()))?;
+
         let mut number = 1;
         let backup_dir = loop {
             let candidate = sibling_path(dir, &format!("{suffix}-{number}"));
@@ -196,6 +202,7 @@ impl Salvage {
         remove_leftover(&copy)?;
         copy_tables(dir, &copy)
             .map_err(|source| SalvageError::File { path: copy.clone(), source })?;
+
         let mut recovered = Self::default();
         let repaired = DB::repair(&options(), &copy).and_then(|()| open_for_reading(&copy));
         match repaired {
@@ -209,6 +216,7 @@ impl Salvage {
         }
         // Ignore a failure to remove the copy; a leftover copy only wastes space.
         let _ = fs::remove_dir_all(&copy);
+
         recovered.replay(dir, layout);
         self.damage.append(&mut recovered.damage);
         self.owner = self.owner.take().or(recovered.owner);
@@ -225,9 +233,11 @@ impl Salvage {
         if let Ok(Some(owner)) = db.get(OWNER_KEY) {
             self.owner = Some(owner);
         }
+
         for family in &layout.families {
             let Some(handle) = db.cf_handle(family) else { continue };
             let records = self.families.entry(family).or_default();
+
             // Scan forwards and backwards, each time up to the first damaged block. Only the
             // records between two damaged blocks are lost.
             let mut read_error = None;
@@ -247,6 +257,7 @@ impl Salvage {
                     break;
                 }
             }
+
             if let Some(error) = read_error {
                 self.damage.push(format!(
                     "records of the column family '{family}' cannot be read: {error}"
@@ -260,6 +271,7 @@ impl Salvage {
         // RocksDB numbers the column families from 1 in order of creation, which is their order in
         // the layout.
         let name = |number: u32| layout.families.get((number as usize).checked_sub(1)?).copied();
+
         for path in wal::files(dir).unwrap_or_default() {
             let Ok(bytes) = fs::read(&path) else {
                 self.damage.push(format!("{} cannot be read", path.display()));
@@ -346,6 +358,7 @@ fn lock(dir: &Path) -> Result<File, SalvageError> {
     let file_error = |source| SalvageError::File { path: path.clone(), source };
     let file = File::options().write(true).create(true).truncate(false).open(&path);
     let file = file.map_err(file_error)?;
+
     // A length of 0 locks the whole file.
     let whole_file = nix::libc::flock {
         l_type: nix::libc::F_WRLCK as nix::libc::c_short,

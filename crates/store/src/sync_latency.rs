@@ -109,14 +109,18 @@ mod tests {
         latency.begin(zero);
         assert_eq!(latency.slowness(at(zero, 0.9)), None);
         assert!(!latency.should_warn(at(zero, 0.9)));
+
         assert_eq!(latency.slowness(at(zero, 3.0)), Some((Duration::from_secs(3), true)));
         assert!(latency.should_warn(at(zero, 3.0)));
         assert!(!latency.should_warn(at(zero, 4.0)), "a warning was logged recently");
+
         assert!(!latency.end(zero, at(zero, 5.0)), "a slow sync is no recovery");
         assert_eq!(latency.slowness(at(zero, 6.0)), Some((Duration::from_secs(5), false)));
+
         latency.begin(at(zero, 6.0));
         assert!(latency.end(at(zero, 6.0), at(zero, 6.1)), "the disk has recovered");
         assert_eq!(latency.slowness(at(zero, 6.1)), None);
+
         latency.begin(at(zero, 7.0));
         assert!(!latency.end(at(zero, 7.0), at(zero, 7.1)), "the recovery is logged only once");
     }
@@ -157,6 +161,7 @@ mod tests {
             "the disk of /data/store is slow: a sync has been running for 3.2 s; writes are \
              delayed, nothing is lost, no restart is needed"
         );
+
         let ended = Slowness { is_running: false, ..slow };
         assert!(
             ended.to_string().contains("is slow: its latest sync took 3.2 s; writes"),

@@ -62,11 +62,13 @@ fn a_whole_family_is_replaced_in_one_batch() {
     let dir = TempDir::new().expect("a directory");
     let store = open(dir.path());
     assert_eq!(store.last_key(NAMES).expect("reads"), None);
+
     for key in [&b""[..], b"k", b"\xff\xff"] {
         store.write(Batch::new().put(NAMES, key, "old").put(NUMBERS, key, "old")).expect("writes");
     }
     let last = store.last_key(NAMES).expect("reads").expect("the last key should exist");
     assert_eq!(&*last, b"\xff\xff");
+
     let mut batch = Batch::new();
     batch.add_delete_range(NAMES, *b"", [&*last, &[0]].concat());
     batch.add_put(NAMES, *b"l", *b"new");
@@ -112,6 +114,7 @@ fn snapshot_ignores_later_writes() {
 fn writers_that_wait_together_share_one_sync() {
     let dir = TempDir::new().expect("a directory");
     let store = open(dir.path());
+
     // The first callback blocks the sync thread, so the following writes form one group.
     let (blocked_sender, blocked_receiver) = mpsc::channel();
     let (release, released) = mpsc::channel::<()>();
@@ -123,6 +126,7 @@ fn writers_that_wait_together_share_one_sync() {
         })
         .expect("writes");
     blocked_receiver.recv().expect("the first round is over");
+
     let tickets: Vec<_> = (0..100)
         .map(|number: u32| {
             store
@@ -134,6 +138,7 @@ fn writers_that_wait_together_share_one_sync() {
     for ticket in tickets {
         ticket.wait().expect("syncs");
     }
+
     let counts = store.counts();
     assert_eq!((counts.writes, counts.synced_writes, counts.syncs), (101, 101, 2));
 }
@@ -147,9 +152,11 @@ fn derived_writes_cause_no_sync() {
     store.observe_syncs(move |_| {
         counter.fetch_add(1, Ordering::Relaxed);
     });
+
     store.write_and_sync(Batch::new().put(NUMBERS, "a", "1")).expect("syncs");
     store.write_derived(Batch::new().put(NUMBERS, "b", "2")).expect("writes");
     assert_eq!(store.get(NUMBERS, "b").expect("reads").as_deref(), Some(&b"2"[..]));
+
     // Closing the store would run a sync if one were scheduled. The count stays at 1, which shows
     // that `write_derived` scheduled no sync.
     drop(store);
@@ -161,6 +168,7 @@ fn derived_writes_cause_no_sync() {
 fn synchronous_write_also_syncs_waiting_writers() {
     let dir = TempDir::new().expect("a directory");
     let store = open(dir.path());
+
     let (blocked_sender, blocked_receiver) = mpsc::channel();
     let (release, released) = mpsc::channel::<()>();
     store
@@ -170,11 +178,13 @@ fn synchronous_write_also_syncs_waiting_writers() {
         })
         .expect("writes");
     blocked_receiver.recv().expect("the first round is over");
+
     let ticket = store.write_synced(Batch::new().put(NUMBERS, "second", "")).expect("writes");
     store.write_and_sync(Batch::new().put(NUMBERS, "third", "")).expect("syncs");
     // The sync thread is still blocked, so this ticket resolves only if `write_and_sync` above
     // synced its write too.
     ticket.wait().expect("syncs");
+
     release.send(()).expect("the sync thread waits");
     assert_eq!(store.counts().syncs, 2);
 }
@@ -208,11 +218,13 @@ fn unsynced_writes_are_flushed_once_and_soon() {
     for number in 0..1000_u32 {
         store.write(Batch::new().put(NUMBERS, number.to_be_bytes(), "x")).expect("writes");
     }
+
     let deadline = Instant::now() + Duration::from_secs(30);
     while store.counts().syncs == 0 {
         assert!(Instant::now() < deadline, "the writes were never synced");
         std::thread::yield_now();
     }
+
     // Expect far fewer syncs than writes. There may be more than one sync, because on a slow
     // machine the writes span several flush intervals.
     let counts = store.counts();
@@ -225,6 +237,7 @@ fn a_callback_may_hold_the_last_handle() {
     thread_local! {
         static OPEN_UNTIL_THREAD_EXITS: Cell<Option<mpsc::Sender<bool>>> = const { Cell::new(None) };
     }
+
     let dir = TempDir::new().expect("a directory");
     let store = open(dir.path());
     let (hand_over, last_handle) = mpsc::channel();
@@ -236,6 +249,7 @@ fn a_callback_may_hold_the_last_handle() {
             OPEN_UNTIL_THREAD_EXITS.set(Some(done));
         })
         .expect("writes");
+
     hand_over.send(store).expect("the callback should be waiting");
     // Wait for the sync thread, which now closes the database. RocksDB aborts if the process exits
     // meanwhile.
@@ -302,6 +316,7 @@ fn treats_empty_database_as_interrupted_creation() {
 fn kind_and_format_are_checked() {
     let dir = TempDir::new().expect("a directory");
     drop(open(dir.path()));
+
     let text = open_error(dir.path(), &Layout::new("other", 2, [NUMBERS]));
     assert!(text.contains("belongs to a Mezzo test, not to a Mezzo other"), "{text}");
     let text = open_error(dir.path(), &Layout::new("test", 1, [NUMBERS]));
@@ -309,6 +324,7 @@ fn kind_and_format_are_checked() {
         text.contains("has format 2, written by a newer Mezzo; this version reads formats up to 1"),
         "{text}"
     );
+
     // A binary that supports a newer format can open the store. Opening the store with a layout
     // that omits a column family does not remove that family.
     drop(Store::open(dir.path(), &Layout::new("test", 3, [NUMBERS])).expect("opens"));
@@ -324,6 +340,7 @@ fn batch_raises_format_version() {
         store.write_and_sync(Batch::new().put(NAMES, "a", "1")).expect("syncs");
     }
     drop(open(dir.path()));
+
     {
         let store = Store::open(dir.path(), &newer()).expect("opens");
         let mut batch = Batch::new().put(NAMES, "a", "2");
@@ -332,6 +349,7 @@ fn batch_raises_format_version() {
     }
     let text = open_error(dir.path(), &layout());
     assert!(text.contains("has format 3, written by a newer Mezzo"), "{text}");
+
     let store = Store::open(dir.path(), &newer()).expect("opens");
     assert_eq!(store.get(NAMES, "a").expect("reads"), Some(b"2".to_vec()));
 }
@@ -350,6 +368,7 @@ fn damaged_store_error_suggests_repair() {
             fs::write(&path, bytes).expect("writes");
         }
     }
+
     let text = open_error(dir.path(), &layout());
     assert!(text.contains("is damaged; run `mezzo test repair`"), "{text}");
 }
@@ -405,6 +424,7 @@ fn a_log_torn_anywhere_yields_a_prefix_of_the_writes() {
             .expect("writes");
         lengths.push(log_length(dir.path()));
     }
+
     let end = log_length(dir.path());
     let cuts = (before..=end).step_by(13).chain(lengths.iter().copied());
     // Test each cut twice: with the file ending at the cut, and with preallocated zeros after the
@@ -416,6 +436,7 @@ fn a_log_torn_anywhere_yields_a_prefix_of_the_writes() {
             let log = fs::File::options().write(true).open(log).expect("opens");
             log.set_len(log.metadata().expect("exists").len() + padding).expect("lengthens");
         }
+
         let store = open(torn.path());
         let found = store.scan(NUMBERS, "").count();
         assert_eq!(
@@ -458,11 +479,13 @@ fn distinguishes_corrupt_synced_records_from_torn_tail() {
             }
             ends.push(log_length(dir.path()));
         }
+
         if !synced && store.counts().syncs > 0 {
             // This round tests damage to unsynced writes, but the store's periodic sync has already
             // synced them. Skip the round.
             continue;
         }
+
         for (number, end) in ends[1..].iter().enumerate() {
             let corrupted = TempDir::new().expect("a directory");
             copy_with_corrupt_byte(dir.path(), corrupted.path(), ".log", end - 10);
@@ -499,6 +522,7 @@ fn discards_records_after_gap_in_log() {
         store.write_derived(batch).expect("writes");
         log_length(dir.path())
     };
+
     // The test later zeroes parts of the write-ahead log. Size the records so that every log block
     // starts with a whole record. The block after a zeroed part then still looks valid.
     let before = write(0, 200);
@@ -508,6 +532,7 @@ fn discards_records_after_gap_in_log() {
     for number in 3..103 {
         assert_eq!(write(number, RECORD - overhead) % RECORD, 0);
     }
+
     let records_before = |end: u64| 3 + (end - begin) / RECORD;
     for gap in [BLOCK..2 * BLOCK, BLOCK + 5 * RECORD..2 * BLOCK, BLOCK + 100..BLOCK + 9000] {
         let torn = TempDir::new().expect("a directory");
@@ -517,6 +542,7 @@ fn discards_records_after_gap_in_log() {
             bytes[gap.start as usize..gap.end as usize].fill(0);
             fs::write(&log, bytes).expect("writes");
         }
+
         let found = keys_of_numbers(&open(torn.path()));
         assert_eq!(found, (0..records_before(gap.start) as u32).collect::<Vec<_>>(), "{gap:?}");
     }
@@ -538,6 +564,7 @@ fn extended_log_file_keeps_all_writes() {
             .map(|log| log.metadata().expect("exists").len())
             .sum()
     };
+
     let mut number = 0_u32;
     // Keep writing until the store has extended its log file to the preallocated size, which it
     // does only periodically.
@@ -545,12 +572,14 @@ fn extended_log_file_keeps_all_writes() {
         store.write_and_sync(Batch::new().put(NUMBERS, number.to_be_bytes(), "x")).expect("syncs");
         number += 1;
     }
+
     // These writes go into the preallocated, zero-filled part of the log file.
     for _ in 0..50 {
         store.write_and_sync(Batch::new().put(NUMBERS, number.to_be_bytes(), "x")).expect("syncs");
         number += 1;
     }
     assert!(log_length(dir.path()) < 1 << 20);
+
     let killed = TempDir::new().expect("a directory");
     copy_with_log_cut(dir.path(), killed.path(), u64::MAX);
     assert_eq!(keys_of_numbers(&open(killed.path())), (0..number).collect::<Vec<_>>());
@@ -566,6 +595,7 @@ fn create_filled_store(dir: &Path) {
         store.write(Batch::new().put(NUMBERS, number.to_be_bytes(), value)).expect("writes");
     }
     drop(store);
+
     let store = open(dir);
     store
         .write_and_sync(Batch::new().put(NAMES, "a", "1").delete(NUMBERS, 3_u32.to_be_bytes()).put(
@@ -582,6 +612,7 @@ fn repair_and_count(dir: &Path) -> usize {
     assert!(!salvage.damage().is_empty());
     let backup_dir = salvage.replace(dir, &layout()).expect("replaces");
     assert!(backup_dir.join("CURRENT").exists() || backup_dir.is_dir());
+
     let store = open(dir);
     let mut count = 0;
     for item in store.scan(NUMBERS, "") {
@@ -630,8 +661,10 @@ fn salvage_reads_intact_store_and_rejects_other_directories() {
     assert_eq!(salvage.damage(), &[] as &[String]);
     assert_eq!(salvage.family(NUMBERS).map(|records| records.len()), Some(500));
     drop(salvage);
+
     let other = Layout::new("other", 2, [NUMBERS]);
     assert!(matches!(Salvage::read(dir.path(), &other), Err(SalvageError::Incompatible(_))));
+
     let empty_dir = TempDir::new().expect("a directory");
     assert!(matches!(
         Salvage::read(empty_dir.path(), &layout()),
@@ -667,6 +700,7 @@ proptest! {
         let mut model = std::collections::BTreeMap::new();
         let mut pending = model.clone();
         let mut batch = Batch::new();
+
         for step in steps {
             match step {
                 Step::Put(key, value) => {
@@ -690,6 +724,7 @@ proptest! {
                     store = open(dir.path());
                 }
             }
+
             let found: Vec<(u8, u8)> = store.scan(NUMBERS, "")
                 .map(|item| item.expect("reads"))
                 .map(|(key, value)| (key[0], value[0]))

@@ -39,6 +39,7 @@ pub(crate) fn ticket() -> (Ticket, impl FnOnce(Result<(), WriteError>) + Send + 
         slot.outcome = Some(outcome);
         let waker = slot.waker.take();
         drop(slot);
+
         shared.filled.notify_all();
         if let Some(waker) = waker {
             waker.wake();

@@ -36,6 +36,7 @@ pub(crate) fn database() -> Options {
     let mut options = Options::default();
     options.create_if_missing(true);
     options.create_missing_column_families(true);
+
     // After a power loss, the end of the write-ahead log may be partly written or zeroed.
     // `PointInTime` recovers all records before the first damaged record, and therefore all synced
     // writes. RocksDB's reuse of old log files (`recycle_log_file_num`) stays off, because a reused
@@ -47,11 +48,13 @@ pub(crate) fn database() -> Options {
     // could leave some column families with newer data than the old, truncated log. RocksDB refuses
     // to open such a store.
     options.set_atomic_flush(true);
+
     options.set_db_write_buffer_size(ALL_WRITE_BUFFERS_BYTES);
     options.set_max_total_wal_size(WAL_BYTES);
     options.set_max_open_files(OPEN_FILES);
     options.set_max_background_jobs(BACKGROUND_JOBS);
     options.set_max_manifest_file_size(MANIFEST_BYTES);
+
     options.set_log_level(LogLevel::Warn);
     options.set_max_log_file_size(INFO_LOG_BYTES);
     options.set_keep_log_file_num(INFO_LOGS);
@@ -70,6 +73,7 @@ pub(crate) fn family(cache: &Cache) -> Options {
     blocks.set_cache_index_and_filter_blocks(true);
     blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
     blocks.set_bloom_filter(10.0, false);
+
     let mut options = Options::default();
     options.set_write_buffer_size(WRITE_BUFFER_BYTES);
     options.set_max_write_buffer_number(WRITE_BUFFERS);

@@ -131,6 +131,7 @@ pub(crate) fn check(dir: &Path) -> io::Result<Option<Damage>> {
     let mut damage: Option<Damage> = None;
     // True if a batch after the damage leaves a gap in the sequence numbers.
     let mut is_gap = false;
+
     for path in files(dir)? {
         let bytes = fs::read(&path)?;
         for batch_result in batches(&bytes) {
@@ -146,6 +147,7 @@ pub(crate) fn check(dir: &Path) -> io::Result<Option<Damage>> {
                 }
             };
             let Some(header) = header else { continue };
+
             // Earlier damage is harmless if this batch continues the sequence numbers without a
             // gap. That happens after a full disk: the failed write leaves a partial record, and
             // RocksDB continues in a new file without losing data.
@@ -267,12 +269,14 @@ pub(crate) fn batches(bytes: &[u8]) -> Vec<Result<Vec<u8>, usize>> {
     // The start offset and data of the batch being reassembled.
     let mut partial: Option<(usize, Vec<u8>)> = None;
     let mut position = 0;
+
     while position < bytes.len() {
         let left = BLOCK - position % BLOCK;
         if left < RECORD_HEADER {
             position += left;
             continue;
         }
+
         let Some((kind, data)) = record(bytes, position) else {
             results.push(Err(partial.take().map_or(position, |(began, _)| began)));
             // Most files end with preallocated zeros.
@@ -288,6 +292,7 @@ pub(crate) fn batches(bytes: &[u8]) -> Vec<Result<Vec<u8>, usize>> {
             }
             continue;
         };
+
         match (kind, partial.take()) {
             (FULL | FIRST, Some((began, _))) => {
                 results.push(Err(began));
@@ -311,6 +316,7 @@ pub(crate) fn batches(bytes: &[u8]) -> Vec<Result<Vec<u8>, usize>> {
         }
         position += RECORD_HEADER + data.len();
     }
+
     if let Some((began, _)) = partial {
         results.push(Err(began));
     }

@@ -98,10 +98,12 @@ mod child {
             .write_and_sync(Batch::new().put(SYNCED, "kept", "x"))
             .expect("the disk should have free space");
         store.check_disk_space().expect("the disk should have free space");
+
         fill(&filler);
         report(store.check_disk_space().expect_err("the disk space check should fail"));
         let (sender, receiver) = std::sync::mpsc::channel();
         let first_held = write_until_held(&store, &sender);
+
         // The disk is full, so the store queues all further writes in memory, in order, without
         // blocking the caller.
         let ticket = store
@@ -115,6 +117,7 @@ mod child {
         assert_eq!(store.get(SYNCED, "late").expect("reads should still work"), None);
         assert_eq!(store.counts().held, 4);
         report(store.check_disk_space().expect_err("full"));
+
         fs::remove_file(&filler).expect("removes");
         ticket.wait().expect("the write should succeed without a restart");
         unsynced.wait().expect("the unsynced write should succeed too");
@@ -122,6 +125,7 @@ mod child {
         store.write_and_sync(Batch::new().put(SYNCED, "last", "x")).expect("writes work again");
         assert!(store.get(SYNCED, "late").expect("reads").is_some());
         store.check_disk_space().expect("the disk should have free space again");
+
         let dir = store.dir().to_owned();
         drop(store);
         let store = Store::open(dir, &layout()).expect("the store should reopen");
@@ -143,6 +147,7 @@ mod child {
         store
             .write_and_sync(Batch::new().put(SYNCED, "kept", "x"))
             .expect("the disk should have free space");
+
         fill(&filler);
         let (sender, receiver) = std::sync::mpsc::channel();
         let synced_sender = sender.clone();
@@ -154,6 +159,7 @@ mod child {
                 store.write_or_hold(batch, callback).expect("never fails") == Progress::Held
             })
             .expect("the quota is small");
+
         // The quota is used up, so the store queues all further writes in memory and rejects new
         // work.
         store
@@ -164,12 +170,14 @@ mod child {
         assert!(store.get(SYNCED, "kept").expect("reads should still work").is_some());
         assert_eq!(store.counts().held, 2);
         report(store.check_disk_space().expect_err("the quota should be exhausted"));
+
         fs::remove_file(&filler).expect("removes");
         for _ in 0..2 {
             let outcome = receiver.recv().expect("the writer is notified");
             assert!(matches!(outcome, Err(WriteError::Refusing { .. })), "{outcome:?}");
         }
         report(store.failure().expect("the store must be reopened"));
+
         let dir = store.dir().to_owned();
         drop(store);
         let store = Store::open(dir, &layout()).expect("the store should reopen");
@@ -183,6 +191,7 @@ mod child {
         );
         assert_eq!(found, (0..found.len() as u64).collect::<Vec<_>>(), "no batch is missing");
         assert!(store.get(SYNCED, "kept").expect("reads").is_some());
+
         store.write_and_sync(Batch::new().put(SYNCED, "last", "x")).expect("writes work again");
         store.check_disk_space().expect("the disk should have free space again");
         report("done");
@@ -212,6 +221,7 @@ mod child {
             }
         }
         report(store.check_disk_space().expect_err("the store should reject new work"));
+
         fs::remove_dir_all(&filler).expect("the files should be removed");
         receiver.recv().expect("the writer should be notified").expect_err("RocksDB cannot resume");
         report(store.failure().expect("the store should ask to be reopened"));
@@ -233,14 +243,17 @@ mod child {
         // Opening must fail: the previous child process left the file system full, and the space of
         // the reserve file is used up too.
         report(store().expect_err("full"));
+
         let dir = PathBuf::from(std::env::var(DIRECTORY).expect("started by its parent"));
         let read_only_store =
             Store::open_or_wait_for_space(&dir, &layout()).expect("opens for reading");
         assert!(read_only_store.is_full());
         let readable = read_only_store.scan(PLAIN, []).count();
+
         report("waiting");
         std::io::stdin().lines().next();
         drop(read_only_store);
+
         fs::remove_file(dir.with_file_name("filler")).expect("removes");
         let store = store().expect("opens");
         let found: Vec<u64> = store
@@ -263,8 +276,10 @@ mod child {
         store
             .write_and_sync(Batch::new().put(SYNCED, "kept", "x"))
             .expect("the write should succeed");
+
         report("open");
         std::io::stdin().lines().next();
+
         let error = (0..1000)
             .find_map(|_| {
                 let written = store.write_and_sync(Batch::new().put(SYNCED, "late", "x"));
@@ -308,6 +323,7 @@ impl ChildProcess {
                 command
             }
         };
+
         let mut child = command
             .args(arguments)
             .arg(format!("child::{name}"))
@@ -355,12 +371,14 @@ fn acknowledged_writes_survive_kill_9() {
                     .expect("a number"),
             ));
         }
+
         process.child.kill().expect("SIGKILL");
         // Include acknowledgements that the child printed just before it died.
         while let Some(line) = process.next_line() {
             acknowledged = acknowledged.max(Some(line.parse().expect("a number")));
         }
         process.child.wait().expect("the child should exit");
+
         let store = Store::open(dir.path(), &layout()).expect("opens");
         let last = acknowledged.expect("something was written");
         for family in [SYNCED, PLAIN] {
@@ -447,17 +465,20 @@ fn exceeded_quota_holds_writes_and_requires_reopen() {
     fs::File::create(&image).expect("creates").set_len(256 << 20).expect("sparse");
     let output = Command::new("mkfs.btrfs").args(["-q", "-f"]).arg(&image).output();
     assert!(output.expect("mkfs.btrfs is installed (btrfs-progs)").status.success());
+
     let image = image.display();
     let mount_point = mounted.display();
     let setup = format!(
         "mount -o loop '{image}' '{mount_point}'; btrfs quota enable '{mount_point}'; btrfs qgroup limit 48M '{mount_point}'"
     );
+
     let mut process = ChildProcess::start("outlives_a_used_up_quota", &store, Some(&setup));
     let shortage = process.next_line().expect("the child fills the file system");
     assert!(
         shortage.contains("the disk quota of ") && shortage.contains("is used up: new work"),
         "{shortage}"
     );
+
     let reopen = process.next_line().expect("waits");
     assert!(reopen.contains("ran out of disk space or quota"), "{reopen}");
     assert_eq!(process.next_line().as_deref(), Some("done"));
@@ -473,14 +494,17 @@ fn kill_9_on_full_disk_keeps_logged_batches_intact() {
     let logged: usize =
         process.next_line().expect("the child fills the file system").parse().expect("a number");
     drop(process);
+
     let mut process = ChildProcess::start("opens_on_a_full_disk", &store, Some(&mount));
     let full = process.next_line().expect("the child should report the full disk");
     assert!(full.contains("no space left on the file system of store directory"), "{full}");
     assert_eq!(process.next_line().as_deref(), Some("waiting"));
+
     let child_root = Path::new("/proc").join(process.child.id().to_string()).join("root");
     let store = child_root.join(store.strip_prefix("/").expect("an absolute path"));
     let error = Store::open_or_wait_for_space(store, &layout()).expect_err("locked");
     assert!(matches!(error, OpenError::Locked { .. }), "{error:?}");
+
     drop(process.child.stdin.take());
     let found: usize = process.next_line().expect("opens").parse().expect("a number");
     assert!(found >= logged, "{logged} records were written, {found} were found");

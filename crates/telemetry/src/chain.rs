@@ -16,6 +16,7 @@ impl fmt::Display for Chain<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut previous = self.0.to_string();
         f.write_str(&previous)?;
+
         let mut current = self.0;
         while let Some(source) = current.source() {
             let text = source.to_string();

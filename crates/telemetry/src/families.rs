@@ -167,6 +167,7 @@ mod tests {
             families.histogram("task_other_seconds", &task, 0.5, vec![(1.0, 1)]);
             families.gauge("entries", &Labels::default(), 3.0);
         });
+
         let text = metrics.render_prometheus();
         for line in [
             r#"mezzo_task_network_bytes_total{task="a",family="ipv4",direction="in"} 7.0"#,

@@ -91,6 +91,7 @@ impl<W: Write> Write for SingleLine<W> {
             }
         }
         line.push('\n');
+
         self.output.write_all(line.as_bytes())?;
         Ok(event.len())
     }
@@ -108,6 +109,7 @@ fn choose_filter(flag: Option<&str>, environment: Option<&str>) -> Result<EnvFil
         (None, Some(filter)) => (filter, "RUST_LOG"),
         (None, None) => (DEFAULT_FILTER.to_owned(), "the default"),
     };
+
     // Reject a single word that is not a level. `EnvFilter` would treat a misspelled level as a
     // crate name and silence everything else.
     let is_word = filter.bytes().all(|byte| byte.is_ascii_alphanumeric());
@@ -171,6 +173,7 @@ mod tests {
             directives.sort_unstable();
             directives.join(",")
         };
+
         let default = "h2=error,info,zookeeper_client=error";
         assert_eq!(choose(None, None), default);
         assert_eq!(choose(Some(" "), Some("")), default);

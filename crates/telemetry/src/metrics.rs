@@ -166,6 +166,7 @@ impl Metrics {
             let (Reading::Counter(value) | Reading::Gauge(value)) = reading;
             values.insert(name, value);
         }
+
         for (name, instrument) in self.instruments() {
             match instrument {
                 Instrument::Counter(counter) => {
@@ -177,6 +178,7 @@ impl Metrics {
                 Instrument::Timer(timer) => values.extend(timer.statistics(&name)),
             }
         }
+
         values.retain(|_, value| value.is_finite());
         values
     }
@@ -255,6 +257,7 @@ impl Collector for MetricsCollector {
             readings.remove(&name);
             instruments.insert(name, instrument);
         }
+
         // Two Mesos names can map to the same Prometheus name, which must appear only once.
         let mut written = BTreeSet::new();
         let mut encode_metric = |mesos_name: &str, metric: &dyn Encodable| {
@@ -265,6 +268,7 @@ impl Collector for MetricsCollector {
             let encoder = encoder.encode_descriptor(&name, mesos_name, None, metric.kind())?;
             metric.encode(encoder)
         };
+
         for (name, instrument) in &instruments {
             match instrument {
                 Instrument::Counter(counter) => {
@@ -280,6 +284,7 @@ impl Collector for MetricsCollector {
                 Reading::Gauge(value) => encode_metric(name, &ConstGauge::new(value))?,
             }
         }
+
         self.0.read_family_sources().encode(&mut encoder)
     }
 }
@@ -396,6 +401,7 @@ mod tests {
         metrics.source(|readings| readings.counter("agent/x", 1));
         metrics.snapshot_source(|readings| readings.counter("of/some-framework/y", 7));
         assert_eq!(metrics.snapshot()["of/some-framework/y"], 7.0);
+
         metrics.family_source(|families| {
             for (task, seconds) in [("a", 1.5), ("b\"", 2.0)] {
                 let labels = Labels::new([("task", task), ("role", "*")]);
@@ -403,6 +409,7 @@ mod tests {
                 families.gauge("task_memory_bytes", &labels, 4096.0);
             }
         });
+
         let text = metrics.render_prometheus();
         for line in [
             "# TYPE mezzo_master_tasks_finished counter",

@@ -58,6 +58,7 @@ impl ServiceManager {
             return Ok(Self::default());
         };
         let peer = Peer::new(&name).map_err(|error| ServiceError::Socket(name, error))?;
+
         let number = |name: &'static str| {
             let Some(value) = variable(name) else { return Ok(None) };
             let parsed = value.to_str().and_then(|value| value.parse::<u64>().ok());
@@ -239,6 +240,7 @@ mod tests {
             heartbeat.due().await;
             assert_eq!(manager.receive(), "WATCHDOG=1");
         }
+
         for unwatched in [
             &[("WATCHDOG_USEC", "2000"), ("WATCHDOG_PID", "41")][..],
             &[("WATCHDOG_USEC", "0")],
@@ -246,6 +248,7 @@ mod tests {
         ] {
             assert!(manager.service(unwatched).unwrap().heartbeat().0.is_none());
         }
+
         let error = manager.service(&[("WATCHDOG_USEC", "soon")]).unwrap_err();
         assert_eq!(
             error.to_string(),

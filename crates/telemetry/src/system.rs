@@ -13,6 +13,7 @@ pub(crate) fn read(proc: &Path, sys: &Path, readings: &mut Readings) {
     {
         readings.gauge("system/cpus_total", cpus as f64);
     }
+
     if let Some([one, five, fifteen]) =
         read_file(&proc.join("loadavg")).and_then(|text| loads(&text))
     {
@@ -20,6 +21,7 @@ pub(crate) fn read(proc: &Path, sys: &Path, readings: &mut Readings) {
         readings.gauge("system/load_5min", five);
         readings.gauge("system/load_15min", fifteen);
     }
+
     if let Some(text) = read_file(&proc.join("meminfo")) {
         for (key, name) in
             [("MemTotal:", "system/mem_total_bytes"), ("MemFree:", "system/mem_free_bytes")]
@@ -87,6 +89,7 @@ mod tests {
                 "system/mem_total_bytes"
             ]
         );
+
         let mut none = Readings::default();
         read(Path::new("/nonexistent"), Path::new("/nonexistent"), &mut none);
         assert!(none.values.is_empty());

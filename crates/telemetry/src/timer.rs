@@ -64,6 +64,7 @@ impl Timer {
         };
         let mut sorted: Vec<f64> = latest.iter().copied().collect();
         drop(latest);
+
         sorted.sort_unstable_by(f64::total_cmp);
         let mut statistics = vec![
             (name.to_owned(), last),
@@ -106,6 +107,7 @@ mod tests {
     fn statistics_cover_latest_durations() {
         let timer = Timer::new();
         assert_eq!(timer.statistics("x_ms"), [("x_ms/count".to_owned(), 0.0)]);
+
         // The statistics cover only the latest 1000 durations, so the 100 huge durations at the
         // start must not show up.
         for ms in (0..100).map(|_| 1_000_000).chain(0..=999) {

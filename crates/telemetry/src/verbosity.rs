@@ -77,6 +77,7 @@ impl Verbosity {
         if expired_request.is_some_and(|sequence| sequence != state.sequence) {
             return state.sequence;
         }
+
         state.sequence += 1;
         if state.level != level {
             state.level = level;

@@ -60,6 +60,7 @@ pub(crate) fn bounded_intermediates<'a>(
             "the peer sent {bytes} bytes of CA certificates; the limit is {INTERMEDIATES_BYTES_MAX}"
         )));
     }
+
     // If the peer's own certificate is malformed, the caller reports the error when it verifies the
     // certificate.
     let Some(start) = Link::parse(certificate) else { return Ok(Vec::new()) };
@@ -73,6 +74,7 @@ pub(crate) fn bounded_intermediates<'a>(
             links.push(link);
         }
     }
+
     if !is_search_short(&start, &links) {
         return Err(Error::General(format!(
             "the peer's CA certificates form too many paths; the limit is {SEARCH_STEPS_MAX}"

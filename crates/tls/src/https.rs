@@ -32,12 +32,14 @@ pub fn https_config(
         tracing::warn!(%error, "could not load some of the system's CA certificates");
     }
     roots.add_parsable_certificates(system.certs);
+
     let provider = Arc::new(ring::default_provider());
     let verifier = BoundedServerVerifier::new(Arc::new(roots), &provider);
     let builder = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier));
+
     let mut config = match identity_pem {
         Some(identity) => {
             let invalid = || Error::General("invalid client certificate or key".to_owned());
@@ -49,6 +51,7 @@ pub fn https_config(
         }
         None => builder.with_no_client_auth(),
     };
+
     // reqwest does not add ALPN to preconfigured settings, and is built without HTTP/2.
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     Ok(config)

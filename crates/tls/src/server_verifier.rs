@@ -59,6 +59,7 @@ impl ServerCertVerifier for BoundedServerVerifier {
         if self.revocations.as_ref().is_some_and(|all| all.is_revoked(certificate)) {
             return Err(CertificateError::Revoked.into());
         }
+
         let intermediates = bounded_intermediates(certificate, intermediates)?;
         let certificate = ParsedCertificate::try_from(certificate)?;
         verify_server_cert_signed_by_trust_anchor(

@@ -128,6 +128,7 @@ mod tests {
             network: Some(format!("{number}\n{}", "n".repeat(5000))),
             message: Some(format!("\x1b[2J\u{202e}{}", "é".repeat(5000))),
         };
+
         let problems = AgentProblems::from_proto(&Vec::from_iter((0..100).map(problem)));
         let reported = problems.to_proto();
         assert_eq!(reported.len(), PROBLEMS_MAX - 1);

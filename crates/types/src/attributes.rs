@@ -133,6 +133,7 @@ fn parse_entry(entry: Span<'_>) -> Result<Attribute, SyntaxError> {
     if name.text().contains(['(', ')', '[', ']', '{', '}']) {
         return Err(name.expected("a name without brackets"));
     }
+
     let value = match literal_or_text(value)? {
         Literal::Scalar(scalar) => AttributeValue::Scalar(scalar),
         Literal::Ranges(ranges) => AttributeValue::Ranges(ranges),
@@ -171,6 +172,7 @@ fn read_message(message: &v1::Attribute) -> Result<Attribute, AttributeFault> {
     if message.name.is_empty() {
         return Err(AttributeFault::NoName);
     }
+
     let kind = wire_value::Type::try_from(message.r#type)
         .map_err(|unknown| AttributeFault::Type(unknown.0.to_string()))?;
     let missing = |field| AttributeFault::NoValue { kind: kind.as_str_name(), field };

@@ -160,9 +160,11 @@ impl ContainerRequest {
     pub fn parse(info: Option<&v1::ContainerInfo>) -> Result<Self, ContainerError> {
         let mut request = ContainerRequest::default();
         let Some(info) = info else { return Ok(request) };
+
         request.terminal = info.tty_info.is_some();
         request.window_size = info.tty_info.as_ref().and_then(|tty| tty.window_size);
         request.hostname = info.hostname.clone().filter(|name| !name.is_empty());
+
         let driver = match &info.docker {
             Some(docker) if info.r#type == Type::Docker as i32 => docker.volume_driver(),
             _ => "",
@@ -176,6 +178,7 @@ impl ContainerRequest {
         if let Some(linux) = &info.linux_info {
             request.read_linux_info(linux)?;
         }
+
         let image = info.mesos.as_ref().and_then(|mesos| mesos.image.as_ref());
         // As in Mesos, `container.type` decides whether `container.docker` or `container.mesos` is
         // used.
@@ -193,9 +196,11 @@ impl ContainerRequest {
             }
             (false, _) => request.image = image.map(ImageRequest::parse).transpose()?,
         }
+
         request.open_stdin |= info.open_stdin() || request.terminal;
         request.network = NetworkMode::parse(info, request.is_docker)?;
         request.bandwidth = info.bandwidth.unwrap_or_default();
+
         request.check_volume_paths()?;
         request.check_external_volumes()?;
         let is_invalid = |name: &&String| {
@@ -252,6 +257,7 @@ impl ContainerRequest {
         self.host_ipc_namespace = linux.ipc_mode() == IpcMode::ShareParent;
         self.shm_bytes = linux.shm_size.filter(|mib| *mib > 0).map(|mib| u64::from(mib) << 20);
         self.io_limits = IoLimits::parse(&linux.io_limits.unwrap_or_default())?;
+
         let Some(seccomp) = &linux.seccomp else { return Ok(()) };
         self.seccomp = match (&seccomp.profile_name, seccomp.unconfined()) {
             (None, false) => SeccompRequest::Default,
@@ -283,6 +289,7 @@ impl ImageRequest {
                 return Err(ContainerError::new("the type of an image", rule));
             }
         };
+
         #[expect(deprecated, reason = "the deprecated field must be refused, not silently ignored")]
         if docker.credential.is_some() {
             let rule = "this field is not supported, because the password would be stored in plain text; \

@@ -51,6 +51,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, DurationError> {
     if trimmed.starts_with('-') {
         return Err(DurationError::Negative(owned_text()));
     }
+
     let unit_start = trimmed
         .find(|character: char| !character.is_ascii_digit() && character != '.')
         .unwrap_or(trimmed.len());
@@ -59,6 +60,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, DurationError> {
     if whole.is_empty() && fraction.is_empty() || fraction.contains('.') {
         return Err(DurationError::NoNumber(owned_text()));
     }
+
     let unit = unit.trim_start();
     if unit.is_empty() {
         return Err(DurationError::NoUnit { text: owned_text() });
@@ -67,6 +69,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, DurationError> {
     let Some((_, _, unit_ns)) = known else {
         return Err(DurationError::UnknownUnit { text: owned_text(), unit: unit.to_owned() });
     };
+
     let fraction = &fraction[..fraction.len().min(DECIMALS_MAX)];
     let digits = |text: &str| match text {
         "" => Some(0),
@@ -116,6 +119,7 @@ pub fn format_duration(duration: Duration) -> String {
         if nanos < *unit_ns || !thousandths.is_multiple_of(*unit_ns) {
             continue;
         }
+
         let whole = nanos / unit_ns;
         let fraction = thousandths / unit_ns % 1000;
         if fraction == 0 {

@@ -27,6 +27,7 @@ pub fn parse_domain(text: &str) -> Result<DomainInfo, DomainError> {
             zone: ZoneInfo { name: zone.to_owned() },
         })
     };
+
     let is_name = |name: &str| !name.is_empty() && !name.contains('/');
     match fault_domain {
         Some(domain) if is_name(&domain.region.name) && is_name(&domain.zone.name) => {

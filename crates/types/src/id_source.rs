@@ -18,6 +18,7 @@ impl Uuid16 {
         if text.len() != 36 || [8, 13, 18, 23].iter().any(|&index| text[index] != b'-') {
             return None;
         }
+
         let mut digits = text.iter().filter(|&&byte| byte != b'-');
         let mut bytes = [0; 16];
         for byte in &mut bytes {
@@ -132,6 +133,7 @@ mod tests {
             assert_eq!(Uuid16::parse(&text), Some(uuid));
             assert_eq!(Uuid16::from_slice(uuid.as_bytes()), Some(uuid));
         }
+
         assert_eq!(Uuid16::parse("0123"), None);
         assert_eq!(Uuid16::parse("g0000000-0000-4000-8000-000000000000"), None);
         assert_eq!(Uuid16::parse("-0000000-0000-4000-8000-000000000000"), None);

@@ -219,6 +219,7 @@ pub fn validate_id(id: &str) -> Result<(), IdError> {
     if id == "." || id == ".." {
         return Err(IdError::Directory(id.to_owned()));
     }
+
     let is_forbidden = |character: char| matches!(character, '/' | '\\') || character.is_control();
     match id.chars().enumerate().find(|&(_, character)| is_forbidden(character)) {
         Some((index, character)) => {
@@ -254,6 +255,7 @@ mod tests {
     #[test]
     fn ids_that_cannot_be_file_names_are_refused() {
         assert_eq!(validate_id("job.1_x-é"), Ok(()));
+
         let error_text = |id: &str| validate_id(id).unwrap_err().to_string();
         assert_eq!(error_text(""), "must not be empty");
         assert_eq!(

@@ -171,6 +171,7 @@ impl Resource {
         if message.name.trim().is_empty() {
             return Err(ResourceFault::NoName);
         }
+
         let name = ResourceName::from(message.name.as_str());
         let value = read_value(message)?;
         if let Value::Scalar(scalar) = &value
@@ -179,6 +180,7 @@ impl Resource {
         {
             return Err(ResourceFault::FractionOfGpu(*scalar));
         }
+
         let reservations = read_reservations(message)?;
         let allocation_role = match &message.allocation_info {
             Some(wire::AllocationInfo { role: Some(role) }) => {
@@ -188,6 +190,7 @@ impl Resource {
             _ => None,
         };
         let disk = message.disk.as_deref().map(read_disk).transpose()?.map(Arc::new);
+
         let resource = Resource {
             name,
             value,
@@ -207,6 +210,7 @@ impl Resource {
         if self.disk.is_some() && self.name != ResourceName::DISK {
             return Err(ResourceFault::DiskInfo);
         }
+
         let persistent = self.persistence_id().is_some();
         if persistent && self.reservations.is_empty() {
             return Err(ResourceFault::UnreservedVolume);
@@ -243,6 +247,7 @@ impl Resource {
             shared: self.shared.then(wire::SharedInfo::default),
             ..Default::default()
         };
+
         match &self.value {
             Value::Scalar(scalar) => {
                 message.set_type(wire_value::Type::Scalar);
@@ -289,6 +294,7 @@ fn read_value(message: &v1::Resource) -> Result<Value, ResourceFault> {
     let kind = wire_value::Type::try_from(message.r#type)
         .map_err(|unknown| ResourceFault::Type(unknown.0.to_string()))?;
     let kind_name = kind.as_str_name();
+
     let require_only = |wanted: &'static str| {
         let present = [
             ("scalar", message.scalar.is_some()),
@@ -301,6 +307,7 @@ fn read_value(message: &v1::Resource) -> Result<Value, ResourceFault> {
         }
     };
     let missing = |field| ResourceFault::NoValue { kind: kind_name, field };
+
     match kind {
         wire_value::Type::Scalar => {
             require_only("scalar")?;
@@ -358,11 +365,13 @@ fn read_reservations(message: &v1::Resource) -> Result<Reservations, ResourceFau
     if message.reservations.is_empty() {
         return read_old_reservation(old_role, message.reservation.as_ref());
     }
+
     let mut stack: Vec<Reservation> = Vec::with_capacity(message.reservations.len());
     for (index, info) in message.reservations.iter().enumerate() {
         stack.push(read_level(index + 1, info, stack.last())?);
     }
     let stack = Reservations::from(stack);
+
     // Some clients set both the `reservations` list and the older `role` and `reservation` fields.
     // Accept that if both describe the same reservation.
     let has_old_format =
@@ -384,6 +393,7 @@ fn read_old_reservation(
     let Some(info) = dynamic else {
         return Ok(Reservations::static_for(role));
     };
+
     if role == UNRESERVED_ROLE {
         return Err(ResourceFault::ReservedForDefaultRole);
     }
@@ -393,6 +403,7 @@ fn read_old_reservation(
     if info.role.is_some() {
         return Err(ResourceFault::FieldOfNewerFormat("role"));
     }
+
     Ok(Reservations::from(vec![Reservation {
         role: role.into(),
         kind: ReservationKind::Dynamic,
@@ -415,6 +426,7 @@ fn read_level(
         reservation_info::Type::Dynamic => ReservationKind::Dynamic,
         reservation_info::Type::Unknown => return Err(missing("type")),
     };
+
     let role = info.role.as_deref().ok_or(missing("role"))?;
     validate_role_syntax(role).map_err(ResourceFault::Role)?;
     if role == UNRESERVED_ROLE {
@@ -427,6 +439,7 @@ fn read_level(
         let above = parent.role.to_string();
         return Err(ResourceFault::NotSubrole { level, role, above });
     }
+
     Ok(Reservation {
         role: role.into(),
         kind,
@@ -491,6 +504,7 @@ fn read_source(source: &disk_info::Source) -> Result<DiskSource, ResourceFault> 
     if source.mount.is_some() && kind != DiskKind::Mount {
         return Err(ResourceFault::DiskSourceField("mount"));
     }
+
     let path_root = source.path.as_ref().and_then(|path| path.root.as_deref());
     let mount_root = source.mount.as_ref().and_then(|mount| mount.root.as_deref());
     Ok(DiskSource {

@@ -162,6 +162,7 @@ impl ResourceOperation {
             change.clone()(&mut resource);
             resource
         };
+
         match self {
             Self::Reserve { source, resources } => {
                 Self::Reserve { source: map_all(source), resources: map_all(resources) }
@@ -265,6 +266,7 @@ impl Resources {
             if step.last_copy && rest.contains(&step.consumed) {
                 return Err(ConversionError::OtherCopies { volume: step.consumed.clone() });
             }
+
             left = rest;
             left += &step.converted;
         }

@@ -101,6 +101,7 @@ impl Ranges {
         let mut remaining = Vec::with_capacity(self.0.len() + other.0.len());
         for &(mut begin, end) in &self.0 {
             while removed.next_if(|&(_, removed_end)| removed_end < begin).is_some() {}
+
             let mut exhausted = false;
             while let Some(&(removed_begin, removed_end)) = removed.peek() {
                 if removed_begin > end {
@@ -120,6 +121,7 @@ impl Ranges {
                 remaining.push((begin, end));
             }
         }
+
         self.0 = remaining;
     }
 }
@@ -211,10 +213,12 @@ mod tests {
             sum.add(&b);
             check_canonical(&sum);
             prop_assert_eq!(model(&sum), &set_a | &set_b);
+
             let mut rest = a.clone();
             rest.subtract(&b);
             check_canonical(&rest);
             prop_assert_eq!(model(&rest), &set_a - &set_b);
+
             prop_assert_eq!(a.contains(&b), set_a.is_superset(&set_b));
             prop_assert_eq!(a.overlaps(&b), !set_a.is_disjoint(&set_b));
             prop_assert_eq!(a.contains_value(probe), set_a.contains(&probe));

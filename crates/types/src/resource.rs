@@ -399,6 +399,7 @@ impl fmt::Display for Resource {
         if let Some(role) = &self.allocation_role {
             write!(f, "(allocated to {role})")?;
         }
+
         if let Some(disk) = &self.disk {
             if let Some(source) = &disk.source {
                 let kind = match source.kind {
@@ -418,6 +419,7 @@ impl fmt::Display for Resource {
                 write!(f, "[volume {}]", persistence.id)?;
             }
         }
+
         if let Some(provider) = &self.provider_id {
             write!(f, "[provider {provider}]")?;
         }

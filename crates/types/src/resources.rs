@@ -205,6 +205,7 @@ impl Resources {
             self.0 = None;
             return;
         }
+
         let mut emptied = false;
         for wanted in other.list() {
             let Ok(index) = self.position(&wanted.resource) else { continue };

@@ -90,6 +90,7 @@ fn read_json_array<M: json::JsonMessage>(text: &str) -> Result<Vec<M>, ParseReso
         }
         _ => return Err(ParseResourcesError::NotAnArray { found: "a single value" }),
     };
+
     let read = |(index, element): (usize, &serde_json::Value)| {
         json::from_slice(element.to_string().as_bytes())
             .map_err(|error| ParseResourcesError::Message { index, error })
@@ -119,6 +120,7 @@ fn parse_entry(entry: Span<'_>, default_role: &str) -> Result<Resource, SyntaxEr
         Some((name, rest)) => (name.trim(), Some(parse_role(rest)?)),
         None => (left, None),
     };
+
     if name.is_empty() {
         return Err(entry.expected("a name before the `:`"));
     }
@@ -128,6 +130,7 @@ fn parse_entry(entry: Span<'_>, default_role: &str) -> Result<Resource, SyntaxEr
     if name.text().contains(['(', ')', '[', ']', '{', '}']) {
         return Err(name.expected("a name without brackets"));
     }
+
     let value = parse_value(name.text(), right.trim())?;
     let mut resource = Resource::new(ResourceName::from(name.text()), value);
     resource.reservations = Reservations::static_for(role.unwrap_or(default_role));
@@ -159,6 +162,7 @@ fn parse_value(name: &str, span: Span<'_>) -> Result<Value, SyntaxError> {
             {
                 return checked_scalar(text, megabytes).map(Value::Scalar);
             }
+
             let hint = if text.text().contains(':') {
                 " (are two resources missing a `;` between them?)"
             } else {
@@ -169,6 +173,7 @@ fn parse_value(name: &str, span: Span<'_>) -> Result<Value, SyntaxError> {
             )));
         }
     };
+
     match (&value, name) {
         (Value::Scalar(scalar), "gpus") if scalar.thousandths() % 1000 != 0 => {
             Err(span.expected("a whole number of `gpus`"))
@@ -255,6 +260,7 @@ mod tests {
             ("s:{a,b,a}", "column 8: expected no duplicate items in the set, found `a`".into()),
             ("s:{a", "column 5: expected `}` at the end of the set, found nothing".into()),
         ];
+
         for (text, expected) in cases {
             assert_eq!(error_text(text), expected, "for {text}");
         }

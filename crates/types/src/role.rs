@@ -64,12 +64,14 @@ pub(crate) fn validate_role_syntax(role: &str) -> Result<(), RoleError> {
     if role.ends_with('/') {
         return Err(RoleError::TrailingSlash { role: owned_role() });
     }
+
     let is_forbidden = |character: char| character.is_whitespace() || character.is_control();
     if let Some((index, character)) =
         role.chars().enumerate().find(|&(_, character)| is_forbidden(character))
     {
         return Err(RoleError::Character { role: owned_role(), character, position: index + 1 });
     }
+
     for component in role.split('/') {
         if component.is_empty() {
             return Err(RoleError::DoubleSlash { role: owned_role() });
@@ -116,6 +118,7 @@ mod tests {
         for role in ["*", "web", "eng/web", "a.b", "x-", "a/b/c/d"] {
             assert_eq!(validate_role(role), Ok(()), "{role}");
         }
+
         let refused = [
             ("", "role must not be empty; use `*` for unreserved resources"),
             ("/a", "role `/a` begins with a slash"),
@@ -138,6 +141,7 @@ mod tests {
         for (role, expected) in refused {
             assert_eq!(validate_role(role).unwrap_err().to_string(), expected);
         }
+
         assert_eq!(validate_role(&"r".repeat(1024)), Ok(()));
         let long = validate_role(&"r".repeat(1025)).unwrap_err().to_string();
         assert_eq!(long, "role of 1025 bytes is too long; a role may have at most 1024");

@@ -85,6 +85,7 @@ impl FromStr for SecretName {
             Some((name, version)) => (name, Some(parse_version(version)?)),
             None => (text, None),
         };
+
         if name.len() > NAME_BYTES_MAX {
             return Err(SecretNameError::TooLong(name.len()));
         }
@@ -96,6 +97,7 @@ impl FromStr for SecretName {
         } else if !name.split('/').all(is_part) {
             return Err(SecretNameError::Syntax);
         }
+
         Ok(Self { name: name.to_owned(), version })
     }
 }

@@ -62,6 +62,7 @@ pub fn restore_references(executor: &mut v1::ExecutorInfo) {
             *config = None;
         }
     }
+
     executor.each_secret(&mut |secret| {
         if secret.r#type() == v1::secret::Type::Value && secret.reference.is_some() {
             secret.set_type(v1::secret::Type::Reference);
@@ -90,6 +91,7 @@ impl HasSecrets for v1::ContainerInfo {
         for secret in pull_secrets(self).filter_map(|(_, config)| config.as_mut()) {
             visit(secret);
         }
+
         for source in self.volumes.iter_mut().filter_map(|volume| volume.source.as_mut()) {
             if let Some(secret) = &mut source.secret {
                 visit(secret);
@@ -206,6 +208,7 @@ mod tests {
             }),
             ..v1::TaskInfo::default()
         };
+
         let mut redacted = task.without_secrets().expect("the task should have secrets");
         let bytes = redacted.encode_to_vec();
         assert!(!bytes.windows(7).any(|part| part == b"hunter2"));

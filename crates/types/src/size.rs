@@ -44,6 +44,7 @@ pub(crate) fn parse_bytes(text: &str, default_unit: Option<u64>) -> Result<f64, 
     let number = text.trim_end_matches(|c: char| c.is_ascii_alphabetic() || c.is_whitespace());
     let unit = text[number.len()..].trim_start();
     let number: f64 = number.parse().map_err(|_| SizeError::NoNumber)?;
+
     let unit_bytes = match unit.to_ascii_lowercase().as_str() {
         "" => default_unit.ok_or(SizeError::NoUnit)?,
         "b" => 1,
@@ -53,6 +54,7 @@ pub(crate) fn parse_bytes(text: &str, default_unit: Option<u64>) -> Result<f64, 
         "t" | "tb" | "ti" | "tib" => 1 << 40,
         _ => return Err(SizeError::UnknownUnit { unit: unit.to_owned() }),
     };
+
     match number * unit_bytes as f64 {
         bytes if bytes < 0.0 => Err(SizeError::Negative),
         bytes if bytes > u64::MAX as f64 => Err(SizeError::TooLarge),

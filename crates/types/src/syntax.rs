@@ -91,6 +91,7 @@ impl<'a> Span<'a> {
                 .trim()
                 .expected(format!("nothing after the `{close}`")));
         }
+
         match text.strip_suffix(close) {
             Some(_) => Ok(self.slice(open.len_utf8(), text.len() - close.len_utf8())),
             None => Err(self.end_span().expected(format!("`{close}` at the end of {description}"))),
@@ -165,6 +166,7 @@ fn parse_ranges(span: Span<'_>) -> Result<Ranges, SyntaxError> {
     if inside.trim().is_empty() {
         return Ok(Ranges::new());
     }
+
     let mut pairs = Vec::new();
     for part in inside.split(|character| character == ',') {
         let part = part.trim();
@@ -195,6 +197,7 @@ fn parse_set(span: Span<'_>) -> Result<ItemSet, SyntaxError> {
     if inside.trim().is_empty() {
         return Ok(ItemSet::new());
     }
+
     let mut seen = ItemSet::new();
     for part in inside.split(|character| character == ',') {
         let part = part.trim();

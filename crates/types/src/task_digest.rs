@@ -24,6 +24,7 @@ impl TaskDigest {
             hash.update((part.len() as u64).to_le_bytes());
             hash.update(part);
         };
+
         for info in frameworks {
             add(&info.encode_to_vec());
         }
@@ -34,6 +35,7 @@ impl TaskDigest {
             add(framework.as_str().as_bytes());
             add(task.as_str().as_bytes());
         }
+
         TaskDigest(hash.finalize().into())
     }
 

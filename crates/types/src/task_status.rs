@@ -51,6 +51,7 @@ pub fn status_bytes(status: &TaskStatus) -> usize {
     fn length(message: &impl Required) -> usize {
         message.encoded_len()
     }
+
     let labels =
         |labels: &Option<Labels>| labels.as_ref().map_or(0, |labels| size_of_val(&*labels.labels));
     let networks =
@@ -63,6 +64,7 @@ pub fn status_bytes(status: &TaskStatus) -> usize {
                     + labels(&network.labels)
             },
         );
+
     length(status)
         + networks.sum::<usize>()
         + labels(&status.labels)

@@ -42,11 +42,13 @@ pub fn render_template<'a>(
         output.extend_from_slice(bytes);
         Ok(())
     };
+
     let mut rest = template;
     let mut line = 1;
     while let Some((text, opened)) = rest.split_once(OPEN) {
         append(text.as_bytes())?;
         line += text.matches('\n').count();
+
         let (expression, after) = opened.split_once(CLOSE).ok_or(TemplateError::Syntax { line })?;
         let value = match expression.trim_matches(' ') {
             QUOTED_OPEN => OPEN.as_bytes(),
@@ -57,6 +59,7 @@ pub fn render_template<'a>(
         append(value)?;
         rest = after;
     }
+
     append(rest.as_bytes())?;
     Ok(output)
 }

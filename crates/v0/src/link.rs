@@ -67,6 +67,7 @@ impl Link {
             message.name,
             message.body.len()
         );
+
         let write = async {
             self.requests.write_all(head.as_bytes()).await?;
             self.requests.write_all(&message.body).await

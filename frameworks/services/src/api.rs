@@ -46,6 +46,7 @@ impl Api for Daemon {
                 .await
                 .into_response();
         }
+
         let audit = AuditGuard::new(&caller, format!("{} {uri}", request.method()));
         let reply = writes::answer(self, leader, caller, request).await;
         // Dropping the guard logs that the outcome is unknown.

@@ -77,10 +77,12 @@ impl Encryption {
             return Ok(());
         }
         self.next_check = Some(now + CHECK_INTERVAL);
+
         let Ok(Ok(status)) = timeout(CHECK_TIMEOUT, term.master.secrets_status()).await else {
             tracing::warn!("could not ask the leading master for the state of its secrets key");
             return Ok(());
         };
+
         let key = status.key();
         if matches!(key, KeyState::Ready | KeyState::NotConfigured) {
             self.next_check = None;

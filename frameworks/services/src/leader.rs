@@ -45,6 +45,7 @@ impl Framework for Services {
     ) -> Result<(State, v1::FrameworkInfo), ShellError> {
         let daemon = Arc::clone(&self.0);
         let clock = Clock::start();
+
         let principal = daemon.replica.principal.as_ref().map(ToString::to_string);
         let no_launches = daemon.replica.flags.no_launches || disk_shortage.is_some();
         let unreadable = entries.iter().filter(|entry| entry.unreadable.is_some());
@@ -56,6 +57,7 @@ impl Framework for Services {
             disk_shortage,
             undecryptable_keys,
         };
+
         let records = entries.into_iter().map(|entry| (entry.key, entry.value.into())).collect();
         let mut core = Scheduler::restore(config, clock.now(), &records)
             .map_err(|error| ShellError::Restore(error.into()))?;
@@ -65,6 +67,7 @@ impl Framework for Services {
         for error in core.restore_errors() {
             tracing::error!(error = %chain(error), "leaving a service as it is");
         }
+
         // The core adds its roles afterwards, so that a denied role cannot prevent the
         // subscription.
         let framework = mezzo_sdk::Framework::new(&daemon.replica.name, &daemon.user)
@@ -117,12 +120,14 @@ impl Framework for Services {
             }
             _ => return,
         };
+
         state.core.handle(state.clock.now(), input);
     }
 
     async fn finish_round(&mut self, state: &mut State, term: &mut Term) -> Result<(), StateError> {
         state.core.handle_timeout(state.clock.now());
         state.encryption.check(&mut state.core, term).await?;
+
         while let Some(effect) = state.core.poll_effect() {
             match effect {
                 Effect::Persist(changes) => {
@@ -142,6 +147,7 @@ impl Framework for Services {
                 ),
             }
         }
+
         if state.core.is_subscribed() && state.encryption.accepts_secrets() && !term.is_read_only()
         {
             state.references.publish(&state.core, &term.master).await;

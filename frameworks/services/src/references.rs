@@ -79,12 +79,14 @@ impl References {
         } else if self.is_paused {
             return;
         }
+
         let outcome = timeout(ROUND_TIMEOUT, self.copy_changed(core, master)).await;
         if !self.is_paused
             && let Ok(Err(error)) = &outcome
         {
             tracing::warn!(error = %chain(error), "could not list the endpoints that apps refer to");
         }
+
         self.is_paused = !matches!(outcome, Ok(Ok(())));
         if self.is_paused {
             self.retry_at = Some(Instant::now() + RETRY_INTERVAL);
@@ -105,6 +107,7 @@ impl References {
             self.changed.extend(core.services().map(|service| service.name().to_owned()));
             self.stored = Some(stored);
         }
+
         let stored = self.stored.get_or_insert_default();
         while let Some(service) = self.changed.first().cloned() {
             let copies = stored.entry(service.clone()).or_default();
@@ -115,6 +118,7 @@ impl References {
             } else {
                 self.failed.remove(&service);
             }
+
             if copies.is_empty() {
                 stored.remove(&service);
             }
@@ -151,6 +155,7 @@ async fn copy(
             Err(error) => return Err(error.into()),
         };
     }
+
     for ((role, name), value) in wanted {
         let stored = copies.entry((role.clone(), name.clone())).or_default();
         if stored.as_ref() != Some(&value) {

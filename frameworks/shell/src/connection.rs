@@ -71,6 +71,7 @@ impl Connection {
         info.webui_url = Some(replica.url());
         info.principal = replica.principal.as_ref().map(ToString::to_string);
         info.failover_timeout = Some(replica.flags.failover_timeout.as_secs_f64());
+
         let subscribe = |id| {
             Scheduler::new(&replica.flags.master, v1::FrameworkInfo { id, ..info.clone() })
                 .identity(replica.identity.clone())
@@ -88,6 +89,7 @@ impl Connection {
             }
             subscribed => subscribed?,
         };
+
         Ok(Self {
             events,
             calls,
@@ -186,6 +188,7 @@ impl Connection {
         if self.denied_roles.contains(&list.role) {
             return;
         }
+
         if list.demands.iter().any(|demand| demand.constraints.is_some()) {
             let answer = self.calls.call(call.clone()).await;
             let Err(error @ CallError::Refused { code: 400 | 413, .. }) = answer else { return };
@@ -196,6 +199,7 @@ impl Connection {
                 }
             }
         }
+
         self.calls.queue(call).await;
     }
 
@@ -204,6 +208,7 @@ impl Connection {
     async fn set_roles(&mut self, roles: Vec<String>, suppressed: &[String]) {
         self.denied_roles.clear();
         self.postponed = None;
+
         let calls = &self.calls;
         let info = &self.info;
         let update = |roles: Vec<String>| {
@@ -211,6 +216,7 @@ impl Connection {
                 suppressed.iter().filter(|role| roles.contains(role)).cloned().collect();
             calls.update_framework(v1::FrameworkInfo { roles, ..info.clone() }, suppressed, None)
         };
+
         let outcome = subscribe_to_allowed(&roles, update).await;
         match outcome {
             Ok(denied) => self.denied_roles = denied,

@@ -16,6 +16,8 @@ pub(crate) async fn subscribe_to_allowed<F: Future<Output = Result<(), CallError
         Err(error) if is_denial(&error) => {}
         Err(error) => return Err(error),
     }
+
+    // The master has denied at least one role. Add the roles one by one to find the denied roles.
     let mut allowed = Vec::new();
     for role in roles {
         allowed.push(role.clone());

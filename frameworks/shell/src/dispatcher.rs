@@ -94,6 +94,7 @@ impl<A: Api> Dispatcher<A> {
             }
             _ => {}
         }
+
         let ip = request.extensions().get::<SocketAddresses>().map(|addresses| addresses.peer.ip());
         let sender = Sender::Client { principal: principal.map(Principal::to_string), ip };
         let mut roles = self.role.clone();
@@ -103,6 +104,7 @@ impl<A: Api> Dispatcher<A> {
             }
             Destination::Remote(peer, client) => (peer, client),
         };
+
         // A frozen leader closes no connection, so end the request or its stream when that leader
         // is replaced.
         let mut replaced = Box::pin(async move {
@@ -114,6 +116,7 @@ impl<A: Api> Dispatcher<A> {
             response = peer::forward(client, &peer, sender, request) => response.map_err(DispatchError::Forward)?,
             () = &mut replaced => return Err(DispatchError::Interrupted),
         };
+
         if response.headers().get(CONTENT_TYPE).is_none_or(|kind| kind != "text/event-stream") {
             return Ok(response);
         }
@@ -153,6 +156,7 @@ impl<A: Api> Dispatcher<A> {
         if !request.headers().contains_key(SchedulerLeader::HEADER) {
             return Ok(next.run(request).await);
         }
+
         let Role::Leader(leader) = self.role.borrow().clone() else {
             return Err(DispatchError::NoLeader);
         };
@@ -161,6 +165,7 @@ impl<A: Api> Dispatcher<A> {
             // The client's own connection may be unencrypted.
             request.extensions_mut().remove::<Confidential>();
         }
+
         let response = self.answer_as_leader(&leader, sender, request).await;
         Ok(([(SchedulerLeader::ACCEPTED_HEADER, "true")], response).into_response())
     }
@@ -189,6 +194,7 @@ impl<A: Api> Dispatcher<A> {
             }
             Sender::Relayed { .. } => return DispatchError::UnknownCaller.into_response(),
         };
+
         if let Some(principal) = caller.name() {
             ConnectionPrincipal::record(request.extensions(), principal);
         }
@@ -199,6 +205,7 @@ impl<A: Api> Dispatcher<A> {
     async fn prepare_scrape(&self, principal: Option<&Principal>) -> Result<(), DispatchError> {
         Caller::with_current(principal.cloned(), self.replica.acls.clone())
             .check(Action::GetEndpoints, Some("/metrics"))?;
+
         let role = self.role.borrow().clone();
         match role {
             Role::Leader(leader) => {

@@ -114,6 +114,7 @@ impl<F: Framework> Candidate<F> {
         let master = Master::connect_as(identity.clone(), Transport::Grpc, &flags.master).await?;
         let lease = self.campaign(&master).await?;
         self.lease = Some(lease.clone());
+
         let disk_shortage = lease.disk_shortage();
         let end_of_term = read_only::end_of_term(lease.clone(), disk_shortage.is_some());
         let leading = async {
@@ -133,6 +134,7 @@ impl<F: Framework> Candidate<F> {
             self.role.send_replace(Role::Leader(Arc::new(handle)));
             leader.run().await
         };
+
         // Cancelling the leader is as safe as a crash.
         tokio::select! {
             outcome = leading => outcome,
@@ -147,12 +149,14 @@ impl<F: Framework> Candidate<F> {
         let mut election = namespace
             .election(self.replica.address(), self.replica.flags.lease_timeout)
             .probe_holder();
+
         let mut outcome = election.next().await?;
         loop {
             let leader = match outcome {
                 state::Role::Leader(lease) => return Ok(lease),
                 state::Role::Standby { leader } => leader,
             };
+
             tracing::info!(leader, "this copy of the {} is a standby", self.replica.kind);
             outcome = tokio::select! {
                 outcome = election.next() => outcome?,
@@ -179,6 +183,7 @@ impl<F: Framework> Candidate<F> {
                     tracing::warn!(address, error = %chain(&error), "could not follow the leading {}", self.replica.kind);
                 }
             }
+
             sleep(pause).await;
             pause = PAUSE_MAX.min(pause * 2);
         }

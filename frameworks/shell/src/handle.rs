@@ -86,6 +86,7 @@ impl<S: Send + Sync + 'static> Handle<S> {
             // The client may have disconnected.
             Some(Box::new(move || drop(sender.send(reply))))
         });
+
         let writing = async {
             self.jobs.send(job).await.map_err(|_| DispatchError::NoLeader)?;
             reply.await.map_err(|_| DispatchError::Interrupted)

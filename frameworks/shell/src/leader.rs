@@ -91,9 +91,11 @@ impl<'a, F: Framework> Leader<'a, F> {
         let peer = SchedulerLeader::new(replica.address(), uuid::Uuid::new_v4().to_string());
         let peer_entry =
             Batch::new().essential().put(SchedulerLeader::KEY, serde_json::json!(peer).to_string());
+
         let entries = lease.list_including_unreadable("").await?;
         let last_leader = entries.iter().find(|entry| entry.key == SchedulerLeader::KEY);
         let is_from_backup = last_leader.is_some_and(|entry| lease.predates_restore(entry));
+
         if replica.flags.no_launches {
             tracing::warn!("leading with --no-launches; failed tasks are not replaced");
         }
@@ -104,6 +106,7 @@ impl<'a, F: Framework> Leader<'a, F> {
                 "refusing changes and launches, because the leading master's disk is full"
             );
         }
+
         let (state, info) = framework.restore(entries, is_from_backup, disk_shortage.clone())?;
         let connection = Connection::open(replica, &lease, info, is_read_only).await?;
         let names = Names::load(replica, &lease, connection.framework_id()).await?;
@@ -127,6 +130,7 @@ impl<'a, F: Framework> Leader<'a, F> {
             network: None,
             term: Term { lease, master, connection, names, wakeup },
         };
+
         let subscribed = leader.term.connection.events.next().await?;
         leader.round(Some(subscribed), None).await?;
         // Written last, because its old version is the only sign of a restore until the core has
@@ -146,6 +150,7 @@ impl<'a, F: Framework> Leader<'a, F> {
             };
             let deadlines = [deadline, self.term.connection.deadline(), self.term.names.deadline()];
             let deadline = deadlines.into_iter().flatten().min();
+
             // All arms are cancel-safe.
             let (event, job) = tokio::select! {
                 event = self.term.connection.events.next() => (Some(event?), None),
@@ -173,11 +178,13 @@ impl<'a, F: Framework> Leader<'a, F> {
         let term = &mut self.term;
         shared.is_stored = false;
         let state = &mut shared.state;
+
         let network = term.lease.cluster_network();
         if network != self.network {
             self.network.clone_from(&network);
             F::set_cluster_network(state, network);
         }
+
         // The next call of `next` repeats an error.
         let more_events = std::iter::from_fn(|| term.connection.events.next().now_or_never()?.ok());
         for event in event.into_iter().chain(more_events).take(EVENTS_PER_ROUND) {
@@ -186,6 +193,7 @@ impl<'a, F: Framework> Leader<'a, F> {
             }
             F::handle(state, event);
         }
+
         let jobs = job.into_iter().chain(std::iter::from_fn(|| self.jobs.try_recv().ok()));
         let mut replies = Vec::new();
         for job in jobs.take(JOBS_PER_ROUND) {
@@ -193,6 +201,7 @@ impl<'a, F: Framework> Leader<'a, F> {
                 replies.push(reply);
             }
         }
+
         self.framework.finish_round(state, term).await?;
         shared.is_stored = true;
         drop(shared);
@@ -200,6 +209,7 @@ impl<'a, F: Framework> Leader<'a, F> {
         for send in replies {
             send();
         }
+
         // A task leaves DNS before it is killed.
         if !term.is_read_only() {
             term.names.flush(&term.lease).await;

@@ -66,6 +66,7 @@ impl Names {
             let names = batch.iter().filter_map(|(_, name)| name.clone()).collect();
             let removed = batch.iter().filter(|(_, name)| name.is_none());
             let removed = removed.map(|(label, _)| label.clone()).collect();
+
             match lease.publish(&self.framework_id, names, removed).await {
                 Ok(()) => {
                     for (label, _) in batch {

@@ -43,6 +43,7 @@ mod tests {
             held_for_seconds: 6.2,
         };
         let claim = Claim { offer_holders: vec![holder], ..Claim::default() };
+
         assert_eq!(
             describe_offer_holders(&claim, true).unwrap(),
             "the framework 'mezzo run' (f1) has held 2 offers for 6 s"

@@ -65,6 +65,7 @@ pub(crate) async fn forward(
     }
     let mut outgoing = outgoing.body(request.into_body()).map_err(io::Error::other)?;
     outgoing.headers_mut().extend(leader.vouch_for(sender).map_err(io::Error::other)?);
+
     let mut response = client.send_request(outgoing).await.map_err(io::Error::other)?;
     response.headers_mut().remove(CONNECTION);
     response.headers_mut().remove(TRANSFER_ENCODING);

@@ -68,11 +68,13 @@ mod tests {
             Call { demand: Some(Box::new(call::Demands { role, demands })), ..Call::default() }
         };
         let suppress = Some(call::Suppress { roles: names(&["shop"]) });
+
         let mut postponed = PostponedRoles::new(names(&["bank", "shop"]), &names(&["bank"]));
         postponed.observe(&demand(1));
         postponed.observe(&revive(names(&["bank"])));
         postponed.observe(&Call { suppress, ..Call::default() });
         postponed.observe(&demand(2));
+
         let expected = [
             Outgoing::Roles { roles: names(&["bank", "shop"]), suppressed: names(&["shop"]) },
             Outgoing::Call(demand(2)),

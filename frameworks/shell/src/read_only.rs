@@ -29,6 +29,7 @@ pub(crate) async fn end_of_term(mut lease: Lease, is_read_only: bool) {
         } else if full_since.is_none() {
             full_since = Some(Instant::now());
         }
+
         let has_ended = match full_since {
             Some(since) => !is_read_only && since.elapsed() >= GRACE,
             None => is_read_only,
@@ -78,6 +79,7 @@ mod tests {
         let mut filter = CallFilter::default();
         assert!(!filter.allows(&Call { kill: Some(Default::default()), ..Call::default() }));
         assert!(!filter.allows(&Call { accept: Some(Default::default()), ..Call::default() }));
+
         for (uuid, state, is_allowed) in
             [("a", TaskState::TaskRunning, true), ("b", TaskState::TaskFinished, false)]
         {

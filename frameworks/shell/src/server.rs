@@ -95,16 +95,19 @@ impl Server {
         choice: PortChoice,
     ) -> Result<Server, ShellError> {
         flags.validate()?;
+
         let identity = Identity::read(&flags.identity)?;
         let acceptor = Acceptor::for_daemon(&identity, Plaintext::Rejected)?;
         // Start anyway: the scheduler can keep its tasks running without clients.
         if let Err(fault) = identity.check_certificate(&[kind.certificate_name, &flags.host()]) {
             tracing::error!("{fault}");
         }
+
         let verifiers =
             Verifiers::read(flags.http_credentials.as_deref(), flags.jwt_keys.as_deref())?;
         let upkeep = Upkeep::start(&flags.identity, &identity)?;
         let listener = listen(flags.ip, &mut port, choice, "--port").await?;
+
         // A forwarded request needs two descriptors. The other half of the descriptors is left to a
         // router.
         let connections = connection_limit_for(raise_open_files(), Share::Half) / 2;
@@ -181,6 +184,7 @@ impl Server {
             }
             candidate.run().await
         };
+
         // Cancelling the candidate is as safe as a crash.
         let outcome = tokio::select! {
             Err(error) = Box::pin(campaigning) => Err(error),

@@ -69,6 +69,7 @@ impl AgentConditions {
         if event.reset() {
             former = std::mem::take(&mut self.abnormal);
         }
+
         for reported in &event.conditions {
             let agent = AgentId::from(&reported.agent_id);
             let old = self.abnormal.remove(&agent).unwrap_or_default();
@@ -78,6 +79,7 @@ impl AgentConditions {
                 self.abnormal.insert(agent, condition);
             }
         }
+
         former.retain(|agent, old| self.get(agent) != *old);
         former
     }

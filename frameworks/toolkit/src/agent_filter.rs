@@ -164,6 +164,7 @@ impl AgentFilter {
         if matches!(selector, Selector::AttributeName(_)) {
             self.is_exact &= !alternatives.iter().flatten().any(compares_numbers);
         }
+
         let mut groups = Vec::new();
         let mut conditions = 0;
         for predicates in &alternatives {
@@ -175,6 +176,7 @@ impl AgentFilter {
                         group.push(condition);
                     }
                 }
+
                 conditions += group.len();
                 if conditions > CONDITIONS_MAX {
                     self.is_exact = false;

@@ -50,6 +50,7 @@ impl AgentProfile {
         for attribute in Attributes::from_proto(listed).unwrap_or_default().iter() {
             attributes.entry(attribute.name.to_string()).or_insert(attribute.value.to_string());
         }
+
         AgentProfile {
             id,
             hostname,

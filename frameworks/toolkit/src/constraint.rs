@@ -62,6 +62,7 @@ impl Constraint {
         if field.is_empty() {
             return Err(ConstraintError::Incomplete);
         }
+
         let value = value.filter(|value| !value.is_empty());
         let required = || value.ok_or_else(|| ConstraintError::MissingValue(operator.to_owned()));
         let operator = match operator.to_ascii_uppercase().as_str() {

@@ -54,6 +54,7 @@ impl Demand {
             }
         }
         custom.retain(|(_, needed)| !needed.is_zero());
+
         let growths = self.volumes.iter().filter_map(|demand| {
             demand.growth(volumes.iter().find(|volume| volume.name == demand.container_path)?)
         });

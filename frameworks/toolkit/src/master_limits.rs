@@ -52,12 +52,14 @@ pub fn role_bytes(role: &str) -> usize {
 pub fn check_task(task: &v1::TaskInfo) -> Result<(), SizeError> {
     check_size("the task", task.encoded_len(), LAUNCH_BYTES_MAX)?;
     check_size("the user's name", user_of(task).map_or(0, str::len), USER_BYTES_MAX)?;
+
     let description = length(&task.labels)
         + length(&task.discovery)
         + length(&task.container)
         + length(&task.health_check);
     let part = "the labels, ports, volumes and files of the task";
     check_size(part, description, DESCRIPTION_BYTES_MAX)?;
+
     for command in check_commands(task) {
         check_size("the command of a check", command.encoded_len(), CHECK_COMMAND_BYTES_MAX)?;
     }

@@ -128,6 +128,7 @@ impl OfferPool {
         owner: &Owner,
     ) -> Result<Option<Allocation>, Vec<Mismatch>> {
         self.check_role(demand)?;
+
         let mut needed = Demand { volumes: Vec::new(), ..demand.clone() };
         let mut growing = Vec::new();
         for wanted in &demand.volumes {
@@ -139,10 +140,12 @@ impl OfferPool {
                 growing.push(owner.volume(volume, wanted, Mode::Rw));
             }
         }
+
         let additions = self.reserve_space(&needed, owner)?;
         if growing.is_empty() {
             return self.take_reserved(demand, owner).map(Some);
         }
+
         for (volume, addition) in growing.into_iter().zip(additions) {
             let operation = ResourceOperation::Grow { volume, addition };
             self.remaining = self.remaining.without(&operation.consumed());
@@ -162,6 +165,7 @@ impl OfferPool {
         let volumes: Option<Resources> =
             demand.volumes.iter().map(|volume| self.volume(volume, owner)).collect();
         let volumes = volumes.ok_or_else(|| vec![Mismatch::Reservation])?;
+
         let usable = self
             .remaining
             .iter()
@@ -228,6 +232,7 @@ impl OfferPool {
         owner: &Owner,
     ) -> Result<Vec<Resource>, Vec<Mismatch>> {
         self.check_role(demand)?;
+
         // A second reservation for the same role cannot be stacked on the first.
         let can_reserve = |resource: &Resource| {
             is_free_for(demand, resource) && resource.reservation_role() != Some(self.role())
@@ -235,6 +240,7 @@ impl OfferPool {
         let usable =
             self.remaining.iter().filter(|resource| owner.owns(resource) || can_reserve(resource));
         let mut selection = Selection::new(usable);
+
         let mut spaces = Vec::new();
         for volume in &demand.volumes {
             if let Some(space) = selection.take_disk(volume) {
@@ -250,6 +256,7 @@ impl OfferPool {
                 space.reservations = space.reservations.pushed(reservation.clone());
             }
         }
+
         let source = needed.filter(|resource| !owner.owns(resource));
         let resources = source.push_reservation(&reservation);
         self.apply(&ResourceOperation::Reserve { source, resources });

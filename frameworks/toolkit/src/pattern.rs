@@ -43,6 +43,7 @@ impl Pattern {
         if may_enable_unicode(text) {
             return Err(PatternError::Unicode);
         }
+
         let config = syntax::Config::new().unicode(false).utf8(false);
         // Parse the text alone first, because `a)|(b` would be valid between the anchors.
         syntax::parse_with(text, &config).map_err(|error| {
@@ -50,6 +51,7 @@ impl Pattern {
             let reason = message.rsplit("error: ").next().unwrap_or_default().to_owned();
             PatternError::Syntax { text: text.to_owned(), reason }
         })?;
+
         let limits = thompson::Config::new()
             .which_captures(thompson::WhichCaptures::Implicit)
             .nfa_size_limit(Some(COMPILED_BYTES_MAX));

@@ -125,6 +125,7 @@ impl Placement {
     ) -> impl Iterator<Item = (usize, Allocation)> {
         let crowdings = pools.iter().map(|pool| self.crowding(pool.agent()));
         let mut queue: BinaryHeap<_> = crowdings.zip(0_usize..).map(Reverse).collect();
+
         std::iter::from_fn(move || {
             loop {
                 let Reverse((queued, index)) = queue.pop()?;
@@ -136,6 +137,7 @@ impl Placement {
                     queue.push(Reverse((current, index)));
                     continue;
                 }
+
                 let violations = self.check(pool.agent(), target);
                 let taken = if violations.is_empty() { pool.take(demand) } else { Err(violations) };
                 match taken {

@@ -68,6 +68,7 @@ impl Rejections {
         for mismatch in self.by_agent.values().flat_map(|rejection| &rejection.mismatches) {
             by_cause.entry(mismatch.cause()).or_default().push(mismatch);
         }
+
         let mut causes = Vec::from_iter(by_cause);
         causes.sort_by_key(|(_, cases)| Reverse(cases.len()));
         let phrases = Vec::from_iter(causes.iter().map(|(cause, cases)| self.phrase(cause, cases)));
@@ -80,6 +81,7 @@ impl Rejections {
             AGENTS_MAX => format!("{} of the first {AGENTS_MAX} agents", cases.len()),
             total => format!("{} of {total} agents", cases.len()),
         };
+
         let shortages = cases.iter().filter_map(|case| Some((case, case.amounts()?.1)));
         let largest_offer = shortages.max_by(|(_, left), (_, right)| left.total_cmp(right));
         let example = largest_offer.map(|(case, _)| case).or(cases.first());

@@ -36,12 +36,14 @@ impl Selection {
         let is_whole = volume.disk == DiskType::Mount;
         let max_mb = if is_whole { volume.max_size_mb.unwrap_or(Scalar::MAX) } else { Scalar::MAX };
         let suits = |disk: &Resource| volume.suits(disk) && amount(disk) <= max_mb;
+
         let fitting =
             self.candidates.iter_mut().filter(|disk| suits(disk) && amount(disk) >= volume.size_mb);
         if let Some(disk) = fitting.min_by_key(|disk| (owner_of(disk).is_none(), amount(disk))) {
             let size_mb = if is_whole { amount(disk) } else { volume.size_mb };
             return Some(split_off(disk, size_mb));
         }
+
         let sizes = self.candidates.iter().filter(|disk| suits(disk)).map(amount);
         self.mismatches.push(Mismatch::Volume {
             container_path: volume.container_path.clone(),
@@ -56,6 +58,7 @@ impl Selection {
         // A sandbox cannot be on a volume or on another disk.
         self.candidates
             .retain(|resource| resource.disk.is_none() && resource.provider_id.is_none());
+
         self.take_scalar(ResourceName::CPUS, demand.cpus);
         self.take_scalar(ResourceName::MEM, demand.mem_mb);
         self.take_scalar(ResourceName::DISK, demand.disk_mb);
@@ -64,6 +67,7 @@ impl Selection {
             self.take_scalar(name.clone(), *amount);
         }
         let ports = self.take_ports(&demand.ports);
+
         if !self.mismatches.is_empty() {
             return Err(self.mismatches);
         }
@@ -77,6 +81,7 @@ impl Selection {
             self.taken.insert(split_off(resource, part));
             missing = missing.saturating_sub(part);
         }
+
         if !missing.is_zero() {
             self.mismatches.push(Mismatch::Scalar {
                 name,
@@ -95,6 +100,7 @@ impl Selection {
                 self.mismatches.push(Mismatch::Port(port));
             }
         }
+
         let last_port = self.last_port;
         let mut ports = Vec::new();
         for demand in demands {
@@ -103,6 +109,7 @@ impl Selection {
                 PortDemand::Any => ports.extend(self.take_port(|free| next_port(free, last_port))),
             }
         }
+
         if ports.len() < demands.len() {
             let needed = demands.len() as u64;
             let offered = self.taken.ports().count();

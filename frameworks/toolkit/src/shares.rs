@@ -97,6 +97,7 @@ mod tests {
             }
             refusals.extend(shares.check(&tenant, 1).err());
         }
+
         let expected = [
             Excess::Share { wanted: 401, max: 400 },
             Excess::Share { wanted: 301, max: 300 },

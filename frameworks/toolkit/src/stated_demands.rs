@@ -68,11 +68,13 @@ impl<W: Ord + Clone> StatedDemands<W> {
             self.remove(waiter);
             return;
         }
+
         let list = self.by_role.entry(role.to_owned()).or_default();
         let encodings = demands.into_iter().map(|demand| list.add(demand)).collect();
         self.remove(waiter);
         self.by_waiter.insert(waiter.clone(), (role.to_owned(), encodings));
         self.changed.insert(role.to_owned());
+
         if self.by_role.get(role).is_some_and(RoleDemands::takes_turns) {
             self.turn_ends_ns.get_or_insert(now.plus(TURN));
         }
@@ -114,6 +116,7 @@ impl<W: Ord + Clone> StatedDemands<W> {
         if self.turn_ends_ns.take_if(|end_ns| now.reached(*end_ns)).is_some() {
             self.begin_turn(now);
         }
+
         while let Some(role) = self.changed.pop_first() {
             let Some(list) = self.by_role.get_mut(&role) else { continue };
             let demands = list.take_change();

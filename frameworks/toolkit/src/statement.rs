@@ -51,6 +51,7 @@ impl Statement {
             AcceptedResources::Any | AcceptedResources::Revocable => Vec::new(),
         };
         let mut statement = Statement::with_roles(demand, &roles)?;
+
         let labels = owner.reservation(&demand.role).labels;
         let labels = labels
             .iter()
@@ -68,18 +69,21 @@ impl Statement {
         if quantities.is_empty() {
             return None;
         }
+
         let mut ports = BTreeSet::new();
         for port in &demand.ports {
             if let PortDemand::Fixed(number) = port {
                 ports.insert(u32::from(*number));
             }
         }
+
         let uses_default_disk = demand.volumes.iter().all(|volume| {
             volume.disk == DiskType::Root
                 && volume.profile.is_none()
                 && volume.constraints.is_empty()
         });
         let may_preempt = uses_default_disk && ports.len() <= PORTS_MAX;
+
         let message = scheduler::Demand {
             quantities,
             ports: ports.into_iter().take(PORTS_MAX).collect(),
@@ -145,6 +149,7 @@ impl Demand {
         quantities.add(&ResourceName::DISK, self.disk_mb);
         quantities.add(&ResourceName::GPUS, self.gpus);
         quantities.add(&ResourceName::PORTS, ports);
+
         for (name, amount) in &self.custom {
             quantities.add(name, *amount);
         }

@@ -200,6 +200,7 @@ impl Constraint {
                 }
             }
         };
+
         match (&self.predicate, found) {
             (Predicate::Exists(exists), found) => *exists != matches!(found, SubjectValue::Missing),
             (
@@ -275,6 +276,7 @@ mod tests {
         let pseudo = |kind: PseudoattributeType| Selector::PseudoattributeType(kind as i32);
         let same = [true, false, true, false, true, false];
         let different = [true, false, false, true, false, true];
+
         assert_eq!(evaluate(named("rack"), "r1"), same, "the first attribute of that name is used");
         assert_eq!(evaluate(named("rack"), "r2"), different);
         assert_eq!(evaluate(named("rack"), "r"), different, "the whole text must match");
@@ -302,6 +304,7 @@ mod tests {
         let message = RoleConstraints { groups: vec![group(&["a", "b"]), group(&["c"])] };
         let constraints =
             Constraints::from_proto(&message, &mut ExpressionMemory::default()).unwrap();
+
         for (attributes, expected) in [("a:1", false), ("a:1;b:1", true), ("c:1", true)] {
             let attributes = Attributes::parse(attributes).unwrap();
             let agent = AgentOptions { attributes, ..AgentOptions::default() };
@@ -317,6 +320,7 @@ mod tests {
                 .unwrap_err()
                 .to_string()
         };
+
         assert_eq!(
             error("a("),
             "predicate has the regular expression 'a(', which cannot be used: error: unclosed group"
@@ -333,8 +337,10 @@ mod tests {
             let predicate = Wire::TextMatches(predicate::TextMatches { regex });
             single_constraint(Selector::AttributeName("a".into()), predicate).map(|_| ())
         };
+
         assert_eq!(parse("(?i)münchen-[0-9]+".to_owned()), Ok(()));
         assert_eq!(parse(format!("(?i){}", "[a-z]".repeat(50))), Ok(()));
+
         for regex in [
             format!("é(?i){}", r"[\S&&a]".repeat(20)),
             format!("(?iu){}", r"[\S&&a]".repeat(20)),

@@ -50,10 +50,12 @@ impl Demand {
         if resource.revocable != is_borrowed {
             return false;
         }
+
         let role = resource.reservation_role().unwrap_or(UNRESERVED_ROLE);
         if !self.accepted_roles.is_empty() && !self.accepted_roles.contains(role) {
             return false;
         }
+
         match resource.reservations.last() {
             Some(reservation) if !reservation.labels.is_empty() => self.owns(&reservation.labels),
             // A volume belongs to another task, and a separate disk cannot hold a sandbox.

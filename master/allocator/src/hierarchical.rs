@@ -184,6 +184,7 @@ impl HierarchicalAllocator {
                 self.work_queue.start_round(role);
             }
         }
+
         for (role, quota_priority) in self.quotas.take_priority_changes() {
             self.tree.set_quota_priority(role, quota_priority);
             // The policy's constraints no longer keep the role from any agent.
@@ -229,11 +230,13 @@ impl HierarchicalAllocator {
         if let Some(changed) = &mut self.changed_agents {
             changed.insert(agent.id.clone());
         }
+
         let free = if agent.active { agent.free().open.clone() } else { Amounts::default() };
         if free != agent.counted_free {
             let before = std::mem::replace(&mut agent.counted_free, free);
             self.quotas.change_free(&before, &agent.counted_free);
         }
+
         let remaining = agent.free();
         let is_candidate = agent.active
             && match self.custom_minimum_count {
@@ -270,11 +273,13 @@ impl HierarchicalAllocator {
         let wanting_offers = state.filter(|state| state.wants_offers_in(role));
         let preferences = wanting_offers
             .map(|state| Preferences::new(&state.options, role, &self.minimum, &self.tree.policy));
+
         let client = match self.tree.find(framework, role) {
             Some(client) => client,
             None if subscribed => self.tree.get_or_insert_client(framework, role),
             None => return,
         };
+
         if !subscribed || !is_active && self.demands.is_stated(client) {
             self.replace_demands(client, Vec::new(), false);
         }
@@ -282,6 +287,7 @@ impl HierarchicalAllocator {
             self.stop_demands(client);
         }
         self.tree.set_preferences(client, preferences);
+
         if !subscribed && self.tree.client_of(client).is_some_and(|client| client.agent_count == 0)
         {
             self.offer_filters.forget_client(client);
@@ -318,9 +324,11 @@ impl HierarchicalAllocator {
         let filter_usage = self.filter_budgets.usage_of(&options.principal);
         let entry = Framework { options, active, filter_usage };
         let before = self.frameworks.insert(framework.clone(), entry);
+
         let had_minimum =
             before.as_ref().is_some_and(|state| !state.options.min_allocatable.is_empty());
         self.count_custom_minimum(had_minimum, has_minimum);
+
         let mut dropped_roles = before.map(|before| before.options.roles).unwrap_or_default();
         self.sync_clients(framework);
         if let Some(state) = self.frameworks.get(framework) {
@@ -388,6 +396,7 @@ impl HierarchicalAllocator {
         let agent = self.agents.get_mut(number)?;
         let is_last = agent.release(client, resources)?;
         let removed = agent.share_amounts(client, resources);
+
         if let Some(until) = refused_until
             && let Some(state) = self.frameworks.get(framework)
             && state.active
@@ -401,6 +410,7 @@ impl HierarchicalAllocator {
                 &state.filter_usage,
             );
         }
+
         self.record_release(client, resources, &removed, is_last);
         self.reindex(number);
         Some(())

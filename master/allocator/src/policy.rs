@@ -54,11 +54,13 @@ impl Policy {
         if entries > ENTRIES_MAX {
             return Err(PolicyError::TooLarge(entries));
         }
+
         for (name, &weight) in role_weights.iter().chain(&framework_weights) {
             if !weight.is_finite() || weight <= 0.0 {
                 return Err(PolicyError::Weight { name: name.clone(), weight });
             }
         }
+
         let valid_for = match valid_for {
             None => VALID_FOR_DEFAULT,
             Some(time) => {
@@ -68,6 +70,7 @@ impl Policy {
                     .ok_or(PolicyError::ValidFor)?
             }
         };
+
         let mut memory = ExpressionMemory::default();
         let role_constraints = role_constraints
             .into_iter()

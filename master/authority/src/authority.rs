@@ -127,6 +127,7 @@ impl Authority {
         let keys = keys.collect::<Result<BTreeMap<_, _>>>()?;
         let fingerprints = keys.iter().map(|(holder, key)| (*holder, key.fingerprint())).collect();
         let routes_checked = self.check_routes(routes).await;
+
         let mut records = self.store.lock().await?;
         let changes = match &machine {
             Some(machine) => match records.join(now(), &secret, machine, &fingerprints) {
@@ -145,6 +146,7 @@ impl Authority {
             },
             None => records.log_in(now(), &secret, &fingerprints)?,
         };
+
         let records = self.store.commit(records, changes).await?;
         json(self.join_response(&records, &keys)?)
     }
@@ -168,6 +170,7 @@ impl Authority {
             keys.iter().map(|(holder, key)| Ok((*holder, self.issue(records, key)?)));
         let certificates = certificates.collect::<Result<BTreeMap<_, _>>>()?;
         let (subject, _) = certificates.values().next().ok_or(AuthorityError::InvalidKeys)?.clone();
+
         let mut response = JoinResponse {
             ca: self.ca.certificate_pem().to_owned(),
             ca_key: keys.contains_key(&Holder::Master).then(|| self.ca.key_pem()),
@@ -178,6 +181,7 @@ impl Authority {
             acls: None,
             user: None,
         };
+
         if subject.holder == Holder::User {
             response.user = Some(records.user(&subject.name)?.clone());
         } else {
@@ -208,6 +212,7 @@ impl Authority {
         daemon.ok_or(AuthorityError::Denied("daemons may follow the users and revocations"))?;
         // The roster of a deposed leader would undo the latest removals.
         self.leader.confirm().await?;
+
         let mut lines = self.store.lines();
         let leader = Arc::clone(&self.leader);
         lines.mark_changed();
@@ -218,6 +223,7 @@ impl Authority {
             };
             Some((Ok::<_, Infallible>(line), lines))
         });
+
         let body = Body::from_stream(lines.take_until(async move { leader.gone().await }));
         Ok(([(CONTENT_TYPE, "application/x-ndjson")], body).into_response())
     }
@@ -229,6 +235,7 @@ impl Authority {
             ));
         }
         self.leader.confirm().await?;
+
         match call {
             Call::ListTokens => json(self.store.lock().await?.usable_tokens(now())),
             Call::ListUsers => json(self.store.lock().await?.users()),

@@ -147,6 +147,7 @@ impl Records {
                 self.name_owners.remove(name);
             }
         }
+
         if let Some(Member { machine, keys, .. }) = &member {
             self.subjects.extend(keys.iter().map(|(holder, key)| (*key, machine.subject(*holder))));
             self.name_owners.extend(machine.all_names().map(|host| (host.clone(), name.clone())));
@@ -160,6 +161,7 @@ impl Records {
                 self.subjects.remove(key);
             }
         }
+
         if let Some(user) = &user {
             let subject = Subject { holder: Holder::User, name: name.clone(), hosts: Vec::new() };
             self.subjects.extend(user.keys.iter().map(|key| (*key, subject.clone())));

@@ -116,6 +116,7 @@ impl Store {
                 state::Change { key, value, expected_version: None, encrypt: false },
             );
         }
+
         if !by_key.is_empty() {
             let write = Write { changes: by_key.into_values().collect(), ..Write::default() };
             self.call(call::Call::Write(write)).await?;

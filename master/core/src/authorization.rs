@@ -202,6 +202,7 @@ pub(crate) fn may_apply_operation(
     let check = |action, object: &str| acls.check(principal, action, Some(object));
     let role =
         |resource: &Resource| resource.reservation_role().unwrap_or(UNRESERVED_ROLE).to_owned();
+
     match operation {
         ResourceOperation::Reserve { source, resources } => {
             // Replacing a reservation requires permission to unreserve the old reservation.
@@ -264,6 +265,7 @@ fn may_destroy(
         let role = volume.reservation_role().unwrap_or(UNRESERVED_ROLE);
         acls.allow(principal, Action::CreateVolumes, Some(role)).then_some(volume)
     });
+
     let is_allowed = existing.is_some_and(|existing| {
         acls.allow(
             principal,

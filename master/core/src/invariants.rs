@@ -66,6 +66,7 @@ impl Master {
                 }
             }
             let offered = used.non_revocable().names();
+
             for (framework, task) in agent.tasks() {
                 let task = self.frameworks.task(framework, task);
                 if let Some(task) = task.filter(|task| task.holds_resources) {
@@ -78,6 +79,7 @@ impl Master {
             for resources in agent.ending_resources() {
                 used += &resources.non_shared().unallocated();
             }
+
             // A pool may shrink below the borrowed amount. The allocator checks that offers fit
             // when it makes them.
             let used = used.non_revocable();
@@ -118,6 +120,7 @@ impl Master {
                     operation.agent
                 ));
             }
+
             let framework = operation.framework.as_ref().and_then(|id| self.frameworks.get(id));
             if let (Some(framework), Some(id)) = (framework, operation.id())
                 && framework.operations().get(id) != Some(uuid)
@@ -127,12 +130,14 @@ impl Master {
                     framework.id()
                 ));
             }
+
             if operation.unacknowledged.is_some() && !operation.ended() {
                 return broken(format!(
                     "operation {uuid} is pending but has an unacknowledged status"
                 ));
             }
         }
+
         for framework in self.frameworks.iter() {
             let is_unknown = |uuid: &&Uuid16| self.operations.get(uuid).is_none();
             if let Some(uuid) = framework.operations().iter().find(is_unknown) {
@@ -142,6 +147,7 @@ impl Master {
                 ));
             }
         }
+
         for agent in self.agents.iter() {
             let is_unknown = |uuid: &&Uuid16| self.operations.get(uuid).is_none();
             if let Some(uuid) = agent.operations().iter().find(is_unknown) {
@@ -174,6 +180,7 @@ impl Master {
                     ));
                 }
             }
+
             if !framework.tasks().is_consistent() {
                 return broken(format!(
                     "the index of unacknowledged status updates of framework '{}' does not match \
@@ -181,6 +188,7 @@ impl Master {
                     framework.id()
                 ));
             }
+
             for offer in framework.offers().iter() {
                 if self.offers.get(offer).is_none_or(|o| o.framework != *framework.id()) {
                     return broken(format!(
@@ -197,12 +205,14 @@ impl Master {
                 ));
             }
         }
+
         for agent in self.agents.iter() {
             for (framework, task) in agent.tasks() {
                 if !self.frameworks.get(framework).is_some_and(|f| f.tasks().contains(task)) {
                     return broken(format!("agent '{}' lists unknown task '{task}'", agent.id()));
                 }
             }
+
             if agent.link().is_none() && !agent.offers().is_empty() {
                 return broken(format!(
                     "agent '{}' is disconnected, but has outstanding offers",
@@ -222,6 +232,7 @@ impl Master {
                 ));
             }
         }
+
         self.inverse_offers.check()
     }
 }

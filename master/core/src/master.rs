@@ -159,6 +159,7 @@ impl Master {
                 self.output.persist(Command::PutState(put));
             }
         }
+
         self.run_deferred_work(now);
     }
 
@@ -183,6 +184,7 @@ impl Master {
                 Timer::Throttle(limit) => self.throttle_timeout(now, limit),
             }
         }
+
         self.run_deferred_work(now);
     }
 

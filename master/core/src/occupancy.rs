@@ -36,6 +36,7 @@ impl Cluster<'_> {
                 );
                 ((framework, id), (LaunchPosition::default(), occupant))
             }));
+
         let mut containers = Vec::new();
         let tasks =
             agent.tasks().iter().filter_map(|(framework, id)| self.frameworks.task(framework, id));
@@ -43,6 +44,7 @@ impl Cluster<'_> {
             if !task.described {
                 return None;
             }
+
             let Some(executor) = &task.executor else {
                 let id = OccupantId::Task(task.id.clone());
                 containers.push((
@@ -56,6 +58,7 @@ impl Cluster<'_> {
                 executor.resources += &task.resources;
             }
         }
+
         containers.extend(executors.into_values());
         Some(containers)
     }

@@ -81,6 +81,7 @@ impl Master {
         let agent_id = agent_id.clone();
         let operation = Operation::begin(uuid, framework_id, agent_id, info, steps, order);
         agent.operations_mut().backlog.add(principal, &operation);
+
         let placement = operation.placement();
         let message = ApplyOperation {
             position: Some(order.into()),
@@ -88,6 +89,7 @@ impl Master {
             framework_id: placement.framework_id.clone(),
             info: placement.info.clone(),
         };
+
         if let Some(framework) = framework {
             self.statistics.count_operation(framework, operation.info.r#type());
         }
@@ -123,6 +125,7 @@ impl Master {
         let task = framework.tasks().get(task_id).ok_or_else(resize::not_running)?;
         let agent = self.agents.get(&task.agent).ok_or_else(resize::disconnected)?;
         let (size, growth) = resize::plan(task, agent, size)?;
+
         let (caller, principal, id, request) = match requester {
             Requester::Framework(id) => (Some(owner), framework.acl_principal(), id, None),
             Requester::Operator { request, principal } => (None, principal, None, Some(request)),
@@ -132,6 +135,7 @@ impl Master {
             self.check_operation_id(framework, agent, id).map_err(Refusal::invalid)?;
         }
         agent.operations().backlog.check(principal, Type::Resize)?;
+
         let agent = task.agent.clone();
         let role = task.role.clone();
         let principal = principal.map(str::to_owned);
@@ -151,6 +155,7 @@ impl Master {
         {
             return Err(conflict!("{conflict}; request less"));
         }
+
         let resize =
             Some(Box::new(Resize { framework_id: owner.into(), task_id: task_id.into(), size }));
         let info = v1::offer::Operation {
@@ -166,6 +171,7 @@ impl Master {
         if let Some(request) = request {
             self.resizes.answer_later(uuid, request);
         }
+
         let position = self
             .output
             .persist(CommandKind::PutOperations(PutOperations { operations: vec![placement] }));
@@ -201,6 +207,7 @@ impl Master {
             else {
                 continue;
             };
+
             self.statistics
                 .operations
                 .count_removed(operation.info.r#type(), operation.latest().state());
@@ -210,6 +217,7 @@ impl Master {
             self.output.view(ViewChange::OperationRemoved(v1::Uuid { value: key.clone() }));
             forgotten.push(key);
         }
+
         if forgotten.is_empty() {
             return Position(0);
         }
@@ -225,6 +233,7 @@ impl Master {
         let steps = operation.steps.clone();
         let task_owner =
             operation.info.resize.as_ref().map(|resize| FrameworkId::from(&resize.framework_id));
+
         let released = self.record_terminal_status(uuid, status);
         self.agents.work_ended(&agent_id);
         if let Some(owner) = task_owner {
@@ -233,12 +242,14 @@ impl Master {
             }
             return;
         }
+
         let Some(agent) = self.agents.get_mut(&agent_id) else { return };
         if finished {
             agent.confirm_operation(&steps);
             self.persist_total(now, &agent_id);
             return;
         }
+
         agent.fail_operation();
         let total = self.speculative_total(&agent_id);
         self.replace_total(now, &agent_id, total);

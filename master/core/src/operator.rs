@@ -51,6 +51,7 @@ impl Master {
                 }
             })
         };
+
         let mut explanation = self.allocator.explain(subject).ok_or_else(unknown);
         if let Ok(explanation) = &mut explanation {
             crate::preemption::explain_pause(explanation, &self.agents);
@@ -61,6 +62,7 @@ impl Master {
                 }
             }
         }
+
         self.output.reply(
             request,
             explanation.map(|found| {
@@ -127,6 +129,7 @@ impl Master {
                 .map(|f| f.id().clone())
                 .collect(),
         };
+
         let owner = match owners.as_slice() {
             [owner] => owner,
             [] => {
@@ -142,6 +145,7 @@ impl Master {
                 ));
             }
         };
+
         let entry = self.frameworks.get(owner);
         // The answer must not reveal whether a hidden task exists. A grant's decision depends on
         // the task's role, so the tasks of other roles count as missing.
@@ -178,6 +182,7 @@ impl Master {
             self.output.reply(request, Err(denied.into()));
             return;
         }
+
         if let Some(stream) = entry.stream() {
             self.send_error(stream, "Framework was torn down by an operator".to_owned());
         }

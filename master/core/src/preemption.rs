@@ -63,6 +63,7 @@ impl Preemptions {
         if self.eviction.is_some() || !cluster.agents.recovered().is_empty() {
             return Vec::new();
         }
+
         let Some(preemption) = allocator.preempt(now, cluster) else { return Vec::new() };
         match cluster.agents.get(&preemption.agent).and_then(Agent::link) {
             Some(link) => self.evict(now, link, preemption, output),
@@ -97,6 +98,7 @@ impl Preemptions {
             );
             victims.push(victim);
         }
+
         self.victim_count += victims.len() as u64;
         self.eviction = if victims.is_empty() {
             None

@@ -50,6 +50,7 @@ impl Standby {
         for placement in registry.placements.values() {
             self.place(placement);
         }
+
         self.cluster_state = Registry {
             operations: registry.operations.clone(),
             weights: registry.weights.clone(),
@@ -59,6 +60,7 @@ impl Standby {
             counters: registry.counters.clone(),
             ..Registry::default()
         };
+
         if !registry.weights.is_empty() {
             self.master.output.view(ViewChange::Weights(registry.weights.clone()));
         }
@@ -152,15 +154,18 @@ impl Standby {
         master.term = term;
         master.ids = Ids::recover(&cluster_state.counters, &info.id);
         master.config.master_info = info;
+
         let reregister_timeout = master.config.agent_reregister_timeout;
         let frameworks: Vec<FrameworkId> =
             master.frameworks.iter().map(|framework| framework.id().clone()).collect();
         for id in frameworks {
             master.start_failover(now, &id, reregister_timeout);
         }
+
         master.mark_unreachable_tasks();
         master.recover_operations(&cluster_state);
         master.recover_settings(now, &cluster_state);
+
         master.agents.begin_recovery();
         master.timers.set(now.plus(reregister_timeout), Timer::Recovery);
         master.schedule_pruning(now);
@@ -173,17 +178,20 @@ impl Standby {
             // Prefer the authenticated principal. It may differ from the claim in `info`.
             info.principal = Some(record.principal.clone());
         }
+
         let principal = Principal::non_empty(&record.principal);
         if record.state() == framework_record::State::Completed {
             self.complete_framework(now, id);
             self.master.frameworks.ban(id.clone(), principal);
             return;
         }
+
         let master = &mut self.master;
         let before = master.frameworks.remove(id);
         if before.is_some() {
             master.allocator.remove_framework(id);
         }
+
         let constraints = ConstraintsOfRoles::default();
         let mut framework = Framework::new(id.clone(), info, principal, &constraints);
         framework.restore(record);
@@ -193,6 +201,7 @@ impl Standby {
         }
         master.allocator.add_framework(now, id, options);
         master.allocator.deactivate_framework(id);
+
         if let Some(before) = before {
             framework.keep_tasks(before);
         }
@@ -212,6 +221,7 @@ impl Standby {
             .collect();
         completed.sort_by_key(|(record, ..)| record.since_unix_ns);
         let excess = completed.len().saturating_sub(self.master.config.completed_frameworks);
+
         for (record, id, info) in completed.into_iter().skip(excess) {
             let unix_ns = record.since_unix_ns;
             let owner = match Principal::non_empty(&record.principal) {
@@ -253,6 +263,7 @@ impl Standby {
             self.master.remember_gone(info, record.since_unix_ns);
             return;
         }
+
         let unreachable = record.state() == agent_record::State::Unreachable;
         // For an unreachable agent, keep only the id, hostname and port.
         let info = if unreachable { identifying_info(&info) } else { info };
@@ -260,12 +271,14 @@ impl Standby {
         let total =
             Master::registered_total(&configured, &record.total_resources).unwrap_or(configured);
         let total_resources = if unreachable { &[][..] } else { &record.total_resources };
+
         let principal = Principal::non_empty(&record.principal);
         let mut agent = Agent::new(id.clone(), info, total, total_resources, principal);
         agent.restore(record);
         if let Some(before) = before {
             agent.keep_tasks(before);
         }
+
         let master = &mut self.master;
         if unreachable {
             master.agents.insert_unreachable(record.since_unix_ns, agent);
@@ -301,9 +314,11 @@ impl Standby {
             return;
         }
         let Some(agent) = master.agents.get(&placement.agent_id) else { return };
+
         let agent = agent.id().clone();
         let key = (framework_id, id);
         master.agents.insert_task(&agent, key.clone());
+
         let resources = Resources::from_proto(&placement.resources).unwrap_or_default();
         let launch =
             LaunchPosition { term: placement.launch_term, sequence: placement.launch_sequence };

@@ -215,6 +215,7 @@ impl Statistics {
     pub(crate) fn call_received(&mut self, id: &FrameworkId, call: &Call) {
         let number = call.r#type.unwrap_or_default();
         count_in(&mut self.calls_by_type, number);
+
         if number == CallType::Accept as i32 {
             let operations = call.accept.iter().flat_map(|accept| &accept.operations);
             let launch = OperationType::Launch as i32;
@@ -227,6 +228,7 @@ impl Statistics {
                 }
             }
         }
+
         if let Some(framework) = self.frameworks.get(id) {
             framework.count_call(number);
         }
@@ -283,6 +285,7 @@ impl Statistics {
         {
             framework.task_ended(status.state);
         }
+
         // As in Mesos, a status without a reason counts only in the per-state totals.
         let Some(reason) = status.reason else { return };
         let ending = (status.state, status.source.unwrap_or_default(), reason);
@@ -290,6 +293,7 @@ impl Statistics {
             count.add(1);
             return;
         }
+
         let count = Arc::new(Count::default());
         count.add(1);
         Arc::make_mut(&mut self.endings).insert(ending, count);
@@ -299,9 +303,11 @@ impl Statistics {
         if from == to {
             return;
         }
+
         if let Some(slot) = from.and_then(|s| self.tasks_now.get_mut(usize::try_from(s).ok()?)) {
             *slot -= 1;
         }
+
         let Some(to) = to.and_then(|s| usize::try_from(s).ok()) else { return };
         if let Some(slot) = self.tasks_now.get_mut(to) {
             *slot += 1;

@@ -77,12 +77,14 @@ impl Clearance {
                 changed.push(suspect);
             }
         }
+
         while self.next_release_ns().is_some_and(|due| now.reached(due))
             && let Some((_, suspect)) = self.held.pop_earliest()
         {
             self.queued.set(&suspect, now.mono_ns);
             changed.push(suspect);
         }
+
         while self.next_allowance_ns().is_some_and(|due| now.reached(due)) {
             if !self.tokens.try_take(now.mono_ns, SPARE_RATE, 1) {
                 self.next_token_ns = now.plus(TOKEN_INTERVAL);

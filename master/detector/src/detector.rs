@@ -87,10 +87,12 @@ impl Detector {
             self.advance(now);
             return;
         };
+
         let agent = self.agents.entry(id.clone()).or_default();
         if agent.contact.link == contact.link {
             return;
         }
+
         agent.contact = contact;
         if contact.link.is_some() {
             agent.answers_probes = false;
@@ -164,6 +166,7 @@ impl Detector {
                 self.begin_silence(now, &id, silence);
             }
         }
+
         while let Some((due_ns, id)) = self.deadlines.pop_due(now) {
             if now.since(due_ns) >= LATENESS_MAX {
                 // This master was stalled, so the agent's answer may be waiting in a socket.
@@ -172,6 +175,7 @@ impl Detector {
                 self.suspect(now, &id, Cause::Daemon);
             }
         }
+
         self.advance(now);
     }
 
@@ -199,10 +203,12 @@ impl Detector {
         if self.silences.contains_key(id) {
             return;
         }
+
         let silent_ns = i64::try_from(silent_for.as_nanos()).unwrap_or(i64::MAX);
         let since_unix_ns = now.unix_ns.saturating_sub(silent_ns);
         self.silences.insert(id.clone(), Silence { since_unix_ns, cause: None });
         self.silent_leaving_count += usize::from(self.leaving.contains(id));
+
         let remaining = daemon_timeout(self.agents.len()).saturating_sub(silent_for);
         self.deadlines.set(id, now.plus(remaining));
         self.clearance.note_overdue(now);
@@ -257,6 +263,7 @@ impl Detector {
         if agent.answers_probes && self.silences.contains_key(&id) {
             self.probes.of_silent.set(&id, now.plus(PROBE_INTERVAL));
         }
+
         let blocked = !agent.answers_probes;
         if std::mem::replace(&mut agent.contact.port_blocked, blocked) != blocked {
             self.effects.push_back(Effect::PortChanged { agent: id, blocked });

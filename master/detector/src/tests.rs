@@ -84,11 +84,13 @@ impl World {
         for _ in 0..duration_ms / STEP_MS {
             let now = self.now.advanced(Duration::from_millis(STEP_MS));
             self.now = now;
+
             let ended =
                 self.running.extract_if(.., |(probe, _)| now.reached(probe.start.plus(SECOND)));
             for (probe, verdict) in ended {
                 self.detector.probe_ended(now, probe, verdict);
             }
+
             if self.detector.poll_timeout().is_some_and(|due| now.reached(due)) {
                 self.detector.handle_timeout(now);
             }
@@ -227,11 +229,13 @@ fn blocked_port_allows_only_the_cause_daemon_until_it_opens() {
     let mut world = World::with_agents(0);
     world.verdicts.insert(0, Verdict::Dead);
     world.set_link(0, Some(LinkId(1)));
+
     world.cut(0..1);
     world.pass_ms(13_000);
     assert_eq!((world.cause(0), world.blocked.len()), (None, 1));
     world.pass_ms(1000);
     assert_eq!(world.cause(0), Some(Cause::Daemon));
+
     world.heal(0..1);
     world.pass_ms(60_000);
     world.cut(0..1);
@@ -260,8 +264,10 @@ fn brake_covers_agents_that_leave_and_return_one_by_one() {
         world.pass_ms(800);
         assert_eq!(world.counts()[1..], [0, 0]);
     }
+
     world.pass_ms(60_000);
     assert_eq!(world.counts(), [3, 0, 0]);
+
     world.heal(0..2);
     world.pass_ms(29_000);
     assert_eq!(world.counts(), [1, 0, 0]);

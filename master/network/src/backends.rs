@@ -49,6 +49,7 @@ pub(crate) fn stable_address(
         for endpoint in running.filter(|endpoint| endpoint.is_own) {
             by_port.entry(ANY_PORT).or_default().insert(endpoint, ANY_PORT);
         }
+
         for port in &claim.published.ports {
             let candidates = by_port.entry(port.number).or_default();
             for backend in &port.backends {
@@ -58,18 +59,21 @@ pub(crate) fn stable_address(
             }
         }
     }
+
     let entries_max = STABLE_PORTS_MAX + usize::from(by_port.contains_key(&ANY_PORT));
     let ports = by_port.into_iter().take(entries_max).map(|(port, candidates)| {
         let selected = candidates.select(STABLE_BACKENDS_MAX);
         let backends = selected.map(|(address, port)| Backend { address: address.to_bits(), port });
         PortBackends { port, backends: backends.collect() }
     });
+
     let aliases = BTreeSet::from_iter(claims.iter().flat_map(|claim| &claim.published.aliases));
     let mut names = Vec::new();
     if literal_address(name).is_none() {
         names.push(name.to_owned());
     }
     names.extend(aliases.into_iter().take(ALIASES_MAX).cloned());
+
     StableAddress { address, names, ports: ports.collect() }
 }
 

@@ -91,6 +91,7 @@ impl Claims {
                 self.by_task.remove(&(task, Arc::clone(&key)));
             }
         }
+
         let new = self.read(records, zones, &key);
         for (position, claim) in new.iter().enumerate() {
             for name in all_names(&claim.published) {
@@ -98,6 +99,7 @@ impl Claims {
             }
             self.by_task.extend(claim.tasks().map(|task| (task, Arc::clone(&key))));
         }
+
         claims.extend_from_slice(&new);
         if !new.is_empty() {
             self.by_record.insert(key, new);
@@ -113,10 +115,12 @@ impl Claims {
         if name.cluster_names.is_empty() {
             return Vec::new();
         }
+
         let framework = FrameworkId::from(framework_id.as_str());
         let owner = zones.owned_by(records, &framework);
         self.publishers.insert(framework.clone(), owner.clone());
         let Some(owner) = owner else { return Vec::new() };
+
         // A renamed framework must not keep the names of its old zone.
         let own =
             name.cluster_names.iter().filter(|name| foreign_name(name, &owner.zone).is_none());

@@ -112,6 +112,7 @@ impl Endpoints {
             if let Some((agent, _)) = self.followed.remove(&key) {
                 self.by_agent.remove(&(agent, key.clone()));
             }
+
             let mut role_address = None;
             if let Some(task) = cluster.task(&key.0, &key.1).filter(|task| !is_terminal(task.state))
             {
@@ -124,6 +125,7 @@ impl Endpoints {
                     self.by_agent.insert((task.agent.clone(), key.clone()));
                 }
             }
+
             self.store(records, &key, role_address, changes);
             if self.get(&key) != old {
                 changed.push(key);
@@ -154,6 +156,7 @@ impl Endpoints {
         if self.addresses.get(task) == new.as_ref() {
             return;
         }
+
         self.index(task, new.clone(), changes);
         let (framework, id) = task;
         let key = keys::task_address(framework, id);
@@ -185,6 +188,7 @@ impl Endpoints {
             self.sharers.take(new, 1);
             self.addresses.insert(task.clone(), new.clone());
         }
+
         for entry in old.into_iter().chain(new) {
             let exists = self.sharers.usage(&entry) > 0;
             let (role, address) = entry;
@@ -203,6 +207,7 @@ fn endpoint(task: &TaskLocation, own: Option<Ipv4Addr>) -> Option<Endpoint> {
         TaskState::TaskStaging => !task.is_described,
         _ => false,
     };
+
     // Frameworks publish container ports for these names, even if a CNI network has the name. At
     // the host's address, such a port belongs to another program.
     let has_container_ports =
@@ -212,6 +217,7 @@ fn endpoint(task: &TaskLocation, own: Option<Ipv4Addr>) -> Option<Endpoint> {
         (None, Some(IpAddr::V4(host))) if !has_container_ports => host,
         _ => return None,
     };
+
     let is_doubted = task.doubted_state.is_some();
     is_running.then_some(Endpoint { address, is_own: own.is_some(), is_doubted })
 }

@@ -49,6 +49,7 @@ impl<K: Ord + Clone, V: PartialEq> Feed<K, V> {
         if old.and_then(|(_, old)| old.as_ref()) == value.as_ref() {
             return false;
         }
+
         self.latest += 1;
         if let Some(replaced) = self.versions.insert(key.clone(), self.latest) {
             self.changes.remove(&replaced);
@@ -58,6 +59,7 @@ impl<K: Ord + Clone, V: PartialEq> Feed<K, V> {
             self.removals.insert(self.latest);
         }
         self.changes.insert(self.latest, (key, value));
+
         if self.removals.len() > REMOVALS_MAX
             && let Some(oldest) = self.removals.pop_first()
             && let Some((key, _)) = self.changes.remove(&oldest)
@@ -110,10 +112,12 @@ mod tests {
             let mut cursor = feed.start();
             let mut map = [None; 12];
             let mut copy = map;
+
             for (key, value, pace) in steps {
                 prop_assert_eq!(feed.set(key, value), map[usize::from(key)] != value);
                 map[usize::from(key)] = value;
                 prop_assert!(feed.versions.len() <= map.iter().flatten().count() + REMOVALS_MAX);
+
                 if feed.has_overtaken(cursor) {
                     cursor = feed.start();
                     copy = [None; 12];

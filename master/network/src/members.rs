@@ -83,6 +83,7 @@ impl Members {
             return Err(NetworkError::NotRegistered);
         }
         at_most(FOLLOWED_ROLES_MAX, "roles", request.roles.len())?;
+
         let WatchRequest { address, mtu, subnet, routes, problem, .. } = request;
         let member = Member {
             address: Ipv4Addr::from_bits(*address),
@@ -116,11 +117,13 @@ impl Members {
     ) -> Result<(), NetworkError> {
         let known = Vec::from_iter(old.into_iter().flat_map(Settings::occupied_ranges));
         let added = Vec::from_iter(new.occupied_ranges().filter(|range| !known.contains(range)));
+
         for agent in cluster.agents() {
             let mut routes = self.get(agent.id).map_or(Vec::new(), |member| member.routes.clone());
             if let Some(IpAddr::V4(address)) = agent.peer {
                 routes.push(address.into());
             }
+
             for route in routes {
                 if let Some(&range) = added.iter().find(|range| route_conflicts(route, **range)) {
                     let hostname = agent.hostname.to_owned();

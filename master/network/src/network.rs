@@ -71,6 +71,7 @@ impl Network {
             ViewChange::AgentRemoved(id) => Some(id.clone()),
             _ => None,
         };
+
         if let Some(agent) = agent {
             if self.tables.is_some() || self.members.get(&agent).is_some() {
                 self.stale_agents.insert(agent);
@@ -112,6 +113,7 @@ impl Network {
         if old == Some(&new) {
             return Ok(response);
         }
+
         if new.range() != old.and_then(Settings::range) {
             let tasks = self.tables.as_ref().map_or(0, |tables| tables.endpoints.address_count());
             if tasks > 0 {
@@ -121,6 +123,7 @@ impl Network {
         if !request.force {
             self.members.check_routes(cluster, old, &new)?;
         }
+
         let records = state.records_mut();
         records.commit_setting(new.to_record())?;
         self.load(records, new);
@@ -140,10 +143,12 @@ impl Network {
         let (records, zones) = state.records_and_zones();
         let changed_names = records.take_changed_names();
         let mut changes = std::mem::take(&mut self.changes);
+
         while let Some(agent) = self.stale_agents.pop_first() {
             if self.members.remove_disconnected(cluster, &agent) {
                 changes.push(NetworkChange::Membership(agent.clone(), None));
             }
+
             let member = self.members.get(&agent);
             if let Some(tables) = &mut self.tables {
                 let affected =
@@ -151,11 +156,13 @@ impl Network {
                 self.stale_agents.extend(affected);
                 tables.endpoints.mark_agent(&agent);
             }
+
             if member.is_some() {
                 let membership = self.membership(&agent);
                 changes.push(NetworkChange::Membership(agent, Some(membership)));
             }
         }
+
         if let Some(tables) = &mut self.tables {
             tables.refresh(records, zones, cluster, changed_names, &mut changes);
         }
@@ -229,6 +236,7 @@ impl Network {
         let mut machines = Vec::new();
         let agents = cluster.agents();
         let has_remote_agents = agents.iter().any(subnets::is_remote);
+
         for agent in agents {
             let Membership { subnet, problem, .. } = self.membership(agent.id);
             let mut machine = NetworkMachine {
@@ -238,6 +246,7 @@ impl Network {
                 problem,
                 ..NetworkMachine::default()
             };
+
             match self.members.get(agent.id) {
                 Some(member) if member.address.is_loopback() && has_remote_agents => {
                     machine.problem = SubnetProblem::Address(member.address).to_string();

@@ -67,22 +67,26 @@ impl Settings {
             None if request.enable => Self::tunneled(ClusterRange::DEFAULT, DEFAULT_TUNNEL_PORT),
             None => return Err(NetworkError::Off),
         };
+
         if let Some(text) = &request.range {
             let range =
                 text.parse().map_err(|rule| NetworkError::Range { range: text.clone(), rule })?;
             let port = new.tunnel.map_or(DEFAULT_TUNNEL_PORT, |tunnel| tunnel.port);
             new.tunnel = Some(Tunnel { range, port });
         }
+
         if let Some(number) = request.port {
             let port =
                 u16::try_from(number).ok().filter(|port| TUNNEL_PORTS.contains(&i64::from(*port)));
             let port = port.ok_or(NetworkError::Port(number))?;
             new.tunnel.as_mut().ok_or(NetworkError::NoTunnel)?.port = port;
         }
+
         new.isolate_roles = request.isolate_roles.unwrap_or(new.isolate_roles);
         if let Some(vips) = &request.vip_ranges {
             new.vip_ranges = parse_vip_ranges(&vips.ranges)?;
         }
+
         let range = new.range().map_or(LOCAL_STABLE_RANGE, ClusterRange::addresses);
         match new.vip_ranges.iter().find(|vips| ranges_overlap(**vips, range)) {
             Some(&vips) => Err(NetworkError::VipOverlap { vips, range }),

@@ -56,6 +56,7 @@ impl Shares {
     ) -> Option<AddressProblem> {
         let charged = self.by_address.get_mut(&entry.address)?;
         self.backends.release(&owner.principal, *charged);
+
         let room = room(&self.backends, owner, BACKEND_CAPACITY);
         let mut wanted = 0;
         entry.ports.retain_mut(|port| {
@@ -64,6 +65,7 @@ impl Shares {
             port.backends.truncate(left);
             left > 0
         });
+
         *charged = wanted.min(room);
         self.backends.take(&owner.principal, *charged);
         (wanted > room)
@@ -93,8 +95,10 @@ mod tests {
         };
         shares.insert(owner, 1);
         shares.insert(owner, 2);
+
         fit(shares, 1, BACKEND_CAPACITY / 4 - 3);
         assert_eq!([3, 5].map(|count| fit(shares, 2, count)), [(true, 3), (false, 3)]);
+
         shares.remove(owner, 1);
         assert_eq!(fit(shares, 2, 5), (true, 5));
     }

@@ -49,6 +49,7 @@ impl StableAddresses {
             shares: Shares::default(),
             problems: BTreeMap::new(),
         };
+
         for value in records.copy_values(keys::STABLE_ADDRESSES) {
             let Value::StableAddress(record) = value else { continue };
             let is_allowed = match literal_address(&record.name) {
@@ -94,6 +95,7 @@ impl StableAddresses {
         if claims.iter().any(|claim| claim.owner == *owner) {
             return None;
         }
+
         let (address, owner) = self.assigned.remove(name)?;
         self.shares.remove(&owner, address);
         if self.pool.contains(address) {
@@ -122,10 +124,12 @@ impl StableAddresses {
                 }
             }
         }
+
         let (address, owner) = self.assigned.get(name)?;
         let (own, rivals): (Vec<_>, Vec<_>) =
             claims.into_iter().partition(|claim| claim.owner == *owner);
         let mut entry = backends::stable_address(name, *address, &own, endpoints);
+
         let contested = (!rivals.is_empty()).then(|| AddressProblem::Contested(owner.zone.clone()));
         if let Some(problem) = self.shares.fit(owner, &mut entry).or(contested) {
             self.problems.insert(name.to_owned(), problem);
@@ -136,11 +140,13 @@ impl StableAddresses {
     fn choose(&mut self, name: &str, owner: &ZoneOwner) -> Result<u32, AddressProblem> {
         let capacity = self.pool.capacity();
         self.shares.check(owner, capacity)?;
+
         // Literal addresses count too, because the agents' maps have a fixed size.
         let exhausted = AddressProblem::Exhausted(capacity);
         if self.assigned.len() >= capacity {
             return Err(exhausted);
         }
+
         match literal_address(name) {
             Some(address) if self.allows_literal(address) => Ok(address.to_bits()),
             Some(_) => Err(AddressProblem::NotAllowed),

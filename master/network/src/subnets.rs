@@ -54,6 +54,7 @@ impl Subnets {
             by_host: BTreeSet::new(),
             waiting: BTreeMap::new(),
         };
+
         for value in records.copy_values(keys::SUBNETS) {
             let Value::Subnet(record) = value else { continue };
             if subnets.pool.contains(record.subnet) {
@@ -63,6 +64,7 @@ impl Subnets {
                 changes.push(NetworkChange::Peer(to_net(record.subnet), None));
             }
         }
+
         subnets.pool.skip_lost(records.restored_revision());
         subnets
     }
@@ -102,6 +104,7 @@ impl Subnets {
             }
             return Vec::new();
         };
+
         let subnet = match self.choose(records, cluster, range, &agent, member) {
             Ok(subnet) => subnet,
             Err(problem) => {
@@ -109,6 +112,7 @@ impl Subnets {
                 return Vec::new();
             }
         };
+
         let previous = stored(records, subnet).map(|old| AgentId::from(old.agent_id.as_str()));
         let record = SubnetRecord {
             subnet,
@@ -141,9 +145,11 @@ impl Subnets {
         {
             return Err(SubnetProblem::Address(address));
         }
+
         if let Some(subnet) = self.assigned.get(agent.id) {
             return Ok(*subnet);
         }
+
         let host = agent.hostname.to_owned();
         let of_host = self.by_host.range((host.clone(), 0)..=(host, u32::MAX));
         let (assigned, released): (Vec<_>, Vec<_>) = of_host
@@ -156,6 +162,7 @@ impl Subnets {
         if assigned.len() >= HOST_SUBNETS_MAX {
             return inherited(&assigned).ok_or(SubnetProblem::HostLimit(HOST_SUBNETS_MAX));
         }
+
         // After a restore, the agent's tasks may use a subnet that the registry does not know.
         let held =
             member.subnet.filter(|held| held.prefix_len() == ClusterRange::SUBNET_PREFIX_LEN);

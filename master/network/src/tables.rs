@@ -93,6 +93,7 @@ impl Tables {
         if take(&mut self.have_frameworks_changed) {
             stale_records.extend(self.claims.check_owners(records, zones));
         }
+
         for key in stale_records {
             let claims = self.claims.reload(records, zones, &key);
             stale_names.extend(stable_names(&claims));
@@ -100,10 +101,12 @@ impl Tables {
                 self.endpoints.mark(task);
             }
         }
+
         let moved = self.endpoints.refresh(records, cluster, &self.subnets, &self.claims, changes);
         for key in BTreeSet::from_iter(moved.iter().flat_map(|task| self.claims.listing(task))) {
             stale_names.extend(stable_names(self.claims.of_record(key)));
         }
+
         self.refresh_addresses(records, stale_names, changes);
     }
 
@@ -121,9 +124,12 @@ impl Tables {
                 has_released = true;
             }
         }
+
+        // A released address may make room for a waiting name.
         if has_released {
             names.extend(self.stable.waiting().cloned());
         }
+
         for name in &names {
             let claims = stable_claims(&self.claims, name);
             if let Some(entry) = self.stable.refresh(records, name, claims, &self.endpoints) {

@@ -72,6 +72,7 @@ impl World {
         for name in FRAMEWORKS {
             self.state.observe(&framework(name, name));
         }
+
         self.state.lead(Now::default(), &self.counters);
         self.network = Network::new(&mut self.state, settings);
         self.heard = Heard::default();
@@ -90,6 +91,7 @@ impl World {
                 }
             }
         }
+
         while let Some(Effect::Persist(put)) = self.state.poll_effect() {
             self.log.extend(put.records);
         }

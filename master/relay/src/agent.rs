@@ -88,6 +88,7 @@ impl Relay {
             Ok(response) => response.map(with_status),
             Err(error) => return error.into_grpc().into_http(),
         };
+
         *response.headers_mut() = upstream::only(response.headers(), &STATUS_HEADERS);
         response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
         response
@@ -107,6 +108,7 @@ impl Relay {
         let route = self.cluster.agent(id);
         let AgentRoute { address, key } =
             route.ok_or_else(|| RelayError::AgentDisconnected(id.to_owned()))?;
+
         let token = caller
             .name()
             .map(|name| HeaderValue::try_from(format!("Bearer {}", key.issue_for_relay(name))));
@@ -122,6 +124,7 @@ impl Relay {
         let channel = upstream::connect(&identity, |identity| connect(identity, &address, &tasks))
             .await
             .map_err(unreachable)?;
+
         let response = channel.oneshot(request.map(tonic::body::Body::new)).await;
         let response = response.map_err(|error| unreachable(error.into()))?;
         Ok(response.map(|body| upstream::holding(Body::new(body), (slot, connection))))
@@ -173,6 +176,7 @@ fn with_status(body: Body) -> Body {
     if body.is_end_stream() {
         return body;
     }
+
     let frames = stream::unfold(Some(BodyStream::new(body)), |frames| async move {
         let mut frames = frames?;
         let trailers = match frames.next().await?.map(Frame::into_trailers) {

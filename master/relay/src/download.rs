@@ -30,6 +30,7 @@ pub(crate) async fn download(
     };
     let disposition = HeaderValue::try_from(attachment(&file.path)).map_err(http::Error::from)?;
     let chunks = OperatorClient::new(agent).read_file(file).await?.into_inner();
+
     // A log may begin at any offset. A later gap aborts the response, so the browser shows the
     // download as failed.
     let mut next_offset = None;
@@ -40,6 +41,7 @@ pub(crate) async fn download(
             _ => Ok(data),
         }
     });
+
     let mut response = inert(Response::new(Body::from_stream(data)));
     response.headers_mut().insert(CONTENT_DISPOSITION, disposition);
     Ok(response)

@@ -83,6 +83,7 @@ impl Follower {
         let peer =
             extensions.get::<SocketAddresses>().map(|addresses| addresses.peer.ip().to_string());
         let slot = self.slots.take(peer)?;
+
         let identity = match extensions.get::<Principal>() {
             Some(_) => self.identity.clone(),
             None => self.identity.anonymous(),
@@ -118,6 +119,7 @@ impl Follower {
         if response.status() < StatusCode::MULTIPLE_CHOICES {
             ConnectionPrincipal::record(&extensions, FORWARDED);
         }
+
         if response.status() != StatusCode::SWITCHING_PROTOCOLS {
             response.headers_mut().remove(CONNECTION);
             response.headers_mut().remove(TRANSFER_ENCODING);
@@ -125,6 +127,7 @@ impl Follower {
                 response.map(|body| upstream::holding(upstream::until(body, replaced), slot))
             );
         }
+
         let leader_upgrade = upgrade::on(&mut response);
         let mut original = Request::new(());
         *original.extensions_mut() = extensions;
@@ -149,6 +152,7 @@ impl Follower {
         if request.headers_mut().remove(CONFIDENTIAL_HEADER).is_none() {
             request.extensions_mut().remove::<Confidential>();
         }
+
         let Some(encoded) = request.headers_mut().remove(PRINCIPAL_HEADER) else { return true };
         let name =
             BASE64_STANDARD.decode(encoded).ok().and_then(|name| String::from_utf8(name).ok());
@@ -168,6 +172,7 @@ impl Follower {
         let principal = request.extensions().get::<Principal>().cloned();
         let addresses = request.extensions().get::<SocketAddresses>().copied();
         let is_confidential = Confidential::marks(request.extensions());
+
         let mut request = upstream::stripped(request, &FORWARDED_HEADERS);
         let headers = request.headers_mut();
         headers.insert(HOST, leader.parse()?);
@@ -180,6 +185,7 @@ impl Follower {
         if let Some(principal) = principal {
             headers.insert(PRINCIPAL_HEADER, BASE64_STANDARD.encode(&*principal.0).parse()?);
         }
+
         Ok(client.send_request(request).await?.map(Body::new))
     }
 }

@@ -165,6 +165,7 @@ async fn start(relay: &Relay, head: &Parts, login: Login) -> Result<Response, Re
     };
     audit.log_outcome(&stored);
     stored?;
+
     let cookie = set_cookie(relay, head, &secret, login.expires.saturating_sub(now()));
     let key = secret.key.to_string();
     let session = NewSession { principal: login.principal, expires: login.expires, key };

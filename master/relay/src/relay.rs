@@ -93,6 +93,7 @@ impl Relay {
         let Some(session) = session else {
             return Ok(next.run(Request::from_parts(head, body)).await);
         };
+
         head.headers.remove(AUTHORIZATION);
         head.extensions.insert(Principal::new(&*session.login.principal));
         head.extensions.insert(session.login.issued_ms);
@@ -141,11 +142,13 @@ impl Relay {
         if let Some(rest) = path.strip_prefix("/scheduler/") {
             return self.scheduler(caller, with_path(request, rest)?).await;
         }
+
         let (head, _) = request.into_parts();
         let agent = path.strip_prefix("/agents/").and_then(|rest| rest.strip_suffix("/download"));
         if let (&Method::GET, Some(id)) = (&head.method, agent) {
             return download(self.agent(caller, &percent_decoded(id)), head.uri.query()).await;
         }
+
         match (&head.method, &*path) {
             (&Method::GET, "/session") => Ok(login::describe(self, &head)),
             (&Method::POST, "/session") => login::log_in(self, &head).await,

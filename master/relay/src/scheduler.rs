@@ -79,10 +79,12 @@ impl Relay {
         let kind = Api::of(request.uri().path())?.kind;
         let slot = self.slots.take(caller.principal())?;
         let Connection { mut client, address, headers } = self.find_scheduler(kind, caller).await?;
+
         let mut request =
             upstream::stripped(request, &["accept", "content-length", "content-type"]);
         request.headers_mut().extend(headers);
         mark_if_restricted(request.headers_mut(), caller, &kind.actions());
+
         let sending = async {
             Ok::<_, Cause>(timeout(RESPONSE_TIMEOUT, client.send_request(request)).await??)
         };
@@ -101,6 +103,7 @@ impl Relay {
         // proved the scheduler's principal.
         candidates.sort_by_key(|framework| framework.principal.as_deref() != Some(kind.name));
         candidates.truncate(CANDIDATES_MAX);
+
         let mut first_error = None;
         for framework in candidates {
             match self.connect_to_scheduler(kind, caller, &framework).await {
@@ -119,6 +122,7 @@ impl Relay {
     ) -> Result<Connection, RelayError> {
         let url: Uri = framework.webui_url.parse().map_err(|_| RelayError::NoScheduler(kind))?;
         let address = url.authority().ok_or(RelayError::NoScheduler(kind))?.to_string();
+
         // The token lets its holder act as any principal, so it goes only to the address that is
         // stored with it. The URL may be that of an impostor, or of a dead leader whose port a task
         // has taken.
@@ -128,6 +132,7 @@ impl Relay {
             .filter(|(_, leader)| leader.address == address);
         let (owner, leader) =
             stored.ok_or_else(|| RelayError::NotScheduler(kind, address.clone()))?;
+
         let mut headers = leader.vouch_for(Sender::Relayed { principal: caller.principal() })?;
         headers.insert(HOST, address.parse().map_err(http::Error::from)?);
         let may_be_remote = owner == Some(kind.name) || caller.name().is_none();
@@ -170,6 +175,7 @@ async fn verify(
     if !(identity.is_encrypted() || may_be_remote || is_local_address(stream.peer_addr()?.ip())?) {
         return Ok(Err(RelayError::UntrustedScheduler(kind, address.to_owned())));
     }
+
     let mut client =
         identity.http1_for_forwarding(kind.server, kind.certificate_name, stream).await?;
     let mut probe = Request::head("/ping").body(Body::empty())?;
@@ -177,6 +183,7 @@ async fn verify(
     if !client.send_request(probe).await?.headers().contains_key(SchedulerLeader::ACCEPTED_HEADER) {
         return Ok(Err(RelayError::NotScheduler(kind, address.to_owned())));
     }
+
     client.ready().await?;
     Ok(Ok(client))
 }

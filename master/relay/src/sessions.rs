@@ -100,6 +100,7 @@ impl Sessions {
         let seal = self.seal(secret, &login);
         let entry = Entry { login, valid_until, seal, ended: self.term.child_token() };
         let value = serde_json::to_vec(&entry).map_err(|error| RelayError::Store(error.into()))?;
+
         let mut changes = {
             let mut table = self.table().await?;
             let deletions = make_room(&mut table, &entry.login.principal)?;
@@ -219,6 +220,7 @@ mod tests {
             ("expired".to_owned(), entry("ops", 1)),
         ]);
         let first = table["1"].ended.clone();
+
         let deletions = make_room(&mut table, "dev").unwrap();
         assert_eq!(Vec::from_iter(deletions.iter().map(|change| &change.key)), ["expired", "1"]);
         assert!(first.is_cancelled());

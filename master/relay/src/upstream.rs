@@ -60,12 +60,14 @@ pub(crate) fn inert(response: Response) -> Response {
     let claimed = head.headers.get(CONTENT_TYPE).map_or(&[][..], HeaderValue::as_bytes);
     let harmless = ["application/json", "text/event-stream"];
     let kind = harmless.into_iter().find(|kind| claimed.starts_with(kind.as_bytes()));
+
     let mut response = Response::new(body);
     *response.status_mut() = match head.status {
         StatusCode::UNAUTHORIZED => StatusCode::FORBIDDEN,
         status if status.is_informational() || status.is_redirection() => StatusCode::BAD_GATEWAY,
         status => status,
     };
+
     let headers = [
         (CONTENT_TYPE, kind.unwrap_or("application/octet-stream")),
         (CONTENT_DISPOSITION, "attachment"),

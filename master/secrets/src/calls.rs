@@ -38,6 +38,7 @@ impl Secrets {
         let rule = "invalid call: set a field such as 'set', 'list' or 'remove'";
         let kind = call.call.ok_or_else(|| Refusal::invalid(rule))?;
         self.leader.confirm().await?;
+
         let description = describe(&kind);
         let is_audited = !matches!(kind, Kind::List(_) | Kind::Find(_) | Kind::GetStatus(_));
         let audit =
@@ -88,6 +89,7 @@ impl Secrets {
         if value.len() > SECRET_BYTES_MAX {
             return Err(SecretError::LargeValue(value.len()).into());
         }
+
         self.prepare_key().await?;
         self.commit(|contents, changes| {
             if let Some(current) = contents.catalog.find(&role, &name)
@@ -95,6 +97,7 @@ impl Secrets {
             {
                 return Ok(Stored { version: current.version, changed: false });
             }
+
             // Apps always receive the current endpoint of a service, so earlier versions would only
             // pile up.
             if name.service().is_some() {
@@ -102,6 +105,7 @@ impl Secrets {
                     contents.catalog.matching(&role, &name).iter().cloned().map(Change::Delete),
                 );
             }
+
             let version = contents.catalog.next_version(&role, &name.name);
             let mut record = SecretVersionRecord {
                 role,
@@ -125,6 +129,7 @@ impl Secrets {
     ) -> Result<Vec<u64>, Refusal> {
         check_change(caller, &role, &name)?;
         let name = parse(&role, &name)?;
+
         self.commit(|contents, changes| {
             let records = contents.catalog.matching(&role, &name);
             if records.is_empty() {
@@ -148,12 +153,14 @@ impl Secrets {
             check_view(caller, &list.role)?;
             vec![list.role.as_str()]
         };
+
         let to_info = |record: &SecretVersionRecord| VersionInfo {
             version: record.version,
             created: record.created,
             author: record.author.clone(),
             unreadable: !contents.keyring.has_key_of(record.ciphertext()),
         };
+
         let mut page = Response::default();
         let mut count = 0;
         for role in roles {
@@ -178,6 +185,7 @@ impl Secrets {
         let contents = self.contents();
         let agents_may_resolve = self.leader.agents_may_resolve();
         let mut found = Found { versions: Vec::new(), agents_may_resolve };
+
         for name in names {
             match name.parse().ok().and_then(|name| contents.catalog.find(role, &name)) {
                 // Every launch with this version fails, and never reaches an agent's own secrets.

@@ -127,10 +127,12 @@ impl Catalog {
         if highest.is_some_and(|highest| highest.version > record.version) {
             return vec![Change::Delete(tombstone)];
         }
+
         let top_level_role = tenant_of(record);
         if self.tombstones.fits(&top_level_role, 1) {
             return vec![Change::Put(Record::Version(tombstone))];
         }
+
         let version = record.version.max(self.floor(&record.role));
         let floor = Record::Floor(VersionFloorRecord { top_level_role, version });
         vec![Change::Delete(tombstone), Change::Put(floor)]
@@ -157,11 +159,13 @@ impl Catalog {
         let Some(names) = self.roles.get_mut(&record.role) else { return };
         let Some(history) = names.get_mut(&record.name) else { return };
         let Ok(index) = position(history, record.version) else { return };
+
         let old = history.remove(index);
         match old.ciphertext {
             Some(_) => self.bytes.release(&tenant_of(&old), charged_bytes(&old)),
             None => self.tombstones.release(&tenant_of(&old), 1),
         }
+
         // The budget no longer covers the capacity.
         history.shrink_to(2 * history.len());
         if history.is_empty() {

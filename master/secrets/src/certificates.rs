@@ -27,6 +27,7 @@ impl Secrets {
         if name.service().is_some() {
             return Err(SecretError::NoCertificate(name).into());
         }
+
         let contents = self.contents();
         let Some(record) = contents.catalog.find(&role, &name) else {
             return Err(SecretError::NotFound { role, name }.into());
@@ -34,6 +35,7 @@ impl Secrets {
         let value = contents
             .open(record)
             .map_err(|cause| SecretError::Unreadable { name: name.clone(), cause })?;
+
         let pem = chain_and_key(&String::from_utf8_lossy(&value));
         Ok(Certificate {
             version: record.version,
@@ -58,6 +60,7 @@ fn chain_and_key(text: &str) -> Option<String> {
             keys.push(block);
         }
     }
+
     match &keys[..] {
         [key] if !chain.is_empty() => Some(chain + key),
         _ => None,

@@ -50,6 +50,7 @@ impl Delivery {
         if !contents.catalog.has_role(role) {
             return;
         }
+
         self.buckets.retain(|_, bucket| !bucket.is_full(now_ns));
         let mut launch = Launch {
             contents: &contents,
@@ -60,6 +61,7 @@ impl Delivery {
             now_ns,
             bytes: 0,
         };
+
         let (result, secrets_error) = match message {
             Message::RunTask(run) => (launch.fill_single(run), &mut run.secrets_error),
             Message::RunTaskGroup(run) => (launch.fill_group(run), &mut run.secrets_error),

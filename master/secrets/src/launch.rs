@@ -106,6 +106,7 @@ impl Launch<'_> {
         if name.service().is_none() {
             return self.value(&name);
         }
+
         // The app scheduler passes the endpoint as the key only if it has checked the author's
         // permission. Its earlier versions pass any name, but never a key.
         if !self.is_app || reference.key().is_empty() {
@@ -160,6 +161,7 @@ impl Launch<'_> {
         if !self.is_confidential {
             return Err(SecretError::PlaintextLink(name.clone()));
         }
+
         let bytes = VALUE_OVERHEAD_BYTES + record.ciphertext().len();
         self.bytes += bytes;
         if self.bytes > LAUNCH_BYTES_MAX {
@@ -168,6 +170,7 @@ impl Launch<'_> {
         if !self.bucket.try_take(self.now_ns, RATE, bytes as u64) {
             return Err(SecretError::FastLaunches);
         }
+
         match self.contents.open(record) {
             Ok(data) => Ok(Some(Value { data })),
             Err(cause) => Err(SecretError::Unreadable { name: name.clone(), cause }),

@@ -39,6 +39,7 @@ impl<'a> StateValues<'a> {
                 change.encrypt = false;
                 continue;
             }
+
             self.secrets.prepare_key().await?;
             *value = self.secrets.contents().keyring.seal(&self.context(&change.key), value)?;
             // A write can have many thousand values.

@@ -88,6 +88,7 @@ impl Secrets {
             tracing::error!(%error, "launches with stored secrets fail while this master leads");
         }
         let contents = Arc::new(RwLock::new(contents));
+
         let measured = Arc::clone(&contents);
         metrics.gauge_fn("master/secrets_bytes", move || measured.read().catalog.bytes() as f64);
         let checked = Arc::clone(&contents);
@@ -96,6 +97,7 @@ impl Secrets {
             f64::from(matches!(key, Err(KeyError::Missing | KeyError::Wrong)))
         });
         let failed_launches = metrics.counter("master/secrets_failed_launches");
+
         Self { leader, contents, writing: Arc::default(), failed_launches }
     }
 
@@ -136,6 +138,7 @@ impl Secrets {
         if changes.is_empty() {
             return Ok(outcome);
         }
+
         // A separate task keeps the copy equal to the store even if the caller disconnects.
         let secrets = self.clone();
         let committing = tokio::spawn(async move {

@@ -73,12 +73,15 @@ mod tests {
             (registered.token_key, shared)
         };
         assert_eq!(keys.issue("a", "ops"), None);
+
         let (first_secret, first) = register();
         let (second_secret, second) = register();
         assert_ne!(first_secret, second_secret);
+
         drop(first);
         assert!(keys.issue("a", "ops").is_some(), "the second connection should still be open");
         assert_eq!(keys.issue("b", "ops"), None);
+
         drop(second);
         assert_eq!(keys.issue("a", "ops"), None);
     }

@@ -47,6 +47,7 @@ impl RequestKind {
             SocketOwner::Remote => "the caller is on another machine".to_owned(),
             SocketOwner::Unowned => "the caller has closed its connection".to_owned(),
         };
+
         let action = match self {
             RequestKind::Backup => "take a backup",
             RequestKind::Membership => "change the masters of this cluster",
@@ -79,6 +80,7 @@ async fn check_request(trusted: TrustedUsers, request: Request, next: Next) -> R
         Some(kind) if !is_authenticated => kind,
         _ => return next.run(request).await,
     };
+
     let peer = request.extensions().get::<SocketAddresses>().copied();
     let path = request.uri().path().to_owned();
     match check_peer(kind, peer, trusted, &path).await {
@@ -161,6 +163,7 @@ mod tests {
             is_allowed(RequestKind::Membership, SocketOwner::Remote)
                 && is_allowed(RequestKind::Messages, SocketOwner::Remote)
         );
+
         let refused =
             RequestKind::Backup.check(SocketOwner::User(4_000_000), trusted).expect_err("refused");
         assert!(

@@ -70,6 +70,7 @@ impl AgentLink for Api {
             request.extensions().get::<SocketAddresses>().map(|addresses| addresses.peer.ip());
         let link = self.handle.link(peer, caller.name()).await.map_err(unavailable)?;
         let principal = caller.name().map(str::to_owned);
+
         let (reject, rejection) = oneshot::channel();
         let (heartbeats, monitor) = self.pace.link();
         tokio::spawn(for_same_connection(read_messages(
@@ -81,6 +82,7 @@ impl AgentLink for Api {
             reject,
             link.span.clone(),
         )));
+
         let keys = self.agent_keys.clone();
         let outgoing = Outgoing {
             messages: link.messages,
@@ -125,6 +127,7 @@ impl Outgoing {
         let Some(mut message) = queued else {
             return self.rejection.try_recv().ok().map(Err);
         };
+
         self.heartbeats.message_sent();
         match &mut message.message {
             Some(master_to_agent::Message::Registered(registered)) => {
@@ -183,6 +186,7 @@ async fn forward(
         let size = measure(bytes.clone()).await?;
         let memory = sender.reserve(size).await.map_err(unavailable)?;
         let message = decode(bytes).await?;
+
         match &message.message {
             Some(agent_to_master::Message::Heartbeat(_)) => continue,
             Some(agent_to_master::Message::Register(register)) if register.answers_heartbeats => {
@@ -190,6 +194,7 @@ async fn forward(
             }
             _ => {}
         }
+
         if let Some(authority) = &authority {
             Box::pin(check_host(authority, principal, &message)).await?;
         }
@@ -276,6 +281,7 @@ mod tests {
         let update = StatusUpdate { framework_id: "f".repeat(1 << 20), ..StatusUpdate::default() };
         let message = Some(agent_to_master::Message::StatusUpdate(Box::new(update)));
         let bytes = Bytes::from(AgentToMaster { message }.encode_to_vec());
+
         let runtime = tokio::runtime::Builder::new_current_thread().max_blocking_threads(1).build();
         runtime.expect("a runtime").block_on(async {
             let (release, released) = std::sync::mpsc::channel::<()>();
@@ -284,6 +290,7 @@ mod tests {
             let mut decoded = pin!(decode(bytes.clone()));
             assert!(futures::poll!(size.as_mut()).is_pending());
             assert!(futures::poll!(decoded.as_mut()).is_pending());
+
             drop(release);
             blocker.await.expect("ends");
             assert!(size.await.expect("valid") >= 1 << 20);

@@ -45,6 +45,7 @@ impl Allocation for Api {
                 return Err(Status::invalid_argument(problem));
             }
         };
+
         // An explanation reveals other frameworks, roles and quotas, so the caller must be allowed
         // to view all of them.
         let required = [Action::ViewFrameworks, Action::ViewRoles, Action::GetQuotas];
@@ -56,6 +57,7 @@ impl Allocation for Api {
                 missing_action.objects()
             )));
         }
+
         let answer = handle.explain(subject).await.map_err(unavailable)?;
         self.context.handle.confirm().await.map_err(unavailable)?;
         match answer {
@@ -85,6 +87,7 @@ fn response(now: Now, explanation: Explanation) -> ExplainResponse {
         consumed: amounts(usage.consumed.iter()),
         preemptible: usage.quota.preemptible,
     });
+
     ExplainResponse {
         claims: claims.into_iter().map(|claim| claim_to_wire(now, claim)).collect(),
         quotas: quotas.collect(),
@@ -110,6 +113,7 @@ fn claim_to_wire(now: Now, claim: Claim) -> wire::Claim {
         Some((name, share)) => (name.to_string(), share),
         None => (String::new(), 0.0),
     };
+
     wire::Claim {
         framework_id: claim.framework.to_string(),
         role: claim.role.to_string(),
@@ -156,6 +160,7 @@ fn agent_group_to_wire(now: Now, group: AgentGroup) -> wire::AgentsVerdict {
         Some(Obstacle::Policy) => WireObstacle::Policy,
         Some(Obstacle::HeldBack) => WireObstacle::Kept,
     };
+
     wire::AgentsVerdict {
         obstacle: obstacle.into(),
         agents: group.agents,

@@ -39,6 +39,7 @@ impl Backups {
         let permit = Arc::clone(&self.semaphore).try_acquire_owned().map_err(|_| {
             Status::resource_exhausted("another backup is in progress; try again when it is done")
         })?;
+
         let (sender, receiver) = mpsc::channel(BUFFERED_CHUNKS);
         tokio::task::spawn_blocking(move || {
             let _permit = permit;

@@ -78,6 +78,7 @@ async fn respond(
         facts.cluster = None;
         facts.flags = Arc::default();
     }
+
     let drivers = Arc::clone(&context.drivers);
     let build = move |view: &View| {
         let snapshot = match endpoint {
@@ -88,6 +89,7 @@ async fn respond(
         if caller.acls().is_administrator(caller.name()) {
             snapshot.upids = drivers.upids();
         }
+
         match &endpoint {
             Endpoint::State => snapshot.state(&facts),
             Endpoint::Summary => snapshot.summary(&facts),
@@ -97,6 +99,7 @@ async fn respond(
             Endpoint::Roles => snapshot.roles(),
         }
     };
+
     let body = context.readers.build(build).await?;
     let (body, content_type) = wrap_jsonp(body, callback);
     Ok(context.readers.send(body, content_type, request))

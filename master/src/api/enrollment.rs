@@ -113,6 +113,7 @@ impl Leader for Term {
                 result.map_err(|refusal| AuthorityError::Store(refusal.into()))?;
             }
         }
+
         let departed = membership::departures_finished(&self.masters, &self.membership);
         tokio::select! {
             done = timeout(DEPARTURE_TIMEOUT, departed) => done.map_err(|_| AuthorityError::StillInGroup),

@@ -44,6 +44,7 @@ impl<S> EventRecords<S> {
             let heartbeat = Event { r#type: Some(Type::Heartbeat as i32), ..Event::default() };
             return Some(self.record(&heartbeat));
         }
+
         let event = events.recv().await?;
         self.last = event.r#type();
         Some(self.record(&event))
@@ -77,12 +78,15 @@ mod tests {
             let text = String::from_utf8(record.to_vec()).expect("JSON");
             text.split('"').nth(3).expect("a type").to_owned()
         };
+
         send(&[Type::Subscribed, Type::Offers, Type::Update]);
         for expected in ["SUBSCRIBED", "HEARTBEAT", "OFFERS", "UPDATE", "HEARTBEAT"] {
             assert_eq!(next().await, expected);
         }
+
         send(&[Type::Heartbeat, Type::Error]);
         assert_eq!((next().await, next().await), ("HEARTBEAT".to_owned(), "ERROR".to_owned()));
+
         drop(sender);
         assert_eq!(records.next().await, None);
     }

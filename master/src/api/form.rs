@@ -53,6 +53,7 @@ fn agent_message<M: JsonMessage>(field: &str, body: &Bytes) -> Result<M, Respons
         );
         return Err(refuse(StatusCode::BAD_REQUEST, message));
     }
+
     let text = required_field(body, field)?;
     let members = format!("\"agent_id\":{},", json::to_string(&v1::AgentId { value: agent }));
     parse_with_array(&members, field, field, text.as_bytes())
@@ -104,11 +105,13 @@ mod tests {
         let cpus = r#"[{"name":"cpus","type":"SCALAR","scalar":{"value":1}}]"#;
         let body = Bytes::from(format!("slaveId=S1&resources={cpus}&volumes={cpus}"));
         let call = |path| operation(path, &body).expect("a call");
+
         let reserve = call("/reserve").reserve_resources.expect("reserve");
         assert_eq!((&*reserve.agent_id.value, reserve.resources.len()), ("S1", 1));
         assert_eq!(call("/unreserve").unreserve_resources.expect("unreserve").resources.len(), 1);
         assert_eq!(call("/create-volumes").create_volumes.expect("create").volumes.len(), 1);
         assert_eq!(call("/destroy-volumes").destroy_volumes.expect("destroy").volumes.len(), 1);
+
         for bad in ["resources=[]", "slaveId=S1", "slaveId=S1&resources={}"] {
             let refused = operation("/reserve", &Bytes::from(bad)).expect_err(bad);
             assert_eq!(refused.status(), StatusCode::BAD_REQUEST, "{bad}");

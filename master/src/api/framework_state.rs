@@ -63,12 +63,14 @@ async fn invoke(
             "the namespace '{namespace}' is reserved; choose another name"
         )));
     }
+
     let allowed = caller.check(Action::StoreState, Some(&call.namespace));
     if allowed.is_err() {
         AuditGuard::new(caller, format!("STATE namespace '{}'", call.namespace))
             .log_outcome(&allowed);
     }
     allowed?;
+
     let handle = context.handle_for(&call).map_err(Refusal::unavailable)?;
     let values = StateValues::new(&context.secrets, caller.name(), &call);
     values.encrypt(&mut call).await?;
@@ -76,6 +78,7 @@ async fn invoke(
         Some(call::Call::GetLease(get)) => watch_lease(context, &handle, caller, call, get).await,
         _ => handle.call_state(caller.principal(), call).await,
     };
+
     let result = answer.map_err(Refusal::unavailable)?.result;
     handle.confirm().await.map_err(Refusal::unavailable)?;
     let mut response = result?;
@@ -100,11 +103,13 @@ async fn watch_lease(
         let known =
             lease.filter(|lease| lease.epoch == get.known_epoch && Instant::now() < deadline);
         let (Some(lease), Some(end)) = (known, &mut answer.lease_end) else { return Ok(answer) };
+
         let until_probe = time_until_probe(&get, lease);
         // The lease was read after the probe, so a renewal during the probe has kept it.
         if is_machine_lost && until_probe.is_zero() {
             return free_lease(handle, caller, call, lease).await;
         }
+
         let probing = async {
             if !until_probe.is_zero() {
                 sleep(until_probe).await;

@@ -122,6 +122,7 @@ impl HeartbeatTimer {
                 self.due = postponed;
                 continue;
             }
+
             let heartbeat = Heartbeat { interval_ms: self.schedule() };
             if self.answers.missing.fetch_add(1, Ordering::Relaxed) < UNANSWERED_MAX {
                 let message = Some(master_to_agent::Message::Heartbeat(heartbeat));
@@ -185,6 +186,7 @@ impl SilenceMonitor {
     ) -> Result<Option<T>, E> {
         self.answers.last_ms.store(self.pace.now_ms(), Ordering::Relaxed);
         self.answers.missing.store(0, Ordering::Relaxed);
+
         let mut message = pin!(message);
         tokio::select! {
             biased;
@@ -192,6 +194,7 @@ impl SilenceMonitor {
             // The reports are rare. Boxing them keeps the tasks of idle links small.
             silent_for = self.overdue() => Box::pin(sender.overdue(silent_for)).await,
         }
+
         let received = message.await?;
         if received.is_some() {
             Box::pin(sender.answered()).await;
@@ -239,6 +242,7 @@ mod tests {
             Ok::<_, ()>(message)
         };
         assert_eq!(monitor.receive(arrival, &link.sender).await, Ok(message));
+
         let mut reports = Vec::new();
         while let Some(message) = inbox.try_recv() {
             if let Message::Observation(observation) = message {
@@ -279,6 +283,7 @@ mod tests {
             let (mut timer, mut monitor) = Pace::new().link();
             monitor.agree();
             timer.start(&mut Registered::default());
+
             sleep(Duration::from_millis(300)).await;
             if sends {
                 timer.message_sent();
@@ -286,6 +291,7 @@ mod tests {
             if receives {
                 reports(&mut monitor, Duration::ZERO, Some(())).await;
             }
+
             timer.next().await;
             assert_eq!(start.elapsed(), Duration::from_millis(due_ms));
         }

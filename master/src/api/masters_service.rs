@@ -60,6 +60,7 @@ pub(super) fn statuses(known: &Masters, membership: &MembershipRequests) -> Vec<
             master.format = announced.format;
         }
     }
+
     let describe = |master: MasterRecord| {
         let MasterRecord { node_id, address, release, format } = master;
         let peer = log.peers.iter().find(|peer| peer.node_id == node_id);
@@ -125,12 +126,14 @@ impl MastersApi for Api {
         let caller = authorize_manager(&request)?;
         let AddMasterRequest { address, release, format } = request.into_inner();
         let address = master_address(&address).map_err(to_grpc)?;
+
         let record = MasterRecord { node_id: 0, address, release, format };
         let Answer::Master { node_id } =
             self.execute(&caller, OperatorCommand::AddMaster(record)).await?
         else {
             return Err(Status::internal("the new master was not assigned a node id"));
         };
+
         Ok(Response::new(AddMasterResponse {
             node_id,
             cluster_id: self.context.master_info.id.clone(),
@@ -170,11 +173,13 @@ impl MastersApi for Api {
             }
             node_id => node_id,
         };
+
         let audit = AuditGuard::new(&caller, format!("HAND_OVER to master {successor}"));
         let refusal = self
             .membership
             .hand_over(successor)
             .map_err(|error| Status::unavailable(error.to_string()))?;
+
         // All arms are cancel-safe.
         let outcome = tokio::select! {
             () = self.context.handle.gone() => Ok(Response::new(HandOverResponse {})),

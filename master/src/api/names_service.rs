@@ -78,6 +78,7 @@ impl Names for Api {
     ) -> Result<Response<LookupResponse>, Status> {
         let (_, extensions, request) = request.into_parts();
         authorize_agent(&extensions)?;
+
         let local = extensions.get::<SocketAddresses>().map(|socket| socket.local);
         let masters = match (request.name.as_str(), request.framework.as_str()) {
             ("", "leader") => Vec::from_iter(self.leader(local)),
@@ -87,6 +88,7 @@ impl Names for Api {
                 return handle.look_up(request).await.map(Response::new).map_err(unavailable);
             }
         };
+
         let instances = masters.into_iter().map(|master| Instance {
             addresses: vec![master.ip().to_canonical().to_string()],
             ports: vec![Port { number: master.port().into(), ..Port::default() }],

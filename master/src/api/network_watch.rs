@@ -45,6 +45,7 @@ pub(super) async fn open(
     let first = requests.message().await?;
     let first = first.ok_or_else(|| Status::invalid_argument("the stream has no request"))?;
     let first = decode(first).await?;
+
     let watcher = Watcher {
         agent: first.agent_id.as_str().into(),
         principal: Caller::of(&extensions).principal(),
@@ -53,6 +54,7 @@ pub(super) async fn open(
     let handle = context.handle_for(&first)?;
     let answer = handle.call_network(|answer| NetworkCall::Watch(watcher.clone(), first, answer));
     let reader = answer.await.map_err(unavailable)?.map_err(|error| to_grpc(error.into()))?;
+
     requests.release();
     let watch = Watch { context, watcher, requests, next_report: Instant::now(), reader };
     Ok(try_unfold(watch, Watch::next))
@@ -73,6 +75,7 @@ impl Watch {
                     return Ok(Some((response, self)));
                 }
             };
+
             let Some(request) = request else { return Ok(None) };
             let request = decode(request).await?;
             self.report(request).await?;

@@ -65,6 +65,7 @@ impl NextLeader {
             let message = "the term belongs to another cluster; check the masters' addresses\n";
             return (StatusCode::CONFLICT, message).into_response();
         }
+
         let slot = self.slots.take(Caller::of(request.extensions()).principal());
         let (wait, status) = match &slot {
             Ok(_) => (WAIT_MAX, StatusCode::NO_CONTENT),

@@ -64,18 +64,21 @@ async fn answer(context: Context, request: Request) -> Result<Response, Response
     let encoding = Encoding::of_body(&parts.headers)?;
     let received = receive(&context, &parts.headers, body).await?;
     let call = received.parse(move |body| decode(encoding, &body)).await.map_err(to_http)?;
+
     // Reject an unknown call type before checking `Accept`, as Mesos does. Clients probe for newer
     // streaming calls and expect 501, whatever `Accept` they send.
     if let Some(refusal) = unknown_type_error(&call) {
         return Err(to_http(refusal));
     }
     let response_encoding = Encoding::accepted(&parts.headers)?;
+
     let caller = Caller::of(&parts.extensions);
     if let Some(response) =
         state_reads::answer(&context, &caller, &call, &parts, response_encoding).await
     {
         return response;
     }
+
     // Mesos returns 202 for operations that the agent has yet to apply.
     let success_status =
         if reservations::is_operation(&call) { StatusCode::ACCEPTED } else { StatusCode::OK };
@@ -111,6 +114,7 @@ pub(crate) async fn invoke(
     if !is_command(call.r#type()) {
         return execute(context, call, caller).await;
     }
+
     let audit = AuditGuard::new(caller, audit_description(&call));
     let context = context.clone();
     let caller = caller.clone();
@@ -161,6 +165,7 @@ async fn execute(
     if let Some(refusal) = files::refusal(&call) {
         return Err(refusal);
     }
+
     let handle = context.handle_for(&call).map_err(Refusal::unavailable)?;
     let number = call.r#type.unwrap_or_default();
     let kind = Type::try_from(number).unwrap_or(Type::Unknown);
@@ -212,6 +217,7 @@ async fn execute(
         }
         other => return Err(unsupported(other)),
     };
+
     response.r#type = response::Type::from_str_name(kind.as_str_name()).map(|t| t as i32);
     Ok(Some(response))
 }

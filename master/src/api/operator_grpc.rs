@@ -81,6 +81,7 @@ impl Operator for Api {
         let task = request
             .task_id
             .ok_or_else(|| Status::invalid_argument("task_id is missing: name the task to kill"))?;
+
         let audit = AuditGuard::new(&caller, format!("KILL_TASK {}", json::to_string(&task)));
         let framework = request.framework_id.as_ref().map(FrameworkId::from);
         let task = TaskId::from(&task);
@@ -92,6 +93,7 @@ impl Operator for Api {
             }
             result
         };
+
         let result = uninterrupted(audited).await.map_err(unavailable)?;
         match result {
             Ok(Answer::Killing { framework, agent }) => Ok(Response::new(KillTaskResponse {
@@ -115,6 +117,7 @@ impl Operator for Api {
         })?;
         let framework = framework_id.as_ref().map(FrameworkId::from);
         let size = size.unwrap_or_default();
+
         let audit = AuditGuard::new(
             &caller,
             format!("RESIZE_TASK {} {}", json::to_string(&task), json::to_string(&size)),
@@ -127,6 +130,7 @@ impl Operator for Api {
             }
             result
         };
+
         match uninterrupted(audited).await.map_err(unavailable)? {
             Ok(Answer::Resized(size)) => Ok(Response::new(ResizeTaskResponse { size: Some(size) })),
             Ok(_) => Ok(Response::new(ResizeTaskResponse::default())),
@@ -149,6 +153,7 @@ impl Operator for Api {
         let Some(principal) = caller.name() else {
             return Ok(Response::new(IssueAgentTokenResponse::default()));
         };
+
         let token = self.context.agent_keys.issue(&agent, principal).ok_or_else(|| {
             Status::not_found(format!(
                 "agent '{agent}' is not connected to the leading master; run `mezzo agents` to \

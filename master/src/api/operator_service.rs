@@ -128,6 +128,7 @@ impl UnaryService<Bytes> for Invoke {
             let (_, extensions, message) = request.into_parts();
             let call = decode_call(&context.budget, message).await?;
             let caller = Caller::of(&extensions);
+
             if let Some(read) = reads::read_of(&call) {
                 let build = move |view: &crate::view::View| {
                     reads::snapshot(view, &caller, read).response(read, Encoding::Protobuf)
@@ -135,6 +136,7 @@ impl UnaryService<Bytes> for Invoke {
                 let body = context.readers.build(build).await.map_err(build_failure_status)?;
                 return Ok(tonic::Response::new(EncodedMessage(body.parts)));
             }
+
             let response =
                 invoke(&context, call, &caller).await.map_err(to_grpc)?.unwrap_or_default();
             Ok(tonic::Response::new(EncodedMessage(vec![response.encode_to_vec().into()])))
@@ -163,9 +165,11 @@ impl ServerStreamingService<Bytes> for List {
                      instead of List"
                 )));
             };
+
             let build =
                 move |view: &crate::view::View| reads::snapshot(view, &caller, read).pieces(read);
             let pieces = context.readers.build(build).await.map_err(build_failure_status)?;
+
             // The response stays in memory until the client has read it, so count it against the
             // memory budget. Most chunks are shared with the view's cache and take no extra memory.
             // Count only the unshared chunks, such as those that were filtered for a client with
@@ -229,6 +233,7 @@ impl ServerStreamingService<SubscribeRequest> for Subscribe {
                 (watch, first)
             });
             let (watch, first) = subscription.await.map_err(build_failure_status)?;
+
             let state = (Some(watch), vec![EncodedMessage(first.parts)].into_iter());
             let events = futures::stream::unfold(state, |(watch, mut pending)| async move {
                 // `watch` is `None` after the final error was sent, which ends the stream.
@@ -279,6 +284,7 @@ mod tests {
         let framework_id = FrameworkId { value: "f".repeat(2 << 20) };
         let call = Call { teardown: Some(Teardown { framework_id }), ..Call::default() };
         let budget = Budget::new(3 << 20);
+
         let runtime = tokio::runtime::Builder::new_current_thread().max_blocking_threads(1).build();
         runtime.expect("a runtime").block_on(async {
             let (release, released) = std::sync::mpsc::channel::<()>();
@@ -286,6 +292,7 @@ mod tests {
             let mut decoded = std::pin::pin!(decode_call(&budget, call.encode_to_vec().into()));
             assert!(futures::poll!(decoded.as_mut()).is_pending());
             budget.charge(2 << 20).expect_err("the waiting message is charged");
+
             drop(release);
             blocker.await.expect("ends");
             assert!(decoded.await.expect("valid").teardown.is_some());

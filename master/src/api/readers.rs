@@ -125,6 +125,7 @@ fn gzip_body(parts: Vec<Bytes>, permit: OwnedSemaphorePermit) -> Body {
             }
             Ok(())
         };
+
         if compress(&mut encoder).is_ok() {
             let last = encoder.finish().map(Bytes::from);
             // Ignore the error: the client may have disconnected.
@@ -187,9 +188,11 @@ mod tests {
             (0..300_u32).map(|index| Bytes::from(index.to_string().repeat(1000))).collect();
         let whole = parts.concat();
         let answer = ChunkedBody { bytes: whole.len(), parts };
+
         let plain = readers.send(answer.clone(), "application/json", &request);
         assert!(plain.headers().get(header::CONTENT_ENCODING).is_none());
         assert_eq!(body(plain).await, whole);
+
         request.headers = headers("gzip");
         let compressed = readers.send(answer, "application/json", &request);
         assert_eq!(compressed.headers()[header::CONTENT_ENCODING], "gzip");
@@ -198,6 +201,7 @@ mod tests {
             .read_to_end(&mut decompressed)
             .expect("gzip");
         assert_eq!(decompressed, whole);
+
         let small = readers.send(vec![b'x'; 10].into(), "text/plain", &request);
         assert!(small.headers().get(header::CONTENT_ENCODING).is_none());
     }

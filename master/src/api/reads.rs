@@ -81,12 +81,14 @@ async fn subscribe(
     // the unshared chunks towards the connection's memory usage.
     let unshared_bytes = first.parts.iter().filter(|part| part.is_unique()).map(Bytes::len).sum();
     let first_memory = ResponseMemory::count(extensions, unshared_bytes);
+
     let heartbeat = heartbeat(encoding);
     first.parts.push(heartbeat.clone());
     let events = Events { watch, pieces: first.parts.into_iter(), heartbeat, first_memory };
     let stream = futures::stream::unfold(events, async |mut events| {
         Some((Ok::<Bytes, std::convert::Infallible>(events.next().await?), events))
     });
+
     let headers = [(header::CONTENT_TYPE, encoding.mime()), (header::CACHE_CONTROL, "no-store")];
     Ok((StatusCode::OK, headers, Body::from_stream(stream)).into_response())
 }
@@ -110,6 +112,7 @@ impl Events {
             if let Some(piece) = self.pieces.next() {
                 return Some(piece);
             }
+
             drop(self.first_memory.take());
             match self.watch.records().await {
                 Ok(mut records) => {

@@ -75,8 +75,10 @@ pub(crate) async fn router(context: Context, static_routes: Routes) -> axum::Rou
     let allocation = AllocationServer::new(allocation_service::Api::new(context.clone()));
     let network = ClusterNetworkServer::new(network_service::Api::new(context.clone()));
     let plugins = PluginsServer::new(context.plugins.clone());
+
     health.set_serving::<SchedulerService>().await;
     health.set_serving::<OperatorService>().await;
+
     let routes = static_routes
         .add_service(scheduler)
         .add_service(link)
@@ -87,6 +89,7 @@ pub(crate) async fn router(context: Context, static_routes: Routes) -> axum::Rou
         .add_service(network.max_decoding_message_size(network_service::REQUEST_BYTES_MAX))
         .add_service(plugins.max_decoding_message_size(SMALL_MESSAGE_BYTES))
         .add_service(health_service.max_decoding_message_size(SMALL_MESSAGE_BYTES));
+
     let relay = context.relay.clone();
     let divert = move |request: Request, next: Next| relay.clone().divert(request, next);
     let fallback = move |request: Request| dispatch(context.clone(), request);
@@ -150,6 +153,7 @@ async fn dispatch(context: Context, request: Request) -> Response {
             if let Some(response) = endpoints::answer(&context, path, &head).await {
                 return response;
             }
+
             let message = format!(
                 "no endpoint at '{}'; this is a Mezzo master: try GET /state, /health or /metrics, or run \
                  `mezzo ps` to list the tasks\n",

@@ -60,6 +60,7 @@ impl Api {
         let Some(first) = calls.message().await? else {
             return Err(Status::invalid_argument("the stream ended before SUBSCRIBE"));
         };
+
         let budget = self.context.budget.clone();
         let decode = move |first: Bytes| measure(&first).and_then(|first| first.decode(&budget));
         let DecodedCall { seq, call, charge, .. } =
@@ -68,15 +69,18 @@ impl Api {
             return Err(Status::failed_precondition("the first call must be SUBSCRIBE"));
         }
         mezzo_master_core::validation::scheduler_call(&call).map_err(to_grpc)?;
+
         let shortage = may_subscribe(&self.context.store, &call);
         shortage.map_err(|shortage| Status::unavailable(shortage.to_string()))?;
         let handle = self.context.handle.charged(charge);
         let subscription = handle.subscribe(*call, principal).await.map_err(unavailable)?;
         let stream = subscription.stream;
+
         let (results, receiver) = mpsc::channel(CALLS_MAX);
         let subscribed = CallResult { seq, code: 200, message: String::new() };
         let sent = results.try_send((subscribed, None));
         sent.map_err(|error| Status::internal(error.to_string()))?;
+
         let (end_sender, end_receiver) = oneshot::channel();
         let results =
             Results { queue: results, errors: QueuedErrors::from_extensions(request.extensions()) };
@@ -177,6 +181,7 @@ async fn read_calls(
         // could otherwise hold that memory indefinitely.
         calls.release();
         let Some(slot) = results.reserve().await else { return };
+
         // Both arms are cancel-safe: a partly read message stays in `calls`.
         let request = tokio::select! {
             biased;
@@ -184,6 +189,7 @@ async fn read_calls(
             _ = &mut ended => return,
         };
         let Ok(Some(request)) = request else { break };
+
         let received = async {
             let measured =
                 parse_message(request.clone(), Charge::default(), |bytes: Bytes| measure(&bytes));
@@ -206,10 +212,12 @@ async fn read_calls(
                     continue;
                 }
             };
+
         if let Err(refusal) = mezzo_master_core::validation::scheduler_call(&call) {
             slot.send(to_result(seq, Err(refusal)));
             continue;
         }
+
         let charge = Arc::new(charge);
         let pending = Box::new(PendingCall {
             seq,
@@ -302,6 +310,7 @@ mod tests {
         let errors = QueuedErrors::from_extensions(&http::Extensions::new());
         let results = Results { queue, errors };
         let memory_limit = Arc::new(Semaphore::new(1));
+
         for (errors_only, result, code) in [
             (true, Ok(Answer::Accepted), None),
             (true, Err(Refusal::missing("task_id")), Some(400)),

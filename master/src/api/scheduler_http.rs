@@ -49,6 +49,7 @@ impl Encoding {
                 "Expecting 'Content-Type' to be present".to_owned(),
             ));
         };
+
         let value = String::from_utf8_lossy(value.as_bytes());
         match value.split(';').next().unwrap_or_default().trim() {
             "application/json" => Ok(Self::Json),
@@ -78,6 +79,7 @@ impl Encoding {
                 }
             }
         }
+
         match (has_accept, protobuf) {
             (false, _) => Ok(Self::Json),
             (true, true) => Ok(Self::Protobuf),
@@ -109,6 +111,7 @@ async fn answer(context: Context, request: Request) -> Result<Response, Response
     let budget = context.budget.clone();
     let decoded = received.parse(move |body| decode(&budget, encoding, &body)).await;
     let (call, task_infos, charge) = decoded?;
+
     let handle = context.handle.charged(charge);
     let stream_name = headers.get(STREAM_ID).map(|v| String::from_utf8_lossy(v.as_bytes()));
     if call.r#type == Some(Type::Subscribe as i32) {
@@ -124,11 +127,13 @@ async fn answer(context: Context, request: Request) -> Result<Response, Response
             handle.subscribe(call, principal).await.map_err(|gone| unavailable(&gone))?;
         return Ok(event_stream_response(subscription, response_encoding));
     }
+
     // Mesos checks `Accept` for RECONCILE_OPERATIONS too, although the response to that call has no
     // body.
     if call.r#type == Some(Type::ReconcileOperations as i32) {
         Encoding::accepted(&headers)?;
     }
+
     let result = handle
         .call_by_stream_name(stream_name.as_deref(), principal.as_deref(), call, task_infos)
         .await
@@ -165,6 +170,7 @@ fn decode(
         let message = format!("Failed to parse body into scheduler::Call: {error}");
         refuse(StatusCode::BAD_REQUEST, message)
     };
+
     let decoded = match encoding {
         Encoding::Json => {
             let call = json::from_slice::<Call>(bytes).map_err(|error| parse_error(&error))?;
@@ -179,6 +185,7 @@ fn decode(
             (call, tasks, charge)
         }
     };
+
     mezzo_master_core::validation::scheduler_call(&decoded.0).map_err(to_http)?;
     Ok(decoded)
 }
@@ -201,6 +208,7 @@ fn event_stream_response(subscription: Subscription, encoding: Encoding) -> Resp
     let records = futures::stream::unfold(records, async |mut records| {
         Some((Ok::<Bytes, std::convert::Infallible>(records.next().await?), records))
     });
+
     let headers = [
         (header::CONTENT_TYPE.as_str(), encoding.mime().to_owned()),
         (STREAM_ID, name),

@@ -41,6 +41,7 @@ async fn answer_or_refuse(readers: &Readers, request: Request) -> Result<Respons
     let (parts, body) = request.into_parts();
     let encoding = Encoding::of_body(&parts.headers)?;
     let response_encoding = Encoding::accepted(&parts.headers)?;
+
     let bad_request = |message: String| refuse(StatusCode::BAD_REQUEST, message);
     let body = axum::body::to_bytes(body, BODY_BYTES_MAX).await;
     let body = body.map_err(|error| bad_request(format!("Failed to read the body: {error}")))?;
@@ -52,6 +53,7 @@ async fn answer_or_refuse(readers: &Readers, request: Request) -> Result<Respons
             call.r#type().as_str_name()
         )));
     };
+
     let caller = Caller::of(&parts.extensions);
     let build = move |view: &_| snapshot(view, &caller, read).response(read, response_encoding);
     let response_body = readers.build_unconfirmed(build).await?;

@@ -63,9 +63,11 @@ mod tests {
         let names = StreamNames::default();
         let ann_stream = names.add(StreamId(7), Some("ann".to_owned()));
         let anonymous_stream = names.add(StreamId(8), None);
+
         assert_eq!(names.find(&ann_stream, Some("ann")), Ok(StreamId(7)));
         assert_eq!(names.find(&anonymous_stream, None), Ok(StreamId(8)));
         assert_eq!(names.find("unknown", Some("bob")), Ok(StreamId(0)));
+
         for other_principal in [Some("bob"), None] {
             let refused =
                 names.find(&ann_stream, other_principal).expect_err("only ann may use the stream");

@@ -36,9 +36,11 @@ pub(super) async fn over_http<C: UnaryCall>(context: Context, request: Request) 
         let (head, body) = request.into_parts();
         let encoding = Encoding::of_body(&head.headers)?;
         let accepted = Encoding::accepted(&head.headers)?;
+
         let body = read_body(&head.headers, body, C::BYTES_MAX, &context.limits, &context.budget);
         let body = body.await.map_err(|error| refuse(error.status(), error.to_string()))?;
         let call = body.parse(move |body| C::parse(encoding, &body)).await.map_err(to_http)?;
+
         let response = call.execute(&context, &head.extensions).await.map_err(to_http)?;
         let body = match accepted {
             Encoding::Json => json::to_vec(&response),

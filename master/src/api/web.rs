@@ -33,6 +33,7 @@ pub(super) fn socket(context: Context, request: Request) -> Response {
             () = acls.changed() => {}
         }
     };
+
     let feeds = Arc::clone(&context.feeds);
     let peer = request.extensions().get::<SocketAddresses>().copied();
     let is_confidential = Confidential::marks(request.extensions());
@@ -55,6 +56,7 @@ pub(super) fn socket(context: Context, request: Request) -> Response {
             }
         })
     };
+
     accept(request, feeds, methods, end)
 }
 
@@ -75,6 +77,7 @@ pub(crate) fn describe_masters(
         let MasterStatus { node_id, address, leads, votes, active, behind, release, .. } = status;
         Master { node_id, address, leads, votes, active, behind, release }
     };
+
     move || {
         let log = membership.status();
         let shortage = store.check_disk_space().err().map(|shortage| shortage.to_string());

@@ -68,6 +68,7 @@ impl Masters {
             addresses: watch::Sender::default(),
         };
         let masters = Self { shared: Arc::new(shared), announcements };
+
         for (node_id, address) in &node.initial_masters {
             let node_id = *node_id;
             let address = address.clone();
@@ -83,6 +84,7 @@ impl Masters {
         if registry.masters.is_empty() {
             return;
         }
+
         let known = self.all().into_keys();
         let gone: Vec<u64> = known.filter(|id| !registry.masters.contains_key(id)).collect();
         for node_id in gone {
@@ -206,6 +208,7 @@ impl Masters {
                 }
             }
         }
+
         committed.records.insert(*node_id, master);
         self.publish_addresses(&committed);
     }

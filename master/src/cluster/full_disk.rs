@@ -30,6 +30,7 @@ pub(crate) async fn watch(store: Store, masters: Masters, membership: Membership
             sleep(CHECK_INTERVAL).await;
             continue;
         }
+
         for successor in candidates(membership.status(), committed) {
             if masters.has_disk_space(successor).await && membership.hand_over(successor).is_ok() {
                 tracing::warn!(

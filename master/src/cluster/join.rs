@@ -124,6 +124,7 @@ async fn ask_leader(
                 }
             }
         }
+
         if Instant::now() >= deadline {
             break;
         }
@@ -147,6 +148,7 @@ async fn try_join(
         .await
         .map_err(|error| Status::unavailable(mezzo_telemetry::chain(&error).to_string()))?;
     let mut client = MastersClient::new(identity.wrap(channel));
+
     let Some(stored) = stored else {
         // A failure of this call needs no handling, because the next call fails for the same cause.
         if let Ok(cluster) = client.list(ListMastersRequest {}).await
@@ -163,6 +165,7 @@ async fn try_join(
             masters: ids_and_addresses(added.masters),
         }));
     };
+
     Ok(rejoin(stored, &own_record.address, client.list(ListMastersRequest {}).await?.into_inner()))
 }
 
@@ -218,6 +221,7 @@ mod tests {
             masters,
             ..ListMastersResponse::default()
         };
+
         let try_rejoin = |node_id, cluster_id: &str, address: &str| {
             let stored =
                 StoredIdentity { node_id, cluster_id: cluster_id.to_owned(), has_log: true };
@@ -226,6 +230,7 @@ mod tests {
                 Err(error) => error.to_string(),
             }
         };
+
         assert_eq!(try_rejoin(2, "c", "b:1"), "2");
         assert_eq!(try_rejoin(2, "", "b:1"), "2");
         assert_eq!(
@@ -233,6 +238,7 @@ mod tests {
             "3",
             "the master should be able to change its address"
         );
+
         assert!(try_rejoin(4, "c", "d:1").contains("was removed"));
         assert!(try_rejoin(2, "x", "b:1").contains("holds the cluster 'x'"));
         assert!(try_rejoin(2, "c", "copy:1").contains("master 2, which already runs at b:1"));

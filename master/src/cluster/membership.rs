@@ -32,6 +32,7 @@ pub(crate) fn next_step(wanted: &BTreeSet<u64>, status: &Status) -> Option<Step>
     if wanted.is_empty() {
         return None;
     }
+
     let is_member = |id: &u64| status.voters.contains(id) || status.learners.contains(id);
     if let Some(&new_master) = wanted.iter().find(|id| !is_member(id)) {
         return Some(Step::Change(MembershipChange::AddLearner(new_master)));
@@ -43,6 +44,8 @@ pub(crate) fn next_step(wanted: &BTreeSet<u64>, status: &Status) -> Option<Step>
     if let Some(&learner) = status.learners.first() {
         return Some(Step::Change(MembershipChange::Promote(learner)));
     }
+
+    // A leader that must leave hands over first. Its successor then removes it.
     if wanted.contains(&leader) {
         return None;
     }
@@ -59,6 +62,7 @@ pub(crate) async fn reconcile(masters: Masters, membership: MembershipRequests) 
             membership.changed().await;
             continue;
         };
+
         tracing::debug!(?step, "changing the raft membership");
         let requested = match step {
             Step::Change(change) => membership.change(change),
@@ -67,6 +71,7 @@ pub(crate) async fn reconcile(masters: Masters, membership: MembershipRequests) 
         if let Err(error) = requested {
             tracing::warn!(?step, %error, "could not change the raft membership; retrying");
         }
+
         // Both arms are cancel-safe.
         tokio::select! {
             () = membership.changed() => {}

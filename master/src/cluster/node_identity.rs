@@ -69,6 +69,7 @@ impl NodeIdentity {
         } else {
             format!("{hostname}:{}", bound.port())
         };
+
         let stored = Log::node_id(store).map_err(NodeIdentityError::Log)?;
         let mut node = Self {
             node_id: stored.unwrap_or_default(),
@@ -79,6 +80,7 @@ impl NodeIdentity {
             initial_masters: Vec::new(),
             is_founder: false,
         };
+
         if !flags.join.is_empty() {
             let cluster_id = cluster_id(store);
             let has_log = Log::has_committed_entries(store).map_err(NodeIdentityError::Log)?;
@@ -91,6 +93,7 @@ impl NodeIdentity {
             node.initial_masters = joined.masters;
             return Ok(node);
         }
+
         let founders = founders(&flags.initial_cluster);
         // Check only the first start, so that the members of an existing larger cluster can still
         // restart.
@@ -101,6 +104,7 @@ impl NodeIdentity {
         if founders.iter().any(|(id, _)| Some(*id) != stored) && is_restored_alone(store) {
             return Err(NodeIdentityError::Restored(node.address));
         }
+
         let founder_id =
             founders.iter().find(|(_, founder)| *founder == node.address).map(|(id, _)| *id);
         node.node_id = match (stored, founder_id) {
@@ -111,6 +115,7 @@ impl NodeIdentity {
                 return Err(NodeIdentityError::NotListed { cluster, own: node.address });
             }
         };
+
         // Decide whether this master is an initial member (a founder) of the cluster. With
         // `--initial-cluster`, it is a founder only if its node id is among the ids derived from
         // that list, because a master that joined later may be started with the flag too. Without

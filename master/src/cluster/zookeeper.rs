@@ -90,6 +90,7 @@ async fn compete(
 ) {
     let mut leadership = membership.leadership();
     contender.report_raft_view(raft_view(*leadership.borrow_and_update()));
+
     loop {
         // All arms are cancel-safe.
         tokio::select! {
@@ -110,6 +111,7 @@ async fn compete(
             }
         }
     }
+
     contender.close().await;
 }
 

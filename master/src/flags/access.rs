@@ -178,6 +178,7 @@ impl AccessFlags {
         if identity_flags.token.is_some() {
             return Err(AccessError::Token);
         }
+
         let mut identity = Identity::read(identity_flags)?;
         let plaintext = match (self.allow_plaintext, self.allow_v0) {
             (true, _) => Plaintext::Allowed,
@@ -186,6 +187,7 @@ impl AccessFlags {
         };
         let acceptor = Acceptor::for_daemon(&identity, plaintext)?;
         let acceptor = self.web.add_certificate(acceptor, identity_flags.master_name())?;
+
         match identity.check_certificate(&[identity_flags.master_name()]) {
             Err(CertificateFault::MissingName { required, .. }) => {
                 return Err(AccessError::NoMasterName(required));
@@ -197,16 +199,19 @@ impl AccessFlags {
         if self.allow_plaintext {
             identity = identity.allowing_plaintext();
         }
+
         if !self.can_authenticate() && acceptor.is_none() {
             if self.flag_values().any(|flag| flag.value.as_deref() == Some("true")) {
                 return Err(AccessError::NoVerifier);
             }
             return Ok(Access { identity, ..Access::default() });
         }
+
         let principal = identity.principal(self.credentials.is_some());
         if has_peers && principal.is_none() {
             return Err(AccessError::NoPeerCredential);
         }
+
         let verifiers = Verifiers::read(self.credentials.as_deref(), self.jwt_keys.as_deref())?;
         let credentials = verifiers.credentials.clone();
         let required = RequiredAuthentication::from_flags(self);
@@ -244,6 +249,7 @@ impl AccessFlags {
             ("authenticate_http_frameworks", format_bool(self.authenticate_http_frameworks)),
             ("authenticate_agents", format_bool(self.authenticate_agents)),
         ];
+
         let flag = |(name, value): (&str, Option<String>)| {
             Some(v1::Flag { name: name.to_owned(), value: Some(value?) })
         };
@@ -283,6 +289,7 @@ impl RequiredAuthentication {
         if matches!(path, JOIN_PATH | RENEW_PATH | LEAVE_PATH) {
             return Realm::CheckedByHandler;
         }
+
         let service = path
             .strip_prefix('/')
             .and_then(|path| path.split_once('/'))
@@ -322,6 +329,7 @@ impl RequiredAuthentication {
                 _ => ("mesos-master-readwrite", self.readwrite),
             },
         };
+
         if is_closed { Realm::Closed(name) } else { Realm::Open }
     }
 }
@@ -369,6 +377,7 @@ mod tests {
         ] {
             assert_eq!(required.realm(path), realm, "{path}");
         }
+
         let open = RequiredAuthentication::from_flags(&flags(&["--authenticate_frameworks=false"]));
         assert_eq!(open.realm("/api/v1/scheduler"), Realm::Open);
         assert_eq!(open.realm("/api/v1"), readwrite);
@@ -399,6 +408,7 @@ mod tests {
                 "{open}"
             );
         }
+
         let tls = IdentityFlags { tls_ca: Some("f".into()), ..IdentityFlags::default() };
         assert!(flags(&[]).authenticates_all_writes(&tls));
         assert!(!flags(&["--allow-plaintext"]).authenticates_all_writes(&tls));

@@ -130,6 +130,7 @@ impl AllocationFlags {
             ("preempt_after", format_duration(self.preempt_after)),
             ("rescind_after", format_duration(self.rescind_after)),
         ];
+
         let flag =
             |(name, value): (&str, String)| v1::Flag { name: name.to_owned(), value: Some(value) };
         let policy = self
@@ -149,6 +150,7 @@ fn alternatives(text: &str) -> Result<Alternatives, String> {
         }
         Ok(amounts)
     };
+
     if text.trim().is_empty() {
         return Ok(Alternatives::default());
     }
@@ -178,6 +180,7 @@ mod tests {
     fn defaults_are_those_of_the_allocator() {
         let flags = crate::flags::Flags::from_args(&[]).allocation;
         assert_eq!(flags.config(), AllocatorConfig::default());
+
         let flags = crate::flags::Flags::from_args(&[
             "--role_sorter=random",
             "--filter-gpu-resources=false",

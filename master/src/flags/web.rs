@@ -43,11 +43,13 @@ impl WebFlags {
         else {
             return Ok(acceptor);
         };
+
         // Browsers leave a final dot out of the name that they ask for.
         let host = url.0.host().trim_end_matches('.');
         if host.eq_ignore_ascii_case(master_name) {
             return Err(AccessError::WebUrlHasMasterName(host.to_owned()));
         }
+
         let acceptor = acceptor.ok_or(AccessError::WebCertificateWithoutTls)?;
         let certificate =
             WebCertificate::read(host, cert, key).map_err(AccessError::WebCertificate)?;

@@ -108,6 +108,7 @@ fn log_launches(message: &MasterToAgent) {
         let description = format!("LAUNCH task '{id}' on {agent}");
         tracing::debug!(target: "mezzo::audit", principal, request = description, "request carried out");
     };
+
     match &message.message {
         Some(Message::RunTask(run)) => log_launch(&run.framework_info, &run.task_info),
         Some(Message::RunTaskGroup(run)) => {

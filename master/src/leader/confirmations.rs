@@ -107,19 +107,23 @@ mod tests {
             waiting
         };
         assert_eq!(confirmations.next_round(), None);
+
         confirmations.set_view_position(Position(3));
         let mut first = add_reader(&mut confirmations);
         let mut second = add_reader(&mut confirmations);
         assert_eq!((confirmations.next_round(), confirmations.next_round()), (Some(1), None));
+
         confirmations.set_view_position(Position(5));
         let mut third = add_reader(&mut confirmations);
         assert_eq!(confirmations.next_round(), Some(2));
+
         confirmations.committed(Position(2));
         confirmations.confirmed(1);
         first.try_recv().expect_err("3 is not committed");
         confirmations.committed(Position(3));
         first.try_recv().expect("the read should be confirmed");
         second.try_recv().expect("a read of the same round should be confirmed");
+
         confirmations.committed(Position(5));
         third.try_recv().expect_err("the third read should not be confirmed yet");
         confirmations.confirmed(2);

@@ -74,6 +74,7 @@ impl<L: Log> Leader<L> {
                 detector.handle_timeout(now);
             }
         }
+
         self.apply_detector_effects();
         self.collect_effects();
     }
@@ -86,6 +87,7 @@ impl<L: Log> Leader<L> {
             _ => None,
         };
         let Some(id) = id else { return };
+
         self.detection.detector.agent_changed(self.clock.now(), &id, self.core.agent_contact(&id));
         if let ViewChange::Agent { drain, condition, .. } = change {
             let shuts_down = condition.as_ref().is_some_and(|condition| condition.shutting_down());

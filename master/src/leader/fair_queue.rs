@@ -64,11 +64,13 @@ impl<C: Clone + Eq + Hash + Ord, M> FairQueue<C, M> {
     pub(crate) fn pop(&mut self, is_paused: impl Fn(&C) -> bool) -> Option<(C, M)> {
         let next = self.waiting.iter().find(|(_, caller)| !is_paused(caller))?.clone();
         let (used, caller) = self.waiting.take(&next)?;
+
         // A caller saves up no credit while it is paused.
         let used = used.max(self.virtual_time);
         self.virtual_time = used;
         let queue = self.callers.get_mut(&caller)?;
         queue.used = used;
+
         let message = queue.messages.pop_front()?;
         if !queue.messages.is_empty() {
             self.waiting.insert((used, caller.clone()));
@@ -115,6 +117,7 @@ mod tests {
             fair_queue.push("greedy", number);
         }
         assert_eq!(take(&mut fair_queue, 2), ["greedy"; 2]);
+
         for _ in 0..10 {
             for number in 0..3 {
                 fair_queue.push("modest", number);

@@ -100,6 +100,7 @@ impl<L: Log> Leader<L> {
             self.frameworks.fences.insert(*stream, fence.epoch);
             return true;
         }
+
         let record = AuditRecord {
             principal: principal.clone(),
             stream: Some(*stream),

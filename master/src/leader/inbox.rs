@@ -97,6 +97,7 @@ impl Inbox {
             if let Some(message) = self.try_recv() {
                 return Some(message);
             }
+
             // An arm may return `None` without checking the other channel, because both channels
             // close at the same time: when the last `Handle` is dropped.
             tokio::select! {
@@ -184,6 +185,7 @@ impl Inbox {
             return;
         }
         self.waiting_bytes.take(&caller, bytes);
+
         match &message {
             Message::Stream { stream, .. } => {
                 self.streams.insert(*stream, caller.clone());
@@ -193,6 +195,7 @@ impl Inbox {
             }
             _ => {}
         }
+
         self.fair_queue_len.fetch_add(1, Ordering::Relaxed);
         self.fair_queue.push(caller, message);
     }
@@ -218,6 +221,7 @@ impl Inbox {
                 return Caller::Unattributed;
             }
         };
+
         let stream_caller = |stream: &StreamId| {
             self.streams.get(stream).cloned().unwrap_or(Caller::Framework(*stream))
         };
@@ -309,6 +313,7 @@ mod tests {
         }
         assert_eq!(queued, CALLER_BYTES_MAX.div_ceil(CALL_BYTES + FREE_BYTES));
         assert!(!is_refused("modest"));
+
         while inbox.try_recv().is_some() {}
         assert_eq!(inbox.waiting_bytes.holders(), 0);
     }
@@ -326,6 +331,7 @@ mod tests {
         for _ in 0..100 {
             inbox.enqueue(call("greedy"));
         }
+
         let (messages, mut agent) = queue(LINK_QUEUE);
         // Each call queues as many bytes for the agent as an ACCEPT with launches of the maximum
         // size.

@@ -74,6 +74,7 @@ impl<C: Clone + Eq + Hash> LinkBacklog<C> {
             self.totals.retain(|_, total| total.bytes.load(Ordering::Relaxed) > 0);
             self.cleanup_threshold = IDLE_MAX.max(2 * self.totals.len());
         }
+
         let bytes = bytes.max(MESSAGE_BYTES_MIN);
         let total = Arc::clone(self.totals.entry((caller.clone(), link)).or_insert_with(|| {
             Arc::new(Total { bytes: AtomicUsize::new(0), relieved: Arc::clone(&self.relieved) })

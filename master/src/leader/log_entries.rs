@@ -93,11 +93,13 @@ impl Entries {
             Some(Kind::EndResize(_)) => mezzo_fault_points::hit!("master.resize.ending"),
             _ => {}
         }
+
         let bytes = command.encoded_len();
         if bytes <= COMMAND_BYTES_MAX {
             self.add(command, bytes, position);
             return Ok(());
         }
+
         match split(command) {
             Some(parts) => {
                 let last = parts.len().saturating_sub(1);
@@ -143,18 +145,21 @@ impl Entries {
             if last_position.is_some() && kept_bytes + added_bytes > ENTRY_BYTES {
                 break;
             }
+
             if let Some((index, _)) = replaced {
                 commands[index] = None;
             }
             if let Some(id) = agent {
                 agents.insert(id.to_owned(), (commands.len(), added_bytes));
             }
+
             let Some(next) = self.waiting.pop_front() else { break };
             bytes = kept_bytes + added_bytes;
             self.bytes -= next.bytes;
             last_position = Some(next.last_position);
             commands.push(Some(next.command));
         }
+
         let commands = commands.into_iter().flatten().collect();
         last_position.map(|last_position| (CommandBatch { commands }, last_position, bytes))
     }
@@ -225,6 +230,7 @@ fn chunks<E>(elements: Vec<E>, length: impl Fn(&E) -> usize) -> Option<Vec<Vec<E
         bytes += added_bytes;
         chunk.push(element);
     }
+
     chunks.push(chunk);
     Some(chunks)
 }
@@ -277,11 +283,13 @@ mod tests {
             let agent = Some(AgentRecord { info, total_resources, ..AgentRecord::default() });
             Command { command: Some(Kind::PutAgent(PutAgent { agent })) }
         };
+
         let mut entries = Entries::default();
         for position in 1..=100 {
             entries.push(Position(position), put("a", 1000 + position as usize)).expect("fits");
         }
         entries.push(Position(101), put("b", 1)).expect("fits");
+
         let drained = drain(&mut entries);
         let [(entry, Position(101))] = drained.as_slice() else { panic!("expected one entry") };
         assert_eq!(entry.commands, [put("a", 1100), put("b", 1)]);
@@ -295,6 +303,7 @@ mod tests {
             .push(Position(2), forget(40, 1_000_000))
             .expect("the large command should be split");
         entries.push(Position(3), forget(1, 1)).expect("fits");
+
         let drained = drain(&mut entries);
         let tasks: usize = drained
             .iter()

@@ -155,6 +155,7 @@ mod tests {
             (removals, 3, "acknowledge t"),
             (B, 4, "launch t"),
         ];
+
         // Run once with the first message in the `Removals` queue, and once with the first message
         // in the normal queue.
         for messages in [&messages[..], &messages[1..]] {

@@ -96,6 +96,7 @@ impl<M> Sender<M> {
         if state.messages.len() >= self.limits.messages || too_large {
             return Err(QueueUsage { messages: state.messages.len(), bytes: state.bytes });
         }
+
         state.bytes += bytes;
         state.messages.push_back((bytes, message, unsent));
         drop(state);
@@ -202,6 +203,7 @@ mod tests {
             }
             read
         });
+
         for number in 0..5 {
             sender.send(Box::new(number), 1).expect("room");
             tokio::task::yield_now().await;
@@ -218,11 +220,13 @@ mod tests {
         assert_eq!(sender.send(Box::new("c"), 1), Err(QueueUsage { messages: 2, bytes: 2 }));
         let mut next = async || receiver.recv().await.map(|message| *message);
         assert_eq!((next().await, next().await), (Some("a"), Some("b")));
+
         sender
             .send(Box::new("larger than all"), BYTES + 1)
             .expect("an empty queue should accept a message of any size");
         let full = QueueUsage { messages: 1, bytes: BYTES + 1 };
         assert_eq!(sender.send(Box::new("d"), 1), Err(full));
+
         sender.end_with(Some(Box::new("too slow")));
         assert_eq!(receiver.recv().await.as_deref(), Some(&"too slow"));
         assert_eq!(receiver.recv().await, None);

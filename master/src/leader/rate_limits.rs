@@ -45,6 +45,7 @@ pub(crate) fn format_flag(rates: &CallRates) -> String {
         }
         limits.push(limit);
     }
+
     let mut json = serde_json::json!({ "limits": limits });
     if let Some(rate) = rates.others {
         json["aggregate_default_qps"] = rate.per_second.into();
@@ -62,6 +63,7 @@ fn parse(text: &str) -> Result<CallRates, String> {
              {{\"limits\":[{{\"principal\":\"NAME\",\"qps\":10,\"capacity\":1000}}],\"aggregate_default_qps\":100}}"
         )
     })?;
+
     let mut rates = CallRates::default();
     for (index, limit) in parsed.limits.into_iter().enumerate() {
         let rate = rate(&format!("limits[{index}].qps"), limit.qps, limit.capacity)?;
@@ -73,6 +75,7 @@ fn parse(text: &str) -> Result<CallRates, String> {
             ));
         }
     }
+
     let qps = parsed.aggregate_default_qps;
     let capacity = parsed.aggregate_default_capacity;
     rates.others = rate("aggregate_default_qps", qps, capacity)?;
@@ -100,12 +103,14 @@ mod tests {
                 "aggregate_default_qps":333,"aggregate_default_capacity":1000000}"#,
         );
         let rates = rates.expect("valid");
+
         let rate = |per_second, capacity| Some(CallRate { per_second, capacity });
         assert_eq!(rates.by_principal["foo"], rate(55.5, Some(100_000)));
         assert_eq!(rates.by_principal["bar"], rate(300.0, None));
         assert_eq!(rates.by_principal["baz"], None);
         assert_eq!(rates.others, rate(333.0, Some(1_000_000)));
         assert_eq!(parse(&format_flag(&rates)), Ok(rates));
+
         assert_eq!(parse("{}"), Ok(CallRates::default()));
         assert_eq!(parse(r#"{"aggregate_default_capacity":1}"#), Ok(CallRates::default()));
     }

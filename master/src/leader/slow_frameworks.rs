@@ -44,6 +44,7 @@ fn shrink_to_limit(event: &mut Event) -> Option<usize> {
     if bytes <= EVENT_BYTES_MAX {
         return Some(bytes);
     }
+
     if let Some(update) = &mut event.update {
         let status = &mut update.status;
         let mut message = status.message.take().unwrap_or_default();
@@ -54,6 +55,7 @@ fn shrink_to_limit(event: &mut Event) -> Option<usize> {
         status.labels = None;
         status.plugin_labels = None;
     }
+
     // If the update is still too large, keep only the message and the essential fields. An executor
     // can also make other fields huge, such as `container_status`.
     if event.encoded_len() > EVENT_BYTES_MAX
@@ -62,6 +64,7 @@ fn shrink_to_limit(event: &mut Event) -> Option<usize> {
         let message = update.status.message.take();
         update.status = TaskStatus { message, ..essential_status(&update.status) };
     }
+
     event.message.is_none().then(|| event.encoded_len())
 }
 
@@ -95,6 +98,7 @@ fn streams_to_end(mut backlogs: Vec<Backlog<'_>>) -> Vec<(StreamId, QueueUsage)>
         *bytes += waiting.bytes;
         streams.push((stream, waiting));
     }
+
     let mut ended = Vec::new();
     while total > EVENTS_BYTES_MAX
         && let Some((bytes, streams)) = by_principal.values_mut().max_by_key(|(bytes, _)| *bytes)
@@ -122,11 +126,13 @@ impl<L: Log> Leader<L> {
             tracing::debug!("dropped an event: the framework reads too slowly");
             return;
         }
+
         let bytes = queued_bytes(&event, encoded);
         if let Err(full) = events.send(event, bytes) {
             self.end_slow_stream(stream, full);
             return;
         }
+
         self.unmeasured_bytes += bytes;
         if self.unmeasured_bytes >= MEASURE_INTERVAL_BYTES {
             self.unmeasured_bytes = 0;
@@ -154,6 +160,7 @@ impl<L: Log> Leader<L> {
             bytes,
             "the framework reads its events too slowly; closing its event stream"
         );
+
         let message = format!(
             "the scheduler reads too slowly: {messages} events ({bytes} bytes in total) are \
              unread; subscribe again and reconcile"
@@ -193,14 +200,17 @@ mod tests {
                 TaskStatus { data, message: Some("done".to_owned()), ..TaskStatus::default() };
             Event { update: Some(event::Update { status }), ..Event::default() }
         };
+
         let mut small = update(4_000_000);
         assert!(shrink_to_limit(&mut small).is_some());
         assert_eq!(small, update(4_000_000));
+
         let mut large = update(10_000_000);
         assert!(shrink_to_limit(&mut large).is_some());
         assert!(large.encoded_len() < 1000);
         let message = large.update.expect("an update").status.message.expect("a message");
         assert!(message.starts_with("done (without data"), "{message}");
+
         let message = event::Message { data: vec![7; 5_000_000].into(), ..Default::default() };
         assert!(
             shrink_to_limit(&mut Event { message: Some(message), ..Event::default() }).is_none()

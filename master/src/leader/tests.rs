@@ -68,6 +68,7 @@ fn disconnects_frameworks_with_largest_backlog_first() {
         let event = Event { message: Some(message), ..Event::default() };
         leader.deliver_event(stream, Box::new(event));
     };
+
     let small_stream = StreamId(0);
     deliver(small_stream, data.slice(..1000));
     for stream in 1..=400 {
@@ -78,6 +79,7 @@ fn disconnects_frameworks_with_largest_backlog_first() {
     // The total size of the queued events is checked only after every 16 MiB, so it can exceed the
     // limit of 256 MiB by that much.
     assert!((200 << 20..272 << 20).contains(&waiting), "{waiting} bytes wait");
+
     let received_error = |reader: &mut queue::Receiver<Event>| {
         let event = reader.recv().now_or_never().flatten();
         event.is_some_and(|event| event.error.is_some())
@@ -106,14 +108,17 @@ fn messages_and_updates_of_agents_do_not_fill_the_queue_of_a_framework() {
     let status = |uuid| v1::TaskStatus { uuid, ..v1::TaskStatus::default() };
     let update =
         |uuid| Event { update: Some(event::Update { status: status(uuid) }), ..Event::default() };
+
     for _ in 0..100 {
         let message = Some(event::Message::default());
         leader.deliver_event(stream, Box::new(Event { message, ..Event::default() }));
         leader.deliver_event(stream, Box::new(update(Some(Bytes::from_static(&[7; 16])))));
     }
+
     // An update without a UUID comes from the master and is never resent, so it must not be
     // dropped.
     leader.deliver_event(stream, Box::new(update(None)));
+
     let mut received = Vec::new();
     while let Some(Some(event)) = reader.recv().now_or_never() {
         received.push(*event);

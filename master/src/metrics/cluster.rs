@@ -42,6 +42,7 @@ pub(crate) fn register_view(
             .gauge("master/operator_event_stream_subscribers", shared_view.subscribers() as f64);
         read_resources(&shared_view.totals(), readings);
     });
+
     let shared_view = view.clone();
     let shared_statistics = statistics.clone();
     let excluded = excluded_from_shares.clone();
@@ -57,6 +58,7 @@ pub(crate) fn register_view(
             labelled::framework(&framework, share, counts, families);
         }
     });
+
     metrics.snapshot_source(move |readings| {
         let totals = view.totals();
         for role in view.role_figures(ROLES_MAX) {
@@ -87,6 +89,7 @@ fn read_resources(totals: &Totals, readings: &mut Readings) {
             readings.gauge(format!("master/{name}_{infix}percent"), share);
         }
     }
+
     for name in ALLOCATOR_RESOURCES {
         let sum = |parts: &[&Quantities]| parts.iter().map(|amounts| amount(amounts, name)).sum();
         let offered_or_used =
@@ -106,6 +109,7 @@ fn read_role(
     let name = encode(&role.name);
     let dominant = dominant_share(&role.held, totals, excluded_from_shares);
     readings.gauge(format!("allocator/mesos/roles/{name}/shares/dominant"), dominant);
+
     let Some(quota) = &role.quota else { return };
     for resource in ALLOCATOR_RESOURCES {
         let prefix = format!("allocator/mesos/quota/roles/{name}/resources/{resource}");
@@ -148,6 +152,7 @@ fn read_framework(
     let prefix = format!("master/frameworks/{}/{}", encode(&framework.name), framework.id);
     readings.gauge(format!("{prefix}/subscribed"), f64::from(u8::from(framework.subscribed)));
     readings.gauge(format!("{prefix}/shares/dominant"), share);
+
     for (name, by_type, type_name) in [
         ("calls", &counts.calls()[..], call_name as fn(i32) -> Option<&'static str>),
         ("events", &counts.events()[..], event_name),
@@ -162,6 +167,7 @@ fn read_framework(
         }
         readings.counter(format!("{prefix}/{name}"), total);
     }
+
     for (name, count) in [
         ("sent", &counts.offers_sent),
         ("accepted", &counts.offers_accepted),
@@ -170,6 +176,7 @@ fn read_framework(
     ] {
         readings.counter(format!("{prefix}/offers/{name}"), count.get());
     }
+
     for (number, (active, ended)) in (0..).zip(framework.tasks.iter().zip(counts.endings())) {
         let Ok(state) = TaskState::try_from(number) else { continue };
         let name = state.as_str_name().to_lowercase();

@@ -26,6 +26,7 @@ pub(super) fn framework(
             families.gauge("master_framework_tasks", &labels, *active as f64);
         }
     }
+
     let Some(counts) = counts else { return };
     for (number, ended) in (0..).zip(counts.endings()) {
         if let Some(state) = TaskState::try_from(number).ok().filter(|state| is_terminal(*state)) {
@@ -33,6 +34,7 @@ pub(super) fn framework(
             families.counter("master_framework_tasks_ended", &labels, ended.get() as f64);
         }
     }
+
     for (family, by_type, type_name) in [
         (
             "master_framework_calls",
@@ -48,6 +50,7 @@ pub(super) fn framework(
             families.counter(family, &labels.with([("type", kind)]), count.get() as f64);
         }
     }
+
     for (outcome, count) in [
         ("sent", &counts.offers_sent),
         ("accepted", &counts.offers_accepted),
@@ -63,6 +66,7 @@ pub(super) fn framework(
 pub(super) fn role(role: &RoleFigures, share: f64, families: &mut Families) {
     let labels = Labels::new([("role", role.name.as_str())]);
     families.gauge("allocator_role_dominant_share", &labels, share);
+
     let Some(quota) = &role.quota else { return };
     for resource in ALLOCATOR_RESOURCES {
         let labels = labels.with([("resource", resource)]);

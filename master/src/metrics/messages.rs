@@ -47,6 +47,7 @@ pub(super) fn read(statistics: &Statistics, readings: &mut Readings) {
     for name in ALWAYS_ZERO {
         readings.counter(name, 0);
     }
+
     let calls = |kind: CallType| {
         let index = usize::try_from(kind as i32).ok();
         index.and_then(|index| statistics.calls_by_type.get(index)).copied().unwrap_or_default()
@@ -79,6 +80,7 @@ pub(super) fn read(statistics: &Statistics, readings: &mut Readings) {
     ] {
         readings.counter(format!("master/messages_{name}"), value);
     }
+
     for (name, value) in [
         ("resizes_refused", statistics.resizes_refused),
         ("commits_placed", statistics.commits_placed),
@@ -96,6 +98,7 @@ pub(super) fn read(statistics: &Statistics, readings: &mut Readings) {
     ] {
         readings.counter(format!("master/{name}"), value);
     }
+
     read_endings(statistics, readings);
     read_operations(statistics, readings);
 }
@@ -131,6 +134,7 @@ fn read_operations(statistics: &Statistics, readings: &mut Readings) {
         if matches!(kind, OperationType::Launch | OperationType::LaunchGroup) {
             continue;
         }
+
         let counts = statistics.operations.by_state(kind);
         let by_state = OPERATION_STATES.map(|(state, _)| {
             let index = usize::try_from(state as i32).ok();
@@ -142,6 +146,7 @@ fn read_operations(statistics: &Statistics, readings: &mut Readings) {
             *sum += count;
         }
     }
+
     read_states("master/operations", &totals, readings);
 }
 

@@ -42,6 +42,7 @@ impl Fixture {
         let info = v1::MasterInfo { id: "m".to_owned(), ..v1::MasterInfo::default() };
         let core =
             Master::recover(Config::new(info), 1, &Registry::default(), allocator, clock.now());
+
         let (statistics, statistics_receiver) = watch::channel(core.statistics());
         register(&metrics, statistics_receiver.clone(), clock);
         register_view(&metrics, view.clone(), statistics_receiver, vec!["gpus".to_owned()]);
@@ -69,6 +70,7 @@ impl Fixture {
         let message = Some(agent_to_master::Message::Register(Box::new(register)));
         let message = Box::new(AgentToMaster { message });
         self.input(Input::AgentMessage { link: LinkId(1), peer: None, principal: None, message });
+
         let framework_info = v1::FrameworkInfo {
             user: "nobody".to_owned(),
             name: framework.to_owned(),
@@ -82,6 +84,7 @@ impl Fixture {
         };
         let call = Box::new(call);
         self.input(Input::Subscribe { stream: StreamId(2), call, principal: None });
+
         while let Some(due) = self.core.poll_timeout() {
             // Run only the timers that are due within 100 ms. The allocation timer, which produces
             // the offer, is among them.
@@ -170,6 +173,7 @@ fn resource_metrics_follow_tasks() {
         "all resources should be offered"
     );
     assert!(snapshot["allocator/mesos/allocation_runs"] >= 1.0);
+
     let resources = Resources::parse("cpus:0.5", "*").expect("resources").to_proto();
     let framework = fixture.view.framework_figures(1).remove(0).id;
     let mut task = v1::Task {
@@ -181,6 +185,7 @@ fn resource_metrics_follow_tasks() {
         ..v1::Task::default()
     };
     fixture.view.apply(ViewChange::Task(task.clone()));
+
     let snapshot = fixture.snapshot();
     assert_eq!((snapshot["master/cpus_used"], snapshot["master/cpus_percent"]), (0.5, 0.25));
     assert_eq!(snapshot["master/cpus_revocable_used"], 0.0);
@@ -188,6 +193,7 @@ fn resource_metrics_follow_tasks() {
     let share = &format!("master/frameworks/any/{framework}/shares/dominant");
     assert!(snapshot[share] >= 1.0, "all resources should have been offered");
     assert_eq!(snapshot[&format!("{prefix}/task_running")], 1.0);
+
     task.state = TaskState::TaskFinished as i32;
     fixture.view.apply(ViewChange::Task(task));
     let snapshot = fixture.snapshot();
@@ -213,6 +219,7 @@ fn messages_and_frameworks_are_counted() {
             task_infos: Vec::new(),
         });
     }
+
     let snapshot = fixture.snapshot();
     for (name, value) in [
         ("master/messages_register_slave", 1.0),
@@ -223,6 +230,7 @@ fn messages_and_frameworks_are_counted() {
     ] {
         assert_eq!(snapshot[name], value, "{name}");
     }
+
     let prefix = format!("master/frameworks/my%20app/{framework}");
     for (name, value) in [
         ("subscribed", 1.0),
@@ -236,6 +244,7 @@ fn messages_and_frameworks_are_counted() {
     ] {
         assert_eq!(snapshot[&format!("{prefix}/{name}")], value, "{name}");
     }
+
     let text = fixture.metrics.render_prometheus();
     let labels = format!("framework=\"{framework}\",name=\"my app\"");
     for line in [
@@ -246,6 +255,7 @@ fn messages_and_frameworks_are_counted() {
         assert!(text.lines().any(|rendered| rendered == line), "{line} is not in:\n{text}");
     }
     assert!(!text.lines().any(|line| line.starts_with("mezzo_master_frameworks_any")), "{text}");
+
     // With more frameworks than the limit (here 0), no per-framework metrics are reported.
     assert!(fixture.view.framework_figures(0).is_empty());
 }
@@ -271,6 +281,7 @@ async fn reports_registry_size() {
     store.apply(1, &Default::default()).expect("writes");
     let expected = store.size().expect("reads");
     assert!(expected > 8, "the applied index and its key");
+
     let metrics = Metrics::new();
     register_registry(&metrics, store);
     for _ in 0..5000 {
@@ -342,6 +353,7 @@ fn deactivated_agent_counts_as_inactive() {
         ["connected", "active", "inactive"].map(|state| snapshot[&format!("master/slaves_{state}")])
     };
     assert_eq!(counts(&fixture), [1.0, 1.0, 0.0]);
+
     let agents = fixture.view.snapshot().slaves(None).concat();
     let agents: serde_json::Value = serde_json::from_slice(&agents).expect("JSON");
     let id = agents["slaves"][0]["id"].as_str().expect("an id");

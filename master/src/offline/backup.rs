@@ -92,9 +92,11 @@ pub fn back_up(work_dir: &Path, out: &mut dyn Write) -> Result<BackupHeader, Bac
     if let Some(fault) = contents.faults().into_iter().next() {
         return Err(BackupError::Damaged { fault });
     }
+
     let StoreContents { registry, applied, log, records, .. } = &contents;
     let has_state = !registry.state.is_empty();
     let header = header(registry.counters.cluster_id.clone(), *applied, log.term, has_state)?;
+
     let mut writer = Writer::begin(out, &header)?;
     for family in REGISTRY {
         for (key, value) in &records[family] {
@@ -116,6 +118,7 @@ pub(crate) fn back_up_running(
     let applied = applied.as_slice().try_into().map_or(0, u64::from_be_bytes);
     let has_state = snapshot.scan(STATE, b"").next().is_some();
     let header = header(cluster_id(store), applied, term, has_state)?;
+
     let mut writer = Writer::begin(out, &header)?;
     for family in REGISTRY {
         for record in snapshot.scan(family, b"") {
@@ -164,6 +167,7 @@ impl<'a> Writer<'a> {
         else {
             return Err(BackupError::Write(io::ErrorKind::InvalidData.into()));
         };
+
         self.put(&[family_index])?;
         self.put(&key_length.to_be_bytes())?;
         self.put(&value_length.to_be_bytes())?;
@@ -196,6 +200,7 @@ impl Backup {
             .map_err(|source| BackupFileError::Read { path: path.to_owned(), source })?;
         let mut reader = Reader { path, input: BufReader::new(file), digest: Sha256::new() };
         let header = reader.header()?;
+
         let mut records: BTreeMap<&'static str, FamilyContents> =
             REGISTRY.into_iter().map(|family| (family, FamilyContents::new())).collect();
         // Records refer to their column family by its index in the backup's header. Map these
@@ -206,6 +211,7 @@ impl Backup {
             .iter()
             .map(|name| REGISTRY.into_iter().find(|family| family == name))
             .collect();
+
         let mut count = 0_u64;
         loop {
             let [family_index] = reader.array()?;
@@ -224,6 +230,7 @@ impl Backup {
             }
             count += 1;
         }
+
         let is_complete = u64::from_be_bytes(reader.array()?) == count;
         let digest: [u8; 32] = reader.digest.clone().finalize().into();
         if !is_complete || reader.array()? != digest {
@@ -248,6 +255,7 @@ impl Reader<'_> {
         let limited = &mut (&mut self.input).take(HEADER_BYTES_MAX);
         limited.read_until(b'\n', &mut line).map_err(|source| self.read_error(source))?;
         self.digest.update(&line);
+
         let not_a_backup = || BackupFileError::NotABackup { path: self.path.to_owned() };
         let json: serde_json::Value = serde_json::from_slice(&line).map_err(|_| not_a_backup())?;
         let format = json.get("mezzo_backup").and_then(serde_json::Value::as_u64);

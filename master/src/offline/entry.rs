@@ -166,10 +166,12 @@ mod tests {
         let commands = kinds.into_iter().map(|kind| Command { command: Some(kind) }).collect();
         let payload = CommandBatch { commands }.encode_to_vec();
         let entry = RetainedEntry { index: 7, term: 2, content: Content::Payload(payload) };
+
         let line = EntryLine::of(&entry, 6);
         assert!(line.what.starts_with("place tasks f/t0 on a, f/t1 on a"), "{}", line.what);
         assert!(line.what.ends_with("f/t7 on a and 2 more; remove master 3"), "{}", line.what);
         assert!(!line.applied);
+
         let bad = RetainedEntry { content: Content::Payload(b"\xff".to_vec()), ..entry };
         assert!(EntryLine::of(&bad, 7).what.contains("cannot be decoded"));
     }

@@ -65,11 +65,13 @@ mod tests {
             at(unix_s).skip(&mut counters);
             (at(unix_s).term(3), counters.next_agent, counters.next_framework, counters.next_master)
         };
+
         let first = restored(1_800_000_000);
         let second = restored(1_800_000_060);
         assert!(first.0 >= 1_800_000_000 && first.1 >= 1_800_000_000_000);
         assert_eq!((second.0 - first.0, second.1 - first.1), (60, 60_000));
         assert_eq!((first.1, first.3), (first.2, 10));
+
         // The new term is higher than the known term even if the clock is far in the past.
         assert!(at(0).term(5_000) > 5_000);
     }

@@ -31,6 +31,7 @@ impl StoredMembership {
             let master = masters.iter().find(|master| master.node_id == node_id);
             master.map(|master| master.address.clone())
         };
+
         let node_id = log.node_id.unwrap_or(FIRST_NODE_ID);
         let mut members: Vec<u64> = log.voters.iter().chain(&log.learners).copied().collect();
         if members.is_empty() {
@@ -103,15 +104,18 @@ mod tests {
         assert_eq!(membership.peers, [(1, Some("a:1".to_owned())), (3, None)]);
         let advice = membership.recovery_advice(Path::new("/w"));
         assert!(advice.contains("`mezzo master join a:1 --work-dir /w`"), "{advice}");
+
         // If the log has no raft configuration, the list of masters is taken from the registry.
         let log = Inspection { voters: Vec::new(), ..log };
         assert_eq!(StoredMembership::of(&log, &masters).peers.len(), 2);
+
         let log = Inspection { voters: vec![2], ..log };
         let alone = StoredMembership::of(&log, &masters);
         assert!(alone.is_alone() && alone.address.as_deref() == Some("b:1"));
         assert!(
             alone.recovery_advice(Path::new("/w")).contains("mezzo master repair --work-dir /w")
         );
+
         assert_eq!(StoredMembership::of(&Inspection::default(), &FamilyContents::new()).node_id, 1);
     }
 }

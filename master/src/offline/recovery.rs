@@ -72,6 +72,7 @@ pub fn recover_from_minority(
     if membership.is_alone() {
         return Err(RecoveryError::Alone(work_dir.to_owned()));
     }
+
     let [state, entries] =
         FAMILIES.map(|family| salvage.family(family).map(std::mem::take).unwrap_or_default());
     let mut meta = salvage.family(META).map(std::mem::take).unwrap_or_default();
@@ -80,18 +81,22 @@ pub fn recover_from_minority(
     if applied.is_none() && log.entries.is_empty() {
         return Err(RecoveryError::NoData);
     }
+
     let last_entry = (log.last(), log.term_of(log.last()).unwrap_or_default());
     let counters = meta.get(COUNTERS_KEY).map(|value| Counters::decode(value.as_slice()));
     let Some(Ok(mut counters)) = counters else { return Err(RecoveryError::NoClusterId) };
+
     if accept_loss {
         let fresh_ids = FreshIds::at(Clock::start().now());
         fresh_ids.skip(&mut counters);
         meta.insert(COUNTERS_KEY.to_vec(), counters.encode_to_vec());
+
         let mut state = state;
         force_new_group(&mut state, &entries, membership.node_id, fresh_ids.term(log.term));
         if let Some(masters) = salvage.family(MASTERS) {
             masters.retain(|key, _| *key == membership.node_id.to_be_bytes());
         }
+
         let families = FAMILIES.into_iter().zip([state, entries]).chain([(META, meta)]);
         for (family, records) in families {
             if let Some(contents) = salvage.family(family) {
@@ -101,6 +106,7 @@ pub fn recover_from_minority(
         let old_store_path = salvage.replace_and_keep(&dir, &layout(), "of-the-old-group");
         report.replaced = Some(old_store_path.map_err(|error| RecoveryError::Store(error.into()))?);
     }
+
     Ok(Recovery { work_dir: work_dir.to_owned(), membership, last_entry, report })
 }
 
@@ -113,6 +119,7 @@ impl fmt::Display for Recovery {
         writeln!(f, "{this_master} continues without {}", peers.join(" and "))?;
         writeln!(f, "  it has: {}", kept.join(", "))?;
         writeln!(f, "  lost: all changes committed after entry {index} of term {term}")?;
+
         for (label, lines) in [
             ("damage", &report.damage),
             ("lost", &report.lost),
@@ -132,6 +139,7 @@ impl fmt::Display for Recovery {
             "  next step: delete the other masters' work directories, with the last copies of the lost \
              changes; starting them with their old data would create two clusters"
         )?;
+
         let Some(old_store_path) = &report.replaced else { return Ok(()) };
         let address = membership.address.as_deref().unwrap_or("HOST:PORT");
         writeln!(f, "done; the old store is kept as {}", old_store_path.display())?;

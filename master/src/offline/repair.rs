@@ -56,11 +56,13 @@ impl RepairedStore {
             dir: dir.clone(),
             ..RepairReport::default()
         };
+
         let families = layout().families;
         let mut salvaged: Vec<FamilyContents> = families
             .iter()
             .map(|family| salvage.family(family).map(std::mem::take).unwrap_or_default())
             .collect();
+
         let mut membership = None;
         if let [
             agents,
@@ -91,6 +93,7 @@ impl RepairedStore {
             ];
             membership = Some(stored_membership);
         }
+
         for (family, records) in families.into_iter().zip(salvaged) {
             if let Some(contents) = salvage.family(family) {
                 *contents = records;
@@ -114,6 +117,7 @@ fn repair_log(
     if is_empty && report.damage.is_empty() {
         return;
     }
+
     let applied = meta.get(APPLIED_KEY).and_then(|value| value.as_slice().try_into().ok());
     // A store that has not applied any log entry yet has an empty `meta`, so use 0 as its applied
     // index. If `meta` has other records but no applied index, the index is lost and stays `None`.
@@ -179,6 +183,7 @@ mod tests {
                 .delete("log_state", "hard_state");
             store.write_and_sync(batch).expect("writes");
         }
+
         let report = repair(work.path(), true).expect("repairs");
         let text = report.to_string();
         for part in [
@@ -193,6 +198,7 @@ mod tests {
         ] {
             assert!(text.contains(part), "{part} is missing in: {text}");
         }
+
         assert_eq!(lead_and_get_cluster_id(work.path()).await, cluster);
         let (registry, _) = RegistryStore::open(work.path()).expect("opens").load().expect("reads");
         assert!(registry.counters.next_agent > 1000);

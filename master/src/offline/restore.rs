@@ -74,6 +74,7 @@ pub fn restore(
         check_key_file(&backup, key_file)?;
     }
     let Backup { header, mut records } = backup;
+
     let unfinished_dir = work_dir.join(UNFINISHED_STORE);
     let file_error = |path: &Path| {
         let path = path.to_owned();
@@ -100,6 +101,7 @@ pub fn restore(
     counters.next_master += 1;
     let node_id = counters.next_master;
     meta.insert(COUNTERS_KEY.to_vec(), counters.encode_to_vec());
+
     // Drop the records of the old cluster's masters. The restored master adds its own record when
     // it becomes the leader.
     records.entry(MASTERS).or_default().clear();
@@ -118,6 +120,7 @@ pub fn restore(
     }
     store.write_and_sync(batch).map_err(RestoreError::Write)?;
     drop(store);
+
     let store_dir = store_path(work_dir);
     fs::rename(&unfinished_dir, &store_dir).map_err(file_error(&store_dir))?;
     File::open(work_dir).and_then(|dir| dir.sync_all()).map_err(file_error(work_dir))?;
@@ -131,6 +134,7 @@ fn check_key_file(backup: &Backup, key_file: &Path) -> Result<(), RestoreError> 
             state.apply(&record);
         }
     }
+
     match MasterKey::read(key_file) {
         Ok(key) => {
             check_key(&state, Some(key)).map_err(|_| RestoreError::WrongKey(key_file.to_owned()))
@@ -183,6 +187,7 @@ mod tests {
         ];
         let commands = kinds.map(|kind| Command { command: Some(kind) }).to_vec();
         store.apply(7, &CommandBatch { commands }).expect("writes");
+
         let mut current = Vec::new();
         back_up_running(store.store(), 3, &mut current).expect("the backup should succeed");
 
@@ -211,6 +216,7 @@ mod tests {
         let file = dir.path().join("backup");
         let before =
             crate::registry::replica::lead_once(RegistryStore::open(&old).expect("opens")).await;
+
         let mut bytes = Vec::new();
         let header = back_up(&old, &mut bytes).expect("the backup should succeed");
         fs::write(&file, &bytes).expect("writes");
@@ -222,6 +228,7 @@ mod tests {
         let error =
             restore(&file, &new, None).expect_err("a second restore should be refused").to_string();
         assert!(error.contains("is not empty (it contains store)"), "{error}");
+
         let other_dir = dir.path().join("elsewhere");
         for offset in [0, bytes.len() / 2, bytes.len() - 1] {
             let mut damaged = bytes.clone();
@@ -232,6 +239,7 @@ mod tests {
             restore(&file, &other_dir, None).map(drop).expect_err("cut");
         }
         assert!(!other_dir.exists());
+
         let newer = String::from_utf8_lossy(&bytes).replacen("backup\":1", "backup\":2", 1);
         fs::write(&file, newer).expect("writes");
         let error = Backup::read(&file).expect_err("newer").to_string();

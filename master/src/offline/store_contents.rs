@@ -71,6 +71,7 @@ impl StoreContents {
         let mut take = |family| salvage.family(family).map(std::mem::take).unwrap_or_default();
         let records = layout().families.into_iter().map(|family| (family, take(family)));
         let records: BTreeMap<&'static str, FamilyContents> = records.collect();
+
         let mut registry = Registry::default();
         for family in REGISTRY {
             for (key, value) in &records[family] {
@@ -86,6 +87,7 @@ impl StoreContents {
                 }
             }
         }
+
         let applied = match records[META].get(APPLIED_KEY).map(|value| value.as_slice().try_into())
         {
             None => 0,
@@ -98,6 +100,7 @@ impl StoreContents {
                 0
             }
         };
+
         let [state, entries] = FAMILIES.map(|family| &records[family]);
         let log = Inspection::of(state, entries, applied);
         let membership = StoredMembership::of(&log, &records[MASTERS]);
@@ -113,6 +116,7 @@ impl StoreContents {
             address: registry.masters.get(&node_id).map(|master| master.address.clone()),
             votes: log.voters.contains(&node_id),
         });
+
         Summary {
             cluster_id: registry.counters.cluster_id.clone(),
             group_id: log.group.map(|group| group.to_string()),
@@ -173,6 +177,7 @@ mod tests {
         let work = tempfile::tempdir().expect("a directory");
         let store = RegistryStore::open(work.path()).expect("opens");
         let registry = crate::registry::replica::lead_once(store).await;
+
         let contents = StoreContents::read(work.path()).expect("reads");
         assert_eq!(contents.faults(), Vec::<String>::new());
         let summary = contents.summary();
@@ -181,6 +186,7 @@ mod tests {
         assert_eq!((summary.applied_index, summary.last_index), (2, 2));
         let entries: Vec<EntryLine> = contents.entries(2).collect();
         assert!(entries[0].what.ends_with("put masters 1 at 127.0.0.1:5050"), "{entries:?}");
+
         {
             let store = Store::open(store_path(work.path()), &layout()).expect("opens");
             let batch = Batch::new()
@@ -189,6 +195,7 @@ mod tests {
                 .put(META, APPLIED_KEY, 9_u64.to_be_bytes());
             store.write_and_sync(batch).expect("writes");
         }
+
         let damaged = StoreContents::read(work.path()).expect("reads");
         let faults = damaged.faults().join("; ");
         for part in [

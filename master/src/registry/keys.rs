@@ -101,6 +101,7 @@ pub(crate) fn name(family: &str, key: &[u8]) -> String {
         _ if key == FORMAT_KEY => return "the cluster's format".to_owned(),
         _ => family,
     };
+
     let key = match (family, <[u8; 8]>::try_from(key)) {
         (MASTERS, Ok(number)) => u64::from_be_bytes(number).to_string(),
         (OPERATIONS, _) => hex::encode(key),

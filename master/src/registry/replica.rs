@@ -159,6 +159,7 @@ impl Replica {
     ) -> anyhow::Result<(Self, Registry)> {
         let (registry, applied) = store.load()?;
         let config = log_config(node, campaigns, identity);
+
         let runtime = tokio::runtime::Handle::current();
         let mut peers = None;
         let (log, events) = Log::start_with(store.store().clone(), &config, applied, |inbox| {
@@ -173,6 +174,7 @@ impl Replica {
                  to the other masters"
             )
         })?;
+
         let masters = Masters::new(peers, identity.clone(), node, log.peer_metadata());
         masters.replace(&registry);
         let membership = MembershipRequests::new(log.clone());
@@ -232,6 +234,7 @@ impl Replica {
             } else {
                 self.events.recv().await
             };
+
             match event {
                 Some(LogEvent::Leader { term }) => return Ok(term),
                 Some(LogEvent::NotLeader { leader }) => {
@@ -287,10 +290,12 @@ impl Replica {
         if commands.is_empty() {
             return Ok(true);
         }
+
         let batch = CommandBatch { commands };
         self.log
             .propose(LEADER_RECORD_TOKEN, batch.encode_to_vec())
             .map_err(ReplicaError::Propose)?;
+
         loop {
             match self.events.recv().await {
                 Some(LogEvent::Committed { index, payload, token, .. }) => {
@@ -392,6 +397,7 @@ impl Replica {
                 ) => None,
                 None => return Err(ReplicaError::Ended),
             };
+
             if let Some(notification) = notification
                 && notifications.send(notification).await.is_err()
             {
@@ -470,6 +476,7 @@ fn leader_record_commands(registry: &Registry, node: &NodeIdentity) -> Vec<Comma
     if counters.cluster_id.is_empty() {
         counters.cluster_id = uuid::Uuid::new_v4().to_string();
     }
+
     // Update only the node id and the address in this master's record. The core writes the release
     // and the supported format.
     let own_record = MasterRecord {
@@ -491,6 +498,7 @@ fn leader_record_commands(registry: &Registry, node: &NodeIdentity) -> Vec<Comma
     if registry.masters.get(&own_record.node_id) != Some(&own_record) {
         masters.push(own_record);
     }
+
     let highest = masters.iter().map(|master| master.node_id).max().unwrap_or_default();
     counters.next_master = counters.next_master.max(highest);
     if counters != registry.counters {
@@ -518,6 +526,7 @@ pub(crate) async fn lead_once_as(store: RegistryStore, node: NodeIdentity) -> Re
         Standby::new(&crate::flags::Flags::from_args(&[]), mezzo_clock::Clock::start(), registry)
     };
     let mut standby = new_standby(&registry);
+
     let (role, _) = watch::channel(Role::Following { leader: None });
     replica.follow(&mut standby, new_standby, &role).await.expect("leads");
     assert!(
@@ -526,6 +535,7 @@ pub(crate) async fn lead_once_as(store: RegistryStore, node: NodeIdentity) -> Re
             .await
             .expect("the master should announce itself")
     );
+
     let (registry, _) = replica.store().load().expect("reads");
     replica.end().await;
     registry
@@ -549,10 +559,12 @@ mod tests {
         let (replica, _) =
             Replica::start(store, &node, Campaigns::Automatic, &Identity::default(), false)
                 .expect("starts");
+
         // Wait until the log has published its voters.
         while replica.log.status().voters.is_empty() {
             tokio::task::yield_now().await;
         }
+
         let (log, _notifications, applying) = replica.lead();
         let needs_quorum = log.confirm(1).expect("the log runs");
         applying.abort();

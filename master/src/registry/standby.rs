@@ -41,6 +41,7 @@ impl Standby {
         let allocator = HierarchicalAllocator::new(flags.allocation.config());
         let allocator = Box::new(TimedAllocator::new(allocator, &metrics));
         let core = mezzo_master_core::Standby::new(flags.core_config(), allocator);
+
         let history_limits = HistoryLimits {
             completed_frameworks: flags.max_completed_frameworks,
             completed_tasks_per_framework: flags.max_completed_tasks_per_framework,
@@ -49,6 +50,7 @@ impl Standby {
         let view = View::new(history_limits, flags.max_operator_event_stream_subscribers);
         let state = State::new(flags.zone_owners());
         let initial_network = flags.initial_network();
+
         let mut standby = Self { core, state, initial_network, clock, view, metrics };
         standby.core.load(clock.now(), registry);
         for record in registry.state.values() {

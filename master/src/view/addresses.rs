@@ -72,6 +72,7 @@ impl View {
         let mut named = Vec::from_iter(facts.filter(|facts| facts.info.name == name));
         named.retain(|facts| facts.owner != FrameworkOwner::Unknown);
         named.sort_by_key(|facts| facts.registered_unix_ns);
+
         let registrations = named.into_iter().filter_map(|facts| {
             Some(Registration {
                 principal: facts.owner.authenticated().cloned(),

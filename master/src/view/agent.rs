@@ -168,6 +168,7 @@ impl AgentEntry {
         if let Some(since) = self.facts.reregistered_unix_ns() {
             legacy::time(object, "reregistered_time", since);
         }
+
         object.field("resources", |out| legacy::resources(out, total));
         object.field("used_resources", |out| {
             legacy::resources(out, &self.load.allocated.total());
@@ -177,6 +178,7 @@ impl AgentEntry {
         });
         legacy::by_role(object, "reserved_resources", total, legacy::resources);
         object.field("unreserved_resources", |out| legacy::resources(out, &total.unreserved()));
+
         object.boolean("active", self.facts.active());
         object.boolean("deactivated", self.facts.deactivated);
         object.text("version", &self.facts.version);

@@ -40,6 +40,7 @@ impl Snapshot {
     /// Builds the response of `/state`.
     pub(crate) fn state(&self, master: &MasterFacts) -> ChunkedBody {
         self.last_requests.record(Form::Legacy);
+
         let mut parts = Parts::default();
         let active_count =
             self.agents.registered.iter().filter(|agent| agent.facts.active()).count();
@@ -49,6 +50,7 @@ impl Snapshot {
             head.integer("deactivated_slaves", self.agents.registered.len() - active_count);
             head.integer("unreachable_slaves", self.agents.unreachable.len());
         });
+
         parts.list("slaves", Form::Legacy, [&self.agents.registered]);
         parts.list("recovered_slaves", Form::Legacy, [&self.agents.recovered]);
         self.write_framework_lists(&mut parts, None);
@@ -74,6 +76,7 @@ impl Snapshot {
             &self.upids,
             self.frameworks.iter().map(|framework| &**framework).filter(wanted),
         );
+
         parts.name("completed_frameworks");
         write_frameworks(
             parts,
@@ -85,6 +88,7 @@ impl Snapshot {
     /// Builds the response of `/slaves`.
     pub(crate) fn slaves(&self, id_filter: Option<&str>) -> ChunkedBody {
         self.last_requests.record(Form::Full);
+
         let mut parts = Parts::default();
         parts.literal("{");
         for (name, pages) in
@@ -107,6 +111,7 @@ impl Snapshot {
     /// Builds the response of `/state-summary`.
     pub(crate) fn summary(&self, master: &MasterFacts) -> ChunkedBody {
         self.last_requests.record(Form::Summary);
+
         let mut parts = Parts::default();
         let mut head = Object::begin(parts.tail());
         head.text("hostname", master.info.hostname.as_deref().unwrap_or_default());
@@ -114,6 +119,7 @@ impl Snapshot {
             head.text("cluster", cluster);
         }
         parts.list("slaves", Form::Summary, [&self.agents.registered]);
+
         let mut agents_by_framework: HashMap<&str, Vec<&str>> = HashMap::new();
         for pages in [&self.agents.registered, &self.agents.recovered, &self.agents.unreachable] {
             for agent in pages.iter() {
@@ -123,6 +129,7 @@ impl Snapshot {
                 }
             }
         }
+
         parts.name("frameworks");
         list(parts.tail(), self.frameworks.iter(), |out, framework| {
             object(out, |object| {
@@ -158,6 +165,7 @@ impl Snapshot {
                 }
             }
         }
+
         let order = |a: &SortableTask<'_>, b: &SortableTask<'_>| {
             let by_time = a.start_time.total_cmp(&b.start_time);
             let by_time = if query.ascending { by_time } else { by_time.reverse() };
@@ -171,6 +179,7 @@ impl Snapshot {
             tasks.truncate(end);
         }
         tasks.sort_unstable_by(order);
+
         let mut parts = Parts::default();
         parts.literal("{");
         parts.name("tasks");
@@ -227,6 +236,7 @@ fn write_master_fields(
     object.text("build_user", "");
     object.number("start_time", master.start_time);
     object.number("elected_time", master.elected_time);
+
     object.text("id", &info.id);
     object.text("pid", info.pid.as_deref().unwrap_or_default());
     object.text("hostname", info.hostname.as_deref().unwrap_or_default());
@@ -237,6 +247,7 @@ fn write_master_fields(
     if let Some(domain) = &info.domain {
         object.message("domain", domain);
     }
+
     // Report this master as the leader, because only the leader serves this endpoint.
     object.text("leader", info.pid.as_deref().unwrap_or_default());
     object.object("leader_info", |leader| {
@@ -248,6 +259,7 @@ fn write_master_fields(
             leader.message("domain", domain);
         }
     });
+
     if let Some(cluster) = &master.cluster {
         object.text("cluster", cluster);
     }
@@ -268,17 +280,20 @@ fn write_frameworks<'a>(
         if index > 0 {
             parts.literal(",");
         }
+
         let mut head = Object::begin(parts.tail());
         framework.write_summary(&mut head);
         if let Some(upid) = upids.get(framework.id()) {
             head.text("pid", upid);
         }
         framework.write_details(&mut head);
+
         parts.list("tasks", Form::Legacy, [&framework.tasks]);
         parts.list("unreachable_tasks", Form::Legacy, [&framework.unreachable]);
         parts.list("completed_tasks", Form::Legacy, [&framework.completed]);
         parts.list("offers", Form::Legacy, [&framework.offers]);
         parts.list("executors", Form::Legacy, [&framework.executors]);
+
         let mut tail = Object::resume(parts.tail());
         framework.write_trailing_fields(&mut tail);
         tail.end();

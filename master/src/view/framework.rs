@@ -83,6 +83,7 @@ impl FrameworkEntry {
         // Count the currently unreachable tasks separately, because `counts` also includes
         // completed tasks whose last state was TASK_UNREACHABLE.
         tasks[v1::TaskState::TaskUnreachable as usize] = self.unreachable.len() as u64;
+
         let mut held = self.allocated.total().quantities();
         held.add_all(&self.offered.total().quantities());
         let name = &self.facts.info.name;
@@ -139,17 +140,20 @@ impl FrameworkEntry {
             |task: &TaskEntry| ids.contains(task.task_id()) && task.agent_id() == agent;
         let (mut forgotten, mut tasks): (Vec<_>, Vec<_>) =
             self.completed_oldest_first().into_iter().partition(is_replaced);
+
         for task in reported {
             let end_time = task.end_time();
             tasks.insert(tasks.partition_point(|other| other.end_time() <= end_time), task.clone());
             self.completed_bytes += task.size();
             adjust_count(&mut self.counts, task.state(), true);
         }
+
         forgotten.extend(tasks.drain(..tasks.len().saturating_sub(capacity)));
         for task in &forgotten {
             self.completed_bytes -= task.size();
             adjust_count(&mut self.counts, task.state(), false);
         }
+
         self.completed = tasks.into_iter().collect();
         self.next_completed = 0;
         forgotten
@@ -167,6 +171,7 @@ impl FrameworkEntry {
             adjust_count(&mut self.counts, task.state(), false);
             older_count += 1;
         }
+
         let newer = tasks.split_off(older_count);
         self.completed = newer.into_iter().collect();
         self.next_completed = 0;
@@ -219,12 +224,14 @@ impl FrameworkEntry {
         if let Some(principal) = &info.principal {
             object.text("principal", principal);
         }
+
         object.field("resources", |out| {
             let allocated = self.allocated.total();
             let offered = self.offered.total();
             let held = Resources::from_unsorted(allocated.iter().chain(offered.iter()));
             legacy::resources(out, &held);
         });
+
         if let Some(since) = self.facts.reregistered_unix_ns {
             legacy::time(object, "reregistered_time", since);
         }

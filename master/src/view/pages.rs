@@ -115,6 +115,7 @@ fn encode<T: Entry>(entries: &[T], form: Form, number: u32) -> Bytes {
             entry.json(form, &mut out);
         }
     }
+
     // The buffer stays in the page's cache for a long time, so release its spare capacity.
     out.shrink_to_fit();
     out.into()
@@ -200,6 +201,7 @@ impl<T: Clone> Pages<T> {
                 .pages
                 .push(Arc::new(Page::new(Vec::with_capacity(ENTRIES_PER_PAGE))));
         }
+
         if let Some(page) = self.page_mut(index) {
             page.push(entry);
         }
@@ -212,6 +214,7 @@ impl<T: Clone> Pages<T> {
         let last = self.len.checked_sub(1).filter(|last| index <= *last)?;
         let moved = self.page_mut(last)?.pop()?;
         self.len = last;
+
         if last.is_multiple_of(ENTRIES_PER_PAGE) {
             if let Some(node) = self.nodes.last_mut() {
                 Arc::make_mut(node).pages.pop();
@@ -220,6 +223,7 @@ impl<T: Clone> Pages<T> {
                 self.nodes.pop();
             }
         }
+
         if index == last {
             return Some(moved);
         }
@@ -299,6 +303,7 @@ mod tests {
             for value in &model {
                 pages.push(Number(*value));
             }
+
             let mut held: Vec<(Pages<Number>, Vec<u32>)> = Vec::new();
             for act in acts {
                 match act {
@@ -322,6 +327,7 @@ mod tests {
                 prop_assert_eq!(pages.len(), model.len());
             }
             held.push((pages.clone(), model));
+
             // Check that later changes have not affected the entries and encodings of earlier
             // clones.
             for (pages, model) in held {
@@ -342,14 +348,17 @@ mod tests {
         let encoded = |pages: &Pages<Number>| -> Vec<*const u8> {
             pages.pages().map(|page| page.encoded(Form::Json, 0).as_ptr()).collect()
         };
+
         let before = encoded(&pages);
         assert_eq!(encoded(&pages), before);
+
         let snapshot = pages.clone();
         pages.get_mut(ENTRIES_PER_PAGE).expect("the entry should exist").0 = 7;
         let after = encoded(&pages);
         assert_eq!((after[0], after[2]), (before[0], before[2]));
         assert_ne!(text(&pages), text(&snapshot));
         assert_eq!(encoded(&snapshot), before);
+
         pages.evict(Form::Legacy);
         assert_eq!(encoded(&pages), after);
         pages.evict(Form::Json);

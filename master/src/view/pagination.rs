@@ -41,10 +41,12 @@ impl Snapshot {
             ListKind::Frameworks => self.framework_page(viewer.as_ref(), query),
             ListKind::Agents => self.agent_page(viewer.as_ref(), query),
         };
+
         let read = query.list.read();
         let mut response = Parts::default();
         response.varint_field(1, read.kind() as i32);
         response.nested(read.field().0, page.list.into());
+
         let mut parts = Parts::default();
         parts.nested(1, response.finish());
         if let Some(key) = page.next_after {
@@ -63,6 +65,7 @@ impl Snapshot {
             .filter(|framework| framework.id() >= first_framework_id)
             .collect();
         frameworks.sort_unstable_by_key(|framework| framework.id());
+
         for framework in frameworks {
             if selection.ends_before((framework.id(), "")) {
                 break;
@@ -79,6 +82,7 @@ impl Snapshot {
                 }
             }
         }
+
         for task in self.visible_orphan_tasks(viewer) {
             selection.add((task.framework_id(), task.task_id()), 4, task);
         }
@@ -98,6 +102,7 @@ impl Snapshot {
                 selection.add((framework.id(), ""), field, framework);
             }
         }
+
         selection.encode(|framework| match viewer {
             Some(viewer) => Arc::new(viewer.without_other_roles(framework)),
             None => Arc::clone(framework),
@@ -115,6 +120,7 @@ impl Snapshot {
                 selection.add((id.value.as_str(), ""), field, agent);
             }
         }
+
         let mut conditions = Vec::new();
         let mut page = selection.encode(|agent| {
             agent.facts.put_condition(&mut conditions);

@@ -141,6 +141,7 @@ impl Roles {
                 by_role.entry(name.to_owned()).or_default();
             }
         }
+
         for (role, usage) in &self.by_name {
             for name in role_and_ancestors(role) {
                 let sum = by_role.entry(name.to_owned()).or_default();
@@ -229,6 +230,7 @@ mod tests {
             &Resources::parse("cpus(eng/web):3", "*").expect("resources"),
             Direction::Add,
         );
+
         let by_role = roles.with_ancestors(["ops/a"].into_iter());
         assert_eq!(
             by_role.keys().collect::<Vec<_>>(),
@@ -241,6 +243,7 @@ mod tests {
         assert_eq!(cpus(&by_role["eng"].reserved), 3.0);
         assert_eq!(cpus(&by_role["eng"].consumed()), 6.0);
         assert_eq!(cpus(&by_role["ops"].consumed()), 0.0);
+
         roles.update_allocated(&allocated_to("eng/web", "cpus:2;mem:64"), Direction::Subtract);
         roles.update_allocated(&allocated_to("eng", "cpus:1;ports:[80-89]"), Direction::Subtract);
         roles.update_offered(&allocated_to("eng/db", "cpus:4"), Direction::Subtract);

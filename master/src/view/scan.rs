@@ -45,6 +45,7 @@ pub(super) fn fields(bytes: &[u8]) -> impl Iterator<Item = Field> + '_ {
             5 => next.checked_add(4)?,
             _ => return None,
         };
+
         if end > bytes.len() {
             return None;
         }
@@ -127,6 +128,7 @@ fn put_plain_scalar(out: &mut Vec<u8>, number: u32, resource: &Resource) -> bool
     if is_special || disk.is_some() || !reservations.is_empty() {
         return false;
     }
+
     // Field numbers of `Resource` and its submessages.
     const NAME: u32 = 1;
     const TYPE: u32 = 2;
@@ -135,6 +137,7 @@ fn put_plain_scalar(out: &mut Vec<u8>, number: u32, resource: &Resource) -> bool
     const ALLOCATION: u32 = 11;
     const ALLOCATION_ROLE: u32 = 1;
     const SCALAR_LEN: usize = 9;
+
     let text_field_len = |text: &str| 1 + encoded_len_varint(text.len() as u64) + text.len();
     let allocation = allocation_role.as_deref().map(|role| (role, text_field_len(role)));
     let allocation_len =
@@ -145,6 +148,7 @@ fn put_plain_scalar(out: &mut Vec<u8>, number: u32, resource: &Resource) -> bool
         + SCALAR_LEN
         + text_field_len(UNRESERVED_ROLE)
         + allocation_len;
+
     put_field_header(out, number, length);
     put_text(out, NAME, name.as_str());
     int32::encode(TYPE, &(v1::value::Type::Scalar as i32), out);
@@ -176,11 +180,13 @@ mod tests {
             ..v1::TaskStatus::default()
         };
         let bytes = status.encode_to_vec();
+
         assert_eq!(id(&bytes, 1), Some(status.task_id.value.as_str()));
         assert_eq!(number(&bytes, 2), Some(v1::TaskState::TaskKilled as u64));
         assert_eq!(double(&bytes, 6), Some(12.5));
         assert_eq!(fields(&bytes).last().map(|field| field.whole.end), Some(bytes.len()));
         assert_eq!(id(&bytes, 99), None);
+
         for cut in 0..bytes.len() {
             assert!(fields(&bytes[..cut]).all(|field| field.whole.end <= cut));
         }
@@ -216,6 +222,7 @@ mod tests {
             }
         }
         assert!(resources.iter().count() > 100);
+
         let mut out = Vec::new();
         put_resources(&mut out, 8, &resources);
         let expected = v1::master::response::get_agents::Agent {

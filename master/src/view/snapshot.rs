@@ -150,6 +150,7 @@ impl Snapshot {
             // of already encoded entries can be split.
             return vec![self.response(read, Encoding::Protobuf)];
         }
+
         let (number, _) = read.field();
         let piece = |content: ChunkedBody| {
             let mut parts = Parts::default();
@@ -157,6 +158,7 @@ impl Snapshot {
             parts.nested(number, content);
             parts.finish()
         };
+
         let mut pieces = Vec::new();
         let mut content = ChunkedBody::default();
         // Each buffer in `parts` consists of whole protobuf fields, so the list can be split after
@@ -229,6 +231,7 @@ impl Snapshot {
             parts.put(text.into());
             return;
         }
+
         parts.literal("{");
         match read {
             Read::State => {
@@ -289,6 +292,7 @@ impl Snapshot {
         self.frameworks.evict(form);
         self.operations.evict(form);
         self.orphan_tasks.evict(form);
+
         for framework in self.all_frameworks() {
             for tasks in [&framework.tasks, &framework.unreachable, &framework.completed] {
                 tasks.evict(form);

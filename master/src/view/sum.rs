@@ -48,6 +48,7 @@ impl Sum {
         if self.scalars.contains(&scalars) {
             self.scalars.subtract(&scalars);
         }
+
         for resource in resources.iter().filter(|resource| !is_plain_scalar(resource)) {
             let key = resource.to_proto().encode_to_vec();
             if let Some((_, count)) = self.others.get_mut(&key) {
@@ -94,11 +95,14 @@ mod tests {
             sum.add(&parse(part));
         }
         assert_eq!(sum.total(), parse("cpus:1.5;mem:33;ports:[31000-31001]"));
+
         sum.subtract(&parse(parts[0]));
         assert_eq!(sum.total(), parse("cpus:0.5;mem:1;ports:[31000-31001]"));
+
         sum.subtract(&parse(parts[1]));
         sum.subtract(&parse("cpus:7"));
         assert_eq!(sum.total(), parse("mem:1"));
+
         sum.subtract(&parse(parts[2]));
         assert!(sum.is_empty());
     }
@@ -113,6 +117,7 @@ mod tests {
                 labels: Labels::new([(label.to_string(), None)]),
             })
         };
+
         let mut sum = Sum::default();
         for label in [2, 10, 2, 1] {
             sum.add(&reserved(label));

@@ -59,6 +59,7 @@ fn with_plugin_labels(mut task: Vec<u8>, added: Option<&v1::Labels>) -> Vec<u8> 
     let Some(added) = added.filter(|added| added.encoded_len() <= STATUS_BYTES_MAX) else {
         return task;
     };
+
     let keys = BTreeSet::from_iter(added.labels.iter().map(|label| label.key.as_bytes()));
     let mut labels = Vec::new();
     let field = scan::fields(&task).find(|field| field.number == LABELS);
@@ -71,6 +72,7 @@ fn with_plugin_labels(mut task: Vec<u8>, added: Option<&v1::Labels>) -> Vec<u8> 
         }
         task.drain(field.whole);
     }
+
     labels.extend(added.encode_to_vec());
     put_field_header(&mut task, LABELS as u32, labels.len());
     [task, labels].concat()
@@ -108,6 +110,7 @@ impl TaskEntry {
         let earlier = before.filter(|before| before.has_plugin_labels).map(TaskEntry::decode);
         let mut statuses = earlier.iter().chain(Some(&task)).flat_map(|task| &task.statuses);
         let added = statuses.find_map(|status| status.plugin_labels.clone());
+
         for status in &mut task.statuses {
             let shorter = match status_to_store(status) {
                 Cow::Borrowed(_) => None,
@@ -117,6 +120,7 @@ impl TaskEntry {
                 *status = shorter;
             }
         }
+
         let mut bytes = Vec::new();
         if let Some(before) = before {
             let next_state = task.statuses.first().map(|status| status.state);
@@ -137,6 +141,7 @@ impl TaskEntry {
         let status_len = status.as_ref().map_or(0, |status| status.encoded_len());
         let capacity = self.bytes.len() + status_len + 64;
         let mut bytes = Vec::with_capacity(capacity);
+
         let next_state = status.as_ref().map(|status| status.state);
         let statuses = self.kept_statuses(next_state, usize::from(status.is_some()));
         for field in scan::fields(&self.bytes) {
@@ -146,6 +151,7 @@ impl TaskEntry {
                 bytes.extend_from_slice(&self.bytes[field.whole]);
             }
         }
+
         put_varint(&mut bytes, STATE << 3);
         put_varint(&mut bytes, u64::try_from(delta.state as i32).unwrap_or_default());
         for range in statuses {
@@ -164,6 +170,7 @@ impl TaskEntry {
             put_field_header(&mut bytes, STATUS_UPDATE_UUID as u32, uuid.len());
             bytes.extend_from_slice(uuid);
         }
+
         let added = delta.status.as_ref().and_then(|status| status.plugin_labels.as_ref());
         let bytes = with_plugin_labels(bytes, if self.has_plugin_labels { None } else { added });
         TaskEntry::from_encoded(
@@ -188,6 +195,7 @@ impl TaskEntry {
                 kept.pop();
             }
         }
+
         let max_kept = STATUSES_MAX.saturating_sub(new_count);
         let earlier = &kept[..kept.len().saturating_sub(usize::from(new_count == 0))];
         let mut bytes = 0;
@@ -195,6 +203,7 @@ impl TaskEntry {
             bytes += field.whole.len();
             bytes > EARLIER_STATUSES_BYTES_MAX
         });
+
         let first_kept =
             kept.len().saturating_sub(max_kept).max(last_excess_index.map_or(0, |index| index + 1));
         kept.into_iter().skip(first_kept).map(|field| field.whole)
@@ -344,6 +353,7 @@ mod tests {
         ] {
             entry = TaskEntry::new(task(state, timestamp), Some(&entry));
         }
+
         let decoded = entry.decode();
         let times: Vec<f64> = decoded.statuses.iter().filter_map(|s| s.timestamp).collect();
         assert_eq!(times, [1.0, 3.0, 4.0]);
@@ -351,10 +361,12 @@ mod tests {
         assert_eq!(entry.start_time(), 1.0);
         assert_eq!((entry.task_id(), entry.agent_id()), ("t", "a"));
         assert_eq!(entry.state(), TaskState::TaskFinished as i32);
+
         // An update without a status keeps all earlier statuses.
         let without_status =
             v1::Task { statuses: Vec::new(), ..task(TaskState::TaskFinished, 0.0) };
         assert_eq!(TaskEntry::new(without_status, Some(&entry)).decode().statuses.len(), 3);
+
         for index in 0..40 {
             let state = [TaskState::TaskRunning, TaskState::TaskUnreachable][index % 2];
             entry = TaskEntry::new(task(state, index as f64), Some(&entry));
@@ -407,6 +419,7 @@ mod tests {
         };
         let mut by_full_update = TaskEntry::new(first.clone(), None);
         let mut by_delta = by_full_update.clone();
+
         for (index, state) in states.into_iter().enumerate() {
             let mut updated = first.clone();
             updated.state = state as i32;
@@ -424,10 +437,12 @@ mod tests {
                 status_update_state: updated.status_update_state,
                 status_update_uuid: updated.status_update_uuid.clone(),
             };
+
             by_full_update = TaskEntry::new(updated, Some(&by_full_update));
             by_delta = by_delta.with_delta(&delta);
             assert_eq!(by_delta.decode(), by_full_update.decode());
         }
+
         let without_status = TaskDelta {
             framework: "f".into(),
             task: "t".into(),

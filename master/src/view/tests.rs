@@ -125,6 +125,7 @@ fn read(view: &View, read: Read) -> Response {
     let merged = mezzo_proto::merge_duplicate_fields::<Response>(&encoded);
     assert_eq!(merged, encoded, "no singular field should occur twice");
     let response = Response::decode(encoded).expect("a response");
+
     let json = view.snapshot_with_roles().response(read, Encoding::Json).concat();
     let json: serde_json::Value = serde_json::from_slice(&json).expect("JSON");
     let expected: serde_json::Value =

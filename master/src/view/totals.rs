@@ -107,6 +107,7 @@ mod tests {
         revocable.revocable = true;
         let volume =
             Resource { shared: true, ..parse("disk:5").iter().next().expect("one").clone() };
+
         for direction in [Direction::Add, Direction::Subtract] {
             sums.update_total(&agent, direction);
             sums.update_total(&revocable.clone().into(), direction);
@@ -114,6 +115,7 @@ mod tests {
                 sums.update_used(&(task.clone() + volume.clone().into()), direction);
             }
             sums.update_offered(&parse("mem:32"), direction);
+
             if direction == Direction::Add {
                 let Totals { total, used, offered } = &sums.totals;
                 assert_eq!(total.non_revocable.to_string(), "cpus:8; mem:64");
@@ -123,6 +125,7 @@ mod tests {
                 assert_eq!(offered.non_revocable.to_string(), "mem:32");
             }
         }
+
         assert_eq!(sums.totals, Totals::default());
         assert!(sums.used_shared.is_empty());
     }

@@ -89,6 +89,7 @@ impl Viewer {
         if !self.sees_framework(info) {
             return None;
         }
+
         let is_visible = |task: &&TaskEntry| self.sees_task(task.user(), task.role(), info);
         let visible_tasks =
             |tasks: &Pages<TaskEntry>| tasks.iter().filter(is_visible).cloned().collect();
@@ -121,6 +122,7 @@ impl Viewer {
         let visible_frameworks = load.frameworks.iter();
         let visible_frameworks = visible_frameworks
             .filter(|(id, _)| frameworks.is_some_and(|visible| visible.contains(id.as_str())));
+
         AgentEntry {
             facts: Arc::new(AgentFacts {
                 info,
@@ -185,6 +187,7 @@ impl Snapshot {
         };
         let operations =
             self.operations.iter().filter(|operation| viewer.sees_operation(operation));
+
         Snapshot {
             agents: Agents {
                 registered: filter_agents(&self.agents.registered),

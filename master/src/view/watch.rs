@@ -165,6 +165,7 @@ impl Broadcaster {
         let mut retained = self.retained.lock();
         retained.bytes += batch.bytes;
         retained.batches.push_back(Arc::new(batch));
+
         // Drop the oldest batches until the buffer is within its limits. Always keep the newest
         // batch, even if it alone exceeds them.
         while retained.batches.len() > 1
@@ -174,6 +175,7 @@ impl Broadcaster {
             retained.bytes -= oldest.bytes;
         }
         drop(retained);
+
         self.newest.send_replace(end.saturating_sub(1));
     }
 }
@@ -194,6 +196,7 @@ impl View {
                     continue;
                 }
             }
+
             let started = Instant::now();
             self.publish_pending().await;
             let listeners = u32::try_from(self.broadcaster.count()).unwrap_or(u32::MAX);
@@ -207,6 +210,7 @@ impl View {
             let mut state = self.state.lock();
             (state.take_events(), state.last_event + 1)
         };
+
         // Look up which encodings the subscribers use only after taking the events. A subscriber
         // that registers after this point starts from a snapshot that includes these events, so it
         // does not need them in its encoding.
@@ -229,12 +233,14 @@ impl View {
                 }
                 cells.push(cell);
             }
+
             let batch =
                 Batch { first, cells, bytes, protobuf: OnceLock::new(), json: OnceLock::new() };
             first = batch.end();
             self.broadcaster.push_batch(batch);
             tokio::task::yield_now().await;
         }
+
         // Free the buffered events if there are no subscribers. Holding the `listeners` lock keeps
         // a new subscriber from registering in the meantime. A subscriber that registers afterwards
         // starts from a snapshot and does not need these events.
@@ -266,6 +272,7 @@ impl View {
             encoding,
             close_signal: Arc::clone(&close_signal),
         });
+
         if listeners.len() > self.broadcaster.listeners_max
             && let Some(surplus) = take_surplus(&mut listeners)
         {
@@ -282,12 +289,14 @@ impl View {
             // subscriber polls.
             surplus.close_signal.notify_one();
         }
+
         let snapshot = {
             let mut state = self.state.lock();
             state.has_subscribers = true;
             Snapshot::of(&state, false, &self.last_requests)
         };
         drop(listeners);
+
         // Read the ACLs only after registering the subscriber. An ACL change closes the streams of
         // registered subscribers only, so in the opposite order a change between the two steps
         // would be missed.
@@ -353,6 +362,7 @@ impl Watch {
         for part in record.parts {
             parts.put(part);
         }
+
         let body = parts.finish();
         if body.bytes <= SINGLE_CHUNK_BYTES_MAX {
             ChunkedBody { bytes: body.bytes, parts: vec![body.concat()] }
@@ -374,10 +384,12 @@ impl Watch {
             if self.close_signal.notified().now_or_never().is_some() {
                 return Err(CloseReason::Evicted);
             }
+
             let records = self.take_records()?;
             if !records.is_empty() {
                 return Ok(records);
             }
+
             // All arms are cancel-safe.
             tokio::select! {
                 () = self.close_signal.notified() => return Err(CloseReason::Evicted),
@@ -416,11 +428,13 @@ impl Watch {
         if newest < self.next {
             return Ok(Vec::new());
         }
+
         let batches: Vec<Arc<Batch>> = {
             let retained = self.view.broadcaster.retained.lock();
             let from = retained.batches.partition_point(|batch| batch.end() <= self.next);
             retained.batches.range(from..).cloned().collect()
         };
+
         let mut pieces = Vec::new();
         let mut taken_bytes = 0;
         for batch in batches {
@@ -431,6 +445,7 @@ impl Watch {
             if batch.first > self.next {
                 return Err(CloseReason::Slow { behind: newest + 1 - self.next });
             }
+
             let skip = usize::try_from(self.next - batch.first).unwrap_or(usize::MAX);
             let cells = batch.cells.get(skip..).unwrap_or_default();
             if let Some(viewer) = &self.viewer {
@@ -443,6 +458,7 @@ impl Watch {
             }
             self.next = batch.end();
         }
+
         if newest >= self.next {
             return Err(CloseReason::Slow { behind: newest + 1 - self.next });
         }

@@ -25,6 +25,7 @@ pub(crate) fn validate_claims(claims: &[ClusterName], zone: &str) -> Result<(), 
             let name = name.chars().take(256).collect();
             return Err(StateError::ClusterName { name, zone: zone.to_owned() });
         }
+
         at_most(ALIASES_MAX, "aliases for a cluster name", claim.aliases.len())?;
         at_most(STABLE_PORTS_MAX, "ports for a cluster name", claim.ports.len())?;
         for port in &claim.ports {

@@ -55,10 +55,12 @@ pub(crate) fn write(
         }
         return Ok(Response { version: lease.last_version, ..Response::default() });
     }
+
     let conflict = changes.iter().find_map(|change| conflict_of(records, namespace, change));
     if conflict.is_some() {
         return Ok(Response { conflict, ..Response::default() });
     }
+
     let (version, revision) = records.next_revision();
     let lease = match lease {
         Some(lease) if sequence > 0 => {
@@ -70,6 +72,7 @@ pub(crate) fn write(
         // this write.
         None => records.get(&namespace.lease()).map(|_| delete(namespace.lease())),
     };
+
     let changes = changes.into_iter().map(|change| {
         let key = namespace.entry(&change.key);
         match change.value {
@@ -81,6 +84,7 @@ pub(crate) fn write(
             None => delete(key),
         }
     });
+
     let changes = changes.chain(lease).chain([revision]).collect();
     if essential {
         records.commit_with(Some(Allowance::Essential), namespace.principal, changes)?;
@@ -94,6 +98,7 @@ fn validate(namespace: &Namespace, changes: &[Change]) -> Result<(), StateError>
     at_most(CHANGES_MAX, "changes", changes.len())?;
     // Each record repeats the principal, so check before building the records.
     check_commit_size(changes.len() * namespace.principal.len())?;
+
     let mut keys = BTreeSet::new();
     for change in changes {
         require(!change.key.is_empty(), "key", "must not be empty")?;

@@ -70,6 +70,7 @@ impl Leases {
         require(!holder.is_empty(), "holder", "must be unique, such as a random UUID")?;
         at_most(TEXT_BYTES_MAX, "bytes in the holder", holder.len())?;
         at_most(TEXT_BYTES_MAX, "bytes in the address", address.len())?;
+
         match self.held(now, records, namespace) {
             Some(lease) if lease.holder == holder => self.renew(now, lease.epoch),
             Some(_) => {}

@@ -194,6 +194,7 @@ impl Records {
         let principal = Principal::non_empty(principal);
         let command = PutState { records };
         let bytes = command.encoded_len();
+
         check_commit_size(bytes)?;
         self.check_growth(&principal, &command.records)?;
         if let Some(FullDisk { refusal, written }) = &mut self.full_disk
@@ -201,6 +202,7 @@ impl Records {
         {
             return Err(StateError::DiskFull(refusal.clone()));
         }
+
         self.write(command);
         Ok(())
     }
@@ -257,10 +259,12 @@ impl Records {
         self.bytes.take(&owner, charged_bytes(record));
         self.cluster_name_bytes.take(&owner, cluster_name_bytes(record));
         self.leases.take(&owner, lease_count(record));
+
         let old = match record.value {
             Some(_) => self.by_key.insert(record.key.clone(), record.clone()),
             None => self.by_key.remove(&record.key),
         }?;
+
         let owner = Principal::non_empty(&old.principal);
         self.bytes.release(&owner, charged_bytes(&old));
         self.cluster_name_bytes.release(&owner, cluster_name_bytes(&old));

@@ -72,6 +72,7 @@ impl State {
         let namespace = Namespace::new(principal, &call.namespace)?;
         let rule = "set a field such as 'get', 'write' or 'acquire'";
         let kind = call.call.ok_or(StateError::Invalid { field: "call", rule })?;
+
         let lease =
             leases::stored(records, &namespace).filter(|lease| lease.epoch == call.epoch).cloned();
         let needs_lease = match kind {
@@ -79,11 +80,13 @@ impl State {
             Kind::Write(_) => leases.held(now, records, &namespace).is_some(),
             _ => false,
         };
+
         let mut response = Response::default();
         if matches!(kind, Kind::Acquire(_) | Kind::Renew(_)) {
             response.disk_shortage = records.shortage();
             response.network = records.network_settings().cloned();
         }
+
         match kind {
             _ if lease.is_none() && (needs_lease || call.epoch != 0) => response.fenced = true,
             Kind::Get(get) => response.entries.extend(entries::get(records, &namespace, &get.key)),

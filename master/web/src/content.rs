@@ -67,6 +67,7 @@ impl Content {
             Some(Self::Window { rows, .. }) => rows.iter().map(|row| (&*row.key, row)).collect(),
             _ => HashMap::default(),
         };
+
         let keys = Vec::from_iter(rows.iter().map(|row| &*row.key)).join(",");
         let changed = rows.iter().filter(|row| known.get(&*row.key) != Some(row));
         let changed = Vec::from_iter(changed.map(|row| &*row.json)).join(",");

@@ -113,6 +113,7 @@ impl Event {
             }
             _ => Severity::Info,
         };
+
         let message = format!("Agent {hostname} is {}", state.name().replace('_', " "));
         let target = Target::Agent { agent_id: agent.id().to_owned() };
         let time = if before.is_some() { unix_time() } else { agent.since() };
@@ -164,6 +165,7 @@ impl Event {
         if severity == Severity::Warning && !status.message().is_empty() {
             message.extend([": ", shortened(status.message())]);
         }
+
         let framework_id = framework.id.as_ref()?.value.clone();
         let target = Target::Task { framework_id, task_id: task.id().to_owned() };
         Some(Self {

@@ -113,6 +113,7 @@ impl Feeds {
             connection,
             memory,
         };
+
         let updates = stream::unfold(subscription, |mut subscription| async {
             Some((subscription.next().await.ok_or_else(Failure::internal), subscription))
         });
@@ -125,6 +126,7 @@ impl Feeds {
         if let Some(feed) = by_key.get(&key).and_then(Weak::upgrade) {
             return feed;
         }
+
         let (sender, results) = watch::channel(None);
         let running =
             Arc::clone(self).run(Arc::clone(&key), caller.name().map(Principal::new), sender);
@@ -148,12 +150,14 @@ impl Feeds {
             if results.borrow().as_deref() != Some(&content) {
                 results.send_replace(Some(Arc::new(content)));
             }
+
             sleep((duration * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX)).await;
             if query.is_sampled() {
                 timeout(PAUSE_MAX, outdated).await.unwrap_or_default();
             } else {
                 outdated.await;
             }
+
             let _turn = self.turns.acquire(principal.clone(), 1).await;
             let mut update_time = self.update_time.lock().await;
             // The previous duration is the estimate. Paying in advance means that leaving a feed

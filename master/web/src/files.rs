@@ -34,6 +34,7 @@ pub fn serve_file(method: &Method, path: &str, accepts_gzip: bool) -> Option<Res
     if matches!(path, "/" | "/ui") {
         return Some(Redirect::temporary("/ui/").into_response());
     }
+
     let path = path.strip_prefix("/ui/").filter(|path| !path.starts_with("api/"))?;
     // The names of assets contain the hash of their content.
     let is_asset = path.starts_with("assets/");
@@ -43,6 +44,7 @@ pub fn serve_file(method: &Method, path: &str, accepts_gzip: bool) -> Option<Res
         let message = "this version of the web interface has no such file; reload the page\n";
         return Some((StatusCode::NOT_FOUND, message).into_response());
     };
+
     let headers = [
         (header::CONTENT_TYPE, content_type(name)),
         (header::CACHE_CONTROL, if is_asset { "max-age=31536000, immutable" } else { "no-cache" }),

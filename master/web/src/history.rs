@@ -60,6 +60,7 @@ impl History {
             });
             return samples.collect();
         }
+
         let loads = self.0.iter().filter_map(|record| record.roles.as_deref()).flatten();
         let mut visible = BTreeSet::new();
         visible.extend(loads.map(|entry| &*entry.role));

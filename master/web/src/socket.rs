@@ -78,6 +78,7 @@ pub fn accept(
         let message = format!("{SOCKET_PATH} needs a WebSocket of version 13 over HTTP/1.1\n");
         return (StatusCode::UPGRADE_REQUIRED, upgrade, message).into_response();
     };
+
     let connection = Arc::new(request.extensions().clone());
     let tab = Tab { feeds, methods: Box::new(methods), connection, requests: StreamMap::new() };
     on_upgrade(&mut request, |stream| async {
@@ -88,6 +89,7 @@ pub fn accept(
             result = tab.serve(stream) => tracing::debug!(?result, "a WebSocket ended"),
         }
     });
+
     (StatusCode::SWITCHING_PROTOCOLS, upgrade, [(header::SEC_WEBSOCKET_ACCEPT, key)])
         .into_response()
 }
@@ -113,6 +115,7 @@ impl Tab {
             .max_frame_size(Some(REQUEST_BYTES_MAX))
             .max_message_size(Some(REQUEST_BYTES_MAX));
         let mut socket = WebSocketStream::from_raw_socket(stream, Role::Server, Some(config)).await;
+
         let opened = Instant::now();
         let mut messages = TokenBucket::default();
         let mut last_sent = opened;
@@ -136,6 +139,7 @@ impl Tab {
                     Some(encode(&ControlMessage::Heartbeat))
                 }
             };
+
             if let Some(text) = outgoing {
                 // The socket's write buffer grows to the largest message, and never shrinks.
                 if text.len() > largest {
@@ -155,10 +159,13 @@ impl Tab {
         if method == "cancel" {
             return Ok(None);
         }
+
         let replies = match self.start(&method, params) {
             Ok(replies) => message::envelopes(id, replies),
             Err(error) => return Ok(Some(encode(&ControlMessage::Error { id, error }))),
         };
+
+        // The stream owns the guard, so the memory counts until the request ends.
         let memory = ResponseMemory::count(&self.connection, text.len() * PARSED_FACTOR);
         let counted = replies.inspect(move |_| {
             let _ = &memory;
@@ -172,6 +179,7 @@ impl Tab {
             let message = format!("this tab already has {REQUESTS_MAX} open requests; cancel some");
             return Err(Failure::new(StatusCode::TOO_MANY_REQUESTS, message));
         }
+
         let caller = Caller::of(&self.connection);
         Ok(match Query::parse(method, &params)? {
             Some(query) => self.feeds.subscribe(&caller, query, Arc::clone(&self.connection)),

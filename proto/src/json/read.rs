@@ -70,6 +70,7 @@ pub(super) fn message<M: JsonMessage>(
         return Err(JsonError::TooDeep { path: String::new(), limit: MAX_DEPTH });
     }
     context.count(M::BOXED_BYTES)?;
+
     context.depth += 1;
     let mut message = M::default();
     for (i, (name, value)) in members.iter().enumerate() {
@@ -83,6 +84,7 @@ pub(super) fn message<M: JsonMessage>(
         }
         context.within(&|| name.to_string(), |context| message.read_field(name, value, context))?;
     }
+
     for name in M::REQUIRED {
         let last = members.iter().rev().find(|(found, _)| found == name);
         if last.is_none_or(|(_, value)| *value == Json::Null) && context.missing.len() < MAX_MISSING
@@ -90,6 +92,7 @@ pub(super) fn message<M: JsonMessage>(
             context.missing.push((*name).to_owned());
         }
     }
+
     context.depth -= 1;
     Ok(message)
 }
@@ -146,6 +149,7 @@ pub(super) fn repeated<T: ReadValue>(
         slot.push(T::read(value, context)?);
         return Ok(());
     };
+
     for (i, value) in values.iter().enumerate() {
         if *value != Json::Null {
             context.count_element::<T>()?;
@@ -163,6 +167,7 @@ pub(super) fn map<T: ReadValue>(
     let Json::Object(members) = value else {
         return Err(JsonError::mismatch("an object", value));
     };
+
     slot.clear();
     for (key, value) in members {
         if *value == Json::Null {

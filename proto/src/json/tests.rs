@@ -40,6 +40,7 @@ mod vectors {
                 "capabilities":[{"type":"GPU_RESOURCES"}],"failover_timeout":100,
                 "id":null,"roles":null,"extra":{"a":[1,{}]}}},"framework_id":null}"#,
         );
+
         assert_eq!(call.r#type(), call::Type::Subscribe);
         assert_eq!(call.framework_id, None);
         let info = &call.subscribe.as_ref().unwrap().framework_info;
@@ -49,6 +50,7 @@ mod vectors {
             v1::framework_info::capability::Type::GpuResources
         );
         assert_eq!(info.roles, [""; 0]);
+
         assert_eq!(
             to_string(&call),
             concat!(
@@ -71,6 +73,7 @@ mod vectors {
             r#"{"name":"ports","type":"RANGES","ranges":{"range":[{"begin":31000,"end":32000}]}}],"#,
             r#""allocation_info":{"role":"*"}}]}}"#
         );
+
         let event: Event = read(text);
         assert_eq!(event.offers.as_ref().unwrap().offers[0].hostname, "h");
         assert_eq!(to_string(&event), text);
@@ -87,6 +90,7 @@ mod vectors {
             r#""shell":true,"value":"echo $A"},"limits":{"cpus":{"value":"Infinity"},"#,
             r#""mem":{"value":64.0}}}]}}],"filters":{"refuse_seconds":5.0}}}"#
         );
+
         let call: Call = read(text);
         let accept = call.accept.as_ref().unwrap();
         let task = &accept.operations[0].launch.as_ref().unwrap().task_infos[0];
@@ -122,6 +126,7 @@ mod vectors {
         let drain = call.drain_agent.as_ref().unwrap();
         assert_eq!(drain.max_grace_period.map(|d| d.seconds), Some(600));
         assert_eq!(to_string(&call), text);
+
         assert_refused::<master::Call>(
             r#"{"drain_agent":{"agent_id":{"value":"A"},"max_grace_period":"10mins"}}"#,
             r#"field 'drain_agent.max_grace_period': expected an object, got the string "10mins""#,
@@ -174,6 +179,7 @@ mod reading {
         assert_eq!(seconds(r#""Infinity""#), f64::INFINITY);
         assert_eq!(seconds(r#""-Infinity""#), f64::NEG_INFINITY);
         assert_eq!(seconds("1e-7"), 1e-7);
+
         let time: v1::TimeInfo = read(r#"{"nanoseconds":"-9223372036854775808"}"#);
         assert_eq!(time.nanoseconds, i64::MIN);
         let range: v1::value::Range = read(r#"{"begin":18446744073709551615,"end":"7"}"#);
@@ -192,6 +198,7 @@ mod reading {
             r#""failover_timeout":true"#,
             "field 'failover_timeout': expected a number, got the bool true",
         );
+
         let address = |port: &str, got: &str| {
             assert_refused::<v1::Address>(
                 &format!(r#"{{"port":{port}}}"#),
@@ -202,6 +209,7 @@ mod reading {
         address("1.5", "the number 1.5");
         address(r#""x""#, r#"the string "x""#);
         address("{}", "an object");
+
         assert_refused::<v1::value::Range>(
             r#"{"begin":-1,"end":0}"#,
             "field 'begin': expected a whole number from 0 to 18446744073709551615, got the number -1",
@@ -245,6 +253,7 @@ mod reading {
         assert_eq!(call.r#type(), call::Type::Unknown);
         let linux: v1::CapabilityInfo = read(r#"{"capabilities":["CHOWN","FLY","BPF"]}"#);
         assert_eq!(linux.capabilities, [1000, 1039]);
+
         assert_refused::<v1::Volume>(
             r#"{"container_path":"p","mode":"RX"}"#,
             r#"field 'mode': expected one of RW, RO, got the string "RX""#,
@@ -279,6 +288,7 @@ mod reading {
             &filters.min_allocatable_resources.as_ref().unwrap().quantities[0].quantities;
         assert_eq!(quantities["cpus"].value, 1.0);
         assert_eq!((quantities.len(), info.offer_filters.len()), (1, 2));
+
         assert_framework_refused(
             r#""offer_filters":[]"#,
             "field 'offer_filters': expected an object, got a list",
@@ -345,6 +355,7 @@ mod reading {
             }
             text
         };
+
         read::<v1::ContainerId>(&nested(crate::MAX_DEPTH));
         let error = from_slice::<v1::ContainerId>(nested(crate::MAX_DEPTH + 1).as_bytes());
         assert!(matches!(error, Err(JsonError::TooDeep { .. })), "{error:?}");
@@ -441,11 +452,13 @@ fn rejects_message_above_memory_limit() {
     );
     let error = from_slice::<crate::v1::scheduler::Call>(text.as_bytes()).unwrap_err();
     assert_eq!(error, JsonError::TooLarge { limit });
+
     // Unknown fields also count towards the memory limit.
     let ignored =
         format!(r#"{{"x":[{}0]}}"#, "0,".repeat(limit / size_of::<super::tree::Json<'_>>()));
     let error = from_slice::<crate::v1::scheduler::Call>(ignored.as_bytes()).unwrap_err();
     assert_eq!(error, JsonError::TooLarge { limit });
+
     // A string in a numeric field is itself parsed as JSON. A huge array inside such a string must
     // be rejected too.
     let error = from_slice::<crate::v1::scheduler::Call>(

@@ -78,6 +78,7 @@ impl Fields<'_> {
         if values.is_empty() {
             return;
         }
+
         let out = self.name(name);
         out.push(b'{');
         for (i, (key, value)) in values.iter().enumerate() {

@@ -36,6 +36,7 @@ fn extracts_task_bytes_without_copying() {
     assert_eq!(found, [a, b, c, d]);
     let call_range = call.as_ptr_range();
     assert!(found.iter().all(|part| call_range.contains(&part.as_ptr())));
+
     // Decoding and re-encoding the task with prost loses the unknown field, but the extracted bytes
     // still contain it.
     let reencoded = TaskInfo::decode(found[0].clone()).unwrap().encode_to_vec();

@@ -76,6 +76,7 @@ fn reports_truncated_stream() {
         drain(&mut decoder).unwrap();
         decoder.finish()
     };
+
     assert_eq!(end(b""), Ok(()));
     assert_eq!(end(b"1\nx"), Ok(()));
     assert_eq!(end(b"1\nx12"), Err(RecordError::Truncated { missing: Missing::Length }));

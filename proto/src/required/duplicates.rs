@@ -59,6 +59,7 @@ fn merge(bytes: &[u8], layout: Layout, depth: usize) -> Option<Vec<u8>> {
     if depth == MAX_DEPTH {
         return None;
     }
+
     let mut remaining = BTreeMap::<u32, usize>::new();
     for field in Fields(bytes) {
         let (number, _) = field.ok()?;
@@ -66,6 +67,7 @@ fn merge(bytes: &[u8], layout: Layout, depth: usize) -> Option<Vec<u8>> {
             *remaining.entry(number).or_default() += 1;
         }
     }
+
     let mut merged = Vec::with_capacity(bytes.len());
     let mut messages = BTreeMap::<u32, Vec<u8>>::new();
     let mut fields = Fields(bytes);
@@ -76,6 +78,7 @@ fn merge(bytes: &[u8], layout: Layout, depth: usize) -> Option<Vec<u8>> {
             *count -= 1;
             *count == 0
         });
+
         if let (Some(nested), Wire::Bytes(part)) = (layout.nested(number), wire) {
             messages.entry(number).or_default().extend_from_slice(part);
             if is_last {

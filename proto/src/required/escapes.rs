@@ -22,6 +22,7 @@ fn message_escape_bytes(bytes: &[u8], shape: &Shape, depth: usize) -> usize {
     if depth == MAX_DEPTH {
         return 0;
     }
+
     let field_escape_bytes = |(number, value): (u32, &[u8])| {
         let Ok(i) = shape.fields.binary_search_by_key(&number, |f| f.number) else { return 0 };
         match shape.fields[i].inner {

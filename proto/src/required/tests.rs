@@ -56,6 +56,7 @@ mod vectors {
                    7a10 0a036d656d 1209 090000000000005040
                1a09 09000000000000f03f",
         );
+
         let call: Call = decode_checked(&bytes).unwrap();
         let accept = call.accept.as_ref().unwrap();
         assert_eq!(accept.offer_ids[0].value, "O1");
@@ -91,6 +92,7 @@ mod vectors {
                2a1a 0a05706f727473 1001 220a 0a08 0898f201 1080fa01 5a03 0a0172
                5203 0a0172",
         );
+
         let event: Event = decode_checked(&bytes).unwrap();
         let offer = &event.offers.as_ref().unwrap().offers[0];
         let range = &offer.resources[0].ranges.as_ref().unwrap().range[0];
@@ -153,8 +155,10 @@ fn nesting_is_bounded() {
         }
         id
     };
+
     let deepest = nested(crate::MAX_DEPTH).encode_to_vec();
     assert!(decode_checked::<ContainerId>(&deepest).is_ok());
+
     let deeper = nested(crate::MAX_DEPTH + 1).encode_to_vec();
     let limit = crate::MAX_DEPTH;
     assert_eq!(decode_checked::<ContainerId>(&deeper), Err(DecodeError::TooDeep { limit }));
@@ -182,10 +186,12 @@ fn rejects_message_above_memory_limit() {
         call.extend(std::iter::repeat_n([0x12, 0], operations).flatten());
         call
     };
+
     let bytes = call(1000);
     let size = super::decoded_size::<Call>(&bytes).unwrap();
     assert_eq!(size, size_of::<Call>() + bytes.len() + 1000 * operation_bytes);
     assert_eq!(decode_checked::<Call>(&bytes).unwrap().accept.unwrap().operations.len(), 1000);
+
     let limit = super::MAX_DECODED_BYTES;
     let bomb = call(limit / operation_bytes);
     assert_eq!(decode_checked::<Call>(&bomb), Err(DecodeError::TooLarge { limit }));
@@ -200,6 +206,7 @@ fn the_list_of_missing_fields_is_bounded() {
     }
     let mut call = unhex("22d00f");
     call.extend_from_slice(&accept);
+
     let Err(DecodeError::Missing { fields }) = decode_checked::<Call>(&call) else {
         panic!("accepted");
     };
@@ -263,6 +270,7 @@ fn merges_only_singular_fields_at_every_depth() {
     let resource = 4;
     let executor = 5;
     let limits = 15;
+
     let sent = [
         twice.clone(),
         field(executor, &field(1, &text("old"))),
@@ -278,6 +286,7 @@ fn merges_only_singular_fields_at_every_depth() {
         field(limits, &text("new")),
     ]
     .concat();
+
     assert_eq!(TaskInfo::decode(&*sent).unwrap(), TaskInfo::decode(&*merged).unwrap());
     assert_eq!(super::merge_duplicate_fields::<TaskInfo>(&sent), merged);
     assert_eq!(super::merge_duplicate_fields::<TaskInfo>(&sent[..3]), sent[..3]);

@@ -37,11 +37,13 @@ impl Certificates {
             router.remove_certificate(host);
             status.expiries.remove(host);
         }
+
         let mut parsed = BTreeMap::new();
         let mut refusals = BTreeSet::new();
         for (host, id) in next.hosts.clone() {
             let changed = next.pem(&host).filter(|pem| Some(*pem) != served.pem(&host));
             let Some(pem) = changed else { continue };
+
             let mut set_certificate = || -> Result<SystemTime, InvalidCertificate> {
                 if !parsed.contains_key(&id) {
                     parsed.insert(id.clone(), Certificate::from_pem(pem.expose().as_bytes())?);
@@ -58,9 +60,11 @@ impl Certificates {
                 }
             }
         }
+
         for refusal in refusals.difference(&status.refusals) {
             tracing::warn!("{refusal}");
         }
+
         status.refusals = refusals;
         *self.served.lock() = Arc::new(next);
         status.refusals.is_empty()

@@ -129,6 +129,7 @@ impl Daemon {
                 Err(error) = self.serve() => return Err(RouterError::Start(error)),
                 () = shutdown => {}
             }
+
             self.close().await;
             closed();
             if timeout(self.drain_timeout, self.node.router.drain()).await.is_err() {
@@ -140,6 +141,7 @@ impl Daemon {
             }
             Ok(())
         };
+
         // A draining router still follows the leader, which then does not stop the backends of its
         // requests.
         let following = Box::pin(follower::follow(&self.node, &self.locator, &self.identity));
@@ -147,6 +149,7 @@ impl Daemon {
             outcome = life => outcome?,
             never = following => match never {},
         }
+
         // Without this report, the leader notices the router's silence.
         let _ = timeout(PATIENCE, reports::send_last(&self.node)).await;
         Ok(())
@@ -159,6 +162,7 @@ impl Daemon {
             tracing::info!("serving the stored routes until the app scheduler answers");
         }
         node.listeners.lock().accept()?;
+
         let binding = async {
             loop {
                 node.update_tcp_ports();

@@ -30,11 +30,13 @@ pub(crate) async fn follow(node: &Node, locator: &Locator, identity: &Identity) 
         if node.leader.send_replace(None).is_some() {
             pause = PAUSE_MIN;
         }
+
         let Err(error) = outcome else { continue };
         if pause == PAUSE_MAX && next_warning <= Instant::now() {
             tracing::warn!(error = %chain(&error), "the router gets no updates from the app scheduler; retrying");
             next_warning = Instant::now() + WARNING_INTERVAL;
         }
+
         sleep(pause).await;
         pause = PAUSE_MAX.min(pause * 2);
     }
@@ -96,6 +98,7 @@ impl<'a> Stream<'a> {
         if node.routes.lock().apply(&update) {
             node.store.mark_outdated();
         }
+
         match update {
             Update::Tls { update } => {
                 let served = node.certificates.served();
@@ -110,6 +113,7 @@ impl<'a> Stream<'a> {
                 );
                 node.update_tcp_ports();
                 node.listeners.lock().close_unused();
+
                 // A router without any route must be able to start from its file too.
                 node.store.mark_outdated();
                 node.gets_no_certificates.store(self.feed.is_none(), Ordering::Relaxed);

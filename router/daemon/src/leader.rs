@@ -89,6 +89,7 @@ impl Leader {
                 }
             }
         };
+
         let outcome = timeout(CONNECT_TIMEOUT, connecting).await;
         let outcome = outcome.unwrap_or_else(|elapsed| Err(elapsed.into()));
         outcome.map_err(|source| FollowError::Connect { address: address.clone(), source })
@@ -111,11 +112,13 @@ impl Leader {
             if status.is_success() {
                 return Ok(body);
             }
+
             let text = read_text(body).await.unwrap_or_default();
             let json: Value = serde_json::from_str(&text).unwrap_or_default();
             let message = json["message"].as_str().unwrap_or(text.trim()).to_owned();
             Err(FollowError::Refused { status, message })
         };
+
         timeout(SILENCE_MAX, exchange).await?
     }
 

@@ -53,11 +53,13 @@ impl Listeners {
                 sockets.release(SocketAddr::new(self.ip, port));
             }
         }
+
         for &port in ports {
             let earlier = self.tcp.get(&port);
             if earlier.is_some_and(Result::is_ok) {
                 continue;
             }
+
             let socket = sockets.listen(SocketAddr::new(self.ip, port));
             let outcome =
                 socket.and_then(|socket| self.router.serve(socket, Protocol::Tcp { port }));

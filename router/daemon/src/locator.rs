@@ -63,6 +63,7 @@ impl Locator {
             let _ = leaders.clone().wait_for(is_other).await;
             return;
         }
+
         // A former leader forwards the routes, but no certificates. One search must therefore
         // follow the first routes.
         let mut is_verified = false;
@@ -72,6 +73,7 @@ impl Locator {
             if is_current && is_verified {
                 continue;
             }
+
             match self.find(&leader.identity).await {
                 Ok(found) if found.address != leader.address => return,
                 found => is_verified = is_current && found.is_ok(),
@@ -97,9 +99,11 @@ fn announced_address(all: &GetFrameworks, identity: &Identity) -> Result<String,
         [framework] => framework,
         _ => return Err(FollowError::SeveralSchedulers),
     };
+
     let url: Uri = framework.framework_info.webui_url().parse().unwrap_or_default();
     let host = url.host().ok_or(FollowError::NoScheduler)?;
     let address = format!("{host}:{}", url.port_u16().unwrap_or(kind.default_port));
+
     let exposes_credential = identity.auth_header().header().is_some() && !identity.is_encrypted();
     if exposes_credential && framework.authenticated_principal() != kind.name {
         return Err(FollowError::Unproven(address));

@@ -17,9 +17,11 @@ pub(crate) fn register(metrics: &Metrics, node: Arc<Node>, access_log: Option<Ac
             let dropped = log.dropped() as f64;
             families.counter("router_access_log_dropped_lines", &Labels::default(), dropped);
         }
+
         for (key, statistics) in node.router.statistics() {
             add_route(families, &Labels::new([("route", key.to_string().as_str())]), &statistics);
         }
+
         for (host, expiry) in node.certificates.expiries() {
             let labels = Labels::new([("host", host.as_str())]);
             let seconds = expiry.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();

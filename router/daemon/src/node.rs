@@ -56,6 +56,7 @@ impl Node {
         {
             general.push(NO_CERTIFICATES.to_owned());
         }
+
         let general = general.into_iter().map(|message| RouteProblem { route: None, message });
         let mut problems = Vec::from_iter(general);
         problems.extend(self.listeners.lock().problems());

@@ -111,6 +111,7 @@ async fn send(
 fn next_report(node: &Node) -> Report {
     let mut problems = node.problems();
     problems.truncate(PROBLEMS_MAX);
+
     let progress = node.reports.progress.lock();
     let busy = node.routes.lock().table.busy_backends(progress.is_draining);
     Report {

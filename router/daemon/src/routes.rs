@@ -108,6 +108,7 @@ impl Routes {
                 app.rule(key).is_none_or(|named| !named.backends.contains(backend))
             });
         }
+
         if app.rules.is_empty() {
             self.current.remove(id);
         } else {
@@ -157,6 +158,7 @@ impl Routes {
                 None => app.rules.push(old.clone()),
             }
         }
+
         self.table.set(id, app);
     }
 }

@@ -49,6 +49,7 @@ impl Server {
                 address.ip() == flags.ip
             }
         });
+
         let mut listen = |ip, port, flag| {
             let address = SocketAddr::new(ip, port);
             sockets.listen_at_start(address).map_err(|source| RouterError::Listen {
@@ -85,6 +86,7 @@ impl Server {
             work_dir: Some(open_work_dir(&flags.work_dir)?),
             drain_timeout: flags.drain_timeout,
         };
+
         let daemon = Daemon::new(settings, &metrics)?;
         let admin = Admin::new(admin, pages, daemon.node(), metrics).map_err(RouterError::Start)?;
         Ok(Server { daemon, admin, upkeep })

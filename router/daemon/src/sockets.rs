@@ -87,6 +87,7 @@ impl Sockets {
         }
         socket.bind(&address.into())?;
         socket.listen(BACKLOG)?;
+
         let socket = TcpListener::from(socket);
         let name = descriptor_name(socket.local_addr()?);
         if let Err(error) = self.manager.store_descriptor(&name, socket.as_fd()) {

@@ -83,10 +83,12 @@ impl Store {
         if !self.is_outdated.swap(false, Ordering::SeqCst) {
             return;
         }
+
         let Err(error) = write(path, &content()) else {
             *self.problem.lock() = None;
             return;
         };
+
         self.mark_outdated();
         let problem = format!(
             "could not write {}: {error}; a restart would begin with outdated routes",

@@ -114,6 +114,7 @@ impl Endpoints {
                 routes.insert(host.clone(), rule.backends.clone());
             }
         }
+
         Endpoints {
             id,
             routes,

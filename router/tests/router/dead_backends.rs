@@ -70,6 +70,7 @@ async fn post_finds_the_only_live_backend_among_many() {
         power_off(backend).await;
     }
     add_live_backend(&router, &dead);
+
     // These requests would outlast the test if each tried the dead backends again.
     let requests = async {
         for _ in 0..200 {
@@ -84,6 +85,7 @@ async fn get_survives_pooled_connections_to_dead_machines() {
     let (router, address) = start(Limits::default());
     let dead = [(); 4].map(|()| mortal_backend());
     set(&router, "web", dead.iter().map(name));
+
     let mut pooled = Vec::new();
     for backend in &dead {
         let mut client = Wire::open(address, GET).await;
@@ -93,6 +95,7 @@ async fn get_survives_pooled_connections_to_dead_machines() {
         pooled.push(server);
         power_off(backend).await;
     }
+
     add_live_backend(&router, &dead);
     assert_eq!(Wire::open(address, GET).await.status().await, 204);
 }
@@ -102,13 +105,16 @@ async fn silent_backend_loses_its_get_but_keeps_its_post() {
     let (router, address) = start(Limits::default());
     let backends = [mortal_backend()];
     set(&router, "web", [name(&backends[0])]);
+
     let mut post = Wire::open(address, POST).await;
     let mut post_server = next_request(&backends[0]).await;
     let mut get = Wire::open(address, GET).await;
     let _get_server = next_request(&backends[0]).await;
+
     power_off(&backends[0]).await;
     add_live_backend(&router, &backends);
     assert_eq!(get.status().await, 204);
+
     post_server.send("HTTP/1.1 201 Created\r\nContent-Length: 0\r\n\r\n").await;
     assert_eq!(post.status().await, 201);
 }

@@ -42,6 +42,7 @@ async fn holds_request_with_body_until_the_backend_listens() {
 async fn passes_a_crowd_through_a_short_accept_queue() {
     let (router, address) = start(Limits::default());
     router.set(&key("web"), &sleeping("web")).unwrap();
+
     let mut clients = Vec::new();
     for _ in 0..100 {
         clients.push(Wire::open(address, GET).await);
@@ -49,6 +50,7 @@ async fn passes_a_crowd_through_a_short_accept_queue() {
     while router.statistics().first().is_none_or(|(_, route)| route.in_flight < 100) {
         yield_now().await;
     }
+
     let backend = starting_backend(&router).listen(2).unwrap();
     for _ in &clients {
         answer(&backend, OK).await;
@@ -82,9 +84,11 @@ async fn limits_each_app_and_frees_the_place_of_a_client_that_left() {
     for app in ["web", "other"] {
         router.set(&key(app), &sleeping(app)).unwrap();
     }
+
     let mut first = Wire::open(address, GET).await;
     soon(router.demanded()).await;
     assert_eq!(Wire::open(address, GET).await.status().await, 503);
+
     let mut other = Wire::open(address, &GET.replace("web", "other")).await;
     first.0.shutdown().await.unwrap();
     assert_eq!(first.status().await, 503);

@@ -72,6 +72,7 @@ async fn translates_authority_and_cookies() {
         let request =
             Request::head("https://web/a?b").header("cookie", "a=1").header("cookie", "b=2");
         let response = client.send_request(request.body(Full::default()).unwrap());
+
         let (_, head) = answer(&backend, "HTTP/1.1 200 OK\r\nContent-Length: 7\r\n\r\n").await;
         for line in ["head /a?b http/1.1", "host: web", "cookie: a=1; b=2"] {
             assert!(head.lines().any(|sent| sent == line), "{head}");
@@ -105,11 +106,13 @@ async fn grpc_keeps_trailers_and_silent_streams() {
         let trailers = HeaderMap::from_iter([("grpc-status".parse().unwrap(), 0.into())]);
         Response::builder().body(request.into_body().with_trailers(async { Some(Ok(trailers)) }))
     });
+
     // Only one connection is accepted, so the second call must reuse it.
     tokio::spawn(async move {
         let stream = TokioIo::new(Wire::accept(&backend).await.0);
         Builder::new(TokioExecutor::new()).serve_connection(stream, echo).await
     });
+
     let mut client = connect(Wire::open(address, "").await).await;
     let body = client.send_request(upload(1 << 20)).await.unwrap().collect().await.unwrap();
     assert_eq!(body.trailers().unwrap()["grpc-status"], "0");
@@ -153,6 +156,7 @@ async fn disconnects_client_that_keeps_resetting_streams() {
     let (router, address) = start(Limits::default());
     let _backend = new_backend(&router).await;
     let mut client = Wire::open(address, PREFACE).await;
+
     // Batches stay below hyper's own limit.
     for batch in 0..100 {
         let mut frames = Vec::new();
@@ -199,12 +203,15 @@ async fn drain_serves_request_that_crosses_goaway() {
     let mut client = Wire::open(address, PREFACE).await;
     client.send_frame(PING, 0, &[0; 8]).await;
     client.next_frame(PING).await.unwrap();
+
     let mut drain = pin!(router.drain());
     assert!(is_pending(drain.as_mut()));
     client.next_frame(GOAWAY).await.unwrap();
+
     client.send_frame(LAST_HEADERS, 1, POST).await;
     answer(&backend, OK).await;
     client.next_frame(HEADERS).await.unwrap();
+
     drop(client);
     soon(drain).await;
 }
@@ -239,6 +246,7 @@ async fn client_that_cuts_its_upload_short_gets_the_whole_refusal() {
         tokio::time::sleep(SHORT / 20).await;
         server.send("refused").await;
     });
+
     client.next_frame(HEADERS).await.unwrap();
     client.send_frame(RESET, 1, &[0; 4]).await;
     assert_eq!(client.next_frame(DATA).await.unwrap(), b"refused");

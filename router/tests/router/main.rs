@@ -35,10 +35,12 @@ fn is_pending(future: Pin<&mut impl Future>) -> bool {
 async fn rewrites_headers_and_reuses_connections() {
     let (router, address) = start(Limits::default());
     let backend = new_backend(&router).await;
+
     let request = "GET /a?b HTTP/1.1\r\nHost: WEB.:81\r\nConnection: hop, host, upgrade\r\nHop: 1\r\nUpgrade: h2c\r\n\
                    X-Forwarded-For: forged\r\nX_Real_IP: forged\r\nCookie: kept\r\n\r\n";
     let mut client = Wire::open(address, request).await;
     let mut server = Wire::accept(&backend).await;
+
     let head = server.head().await.unwrap();
     let mut lines = Vec::from_iter(head.trim().lines());
     lines.sort_unstable();
@@ -52,6 +54,7 @@ async fn rewrites_headers_and_reuses_connections() {
         "x-forwarded-proto: http",
     ];
     assert_eq!(lines, expected);
+
     server.send("HTTP/1.1 204 No Content\r\nKeep-Alive: timeout=5\r\nETag: 1\r\n\r\n").await;
     let head = client.head().await.unwrap();
     assert!(head.contains("etag: 1") && !head.contains("keep-alive"), "{head}");
@@ -78,6 +81,7 @@ async fn answers_requests_that_it_cannot_route() {
     set(&router, "dead", ["127.0.0.1:1"]);
     set(&router, "removed", ["127.0.0.1:1"]);
     router.remove(&key("removed"));
+
     for (head, status) in [
         ("GET / HTTP/1.1", 400),
         ("GET / HTTP/1.1\r\nHost: empty\r\nHost: dead", 400),
@@ -125,12 +129,14 @@ async fn removed_backend_is_busy_until_its_response_ends() {
     let mut client = Wire::open(address, GET).await;
     let mut server = Wire::accept(&backend).await;
     server.head().await;
+
     set(&router, "web", [""; 0]);
     let mut idle = pin!(router.idle(&name(&backend)));
     server.send("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nfirst").await;
     client.until("first").await.unwrap();
     assert_eq!(Wire::open(address, GET).await.status().await, 503);
     assert!(is_pending(idle.as_mut()));
+
     server.send("last").await;
     idle.await;
     client.until("last").await.unwrap();
@@ -140,6 +146,7 @@ async fn removed_backend_is_busy_until_its_response_ends() {
 async fn websocket_carries_both_directions_and_keeps_backend_busy() {
     let (router, address) = start(Limits::default());
     let backend = new_backend(&router).await;
+
     let upgrade = "Connection: keep-alive, Upgrade\r\nUpgrade: WebSocket\r\n\r\n";
     let mut client =
         Wire::open(address, &format!("GET / HTTP/1.1\r\nHost: web\r\n{upgrade}")).await;
@@ -147,11 +154,13 @@ async fn websocket_carries_both_directions_and_keeps_backend_busy() {
     assert!(server.head().await.unwrap().contains("upgrade: websocket"));
     server.send(&format!("HTTP/1.1 101 Switching Protocols\r\n{upgrade}ping")).await;
     assert!(client.until("ping").await.unwrap().contains("connection: upgrade"));
+
     set(&router, "web", [""; 0]);
     let mut idle = pin!(router.idle(&name(&backend)));
     client.send("pong").await;
     server.until("pong").await.unwrap();
     assert!(is_pending(idle.as_mut()));
+
     drop((client, server));
     idle.await;
 }
@@ -244,6 +253,7 @@ async fn no_request_fails_during_rolling_update() {
             }
         });
     }
+
     let updates = async {
         for _ in 0..50 {
             let old = name(&backend);
@@ -255,6 +265,7 @@ async fn no_request_fails_during_rolling_update() {
             process.abort();
         }
     };
+
     tokio::select! {
         () = updates => {}
         failure = clients.join_next() => panic!("{failure:?}"),

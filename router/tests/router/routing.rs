@@ -27,12 +27,14 @@ async fn longest_prefix_of_whole_segments_wins() {
     let (router, address) = start(Limits::default());
     set(&router, "web/api", [""; 0]);
     router.set(&key("web/api/v2/"), &https()).unwrap();
+
     router
         .set(&key("web/api"), &Route { backends: vec!["no-port".into()], ..https() })
         .unwrap_err();
     for invalid in ["web/a/../b", "web/a//b", "web/%61", "web/a?b", "web:80", "/a"] {
         router.set(&key(invalid), &https()).unwrap_err();
     }
+
     for (path, status) in [
         ("/", 404),
         ("/apis", 404),
@@ -59,8 +61,10 @@ async fn redirects_everything_but_known_challenges() {
         ..Config::default()
     });
     router.set(&key("web"), &https()).unwrap();
+
     let mut client = Wire::open(address, &get("/.well-known/acme-challenge/known", "")).await;
     client.until("proof of web").await.unwrap();
+
     client.send(&get("/.well-known/acme-challenge/a?b", "X-Forwarded-Proto: https\r\n")).await;
     let head = client.head().await.unwrap();
     assert!(head.contains("location: https://web:8443/.well-known/acme-challenge/a?b\r"), "{head}");
@@ -71,8 +75,10 @@ async fn redirects_everything_but_known_challenges() {
 async fn trusted_proxy_decides_about_the_redirect() {
     let (router, address) = start_with(Config { https_port: Some(8443), ..behind_proxy() });
     let backend = new_route(&router, key("web"), https()).await;
+
     let mut plain = Wire::open(address, &get("/", "X-Forwarded-Proto: http\r\n")).await;
     assert!(plain.head().await.unwrap().contains("location: https://web/\r"));
+
     for proof in ["X-Forwarded-Proto: https", "Forwarded: by=a;proto=https"] {
         let headers = format!(
             "{proof}\r\nConnection: x-forwarded-for\r\nX-Forwarded-For: 192.0.2.1\r\nX_Real_IP: forged\r\n"
@@ -122,6 +128,7 @@ async fn counts_and_logs_requests() {
     let (router, address) =
         start_with(Config { access_log: AccessLog::new(output).ok(), ..behind_proxy() });
     set(&router, "unused", [""; 0]);
+
     let mut client = Wire::open(address, "").await;
     for (response, end) in [(REFUSAL, "refused"), (FIRST_CHUNK, "first")] {
         let backend = new_backend(&router).await;
@@ -131,12 +138,15 @@ async fn counts_and_logs_requests() {
         server.send(response).await;
         client.until(end).await.unwrap();
     }
+
     client.rest().await.unwrap();
     drop(client);
     router.drain().await;
+
     let [(_, counts)] = router.statistics().try_into().unwrap();
     assert_eq!((counts.requests, counts.in_flight, counts.errors), (2, 0, 1));
     assert_eq!((counts.responses, counts.latency.iter().sum()), ([0, 1, 0, 1, 0], 2_u64));
+
     let line: Value = BufReader::new(log).lines().next().unwrap().unwrap().parse().unwrap();
     assert_eq!(["client", "route", "path"].map(|name| &line[name]), ["192.0.2.1", "web", "/a"]);
     assert_eq!([&line["status"], &line["bytes"]], [413, 7]);

@@ -56,6 +56,7 @@ async fn does_not_reuse_connection_that_may_be_out_of_step() {
         let mut attacker = Wire::open(address, request).await;
         let _poisoned = answer(&backend, response).await;
         assert_eq!(attacker.status().await, status);
+
         let mut victim = Wire::open(address, &post(0)).await;
         answer(&backend, "HTTP/1.1 201 Created\r\n\r\n").await;
         assert_eq!(victim.status().await, 201);

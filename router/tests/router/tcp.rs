@@ -15,13 +15,16 @@ async fn skips_dead_backend_and_passes_half_close_on() {
     let backend = new_backend(&router).await;
     let backends = vec!["127.0.0.1:1".into(), name(&backend)];
     router.set(&KEY, &Route { backends, ..Route::default() }).unwrap();
+
     let mut client = Wire::open(listen(&router, TCP), "").await;
     let mut server = Wire::accept(&backend).await;
     server.send("greeting").await;
     client.until("greeting").await.unwrap();
+
     client.send("question").await;
     client.0.shutdown().await.unwrap();
     assert_eq!(server.rest().await.unwrap(), "question");
+
     server.send("answer").await;
     drop(server);
     assert_eq!(client.rest().await.unwrap(), "answer");

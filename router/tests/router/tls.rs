@@ -51,6 +51,7 @@ impl Issued {
             .with_custom_certificate_verifier(Arc::new(verifier))
             .with_no_client_auth();
         config.alpn_protocols = vec![protocol.into()];
+
         let stream = TcpStream::connect(listen(router, Protocol::Https)).await?;
         let stream =
             TlsConnector::from(Arc::new(config)).connect(name.try_into().unwrap(), stream).await?;
@@ -85,12 +86,14 @@ async fn only_a_good_certificate_replaces_the_old_certificate() {
     let issue = || Issued::new("web", 3000);
     let old = issue();
     old.install(&router, "web").unwrap();
+
     let refusal = |bad: Issued| bad.install(&router, "web").unwrap_err();
     assert!(matches!(refusal(Issued::new("web", 2000)), InvalidCertificate::Expired(_)));
     assert!(matches!(refusal(Issued::new("api", 3000)), InvalidCertificate::WrongName { .. }));
     assert_eq!(refusal(Issued { key: issue().key, ..issue() }), InvalidCertificate::KeyMismatch);
     assert_eq!(refusal(Issued { key: String::new(), ..issue() }), InvalidCertificate::NoKey);
     old.connect(&router, "web", "h2").await.unwrap();
+
     let new = issue();
     new.install(&router, "web").unwrap();
     new.connect(&router, "web", "h2").await.unwrap();

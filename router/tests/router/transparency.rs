@@ -124,10 +124,12 @@ async fn bodies_flow_in_both_directions_at_once() {
             answer(&backend, &format!("HTTP/1.1 200 OK\r\nContent-Length: {LARGE}\r\n\r\n")).await;
         let (mut input, mut output) = tokio::io::split(server.0);
         tokio::spawn(async move { tokio::io::copy(&mut input, &mut output).await });
+
         let (input, output) = tokio::io::split(client.0);
         let mut sender = Wire::new(tokio::io::join(tokio::io::empty(), output));
         let mut receiver = Wire::new(tokio::io::join(input, tokio::io::sink()));
         assert_eq!(receiver.status().await, 200);
+
         let body = "01234".repeat(LARGE / 5);
         let mut echo = vec![0; LARGE];
         tokio::join!(sender.send(&body), soon(receiver.0.read_exact(&mut echo))).1.unwrap();

@@ -89,6 +89,7 @@ impl Listener {
         let object = env.get_field(driver, field, signature.field_signature())?.l()?;
         let class = env.find_class(jni_str!("org/apache/mesos/MesosNativeLibrary"))?;
         let loader = JObject::from(class.get_class_loader(env)?);
+
         Ok(Self {
             interface,
             object: env.new_global_ref(object)?,
@@ -103,6 +104,7 @@ impl Listener {
         let descriptors = String::from_iter(callback.arguments.iter().map(Argument::descriptor));
         let signature = format!("(Lorg/apache/mesos/{}Driver;{descriptors})V", self.interface);
         let signature = RuntimeMethodSignature::from_str(signature)?;
+
         env.with_local_frame(FRAME_CAPACITY, |env| {
             let values = callback.arguments.iter().map(|argument| self.convert(env, argument));
             let values = values.collect::<Result<Vec<_>>>()?;

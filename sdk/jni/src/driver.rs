@@ -96,6 +96,7 @@ impl<S: Default + Send + Sync + 'static> Driver<S> {
                 Status::Aborted => jni_str!("DRIVER_ABORTED"),
                 Status::Stopped => jni_str!("DRIVER_STOPPED"),
             };
+
             let class = env.find_class(jni_str!("org/apache/mesos/Protos$Status"))?;
             let signature = jni_sig!("Lorg/apache/mesos/Protos$Status;");
             Ok(env.get_static_field(class, name, signature)?.l()?)
@@ -205,6 +206,7 @@ impl<S: Default + Send + Sync + 'static> Driver<S> {
         if let Err(error) = self.dispatch(vm, &mut listener, &mut callbacks) {
             self.fail(vm, &mut listener, &error);
         }
+
         // Release the Java driver, so that it can be finalized.
         drop(listener);
         if self.status() == Status::Aborted {

@@ -133,6 +133,7 @@ async fn connect(path: &Path, name: Option<String>) -> Result<Store> {
     let master =
         Master::connect_as(identity::from_environment()?, Transport::Grpc, &masters).await?;
     let store = Store::new(&master, &name);
+
     match recorded {
         Some(recorded) if recorded != name => {
             return Err(LogError::OtherLog { path: path.to_owned(), recorded, name }.into());

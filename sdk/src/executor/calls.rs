@@ -60,6 +60,7 @@ impl ExecutorCalls {
         status.timestamp = Some(now());
         status.source = Some(v1::task_status::Source::Executor as i32);
         status.executor_id = Some(self.ids.executor_id.clone());
+
         if !self.ledger.record_update(status.clone()) {
             let requirement = "fewer than 65536 unacknowledged updates; wait for the agent";
             return Err(CallError::Invalid { call: "UPDATE", requirement });

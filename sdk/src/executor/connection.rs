@@ -95,6 +95,7 @@ impl Connection {
                 }
                 break SubscriptionEnd::Shutdown { reason };
             };
+
             let disconnected = ExecutorEvent::Disconnected { reason };
             if self.queues.announce_disconnection(disconnected).await.is_none() {
                 return;
@@ -110,6 +111,7 @@ impl Connection {
                 None => return,
             };
         };
+
         self.queues.close(end_reason).await;
     }
 
@@ -124,6 +126,7 @@ impl Connection {
             return end;
         }
         self.backoff.reset();
+
         let period = <Api as link::Api>::HEARTBEAT_INTERVAL;
         let mut heartbeat = interval_at(Instant::now() + period, period);
         heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -138,6 +141,7 @@ impl Connection {
                     continue;
                 }
             };
+
             match step {
                 Ok(Step::Event(event)) => match DecodedEvent::from_wire(event) {
                     DecodedEvent::Event(event) => {
@@ -181,6 +185,7 @@ impl Connection {
                 )));
             }
         };
+
         match &event {
             ExecutorEvent::Launch(task) => self.ledger.launched([task.clone()]),
             ExecutorEvent::LaunchGroup(group) => self.ledger.launched(group.tasks.iter().cloned()),
@@ -219,6 +224,7 @@ impl Connection {
                     format!("the agent did not return within {} s", recovery_timeout.as_secs());
                 return Some(Err(SubscriptionEnd::Shutdown { reason }));
             }
+
             let attempt = async {
                 self.finder.pause(pause).await;
                 subscribe(&mut self.finder, &self.ids, &self.ledger).await

@@ -87,6 +87,7 @@ impl Environment {
                 EnvironmentError::Invalid { name, value, problem: error.to_string() }
             }),
         };
+
         let checkpoint = match variable("MESOS_CHECKPOINT").as_deref() {
             None | Some("0" | "false") => false,
             Some("1" | "true") => true,
@@ -98,6 +99,7 @@ impl Environment {
                 });
             }
         };
+
         // Older Mesos agents set only MESOS_SLAVE_PID, in the form `slave(1)@ip:port`.
         let address_from_pid = || Some(variable("MESOS_SLAVE_PID")?.rsplit_once('@')?.1.to_owned());
         let agent = variable("MESOS_AGENT_ENDPOINT").or_else(address_from_pid);
@@ -153,6 +155,7 @@ mod tests {
         let defaults = read(&[], "").expect("complete");
         assert_eq!(defaults.agent, "10.0.0.1:5051");
         assert_eq!((defaults.checkpoint, defaults.shutdown_grace), (false, SHUTDOWN_GRACE));
+
         let variables = [
             ("MESOS_CHECKPOINT", "1"),
             ("MESOS_RECOVERY_TIMEOUT", "1.5mins"),
@@ -166,6 +169,7 @@ mod tests {
         assert_eq!(environment.subscription_backoff_max, Duration::from_millis(250));
         assert_eq!(environment.shutdown_grace, Duration::from_secs(7));
         assert_eq!(environment.token.as_deref(), Some("t"));
+
         let pid = read(&[("MESOS_SLAVE_PID", "slave(1)@h:1")], "MESOS_AGENT_ENDPOINT");
         assert_eq!(pid.map(|environment| environment.agent).as_deref(), Ok("h:1"));
     }

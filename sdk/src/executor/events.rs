@@ -26,6 +26,7 @@ impl ExecutorEvents {
         if let Some(ended) = &self.ended {
             return Err(ended.clone());
         }
+
         // The queue closes without a final error only if the runtime drops the connection task.
         let next = self.queue.recv().await.unwrap_or_else(|| {
             Err(SubscriptionEnd::Protocol {

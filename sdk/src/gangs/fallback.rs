@@ -84,6 +84,7 @@ impl Fallback {
             let revive = wants_offers.then(|| call::Revive { roles: vec![role.to_owned()] });
             calls.push_back(Call { r#type: Some(kind as i32), revive, ..Call::default() });
         }
+
         let expired = self.offers.partition_point(|(due, _)| !wants_offers || *due <= now);
         calls.extend(decline(
             self.offers.drain(..expired).map(|(_, offer)| offer.id).collect(),

@@ -27,6 +27,7 @@ impl Members {
         if !is_terminal(state) && state != v1::TaskState::TaskUnknown {
             return Vec::new();
         }
+
         self.doomed.remove(id);
         let Some(gang) = self.gangs.remove(id) else { return Vec::new() };
         if state == v1::TaskState::TaskFinished {

@@ -120,6 +120,7 @@ impl Placer {
             }
             _ => {}
         }
+
         self.events.push_back(GangEvent::Other(event));
     }
 
@@ -145,12 +146,14 @@ impl Placer {
             self.fallback.record_attempt(self.waiting.is_empty());
             self.is_stuck = false;
         }
+
         while !self.is_stuck
             && self.in_flight.len() < IN_FLIGHT_MAX
             && let Some((number, place)) = self.waiting.pop_first()
         {
             self.try_commit(number, place);
         }
+
         let needs_retry = !self.waiting.is_empty() || !self.unanswered.is_empty();
         self.retry_at = needs_retry.then(|| self.retry_at.unwrap_or(now + RETRY_INTERVAL));
         let has_work = !self.waiting.is_empty() || !self.in_flight.is_empty();
@@ -264,6 +267,7 @@ impl Placer {
                 return;
             }
         }
+
         if is_denial(&status) && self.denied.contains(&status.task_id.value) {
             return;
         }

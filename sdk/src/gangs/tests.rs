@@ -98,6 +98,7 @@ fn revives_after_three_conflicts_and_holds_offers_for_one_second() {
         assert_eq!(fixture.wait(100), ["COMMIT"]);
     }
     assert_eq!(fixture.answer(Some((Reason::InsufficientResources, 0.0))), ["REVIVE"]);
+
     let offer = |cpus| {
         Event::Offers(vec![v1::Offer {
             agent_id: agent_id(),
@@ -107,6 +108,7 @@ fn revives_after_three_conflicts_and_holds_offers_for_one_second() {
     };
     assert!(fixture.handle(offer(1.0)).is_empty() && fixture.wait(999).is_empty());
     assert_eq!(fixture.wait(1), ["DECLINE"]);
+
     assert_eq!(fixture.handle(offer(2.0)), ["COMMIT"]);
     assert_eq!(fixture.answer(None), ["DECLINE", "SUPPRESS"]);
     assert!(fixture.is_placed());

@@ -53,6 +53,7 @@ impl View {
         if self.order.len() > self.agents.len() {
             self.order.retain(|id| self.agents.contains_key(id));
         }
+
         for agent in update.agents {
             let v1::AgentInfo { id: Some(agent_id), hostname, attributes, domain, .. } =
                 agent.agent_info

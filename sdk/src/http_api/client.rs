@@ -62,6 +62,7 @@ impl Client {
         };
         let body =
             timeout(CALL_TIMEOUT, exchange).await.map_err(|_| self.timeout_error(name))??;
+
         if body.is_empty() {
             return Ok(None);
         }
@@ -110,6 +111,7 @@ impl Client {
             *request.method_mut() = method.clone();
             let (reply, sender) =
                 send(&peer, idle, request).await.map_err(|error| self.lost_error(name, error))?;
+
             if let Some(address) = reply.redirect_target() {
                 peer.target.address = address.to_string();
                 continue;
@@ -117,6 +119,7 @@ impl Client {
             if reply.code.is_success() {
                 return Ok((reply, is_original_peer.then_some(sender)));
             }
+
             let code = reply.code.as_u16();
             let message = reply.error_message().await;
             if is_original_peer {
@@ -130,6 +133,7 @@ impl Client {
                 message,
             });
         }
+
         Err(self.lost_error(name, format!("more than {MAX_REDIRECTS} redirects")))
     }
 
@@ -180,6 +184,7 @@ pub(crate) async fn send(
             },
         }
     }
+
     let mut sender = peer.dial().await.map_err(SendError::Connect)?;
     match sender.send_request(request).await {
         Ok(response) => Ok((response.into(), sender)),

@@ -38,6 +38,7 @@ impl Peer {
             Ok(Err(error)) => return Err(unreachable(error.into())),
             Err(elapsed) => return Err(unreachable(elapsed.into())),
         };
+
         let Target { server, address, identity } = &self.target;
         match timeout(CONNECT_TIMEOUT, identity.http1(*server, address, stream)).await {
             Ok(sender) => sender.map_err(|error| unreachable(error.into())),
@@ -58,6 +59,7 @@ impl Peer {
         let mut request = Request::new(Full::new(message));
         *request.method_mut() = Method::POST;
         *request.uri_mut() = http::Uri::from_static(path);
+
         let mime = HeaderValue::from_static(self.encoding.mime());
         let headers = request.headers_mut();
         if let Ok(host) = HeaderValue::from_str(&self.target.address) {
@@ -68,6 +70,7 @@ impl Peer {
         if let Some(authorization) = self.target.identity.auth_header().header() {
             headers.insert(header::AUTHORIZATION, authorization);
         }
+
         request
     }
 }

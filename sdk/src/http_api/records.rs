@@ -46,6 +46,7 @@ impl<M: Message + JsonMessage + Default> RecordReader<M> {
             if let Some(record) = record {
                 return self.encoding.decode(&record).map(Some).map_err(RecordsError::Decode);
             }
+
             let frame = match self.body.frame().await {
                 Some(frame) => frame.map_err(RecordsError::Broken)?,
                 None => return Ok(None),

@@ -108,6 +108,7 @@ impl Finder {
         };
         self.likely_leader = candidates.first().cloned();
         self.search.begin_round(candidates);
+
         let mut best_error: Option<ConnectError> = None;
         let mut redirect = None;
         let mut unreachable = UnreachableAddresses::default();
@@ -115,6 +116,7 @@ impl Finder {
         let transport = self.transport;
         let mut dialer =
             Dialer::new(move |address| Connection::open(detector.target(&address), transport));
+
         while let Some((address, connection)) = dialer.next(&mut self.search).await {
             let target = self.detector.target(&address);
             let attempt = Self::subscribe::<A>(&target, connection, subscribe.clone());
@@ -140,11 +142,13 @@ impl Finder {
                     target.not_ready(format!("no answer within {} s", attempt_timeout.as_secs()))
                 }
             };
+
             best_error = Some(match best_error {
                 Some(previous) if rank(&previous) > rank(&error) => previous,
                 _ => error,
             });
         }
+
         // A master that answered without a redirect may be the leader, so its reason is the most
         // useful one.
         match best_error {
@@ -183,6 +187,7 @@ impl Finder {
                 .detector
                 .wait_for_new_leader(self.current_server.as_ref(), self.rejected.as_ref())
                 .await;
+
             // ZooKeeper's data may be stale, so the code below checks that the announced master
             // really is the leader.
             let target = self.detector.target(&announced);
@@ -192,6 +197,7 @@ impl Finder {
             if !uses_grpc || timeout(LEADER_CHECK_TIMEOUT, is_leader(&target)).await == Ok(true) {
                 return announced;
             }
+
             sleep(LEADER_CHECK_TIMEOUT).await;
         }
     }
@@ -216,6 +222,7 @@ impl Finder {
                 over_http::open::<A>(target, encoding, sender, &subscribe).await?
             }
         };
+
         loop {
             match link.incoming.next(1).await {
                 Ok(ServerMessage::Event(event)) => return Ok((link, event)),

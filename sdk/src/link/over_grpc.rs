@@ -67,6 +67,7 @@ fn classify_status(target: &Target, status: &tonic::Status) -> OpenError {
     if let Some(leader) = leader_of(status) {
         return OpenError::Redirect(leader);
     }
+
     let Target { server, address, .. } = target.clone();
     let message = status.message().to_owned();
     let refused = |code| ConnectError::Refused {
@@ -75,6 +76,7 @@ fn classify_status(target: &Target, status: &tonic::Status) -> OpenError {
         code,
         message: message.clone(),
     };
+
     OpenError::Failed(match status.code() {
         tonic::Code::Unimplemented => ConnectError::Protocol {
             server,

@@ -48,17 +48,20 @@ pub(super) async fn open<A: Api>(
     let reply: Reply = response
         .map_err(|error| not_ready(target, format!("the connection broke: {error}")))?
         .into();
+
     if let Some(address) = reply.redirect_target() {
         return Err(OpenError::Redirect(address));
     }
     if reply.code != StatusCode::OK {
         return Err(classify_reply(target, A::HTTP_PATH, reply).await);
     }
+
     let term = Term::from_headers(&reply.headers);
     let stream_id = reply.headers.get(STREAM_ID).cloned();
     let (outgoing, queue) = mpsc::channel(OUTGOING_QUEUE);
     let (outcome_sender, outcomes) = mpsc::channel(OUTGOING_QUEUE);
     tokio::spawn(post_all::<A>(peer, stream_id, queue, outcome_sender));
+
     let records = RecordReader::new(reply.body, encoding);
     let incoming = Incoming { records, outcomes, linger_deadline: None };
     Ok(Link { outgoing, incoming: super::Incoming::Http(Box::new(incoming)), term })
@@ -93,6 +96,7 @@ impl<A: Api> Incoming<A> {
             if linger_deadline.is_some() && pending == 0 {
                 return Err(LinkError::EventsClosed(A::SERVER));
             }
+
             tokio::select! {
                 // Cancel-safe: a partial record stays in the decoder.
                 record = self.records.next(), if linger_deadline.is_none() => match record {
@@ -134,12 +138,14 @@ async fn post_all<A: Api>(
         if let Some(stream_id) = &stream_id {
             request.headers_mut().insert(STREAM_ID, stream_id.clone());
         }
+
         let posted = tokio::select! {
             posted = timeout(CALL_TIMEOUT, post(&peer, idle.take(), request)) => posted,
             // The session has ended, so the response is no longer needed.
             () = outcome_sender.closed() => return,
         };
         let Ok(Some((code, message, sender))) = posted else { return };
+
         idle = Some(sender);
         if outcome_sender.send(Outcome { sequence, code, message }).await.is_err() {
             return;
@@ -157,6 +163,7 @@ async fn post(
     if reply.code.is_redirection() {
         return None;
     }
+
     let code = u32::from(reply.code.as_u16());
     let message = if reply.code.is_success() {
         // Drain the body so that the connection can be reused.

@@ -100,6 +100,7 @@ impl<A: Api> Session<A> {
             {
                 self.queue(name, call, None);
             }
+
             let deadline = self.watchdog.deadline();
             // Clone the sender, so that the permit from `reserve` does not borrow `self`. The other
             // branches of the `select!` need to change `self`.
@@ -166,6 +167,7 @@ impl<A: Api> Session<A> {
     fn complete_call(&mut self, outcome: Outcome) -> Option<Step<A>> {
         let PendingCall { name, context, reply } = self.pending.remove(&outcome.sequence)?;
         let accepted = (200..300).contains(&outcome.code);
+
         if let Some(reply) = reply {
             let result = if accepted {
                 Ok(())
@@ -182,6 +184,7 @@ impl<A: Api> Session<A> {
             // Ignore the error: the caller may have stopped waiting.
             let _ = reply.send(result);
         }
+
         context.map(|context| Step::Answered { context, accepted })
     }
 }

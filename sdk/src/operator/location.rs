@@ -16,6 +16,7 @@ pub fn agent_addresses(agent: &get_agents::Agent) -> Vec<String> {
         .filter(|address| !address.starts_with("0.0.0.0:") && !address.starts_with("[::]:"));
     let info = &agent.agent_info;
     let host_address = format!("{}:{}", info.hostname, info.port.unwrap_or(DEFAULT_PORT));
+
     let mut addresses: Vec<String> = bound_address.map(str::to_owned).into_iter().collect();
     if !info.hostname.is_empty() && !addresses.contains(&host_address) {
         addresses.push(host_address);

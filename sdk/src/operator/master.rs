@@ -138,6 +138,7 @@ impl Master {
             .and_then(|number| call::Type::try_from(number).ok())
             .unwrap_or(call::Type::Unknown)
             .as_str_name();
+
         match &self.backend {
             Backend::Grpc(leader) => {
                 let answer = leader
@@ -173,6 +174,7 @@ impl Master {
             task_id: Some(task_id),
             kill_policy: grace.map(kill_policy),
         };
+
         let send = |mut client: OperatorClient<AuthChannel>| {
             let request = request.clone();
             async move { client.kill_task(request).await }
@@ -199,6 +201,7 @@ impl Master {
         let leader = self.grpc("ResizeTask")?;
         let request =
             ResizeTaskRequest { framework_id, task_id: Some(task_id), size: Some(size.into()) };
+
         let send = |mut client: OperatorClient<AuthChannel>| {
             let request = request.clone();
             async move { client.resize_task(request).await }

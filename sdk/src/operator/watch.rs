@@ -95,6 +95,7 @@ impl ClusterEvents {
                 }
             };
             let Some(event) = event else { return Ok(None) };
+
             let now = Instant::now();
             let interval_seconds =
                 event.subscribed.as_ref().and_then(|s| s.heartbeat_interval_seconds);
@@ -107,6 +108,7 @@ impl ClusterEvents {
                 }
                 None => self.watchdog.received(now),
             }
+
             if let Some(event) = ClusterEvent::from_wire(event) {
                 return Ok(Some(event));
             }

@@ -417,6 +417,7 @@ pub(crate) fn commit(id: String, role: String, tasks: Vec<v1::TaskInfo>) -> Call
     for task in tasks {
         by_agent.entry(task.agent_id.value.clone()).or_default().push(task);
     }
+
     let agents = by_agent.into_iter().map(|(value, tasks)| call::commit::Agent {
         agent_id: v1::AgentId { value },
         operations: vec![crate::operation::launch(tasks)],

@@ -50,6 +50,7 @@ pub(crate) async fn subscribe(
         code: 403,
         message,
     };
+
     let problem = match DecodedEvent::from_wire(first_event.clone()) {
         DecodedEvent::Event(event) => match &event {
             Event::Subscribed { framework_id, .. } => {
@@ -85,16 +86,19 @@ impl Connection {
                     (format!("the master at {leader} has become the leader"), Some(leader))
                 }
             };
+
             let disconnected = Event::Disconnected { reason };
             if self.queues.announce_disconnection(disconnected).await.is_none() {
                 return;
             }
+
             subscribed = match self.reconnect(leader).await {
                 Some(Ok(subscribed)) => subscribed,
                 Some(Err(end_reason)) => break end_reason,
                 None => return,
             };
         };
+
         self.queues.close(end_reason).await;
     }
 
@@ -107,6 +111,7 @@ impl Connection {
             return end;
         }
         self.backoff.reset();
+
         let finder = self.finder.clone();
         let mut leader_changed = pin!(finder.wait_for_new_leader());
         loop {
@@ -118,6 +123,7 @@ impl Connection {
                 leader = &mut leader_changed => return SessionEnd::Replaced(leader),
                 () = self.queues.events.closed() => return SessionEnd::EventsDropped,
             };
+
             match step {
                 Ok(Step::Event(event)) => match DecodedEvent::from_wire(event) {
                     DecodedEvent::Event(event) => {
@@ -176,6 +182,7 @@ impl Connection {
     ) -> Option<Result<Subscribed, SubscriptionEnd>> {
         self.finder.record_disconnect();
         self.finder.prefer(leader);
+
         loop {
             let pause = self.backoff.next_delay();
             let attempt = async {

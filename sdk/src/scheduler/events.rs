@@ -68,6 +68,7 @@ impl Events {
         if let Some(ended) = &self.ended {
             return Err(ended.clone());
         }
+
         if let Some(call) = &self.pending_ack {
             // Queue the acknowledgement without waiting for the master's response: if it is lost,
             // the agent resends the update. Clear `pending_ack` only after queuing, because this
@@ -75,9 +76,11 @@ impl Events {
             self.calls.queue(call.clone()).await;
             self.pending_ack = None;
         }
+
         if std::mem::take(&mut self.reconciled) {
             return Ok(Event::Reconciled);
         }
+
         loop {
             let due = self.due();
             tokio::select! {
@@ -150,6 +153,7 @@ impl Events {
             }
             explicit.schedule_retry(now);
         }
+
         if let Some(implicit) = self.implicit.as_mut().filter(|implicit| implicit.due <= now) {
             self.calls.queue(reconciliation([])).await;
             implicit.due = now + implicit.interval;
@@ -163,6 +167,7 @@ impl Events {
                 if automatic {
                     self.pending_ack = acknowledgement(status);
                 }
+
                 let explicit = self.reconciliation.as_mut();
                 if explicit.is_some_and(|explicit| explicit.record_update(&status.task_id)) {
                     self.reconciliation = None;

@@ -91,21 +91,25 @@ mod tests {
     fn retries_remaining_tasks_with_backoff() {
         let start = Instant::now();
         assert!(Reconciliation::of([], start).is_none());
+
         let tasks = ["a", "b", "c"].map(|id| (task(id), None));
         let mut reconciliation =
             Reconciliation::of(tasks, start).expect("the task list is not empty");
         assert_eq!(reconciliation.due(), start);
         assert_eq!(requested_ids(&reconciliation), ["a", "b", "c"]);
+
         let mut longest = Duration::ZERO;
         for _ in 0..10 {
             reconciliation.schedule_retry(start);
             longest = longest.max(reconciliation.due() - start);
         }
         assert!(longest > PAUSES.longest / 2 && longest <= PAUSES.longest, "{longest:?}");
+
         assert!(!reconciliation.record_update(&task("b")));
         assert!(!reconciliation.record_update(&task("b")), "answered twice");
         assert!(!reconciliation.record_update(&task("other")));
         assert_eq!(requested_ids(&reconciliation), ["a", "c"]);
+
         reconciliation.start_over(start);
         assert_eq!(reconciliation.due(), start);
         assert!(!reconciliation.record_update(&task("a")));

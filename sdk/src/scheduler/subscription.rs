@@ -122,6 +122,7 @@ mod tests {
     fn update_framework_keeps_id() {
         let mut subscription = Subscription::new(Framework::new("f", "u").into(), [], None);
         subscription.set_framework_id(v1::FrameworkId { value: "1".to_owned() });
+
         let constraints = OfferConstraints::default();
         subscription.apply_accepted_call(TrackedCall::UpdateFramework(Box::new(
             call::UpdateFramework {
@@ -130,6 +131,7 @@ mod tests {
                 offer_constraints: Some(constraints.clone()),
             },
         )));
+
         let call = subscription.call();
         assert_eq!(call.framework_id.map(|id| id.value).as_deref(), Some("1"));
         let subscribe = call.subscribe.expect("body");

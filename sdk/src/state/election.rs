@@ -70,6 +70,7 @@ impl Election {
                 if lease.holder != self.candidate.holder {
                     return Ok(Role::Standby { leader: lease.address });
                 }
+
                 // Continue under a new id, so that the next call does not renew a lease that the
                 // application has dropped.
                 self.candidate.holder = Uuid::new_v4().to_string();
@@ -81,6 +82,7 @@ impl Election {
                     response,
                 )));
             }
+
             // The master answers as soon as the lease changes. The limit on the wait only detects a
             // hung master.
             let wait = GetLease {

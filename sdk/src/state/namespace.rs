@@ -176,6 +176,7 @@ impl Namespace {
                 }
                 result => return result,
             }
+
             if matches!(kind, Kind::Write(_)) {
                 timeout = CALL_TIMEOUT_MAX.min(2 * timeout);
             }

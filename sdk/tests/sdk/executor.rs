@@ -75,6 +75,7 @@ async fn update_fills_in_required_fields() {
         let (calls, mut events, mut session) = subscribe(&mut agent, environment, transport).await;
         session.launch("a").await;
         assert_eq!(next_launched_task(&mut events).await, "a");
+
         let received = update(&calls, &mut session, status("a", TaskState::TaskRunning)).await;
         assert_eq!(received.state(), TaskState::TaskRunning);
         assert_eq!(received.source, Some(Source::Executor as i32));
@@ -82,8 +83,10 @@ async fn update_fills_in_required_fields() {
         assert!(received.timestamp.is_some_and(|seconds| seconds > 1e9));
         let uuid = received.uuid.clone().expect("a uuid");
         assert_eq!(uuid.len(), 16);
+
         let other = update(&calls, &mut session, status("a", TaskState::TaskRunning)).await;
         assert_ne!(other.uuid, received.uuid);
+
         session.acknowledge(&received).await;
         match events.next().await {
             Ok(ExecutorEvent::Acknowledged { task_id, uuid: acknowledged_uuid }) => {
@@ -107,6 +110,7 @@ async fn resubscription_resends_unacknowledged_tasks_and_updates() {
             session.launch(task).await;
             assert_eq!(next_launched_task(&mut events).await, task);
         }
+
         let first = update(&calls, &mut session, status("a", TaskState::TaskRunning)).await;
         session.acknowledge(&first).await;
         assert!(matches!(events.next().await, Ok(ExecutorEvent::Acknowledged { .. })));
@@ -127,6 +131,7 @@ async fn resubscription_resends_unacknowledged_tasks_and_updates() {
         assert_eq!(Vec::from_iter(tasks), ["b"]);
         let resent = subscribe.unacknowledged_updates.iter().map(|update| &update.status);
         assert_eq!(Vec::from_iter(resent), [&second, &third]);
+
         // The agent has not answered SUBSCRIBE yet. The SDK must buffer this update and send it
         // once the executor is subscribed.
         calls
@@ -146,6 +151,7 @@ async fn a_refused_update_is_an_error_and_is_not_repeated() {
         let mut agent = FakeAgent::start().await;
         let environment = environment(&agent.address);
         let (calls, mut events, mut session) = subscribe(&mut agent, environment, transport).await;
+
         let (refused, ()) =
             tokio::join!(calls.update(status("x", TaskState::TaskRunning)), async {
                 let (seq, _) = session.next_update().await;
@@ -153,6 +159,7 @@ async fn a_refused_update_is_an_error_and_is_not_repeated() {
             });
         let refused = refused.expect_err("refused");
         assert_eq!(refused.to_string(), "the agent refused UPDATE with status 400: no such task");
+
         drop(session);
         assert!(matches!(events.next().await, Ok(ExecutorEvent::Disconnected { .. })));
         let (_session, subscribe) = agent.accept_subscription().await;
@@ -166,6 +173,7 @@ async fn shuts_down_on_disconnect_without_checkpointing() {
         let mut agent = FakeAgent::start().await;
         let environment = Environment { checkpoint: false, ..environment(&agent.address) };
         let (calls, mut events, session) = subscribe(&mut agent, environment, transport).await;
+
         drop(session);
         assert_eq!(events.next().await, Ok(ExecutorEvent::Shutdown));
         let ended = events.next().await.expect_err("the session should have ended");
@@ -174,6 +182,7 @@ async fn shuts_down_on_disconnect_without_checkpointing() {
             "the executor must shut down: the agent closed the stream, and the framework has \
              checkpointing disabled"
         );
+
         assert_eq!(events.next().await, Err(ended), "later calls return the same error");
         let error = calls.message(Vec::new()).await.expect_err("the session should have ended");
         assert_eq!(error, CallError::Ended { call: "MESSAGE" });
@@ -189,6 +198,7 @@ async fn shuts_down_after_recovery_timeout() {
             ..environment(&agent.address)
         };
         let (_calls, mut events, session) = subscribe(&mut agent, environment, transport).await;
+
         agent.stop_listening();
         drop(session);
         assert!(matches!(events.next().await, Ok(ExecutorEvent::Disconnected { .. })));
@@ -219,6 +229,7 @@ async fn forwards_kills_messages_and_errors() {
         let mut agent = FakeAgent::start().await;
         let environment = environment(&agent.address);
         let (calls, mut events, mut session) = subscribe(&mut agent, environment, transport).await;
+
         let task_id = v1::TaskId { value: "a".to_owned() };
         let kill = Some(event::Kill { task_id: task_id.clone(), kill_policy: None });
         session.send_event(event::Type::Kill, WireEvent { kill, ..Default::default() }).await;
@@ -227,6 +238,7 @@ async fn forwards_kills_messages_and_errors() {
         session.send_event(event::Type::Message, WireEvent { message, ..Default::default() }).await;
         assert_eq!(events.next().await, Ok(ExecutorEvent::Kill { task_id, policy: None }));
         assert_eq!(events.next().await, Ok(ExecutorEvent::Message(b"down".to_vec())));
+
         let (sent, ()) = tokio::join!(calls.message(b"up".to_vec()), async {
             let (seq, call) = session.next_call().await;
             assert_eq!(call.r#type, Some(call::Type::Message as i32));
@@ -234,6 +246,7 @@ async fn forwards_kills_messages_and_errors() {
             session.answer(seq, 202, "").await;
         });
         sent.expect("the call should be accepted");
+
         let error = Some(event::Error { message: "broken".to_owned() });
         session.send_event(event::Type::Error, WireEvent { error, ..Default::default() }).await;
         let message = "broken".to_owned();
@@ -248,6 +261,7 @@ async fn sends_token_and_does_not_retry_refusal() {
     let environment =
         Environment { token: Some("secret".to_owned()), ..environment(&agent.address) };
     let executor = Executor::new(environment).transport(Transport::Http);
+
     let (refused, authorization) = tokio::join!(executor.start(), async {
         let (session, seq, _) = agent.accept().await;
         session.answer(seq, 403, "the token is another executor's").await;

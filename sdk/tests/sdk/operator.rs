@@ -121,6 +121,7 @@ async fn every_call_to_a_master_has_a_method() -> Result<(), OperatorError> {
     let expected_types = (1..64).filter(|number| master::call::Type::try_from(*number).is_ok());
     let expected_types = BTreeSet::from_iter(expected_types.filter(|number| *number != 18));
     assert_eq!(sent_types, expected_types);
+
     let call_of_type = |kind: master::call::Type| {
         calls
             .iter()
@@ -132,9 +133,11 @@ async fn every_call_to_a_master_has_a_method() -> Result<(), OperatorError> {
     assert_eq!((read.offset, read.length), (7, Some(9)));
     let level = call_of_type(master::call::Type::SetLoggingLevel).set_logging_level.expect("body");
     assert_eq!((level.level, level.duration.nanoseconds), (2, 1_500_000_000));
+
     let drain = call_of_type(master::call::Type::DrainAgent).drain_agent.expect("body");
     let grace = drain.max_grace_period.expect("grace");
     assert_eq!((grace.seconds, grace.nanos, drain.mark_gone), (1, 500_000_000, Some(true)));
+
     let reserve =
         call_of_type(master::call::Type::ReserveResources).reserve_resources.expect("body");
     assert_eq!((reserve.source.len(), reserve.resources.len()), (1, 2));
@@ -172,6 +175,7 @@ async fn every_call_to_an_agent_has_a_method() -> Result<(), OperatorError> {
     let (address, recorded) = start(agent_response().encode_to_vec()).await;
     let agent = Agent::connect_over(Transport::Http, &address).await.expect("connects");
     let container = || v1::ContainerId { value: "c".to_owned(), ..Default::default() };
+
     assert!(agent.health().await?);
     agent.flags().await?;
     agent.version().await?;
@@ -217,6 +221,7 @@ async fn subscribe_yields_events_until_stream_ends() {
     async fn post(call: Bytes) -> Response {
         let call = master::Call::decode(call).expect("a call");
         assert_eq!(call.r#type(), master::call::Type::Subscribe);
+
         let event = |event: master::Event| {
             Ok::<_, std::convert::Infallible>(recordio::encode(&event.encode_to_vec()))
         };
@@ -244,9 +249,11 @@ async fn subscribe_yields_events_until_stream_ends() {
         ];
         Body::from_stream(tokio_stream::iter(events)).into_response()
     }
+
     let app = axum::Router::new().route("/api/v1", axum::routing::post(post));
     let address = serve(app).await;
     let master = Master::connect_over(Transport::Http, &address).await.expect("connects");
+
     let mut events = master.subscribe().await.expect("subscribes");
     assert!(matches!(events.next().await, Ok(Some(ClusterEvent::Subscribed(_)))));
     match events.next().await {
@@ -260,11 +267,13 @@ async fn subscribe_yields_events_until_stream_ends() {
 async fn reports_refusals_and_incomplete_responses() {
     let (address, _) = start(Vec::new()).await;
     let master = Master::connect_over(Transport::Http, &address).await.expect("connects");
+
     let error = master.health().await.expect_err("an empty response should fail");
     let expected = format!(
         "the master at {address} answered GET_HEALTH, but the response lacks the field get_health"
     );
     assert_eq!(error.to_string(), expected);
+
     let error = master
         .kill_task(v1::TaskId::default(), None, None)
         .await
@@ -278,6 +287,7 @@ async fn reports_refusals_and_incomplete_responses() {
     let app = axum::Router::new().route("/api/v1", axum::routing::post(refuse));
     let address = serve(app).await;
     let agent = Agent::connect_over(Transport::HttpJson, &address).await.expect("connects");
+
     // The second call reuses the connection.
     for _ in 0..2 {
         let error = agent.list_files("/x").await.expect_err("refused");

@@ -63,16 +63,19 @@ async fn hello_runs_five_tasks_and_tears_itself_down() {
         assert_eq!(launch.task_infos.len(), expected_count);
         launched.extend(launch.task_infos);
     }
+
     for (n, info) in launched.iter().enumerate() {
         assert_eq!(info.agent_id.value, "agent-1");
         let command = info.command.as_ref().and_then(|command| command.value.as_deref());
         assert_eq!(command, Some("echo hello from $MESOS_TASK_ID"));
         session.update(&info.task_id.value, TaskState::TaskFinished, Some(n as u8)).await;
     }
+
     for n in 0..4 {
         let acknowledged = session.expect(call::Type::Acknowledge).await.acknowledge.expect("body");
         assert_eq!(acknowledged.uuid.as_ref(), [n; 16]);
     }
+
     session.expect(call::Type::Teardown).await;
     assert_eq!(framework.await.expect("no panic"), Ok(()));
 }
@@ -84,6 +87,7 @@ async fn unreachable_error_names_every_address() {
         let listeners = [(); 2].map(|()| std::net::TcpListener::bind("127.0.0.1:0").expect("bind"));
         let [a, b] = listeners.map(|listener| listener.local_addr().expect("address").to_string());
         let addresses = format!("{a},{b}");
+
         let error =
             scheduler(&addresses, transport).start().await.expect_err("no master is reachable");
         let expected =
@@ -99,12 +103,14 @@ async fn retries_until_master_starts() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("bind");
         let address = listener.local_addr().expect("address");
         drop(listener);
+
         let builder =
             scheduler(&address.to_string(), transport).start_timeout(Duration::from_secs(60));
         let (subscribing, connected) = tokio::join!(builder.start(), async {
             let mut master = FakeMaster::start_at(address).await;
             master.accept_subscription("framework-1").await
         });
+
         let (calls, _events) = subscribing.expect("subscribed");
         assert_eq!(calls.framework_id().value, "framework-1");
         drop(connected);
@@ -122,6 +128,7 @@ async fn refused_subscription_includes_master_message() {
                 session.answer(seq, 400, "role \"a b\" contains a space").await;
                 session
             });
+
         match error.expect_err("refused") {
             ConnectError::Refused { code, message, .. } => {
                 assert_eq!((code, message.as_str()), (400, "role \"a b\" contains a space"));
@@ -144,6 +151,7 @@ async fn acknowledges_update_when_next_event_is_requested() {
         session.update("a", TaskState::TaskFinished, Some(2)).await;
         let first = expect_update(events.next().await);
         assert_eq!(first.uuid.as_deref(), Some([1u8; 16].as_slice()));
+
         // The SDK must not have acknowledged the first update yet. To prove that, send SUPPRESS and
         // check that it is the next call that the master receives.
         let (suppressed, _) =
@@ -165,6 +173,7 @@ async fn acknowledges_update_when_next_event_is_requested() {
             tokio::join!(events.settle(), session.expect(call::Type::Acknowledge));
         settled.expect("the call should be accepted");
         assert_eq!(acknowledged.acknowledge.expect("body").uuid.as_ref(), [2; 16]);
+
         // No acknowledgement is pending any more, so a second `settle` must send nothing. To prove
         // that, send REVIVE and check that it is the next call that the master receives.
         events.settle().await.expect("nothing to do");
@@ -196,10 +205,12 @@ async fn manual_acknowledgement_is_left_to_the_application() {
         let builder =
             scheduler(&master.address, transport).acknowledgement(Acknowledgement::Manual);
         let (calls, mut events, mut session) = subscribe(&mut master, builder).await;
+
         session.update("a", TaskState::TaskRunning, Some(1)).await;
         session.update("b", TaskState::TaskRunning, Some(2)).await;
         let first = expect_update(events.next().await);
         expect_update(events.next().await);
+
         let (result, acknowledged) =
             tokio::join!(calls.acknowledge(&first), session.expect(call::Type::Acknowledge));
         result.expect("the call should be accepted");
@@ -220,6 +231,7 @@ async fn refused_call_fails_but_keeps_subscription() {
         let mut master = FakeMaster::start().await;
         let builder = scheduler(&master.address, transport);
         let (calls, mut events, mut session) = subscribe(&mut master, builder).await;
+
         let (refused, ()) = tokio::join!(calls.kill(task_id("x"), None, None), async {
             let (seq, _) = session.next_call().await;
             session.answer(seq, 400, "task_id is empty").await;
@@ -233,6 +245,7 @@ async fn refused_call_fails_but_keeps_subscription() {
                 message: "task_id is empty".to_owned(),
             })
         );
+
         session.offer("offer-1", 1.0, 1.0).await;
         assert!(matches!(events.next().await, Ok(Event::Offers(_))));
     }
@@ -245,6 +258,7 @@ async fn declines_offers_of_refused_accept() {
         let builder = scheduler(&master.address, transport);
         let (calls, _events, mut session) = subscribe(&mut master, builder).await;
         let offer_ids = |id: &str| vec![v1::OfferId { value: id.to_owned() }];
+
         for (offer, code) in [("used", 202), ("refused", 413)] {
             let accept = calls.accept(offer_ids(offer), Vec::new(), Some(Duration::ZERO));
             let (result, ()) = tokio::join!(accept, async {
@@ -253,6 +267,7 @@ async fn declines_offers_of_refused_accept() {
             });
             assert_eq!(result.is_ok(), code == 202);
         }
+
         let call = session.expect(call::Type::Decline).await;
         assert_eq!(call.framework_id.as_ref(), Some(calls.framework_id()));
         let expected = call::Decline { offer_ids: offer_ids("refused"), filters: None };
@@ -306,6 +321,7 @@ async fn retries_unavailable_master_until_refused() {
         let mut master = FakeMaster::start().await;
         let builder = scheduler(&master.address, transport);
         let (_calls, mut events, session) = subscribe(&mut master, builder).await;
+
         drop(session);
         match events.next().await {
             Ok(Event::Disconnected { reason }) => {
@@ -313,11 +329,13 @@ async fn retries_unavailable_master_until_refused() {
             }
             other => panic!("{other:?}"),
         }
+
         for message in ["recovering", "no leader"] {
             let mut session = master.accept().await;
             let (seq, _) = session.next_call().await;
             session.answer(seq, 503, message).await;
         }
+
         let mut session = master.accept().await;
         let (seq, _) = session.next_call().await;
         session.answer(seq, 403, "the framework has been removed").await;
@@ -336,6 +354,7 @@ async fn error_event_ends_subscription() {
         let mut master = FakeMaster::start().await;
         let builder = scheduler(&master.address, transport);
         let (calls, mut events, session) = subscribe(&mut master, builder).await;
+
         let error = event::Error { message: "framework failed over".to_owned() };
         session
             .send_event(event::Type::Error, WireEvent { error: Some(error), ..Default::default() })
@@ -368,8 +387,10 @@ async fn dropping_the_events_closes_the_stream() {
         let mut master = FakeMaster::start().await;
         let builder = scheduler(&master.address, transport);
         let (calls, events, mut session) = subscribe(&mut master, builder).await;
+
         drop(events);
         assert!(session.try_next_call().await.is_none());
+
         // Dropping `events` stops the SDK's connection in the background. Either error is valid,
         // depending on how far that has progressed.
         let error = calls.revive(Vec::new()).await.expect_err("no master is reachable");
@@ -386,6 +407,7 @@ async fn slow_framework_is_disconnected_and_receives_updates_again() {
         let mut master = FakeMaster::start().await;
         let builder = scheduler(&master.address, transport).event_queue(4);
         let (calls, mut events, mut session) = subscribe(&mut master, builder).await;
+
         // Overflow the SDK's event queue: send five updates to a queue of four. The application
         // reads no events meanwhile, because it waits for the answer to SUPPRESS.
         let (unanswered, ()) = tokio::join!(calls.suppress(Vec::new()), async {
@@ -399,6 +421,7 @@ async fn slow_framework_is_disconnected_and_receives_updates_again() {
             unanswered,
             Err(CallError::Disconnected { server: ServerKind::Master, call: "SUPPRESS" })
         );
+
         for n in 1..=4u8 {
             assert_eq!(
                 expect_update(events.next().await).uuid.as_deref(),
@@ -411,6 +434,7 @@ async fn slow_framework_is_disconnected_and_receives_updates_again() {
             }
             other => panic!("{other:?}"),
         }
+
         let (session, _) = master.accept_subscription("framework-1").await;
         assert!(matches!(events.next().await, Ok(Event::Subscribed { .. })));
         session.update("a", TaskState::TaskRunning, Some(5)).await;
@@ -461,6 +485,7 @@ async fn reason_of_unavailable_leader_outranks_redirect() {
                 sessions.push(session);
             }
         };
+
         let error = tokio::select! {
             result = start => result.expect_err("the leader is unavailable"),
             never = refuse => never,
@@ -481,6 +506,7 @@ async fn reconnects_after_missed_heartbeats() {
             session.send_subscribed_with_heartbeats("framework-1", 0.01).await;
             session
         });
+
         let (_calls, mut events) = started.expect("subscribed");
         assert!(matches!(events.next().await, Ok(Event::Subscribed { .. })));
         match events.next().await {
@@ -489,6 +515,7 @@ async fn reconnects_after_missed_heartbeats() {
             }
             other => panic!("{other:?}"),
         }
+
         let (_session, subscribe) = master.accept_subscription("framework-1").await;
         let id = subscribe.framework_info.id.map(|id| id.value);
         assert_eq!(id.as_deref(), Some("framework-1"));
@@ -501,23 +528,27 @@ async fn keeps_framework_changes_across_reconnection() {
         let mut master = FakeMaster::start().await;
         let builder = scheduler(&master.address, transport);
         let (calls, mut events, mut session) = subscribe(&mut master, builder).await;
+
         let renamed = Framework::new("renamed", "nobody").roles(["a", "b"]);
         let (updated, _) = tokio::join!(
             calls.update_framework(renamed, vec!["a".to_owned()], None),
             session.expect(call::Type::UpdateFramework)
         );
         updated.expect("the call should be accepted");
+
         let (suppressed, _) = tokio::join!(
             calls.suppress(vec!["b".to_owned()]),
             session.expect(call::Type::Suppress)
         );
         suppressed.expect("the call should be accepted");
+
         // The master refuses this REVIVE, so the suppressed roles do not change.
         let (refused, ()) = tokio::join!(calls.revive(Vec::new()), async {
             let (seq, _) = session.next_call().await;
             session.answer(seq, 400, "no").await;
         });
         refused.expect_err("refused");
+
         drop(session);
         assert!(matches!(events.next().await, Ok(Event::Disconnected { .. })));
         let (_session, subscribe) = master.accept_subscription("framework-1").await;
@@ -532,6 +563,7 @@ async fn reconciliation_continues_across_reconnection() {
         let mut master = FakeMaster::start().await;
         let builder = scheduler(&master.address, transport);
         let (_calls, mut events, mut session) = subscribe(&mut master, builder).await;
+
         events.reconcile([(task_id("a"), None), (task_id("b"), None)]);
         let requested_ids = |call: mezzo_sdk::v1::scheduler::Call| {
             let tasks = call.reconcile.expect("body").tasks;
@@ -544,10 +576,12 @@ async fn reconciliation_continues_across_reconnection() {
         });
         assert_eq!(requested_ids(call), ["a", "b"]);
         assert_eq!(expect_update(event).task_id.value, "b");
+
         drop(session);
         assert!(matches!(events.next().await, Ok(Event::Disconnected { .. })));
         let (mut session, _) = master.accept_subscription("framework-1").await;
         assert!(matches!(events.next().await, Ok(Event::Subscribed { .. })));
+
         let (event, call) = tokio::join!(events.next(), async {
             let call = session.expect(call::Type::Reconcile).await;
             session.update("a", TaskState::TaskFinished, None).await;
@@ -556,6 +590,7 @@ async fn reconciliation_continues_across_reconnection() {
         assert_eq!(requested_ids(call), ["a"]);
         assert_eq!(expect_update(event).task_id.value, "a");
         assert_eq!(events.next().await, Ok(Event::Reconciled));
+
         // An empty reconciliation completes immediately.
         events.reconcile([]);
         assert_eq!(events.next().await, Ok(Event::Reconciled));
@@ -583,6 +618,7 @@ async fn every_call_reaches_master_with_its_arguments() {
         let mut master = FakeMaster::start().await;
         let builder = scheduler(&master.address, transport);
         let (calls, _events, mut session) = subscribe(&mut master, builder).await;
+
         let offer_id = || vec![v1::OfferId { value: "offer-1".to_owned() }];
         let agent = || v1::AgentId { value: "agent-1".to_owned() };
         let executor = || v1::ExecutorId { value: "executor-1".to_owned() };
@@ -604,6 +640,7 @@ async fn every_call_reaches_master_with_its_arguments() {
             ..Default::default()
         };
         let minute = Some(Duration::from_secs(60));
+
         let send_all = async {
             calls.accept(offer_id(), vec![reserve.clone()], minute).await?;
             calls.decline(offer_id(), minute).await?;
@@ -617,32 +654,43 @@ async fn every_call_reaches_master_with_its_arguments() {
             calls.message(agent(), executor(), b"data".to_vec()).await?;
             calls.request(vec![v1::Request::default()]).await
         };
+
         let (sent, ()) = tokio::join!(send_all, async {
             let accept = session.expect(call::Type::Accept).await.accept.expect("body");
             assert_eq!(accept.operations, std::slice::from_ref(&reserve));
             assert_eq!(accept.filters.expect("filters").refuse_seconds, Some(60.0));
+
             let decline = session.expect(call::Type::Decline).await.decline.expect("body");
             assert_eq!(decline.offer_ids, offer_id());
+
             let call = session.expect(call::Type::AcceptInverseOffers).await;
             let inverse = call.accept_inverse_offers.expect("body");
             assert_eq!(inverse.filters.expect("filters").refuse_seconds, Some(60.0));
+
             let call = session.expect(call::Type::DeclineInverseOffers).await;
             assert_eq!(call.decline_inverse_offers.expect("body").inverse_offer_ids, offer_id());
+
             let revive = session.expect(call::Type::Revive).await.revive.expect("body");
             assert_eq!(revive.roles, ["r"]);
+
             let kill = session.expect(call::Type::Kill).await.kill.expect("body");
             let grace = kill.kill_policy.and_then(|policy| policy.grace_period);
             assert_eq!(grace.map(|grace| grace.nanoseconds), Some(60_000_000_000));
+
             let shutdown = session.expect(call::Type::Shutdown).await.shutdown.expect("body");
             assert_eq!((shutdown.agent_id, shutdown.executor_id), (agent(), executor()));
+
             let call = session.expect(call::Type::AcknowledgeOperationStatus).await;
             let acknowledged = call.acknowledge_operation_status.expect("body");
             assert_eq!(acknowledged.uuid.as_ref(), [3; 16]);
+
             let call = session.expect(call::Type::ReconcileOperations).await;
             let requested = call.reconcile_operations.expect("body").operations;
             assert_eq!(requested, std::slice::from_ref(&operation));
+
             let message = session.expect(call::Type::Message).await.message.expect("body");
             assert_eq!(message.data.as_ref(), b"data");
+
             let request = session.expect(call::Type::Request).await.request.expect("body");
             assert_eq!(request.requests.len(), 1);
         });

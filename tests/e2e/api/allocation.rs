@@ -20,6 +20,7 @@ fn on_racks(regex: &str) -> OfferConstraints {
             predicate: Some(predicate::Predicate::TextMatches(predicate::TextMatches { regex })),
         },
     };
+
     let groups = vec![Group { attribute_constraints: vec![rack] }];
     let role_constraints = [("*".to_owned(), RoleConstraints { groups })].into();
     OfferConstraints { role_constraints }
@@ -54,6 +55,7 @@ async fn constraints_filter_offers_and_explain_gives_reason() {
     let picky = || Framework::new("picky", "root");
     let connected = Scheduler::connect(cluster.address(), picky()).await;
     let (calls, mut events) = connected.expect("the framework should subscribe");
+
     let offers = next_offers(&mut events).await;
     let framework = &offers[0].framework_id.value;
     let agent = &offers[0].agent_id.value;
@@ -62,6 +64,7 @@ async fn constraints_filter_offers_and_explain_gives_reason() {
         domain,
         Some(mezzo_types::parse_domain("eu/a").expect("the domain should be valid"))
     );
+
     let row = explain(&cluster, &["agent", agent]);
     assert_eq!(
         (&row["framework"], &row["reason"]),
@@ -72,6 +75,7 @@ async fn constraints_filter_offers_and_explain_gives_reason() {
     let result = calls.update_framework(picky(), vec![], Some(on_racks("r("))).await;
     let error = result.expect_err("an invalid regular expression should be refused").to_string();
     assert!(error.contains("'r(', which cannot be used"), "{error}");
+
     calls
         .update_framework(picky(), vec![], Some(on_racks("r[2-9]")))
         .await
@@ -80,6 +84,7 @@ async fn constraints_filter_offers_and_explain_gives_reason() {
         .decline(vec![offers[0].id.clone()], Some(Duration::ZERO))
         .await
         .expect("DECLINE should succeed");
+
     let row = explain(&cluster, &["framework", framework]);
     assert_eq!(row["reason"], "excluded by the framework's offer constraints");
     let skip_message = format!(
@@ -94,6 +99,7 @@ async fn constraints_filter_offers_and_explain_gives_reason() {
         .await
         .expect("UPDATE_FRAMEWORK should succeed");
     assert_eq!(next_offers(&mut events).await[0].agent_id.value, *agent);
+
     let unknown = cluster.mezzo(&["explain", "role", "nobody"]).expect("mezzo should run");
     let stderr = String::from_utf8_lossy(&unknown.stderr).into_owned();
     assert!(stderr.contains("no framework is in the role 'nobody'"), "{stderr}");

@@ -44,6 +44,7 @@ fn create(key: &str) -> Batch {
 async fn lease_and_writes_survive_killed_and_frozen_leaders() {
     let mut masters = Masters::bootstrap(3).expect("the masters should start");
     let lease = win(&mut connect(&masters).await.election("first:1", LONG)).await;
+
     let mut version = 0;
     for signal in [Signal::SIGKILL, Signal::SIGSTOP] {
         let leader = masters.leader().expect("a master should be leader");
@@ -61,10 +62,12 @@ async fn lease_and_writes_survive_killed_and_frozen_leaders() {
             .expect("the signal should be sent");
             version = write.await.unwrap().expect("the write should be applied once");
         }
+
         if signal == Signal::SIGKILL {
             masters.start_founder(leader).expect("the master should restart");
         }
     }
+
     assert_eq!(lease.holder().await.unwrap().unwrap().address, "first:1");
 }
 
@@ -76,6 +79,7 @@ async fn release_wakes_standby_and_fences_writes_and_subscriptions() {
     let framework = Framework::new("shop", "nobody").failover_timeout(LONG);
     let scheduler = Scheduler::new(masters.addresses(), framework.clone());
     let (calls, mut old_events) = scheduler.lease(&old).start().await.unwrap();
+
     let mut standby = namespace.election("second:1", LONG);
     assert!(matches!(standby.next().await, Ok(Role::Standby { leader }) if leader == "first:1"));
 
@@ -88,6 +92,7 @@ async fn release_wakes_standby_and_fences_writes_and_subscriptions() {
         old.release().await.expect("the lease should be released");
     });
     let new = new.expect("the release should wake the standby");
+
     assert!(matches!(old.write(create("late")).await, Err(StateError::Fenced { .. })));
     assert_eq!(keys(&new).await, ["a", "b", "c"]);
     let ended = async { while old_events.next().await.is_ok() {} };
@@ -95,6 +100,7 @@ async fn release_wakes_standby_and_fences_writes_and_subscriptions() {
 
     let scheduler = Scheduler::new(masters.addresses(), framework.id(&calls.framework_id().value));
     let (calls, _events) = scheduler.clone().lease(&new).start().await.unwrap();
+
     for transport in [Transport::Grpc, Transport::HttpJson] {
         let refusal = scheduler.clone().transport(transport).lease(&old).start().await.unwrap_err();
         assert!(refusal.to_string().contains("lease has ended"), "{refusal}");
@@ -142,11 +148,14 @@ async fn restore_returns_keys_and_voids_leases_and_versions() {
 async fn largest_batch_survives_restart_and_is_listed_in_pages() {
     let mut masters = single_master(&[]);
     let lease = win(&mut connect(&masters).await.election("first:1", LONG)).await;
+
     let apps = Vec::from_iter((0..10_000).map(|app| format!("apps/{app:05}")));
     let batch = apps.iter().fold(Batch::new(), |batch, key| batch.put(key, vec![7; 596]));
     assert!(BATCH_BYTES_MAX - batch.bytes() < 100);
+
     let refusal = lease.write(batch.clone().put("more", vec![7; 2 << 20])).await.unwrap_err();
     assert!(refusal.is_too_large(), "{refusal}");
+
     lease.write(batch).await.expect("the batch should fit");
     masters.signal_and_wait(0, Signal::SIGKILL).unwrap();
     masters.start(0, &[]).expect("the master should restart");
@@ -167,9 +176,11 @@ async fn principals_have_separate_namespaces_and_need_permission() {
         )
         .await
         .unwrap();
+
         let lease = win(&mut master.namespace("shop").election(principal, LONG)).await;
         lease.write(create(principal)).await.unwrap();
         assert_eq!(keys(&lease).await, [principal]);
+
         let refusal = master.namespace("closed").get("key").await.unwrap_err();
         assert!(refusal.to_string().contains("store_state"), "{refusal}");
     }

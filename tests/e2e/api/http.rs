@@ -100,6 +100,7 @@ pub(crate) fn request_to(
 ) -> HttpResponse {
     let mut stream = TcpStream::connect(address).expect("connect should succeed");
     stream.set_read_timeout(Some(Duration::from_secs(60))).expect("the timeout should be set");
+
     let mut head = format!("{method} {path} HTTP/1.1\r\nHost: {address}\r\n");
     for (name, value) in headers {
         head.push_str(&format!("{name}: {value}\r\n"));
@@ -107,6 +108,7 @@ pub(crate) fn request_to(
     head.push_str(&format!("Content-Length: {}\r\n\r\n", body.len()));
     stream.write_all(head.as_bytes()).expect("the bytes should be sent");
     stream.write_all(body).expect("the bytes should be sent");
+
     let mut reader = BufReader::new(stream);
     let mut line = String::new();
     reader.read_line(&mut line).expect("a status line should arrive");
@@ -116,6 +118,7 @@ pub(crate) fn request_to(
         .expect("the response should have a status code")
         .parse()
         .expect("the text should be a number");
+
     let mut headers = Vec::new();
     loop {
         let mut line = String::new();
@@ -139,6 +142,7 @@ fn scheduler_endpoint_validates_in_mesos_order() {
         let text = response.body();
         assert!(text.contains(part), "{text:?} lacks {part:?}");
     };
+
     check("GET", &[], "", 405, "POST");
     check("POST", &[], "{}", 400, "Expecting 'Content-Type' to be present");
     check("POST", &[("Content-Type", "text/plain")], "{}", 415, "application/json");
@@ -152,10 +156,12 @@ fn scheduler_endpoint_validates_in_mesos_order() {
         400,
         "name",
     );
+
     let subscribe =
         r#"{"type":"SUBSCRIBE","subscribe":{"framework_info":{"user":"u","name":"n"}}}"#;
     check("POST", &[JSON, ("Accept", "text/html")], subscribe, 406, "Accept");
     check("POST", &[JSON, ("Mesos-Stream-Id", "x")], subscribe, 400, "Mesos-Stream-Id");
+
     let revive = r#"{"type":"REVIVE","framework_id":{"value":"nobody"}}"#;
     check("POST", &[JSON], revive, 400, "Framework cannot be found");
 }
@@ -168,11 +174,13 @@ fn json_subscription_streams_chunked_records_and_accepts_calls() {
     let headers = [JSON, ("Accept", "application/json"), ("Connection", "close")];
     let path = "/master/api/v1/scheduler/";
     let mut stream = request(&cluster, "POST", path, &headers, subscribe);
+
     assert_eq!(stream.code, 200);
     assert_eq!(stream.header("content-type"), Some("application/json"));
     assert_eq!(stream.header("transfer-encoding"), Some("chunked"));
     let id =
         stream.header("mesos-stream-id").expect("the response should have a stream id").to_owned();
+
     let event: serde_json::Value =
         serde_json::from_slice(&stream.record()).expect("the JSON should parse");
     assert_eq!(event["type"], "SUBSCRIBED");
@@ -181,12 +189,14 @@ fn json_subscription_streams_chunked_records_and_accepts_calls() {
         .as_str()
         .expect("the id should be a string")
         .to_owned();
+
     let event: serde_json::Value =
         serde_json::from_slice(&stream.record()).expect("the JSON should parse");
     assert_eq!(event["type"], "HEARTBEAT");
     let event: serde_json::Value =
         serde_json::from_slice(&stream.record()).expect("the JSON should parse");
     assert_eq!(event["type"], "OFFERS");
+
     let offer = &event["offers"]["offers"][0];
     let call = serde_json::json!({
         "framework_id": {"value": framework},
@@ -207,11 +217,15 @@ fn json_subscription_streams_chunked_records_and_accepts_calls() {
         let headers = [JSON, ("Mesos-Stream-Id", id)];
         request(&cluster, "POST", SCHEDULER, &headers, call.to_string().as_bytes())
     };
+
     let wrong_id_response = post("11111111-1111-1111-1111-111111111111", &call);
     assert_eq!(wrong_id_response.code, 400);
+
     let response = post(&id, &call);
     assert_eq!(response.code, 202);
     assert_eq!(response.body(), "", "a 202 response should have no body");
+
+    // Acknowledge every update until the task has failed.
     let mut states = Vec::new();
     while states.last().map(String::as_str) != Some("TASK_FAILED") {
         let event: serde_json::Value =
@@ -219,6 +233,7 @@ fn json_subscription_streams_chunked_records_and_accepts_calls() {
         if event["type"] != "UPDATE" {
             continue;
         }
+
         let status = &event["update"]["status"];
         states.push(status["state"].as_str().expect("the state should be a string").to_owned());
         let acknowledge = serde_json::json!({
@@ -230,8 +245,10 @@ fn json_subscription_streams_chunked_records_and_accepts_calls() {
         assert_eq!(post(&id, &acknowledge).code, 202);
     }
     assert_eq!(states.iter().filter(|s| *s == "TASK_RUNNING").count(), 1, "{states:?}");
+
     let teardown = serde_json::json!({"framework_id": {"value": framework}, "type": "TEARDOWN"});
     assert_eq!(post(&id, &teardown).code, 202);
+
     // The stream ends with any remaining events and the final chunk.
     let mut rest = Vec::new();
     stream.reader.read_to_end(&mut rest).expect("the stream should be read to its end");
@@ -253,6 +270,7 @@ fn protobuf_subscription_streams_protobuf() {
         })),
         ..Default::default()
     };
+
     let headers = [PROTOBUF, ("Accept", "application/x-protobuf")];
     let mut stream = request(&cluster, "POST", SCHEDULER, &headers, &call.encode_to_vec());
     assert_eq!(stream.code, 200);
@@ -273,6 +291,7 @@ fn both_daemons_serve_health_version_and_metrics() {
         assert!(text.starts_with("HTTP/1.1 200"), "{address} {path}: {text}");
         text
     };
+
     for (address, prefix) in [(cluster.address(), "master"), (cluster.agent_address(), "slave")] {
         get(address, "/health");
         let version = get(address, "/version");
@@ -282,6 +301,7 @@ fn both_daemons_serve_health_version_and_metrics() {
         let text = get(address, "/metrics");
         assert!(text.contains(&format!("{prefix}_uptime_secs")), "{text}");
     }
+
     // As in Mesos, a path may start with the daemon's libprocess name: `master` or `slave(1)`.
     get(cluster.address(), "/master/health");
     get(cluster.agent_address(), "/slave(1)/health");
@@ -293,6 +313,7 @@ fn rate_limit_delays_calls_and_rejects_them_beyond_capacity() {
     let master_flags = vec![format!("--rate-limits={limits}")];
     let mut cluster = Cluster::start(Options { master_flags, ..Options::default() })
         .expect("the cluster should start");
+
     let subscribe = br#"{"type":"SUBSCRIBE","subscribe":{"framework_info":
         {"user":"root","name":"n","principal":"slow"}}}"#;
     let headers = [JSON, ("Accept", "application/json")];
@@ -301,6 +322,7 @@ fn rate_limit_delays_calls_and_rejects_them_beyond_capacity() {
         stream.header("mesos-stream-id").expect("the response should have a stream id").to_owned();
     let event: serde_json::Value =
         serde_json::from_slice(&stream.record()).expect("the JSON should parse");
+
     let suppress = serde_json::json!({
         "framework_id": event["subscribed"]["framework_id"], "type": "SUPPRESS",
     });
@@ -308,15 +330,18 @@ fn rate_limit_delays_calls_and_rejects_them_beyond_capacity() {
         let headers = [JSON, ("Mesos-Stream-Id", id.as_str())];
         request(cluster, "POST", SCHEDULER, &headers, suppress.to_string().as_bytes())
     };
+
     assert_eq!(post(&cluster).code, 202, "the first call should not be throttled");
     std::thread::scope(|scope| {
         let second = scope.spawn(|| post(&cluster).code);
         let name = "frameworks/slow/messages_received";
         assert_becomes(name, Some(2.0), || cluster.master_metric(name).ok());
+
         let third = post(&cluster);
         assert_eq!(third.code, 503);
         let message = third.body();
         assert!(message.starts_with("Call SUPPRESS dropped: capacity(1) exceeded"), "{message}");
+
         let error = loop {
             let event: serde_json::Value =
                 serde_json::from_slice(&stream.record()).expect("the JSON should parse");
@@ -325,12 +350,14 @@ fn rate_limit_delays_calls_and_rejects_them_beyond_capacity() {
             }
         };
         assert_eq!(error["error"]["message"], message.as_str());
+
         assert_eq!(
             second.join().expect("the second request should be answered"),
             202,
             "the second call should be delayed, not dropped"
         );
     });
+
     cluster
         .wait("all queued calls to be counted as processed", |cluster| {
             let processed = cluster.master_metric("frameworks/slow/messages_processed").ok()?;

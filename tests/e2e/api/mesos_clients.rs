@@ -21,6 +21,7 @@ impl<'a> OldClient<'a> {
         }});
         let body = subscribe.to_string();
         let mut stream = request(cluster, "POST", SCHEDULER, &[JSON], body.as_bytes());
+
         let stream_id = stream
             .header("mesos-stream-id")
             .expect("the response should have a stream id")
@@ -78,6 +79,7 @@ impl<'a> OldClient<'a> {
                                    "uuid": status["uuid"]});
                 self.call("ACKNOWLEDGE", "acknowledge", &acknowledge);
             }
+
             if status["state"] == state {
                 return status;
             }
@@ -98,10 +100,12 @@ fn legacy_client_sees_same_responses_as_from_mesos() {
         json!({"selector": {"attribute_name": "rack"}, "predicate": {"not_exists": {}}});
     let constraints =
         json!({"role_constraints": {"web": {"groups": [{"attribute_constraints": [constraint]}]}}});
+
     let mut client = OldClient::subscribe(&cluster, &constraints);
     assert_eq!(client.next()["type"], "HEARTBEAT", "a heartbeat should follow SUBSCRIBED directly");
     let event = client.next_of_type("OFFERS");
     assert_eq!(client.next()["type"], "HEARTBEAT", "a heartbeat should follow a burst of events");
+
     let offer = &event["offers"]["offers"][0];
     assert_eq!(offer["url"]["address"]["ip"], "127.0.0.1");
     assert!(!offer.to_string().contains("allocation_info"), "{offer}");
@@ -110,6 +114,7 @@ fn legacy_client_sees_same_responses_as_from_mesos() {
     let first = client.until("TASK_STARTING");
     assert!(first["container_status"]["executor_pid"].is_number(), "{first}");
     client.until("TASK_RUNNING");
+
     let master = cluster.address();
     let agent = cluster.agent_address();
     let frameworks = request_json(master, "GET", "/frameworks");
@@ -125,6 +130,7 @@ fn legacy_client_sees_same_responses_as_from_mesos() {
     assert_eq!((&executor["role"], &executor["source"]), (&json!("web"), &json!("t")));
     assert_eq!(executor["tasks"][0]["role"], "web");
     assert_eq!(request_json(agent, "GET", "/monitor/statistics")[0]["source"], "t");
+
     let tasks = br#"{"type":"GET_TASKS"}"#;
     let tasks = request_to(agent, "POST", "/api/v1", &[JSON], tasks).body();
     assert!(tasks.contains(r#""queued_tasks":[]"#) && tasks.contains(r#""role":"web""#), "{tasks}");
@@ -152,6 +158,7 @@ fn legacy_client_sees_same_responses_as_from_mesos() {
     assert_becomes("the completed framework", framework.as_str(), || {
         request_json(master, "GET", "/frameworks")["completed_frameworks"][0]["id"].clone()
     });
+
     let calls = cluster.master_metric(&format!("master/frameworks/old/{framework}/calls"));
     assert!(
         calls.is_ok_and(|calls| calls > 0.0),
@@ -168,6 +175,7 @@ fn unsupported_call_returns_501_regardless_of_accept_header() {
     let provider_call = br#"{"type":"MARK_RESOURCE_PROVIDER_GONE"}"#;
     // A call of type 99, in protobuf.
     let unknown_call = [0x08, 99];
+
     for (address, content_type, body, reason) in [
         (cluster.agent_address(), JSON, &provider_call[..], "MARK_RESOURCE_PROVIDER_GONE"),
         (cluster.agent_address(), PROTOBUF, &unknown_call[..], "99"),
@@ -178,6 +186,7 @@ fn unsupported_call_returns_501_regardless_of_accept_header() {
         let text = response.body();
         assert!(code == 501 && text.contains(reason), "{code}: {text}");
     }
+
     let supported_call = br#"{"type":"GET_HEALTH"}"#;
     for address in [cluster.address(), cluster.agent_address()] {
         assert_eq!(

@@ -12,6 +12,7 @@ fn client_reads_tasks_in_pages() {
         let output = cluster.mezzo(&arguments).expect("mezzo should run");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     }
+
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.expect("the runtime should start");
     let master = runtime.block_on(Master::connect(cluster.address()));
@@ -26,6 +27,7 @@ fn client_reads_tasks_in_pages() {
         let lists = page.response.and_then(|response| response.get_tasks);
         (lists.expect("the page should list tasks").tasks, page.next_page_token)
     };
+
     let (first, token) = task_page("");
     let (second, last_token) = task_page(&token);
     assert_eq!((first.len(), second.len(), last_token.as_str()), (2, 1, ""));

@@ -64,6 +64,7 @@ fn await_state(cluster: &mut Cluster, name: &str, state: TaskState) {
 fn master_answers_read_calls_in_json_and_protobuf() {
     let cluster = cluster();
     let address = cluster.address();
+
     for (kind, field) in [
         (call::Type::GetState, "get_state"),
         (call::Type::GetTasks, "get_tasks"),
@@ -77,24 +78,29 @@ fn master_answers_read_calls_in_json_and_protobuf() {
         let response = call(address, json!({"type": name})).json();
         assert_eq!(response["type"], name);
         assert!(response[field].is_object(), "{name}: {response}");
+
         // Repeat the call in protobuf. Compare only the response's type, because the cluster's
         // state may have changed since the JSON call.
         let protobuf = call_protobuf(address, kind);
         assert_eq!(protobuf.r#type().as_str_name(), name);
     }
+
     let state = call(address, json!({"type": "GET_STATE"})).json()["get_state"].clone();
     let task = &state["get_tasks"]["tasks"][0];
     assert_eq!(task["task_id"]["value"], "web");
     assert_eq!(task["state"], "TASK_RUNNING");
     assert_eq!(task["status_update_state"], "TASK_RUNNING");
     assert!(task["statuses"].as_array().is_some_and(|list| !list.is_empty()), "{task}");
+
     let agent = &state["get_agents"]["agents"][0];
     assert_eq!(agent["allocated_resources"][0]["scalar"]["value"], 0.5);
     assert!(agent["registered_time"]["nanoseconds"].as_i64().is_some_and(|time| time > 0));
     let framework = &state["get_frameworks"]["frameworks"][0];
     assert!(framework["registered_time"]["nanoseconds"].as_i64().is_some_and(|time| time > 0));
+
     let role = &call(address, json!({"type": "GET_ROLES"})).json()["get_roles"]["roles"][0];
     assert_eq!((&role["name"], &role["weight"]), (&json!("*"), &json!(1.0)));
+
     let files = call(address, json!({"type": "LIST_FILES", "list_files": {"path": "/master/log"}}));
     assert_eq!(files.code, 404);
     assert!(files.text().contains("standard error"));
@@ -115,10 +121,12 @@ fn master_serves_legacy_endpoints() {
             assert_eq!(task["slave_id"], state["slaves"][0]["id"]);
             assert_eq!(state["slaves"][0]["resources"]["ports"], "[31000-31999]");
         }
+
         let get = |path: &str| get(address, &format!("{prefix}{path}"));
         let summary = get("/state-summary").json();
         assert_eq!(summary["slaves"][0]["TASK_RUNNING"], 1);
         assert_eq!(summary["frameworks"][0]["slave_ids"][0], summary["slaves"][0]["id"]);
+
         let slaves = get("/slaves").json();
         let id = slaves["slaves"][0]["id"].as_str().expect("the id should be a string").to_owned();
         let used_resources = &slaves["slaves"][0]["used_resources_full"];
@@ -127,6 +135,7 @@ fn master_serves_legacy_endpoints() {
         assert_eq!(filtered["slaves"].as_array().map(Vec::len), Some(1));
         let unmatched = get("/slaves?slave_id=nobody").json();
         assert_eq!(unmatched["slaves"], json!([]));
+
         let frameworks = get("/frameworks").json();
         let id = frameworks["frameworks"][0]["id"]
             .as_str()
@@ -134,16 +143,19 @@ fn master_serves_legacy_endpoints() {
             .to_owned();
         let filtered = get(&format!("/frameworks?framework_id={id}")).json();
         assert_eq!(filtered["frameworks"][0]["tasks"][0]["id"], "web");
+
         for query in ["", "?limit=1", "?task_id=web", "?order=asc&offset=0"] {
             assert_eq!(get(&format!("/tasks{query}")).json()["tasks"][0]["id"], "web", "{query}");
         }
         assert_eq!(get("/tasks?offset=1").json()["tasks"], json!([]));
+
         assert_eq!(get("/roles").json()["roles"][0]["name"], "*");
         assert_eq!(get("/redirect").code, 307);
         assert_eq!(get("/files/debug").json(), json!({}));
         assert_eq!(get("/files/read").code, 400);
         assert_eq!(get("/files/browse?path=/master/log").code, 404);
     }
+
     let unknown = get(address, "/unknown");
     assert_eq!(unknown.code, 404);
     let text = unknown.text();
@@ -151,11 +163,13 @@ fn master_serves_legacy_endpoints() {
         text.contains("no endpoint at '/unknown'") && text.contains("try GET /state"),
         "{text}"
     );
+
     let script = get(address, "/state?jsonp=show");
     assert_eq!(script.header("content-type"), Some("text/javascript"));
     let script = script.text();
     assert!(script.starts_with("show({") && script.ends_with("});"), "{script}");
     assert_eq!(get(address, "/state?jsonp=alert(1)").code, 400);
+
     assert_eq!(request_to(address, "POST", "/state", &[], b"").code, 200);
     let compressed = request_to(address, "GET", "/state", &[("Accept-Encoding", "gzip")], b"");
     assert_eq!(compressed.header("content-encoding"), Some("gzip"));
@@ -166,6 +180,7 @@ fn master_serves_legacy_endpoints() {
 fn agent_answers_read_calls() {
     let cluster = cluster();
     let address = cluster.agent_address();
+
     for (name, field) in [
         ("GET_HEALTH", "get_health"),
         ("GET_FLAGS", "get_flags"),
@@ -184,6 +199,7 @@ fn agent_answers_read_calls() {
         assert_eq!(response["type"], name);
         assert!(response[field].is_object(), "{name}: {response}");
     }
+
     for path in ["/state", "/slave(1)/state", "/state.json"] {
         let state = get(address, path).json();
         let executor = &state["frameworks"][0]["executors"][0];
@@ -194,6 +210,7 @@ fn agent_answers_read_calls() {
         assert_eq!(state["unreserved_resources_allocated"]["cpus"], 0.5);
         assert_eq!(state["resources"]["ports"], "[31000-31999]");
     }
+
     assert!(get(address, "/state?jsonp=show").text().starts_with("show({"));
     assert_eq!(get(address, "/containers").json()[0]["executor_id"], "web");
     assert_eq!(get(address, "/monitor/statistics").json()[0]["executor_id"], "web");
@@ -209,15 +226,18 @@ struct Mirror {
 impl Mirror {
     fn apply(&mut self, event: Event) {
         self.kinds.push(event.r#type());
+
         if let Some(state) = event.subscribed.and_then(|subscribed| subscribed.get_state) {
             for task in state.get_tasks.map(|tasks| tasks.tasks).unwrap_or_default() {
                 self.tasks.insert(task.task_id.value.clone(), task.state());
             }
         }
+
         if let Some(added) = event.task_added {
             let before = self.tasks.insert(added.task.task_id.value.clone(), added.task.state());
             assert_eq!(before, None, "a task should be added only once");
         }
+
         if let Some(updated) = event.task_updated {
             let state = updated.state();
             let stored_state = self
@@ -246,10 +266,12 @@ fn subscribers_receive_events_in_json_protobuf_and_grpc() {
     });
     let subscribers = cluster.master_metric("master/operator_event_stream_subscribers");
     assert_eq!(subscribers.expect("the metric should exist"), 2.0);
+
     run(&cluster, "db");
     await_state(&mut cluster, "db", TaskState::TaskRunning);
     let output = cluster.mezzo(&["kill", "db"]).expect("mezzo should run");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+
     for mut stream in streams {
         let is_json = stream.header("content-type") == Some("application/json");
         let mut decoder = Decoder::new(1 << 20);
@@ -266,6 +288,7 @@ fn subscribers_receive_events_in_json_protobuf_and_grpc() {
                 });
             }
         }
+
         assert_eq!(mirror.kinds[0], event::Type::Subscribed);
         assert!(mirror.has_state("web", TaskState::TaskRunning));
         for kind in [event::Type::TaskAdded, event::Type::TaskUpdated, event::Type::FrameworkAdded]
@@ -273,6 +296,8 @@ fn subscribers_receive_events_in_json_protobuf_and_grpc() {
             assert!(mirror.kinds.contains(&kind), "{kind:?} in {:?}", mirror.kinds);
         }
     }
+
+    // Repeat the subscription over gRPC.
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -285,10 +310,12 @@ fn subscribers_receive_events_in_json_protobuf_and_grpc() {
             .await
             .expect("connect should succeed");
         let mut client = OperatorClient::new(channel);
+
         let request = Call { r#type: Some(call::Type::GetTasks as i32), ..Call::default() };
         let response = client.invoke(request).await.expect("the call should succeed").into_inner();
         let tasks = response.get_tasks.expect("the response should list tasks").tasks;
         assert!(tasks.iter().any(|task| task.task_id.value == "web"));
+
         let mut events = client
             .subscribe(SubscribeRequest::default())
             .await
@@ -304,6 +331,7 @@ fn subscribers_receive_events_in_json_protobuf_and_grpc() {
         );
         assert_eq!(mirror.kinds, [event::Type::Subscribed]);
         assert!(mirror.has_state("web", TaskState::TaskRunning));
+
         let output = cluster.mezzo(&["kill", "web"]).expect("mezzo should run");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         while !mirror.has_state("web", TaskState::TaskKilled) {
@@ -332,8 +360,10 @@ fn subscriber_limit_disconnects_oldest() {
         assert!(String::from_utf8_lossy(&stream.chunk()).contains("SUBSCRIBED"));
         stream
     };
+
     let mut first = subscribe();
     assert!(String::from_utf8_lossy(&first.chunk()).contains("HEARTBEAT"));
+
     let _second = subscribe();
     // The second subscriber exceeds the limit of one, so the master closes the first stream. No
     // events are pending, so the next chunk is the empty final chunk.

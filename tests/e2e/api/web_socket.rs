@@ -44,9 +44,11 @@ async fn users_see_and_do_only_what_acls_allow() -> Result<()> {
         "--authenticate-agents=false".to_owned(),
     ];
     let cluster = Cluster::start(Options { master_flags, ..Options::default() })?;
+
     let open = |headers: &[(&str, &str)]| Tab::open(cluster.address(), "", headers);
     assert_fails(open(&[]), "401");
     assert_fails(open(&[OPS, ("Origin", "http://other.example")]), "403");
+
     let mut ops = open(&[OPS])?;
     let mut bob = open(&[BOB])?;
     let tasks = ops.start("window", window("tasks"))?;
@@ -60,6 +62,7 @@ async fn users_see_and_do_only_what_acls_allow() -> Result<()> {
         detail["statuses"].as_array().and_then(|all| all.last()).map(|last| &last["exitCode"]),
         Some(&json!(3))
     );
+
     probe.launch(task("secret").shell("sleep 1000"));
     probe.until_running("secret").await;
     let update = ops.until(tasks, |update| update["rows"][0]["state"] == "TASK_RUNNING")?;
@@ -68,6 +71,7 @@ async fn users_see_and_do_only_what_acls_allow() -> Result<()> {
         (&json!(2), &Value::Null),
         "only the new row"
     );
+
     let row = &update["rows"][0];
     for (method, params) in [
         ("window", window("tasks")),
@@ -79,6 +83,7 @@ async fn users_see_and_do_only_what_acls_allow() -> Result<()> {
         assert!(ops.call(method, params.clone())?.to_string().contains("secret"), "{method}");
         assert!(!bob.call(method, params)?.to_string().contains("secret"), "{method}");
     }
+
     let explanation = ops.call("explain", json!({"frameworkId": row["frameworkId"]}))?;
     assert!(explanation["names"].to_string().contains("probe"), "{explanation}");
 
@@ -90,9 +95,11 @@ async fn users_see_and_do_only_what_acls_allow() -> Result<()> {
     let permission = json!({"action": "drain_agents"});
     assert_eq!(ops.call("permission", permission.clone())?, Value::Null);
     assert!(bob.call("permission", permission)?.to_string().contains("rule 1 of drain_agents"));
+
     let drain =
         json!({"type": "DRAIN_AGENT", "drain_agent": {"agent_id": {"value": row["agentId"]}}});
     assert_fails(bob.call("operator", drain.clone()), "rule 1 of drain_agents");
+
     let agent = bob.start("agent", row.clone())?;
     ops.call("operator", drain)?;
     bob.until(agent, |agent| agent["state"] == "drained")?;
@@ -114,22 +121,27 @@ async fn users_see_and_do_only_what_acls_allow() -> Result<()> {
 fn every_master_serves_page_and_socket_ends_with_leadership() -> Result<()> {
     let mut masters = Masters::bootstrap(3)?;
     let leader = masters.leader()?;
+
     for address in (0..3).map(|index| masters.address(index)) {
         let get = |path: &str| http_request(address, address, "GET", path, "");
         assert_eq!(get("/")?.header("location"), Some("/ui/"));
+
         let page = get("/ui/tasks/f/t.js")?;
         assert_eq!(page.header("cache-control"), Some("no-cache"));
         assert!(
             page.header("content-security-policy")
                 .is_some_and(|policy| policy.contains("script-src 'self';"))
         );
+
         let script = page.body.split('"').find(|part| part.ends_with(".js")).expect("a script");
         assert_eq!(get(script)?.header("content-type"), Some("text/javascript; charset=utf-8"));
         assert_eq!(get("/ui/assets/../../../etc/passwd")?.status, 404);
     }
+
     let mut tab = Tab::open(masters.address(leader), "", &[])?;
     let group = tab.start("masters", json!({}))?;
     tab.until(group, |group| (0..3).all(|index| group["masters"][index]["active"] == true))?;
+
     tab.start("handOver", json!({"nodeId": 0}))?;
     tab.until_closed()
 }
@@ -141,10 +153,13 @@ fn change_of_acls_closes_socket() -> Result<()> {
     let mut plugin =
         Command::new(binary("examples/plugin")?).arg(&socket).stdin(Stdio::piped()).spawn()?;
     let cluster = master_with(vec![format!("--acls=unix://{}", socket.display())])?;
+
     let mut tab = Tab::open(cluster.address(), "", &[])?;
     tab.call("window", window("tasks"))?;
+
     writeln!(plugin.stdin.as_mut().expect("a pipe"), r#"{{"permissive": false}}"#)?;
     let closed = tab.until_closed();
+
     plugin.kill()?;
     plugin.wait()?;
     closed
@@ -155,12 +170,14 @@ fn socket_enforces_limits_and_outlives_header_timeout() -> Result<()> {
     let cluster = master_with(Vec::new())?;
     let open = || Tab::open(cluster.address(), "", &[]);
     let mut tab = open()?;
+
     assert_fails(tab.call("nothing", json!({})), "unknown method");
     assert_fails(
         tab.call("window", json!({"table": "tasks", "first": 0, "count": 501})),
         "at most 500",
     );
     assert_fails(tab.call("operator", json!({"type": "GET_STATE"})), "open a window");
+
     let first = tab.start("map", json!({}))?;
     for _ in 1..256 {
         tab.start("map", json!({}))?;
@@ -175,6 +192,7 @@ fn socket_enforces_limits_and_outlives_header_timeout() -> Result<()> {
         hostile.send(&garbage).ok();
         hostile.until_closed()?;
     }
+
     // Three heartbeats take longer than the 10 s that a client has for the headers of an HTTP
     // request.
     for _ in 0..3 {

@@ -23,6 +23,7 @@ fn app_scales_with_its_cpu_use_and_spreads_to_a_new_agent() -> Result<()> {
     let _first = cluster.add_agent()?;
     let ann = cluster.add_user("ann", &["--role", "shop"])?;
     retry("the app scheduler", || ann.run(&["app", "ls"]))?;
+
     let mut create = words(
         "app create worker --cpus 0.1 --pre-stop-wait 0 --autoscale 1-2 --target cpu=1% --wait -- sh -c",
     );
@@ -30,6 +31,7 @@ fn app_scales_with_its_cpu_use_and_spreads_to_a_new_agent() -> Result<()> {
     ann.run(&create)?;
     let explanation = wait_for_text(&ann, "app explain worker", "2 of 2 instances ready")?;
     assert_contains(&explanation, "from 1 to 2: cpu averages");
+
     assert_contains(&ann.error_of(&words("app scale worker 1"))?, "--autoscale off");
     let plan = ann.run(&words("app update worker --autoscale off --wait"))?;
     assert_contains(&plan, "now fixed at 2");

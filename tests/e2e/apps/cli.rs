@@ -200,6 +200,7 @@ fn instances_are_resized_in_place() {
     let fixture = Fixture::start();
     fixture.cli("app create web --instances 2 --mem 32 --wait -- exec sleep 1000");
     let tasks = fixture.task_ids("/web");
+
     for (flags, action) in [
         ("--dry-run --mem 64", "replace all"),
         ("--dry-run --resize-in-place", "change settings"),
@@ -209,6 +210,7 @@ fn instances_are_resized_in_place() {
         let summary = fixture.cli(&format!("app update web {flags}"));
         assert!(summary.contains(action), "{flags}: {summary}");
     }
+
     assert_eq!(fixture.task_ids("/web"), tasks);
     wait("the new size", || {
         fixture.cluster.master_metric("master/mem_used").ok().filter(|used| *used == 128.0)

@@ -78,6 +78,7 @@ fn traefik_2_follows_the_events_of_marathons_api() {
     ];
     let traefik =
         Tool::start("traefik", fixture.cluster.directory(), "--entrypoints.web.address", &flags);
+
     // Traefik does not poll, so it learns of the second version only from events.
     for text in ["one", "two"] {
         fixture.deploy(&with(web_server("/web", 1, text), json!({ "labels": labels })));
@@ -93,6 +94,7 @@ fn traefik_3_serves_the_routes_of_apps() {
     let reservation = reserve_port().expect("a port should be free");
     let tcp = reservation.local_addr().expect("the port should be bound");
     fixture.mezzo(&["cluster", "router", "--tcp-ports", &tcp.port().to_string()]);
+
     let of_web = json!(["web.test", "https://safe.test", format!("tcp://:{}", tcp.port())]);
     let of_api = json!([{ "host": "web.test", "path": "/api", "timeout": "5m" }]);
     for (name, routes) in [("web", of_web), ("api", of_api)] {
@@ -100,6 +102,7 @@ fn traefik_3_serves_the_routes_of_apps() {
         let fields = json!({ "cmd": cmd, "mezzo": { "routes": routes } });
         fixture.deploy(&with(web_server(name, 1, name), fields));
     }
+
     let flags = [
         &format!(
             "--providers.http.endpoint=http://{}/mezzo/v1/traefik",
@@ -115,6 +118,7 @@ fn traefik_3_serves_the_routes_of_apps() {
         Tool::start_from("traefik3", "traefik", directory, "--entrypoints.web.address", &flags);
     wait("the HTTP route", || routed(&traefik.address, "web.test"));
     wait("the TCP route", || routed(&tcp.to_string(), "any"));
+
     let request = |host: &str, path: &str| {
         http_request(&traefik.address, host, "GET", path, "").expect("Traefik should respond")
     };
@@ -130,6 +134,7 @@ fn traefik_3_serves_the_routes_of_apps() {
 fn prometheus_discovers_instances_and_scrapes_scheduler() {
     let fixture = Fixture::start();
     fixture.deploy(&web_server("/web", 2, "visitors 21\n"));
+
     let scheduler = fixture.marathon.address();
     let directory = fixture.cluster.directory();
     let config = json!({
@@ -148,6 +153,7 @@ fn prometheus_discovers_instances_and_scrapes_scheduler() {
     std::fs::write(directory.join("prometheus.yml"), config.to_string())
         .expect("the write should succeed");
     let prometheus = Tool::start("prometheus", directory, "--web.listen-address", &[]);
+
     for (query, expected) in [
         ("sum(visitors%7Bapp='/web'%7D)", "42"),
         ("mezzo_marathon_instances_ready", "2"),

@@ -12,6 +12,7 @@ const DASHBOARD: &str = include_str!("../../../packaging/grafana-dashboard.json"
 fn every_query_of_the_dashboard_finds_series_in_prometheus() {
     let fixture = Fixture::start();
     fixture.deploy(&web_server("/web", 1, "hello"));
+
     let Fixture { cluster, marathon } = &fixture;
     let daemons = [
         (cluster.address(), "/metrics"),
@@ -30,6 +31,7 @@ fn every_query_of_the_dashboard_finds_series_in_prometheus() {
     let panels = items(&dashboard["panels"]).iter().filter(|panel| panel["type"] != "row");
     let targets = Vec::from_iter(panels.flat_map(|panel| items(&panel["targets"])));
     assert_eq!(targets.len(), DASHBOARD.matches(r#""expr""#).count());
+
     for target in targets {
         let query = text(&target["expr"]).replace("$__rate_interval", "1m");
         let encoded = String::from_iter(query.bytes().map(|byte| format!("%{byte:02X}")));
@@ -39,6 +41,7 @@ fn every_query_of_the_dashboard_finds_series_in_prometheus() {
             assert!(!(400..500).contains(&reply.status), "{query}: {}", reply.body);
             reply.json()["data"]["result"].get(0).cloned()
         });
+
         for (label, _) in
             text(&target["legendFormat"]).split("{{").filter_map(|part| part.split_once("}}"))
         {

@@ -65,6 +65,7 @@ fn apps_return_with_their_volumes_after_interrupt_and_crash() {
             &["--config.cmd=httpd", "--config.cmd=-f"],
         )
         .expect("the image should be pushed");
+
     let directory = tempfile::tempdir().expect("a temporary directory should be created");
     let data = directory.path().join("data");
     let file = directory.path().join("marathon.json");
@@ -80,6 +81,7 @@ fn apps_return_with_their_volumes_after_interrupt_and_crash() {
     assert!(run("routes").contains("tcp://127.0.0.2:8080"));
     assert_eq!(routed("127.0.0.2:8080", "any").as_deref(), Some("hello"));
     assert_eq!(routed(ROUTER, "web.localhost:8088").as_deref(), Some("hello"));
+
     run(&format!("app apply -f {} --wait", file.display()));
     assert_eq!(routed(ROUTER, "db.localhost").as_deref(), Some("x"));
     drop(dev);
@@ -90,11 +92,13 @@ fn apps_return_with_their_volumes_after_interrupt_and_crash() {
         http_get("127.0.0.1:8081", "/ping").expect("the scheduler should take the next port"),
         "pong"
     );
+
     // Until the scheduler has learned of the ended tasks, their ports may belong to the other app.
     for (host, text) in [("web.localhost", "hello"), ("db.localhost", "xx")] {
         wait(host, || routed(ROUTER, host).filter(|body| body == text));
     }
     assert!(run("app ls").contains("web"));
+
     let rival = output(&mut mezzo(&["run", "--publish=8081:80", "--", "true"]));
     assert_failed(&rival.expect("mezzo should run"), "host port 8081/tcp is already in use");
 

@@ -112,6 +112,7 @@ fn app_moves_to_another_agent_and_finds_its_data() {
     let registry = Registry::start().expect("the registry should start");
     let image = registry.push_busybox("busybox", "", &[]).expect("the image should be pushed");
     let mut fixture = first.start_cluster();
+
     let script = "note() { old=$(cat /data/log); echo $old $1 > /data/log; }
                   trap 'note stop; exit' TERM; note start; sleep 1000 & wait";
     let create =
@@ -122,6 +123,7 @@ fn app_moves_to_another_agent_and_finds_its_data() {
 
     let spy = format!("ls data; cat {}/log; true", first.mount_point().display());
     assert_eq!(with_script(&fixture, "run --role blog -v data:data:driver=rclone", &spy), "");
+
     for (volumes, error) in [
         ("-v x:x:driver=rclone,opt=remote=/etc", "the option 'remote'"),
         ("-v x:x:driver=rclone -v ./x:y", "would not show the volume at 'x'"),
@@ -149,6 +151,7 @@ fn hung_plugin_delays_only_the_end_of_its_own_task() {
     let storage = tempfile::tempdir().expect("a directory should be created");
     let plugin = Rclone::start(storage.path());
     let mut fixture = plugin.start_cluster();
+
     let gate = storage.path().join("gate");
     let script = format!(
         "echo > data/dump && echo written > {0}; while test -s {0}; do sleep 0.05; done; rm {0}",

@@ -57,6 +57,7 @@ fn assert_none_lost_or_doubled(fixture: &Fixture, count: usize) {
     let tasks = wait("the tasks", || try_get(&fixture.marathon, "/v2/apps/web/tasks"));
     let running = items(&tasks["tasks"]).iter().filter(|task| task["state"] == "TASK_RUNNING");
     let running = BTreeSet::from_iter(running.map(|task| text(&task["id"]).to_owned()));
+
     let state = http_request(fixture.cluster.agent_address(), "localhost", "GET", "/state", "")
         .expect("the agent should respond")
         .json();
@@ -65,6 +66,7 @@ fn assert_none_lost_or_doubled(fixture: &Fixture, count: usize) {
         .concat();
     let started =
         BTreeSet::from_iter(executors.iter().map(|executor| text(&executor["id"]).to_owned()));
+
     assert_eq!((started.len(), started), (count, running));
 }
 
@@ -92,10 +94,12 @@ fn leader_without_launches_says_so_and_removes_apps() {
 fn standby_replaces_killed_frozen_and_abdicating_leader() {
     let mut fixture = Fixture::start_with(Options::default(), &[SHORT_LEASE]);
     deploy_two_instances(&fixture);
+
     for (signal, instances) in [(Signal::SIGKILL, 4), (Signal::SIGSTOP, 6)] {
         let leader = std::mem::replace(&mut fixture.marathon, start_copy(&fixture.cluster));
         let standby = &fixture.marathon;
         let load = Load::start(standby, "/");
+
         // An expired lease ends the stream.
         wait("a forwarded event", || {
             hand_over(standby, &leader);
@@ -103,10 +107,12 @@ fn standby_replaces_killed_frozen_and_abdicating_leader() {
             scale(standby, instances);
             events.find(|event| event["eventType"] == "api_post_event")
         });
+
         leader.signal(signal).expect("the signal should be sent");
         wait("the standby to lead", || {
             known_leader(standby).filter(|address| address == standby.address())
         });
+
         if signal == Signal::SIGSTOP {
             leader.signal(Signal::SIGCONT).expect("the signal should be sent");
             wait("both copies to name the same leader", || {
@@ -116,6 +122,7 @@ fn standby_replaces_killed_frozen_and_abdicating_leader() {
             hand_over(&leader, standby);
             hand_over(standby, &leader);
         }
+
         assert_none_lost_or_doubled(&fixture, instances);
         load.finish();
     }

@@ -44,6 +44,7 @@ fn full_leader_hands_over_and_full_cluster_stays_readable() -> Result<()> {
     let disks = disks.collect::<Result<Vec<_>>>()?;
     masters.set_flags(&["--root-submissions"]);
     masters.start_founders()?;
+
     let mut cluster = Cluster::prepare(Options::default())?;
     cluster.set_master(&masters.addresses());
     cluster.start_agent_alone()?;
@@ -61,6 +62,7 @@ fn full_leader_hands_over_and_full_cluster_stays_readable() -> Result<()> {
     masters.wait("the master with space to lead", |masters| {
         (masters.metric(successor, "master/elected")? == 1.0).then_some(())
     })?;
+
     let exits = tempfile::tempdir()?;
     let apps = json!([mortal_app(2, exits.path())]);
     wait("the app", || {
@@ -77,6 +79,7 @@ fn full_leader_hands_over_and_full_cluster_stays_readable() -> Result<()> {
     // trace.
     let refusal = fixture.expect(503, "POST", "/v2/apps", &sleeper("/unstored", 1));
     assert!(refusal.body.contains("the file system of"), "{refusal:?}");
+
     wait_for_output(&fixture, &["app", "explain", "/web"], CAUSE);
     wait_for_output(&fixture, &["service", "explain", "notes"], CAUSE);
     assert_eq!(items(&fixture.get("/v2/apps")["apps"]).len(), 1);
@@ -84,6 +87,7 @@ fn full_leader_hands_over_and_full_cluster_stays_readable() -> Result<()> {
     let restart = fixture.cluster.mezzo(&["service", "node", "restart", "notes", "web-0"])?;
     assert!(String::from_utf8_lossy(&restart.stderr).contains(CAUSE), "{restart:?}");
     load.finish();
+
     std::fs::write(exits.path().join(victim), "")?;
     wait_for_backends(&fixture.marathon, 1);
     assert_eq!(masters.leader()?, successor);

@@ -31,6 +31,7 @@ fn export_with_pod_and_redirecting_checks_deploys() {
         "apps": [with(sleeper("/web", 1), web)],
         "pods": [{ "id": "/pod", "spec": pod, "status": "STABLE", "instances": [] }],
     });
+
     let file = tempfile::NamedTempFile::new().expect("the file should be created");
     let apply = |content: String| {
         fs::write(&file, content).expect("the file should be written");
@@ -39,6 +40,7 @@ fn export_with_pod_and_redirecting_checks_deploys() {
             fixture.cluster.mezzo(&["app", "apply", "-f", &path]).expect("mezzo should run");
         (succeeded(&output), String::from_utf8_lossy(&output.stderr).into_owned())
     };
+
     let (_, warnings) = apply(export.to_string());
     assert!(warnings.contains("/apps(0)/memory: is unknown"), "{warnings}");
     fixture.wait_until_deployed();
@@ -54,6 +56,7 @@ fn fetched_login_pulls_image_and_keeps_it_private() {
     let fixture = Fixture::start();
     let registry = Registry::start_private().expect("the registry should start");
     let image = registry.push_busybox("private", "", &[]).expect("the image should be pushed");
+
     let directory = tempfile::tempdir().expect("the directory should be created");
     let home = directory.path();
     fs::set_permissions(home, Permissions::from_mode(0o755)).expect("chmod should succeed");

@@ -68,6 +68,7 @@ fn instance_gets_route_and_name_only_when_ready() {
         "readinessChecks": [{ "path": "/ready", "portName": "default", "intervalSeconds": 2, "timeoutSeconds": 1 }],
         "check": { "tcp": { "portIndex": 0 }, "delaySeconds": 0, "intervalSeconds": 1 },
     });
+
     fixture.expect(201, "PUT", "/v2/apps/shop/web", &with(routed_app(1, "one"), fields));
     let task = wait("the other checks to pass", || {
         let task = first_task(&fixture, "/shop/web");
@@ -94,6 +95,7 @@ fn instance_gets_route_and_name_only_when_ready() {
 fn removed_app_leaves_no_dns_record() {
     let fixture = Fixture::start();
     fixture.deploy(&sleeper("/web", 1));
+
     let list = json!({ "framework_id": fixture.get("/v2/info")["frameworkId"] });
     let call = json!({ "namespace": "marathon", "list_names": list }).to_string();
     let has_record = || {
@@ -108,6 +110,7 @@ fn removed_app_leaves_no_dns_record() {
         reply.body().contains(r#""web""#)
     };
     wait("the record", || has_record().then_some(()));
+
     fixture.expect(200, "DELETE", "/v2/apps/web", &Value::Null);
     wait("the removal of the record", || (!has_record()).then_some(()));
 }
@@ -127,6 +130,7 @@ fn instance_is_replaced_when_one_of_its_checks_fails() {
     ));
     let task = first_task(&fixture, "/web");
     let mut events = fixture.marathon.events("/v2/events").expect("the stream should open");
+
     run_script(&task["ports"][0], "");
     assert!(events.any(|event| event["eventType"] == "failed_health_check_event"));
     assert!(events.any(|event| event["eventType"] == "unhealthy_instance_kill_event"
@@ -164,12 +168,14 @@ fn app_reads_only_secrets_of_its_role() {
         .expect("the write should succeed");
     let agent_flags = vec![format!("--secrets={}", secrets.path().display())];
     let fixture = Fixture::start_with(Options { agent_flags, ..Options::default() }, &[]);
+
     let fields = json!({
         "cmd": format!("TEXT=$PASSWORD,$(cat key); {WEB_SERVER}"),
         "secrets": { "db": { "source": "password" } },
         "env": { "PASSWORD": { "secret": "db" } },
         "container": { "type": "MESOS", "volumes": [{ "containerPath": "key", "secret": "db" }] },
     });
+
     fixture.deploy(&with(
         with(routed_app(1, ""), fields.clone()),
         json!({ "id": "/shop/web", "role": "shop" }),
@@ -196,14 +202,18 @@ fn resident_app_keeps_its_volume_until_it_is_wiped() {
             routed(fixture.marathon.router_address(), "db.localhost").filter(|body| body == starts)
         })
     };
+
     fixture.deploy(&resident_app());
     assert_eq!(first_task(&fixture, "/db")["localVolumes"][0]["containerPath"], "data");
+
     let _empty_agent = fixture.add_agent(&[]);
     fixture.expect(200, "DELETE", "/v2/apps/db/tasks", &Value::Null);
     wait_for_starts("xx");
+
     fixture.deploy(&json!({ "id": "/db", "instances": 0 }));
     fixture.deploy(&json!({ "id": "/db", "instances": 1, "labels": { "new": "version" } }));
     wait_for_starts("xxx");
+
     fixture.expect(200, "DELETE", "/v2/apps/db/tasks?wipe=true", &Value::Null);
     wait_for_starts("x");
 
@@ -215,6 +225,7 @@ fn resident_app_keeps_its_volume_until_it_is_wiped() {
             .contains("DYNAMIC")
     };
     assert!(has_reservations());
+
     fixture.expect(200, "DELETE", "/v2/apps/db", &Value::Null);
     wait("the reservations to end", || (!has_reservations()).then_some(()));
 }

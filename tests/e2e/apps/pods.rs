@@ -90,6 +90,7 @@ fn resident_pod_keeps_its_volume_and_survives_a_new_scheduler() {
     );
     let file = fixture.cluster.directory().join("site.json").display().to_string();
     std::fs::write(&file, site.to_string()).expect("the file should be written");
+
     fixture.mezzo(&["app", "apply", "-f", &file, "--wait"]);
     let instance = stable_instance(&fixture, 1);
     fixture.mezzo(&["exec", "a.site", "touch", "pages/kept"]);
@@ -104,6 +105,7 @@ fn resident_pod_keeps_its_volume_and_survives_a_new_scheduler() {
             == fixture.marathon.address().rsplit(':').next())
         .then_some(())
     });
+
     let path = format!("/v2/pods/site::instances/{}", text(&instance["id"]));
     let killed = wait("the kill", || {
         fixture
@@ -113,6 +115,7 @@ fn resident_pod_keeps_its_volume_and_survives_a_new_scheduler() {
             .filter(|reply| reply.status == 200)
     });
     assert_eq!(killed.json()["containers"], instance["containers"]);
+
     stable_instance(&fixture, 2);
     assert_eq!(fixture.mezzo(&["exec", "b.site", "ls", "pages"]), "kept");
     fixture.mezzo(&["app", "scale", "site", "0", "--wait"]);

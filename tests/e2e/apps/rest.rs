@@ -20,10 +20,12 @@ fn app_is_created_filtered_changed_and_removed() {
         sleeper("/shop/web", 2),
         json!({ "labels": { "tier": "web" }, "mezzo": { "maxFailures": 7 } }),
     );
+
     let created = fixture.expect(201, "POST", "/v2/apps", &web);
     let first = created.json();
     assert_eq!(created.header("Marathon-Deployment-Id"), first["deployments"][0]["id"].as_str());
     assert!(created.header("Location").is_some_and(|url| url.ends_with("/v2/apps/shop/web")));
+
     fixture.expect(409, "POST", "/v2/apps", &web);
     fixture.expect(201, "PUT", "/v2/apps/idle", &json!({ "cmd": "true", "instances": 0 }));
     fixture.wait_until_deployed();
@@ -34,6 +36,7 @@ fn app_is_created_filtered_changed_and_removed() {
     assert_eq!(ids(&fixture.get("/v2/apps/shop/*")["*"]), ["/shop/web"]);
     assert_eq!(fixture.get("/v2/tasks?status=staging"), json!({ "tasks": [] }));
     assert_eq!(items(&fixture.get("/v2/tasks?status=running")["tasks"]).len(), 2);
+
     let url = format!("http://{}/v2/apps/shop/web/tasks", fixture.marathon.address());
     let curl = output(Command::new("curl").args(["--header", "Accept: text/plain", &url]));
     let line = succeeded(&curl.expect("curl should run"));
@@ -50,6 +53,7 @@ fn app_is_created_filtered_changed_and_removed() {
     fixture.expect(200, "PUT", "/v2/apps/shop/web?partialUpdate=false", &app);
     fixture.wait_until_deployed();
     assert_eq!(fixture.task_ids("/shop/web"), tasks);
+
     let app = fixture.get("/v2/apps/shop/web?embed=mezzo&embed=app.taskStats")["app"].take();
     assert_eq!(app["mezzo"], web["mezzo"]);
     assert_eq!(app["tasksStats"]["withLatestConfig"]["stats"]["counts"]["running"], 2);
@@ -57,6 +61,7 @@ fn app_is_created_filtered_changed_and_removed() {
     fixture.expect(200, "POST", "/v2/tasks/delete?scale=true", &json!({ "ids": [tasks.first()] }));
     fixture.wait_until_deployed();
     assert!(fixture.task_ids("/shop/web").iter().eq(tasks.last()));
+
     fixture.expect(200, "PUT", "/v2/apps/shop/web", &json!({ "version": first["version"] }));
     assert_eq!(fixture.get("/v2/apps/shop/web")["app"]["instances"], 2);
     assert_eq!(items(&fixture.get("/v2/apps/shop/web/versions")["versions"]).len(), 3);
@@ -74,6 +79,7 @@ fn invalid_requests_change_nothing() {
     let malformed = http_request(address, address, "POST", "/v2/apps", "{")
         .expect("the scheduler should respond");
     assert_eq!(malformed.status, 400);
+
     let good = sleeper("good", 1);
     let bad = with(sleeper("bad", 1), json!({ "cpus": "many" }));
     for (method, path, body, field) in [
@@ -84,6 +90,7 @@ fn invalid_requests_change_nothing() {
     ] {
         assert_eq!(fixture.expect(422, method, path, &body).json()["details"][0]["path"], field);
     }
+
     for (status, method, path) in [
         (404, "GET", "/v2/nothing"),
         (404, "GET", "/v2/pods/none"),
@@ -97,6 +104,7 @@ fn invalid_requests_change_nothing() {
         let body = if method.starts_with('P') { json!({ "ids": [] }) } else { Null };
         assert!(fixture.expect(status, method, path, &body).json()["message"].is_string());
     }
+
     let root = fixture.get("/v2/groups");
     assert_eq!((&root["apps"], &root["groups"]), (&json!([]), &json!([])));
 }
@@ -110,11 +118,13 @@ fn group_starts_in_order_of_dependencies_and_rolls_back() {
         .expect("the stream should open");
     let api = with(sleeper("api", 1), json!({ "dependencies": ["/shop/data"] }));
     let shop = json!({ "id": "/shop", "apps": [api], "groups": [{ "id": "data", "apps": [sleeper("db", 1)] }] });
+
     let plan = fixture.expect(200, "PUT", "/v2/groups/shop?dryRun=true", &shop).json();
     assert_eq!(
         plan["steps"][2],
         json!({ "actions": [{ "action": "ScaleApplication", "app": "/shop/api" }] })
     );
+
     let first = fixture.expect(201, "POST", "/v2/groups", &shop).json()["version"].take();
     fixture.expect(409, "POST", "/v2/groups", &shop);
     let running = events
@@ -131,8 +141,10 @@ fn group_starts_in_order_of_dependencies_and_rolls_back() {
         ids(&fixture.get(&format!("/v2/groups/shop/versions/{}", text(&first)))["apps"]),
         ["/shop/api"]
     );
+
     fixture.expect(200, "PUT", "/v2/groups/shop", &json!({ "version": first }));
     fixture.wait_until_deployed();
+
     fixture.expect(200, "PATCH", "/v2/groups/shop", &json!({ "enforceRole": true }));
     let shop = fixture.get("/v2/groups/shop?embed=group.apps&embed=group.apps.counts");
     assert_eq!(
@@ -152,11 +164,13 @@ fn stuck_deployment_locks_app_and_is_explained() {
         fixture.expect(201, "PUT", "/v2/apps/huge", &huge).json()["deploymentId"].take();
     let locked = fixture.expect(409, "PATCH", "/v2/apps/huge", &json!({ "cpus": 1 }));
     assert_eq!(locked.json()["deployments"], json!([{ "id": deployment }]));
+
     wait("a declined offer", || {
         let queue = fixture.get("/v2/queue?embed=lastUnusedOffers");
         (queue["queue"][0]["lastUnusedOffers"][0]["reason"] == json!(["InsufficientCpus"]))
             .then_some(())
     });
+
     fixture.expect(204, "DELETE", "/v2/queue/huge/delay", &Null);
     fixture.expect(
         202,

@@ -31,6 +31,7 @@ impl Home {
                 .or_else(|_| fs::copy(&from, &to).map(drop))
                 .expect("the binary should be copied");
         }
+
         fs::set_permissions(&home, Permissions::from_mode(0o755))
             .and(chown(&home, Some(OWNER), Some(OWNER)))
             .expect("the user should get the directory");
@@ -71,9 +72,11 @@ fn commands_run_as_the_user_and_leave_no_process() {
     let banner = home.run("cat banner");
     assert!(banner.contains("tasks are not isolated"), "{banner}");
     assert!(!banner.contains("task logs are not rotated"), "{banner}");
+
     assert_eq!(home.run("mezzo run -- id -un"), "nobody");
     assert_eq!(home.run("echo input | mezzo run -i -- cat"), "input");
     assert!(!is_running(&home.run("mezzo run -- sh -c 'setsid sleep 1000 & echo $!'")));
+
     assert_failed(
         &home.run_as(OWNER, "mezzo run --user root -- true"),
         "cannot run a task as 'root'",
@@ -87,12 +90,14 @@ fn commands_run_as_the_user_and_leave_no_process() {
     home.run(&format!("mezzo run --detach --name stubborn --grace 100ms -- sh -c '{stubborn}'"));
     let pid =
         wait("the pid", || Some(home.run("mezzo logs stubborn")).filter(|pid| !pid.is_empty()));
+
     dev.crash();
     let dev = home.start();
     wait("the agent", || {
         (home.run_as(OWNER, "mezzo exec stubborn id -un").stdout == b"nobody\n").then_some(())
     });
     assert!(is_running(&pid));
+
     drop(dev);
     assert!(!is_running(&pid));
 }
@@ -107,6 +112,7 @@ fn apps_have_checks_routes_and_volumes() {
         "healthChecks": [{"protocol": "COMMAND", "command": {"value": "test -f data/index.html"}, "delaySeconds": 0, "intervalSeconds": 1}],
         "container": {"type": "MESOS", "volumes": [{"containerPath": "data", "mode": "RW", "persistent": {"size": 10}}]},
     });
+
     for starts in ["x", "xx"] {
         let _dev = home.start();
         if starts == "x" {
@@ -120,15 +126,18 @@ fn apps_have_checks_routes_and_volumes() {
 fn other_users_are_refused() {
     let home = Home::create();
     let _dev = home.start();
+
     assert_failed(
         &home.run_as(STRANGER, "mezzo run --user nobody -- true"),
         "serves only the user who started it",
     );
+
     for url in ["5050/state", "5050/ui/", "5051/state", "8080/v2/apps", "8090/ping"] {
         let status = format!("curl -s -o /dev/null -w '%{{http_code}}' 127.0.0.1:{url}");
         wait(url, || (home.run(&status) == "200").then_some(()));
         assert_eq!(succeeded(&home.run_as(STRANGER, &status)), "403", "{url}");
     }
+
     assert_failed(&home.run_as(STRANGER, "cd .local/state/mezzo/dev"), "cd");
 }
 

@@ -53,12 +53,14 @@ fn shutdown_moves_apps_and_stops_database_even_without_master() -> anyhow::Resul
     fixture.cluster.start_master()?;
     fixture.cluster.start_agent_alone()?;
     wait("the announcement", || fixture.mezzo(&["agents"]).contains("shutting down").then_some(()));
+
     prepare_shutdown(&fixture, &["--cancel"]);
     assert_clean_restarts(&fixture, 1);
 
     fixture.cluster.kill_master()?;
     let summary = prepare_shutdown(&fixture, &[]);
     assert!(summary.contains("no scheduler has confirmed the end of 1 task"), "{summary}");
+
     prepare_shutdown(&fixture, &["--cancel"]);
     fixture.cluster.start_master()?;
     assert_clean_restarts(&fixture, 2);

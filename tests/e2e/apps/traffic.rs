@@ -37,6 +37,7 @@ impl Load {
     pub(super) fn start(copy: &Marathon, path: &'static str) -> Load {
         let router = copy.router_address().to_owned();
         wait("the route", || routed(&router, HOST));
+
         let (stop, stopped) = mpsc::channel();
         let client = std::thread::spawn(move || {
             while stopped.try_recv() == Err(TryRecvError::Empty) {
@@ -63,6 +64,7 @@ fn update_rollback_and_graceful_drain_fail_no_request() {
     let fixture = Fixture::start_with(Options::default(), &flags);
     let standby =
         Marathon::start(fixture.cluster.address(), &flags).expect("the standby should start");
+
     // The body of this response arrives late, so the router cannot hide an early kill by a retry.
     let app = |text| with(routed_app(3, text), json!({ "cmd": cgi_server("sleep 0.2; echo end") }));
     fixture.deploy(&app("one"));
@@ -78,6 +80,7 @@ fn update_rollback_and_graceful_drain_fail_no_request() {
     };
     fixture.deploy(&app("two"));
     assert_served("two");
+
     fixture.deploy(&json!({ "id": "/web", "version": first["version"] }));
     assert_served("one");
 
@@ -113,6 +116,7 @@ fn route_belongs_to_one_group_and_ends_with_its_apps() {
         Vec::from_iter(updates.by_ref().take(3).map(|mut update| update["type"].take())),
         ["app", "app", "synced"]
     );
+
     fixture.expect(200, "PATCH", "/v2/apps/shop/blue", &json!({ "instances": 0 }));
     assert!(
         updates.any(|update| update["instances"][0]["draining"] == true
@@ -135,6 +139,7 @@ fn routers_without_master_avoid_a_reused_port() -> anyhow::Result<()> {
     fixture.deploy(&mortal_app(1, exits.path()));
     wait("the route of the standby", || routed(standby.router_address(), HOST));
     let task = fixture.get("/v2/apps/web/tasks")["tasks"][0].take();
+
     let status = |copy: &Marathon| {
         http_request(copy.router_address(), HOST, "GET", "/", "").map(|reply| reply.status)
     };
@@ -149,6 +154,7 @@ fn routers_without_master_avoid_a_reused_port() -> anyhow::Result<()> {
     for copy in copies {
         wait("the backend to be dropped", || status(copy).ok().filter(|status| *status == 503));
     }
+
     let stranger = TcpListener::bind(format!("0.0.0.0:{}", task["ports"][0]))?;
     for copy in copies {
         assert_eq!(status(copy)?, 503);

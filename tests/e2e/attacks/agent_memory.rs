@@ -71,6 +71,7 @@ async fn agent_limits_memory_of_tasks_queued_for_executor() {
     let (calls, mut events) = Scheduler::connect(cluster.address(), framework)
         .await
         .expect("the framework should subscribe");
+
     let mut launched = 0;
     let mut refused = BTreeSet::new();
     let attack = async {
@@ -90,6 +91,7 @@ async fn agent_limits_memory_of_tasks_queued_for_executor() {
                             launch: Some(operation::Launch { task_infos }),
                             ..offer::Operation::default()
                         };
+
                         let is_last = launched == LAUNCHES;
                         let refuse = Duration::from_secs(if is_last { 3600 } else { 0 });
                         let accepted = calls.accept(vec![offer.id], vec![launch], Some(refuse));
@@ -108,6 +110,7 @@ async fn agent_limits_memory_of_tasks_queued_for_executor() {
     tokio::time::timeout(scaled_timeout(120), attack)
         .await
         .expect("most tasks should be refused in time");
+
     let peak = peak_kib(cluster.agent_pid().expect("the agent should be running"));
     assert!(peak < PEAK_KIB_MAX, "{peak} KiB");
 }

@@ -33,9 +33,11 @@ impl Attack {
         cluster.set_agent_flags(&["--disk-watch-interval", "100ms", "--disk-reserve=0"]);
         cluster.start_master().expect("the master should start");
         cluster.start_agent().expect("the agent should start");
+
         let mut probe = Probe::connect(&cluster).await;
         probe.launch(task("runs").shell(script_until_go_file(&cluster)));
         probe.until_running("runs").await;
+
         // The kernel charges the task for its cached files, which exceed the default memory of a
         // test task.
         probe.launch(attacker.mem(256.0));
@@ -58,11 +60,13 @@ impl Attack {
         self.cluster.kill_agent().expect("the agent should be killed");
         self.cluster.start_agent_alone().expect("the agent should start although its disk is full");
         self.until_agent_shows("/metrics/snapshot", "\"slave/registered\":1").await;
+
         self.cluster.kill_master().expect("the master should be killed");
         self.cluster.start_master().expect("the master should restart");
         let has_agent =
             || self.cluster.master_metric("master/slaves_active").is_ok_and(|count| count > 0.0);
         self.probe.until_seen("the agent registers with the new master", has_agent).await;
+
         let Attack { cluster, probe, proc_dir, .. } = self;
         let mut kill = cluster.mezzo_in_background(&["kill", "fills"]).expect("mezzo should start");
         probe.until_seen("the attacker is killed", || !Path::new(proc_dir).exists()).await;
@@ -137,6 +141,7 @@ mod stress {
         let fill = "while :; do cat /dev/zero >> fill; sleep 0.01; done 2>&-";
         let mut attack = Attack::start(task("fills").shell(fill)).await;
         attack.until_agent_shows("/health", "new work is rejected").await;
+
         for number in 1..=UPDATES {
             let name = format!("update {number} {}", "x".repeat(NAME_BYTES));
             let framework = Framework::new(name, "root").failover_timeout(Duration::from_secs(600));
@@ -145,6 +150,7 @@ mod stress {
         }
         attack.until_agent_shows("/state", &format!("update {UPDATES} ")).await;
         attack.until_agent_shows("/health", "is full").await;
+
         attack.restart_and_kill().await;
     }
 }

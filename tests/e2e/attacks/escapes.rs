@@ -116,6 +116,7 @@ async fn task_cannot_escape_container() {
     let read_other_sandbox =
         || std::fs::read_to_string(&path_file).ok().filter(|path| path.ends_with('\n'));
     probe.until_seen("the neighbouring task to start", || read_other_sandbox().is_some()).await;
+
     let agent = cluster.agent_pid().expect("the agent should be running").to_string();
     let work_dir = cluster.agent_work_dir().display().to_string();
     let runtime_dir = cluster.directory().join("run").display().to_string();
@@ -123,6 +124,7 @@ async fn task_cannot_escape_container() {
         read_other_sandbox().expect("the other task's path should be known").trim_end().to_owned();
     let volume = cluster.agent_work_dir().join("volumes/roles/web/v");
     std::fs::create_dir_all(volume).expect("the directory should be created");
+
     for user in ["root", "nobody"] {
         let argv = ["python3", "-c", ATTEMPTS, &work_dir, &runtime_dir, &agent, &other_sandbox];
         let status = probe.run(task(user).user(user).argv(argv)).await;
@@ -154,6 +156,7 @@ async fn agent_and_launcher_drop_unneeded_privileges() {
                 && cmdline.contains(&cluster.directory().display().to_string());
             is_cluster_launcher.then_some(pid)
         });
+
     for pid in [agent, launcher.expect("the launcher should be running")] {
         let status = status(pid);
         let field = |name: &str| {

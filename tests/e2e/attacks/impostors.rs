@@ -119,10 +119,12 @@ async fn tasks_cannot_bind_the_ports_of_restarting_daemons() {
             .expect("every attempt should be refused");
     };
     wait_for_attempts(&mut cluster);
+
     cluster.kill_master().expect("the master should be killed");
     wait_for_attempts(&mut cluster);
     cluster.kill_agent().expect("the agent should be killed");
     wait_for_attempts(&mut cluster);
+
     cluster.start_master().expect("the master's port should be free");
     cluster.start_agent().expect("the agent's port should be free");
     wait_for_attempts(&mut cluster);
@@ -180,6 +182,7 @@ fn masters_send_nothing_to_local_impostor_on_peer_port() {
             masters.set_flags(&[credentials, credential, "--authenticate-http-readonly=false"]);
         }
         masters.start_founders().expect("the masters should elect a leader");
+
         let other = (masters.leader().expect("a master should be leader") + 1) % 3;
         masters.signal_and_wait(other, Signal::SIGKILL).expect("the master should exit");
         let (_impostor, lines) = listen(port_of(masters.address(other)));
@@ -194,6 +197,7 @@ fn agent_accepts_local_master_of_trusted_users_only() {
     let (_master, address) = master_of_nobody(&cluster);
     cluster.set_master(&address);
     cluster.start_agent_alone().expect("the agent should start");
+
     let refused = |cluster: &Cluster| {
         let refusal_count =
             cluster.count_log_lines(Daemon::Agent, "runs as user nobody, not as root");
@@ -210,6 +214,7 @@ fn agent_accepts_local_master_of_trusted_users_only() {
     cluster.kill_agent().expect("the agent should be killed");
     cluster.set_agent_flags(&["--master-user=nobody"]);
     cluster.start_agent().expect("the agent should register");
+
     let run = |user: &str| {
         text(&cluster.mezzo(&["run", "--user", user, "--", "id"]).expect("mezzo should run"))
     };
@@ -237,10 +242,12 @@ async fn clients_do_not_send_credentials_to_local_impostor() {
     let output = run_ps("mezzo");
     assert!(output.contains("runs as user nobody"), "{output}");
     assert_eq!(next_line(), "0");
+
     let identity = Credential::read(&credential).expect("the credential should be valid");
     let refused = Master::connect_as(identity, Transport::Http, &address).await;
     assert!(matches!(refused, Err(ConnectError::Untrusted { .. })), "{refused:?}");
     assert_eq!(next_line(), "0");
+
     // The fake master runs as the user `nobody`. Once the client is configured to trust that user,
     // it sends its request.
     let output = run_ps("nobody");
@@ -289,17 +296,20 @@ async fn agent_returns_to_the_right_master_after_an_impostor() {
     let master_dir = cluster.master_work_dir();
     let saved_dir = master_dir.with_file_name("right");
     assert!(cluster.mezzo(&["log", "backup", &backup]).expect("mezzo should run").status.success());
+
     cluster.kill_master().expect("the master should be killed");
     fs::rename(&master_dir, &saved_dir).expect("the rename should succeed");
     let restore_dir = master_dir.display().to_string();
     let restored = cluster.mezzo(&["log", "restore", "--work-dir", &restore_dir, &backup]);
     assert!(restored.expect("mezzo should run").status.success());
+
     cluster.start_master().expect("the impostor should start");
     cluster
         .wait("the agent to register with the impostor", |cluster| {
             (cluster.master_metric("master/slaves_active").ok()? == 1.0).then_some(())
         })
         .expect("the wait should succeed");
+
     cluster.kill_master().expect("the master should be killed");
     fs::remove_dir_all(&master_dir).expect("the directory should be removed");
     fs::rename(&saved_dir, &master_dir).expect("the rename should succeed");
@@ -311,6 +321,7 @@ async fn agent_returns_to_the_right_master_after_an_impostor() {
     cluster
         .wait("the agent to log the refusal and suggest reset-term", refused)
         .expect("the wait should succeed");
+
     let work_dir = cluster.agent_work_dir().display().to_string();
     let reset = ["agent", "reset-term", "--work-dir", &work_dir];
     let output = cluster.mezzo(&reset).expect("mezzo should run");
@@ -319,6 +330,7 @@ async fn agent_returns_to_the_right_master_after_an_impostor() {
         "the command should fail while the agent is running: {}",
         text(&output)
     );
+
     cluster.kill_agent().expect("the agent should be killed");
     let output = cluster.mezzo(&reset).expect("mezzo should run");
     assert!(
@@ -326,6 +338,7 @@ async fn agent_returns_to_the_right_master_after_an_impostor() {
         "{}",
         text(&output)
     );
+
     cluster.start_agent().expect("the agent should register");
     assert_eq!(probe.terminal_status("t"), None);
     // The agent accepts launches from the legitimate master again.
@@ -359,6 +372,7 @@ fn local_user_cannot_take_the_port_of_a_restarting_agent() {
         let output = std::process::Command::new("python3").args(["-c", TAKE_PORT, port]).output();
         assert_eq!(text(&output.expect("Python should run")).trim(), ["EADDRINUSE"; 8].join("\n"));
     };
+
     // No other process may bind the agent's port, even while the agent is down. The second
     // iteration repeats the check for a restarted agent, which took over the port from its
     // predecessor.
@@ -369,10 +383,12 @@ fn local_user_cannot_take_the_port_of_a_restarting_agent() {
         let run = cluster.mezzo(&["run", "--", "echo", "hello"]).expect("mezzo should run");
         assert!(run.status.success(), "{}", text(&run));
         attack();
+
         cluster.kill_agent().expect("the agent should be killed");
         attack();
         std::net::TcpStream::connect(&address)
             .expect_err("connections should be refused while the agent is down");
+
         cluster.start_agent().expect("the agent should get its port back");
         assert_eq!(cluster.agent_address(), address);
     }

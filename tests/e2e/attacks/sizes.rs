@@ -59,6 +59,7 @@ fn check_list_of_large_frameworks(subscribed: usize, kept: usize) {
         let body = subscribe_body(&name, 31_536_000);
         request(&cluster, "POST", SCHEDULER, &[JSON], body.as_bytes()).record();
     }
+
     let disconnected = |cluster: &Cluster| {
         let count = cluster.master_metric("master/frameworks_disconnected").ok()?;
         (count == kept as f64).then_some(())
@@ -66,6 +67,7 @@ fn check_list_of_large_frameworks(subscribed: usize, kept: usize) {
     cluster
         .wait("the expected number of disconnected frameworks", disconnected)
         .expect("the frameworks should remain");
+
     let output = cluster.mezzo(&["frameworks", "--output", "json"]).expect("mezzo should run");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let frameworks: serde_json::Value =

@@ -77,8 +77,10 @@ fn rebinding_site(page: String, target: String) -> SocketAddr {
         if http_request.head.starts_with("GET /page ") {
             return http_request.respond("text/html; charset=utf-8", &page);
         }
+
         let mut daemon = TcpStream::connect(&target)?;
         daemon.write_all(http_request.head.as_bytes())?;
+
         let mut daemon_reader = daemon.try_clone()?;
         let mut browser = http_request.reader.get_ref().try_clone()?;
         std::thread::spawn(move || std::io::copy(&mut daemon_reader, &mut browser));
@@ -129,6 +131,7 @@ fn visit(cluster: &Cluster, host: &str, victim: &str) -> (Browser, Value) {
         }
         http_request.respond("text/plain", "readable")
     });
+
     let settings = json!({
         "own": format!("http://{report_server}"),
         "master": format!("http://{}", cluster.address()),
@@ -138,6 +141,7 @@ fn visit(cluster: &Cluster, host: &str, victim: &str) -> (Browser, Value) {
     });
     let page = PAGE.replace("SETTINGS", &settings.to_string());
     let site = rebinding_site(page, cluster.address().to_owned());
+
     let profile = cluster.directory().join(format!("browser-{host}"));
     let browser = Browser::open(&format!("http://{host}:{}/page", site.port()), &profile);
     let report = reports
@@ -182,6 +186,7 @@ fn web_pages_of_other_sites_cannot_control_a_cluster() {
     assert_eq!(report["master_jsonp"], "not loaded", "{report}");
     assert_eq!(report["agent_jsonp"], "not loaded", "{report}");
     assert_eq!(report["own"], "readable", "the page should be able to read its own site: {report}");
+
     assert_eq!(
         paths.map(|path| get(&cluster, path)),
         before,
@@ -209,6 +214,7 @@ fn web_pages_of_other_sites_cannot_control_a_cluster() {
         "{report}"
     );
     assert_eq!(report["master_jsonp"], "not loaded", "{report}");
+
     cluster
         .wait("the page's task to run", |cluster| {
             cluster.directory().join("localhost").exists().then_some(())
@@ -232,6 +238,7 @@ fn daemons_reject_unknown_host_header() {
     let cluster = Cluster::start(options).expect("the cluster should start");
     let master = cluster.address();
     let agent = cluster.agent_address();
+
     for (address, host, code) in [
         (master, "m1.example:5050", 200),
         (master, "evil.example", 403),
@@ -243,19 +250,23 @@ fn daemons_reject_unknown_host_header() {
             let request =
                 format!("GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
             stream.write_all(request.as_bytes()).expect("the bytes should be sent");
+
             let mut line = String::new();
             BufReader::new(stream).read_line(&mut line).expect("a status line should arrive");
             let is_refused = line.contains(" 403 ");
             assert_eq!(is_refused, code == 403, "{host} {path}: {line}");
         }
+
         // `request_to` already sends `Host`, so this request has a duplicate header.
         assert_eq!(request_to(address, "GET", "/health", &[("Host", host)], b"").code, 400);
     }
+
     let script = cluster.get(master, "/version?jsonp=show").expect("GET should succeed");
     assert!(script.starts_with("show({"), "{script}");
     let response = request_to(agent, "GET", "/version?jsonp=show", &[JSON], b"");
     assert_eq!(response.code, 403);
     assert!(response.body().contains("--jsonp"));
+
     // The CLI uses HTTP/2. An allowed host name must be accepted over that protocol too.
     let (_, port) = master.rsplit_once(':').expect("the address should have a port");
     let by_name =

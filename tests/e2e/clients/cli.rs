@@ -31,12 +31,14 @@ fn detach_ps_logs_and_kill_work_together() {
     let run = ["run", "--detach", "--name", "web", "--", "sh", "-c", "echo serving; sleep 1000"];
     let output = cluster.mezzo(&run).expect("mezzo should run");
     assert!(output.status.success(), "{}", text(&output.stderr));
+
     let output = cluster.mezzo(&["ps", "--output", "json"]).expect("mezzo should run");
     let rows: serde_json::Value =
         serde_json::from_slice(&output.stdout).expect("the JSON should parse");
     let rows = rows.as_array().expect("the JSON value should be an array");
     assert_eq!(rows.len(), 1, "{rows:?}");
     assert!(rows[0].to_string().contains("\"web"), "{rows:?}");
+
     let id = "web";
     cluster
         .wait("`mezzo logs` to show the task's output", |cluster| {
@@ -44,10 +46,12 @@ fn detach_ps_logs_and_kill_work_together() {
             (text(&output.stdout) == "serving\n").then_some(())
         })
         .expect("the wait should succeed");
+
     let output = cluster.mezzo(&["agents"]).expect("mezzo should run");
     assert!(text(&output.stdout).contains("127.0.0.1"), "{}", text(&output.stdout));
     let output = cluster.mezzo(&["frameworks"]).expect("mezzo should run");
     assert!(output.status.success());
+
     let output = cluster.mezzo(&["kill", id]).expect("mezzo should run");
     assert!(output.status.success(), "{}", text(&output.stderr));
     cluster
@@ -55,6 +59,7 @@ fn detach_ps_logs_and_kill_work_together() {
             cluster.container_cgroups().is_empty().then_some(())
         })
         .expect("the wait should succeed");
+
     let output = cluster.mezzo(&["kill", "nobody"]).expect("mezzo should run");
     assert_eq!(output.status.code(), Some(1));
     assert!(text(&output.stderr).contains("nobody"), "{}", text(&output.stderr));
@@ -69,6 +74,7 @@ fn interrupt_kills_task_and_waits_for_exit() {
     let stdout = child.stdout.as_mut().expect("stdout should be piped");
     stdout.read_exact(&mut first).expect("the task should print its first output");
     assert_eq!(&first, b"up\n");
+
     kill(
         Pid::from_raw(i32::try_from(child.id()).expect("the pid should fit in i32")),
         Signal::SIGINT,
@@ -100,6 +106,7 @@ fn daemons_refuse_world_writable_directory() {
     std::fs::create_dir(&writable).expect("the directory should be created");
     let mode = std::os::unix::fs::PermissionsExt::from_mode(0o1777);
     std::fs::set_permissions(&writable, mode).expect("chmod should succeed");
+
     for arguments in [
         &["master", "--port=0", "--work-dir=writable"][..],
         &["agent", "--port=0", "--work-dir=writable", "--runtime-dir=run"],
@@ -125,6 +132,7 @@ fn master_with_credentials_needs_zookeeper_password_or_tls() {
         assert_eq!(output.status.code(), Some(1), "{}", text(&output.stderr));
         text(&output.stderr).contains("refusing to use --zk without a password")
     };
+
     assert!(is_refused(&["--zk=zk://a/m"]));
     assert!(is_refused(&["--zk=zk://a/m", "--insecure"]));
     assert!(is_refused(&["--zk=zk://a/m", "--tls-ca=/nowhere", "--allow-plaintext"]));

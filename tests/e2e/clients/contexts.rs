@@ -61,6 +61,7 @@ fn flags_and_variables_take_precedence_over_contexts() {
     user.run("context set a --master file:///masters-a --credential secret-a");
     user.run("context set b --master file:///masters-b");
     user.run("context use a");
+
     for (line, used) in [
         ("ps", "/secret-a"),
         ("master hand-over", "/secret-a"),
@@ -91,12 +92,14 @@ fn contexts_are_changed_listed_and_removed() {
     user.assert_fails("context set a --role shop", "needs the addresses of the masters");
     user.assert_fails("context rm ../a", "invalid context name");
     user.assert_fails("context use a", "unknown context 'a'");
+
     user.run("context set a --master m:1 --role shop --user ann");
     user.run("MEZZO_MASTER=m:2 context set a --user=");
     user.run("context use a");
     let row =
         json!({ "current": true, "name": "a", "role": "shop", "user": null, "master": "m:1" });
     assert_eq!(user.json("context ls"), json!([row]));
+
     user.run("context use --none");
     assert_eq!(user.json("context ls")[0]["current"], false);
 

@@ -29,6 +29,7 @@ fn dev_runs_task_and_cleans_up_on_interrupt() {
         .stdout(Stdio::piped())
         .spawn()
         .expect("the process should start");
+
     let line = first_line(&mut dev).expect("the process should print a line");
     let address =
         line.trim().strip_prefix("ready ").expect("the line should start with `ready`").to_owned();
@@ -37,9 +38,11 @@ fn dev_runs_task_and_cleans_up_on_interrupt() {
         output(command.args(["--master", &address]).args(arguments))
             .expect("the command should run")
     };
+
     let output = run(&["run", "--", "sh", "-c", "echo hello; exit 3"]);
     assert_eq!(output.status.code(), Some(3), "{output:?}");
     assert_eq!(output.stdout, b"hello\n");
+
     // A unique duration, which identifies this `sleep` process on the machine.
     let duration = format!("{}.25", 1_000_000 + std::process::id());
     let output = run(&["run", "--detach", "--", "sleep", &duration]);
@@ -48,6 +51,7 @@ fn dev_runs_task_and_cleans_up_on_interrupt() {
         !processes_matching(&format!("sleep {duration}")).is_empty(),
         "the task should still be running"
     );
+
     kill(
         Pid::from_raw(i32::try_from(dev.id()).expect("the pid should fit in i32")),
         Signal::SIGINT,
@@ -55,6 +59,7 @@ fn dev_runs_task_and_cleans_up_on_interrupt() {
     .expect("SIGINT should be sent");
     let status = end_of(&mut dev).expect("the process should exit");
     assert!(status.success(), "{status}");
+
     assert_eq!(
         processes_matching(&format!("sleep {duration}")),
         [""; 0],
@@ -72,6 +77,7 @@ fn dev_recovers_tasks_after_forced_exit() {
         .tempdir()
         .expect("a temporary directory should be created");
     let mezzo = mezzo_tests_harness::binary("mezzo").expect("the binary should be built");
+
     let start = || {
         let mut dev = Command::new(&mezzo);
         dev.args(["dev", "--port=0", "--agent-port=0", "--data-dir"]).arg(directory.path());
@@ -96,11 +102,13 @@ fn dev_recovers_tasks_after_forced_exit() {
         assert!(output.status.success(), "{arguments:?}: {output:?}");
         String::from_utf8_lossy(&output.stdout).into_owned()
     };
+
     let (mut dev, address) = start();
     let stubborn = "trap '' TERM; echo trapped; while :; do sleep 0.05; done";
     let task = ["run", "--detach", "--name=stubborn", "--grace=1h", "--", "sh", "-c", stubborn];
     run(&address, &task);
     assert_becomes("the log", "trapped\n", || run(&address, &["logs", "stubborn"]));
+
     interrupt(&dev);
     let stderr_lines = BufReader::new(dev.stderr.take().expect("the output should be piped"))
         .lines()
@@ -108,6 +116,7 @@ fn dev_recovers_tasks_after_forced_exit() {
     let mut stderr_lines =
         stderr_lines.skip_while(|line| !line.contains("Ctrl-C again to exit now"));
     assert!(stderr_lines.next().is_some(), "`mezzo dev` should react to the first Ctrl-C");
+
     interrupt(&dev);
     assert!(end_of(&mut dev).expect("the process should exit").success());
 
@@ -116,6 +125,7 @@ fn dev_recovers_tasks_after_forced_exit() {
     // poll until the master lists the task again.
     eventually("the task", || run(&address, &["ps"]).contains("stubborn").then_some(()))
         .expect("the master should list the task");
+
     // A closed stderr must not stop `mezzo dev`.
     drop(dev.stderr.take());
     run(&address, &["kill", "--grace=1ms", "stubborn"]);
@@ -140,6 +150,8 @@ fn dev_with_tls_requires_client_certificate() {
         .stderr(Stdio::piped())
         .spawn()
         .expect("the process should start");
+
+    // Collect the variables that the banner tells the user to export.
     let stderr_lines = BufReader::new(dev.stderr.take().expect("the output should be piped"))
         .lines()
         .map_while(Result::ok);
@@ -154,6 +166,7 @@ fn dev_with_tls_requires_client_certificate() {
             break;
         }
     }
+
     let run = |variables: &[(String, String)]| {
         let mut command = Command::new(&mezzo);
         command.args(["run", "--", "echo", "hello"]).envs(variables.iter().cloned());
@@ -161,9 +174,11 @@ fn dev_with_tls_requires_client_certificate() {
     };
     let output = run(&variables);
     assert_eq!(output.stdout, b"hello\n", "{variables:?} {output:?}");
+
     let without_certificate = run(&variables[..2]);
     assert!(variables[..2].iter().map(|(name, _)| name).eq(["MEZZO_MASTER", "MEZZO_TLS_CA"]));
     assert!(!without_certificate.status.success(), "{without_certificate:?}");
+
     kill(
         Pid::from_raw(i32::try_from(dev.id()).expect("the pid should fit in i32")),
         Signal::SIGINT,

@@ -54,6 +54,7 @@ fn ps_lists_unschedulable_task_with_reason() {
     let huge = cluster.mezzo_in_background(&run).expect("mezzo should start");
     let listed = wait_for_output(&mut cluster, &["ps"], "no agent has 100000 CPUs");
     assert!(listed.contains("waiting") && listed.contains("huge"), "{listed}");
+
     kill(
         Pid::from_raw(i32::try_from(huge.id()).expect("the pid should fit in i32")),
         Signal::SIGINT,
@@ -101,9 +102,11 @@ fn task_names_are_unique_among_live_tasks() {
 fn drains_and_reactivates_agent_with_detached_tasks() {
     let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     mezzo(&cluster, &["run", "--detach", "--name=web", "--", "sleep", "1000"]);
+
     // An agent can also be selected by hostname.
     mezzo(&cluster, &["drain", "127.0.0.1"]);
     wait_for_output(&mut cluster, &["agents"], "drained");
+
     mezzo(&cluster, &["reactivate", "127.0.0.1"]);
     let frameworks = |cluster: &Cluster| {
         let listed = mezzo(cluster, &["frameworks", "--output=json"]);
@@ -141,8 +144,10 @@ fn runs_fetched_program() {
     let run = |flag: &str| {
         cluster.mezzo(&["run", flag, &uri, "--", "./program"]).expect("mezzo should run")
     };
+
     assert!(!run("--uri").status.success(), "--uri should not make the file executable");
     assert_eq!(run("--uri-executable").stdout, b"it runs\n");
+
     let mode = std::os::unix::fs::PermissionsExt::from_mode(0o755);
     std::fs::set_permissions(&program, mode).expect("chmod should succeed");
     assert_eq!(run("--uri").stdout, b"it runs\n");
@@ -157,6 +162,7 @@ fn ps_lists_ended_tasks_in_order_with_their_cause() {
     stderr_of_failure(&cluster, &Vec::from_iter(run.split(' ')));
     mezzo(&cluster, &["drain", "127.0.0.1"]);
     wait_for_output(&mut cluster, &["explain", "task", "a"], "killed");
+
     let listed = mezzo(&cluster, &["ps", "-a", "--wide"]);
     let rows: Vec<&str> = listed.lines().collect();
     assert!(

@@ -57,6 +57,7 @@ fn installed_package_exports_every_message() {
         python(&["-c", "import mezzo, mezzo.v1.task_pb2 as t; print(mezzo.__file__)"]);
     let environment = PYTHON.ancestors().nth(2).expect("Python should be in `bin`");
     assert!(Path::new(install_path.trim()).starts_with(environment), "{install_path}");
+
     let exported_names = python(&["-c", "from mezzo import v1; print('\\n'.join(v1.__all__))"]);
     let directory = Path::new(PACKAGE).join("../../proto/mezzo/v1");
     let mut checked_count = 0;
@@ -67,12 +68,14 @@ fn installed_package_exports_every_message() {
         if !text.contains("\npackage mezzo.v1;") || text.contains("\nservice ") {
             continue;
         }
+
         let names = text.lines().filter_map(|line| line.strip_prefix("message "));
         for name in names.filter_map(|rest| rest.split([' ', '{']).next()) {
             assert!(exported_names.lines().any(|line| line == name), "{name} is missing");
             checked_count += 1;
         }
     }
+
     assert!(
         checked_count > 50,
         "only {checked_count} protobuf messages were checked; expected more than 50"
@@ -138,6 +141,7 @@ fn framework_authenticates_with_credential() {
     let keys = Keys::new();
     let cluster = keys.cluster();
     let hello = ["examples/hello.py", cluster.address()];
+
     let unauthenticated = output(&mut command(&hello)).expect("Python should run");
     let stderr = String::from_utf8_lossy(&unauthenticated.stderr);
     assert!(
@@ -145,6 +149,7 @@ fn framework_authenticates_with_credential() {
             && stderr.contains("refused the subscription with status 401"),
         "{stderr}"
     );
+
     let credential = keys.path("ops").display().to_string();
     let out = python_with_env(&[("MEZZO_CREDENTIAL", credential)], &hello);
     assert!(out.contains("hello.5: TASK_FINISHED"), "{out}");
@@ -160,6 +165,7 @@ fn framework_uses_tls_and_rejects_impostor() {
         [("MEZZO_TLS_CA", "ca"), ("MEZZO_TLS_CERT", "ops"), ("MEZZO_TLS_KEY", "ops-key")];
     let ops_variables =
         ops_variables.map(|(name, file)| (name, certificates.path(&format!("{file}.pem"))));
+
     let start = |principal: &str, more_flags: &[&str]| {
         let mut masters = Masters::prepare(1).expect("the master should be set up");
         let flags = certificates.flags_for(principal);
@@ -168,11 +174,13 @@ fn framework_uses_tls_and_rejects_impostor() {
         masters.start(0, more_flags).expect("the process should start");
         masters
     };
+
     let masters = start("master", &[]);
     let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
     cluster.set_master(&masters.addresses());
     cluster.set_agent_flags(&certificates.flags_for("agent").each_ref().map(String::as_str));
     cluster.start_agent_alone().expect("the agent should start");
+
     let out = python_with_env(&ops_variables, &["examples/hello.py", masters.address(0)]);
     assert!(out.contains("hello.5: TASK_FINISHED"), "{out}");
 
@@ -180,6 +188,7 @@ fn framework_uses_tls_and_rejects_impostor() {
     let mut hello = command(&["examples/hello.py", impostor.address(0)]);
     let mut hello =
         hello.envs(ops_variables).stderr(Stdio::piped()).spawn().expect("the process should start");
+
     let mut first_error = String::new();
     // The framework retries forever, so read its first error and kill it.
     BufReader::new(hello.stderr.take().expect("the output should be piped"))
@@ -187,6 +196,7 @@ fn framework_uses_tls_and_rejects_impostor() {
         .expect("the framework should print an error");
     hello.kill().expect("the process should be killed");
     end_of(&mut hello).expect("the process should exit");
+
     assert!(
         first_error.contains("could not verify the") && first_error.contains("master.mezzo"),
         "{first_error}"

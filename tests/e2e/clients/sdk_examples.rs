@@ -47,6 +47,7 @@ pub(crate) fn keeps_one_task_running(service: impl Fn(&str, &Path) -> Command) {
             .spawn()
             .expect("the process should start")
     };
+
     // Reads the first status update that the example framework prints. Returns the task id and the
     // stdout reader. The caller must keep the reader, because the framework exits if its stdout is
     // closed.
@@ -57,6 +58,7 @@ pub(crate) fn keeps_one_task_running(service: impl Fn(&str, &Path) -> Command) {
         let (task, _) = line.split_once(": ").expect("the line should be `TASK: STATE`");
         (task.to_owned(), output)
     };
+
     let mut first = start();
     let (task, _) = read_first_update(&mut first);
     first.kill().expect("the process should be killed");
@@ -65,6 +67,7 @@ pub(crate) fn keeps_one_task_running(service: impl Fn(&str, &Path) -> Command) {
     let mut second = start();
     let (found, _output) = read_first_update(&mut second);
     assert_eq!(found, task);
+
     let running_task_ids = |cluster: &Cluster| {
         let tasks = cluster.get(cluster.address(), "/tasks").expect("GET should succeed");
         let tasks: serde_json::Value = serde_json::from_str(&tasks).expect("the JSON should parse");
@@ -77,11 +80,13 @@ pub(crate) fn keeps_one_task_running(service: impl Fn(&str, &Path) -> Command) {
     let is_only_task =
         |cluster: &Cluster| (running_task_ids(cluster) == [task.as_str()]).then_some(());
     cluster.wait("one running task", is_only_task).expect("the task should be launched once");
+
     let output = cluster.mezzo(&["kill", &task]).expect("mezzo should run");
     assert!(output.status.success(), "{output:?}");
     let has_replacement =
         |cluster: &Cluster| running_task_ids(cluster).iter().any(|id| *id != task).then_some(());
     let wait_result = cluster.wait("a replacement task", has_replacement);
+
     second.kill().expect("the process should be killed");
     end_of(&mut second).expect("the process should exit");
     wait_result.expect("a replacement task should be launched");
@@ -136,6 +141,7 @@ async fn all_transports_return_same_responses() {
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("sleeper").shell("sleep 1000"));
     probe.until_running("sleeper").await;
+
     let mut responses = Vec::new();
     for transport in [Transport::Grpc, Transport::Http, Transport::HttpJson] {
         let master = Master::connect_over(transport, cluster.address())
@@ -144,6 +150,7 @@ async fn all_transports_return_same_responses() {
         let tasks = master.tasks().await.expect("GET_TASKS should succeed");
         assert_eq!(tasks.tasks.len(), 1, "over {transport}");
         assert_eq!(tasks.tasks[0].state(), TaskState::TaskRunning);
+
         let agent = mezzo_sdk::Agent::connect_over(transport, cluster.agent_address());
         let agent = agent.await.expect("the client should connect to the agent");
         let executors = agent.executors().await.expect("GET_EXECUTORS should succeed");
@@ -154,6 +161,7 @@ async fn all_transports_return_same_responses() {
         assert!(error.is_not_found(), "over {transport}: {error}");
         responses.push((tasks, executors, error.to_string()));
     }
+
     assert_eq!(responses[0], responses[1]);
     // `responses[2]` arrived as JSON, which fills in the defaults of unset fields. Convert the
     // protobuf response to JSON and back, so that it has those defaults too.
@@ -161,6 +169,7 @@ async fn all_transports_return_same_responses() {
     let tasks = json::from_slice(&json::to_vec(tasks)).expect("the JSON should round-trip");
     let executors = json::from_slice(&json::to_vec(executors)).expect("the JSON should round-trip");
     assert_eq!((tasks, executors, error.clone()), responses[2]);
+
     probe.calls.teardown().await.expect("TEARDOWN should succeed");
 }
 
@@ -172,6 +181,7 @@ pub(crate) fn run_executor_example(cluster: &Cluster, transport: &str) {
     command.args([cluster.address(), "0.1", "0.2"]);
     command.envs([("USER", "root"), ("SLEEPERS_TRANSPORT", transport)]);
     let output = output(&mut command).expect("the command should run");
+
     let out = String::from_utf8_lossy(&output.stdout);
     let err = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{out}{err}");

@@ -19,6 +19,7 @@ fn every_command_works_under_wine() {
     let mut cluster = JoinedCluster::init(&[]).unwrap();
     let agent = cluster.add_agent().unwrap();
     let laptop = &mut Laptop::boot(cluster.machine().unwrap());
+
     log_in(laptop, &cluster);
     run_tasks(laptop);
     use_secret(laptop);
@@ -27,6 +28,7 @@ fn every_command_works_under_wine() {
     serve_web_interface(laptop);
     laptop.use_console();
     deploy_apps(laptop);
+
     laptop.run("context use admin");
     operate_service(laptop);
     use_images(laptop, &agent);
@@ -76,15 +78,18 @@ fn use_secret(laptop: &mut Laptop) {
 fn copy_files(laptop: &mut Laptop) {
     fs::create_dir_all(laptop.path("site/pages")).unwrap();
     fs::write(laptop.path("site/pages/é.txt"), "a\r\nb\n").unwrap();
+
     laptop.run(r"cp C:\site box:");
     laptop.run(r"cp site\. box:");
     assert_eq!(laptop.run("fs box pages/é.txt"), "a\r\nb\n");
     laptop.assert_prints("fs box site", "drwx");
+
     laptop.run(r"cp box:site/pages/é.txt C:\single.txt");
     assert_eq!(fs::read(laptop.path("single.txt")).unwrap(), b"a\r\nb\n");
 
     let hostile = br"cd site && touch '..\..\escaped' C:drive NUL && ln -s //server/share link";
     succeeded(&laptop.pipe(hostile, "exec -i box -- sh"));
+
     // The second copy replaces the files of the first.
     for _ in 0..2 {
         let output = laptop.pipe(b"", r"cp box:site/. C:\copy");

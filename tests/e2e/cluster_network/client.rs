@@ -81,6 +81,7 @@ impl Client {
             });
             action()
         });
+
         if let (Some(first), Some(last)) = (errors.first(), errors.last()) {
             let count = errors.len();
             bail!("{count} requests failed\nfirst {first}\nlast {last}\naction: {outcome:?}");

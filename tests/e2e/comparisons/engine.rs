@@ -114,6 +114,7 @@ impl Engine<'_> {
     fn spawn(&self, options: &[&str], command: &[&str]) -> Container {
         let name = format!("container{}", self.containers.replace(self.containers.get() + 1));
         let flags = ["--name", &name, "--cpus=1", "--env", &format!("SERVER_PORT={}", self.port)];
+
         let client = match self.backend {
             Backend::Mezzo(cluster) => {
                 let mut run = vec!["run", "--mem=300", "--grace=60s", "--image", &self.image];

@@ -47,6 +47,7 @@ fn project_is_deployed_updated_and_pruned() -> Result<()> {
     let registry = Registry::start()?;
     let script = "mkdir site; touch site/index.html site/old; mkdir -m 750 data; chown 33 data";
     let image = registry.push_busybox("base", script, &[])?;
+
     let directory = tempfile::tempdir()?;
     let path = |name: &str| directory.path().join(name);
     fs::create_dir(path("site"))?;
@@ -56,6 +57,7 @@ fn project_is_deployed_updated_and_pruned() -> Result<()> {
     fs::write(path("site/empty"), "")?;
     symlink("binary", path("site/link"))?;
     fs::write(path(".env"), format!("IMAGE={image}\nTOKEN=first\nPAGE=\n"))?;
+
     let apply = |file: &str, flags: &[&str], variables: &[(&str, &str)]| {
         fs::write(path("compose.yaml"), file)?;
         let mut command = mezzo(&["app", "apply", "--wait", "-f"]);
@@ -68,6 +70,7 @@ fn project_is_deployed_updated_and_pruned() -> Result<()> {
 
     let invalid = format!("{WEB}  bad: {{image: a, x-mezzo: {{maxFailures: 0}}}}\n");
     assert_failed(&apply(&invalid, &[], &[])?, "services.bad (/mezzo/maxFailures)");
+
     let dry_run = apply(&whole, &["--dry-run"], &[])?;
     assert!(succeeded(&dry_run).contains("/demo/the-store: create"));
     assert!(String::from_utf8(dry_run.stderr)?.contains("start.sh"));
@@ -75,6 +78,7 @@ fn project_is_deployed_updated_and_pruned() -> Result<()> {
 
     assert_failed(&apply(&whole, &[], &[("PAGE", "missing")])?, "/demo/migrate: run 1 failed");
     assert!(run(&["app", "explain", "/demo/web"])?.contains("/demo/migrate"));
+
     succeeded(&apply(&whole, &[], &[])?);
     assert_eq!(http_get("127.0.0.1:9000", "/")?, page("first"));
     http_get("127.0.0.1:9001", "/old")?;

@@ -27,10 +27,12 @@ fn reading_agrees_with_docker_compose() -> Result<()> {
     let environment = SHELL.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
     let options =
         Options { directory: tests.join("compose/files"), environment, ..Options::default() };
+
     let mut files =
         Vec::from_iter(fs::read_dir(&options.directory)?.flatten().map(|entry| entry.path()));
     files.retain(|file| file.extension().is_some_and(|ending| ending == "yaml"));
     assert!(files.len() >= 20);
+
     for file in files {
         println!("{}", file.display());
         let config = |format: &str| {
@@ -43,6 +45,7 @@ fn reading_agrees_with_docker_compose() -> Result<()> {
                 .args(["config", "--format", format]);
             output(&mut command).map(|output| succeeded(&output))
         };
+
         let ours = read(&fs::read_to_string(&file)?, &options)?;
         let json = config("json")?;
         for text in [&json, &config("yaml")?] {
@@ -50,6 +53,7 @@ fn reading_agrees_with_docker_compose() -> Result<()> {
             assert_eq!(ours.definitions, theirs.definitions);
             assert_eq!(ours.secrets, theirs.secrets);
         }
+
         let reference: Value = serde_json::from_str(&json.replace("$$", "$"))?;
         for app in &ours.definitions {
             let name = app["labels"]["com.docker.compose.service"].as_str().unwrap_or_default();
@@ -71,10 +75,12 @@ fn compare(app: &Value, service: &Value) {
     let arguments =
         items(&service["entrypoint"]).into_iter().skip(1).chain(items(&service["command"]));
     assert_eq!(app["args"], Value::from_iter(arguments));
+
     let mut variables = service["environment"].as_object().cloned().unwrap_or_default();
     variables.retain(|_, value| !value.is_null());
     variables.insert(ADDRESS_VARIABLES_SWITCH.to_owned(), json!("false"));
     assert_eq!(app["env"], json!(variables));
+
     let mappings = items(&app["container"]["portMappings"]);
     for port in items(&service["ports"]) {
         assert!(
@@ -82,6 +88,7 @@ fn compare(app: &Value, service: &Value) {
             "{port}"
         );
     }
+
     let dependencies = service["depends_on"].as_object().map_or(0, |entries| entries.len());
     assert_eq!(items(&app["dependencies"]).len(), dependencies);
 }

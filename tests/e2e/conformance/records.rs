@@ -146,6 +146,7 @@ fn sample_value(field: &FieldDescriptor) -> Value {
         let value = sample_value(&entry.map_entry_value_field());
         return Value::Map(HashMap::from([(MapKey::String("key".to_owned()), value)]));
     }
+
     let value = match field.kind() {
         Kind::Message(message) => Value::Message(filled_message(&message)),
         Kind::Enum(values) => {
@@ -193,11 +194,14 @@ fn stored_records_keep_meaning_and_encoding() {
         let found = DynamicMessage::decode(message.clone(), bytes.as_slice())
             .expect("the record should decode");
         assert_eq!(found, expected, "the stored bytes of {name} now decode to a different message");
+
         let reencoded = rewrite(name, &bytes);
         let reencoded = reencoded.unwrap_or_else(|| panic!("add {name} to the list of records"));
         assert_eq!(to_hex(&reencoded), to_hex(&bytes), "{name} is now encoded differently: {text}");
         covered.entry(name.to_owned()).or_default().extend(coverage_of(&expected));
     }
+
+    // Generate samples for the parts of the schema that no stored record covers.
     let mut missing = Vec::new();
     for message in messages(&pool) {
         let covered = covered.remove(message.name()).unwrap_or_default();
@@ -215,12 +219,14 @@ fn stored_records_keep_meaning_and_encoding() {
             missing.push(sample);
         }
     }
+
     if std::env::var_os("MEZZO_RECORD").is_some() {
         for sample in &missing {
             append_case(sample);
         }
         return;
     }
+
     let missing: Vec<String> =
         missing.iter().map(|m| format!("{} {{ {m} }}", m.descriptor().name())).collect();
     assert!(

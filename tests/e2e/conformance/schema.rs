@@ -25,6 +25,7 @@ impl Tables {
     fn of_mezzo() -> Self {
         let set = FileDescriptorSet::decode(mezzo_proto::FILE_DESCRIPTOR_SET)
             .expect("the descriptors should decode");
+
         let mut tables = Self::default();
         for file in set.file.iter().filter(|file| file.package().starts_with("mezzo.v1")) {
             let scope = mesos_name(file.package());
@@ -87,6 +88,7 @@ fn field_row(field: &FieldDescriptorProto, message: &DescriptorProto, name: &str
         Type::Enum => format!("enum {}", mesos_name(field.type_name())),
         other => other.as_str_name().trim_start_matches("TYPE_").to_lowercase(),
     };
+
     let oneof = field.oneof_index.and_then(|index| message.oneof_decl.get(index as usize));
     let options = field.options.as_ref();
     let options: Vec<&str> = [
@@ -96,6 +98,7 @@ fn field_row(field: &FieldDescriptorProto, message: &DescriptorProto, name: &str
     .into_iter()
     .flatten()
     .collect();
+
     [
         name,
         &field.number().to_string(),
@@ -123,6 +126,7 @@ fn has_all_mesos_fields_and_enum_values() {
         mesos.fields.len() > 1200 && mesos.values.len() > 400,
         "the tables of Mesos' fields and enum values are incomplete"
     );
+
     let missing: Vec<&str> = without(&mesos.fields, &mezzo.fields)
         .into_iter()
         .chain(without(&mesos.values, &mezzo.values))
@@ -140,12 +144,14 @@ fn additions_are_listed_and_use_reserved_numbers() {
     let mezzo = Tables::of_mezzo();
     let mut added = without(&mezzo.fields, &mesos.fields);
     added.extend(without(&mezzo.values, &mesos.values));
+
     let names = |lines: &[String]| -> BTreeSet<String> {
         lines.iter().filter_map(|line| line.split('\t').next()).map(str::to_owned).collect()
     };
     let mesos_types = &names(&mesos.fields) | &names(&mesos.values);
     // Messages that exist only in Mezzo cannot collide with Mesos' numbers.
     added.retain(|line| line.split('\t').next().is_some_and(|owner| mesos_types.contains(owner)));
+
     for line in &added {
         let number = line.split('\t').nth(1).and_then(|number| number.parse::<i32>().ok());
         assert!(
@@ -153,6 +159,7 @@ fn additions_are_listed_and_use_reserved_numbers() {
             "an addition uses a number in Mesos' range: {line}"
         );
     }
+
     let listed: BTreeSet<&str> = ADDITIONS.lines().skip(1).collect();
     let found: BTreeSet<&str> = added.into_iter().collect();
     let unlisted: Vec<&&str> = found.difference(&listed).collect();
@@ -178,6 +185,7 @@ fn fields_are_declared_in_the_order_of_mesos() {
         }
         orders
     };
+
     let mesos = Tables::of_mesos();
     let mezzo = Tables::of_mezzo();
     let mezzo_orders = by_message(&mezzo.fields);

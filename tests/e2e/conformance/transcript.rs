@@ -24,6 +24,7 @@ pub fn check(name: &str, traffic: &[RecordedMessage]) {
         std::fs::write(&path, &found).expect("the transcript should be written");
         return;
     }
+
     let expected = std::fs::read_to_string(&path).unwrap_or_default();
     if found != expected {
         let line_index = found.lines().zip(expected.lines()).position(|(a, b)| a != b);
@@ -49,6 +50,7 @@ fn transcript(traffic: &[RecordedMessage]) -> String {
                 let body = body.clone().map(|body| placeholders.mask("", body));
                 let body = body.map_or(String::new(), |body| format!(" {body}"));
                 let code = code.map_or("no answer".to_owned(), |code| code.to_string());
+
                 // Include the response body only for errors. Another test covers the bodies of
                 // successful responses.
                 let is_error = code.starts_with(['4', '5']);
@@ -102,6 +104,7 @@ impl Placeholders {
         if let Some(name) = self.by_text.get(&text) {
             return name.clone();
         }
+
         let kind = match field {
             "framework_id" => "framework",
             "agent_id" => "agent",
@@ -117,6 +120,7 @@ impl Placeholders {
             "command" => return mask_command(&text),
             _ => return self.replace_known_ids(&text),
         };
+
         let count = self.counts.entry(kind).or_default();
         *count += 1;
         let name = format!("{kind} {count}");

@@ -21,6 +21,7 @@ fn cases(file: &str) -> Vec<Case> {
     let path: PathBuf =
         [env!("CARGO_MANIFEST_DIR"), "../conformance", "vectors", file].iter().collect();
     let Ok(text) = std::fs::read_to_string(&path) else { return Vec::new() };
+
     let blocks = text.split("\n\n").map(str::trim).filter(|block| !block.is_empty());
     blocks
         .map(|block| {
@@ -111,6 +112,7 @@ fn check<M: Api>() {
         let decoded: M = decode_checked(&bytes).unwrap_or_else(|error| panic!("{name}: {error}"));
         let parsed: M =
             json::from_slice(text.as_bytes()).unwrap_or_else(|error| panic!("{name}: {error}"));
+
         assert_eq!(
             parsed, decoded,
             "{name}: the JSON and the protobuf bytes decode to different messages"
@@ -127,6 +129,7 @@ fn check<M: Api>() {
         );
         kinds.extend(decoded.kind());
     }
+
     let untested: Vec<&str> =
         M::kinds().into_iter().filter(|kind| !kinds.contains(*kind)).collect();
     assert!(
@@ -175,6 +178,7 @@ fn check_broken<M: Api>() -> usize {
     for Case { name, second_line: hex, third_line: expected_error } in &cases {
         let error = decode_checked::<M>(&unhex(hex)).expect_err(name);
         let DecodeError::Missing { fields } = &error else { panic!("{name}: {error}") };
+
         let expected = expected_error
             .strip_prefix("Missing required fields: ")
             .expect("the error should list the missing fields");

@@ -31,6 +31,7 @@ impl Wiretap {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port should be free");
         let address = listener.local_addr().expect("the socket should have an address").to_string();
         let recording = Recording::default();
+
         let shared_recording = Arc::clone(&recording);
         let daemon = daemon.to_owned();
         // This thread accepts connections until the process exits.
@@ -77,10 +78,12 @@ fn relay(client: &TcpStream, upstream: &TcpStream, recording: &Recording) {
                     record_responses(&mut received, &mut chunked, &recording, &mut pending_calls);
                 }
                 drop(pending_calls);
+
                 if to.write_all(&buffer[..count]).is_err() {
                     break;
                 }
             }
+
             // The other direction ends once the peer sees the shutdown.
             let _ = to.shutdown(Shutdown::Write);
         });
@@ -111,6 +114,7 @@ fn record_calls(received: &mut Vec<u8>, recording: &Recording, pending_calls: &m
         if received.len() < end {
             return;
         }
+
         let body = serde_json::from_slice(&received[begin..end]).ok();
         let request_line = lines[0].trim_end_matches(" HTTP/1.1").to_owned();
         let mut recording = recording.lock();
@@ -122,6 +126,7 @@ fn record_calls(received: &mut Vec<u8>, recording: &Recording, pending_calls: &m
             response_body: String::new(),
         });
         drop(recording);
+
         received.drain(..end);
     }
 }
@@ -144,6 +149,7 @@ fn record_responses(
             if received.len() < end {
                 return;
             }
+
             let chunk = &received[line_end + 2..end - 2];
             if let Some(begin) = chunk.iter().position(|byte| *byte == b'\n') {
                 let event =
@@ -154,11 +160,13 @@ fn record_responses(
             received.drain(..end);
             continue;
         }
+
         let Some((lines, begin)) = parse_head(received) else { return };
         let end = begin + content_length(&lines);
         if received.len() < end {
             return;
         }
+
         *chunked = header(&lines, "transfer-encoding") == Some("chunked");
         let status = lines[0].split(' ').nth(1).and_then(|code| code.parse().ok());
         let text = String::from_utf8_lossy(&received[begin..end]).into_owned();

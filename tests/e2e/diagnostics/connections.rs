@@ -38,6 +38,7 @@ fn finds_faults_of_certificates() -> Result<()> {
         "[127.0.0.1], but clients require 'a7.example'",
         "--host a7.example",
     );
+
     let mut tls = certificates.flags_for("master");
     for (hours, level, message, remedy) in [
         (0, "ok", "master.mezzo", ""),
@@ -47,6 +48,7 @@ fn finds_faults_of_certificates() -> Result<()> {
     ] {
         doctor_at(hours, &["master"], &tls)?.assert("certificate", level, message, remedy);
     }
+
     tls[0] = format!("--tls-ca={}", foreign.path("ca.pem"));
     doctor_at(0, &["master"], &tls)?.assert(
         "certificate",
@@ -94,15 +96,18 @@ fn finds_agent_that_master_cannot_reach() -> Result<()> {
         let agents = cluster.mezzo(&["agents"]).ok()?.stdout;
         String::from_utf8_lossy(&agents).contains("active").then_some(())
     })?;
+
     let report = check_agent(&cluster, &flags)?;
     report.assert("port", "ok", "", "");
     report.assert("registration", "error", "could not reach the agent at 127.0.0.2", "--hostname");
+
     check_agent(&cluster, &flags[1..])?.assert(
         "registration",
         "error",
         "no agent at 127.0.0.1",
         "its log",
     );
+
     cluster.kill_agent()?;
     check_agent(&cluster, &flags)?.assert("port", "error", "refused", "start the daemon");
     Ok(())
@@ -115,6 +120,7 @@ fn joined_machines_and_developers_need_no_flags() -> Result<()> {
     let ann = cluster.add_user("ann", &["--permissions=developer", "--role=shop"])?;
     // A launch waits until the agent has registered and attached its eBPF programs.
     ann.run(&["run", "--", "true"])?;
+
     let doctor = ["doctor", "--output=json"];
     let masters_daemons = ["router", "master", "marathon", "services"];
     for (machine, daemons, check) in
@@ -123,6 +129,7 @@ fn joined_machines_and_developers_need_no_flags() -> Result<()> {
         let report = Report::parse(&machine.mezzo(&doctor)?)?;
         assert!(!report.has_errors(), "{report:#?}");
         report.assert(check, "ok", "", "");
+
         let valid = report
             .0
             .iter()
@@ -132,6 +139,7 @@ fn joined_machines_and_developers_need_no_flags() -> Result<()> {
 
     let status = ["status", "--output=json"];
     Report::parse(&cluster.first.mezzo(&status)?)?.assert("certificate", "ok", "expires in", "");
+
     let report = eventually("both schedulers to answer", || {
         let report = Report::parse(&ann.mezzo(&status).ok()?).ok()?;
         ["apps", "services"]

@@ -16,6 +16,7 @@ fn commands_show_tasks_on_silent_machine_as_unknown() -> Result<()> {
             Ok(())
         })
     };
+
     wait_for("app ls", &[])?;
     run("app create web --spare true --wait -- sleep 1000")?;
     run("job create report -- sleep 1000")?;
@@ -31,6 +32,7 @@ fn commands_show_tasks_on_silent_machine_as_unknown() -> Result<()> {
     for line in ["ps", "app ls", "job ls", "job show report"] {
         wait_for(line, &["unknown", silence])?;
     }
+
     let history = ann.mezzo(&["explain", "task", "report.shop"])?;
     assert!(String::from_utf8_lossy(&history.stderr).contains(silence), "{history:?}");
     Ok(())

@@ -54,6 +54,7 @@ fn restored_master_refuses_initial_cluster() -> Result<()> {
     let work_dir = masters.work_dir(0).display().to_string();
     let backup = format!("{work_dir}.backup");
     succeeded(&masters.mezzo(&["log", "backup", &backup])?);
+
     masters.signal_and_wait(0, SIGKILL)?;
     masters.lose_disk(0)?;
     succeeded(&masters.mezzo(&["log", "restore", &backup, "--work-dir", &work_dir])?);
@@ -65,6 +66,7 @@ fn restored_master_refuses_initial_cluster() -> Result<()> {
             "{error}"
         );
     }
+
     masters.start(0, &[])?;
     let listed: Vec<Value> =
         serde_json::from_str(&succeeded(&masters.mezzo(&["masters", "--output=json"])?))?;

@@ -28,6 +28,7 @@ fn shows_waiting_app_full_volume_dead_scheduler_and_lost_agent() -> Result<()> {
         let app = json!({ "id": id, "cmd": "sleep 1000", "cpus": cpus, "mem": 512 });
         assert_eq!(scheduler.request("POST", "/v2/apps", &app)?.status, 201);
     }
+
     until(&mut cluster, "apps", "warning", "1 running, 1 waiting (/huge)")?.assert(
         "apps",
         "warning",
@@ -50,6 +51,7 @@ fn shows_waiting_app_full_volume_dead_scheduler_and_lost_agent() -> Result<()> {
 
     drop(scheduler);
     until(&mut cluster, "apps", "error", "could not talk to the app scheduler")?;
+
     cluster.kill_agent()?;
     until(&mut cluster, "agents", "error", "(127.0.0.1")?.assert(
         "agents",
@@ -66,11 +68,13 @@ fn shows_full_volume_of_service_only_to_its_role() -> Result<()> {
     let mut cluster = JoinedCluster::init(&["--agent"])?;
     let ann = cluster.add_user("ann", &["--role", "shop"])?;
     let bob = cluster.add_user("bob", &["--role", "bank"])?;
+
     let flags =
         "--name pages --profile dev --set role=shop --set runtime=host --set servers=1 --wait";
     let create = ["service", "create", EXAMPLE_PACKAGE].into_iter().chain(flags.split(' '));
     retry("the service scheduler", || ann.run(&["service", "ls"]))?;
     cluster.first.run(&Vec::from_iter(create))?;
+
     let service: Value =
         serde_json::from_str(&ann.run(&["service", "status", "pages", "--output=json"])?)?;
     let task = service["nodes"][0]["task"].as_str().unwrap();
@@ -82,6 +86,7 @@ fn shows_full_volume_of_service_only_to_its_role() -> Result<()> {
         Ok(report)
     })?;
     report.assert("volumes", "warning", "-0 of the service pages", "mezzo service update pages");
+
     let report = Report::parse(&bob.mezzo(&STATUS)?)?;
     assert!(
         report.find("volumes", "ok", "none").is_some_and(|finding| finding["message"] == "none"),

@@ -28,10 +28,12 @@ async fn task_survives_work_dir_faults() {
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("runs").shell(script_until_go_file(&cluster)));
     probe.until_running("runs").await;
+
     check_other_cluster_is_refused(&mut cluster);
     check_torn_log(&mut cluster);
     check_unwritable_store(&mut cluster);
     check_damaged_log(&mut cluster, &mut probe).await;
+
     create_go_file(&cluster);
     assert_expected_exit(&mut probe, "runs").await;
 }
@@ -45,6 +47,7 @@ fn check_other_cluster_is_refused(cluster: &mut Cluster) {
     cluster.kill_master().expect("the master should be killed");
     fs::rename(&work_dir, &moved_dir).expect("the rename should succeed");
     cluster.start_master().expect("the master of a new cluster should start");
+
     let refused = |cluster: &Cluster| {
         let text = cluster.logs();
         let is_logged = text.contains("belongs to the cluster '")
@@ -56,6 +59,7 @@ fn check_other_cluster_is_refused(cluster: &mut Cluster) {
         cluster.master_metric("master/slaves_active").expect("the metric should exist"),
         0.0
     );
+
     cluster.kill_master().expect("the master should be killed");
     fs::remove_dir_all(&work_dir).expect("the directory should be removed");
     fs::rename(&moved_dir, &work_dir).expect("the rename should succeed");
@@ -111,6 +115,7 @@ async fn check_damaged_log(cluster: &mut Cluster, probe: &mut Probe) {
         let synced = |cluster: &Cluster| (syncs(cluster)? > before).then_some(());
         cluster.wait("the agent's records to be synced", synced).expect("the wait should succeed");
     }
+
     cluster.kill_agent().expect("the agent should be killed");
     damage(cluster, |bytes| {
         let offset = bytes.len() / 4;
@@ -120,6 +125,7 @@ async fn check_damaged_log(cluster: &mut Cluster, probe: &mut Probe) {
     let logs = cluster.logs();
     assert!(logs.contains("the write-ahead log of store"), "{logs}");
     assert!(logs.contains("`mezzo agent repair`"), "{logs}");
+
     let work_dir = cluster.agent_work_dir().display().to_string();
     for (yes, code, expected_text) in
         [(None, 1, "nothing was changed"), (Some("--yes"), 0, "is kept as")]
@@ -143,6 +149,7 @@ fn rejects_and_preserves_store_with_newer_format() {
         open()
             .write_and_sync(Batch::new().put("later", "key", "value"))
             .expect("the store should be writable");
+
         let work_arg = path_string(&work_dir);
         let runtime_dir = path_string(&cluster.directory().join("run"));
         let mut start_args = vec![daemon, "--port=0", "--work-dir", &work_arg];
@@ -150,12 +157,14 @@ fn rejects_and_preserves_store_with_newer_format() {
             let agent_flags = ["--master=127.0.0.1:5050", "--resources=cpus:1;mem:64;disk:64"];
             start_args.extend(["--runtime-dir", &runtime_dir].into_iter().chain(agent_flags));
         }
+
         for arguments in [&start_args[..], &[daemon, "repair", "--yes", "--work-dir", &work_arg]] {
             let output = cluster.mezzo(arguments).expect("mezzo should run");
             let errors = String::from_utf8_lossy(&output.stderr).into_owned();
             assert_eq!(output.status.code(), Some(1), "{errors}");
             assert!(errors.contains("has format 99, written by a newer Mezzo"), "{errors}");
         }
+
         let found = open().get("later", "key").expect("the store should be readable");
         assert_eq!(found.as_deref(), Some(&b"value"[..]), "{daemon}");
     }
@@ -179,11 +188,13 @@ async fn full_sandbox_disk_fails_launches_until_gc() {
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("runs").shell(script_until_go_file(&cluster)));
     probe.until_running("runs").await;
+
     // The task also uses up all inodes. Filling the data blocks is not enough, because ext4 keeps
     // some blocks in reserve, so the agent could still create a sandbox directory.
     let fill = "cat /dev/zero > big; i=0; while true > $i; do i=$((i+1)); done; exit 9";
     let fills = probe.run(task("fills").shell(fill)).await;
     assert_eq!(fills.termination.and_then(|t| t.exit_code), Some(9), "{fills:?}");
+
     let refused = probe.run(task("refused").shell("true")).await;
     assert_eq!(refused.state(), TaskState::TaskFailed, "{refused:?}");
     assert_eq!(refused.reason(), Reason::ContainerLaunchFailed, "{refused:?}");
@@ -205,6 +216,7 @@ async fn full_sandbox_disk_fails_launches_until_gc() {
     cluster
         .wait("the files of the full sandbox to be removed", removed)
         .expect("the wait should succeed");
+
     let after = probe.run_on_new_offers("after", "true").await;
     assert_eq!(after.state(), TaskState::TaskFinished, "{after:?}");
     create_go_file(&cluster);
@@ -225,12 +237,14 @@ async fn agent_recovers_from_exhausted_quota() {
     cluster.start_agent().expect("the agent should start");
     cluster.kill_agent().expect("the agent should be killed");
     cluster.start_agent().expect("the agent should start");
+
     let pid = cluster.agent_pid();
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("runs").shell(script_until_go_file(&cluster)));
     probe.until_running("runs").await;
     probe.launch(task("doomed").shell("sleep 1000"));
     let doomed = probe.until_state("doomed", TaskState::TaskRunning).await;
+
     disk.fill().expect("the disk should fill up");
     // Launch large tasks, so that the agent needs more space than its store has preallocated for
     // the write-ahead log.
@@ -240,6 +254,7 @@ async fn agent_recovers_from_exhausted_quota() {
             task(&id).cpus(0.1).mem(16.0).shell("true").label("ballast", "x".repeat(100_000)),
         );
     }
+
     let polling = tokio::task::spawn_blocking(move || {
         let used_up = |cluster: &Cluster| {
             let health = cluster.get(cluster.agent_address(), "/health").ok()?;
@@ -273,11 +288,13 @@ async fn agent_recovers_from_exhausted_quota() {
     cluster.wait("the agent to re-register", is_registered).expect("the wait should succeed");
     assert_eq!(cluster.agent_pid(), pid);
     assert!(cluster.logs().contains("ran out of disk space or quota"), "{}", cluster.logs());
+
     assert_expected_exit(&mut probe, "runs").await;
     kill.wait().expect("`mezzo kill` should exit");
     for id in ids {
         probe.until_ended(&id).await;
     }
+
     let after = probe.run_on_new_offers("after", "true").await;
     assert_eq!(after.state(), TaskState::TaskFinished, "{after:?}");
 }

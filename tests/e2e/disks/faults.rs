@@ -50,14 +50,17 @@ async fn check_full_disk(cluster: Cluster, disk: &Disk, address: String) {
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("runs").shell(script_until_go_file(&cluster)));
     probe.until_running("runs").await;
+
     disk.fill().expect("the disk should fill up");
     let refused = probe.run(task("refused").shell("true")).await;
     assert_eq!(refused.state(), TaskState::TaskDropped, "{refused:?}");
     assert!(refused.message().contains("new work is rejected"), "{refused:?}");
     let health = cluster.get(&address, "/health").expect("GET should succeed");
     assert!(health.contains("free some space there"), "{health}");
+
     create_go_file(&cluster);
     assert_expected_exit(&mut probe, "runs").await;
+
     disk.free().expect("the disk space should be freed");
     let after = probe.run(task("after").shell("true")).await;
     assert_eq!(after.state(), TaskState::TaskFinished, "{after:?}");
@@ -90,6 +93,7 @@ async fn agent_without_free_inodes_rejects_launches_until_freed() {
     let mut probe = Probe::connect(&cluster).await;
     let agent = cluster.agent_address();
     let page = |path| cluster.get(agent, path).expect("GET should succeed");
+
     let fill = "i=0; while :; do i=$((i+1)); true > $i || sleep 0.01; done 2>&-";
     // The kernel charges the task for its cached inodes, which exceed the default memory of a test
     // task.
@@ -223,6 +227,7 @@ async fn check_disk_failure(
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("runs").shell(script_until_go_file(&cluster)));
     probe.until_running("runs").await;
+
     break_disk(&disk);
     probe.launch(task("shows it").shell("true"));
     let status = tokio::select! {
@@ -234,6 +239,7 @@ async fn check_disk_failure(
     let (status, mut cluster) = status.expect("the waiting thread should not panic");
     assert_eq!(status.expect("the agent should exit").code(), Some(1));
     assert!(cluster.logs().contains(expected_message), "{}", cluster.logs());
+
     // While its disk is broken, the agent must refuse to start. If it started with empty state, it
     // would kill the running tasks as unknown.
     let error =
@@ -244,6 +250,7 @@ async fn check_disk_failure(
         assert!(!cluster.container_cgroups().is_empty(), "the task should still be running");
         return;
     };
+
     repair(&disk);
     cluster.start_agent().expect("the agent should restart");
     create_go_file(&cluster);
@@ -292,6 +299,7 @@ async fn repaired_agent_keeps_tasks() {
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("runs").shell(script_until_go_file(&cluster)));
     probe.until_running("runs").await;
+
     let work_dir = cluster.agent_work_dir().display().to_string();
     let repair = |cluster: &Cluster, extra_args: &[&str]| {
         let arguments = [&["agent", "repair", "--work-dir", &work_dir], extra_args].concat();
@@ -301,14 +309,17 @@ async fn repaired_agent_keeps_tasks() {
     };
     let (code, text) = repair(&cluster, &[]);
     assert!(code == Some(1) && text.contains("is in use by process"), "{text}");
+
     cluster.kill_agent().expect("the agent should be killed");
     damage_manifest(&cluster.agent_work_dir().join("meta"));
     cluster.start_agent().expect_err("the agent should reject a damaged store");
     assert!(cluster.logs().contains("`mezzo agent repair`"), "{}", cluster.logs());
+
     let (code, text) = repair(&cluster, &[]);
     assert!(code == Some(1) && text.contains("nothing was changed"), "{text}");
     let (code, text) = repair(&cluster, &["--yes"]);
     assert!(code == Some(0) && text.contains("1 tasks, 1 containers"), "{text}");
+
     cluster.start_agent().expect("the agent should restart");
     create_go_file(&cluster);
     assert_expected_exit(&mut probe, "runs").await;
@@ -320,15 +331,18 @@ async fn repaired_master_keeps_cluster() {
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("runs").shell(script_until_go_file(&cluster)));
     probe.until_running("runs").await;
+
     cluster.kill_master().expect("the master should be killed");
     damage_manifest(&cluster.master_work_dir().join("store"));
     cluster.start_master().expect_err("the master should reject a damaged store");
     assert!(cluster.logs().contains("`mezzo master repair`"), "{}", cluster.logs());
+
     let work_dir = cluster.master_work_dir().display().to_string();
     let output = cluster.mezzo(&["master", "repair", "--yes", "--work-dir", &work_dir]);
     let output = output.expect("the command should run");
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(output.status.success() && text.contains("the damaged store is kept as"), "{text}");
+
     cluster.start_master().expect("the master should restart");
     create_go_file(&cluster);
     assert_expected_exit(&mut probe, "runs").await;
@@ -350,6 +364,7 @@ async fn rejects_work_dir_of_another_daemon() {
         assert_eq!(output.status.code(), Some(1));
         String::from_utf8_lossy(&output.stderr).into_owned()
     };
+
     for (daemon, work_dir, expected_message) in [
         ("master", &agent, "is the work directory of an agent"),
         ("agent", &master, "is the work directory of a master"),

@@ -43,6 +43,7 @@ impl Fixture {
             resources: json!(resources).to_string(),
             ..Options::default()
         })?;
+
         let disk = mount(&cluster.agent_work_dir())?;
         cluster.set_agent_flags(&[flags, &["--container-disk-watch-interval=300ms"]].concat());
         cluster.start_master()?;

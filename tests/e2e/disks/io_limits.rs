@@ -17,6 +17,7 @@ fn each_limit_slows_down_direct_io() -> Result<()> {
             if limit.contains("read") { "head -c 2M /dev/zero >file; sync file;" } else { "" };
         let script = format!("{prepare} LC_ALL=C dd {transfer} 2>&1");
         let output = cluster.mezzo(&["run", limit, "--", "sh", "-c", &script])?;
+
         let report = String::from_utf8_lossy(&output.stdout);
         let seconds =
             report.split(", ").find_map(|part| part.strip_suffix(" s")?.parse::<f64>().ok());

@@ -63,6 +63,7 @@ async fn shows_usage_without_logs_and_host_paths() -> Result<()> {
     fixture.launch(writer("logs", &script).disk(3.0)).await;
     fixture.until_gauge("task_disk_bytes", "logs", 2).await;
     fixture.until_gauge("task_disk_limit_bytes", "logs", 3).await;
+
     let stats = fixture.mezzo(&["stats", "logs", "--interval=10ms"])?;
     assert!(stats.contains("2.0 MiB of 3.0 MiB"), "{stats}");
     fixture.cluster.wait("`mezzo ps` to show the usage", |cluster| {
@@ -70,6 +71,7 @@ async fn shows_usage_without_logs_and_host_paths() -> Result<()> {
             .contains(" 2/3 MB")
             .then_some(())
     })?;
+
     fixture.go("logs")?;
     fixture.assert_finishes("logs").await;
     Ok(())
@@ -81,13 +83,16 @@ async fn restarted_agent_limits_all_tasks_but_those_of_the_previous_release() ->
     for id in ["old", "new"] {
         fixture.launch(writer(id, &format!("{WAIT}; put 5 file; {WAIT}")).disk(4.0)).await;
     }
+
     // The previous release did not mark sandboxes.
     set_xattr(File::open(fixture.sandbox("old"))?, c"trusted.mezzo.disk", b"")?;
     fixture.restart_agent()?;
+
     fixture.go("old")?;
     fixture.go("new")?;
     assert_limited(&fixture.probe.until_ended("new").await, "limit is 4 MB");
     fixture.until_gauge("task_disk_bytes", "old", 5).await;
+
     fixture.go("old")?;
     fixture.assert_finishes("old").await;
     Ok(())
@@ -109,6 +114,7 @@ async fn space_that_xfs_preallocates_does_not_count() -> Result<()> {
         Disk::formatted(work_dir, 512, ("mkfs.xfs", &[])).map(Some)
     })
     .await?;
+
     // Each file takes 8 MiB while it is open.
     let script = format!(
         "exec 3>kept 4>gone; rm gone; for fd in 3 4; do head -c 5M /dev/zero >&$fd; done; {WAIT}"
@@ -117,6 +123,7 @@ async fn space_that_xfs_preallocates_does_not_count() -> Result<()> {
     fixture.until_gauge("task_disk_bytes", "appends", 10).await;
     fixture.go("appends")?;
     fixture.assert_finishes("appends").await;
+
     let hides = writer("hides", "put 1 file; fallocate --keep-size -l 6M file; sleep 600");
     assert_limited(&fixture.probe.run(hides.disk(4.0)).await, "limit is 4 MB");
     Ok(())
@@ -135,6 +142,7 @@ async fn ends_a_task_while_it_fetches_too_much() -> Result<()> {
         // The response stays unfinished until the agent disconnects.
         io::copy(&mut client, &mut io::sink())
     });
+
     let status = fixture.probe.run(writer("fetches", "true").disk(4.0).uri(uri)).await;
     assert_limited(&status, "limit is 4 MB");
     Ok(())

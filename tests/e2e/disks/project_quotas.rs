@@ -31,6 +31,7 @@ async fn enforces_limits(mkfs: (&str, &[&str])) -> Result<()> {
     // would reconnect.
     let registry = Registry::start()?;
     let image = Image::named(registry.push_busybox("busybox", "", &[])?);
+
     let mount = |work_dir: &Path| Disk::with_project_quotas(work_dir, DISK_MIB, mkfs).map(Some);
     let mut fixture = Fixture::on_disk(&["--task-log-max-size=1MB"], mount).await?;
     assert_eq!(fixture.cluster.count_log_lines(Daemon::Agent, "limits with project quotas"), 1);
@@ -40,6 +41,7 @@ async fn enforces_limits(mkfs: (&str, &[&str])) -> Result<()> {
         "has project quotas",
         "",
     );
+
     writes_fail_at_the_limit(&mut fixture).await;
     sandbox_and_layer_share_a_quota(&mut fixture, image).await;
     quota_follows_volume(&mut fixture).await?;
@@ -99,6 +101,7 @@ async fn full_sandbox_is_recovered_and_rotated(fixture: &mut Fixture) -> Result<
     fixture.launch(limited("survives", &script)).await;
     fixture.restart_agent()?;
     fixture.until_gauge("task_disk_bytes", "survives", 3).await;
+
     fixture.go("survives")?;
     fixture.until_gauge("task_disk_bytes", "survives", 2).await;
     let sandbox = File::open(fixture.sandbox("survives"))?;
@@ -118,9 +121,11 @@ async fn leaves_no_projects(fixture: &mut Fixture) -> Result<()> {
             !work_dir.join("extra/volumes/roles/db/v1").exists()
         })
         .await;
+
     fixture.cluster.kill_host()?;
     fixture.cluster.set_agent_flags(&["--gc-delay=0secs"]);
     fixture.cluster.start_agent()?;
+
     let disk = File::open(work_dir)?;
     let has_no_projects = || {
         let next = |id| next_project_quota(&disk, id).expect("the quotas should be readable");

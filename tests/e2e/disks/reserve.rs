@@ -102,6 +102,7 @@ async fn ends_only_the_task_that_fills_the_disk_and_cuts_its_grace_period() -> R
     fixture.launch(writer("modest", &format!("put 2 file; {WAIT}"))).await;
     fixture.until_gauge("task_disk_bytes", "allocated", 50).await;
     fixture.until_gauge("task_disk_bytes", "modest", 2).await;
+
     for (id, script) in [
         ("blocks", "trap '' TERM; while :; do put 1 file 2>&- || :; sleep 0.05; done"),
         ("inodes", "seq $(($(stat -f -c %d .) - 6000)) | xargs touch; exec sleep 600"),
@@ -112,6 +113,7 @@ async fn ends_only_the_task_that_fills_the_disk_and_cuts_its_grace_period() -> R
         );
         until_refusing(&mut fixture, false).await;
     }
+
     fixture.assert_succeeds(writer("later", "put 1 file")).await;
     for id in ["allocated", "modest"] {
         fixture.go(id)?;
@@ -126,6 +128,7 @@ async fn victim_that_is_stuck_in_the_kernel_does_not_shield_other_tasks() -> Res
     let directory = tempfile::tempdir()?;
     let mut frozen = Disk::mount(directory.path(), 16)?;
     frozen.freeze()?;
+
     fixture.launch(writer("other", &format!("{WAIT}; put 2 file; sleep 600"))).await;
     let script = format!(
         ": >{}/file & until grep -q 'disk sleep' /proc/$!/status; do sleep 0.1; done; {}; wait",
@@ -151,8 +154,10 @@ async fn restarted_agent_spares_the_reader_of_a_growing_volume() -> Result<()> {
     fixture.launch(writer("reads", WAIT).volume(volume().read_only())).await;
     fixture.restart_agent()?;
     fixture.until_gauge("volume_used_bytes", "notes", 0).await;
+
     fill(&fixture, "foreign", 47)?;
     until_refusing(&mut fixture, true).await;
+
     fixture.go("writes")?;
     assert_limited(&fixture.probe.until_ended("writes").await, EVICTED);
     fixture.go("reads")?;

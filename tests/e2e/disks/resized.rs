@@ -21,12 +21,14 @@ async fn agent_keeps_id_tasks_and_volumes_when_its_disk_is_resized() -> Result<(
     let disk = Disk::tmpfs(&cluster.agent_work_dir(), 20 * GIB_IN_MIB)?;
     cluster.start_master()?;
     cluster.start_agent()?;
+
     let master = Master::connect(cluster.address()).await?;
     let id = master.agents().await?.agents.remove(0).agent_info.id.unwrap_or_default();
     let space = reserved(scalar("disk", 4096.0), ROLE, None);
     let data = volume(space.clone(), "v1", "data");
     master.reserve_resources(id.clone(), [], [space]).await?;
     master.create_volumes(id.clone(), [data.clone()]).await?;
+
     let mut probe = Probe::connect_in_role(&cluster, ROLE).await;
     probe.launch(task("db").disk(8192.0).resource(data).shell(script_until_go_file(&cluster)));
     probe.until_running("db").await;
@@ -36,6 +38,7 @@ async fn agent_keeps_id_tasks_and_volumes_when_its_disk_is_resized() -> Result<(
         cluster.kill_agent()?;
         disk.resize_tmpfs(size_gib * GIB_IN_MIB)?;
         cluster.start_agent()?;
+
         let agents = master.agents().await?.agents;
         let [agent] = &agents[..] else { panic!("the agent should keep its id: {agents:?}") };
         let total = Resources::from_proto(&agent.total_resources)?;
@@ -48,6 +51,7 @@ async fn agent_keeps_id_tasks_and_volumes_when_its_disk_is_resized() -> Result<(
     disk.resize_tmpfs(6 * GIB_IN_MIB)?;
     let error = cluster.start_agent_alone().expect_err("the volume should not fit").to_string();
     assert!(error.contains("its former resources (disk:5120)"), "{error}");
+
     cluster.options().resources += ";disk:5120";
     cluster.start_agent()?;
     create_go_file(&cluster);
@@ -58,6 +62,7 @@ async fn agent_keeps_id_tasks_and_volumes_when_its_disk_is_resized() -> Result<(
     fs::rename(&path, path.with_file_name("elsewhere"))?;
     let error = cluster.start_agent_alone().expect_err("the volume is missing").to_string();
     assert!(error.contains("roles/db/v1") && error.contains("mount their disk"), "{error}");
+
     fs::create_dir(&path)?;
     cluster.start_agent()
 }

@@ -38,6 +38,7 @@ async fn check_slow_disk(mut cluster: Cluster, daemon: Daemon) {
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("runs").shell(script_until_go_file(&cluster)));
     probe.until_running("runs").await;
+
     let throttle =
         Throttle::attach(daemon.pid, &daemon.disk).expect("the disk throttle should be set up");
     throttle.set(Speed::Slow).expect("the disk speed should be set");
@@ -47,6 +48,7 @@ async fn check_slow_disk(mut cluster: Cluster, daemon: Daemon) {
     throttle.set(Speed::Stuck).expect("the disk speed should be set");
     create_go_file(&cluster);
     probe.launch(task("waits").shell("exit 4"));
+
     let address = daemon.address;
     let agent_timeout_s = (PING_INTERVAL * (MAX_MISSED_PINGS + 1)).as_secs_f64();
     let poller = tokio::task::spawn_blocking(move || {
@@ -61,6 +63,7 @@ async fn check_slow_disk(mut cluster: Cluster, daemon: Daemon) {
         () = probe.until("nothing", |_| false) => unreachable!(),
         polled = poller => polled,
     };
+
     let (health, active, mut cluster, address) =
         polled.expect("the polling thread should not panic");
     let health = health.expect("/health should report the stuck disk");
@@ -78,6 +81,7 @@ async fn check_slow_disk(mut cluster: Cluster, daemon: Daemon) {
     assert_eq!(status.termination.and_then(|t| t.exit_code), Some(4), "{status:?}");
     let after = probe.run(task("after").shell("true")).await;
     assert_eq!(after.state(), TaskState::TaskFinished, "{after:?}");
+
     for (id, updates) in &probe.updates {
         let terminal_updates =
             updates.iter().filter(|status| mezzo_sdk::is_terminal(status.state()));
@@ -87,6 +91,7 @@ async fn check_slow_disk(mut cluster: Cluster, daemon: Daemon) {
         let lost = updates.iter().any(|status| status.state() == TaskState::TaskUnreachable);
         assert!(!lost, "{id}: {updates:?}");
     }
+
     let healed = |cluster: &Cluster| cluster.get(&address, "/health").ok().filter(String::is_empty);
     cluster.wait("/health to report no problem", healed).expect("the wait should succeed");
     let logs = cluster.logs();

@@ -51,15 +51,18 @@ async fn named_volume_is_listed_and_removed_only_when_unused() -> Result<()> {
     let mut fixture = Fixture::start(&[]).await?;
     let user = writer("user", &format!("put 2 notes/file; {WAIT}"));
     fixture.launch(user.disk(1.0).volume(Volume::named("notes", "notes"))).await;
+
     for _ in ["before a restart", "after a restart"] {
         fixture.until_gauge("volume_used_bytes", "notes", 2).await;
         let table = fixture.mezzo(&["volumes"])?;
         let words = Vec::from_iter(table.split_whitespace()).join(" ");
         assert!(words.ends_with("notes named db - 127.0.0.1 - 2.0 MiB in use"), "{table}");
+
         let refusal = fixture.mezzo(&["volumes", "rm", "notes"]).expect_err("the volume is in use");
         assert!(refusal.to_string().contains("is in use"), "{refusal}");
         fixture.restart_agent()?;
     }
+
     fixture.go("user")?;
     fixture.assert_finishes("user").await;
     fixture.cluster.wait("the volume to be removed", |cluster| {

@@ -20,6 +20,7 @@ impl Driver {
         let mut python = python_with_libmesos(&installed("libmesos", LIBMESOS_INSTALLER.as_ref())?);
         python.args(["-c", include_str!("scheduler.py"), master]);
         let mut process = python.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+
         let output = BufReader::new(process.stdout.take().context("stdout is not piped")?);
         let (sender, lines) = channel();
         std::thread::spawn(move || {
@@ -29,6 +30,7 @@ impl Driver {
                 }
             }
         });
+
         let mut driver = Driver { process, lines, skipped: Vec::new() };
         driver.run(&format!("start({arguments})"))?;
         Ok(driver)

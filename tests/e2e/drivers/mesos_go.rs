@@ -21,6 +21,7 @@ fn v1_examples_finish_their_tasks() -> Result<()> {
     let scheduler = program("example-scheduler")?;
     let executor = program("example-executor")?;
     let cluster = Cluster::start(Options::default())?;
+
     // Like the example's default URL, this URL has no host.
     let url = format!("http://{}/api/v1/scheduler", cluster.address().replace("127.0.0.1", ""));
     for codec in ["protobuf", "json"] {
@@ -50,12 +51,14 @@ fn restart_agent_of_v0_executors(access_flags: &[&str]) -> Result<()> {
         agent_flags: flags.iter().chain(access_flags).copied().map(String::from).collect(),
         ..Options::default()
     })?;
+
     let mut driver = Driver::start(cluster.address(), "")?;
     for (name, network) in [("host", "None"), ("bridged", "'bridge'")] {
         driver.run(&format!("launch('{name}', {executor:?}, executor=True, network={network})"))?;
         driver.until(&format!("update {name} TASK_RUNNING"))?;
         driver.run(&format!("send('{name}', 'hello')"))?.until("message echo hello")?;
     }
+
     cluster.kill_agent()?;
     cluster.start_agent()?;
     for name in ["host", "bridged"] {
@@ -76,6 +79,7 @@ fn msh_runs_an_interactive_shell_in_a_task_and_in_a_pod() -> Result<()> {
     cluster.set_agent_port(5051);
     cluster.start_master()?;
     cluster.start_agent()?;
+
     for pod in ["-pod=false", "-pod=true"] {
         let arguments =
             ["-master", cluster.address(), "-user=nobody", "-cpus=1", "-interactive", pod, "sh"];
@@ -86,9 +90,11 @@ fn msh_runs_an_interactive_shell_in_a_task_and_in_a_pod() -> Result<()> {
             .spawn()?;
         let (mut stdin, stdout) =
             shell.stdin.take().zip(shell.stdout.take()).expect("both are pipes");
+
         writeln!(stdin, "echo $(whoami) $(tty)")?;
         let mut lines = BufReader::new(stdout).lines().map_while(Result::ok);
         assert!(lines.any(|line| line.contains("nobody /dev/pts/")), "{pod}");
+
         writeln!(stdin, "exit")?;
         assert!(end_of(&mut shell)?.success(), "{pod}");
     }

@@ -79,6 +79,7 @@ fn removed_user_loses_certificate_session_token_and_streams() -> Result<()> {
     let ann = cluster.add_user("ann", ADMIN)?;
     let new_laptop = cluster.machine()?;
     let first = &cluster.first;
+
     let urls = metrics_urls(&[&cluster.first], &agent);
     let certificate = Curl::with_certificate(&ann, Holder::User)?;
     for url in &urls {
@@ -104,6 +105,7 @@ fn removed_user_loses_certificate_session_token_and_streams() -> Result<()> {
         open_events(&certificate, &url(first, "8080/v2/events"))?,
         open_events(&session, &page("scheduler/v2/events"))?,
     ];
+
     // Each check is a request, so the agent cannot close this connection for being idle.
     let mut direct = agent.host().run(|| TcpStream::connect((agent.ip(), 5051)))?;
     let request = format!("GET /health HTTP/1.1\r\nHost: {}\r\n{header}\r\n\r\n", agent.ip());
@@ -123,18 +125,21 @@ fn removed_user_loses_certificate_session_token_and_streams() -> Result<()> {
         client.wait_for("401", url)?;
     }
 
+    // A new user with the same name gets access, and the old credentials stay revoked.
     new_laptop.run(&["login", &cluster.user_token("ann", ADMIN)?])?;
     let namesake = Curl::with_certificate(&new_laptop, Holder::User)?;
     for url in &urls {
         namesake.wait_for("200", url)?;
     }
     new_laptop.run(&["exec", &task, "true"])?;
+
     for (client, url) in &accesses {
         assert_contains(&client.run(&[url]), REMOVED);
     }
     let forwarded = url(&follower, "5050/ui/api/session");
     namesake.wait_for("200", &forwarded)?;
     certificate.wait_for("401", &forwarded)?;
+
     ann.run(&["login", &cluster.user_token("ann", ADMIN)?])?;
     ann.run(&["ps"]).map(drop)
 }
@@ -147,11 +152,13 @@ fn removed_machines_are_disconnected_and_refused() -> Result<()> {
     let second = cluster.add_master()?;
     let mut agent = cluster.add_agent()?;
     let first = &cluster.first;
+
     let roster = url(first, "5050/cluster/v1/roster");
     let (browser, key) = open_session(&second, Holder::Admin, first)?;
     let page = |path| url(first, &format!("5050/ui/api/{path}?key={key}"));
     browser.wait_for("200", &page("scheduler/v2/apps"))?;
     let mut events = open_events(&browser, &page("scheduler/v2/events"))?;
+
     for (machine, holder) in [(&agent, Holder::Agent), (&second, Holder::Master)] {
         let client = Curl::with_certificate(machine, holder)?;
         let mut stream = open_stream(&client, &["-XPOST", "--location", &roster], r#""masters""#)?;
@@ -159,12 +166,14 @@ fn removed_machines_are_disconnected_and_refused() -> Result<()> {
         end_of(&mut stream)?;
         client.wait_for("401", &url(first, "5050/version"))?;
     }
+
     end_of(&mut events)?;
     browser.wait_for("401", &page("session"))?;
     for holder in [Holder::Admin, Holder::AppScheduler, Holder::ServiceScheduler] {
         let client = Curl::with_certificate(&second, holder)?;
         assert_contains(&client.run(&[&url(first, "5050/version")]), REMOVED);
     }
+
     assert_eq!(retry("a leader", || first.rows(&["masters"]))?.len(), 1);
     let agents = retry("the agents", || first.rows(&["agents"]))?;
     assert!(agents.iter().all(|agent| agent["state"] != "active"));
@@ -186,6 +195,7 @@ fn removal_survives_restart_without_masters_and_restore() -> Result<()> {
     let mut agent = cluster.join(&token)?;
     let ann = cluster.add_user("ann", ADMIN)?;
     let first = &mut cluster.first;
+
     let backup = first.directory().join("backup").display().to_string();
     let work_dir = first.master_work_dir().display().to_string();
     first.run(&["log", "backup", &backup])?;

@@ -39,12 +39,14 @@ fn reset_stops_tasks_gracefully_and_keeps_volumes() -> Result<()> {
     let mut cluster = JoinedCluster::init(&[])?;
     let mut agent = cluster.add_agent()?;
     let first = &cluster.first;
+
     // The task needs longer than the agent's default grace period.
     let script = "trap 'touch data/stopping; sleep 4; echo saved >data/file; exit' TERM; \
                   touch data/started; while :; do sleep 1; done";
     let create =
         "app create db --wait --grace 5m --network bridge --persistent-volume data:10M -- sh -c";
     first.run(&Vec::from_iter(create.split(' ').chain([script])))?;
+
     let plan = String::from_utf8(agent.mezzo(&["cluster", "reset"])?.stdout)?;
     let volume = plan.lines().find(|line| line.contains("/volumes/")).context(plan.clone())?.trim();
     let read = |name: &str| fs::read_to_string(format!("{volume}/{name}")).ok();
@@ -57,6 +59,7 @@ fn reset_stops_tasks_gracefully_and_keeps_volumes() -> Result<()> {
     eventually("the task to get SIGTERM", || read("stopping"))?;
     interrupted.kill()?;
     interrupted.wait_with_output()?;
+
     reset(&mut agent, &[])?;
     assert!(!has_bridge_network(&agent)?);
     let mounts = fs::read_to_string("/proc/self/mounts")?;

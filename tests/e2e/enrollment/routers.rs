@@ -37,8 +37,10 @@ fn router_machine_serves_through_restarts_and_leaves() -> Result<()> {
     let rows = first.rows(&["cluster", "ls"])?;
     let kinds = Vec::from_iter(rows.iter().map(|row| &row["kind"]));
     assert_eq!(kinds, ["master", "agent,router", "router"]);
+
     create_app(first)?;
     wait_for_page(&agent)?;
+
     let intruder = Curl::with_certificate(&router, Holder::Router)?;
     for path in ["5050/tasks", "8080/v2/apps"] {
         let response = intruder.run(&[&url(first, path)]);

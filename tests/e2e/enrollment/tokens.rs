@@ -18,6 +18,7 @@ fn refuses_bad_tokens_and_false_masters() -> Result<()> {
     let mut cluster = JoinedCluster::init(&[])?;
     let newcomer = cluster.machine()?;
     let first = &cluster.first;
+
     let create = |ttl| anyhow::Ok(cluster.token(&["agent", "--ttl", ttl])?.parse::<Token>()?);
     let expired = create("1s")?;
     let created = unix_time();
@@ -64,10 +65,12 @@ fn used_token_repeats_only_its_own_join() -> Result<()> {
         });
         outcome.map_or_else(|error| error.to_string(), |_| "joined".to_owned())
     };
+
     // Interrupt the join after the masters have answered.
     fs::create_dir_all(path("own/ca.pem"))?;
     assert_contains(&join_into("own"), "could not write");
     fs::remove_dir(path("own/ca.pem"))?;
+
     assert_contains(&join_into("thief"), "already used");
     assert_eq!(join_into("own"), "joined");
     assert_eq!(Directory::new(path("own")).ca()?.fingerprint(), token.ca);
@@ -91,6 +94,7 @@ fn agent_cannot_join_or_register_as_another_machine() -> Result<()> {
         name: "a1".to_owned(),
         hosts: vec![host.to_owned()],
     };
+
     block_on(first, async || {
         let refusal = join(&token, Some(&machine(&hostname)), &[], &directories).await.unwrap_err();
         assert_contains(&refusal.to_string(), "belongs to the machine");
@@ -99,6 +103,7 @@ fn agent_cannot_join_or_register_as_another_machine() -> Result<()> {
         let identity = Identity::read(&own.identity_flags())?;
         let endpoint = identity.endpoint(ServerKind::Master, first.master_address())?;
         let mut client = AgentLinkClient::new(identity.connect(endpoint).await?);
+
         let agent_info = Some(AgentInfo { hostname, ..AgentInfo::default() });
         let message =
             Some(Message::Register(Box::new(Register { agent_info, ..Register::default() })));
@@ -113,6 +118,7 @@ fn agent_cannot_join_or_register_as_another_machine() -> Result<()> {
 fn only_administrators_manage_the_cluster() -> Result<()> {
     let mut cluster = JoinedCluster::init(&[])?;
     let laptop = cluster.add_user("eve", &["--permissions", "viewer"])?;
+
     let post = |client: &Curl, path: &str, body| {
         let url = url(&cluster.first, &format!("5050{path}"));
         client.run(&["--header", "Content-Type: application/json", "--data", body, &url])
@@ -120,6 +126,7 @@ fn only_administrators_manage_the_cluster() -> Result<()> {
     let anonymous = Curl::new(&laptop, Holder::User, &[])?;
     let viewer = Curl::with_certificate(&laptop, Holder::User)?;
     let scheduler = Curl::with_certificate(&cluster.first, Holder::AppScheduler)?;
+
     let create = r#"{"type": "create_token", "purpose": "master", "ttl_secs": 60}"#;
     let list = r#"{"namespace": "mezzo.enrollment", "list": {}}"#;
     for (client, path, body, reason) in [
@@ -144,6 +151,7 @@ fn new_machine_takes_the_address_of_a_gone_agent() -> Result<()> {
     let first = &cluster.first;
     let old_id = first.rows(&["agents"])?[0]["agent_id"].as_str().unwrap().to_owned();
     let old_key = directory(&machine, Holder::Agent)?;
+
     machine.power_off()?;
     machine.reconnect()?;
     for variable in ["MEZZO_CONFIG_DIR", "MEZZO_WORK_DIR", "MEZZO_RUNTIME_DIR"] {

@@ -21,6 +21,7 @@ fn command_has_the_context_of_the_launch_not_of_the_tasks_process() {
     let flags =
         ["run", "--detach", "--name=app", "--user=nobody", "--network=none", "--env=WORD=launch"];
     fixture.mezzo(&[&flags[..], &["--", "sh", "-c", &script]].concat());
+
     let launched = wait("the output", || {
         Some(fixture.mezzo(&["logs", "app"]).strip_suffix("\nend")?.to_owned())
     });
@@ -41,6 +42,7 @@ fn exit_codes_pass_through_and_errors_name_their_cause() {
         assert_failed(&output, stderr);
         assert_eq!((output.status.code(), &*output.stdout), (Some(code), &[][..]), "{command:?}");
     }
+
     fixture.mezzo(&["run", "--name=done", "--", "true"]);
     assert_failed(&fixture.try_mezzo(&["exec", "done", "true"]), "has ended with TASK_FINISHED");
 }
@@ -56,12 +58,14 @@ fn killed_client_leaves_no_process_even_if_its_input_is_unread() {
         stdin,
     );
     first_line(&mut client).expect("the command should start");
+
     wait("the input to stall", || {
         let before = input.stream_position().ok()?;
         // No event announces a stall.
         std::thread::sleep(Duration::from_millis(50));
         (before > 0 && input.stream_position().ok()? == before).then_some(())
     });
+
     client.kill().and_then(|()| client.wait()).expect("the client should end");
     wait("the commands to end", || {
         let processes = fixture.mezzo(&["exec", "box", "busybox", "ps"]);
@@ -117,6 +121,7 @@ fn check_permissions(agent_has_acls: bool) {
     let master_flags = vec![known, acls.clone()];
     let access = if agent_has_acls { acls } else { keys.flag("http-credentials", "known") };
     let agent_flags = vec![keys.flag("credential", "agent"), access];
+
     let mut cluster = Cluster::prepare(Options { master_flags, agent_flags, ..Options::default() })
         .expect("the cluster should be set up");
     cluster
@@ -127,6 +132,7 @@ fn check_permissions(agent_has_acls: bool) {
         let line = format!("{} {line}", keys.flag("credential", principal));
         cluster.mezzo(&Vec::from_iter(line.split(' '))).expect("mezzo should run")
     };
+
     succeeded(&mezzo("bob", "run --detach --name=box -- sleep 1000"));
     succeeded(&mezzo("bob", "cp box:stdout -"));
     for line in
@@ -134,12 +140,14 @@ fn check_permissions(agent_has_acls: bool) {
     {
         assert_failed(&mezzo("bob", line), "bob");
     }
+
     // Bypassing the master does not help bob.
     let headers = [JSON, ("Authorization", "Basic Ym9iOmh1bnRlcjI=")];
     let call =
         br#"{"type": "LAUNCH_CONTAINER", "launch_container": {"container_id": {"value": "a"}}}"#;
     let refusal = request_to(cluster.agent_address(), "POST", "/api/v1", &headers, call).body();
     assert!(refusal.contains("may not launch_standalone_containers"), "{refusal}");
+
     succeeded(&mezzo("ops", "exec box echo allowed"));
     for (principal, command) in [("bob", "echo denied"), ("ops", "echo allowed")] {
         wait("the audit log", || {

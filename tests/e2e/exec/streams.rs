@@ -43,9 +43,11 @@ fn check_slow_reader(mib: u64) {
     const BUFFERED_BYTES_MAX: u64 = 24 << 20;
     // The allocator keeps freed memory for a while, so this limit only catches leaks.
     const GROWTH_KIB_MAX: u64 = 128 << 10;
+
     let fixture = Fixture::start("-- sleep 1000");
     let writer = format!("echo $$ > pid; exec dd if=/dev/zero bs=1M count={mib}");
     let mut client = fixture.spawn(&["exec", "box", "sh", "-c", &writer], Stdio::null());
+
     let written_bytes = || -> u64 {
         let counter = "sed -n 's/wchar: //p' /proc/$(cat pid)/io";
         succeeded(&fixture.pipe(b"", &["exec", "box", "sh", "-c", counter]))
@@ -69,14 +71,17 @@ fn check_slow_reader(mib: u64) {
         std::thread::sleep(Duration::from_millis(200));
         let buffered = written_bytes().saturating_sub(total);
         assert!(buffered < BUFFERED_BYTES_MAX, "the writer is {buffered} bytes ahead");
+
         let now = memory();
         let is_bounded = now.iter().zip(before).all(|(now, before)| *now < before + GROWTH_KIB_MAX);
         assert!(
             is_bounded,
             "master, agent, launcher and client grew from {before:?} to {now:?} KiB"
         );
+
         total += read(PORTION_BYTES);
     }
+
     succeeded(&output_of(client).expect("mezzo should end"));
     assert_eq!(total, mib << 20);
 }

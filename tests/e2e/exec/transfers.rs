@@ -20,6 +20,7 @@ fn cp_needs_no_tools_and_has_the_permissions_of_the_task() -> Result<()> {
         "mv bin/busybox sleep; rm -r bin; install -m 600 etc/passwd secret; ln -s /etc/group link";
     let image = registry.push_busybox("bare", script, &[])?;
     let fixture = Fixture::start(&format!("--image={image} --user=app -- /sleep 1000"));
+
     let local = |name: &str| fixture.cluster.directory().join(name).display().to_string();
     let long = "long".repeat(40);
     fs::create_dir_all(local("tree/empty"))?;
@@ -40,6 +41,7 @@ fn cp_needs_no_tools_and_has_the_permissions_of_the_task() -> Result<()> {
         ]))?);
     }
     assert_eq!(fs::metadata(local("one/tool"))?.permissions().mode() & 0o777, 0o700);
+
     fixture.mezzo(&["cp", &local("tree/tool"), "box:file"]);
     assert_eq!(fixture.mezzo(&["cp", "box:file", "-"]), "text");
     // The link leads to the file of the image, not of the host.
@@ -85,6 +87,7 @@ fn port_forward_reaches_an_unpublished_port_until_the_task_ends() -> Result<()> 
             .contains(":8000")
             .then_some(())
     });
+
     let mut client = fixture.spawn(&["port-forward", "box", ":8000"], Stdio::null());
     let line = first_line(&mut client)?;
     let address = line.split(' ').nth(1).context("the address should be printed")?;
@@ -93,6 +96,7 @@ fn port_forward_reaches_an_unpublished_port_until_the_task_ends() -> Result<()> 
     let mut first = TcpStream::connect(address)?;
     first.write_all(b"x")?;
     first.read_exact(&mut [0])?;
+
     let second = TcpStream::connect(address)?;
     let data = random_bytes();
     let mut echo = Vec::new();

@@ -26,6 +26,7 @@ impl Pebble {
         let server = rcgen::generate_simple_self_signed([ip.to_string()])?;
         fs::write(directory.join("server.pem"), server.cert.pem())?;
         fs::write(directory.join("key.pem"), server.signing_key.serialize_pem())?;
+
         let config = json!({
             "listenAddress": ":14000",
             "managementListenAddress": ":15000",
@@ -35,6 +36,7 @@ impl Pebble {
             "certificateValidityPeriod": lifetime_seconds,
         });
         fs::write(directory.join("config.json"), json!({ "pebble": config }).to_string())?;
+
         let command = format!(
             "cluster acme --email ops@example.org --agree-tos --domains example.org \
              --directory https://{ip}:14000/dir --directory-ca={}/server.pem",
@@ -85,6 +87,7 @@ impl Pebble {
             ("PEBBLE_AUTHZREUSE", "0"),
             ("PEBBLE_WFE_NONCEREJECT", "0"),
         ]);
+
         let server = self.machine.host().run(|| command.spawn());
         self.servers.push(server.context("this test needs the package pebble")?);
         Ok(())

@@ -28,10 +28,12 @@ fn runs_app_of_image_found_by_simple_discovery() {
             "environment": [{"name": "FROM", "value": "manifest"}],
         },
     });
+
     let images = TempDir::new().expect("the directory should be created");
     let mut build = Command::new("sh");
     build.current_dir(&images).args(["-ec", BUILD, &manifest.to_string()]);
     succeeded(&build.output().expect("sh should run"));
+
     let flag = format!("--appc_simple_discovery_uri_prefix={}", images.path().display());
     let options = Options { agent_flags: vec![flag], ..Options::default() };
     let cluster = Cluster::start(options).expect("the cluster should start");
@@ -50,6 +52,7 @@ fn runs_app_of_image_found_by_simple_discovery() {
         "command": {"shell": false},
         "container": {"type": "MESOS", "mesos": {"image": {"type": "APPC", "appc": appc}}},
     });
+
     client.accept(&cluster, &offer, json!([{"type": "LAUNCH", "launch": {"task_infos": [task]}}]));
     let status = client.end_of(&cluster, "app");
     assert_eq!(status["state"], "TASK_FINISHED", "{status}");

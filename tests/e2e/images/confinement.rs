@@ -46,6 +46,7 @@ fn root_in_image_has_no_host_privileges() {
             "{extra_flags:?}"
         );
     }
+
     let status_script = "grep -E '^(Seccomp|NoNewPrivs):' /proc/self/status | xargs";
     assert_eq!(fixture.shell(&["--user", "app"], status_script), "NoNewPrivs: 1 Seccomp: 2");
 
@@ -59,6 +60,7 @@ fn root_in_image_has_no_host_privileges() {
 
     let hog = fixture.try_shell(&["--mem", "32"], "tail /dev/zero");
     assert_failed(&hog, "out of memory");
+
     assert_failed(
         &fixture.cluster.mezzo(&["run", "--", "true"]).expect("mezzo should run"),
         "--root-submissions",
@@ -84,6 +86,7 @@ fn links_in_an_image_do_not_lead_to_the_host() {
             .mezzo(&[&["run", "--image", &image], flags, &["--", "sh", "-ec", script]].concat())
             .expect("mezzo should run")
     };
+
     let flags = ["--volume=./own:/out/volume", "--docker-option=workdir=/out/work"];
     let inside =
         run(&flags, "touch here ../volume/here; test -c /dev/null -a -d /proc/1; cat /etc/hosts");
@@ -110,11 +113,13 @@ fn privileged_container_needs_consent_of_master_and_agent() {
     fixture.assert_refused(&["--docker-option=privileged"], "--allow-privileged");
     assert_eq!(fixture.registry.downloads().1, 0);
     fixture.assert_refused(&["--docker-option=pid=host"], "--allow-privileged");
+
     fixture.cluster.kill_agent().expect("the agent should be killed");
     fixture.cluster.set_agent_flags(&["--allow-privileged", "--allowed-host-paths=/:ro"]);
     fixture.cluster.start_agent().expect("the agent should start");
     let script = "mount -t tmpfs none /tmp; head -c 0 /dev/loop-control; xargs </proc/self/uid_map";
     assert_eq!(fixture.shell(&["--docker-option=privileged"], script), "0 0 4294967295");
+
     let root = "--volume=/:/host:ro";
     fixture.assert_refused(&[root], "only a privileged container");
     fixture.shell(&["--docker-option=privileged", root], "test -f /host/etc/passwd");

@@ -75,10 +75,12 @@ fn logging_options_limit_the_output_even_after_an_agent_restart() -> anyhow::Res
     let wait = "until test -e $MESOS_SANDBOX/go; do sleep 0.05; done";
     let write = "for n in 1 2 3; do yes $n | head -c 1048576; done";
     fixture.shell(&flags, &format!("{wait}; {write}; sleep 1000"));
+
     fixture.cluster.kill_agent()?;
     fixture.cluster.start_agent()?;
     let sandbox = fixture.cluster.sandboxes().pop().expect("a sandbox should exist");
     std::fs::write(sandbox.join("go"), "")?;
+
     let read = |name| std::fs::read(sandbox.join(name)).ok();
     fixture
         .cluster
@@ -114,6 +116,7 @@ fn only_type_docker_ignores_network_infos_and_leaves_the_sandbox() {
                 "mesos": {"image": {"type": "DOCKER", "docker": {"name": fixture.busybox}}},
             },
         });
+
         let launch = json!([{"type": "LAUNCH", "launch": {"task_infos": [task]}}]);
         client.accept(&fixture.cluster, &offer, launch);
         let status = client.end_of(&fixture.cluster, id);

@@ -25,10 +25,13 @@ fn empty_named_volume_receives_the_files_of_the_image() -> anyhow::Result<()> {
     let list = "cd /data; stat -c '%u:%g %a' .; stat -c '%N %F %u:%g %a %Y' * sub/*
         stat -c %h hard; cat hard";
     assert_eq!(fixture.shell(&["-v", "a:/data:ro,z"], list), fixture.shell(&[], list));
+
     fixture.shell(&["--user=app", "-v", "a:/data"], "rm /data/hard");
     fixture.shell(&["-v", "a:/data"], "test ! -e /data/hard");
+
     assert_eq!(fixture.shell(&["-v", "b:/data:nocopy"], "ls -A /data"), "");
     fixture.shell(&["--instances=4", "-v", "b:/alias"], "grep seed /data/sub/file");
+
     // A reader leaves the empty volume of another user alone.
     fixture.shell(&["--user=app", "-v", "c:/new"], "true");
     assert_eq!(fixture.shell(&["-v", "c:/home:ro"], "ls -A /home"), "");
@@ -48,11 +51,13 @@ fn anonymous_volumes_are_writable_and_show_the_image() {
             "seed"
         );
     }
+
     // The usual way to keep an image's `node_modules` visible inside a mounted source tree.
     assert_eq!(
         fixture.shell(&["-v", "./source:/data", "-v", "/data/sub"], "ls /data; cat /data/sub/file"),
         "sub\nseed"
     );
+
     // Root needs its capabilities to enter `/data`.
     assert_eq!(
         fixture.shell(
@@ -103,8 +108,10 @@ fn missing_host_directory_is_created_only_where_the_task_may_write() -> anyhow::
     let allowed =
         format!("{path}/open:idmap,{path}/open/ro:ro:idmap,{path}/plain,{path}/read:ro:idmap");
     let fixture = Fixture::start(&["--allowed-host-paths", &allowed]);
+
     fixture.shell(&["-v", &format!("{path}/open/a/b:/data:Z")], "touch /data/file");
     assert!(host.path().join("open/a/b/file").exists());
+
     for (parent, error) in [
         ("plain", "cannot create it"),
         ("read", "No such file"),

@@ -24,6 +24,7 @@ fn image_gets_devices_and_libraries_from_the_cdi_specification() -> anyhow::Resu
         &format!("--cdi-spec-dirs={host}"),
     ])
     .with_image(&install, &[]);
+
     fs::write(format!("{host}/broken.json"), "{")?;
     let output = fixture.try_shell(&["--gpus=1"], "! uses-cuda");
     succeeded(&output);
@@ -42,6 +43,7 @@ fn image_gets_devices_and_libraries_from_the_cdi_specification() -> anyhow::Resu
             fixture.shell(&flags, script),
             "/dev/nvidia0 /opt/driver /own:/usr/local/nvidia/lib64"
         );
+
         fs::write(&path, specification.replace("550.1", "535.1"))?;
         fixture.assert_refused(&flags, "generate the specification again");
         fs::remove_file(path)?;

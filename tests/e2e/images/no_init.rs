@@ -51,6 +51,7 @@ fn checks_and_stop_signal_work_after_restart() {
             "server\nmezzo-check\n"
         );
     };
+
     let arguments =
         [NO_INIT, check, "--health-delay=0s", "--health-interval=100ms", "--", "server"];
     let output = fixture.run_and_kill(&image, &arguments, |cluster| {

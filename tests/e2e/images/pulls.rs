@@ -47,6 +47,7 @@ fn image_in_use_survives_restart_and_prune() {
         .push_busybox("unused", "touch other", &[])
         .expect("the image should be pushed");
     fixture.mezzo(&["images", "pull", &unused]);
+
     let script =
         "cd $MESOS_SANDBOX; until [ -e go ]; do sleep 0.05; done; cat /etc/group >seen; sleep 1000";
     fixture.shell(&["--detach", "--name=web"], script);
@@ -69,6 +70,7 @@ fn image_in_use_survives_restart_and_prune() {
         &fixture.cluster.mezzo(&["images", "rm", &fixture.busybox]).expect("mezzo should run"),
         "in use",
     );
+
     let call = br#"{"type": "PRUNE_IMAGES", "prune_images": {}}"#;
     let response = crate::api::http::request_to(
         fixture.cluster.agent_address(),
@@ -90,6 +92,7 @@ fn image_in_use_survives_restart_and_prune() {
         std::fs::read_to_string(sandbox.join("seen")).ok().filter(|text| text.contains("staff"))
     };
     fixture.cluster.wait("the task to read its image", has_read).expect("the wait should succeed");
+
     fixture.mezzo(&["kill", "web"]);
     fixture.wait_until_released();
     fixture.mezzo(&["images", "rm", &fixture.busybox]);
@@ -104,6 +107,7 @@ fn image_in_use_survives_restart_and_prune() {
 async fn waiting_for_a_registry_is_visible_and_can_be_cancelled() {
     let fixture = Fixture::start(&[]);
     let mut probe = Probe::connect(&fixture.cluster).await;
+
     fixture.registry.signal(Signal::SIGSTOP).expect("the signal should be sent");
     for id in ["killed", "patient"] {
         probe.launch(task(id).image(Image::named(&fixture.busybox)).argv(["true"]));
@@ -113,8 +117,10 @@ async fn waiting_for_a_registry_is_visible_and_can_be_cancelled() {
             "{status:?}"
         );
     }
+
     let other = probe.run(task("other").user("nobody").argv(["true"])).await;
     assert_eq!(other.state(), TaskState::TaskFinished);
+
     probe
         .calls
         .kill(v1::TaskId { value: "killed".into() }, None, None)
@@ -140,6 +146,7 @@ async fn private_image_needs_credentials_even_if_the_agent_has_it() {
     let registry = Registry::start_private().expect("the registry should start");
     let private =
         registry.push_busybox("private", "touch private", &[]).expect("the image should be pushed");
+
     let (host, _) = private.split_once('/').expect("the image should have a host");
     let master =
         Master::connect(fixture.cluster.address()).await.expect("the master should answer");
@@ -152,6 +159,7 @@ async fn private_image_needs_credentials_even_if_the_agent_has_it() {
     let credentials = Secret::value(registry.docker_config());
     let owner = task("owner").image(Image::named(&private).credentials(credentials)).argv(["true"]);
     assert_eq!(probe.run(owner).await.state(), TaskState::TaskFinished);
+
     let unauthorized =
         probe.run(task("stranger").image(Image::named(&private)).argv(["true"])).await;
     assert!(
@@ -159,6 +167,7 @@ async fn private_image_needs_credentials_even_if_the_agent_has_it() {
             && unauthorized.message().contains("credentials"),
         "{unauthorized:?}"
     );
+
     let state =
         fixture.cluster.get(fixture.cluster.address(), "/state").expect("GET should succeed");
     assert!(state.contains(&private) && !state.contains("eyJhdXRocyI6"), "{state}");
@@ -176,6 +185,7 @@ fn local_images_must_be_in_an_allowed_directory() {
         "local",
     ];
     assert_failed(&fixture.cluster.mezzo(&run).expect("mezzo should run"), "--image-local-dirs");
+
     fixture.cluster.kill_agent().expect("the agent should be killed");
     fixture
         .cluster
@@ -202,6 +212,7 @@ async fn cached_uri_is_downloaded_once_until_it_is_pruned() {
             );
         }
     });
+
     let fixture = Fixture::start(&[]);
     let mut probe = Probe::connect(&fixture.cluster).await;
     let mut fetch = async |id, cache| {
@@ -216,10 +227,12 @@ async fn cached_uri_is_downloaded_once_until_it_is_pruned() {
         assert_eq!(status.state(), TaskState::TaskFinished, "{status:?}");
         requests.load(Ordering::SeqCst)
     };
+
     assert_eq!(
         [fetch("a", true).await, fetch("b", true).await, fetch("c", false).await],
         [1, 1, 2]
     );
+
     fixture.mezzo(&["images", "prune"]);
     assert_eq!(fetch("d", true).await, 3);
 }

@@ -27,6 +27,7 @@ fn image_provides_defaults_for_unset_task_fields() {
     let app = fixture.registry.push_busybox("app", "", &APP).expect("the image should be pushed");
     let run =
         |extra_args: &[&str]| fixture.mezzo(&[&["run", "--image", &app], extra_args].concat());
+
     assert_eq!(run(&[]), "default");
     assert_eq!(run(&["--", "own"]), "own");
     let script = "id; pwd; echo $FROM $BOTH $HOME $MESOS_SANDBOX; touch $HOME/a $MESOS_SANDBOX/b";
@@ -34,6 +35,7 @@ fn image_provides_defaults_for_unset_task_fields() {
         run(&["--env", "BOTH=task", "--entrypoint", "sh", "--", "-ec", script]),
         "uid=1000(app) gid=1000(app) groups=50(staff),1000(app)\n/not/yet\nimage task /home/app /mnt/mesos/sandbox"
     );
+
     let id = |flags: &[&str]| fixture.shell(flags, "echo $(id -u) $(id -G)");
     assert_eq!(id(&[]), "0 0");
     assert_eq!(id(&["--user", "77:88", "--docker-option", "group-add=audio"]), "77 88 29");
@@ -66,15 +68,18 @@ fn docker_parameters_take_effect() {
         shell_with_option("tty=true", "tty; echo own >/dev/tty; echo error >&2"),
         "/dev/pts/0\r\nown\r\nerror"
     );
+
     let sys_nice = "echo $(( 0x$(grep CapEff /proc/self/status | cut -f 2) >> 23 & 1 ))";
     assert_eq!(
         (shell_with_option("cap-add=SYS_NICE", sys_nice), fixture.shell(&[], sys_nice)),
         ("1".into(), "0".into())
     );
+
     assert_eq!(
         shell_with_option("hostname=box", "echo $(hostname) $(cat /etc/hostname) $(hostname -i)"),
         "box box 127.0.0.1"
     );
+
     let script = r"httpd -p 80 -h /etc; printf 'GET /hostname HTTP/1.0\n\n' | nc 127.0.0.1 80 | grep -c $(hostname)";
     assert_eq!(shell_with_option("network=none", script), "1");
     let host = std::fs::read_link("/proc/self/ns/net")
@@ -130,6 +135,7 @@ fn runs_docker_task_of_marathon() {
         "labels": {"labels": [{"key": "HAPROXY_GROUP", "value": "external"}]},
         "discovery": {"visibility": "FRAMEWORK", "name": "web", "ports": {"ports": [{"number": 31000, "protocol": "tcp"}]}},
     });
+
     client.accept(
         &fixture.cluster,
         &offer,
@@ -147,6 +153,7 @@ async fn health_check_runs_like_its_task_even_after_the_launcher_died() {
     let mut fixture = Fixture::start(&[]);
     let app = fixture.registry.push_busybox("app", "", &APP).expect("the image should be pushed");
     let mut probe = Probe::connect(&fixture.cluster).await;
+
     let script = "echo $(id -u) $FROM $(pwd) $(readlink /proc/self/ns/user) $(grep CapBnd /proc/self/status)";
     let check = HealthCheck::shell(format!(
         "{script} >$MESOS_SANDBOX/new && mv $MESOS_SANDBOX/new $MESOS_SANDBOX/check"
@@ -159,6 +166,7 @@ async fn health_check_runs_like_its_task_even_after_the_launcher_died() {
             .health_check(check),
     );
     probe.until_running("app").await;
+
     let sandbox = fixture.cluster.sandboxes().pop().expect("a sandbox should exist");
     let read = |name| std::fs::read_to_string(sandbox.join(name)).unwrap_or_default();
     probe.until_seen("a check", || !read("check").is_empty() && !read("stdout").is_empty()).await;
@@ -182,6 +190,7 @@ async fn task_cannot_choose_user_or_environment_of_its_health_check() {
     let mut fixture = Fixture::start(&[]);
     let app = fixture.registry.push_busybox("app", "", &APP).expect("the image should be pushed");
     let mut probe = Probe::connect(&fixture.cluster).await;
+
     let script = "echo $(id -u) $(id -G) $FROM $(grep CapBnd /proc/self/status)";
     let check = HealthCheck::shell(format!("cd $MESOS_SANDBOX; {script} >new && mv new check"));
     let check = check.delay(Duration::ZERO).interval(Duration::from_millis(100));
@@ -191,6 +200,7 @@ async fn task_cannot_choose_user_or_environment_of_its_health_check() {
     let line = format!("if {attack}; then {script}; else echo unexpected; fi; sleep 1000");
     probe.launch(task("app").image(image).shell(line).health_check(check));
     probe.until_running("app").await;
+
     let sandbox = fixture.cluster.sandboxes().pop().expect("a sandbox should exist");
     let read = |name| std::fs::read_to_string(sandbox.join(name)).unwrap_or_default();
     probe.until_seen("a check", || !read("check").is_empty() && !read("stdout").is_empty()).await;

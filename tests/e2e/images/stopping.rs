@@ -34,6 +34,7 @@ impl Fixture {
         let name = format!("task{}", earlier.len());
         let run = [&["run", "--grace=60s", "--name", &name, "--image", image], arguments].concat();
         let client = self.cluster.mezzo_in_background(&run).expect("mezzo should run");
+
         let ready = |cluster: &Cluster| {
             let sandbox = cluster.sandboxes().into_iter().find(|path| !earlier.contains(path))?;
             let stdout = sandbox.join("stdout");
@@ -41,6 +42,7 @@ impl Fixture {
         };
         let stdout =
             self.cluster.wait("the task to be ready", ready).expect("the task should start");
+
         before_kill(&mut self.cluster);
         self.mezzo(&["kill", &name]);
         let code =
@@ -85,6 +87,7 @@ fn signal_reaches_command_that_changed_its_user_without_cap_kill() {
         format!("{SERVER}; chmod u+s bin/busybox; echo guest::7:7::/:/bin/sh >>etc/passwd");
     let image =
         fixture.registry.push_busybox("setuid", &script, &[]).expect("the image should be pushed");
+
     for flag in ["--docker-option=cap-drop=KILL", "--user=app"] {
         let arguments = [flag, "--", "su", "guest", "-c", "exec server"];
         assert_eq!(
@@ -92,6 +95,7 @@ fn signal_reaches_command_that_changed_its_user_without_cap_kill() {
             "ready TERM stopped 7",
             "{flag}"
         );
+
         let has_kill = "for set in $(awk '/^Cap[IPEA]/ { print $2 }' /proc/self/status); do printf $((0x$set >> 5 & 1)); done";
         assert_eq!(fixture.shell(&[flag], has_kill), "0000", "{flag}");
     }

@@ -28,11 +28,13 @@ fn working_directory_cannot_be_below_a_closed_directory_of_a_host_path() {
         fs::create_dir_all(&path).expect("the directory should be created");
         fs::set_permissions(&path, fs::Permissions::from_mode(mode)).expect("chmod should succeed");
     }
+
     let path = host.path().display();
     let fixture = Fixture::start(&[&format!("--allowed-host-paths={path}")]);
     let mount = format!("--volume={path}:/host");
     let open = fixture.shell(&[&mount, "--docker-option=workdir=/host/open/inner"], "pwd");
     assert_eq!(open, "/host/open/inner");
+
     fixture.assert_refused(
         &[&mount, "--docker-option=workdir=/host/closed/inner"],
         "cannot enter the working directory",
@@ -56,6 +58,7 @@ fn working_directory_cannot_be_on_a_volume_that_proc_covers() {
         fs::set_permissions(&path, fs::Permissions::from_mode(mode)).expect("chmod should succeed");
     }
     symlink("/proc", host.path().join("link")).expect("the symlink should be created");
+
     let path = host.path().display();
     let fixture = Fixture::start(&[&format!("--allowed-host-paths={path}")]);
     let parent_volume = format!("--volume={path}:/host");
@@ -91,6 +94,7 @@ fn host_paths_must_be_allowed_by_the_agent() {
         fixture.shell(&["-v", &data, "-v", "modules:/srv/data/a/b"], "stat -c %u /srv/data/a"),
         "0"
     );
+
     // `config` was allowed without the `idmap` option. Root in the container therefore accesses it
     // as an unprivileged host user, and cannot read a file that only the host's root may read.
     fs::set_permissions(host_path("config/file"), fs::Permissions::from_mode(0o600))
@@ -98,6 +102,7 @@ fn host_paths_must_be_allowed_by_the_agent() {
     fixture.shell(&["-v", &config], "! cat /etc/app.conf");
     fs::set_permissions(host_path("config/file"), fs::Permissions::from_mode(0o644))
         .expect("chmod should succeed");
+
     // The agent creates missing mount points. An unprivileged task must not be able to use that to
     // create a file in a directory that root owns.
     let plant_arguments = [
@@ -157,6 +162,7 @@ fn later_mount_of_the_host_is_not_writable_in_a_read_only_volume() -> anyhow::Re
     let late = host.path().join("late");
     // Share the mount, as systemd does with all mounts of the host.
     mount(NONE, volume, Some("tmpfs"), MsFlags::empty(), Some("mode=755"))?;
+
     let attack = || {
         mount(NONE, volume, NONE, MsFlags::MS_SHARED, NONE)?;
         fs::create_dir(&late)?;
@@ -174,11 +180,13 @@ fn later_mount_of_the_host_is_not_writable_in_a_read_only_volume() -> anyhow::Re
             "-c",
             script,
         ]);
+
         mount(NONE, &late, Some("tmpfs"), MsFlags::empty(), NONE)?;
         fs::write(volume.join("go"), "")?;
         assert!(fixture.mezzo(&["logs", "--follow", "waits"]).contains("tried"));
         anyhow::Ok(late.join("file").exists())
     };
+
     let has_written = attack();
     umount2(volume, MntFlags::MNT_DETACH)?;
     assert!(!has_written?, "the task wrote to its read-only volume");
@@ -200,6 +208,7 @@ fn host_path_cannot_show_the_processes_of_the_host() {
         let run = ["run", "--user=nobody", &volume, "--", "ls", "in"];
         fixture.cluster.mezzo(&run).expect("mezzo should run")
     };
+
     mount(Some("proc"), &proc, Some("proc"), MsFlags::empty(), None::<&str>)
         .expect("procfs should mount");
     let refused = [&chroot.to_string(), &format!("{chroot}/proc/1"), "/proc", "/proc/1"].map(list);
@@ -232,6 +241,7 @@ fn named_volumes_outlive_tasks_and_image_volumes_do_not() {
     for _ in 0..2 {
         assert_eq!(fixture.shell(&["-v", &writable, "-v", &read_only], script), "tool\ntool");
     }
+
     let in_sandbox = format!("image://{tools}:tools");
     assert_eq!(
         fixture.mezzo(&["run", "--user=nobody", "-v", &in_sandbox, "--", "cat", "tools/tool"]),
@@ -258,6 +268,7 @@ fn fetched_links_cannot_redirect_volumes() {
         fixture.shell(&[&uri, "-v", "./app.conf:/etc/app.conf"], "cat /etc/app.conf"),
         "fetched"
     );
+
     for volume in ["./link:x", "./link/new:x", "./x:link/new"] {
         let output =
             fixture.cluster.mezzo(&["run", "--user=nobody", &uri, "-v", volume, "--", "true"]);
@@ -290,6 +301,7 @@ async fn persistent_volume_keeps_data_between_tasks_in_an_image() {
     let (calls, mut events) = Scheduler::connect(fixture.cluster.address(), framework)
         .await
         .expect("the framework should subscribe");
+
     let disk = reserved(scalar("disk", 64.0), "db", None);
     let data = volume(disk.clone(), "data-1", "data");
     let with_volume = |id, script| {
@@ -300,6 +312,7 @@ async fn persistent_volume_keeps_data_between_tasks_in_an_image() {
         with_volume("reads", "grep row /var/lib/db/table"),
         with_volume("writes", "echo row >$MESOS_SANDBOX/data/table"),
     ];
+
     let mut creation =
         Some(vec![operation::reserve(vec![disk]), operation::create(vec![data.clone()])]);
     let mut finished = 0;

@@ -21,11 +21,13 @@ fn run_drivers(version: &str) -> Result<()> {
     ];
     let agent_flags = vec!["--executor-reregistration-timeout=15secs".to_owned()];
     let mut cluster = Cluster::start(Options { master_flags, agent_flags, ..Options::default() })?;
+
     let jars = installed("mesos-jars", MESOS_JARS_INSTALLER.as_ref())?;
     let drivers = JavaProgram::compile(&fixture("Drivers.java"), jars)?;
     let mut java = drivers.command(version);
     java.env("JDK_JAVA_OPTIONS", JAVA_OPTIONS);
     let mut program = Program::start(java.args([cluster.address(), version]))?;
+
     for line in &mut program {
         match line.as_str() {
             "restart agent" => cluster.kill_agent().and_then(|()| cluster.start_agent_alone())?,
@@ -56,6 +58,7 @@ fn log_survives_lost_replica_and_refuses_replaced_writer() -> Result<()> {
     let mut java = log.command("1.11.0");
     java.env("JDK_JAVA_OPTIONS", JAVA_OPTIONS).env("MEZZO_MASTER", masters.addresses());
     let mut program = Program::start(java.arg(directory.path()))?;
+
     let mut confirmations = program.child.stdin.take().expect("the input should be piped");
     for line in &mut program {
         match line.as_str() {

@@ -28,6 +28,7 @@ fn survives_change_of_leader(sample: &str) -> Result<()> {
     command.args(["-c", &format!("exec {run} {} 4 '{task}'", masters.addresses())]);
     command.env("MESOS_NATIVE_JAVA_LIBRARY", binary("libmezzo_jni.so")?).env("USER", "root");
     let mut program = Program::start(command.current_dir(directory))?;
+
     let second = program.by_ref().filter(|line| line.contains("TASK_RUNNING")).nth(1);
     second.context("the sample ended before two tasks ran")?;
     kill_leader(&mut masters)?;

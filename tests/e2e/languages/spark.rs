@@ -30,6 +30,7 @@ fn shuffle_survives_lost_executor_and_change_of_leader() -> Result<()> {
     }
     submit.env("MESOS_NATIVE_JAVA_LIBRARY", binary("libmezzo_jni.so")?);
     submit.env("PYSPARK_PYTHON", bin.join("python")).env("SPARK_LOCAL_IP", "127.0.0.1");
+
     let mut spark = Program::start(submit.arg(fixture("spark_shuffle.py")).arg(&gate))?;
     assert_eq!(Vec::from_iter(spark.by_ref().take(3)), ["2 agents", SUMS, "paused"]);
 
@@ -40,6 +41,7 @@ fn shuffle_survives_lost_executor_and_change_of_leader() -> Result<()> {
     masters
         .wait("a new executor", |_| agents[0].inits().into_iter().find(|init| init.task == "2"))?;
     assert_eq!(agents[1].inits(), survivor);
+
     std::fs::write(gate, "")?;
     assert_eq!(Vec::from_iter(&mut spark), [SUMS, "2 agents"]);
     spark.expect_success()

@@ -48,9 +48,11 @@ fn borrower_runs_in_idle_root_and_is_first_oom_victim() {
         Cluster::start(options("", "--lend unallocated")).expect("the cluster should start");
     let [idle, ..] = settings(&cluster);
     assert!(idle.is_none_or(|idle| idle == "1\n"));
+
     raise_priority(&cluster);
     let output = mezzo(&cluster, "run --revocable -- cat /proc/self/oom_score_adj");
     assert_eq!(output.trim(), "1000");
+
     start_sleepers(&cluster, "--revocable");
     let root = format!("{}-revocable/", cluster.cgroup());
     let mut cgroups = cluster
@@ -64,6 +66,7 @@ fn borrower_runs_in_idle_root_and_is_first_oom_victim() {
 fn restart_during_eviction_resets_priority_and_ends_borrower() {
     let mut cluster = cluster_dying_at("agent.revocable.boosted");
     let before = settings(&cluster);
+
     // With the lowest priority, the launch could starve on a busy host.
     let priority = ["cpu.idle", "cpu.shares", "cpu.weight"]
         .into_iter()
@@ -74,6 +77,7 @@ fn restart_during_eviction_resets_priority_and_ends_borrower() {
     start_sleepers(&cluster, "--name batch --revocable");
     fs::write(priority, lowest).expect("the priority should change");
     assert_eq!(settings(&cluster), before);
+
     let mut web = cluster
         .mezzo_in_background(&["run", "--cpus=4", "--", "true"])
         .expect("mezzo should start");
@@ -102,9 +106,11 @@ fn restart_during_eviction_resets_priority_and_ends_borrower() {
 fn restart_during_throttle_releases_borrowers() {
     let mut cluster = cluster_dying_at("agent.revocable.throttled");
     let before = settings(&cluster);
+
     // A borrower that gets no CPU time on a busy host is not suspected.
     raise_priority(&cluster);
     mezzo(&cluster, "run --detach --name batch --revocable --cpus 0.1 -- md5sum /dev/zero");
+
     // Pause the borrower, because the agent must not die before `mezzo run` has seen the next task
     // run.
     let freeze = root_file(&cluster, "cgroup.freeze").expect("cgroup v2 should be mounted");
@@ -117,6 +123,7 @@ fn restart_during_throttle_releases_borrowers() {
             .expect("mezzo should run"),
     );
     fs::write(&freeze, "0").expect("the borrower should continue");
+
     cluster.wait_for_agent_exit().expect("the agent should die");
     assert_ne!(settings(&cluster)[3..], before[3..]);
 

@@ -11,6 +11,7 @@ use super::{Fixture, in_container, parent, shell};
 async fn limits_of_the_task_apply_at_every_level() {
     let mut f = Fixture::start(parent().user("root").ports(1), &["--ports-policy=enforce"]).await;
     f.launch("P.child", shell("exec sleep 1000"));
+
     let bind = |port| {
         format!(
             "perl -MSocket -e 'socket S, AF_INET, SOCK_STREAM, 0; exit !bind S, sockaddr_in({port}, INADDR_ANY)'"
@@ -24,6 +25,7 @@ async fn limits_of_the_task_apply_at_every_level() {
         f.launch(&format!("P.child.{name}"), shell(&script));
         assert_eq!(f.wait(&format!("P.child.{name}"))["exit_status"], status, "{name}");
     }
+
     f.call("LAUNCH_CONTAINER", "P.child.memory", shell("head -c 200M /dev/zero | tail"));
     let status = f.probe.until_ended("parent").await;
     assert_eq!(status.reason(), Reason::ContainerLimitationMemory, "{status:?}");
@@ -62,6 +64,7 @@ async fn nested_container_gets_no_more_than_its_parent() {
     let options = Image::named(&image).option("cap-drop", "CHOWN").option("ulimit", "nofile=100");
     let task = parent().image(options).user("app").network("none");
     let f = Fixture::start(task, &["--allow-privileged"]).await;
+
     let docker = |key, value| json!({ "type": "DOCKER", "docker": { "image": image, "parameters": [{ "key": key, "value": value }] } });
     for (container, fragment) in [
         (json!({ "type": "MESOS" }), "needs an image"),
@@ -111,12 +114,14 @@ async fn each_call_needs_its_own_permission() {
     let mut f =
         Fixture::start(parent(), &[&format!("--acls={acls}"), "--allow-standalone-containers"])
             .await;
+
     let resources = ["cpus", "mem"]
         .map(|name| json!({ "name": name, "type": "SCALAR", "scalar": { "value": 32 } }));
     f.launch(
         "alone",
         json!({ "command": { "value": "true", "user": "daemon" }, "resources": resources }),
     );
+
     for (kind, id, action) in [
         ("LAUNCH_CONTAINER", "P.child", "launch_nested_containers_as_user"),
         (
@@ -136,6 +141,7 @@ async fn each_call_needs_its_own_permission() {
         f.expect(kind, id, json!({}), 403, action);
     }
     assert!(f.input("P", []).body().contains("attach_containers_input"));
+
     for line in ["LAUNCH_CONTAINER alone: true", "LAUNCH_NESTED_CONTAINER_SESSION"] {
         f.cluster
             .wait(line, |cluster| (cluster.count_log_lines(Daemon::Agent, line) == 1).then_some(()))

@@ -17,6 +17,7 @@ fn token_allows_only_the_nested_containers_of_its_executor() {
     ];
     let agent_flags = flags.map(str::to_owned).to_vec();
     let cluster = Cluster::start(Options { agent_flags, ..Options::default() }).unwrap();
+
     let mut client = Client::subscribe(&cluster, None);
     let offer = client.offer(|resource| resource["name"] == "ports");
     let scalar = |name, value| json!({"name": name, "type": "SCALAR", "scalar": {"value": value}});
@@ -27,6 +28,7 @@ fn token_allows_only_the_nested_containers_of_its_executor() {
         "executor": {"executor_id": {"value": "custom"}, "resources": resources, "command": {"value": script}},
     });
     client.accept(&cluster, &offer, json!([{"type": "LAUNCH", "launch": {"task_infos": [task]}}]));
+
     let line = wait("the token", || {
         std::fs::read_to_string(cluster.sandboxes().first()?.join("token")).ok()
     });
@@ -43,6 +45,7 @@ fn token_allows_only_the_nested_containers_of_its_executor() {
     };
     let [child, foreign] =
         [own, "other"].map(|parent| json!({"value": "child", "parent": {"value": parent}}));
+
     // The executor can run before the agent has learned of its start.
     let launched = wait("the executor to run", || {
         Some(call(token, "LAUNCH_CONTAINER", &child)).filter(|response| response.code != 409)

@@ -30,6 +30,7 @@ async fn nested_containers_survive_restarts_and_end_with_their_parent() {
     f.expect("LAUNCH_CONTAINER", "P.child", shell("true"), 202, "already exists");
     f.expect("REMOVE_CONTAINER", "P.child", json!({}), 409, "has not ended");
     f.expect("KILL_CONTAINER", "P", json!({}), 400, "kill the task");
+
     f.expect("KILL_CONTAINER", "P.child", json!({ "signal": 15 }), 200, "");
     assert_eq!(f.wait("P.child")["exit_status"], 15);
     // The call either waits for the grandchild, or no longer finds it.
@@ -39,6 +40,7 @@ async fn nested_containers_survive_restarts_and_end_with_their_parent() {
     f.expect("REMOVE_CONTAINER", "P.child", json!({}), 200, "");
     f.expect("WAIT_CONTAINER", "P.child", json!({}), 404, "not known");
     assert_eq!(f.run("child", shell("echo again")), "again\n");
+
     assert!(f.cluster.mezzo(&["kill", "parent"]).unwrap().status.success());
     f.until_nothing_is_left().await;
 }

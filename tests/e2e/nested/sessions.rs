@@ -59,6 +59,7 @@ impl Fixture {
         );
         let body =
             Vec::from_iter(calls.flat_map(|call| recordio::encode(call.to_string().as_bytes())));
+
         self.post(
             &[
                 ("Content-Type", "application/recordio"),
@@ -111,6 +112,7 @@ async fn session_takes_input_and_signals_and_ends_with_its_connection() {
         "its parent's user",
     );
     assert!(f.input("P", []).body().contains("accepts no input"));
+
     assert!(f.cluster.mezzo(&["kill", "parent"]).unwrap().status.success());
     f.probe.until_ended("parent").await;
     f.expect(SESSION, "P.c", shell("true"), 409, "not running");
@@ -136,6 +138,7 @@ async fn input_and_terminal_survive_agent_and_launcher() {
         json!({ "type": "CONTROL", "control": { "type": "TTY_INFO", "tty_info": size(40) } });
     assert_eq!(f.input("P.terminal", [resize, stdin("size\n")]).code, 200);
     assert_eq!(output.text(), "size\r\nsize 40 90\r\n");
+
     assert_eq!(f.session("P.exec", shell("whoami")).text(), "nobody\n");
     assert_eq!(f.input("P", [stdin("two"), stdin("")]).code, 200);
     assert_eq!(f.wait("P")["exit_status"], 0);

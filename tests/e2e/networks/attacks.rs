@@ -26,6 +26,7 @@ fn task_cannot_spoof_sniff_or_take_an_address() -> Result<()> {
     let (length, attacker) =
         socket.recv_from(&mut buffer).unwrap_or_else(|_| panic!("{}", errors()));
     assert_eq!(str::from_utf8(&buffer[..length])?, "honest");
+
     for address in [&format!("{victim}:80"), "127.0.0.1:31080"] {
         assert_eq!(http_get(address, "/?secret")?, "victim");
     }
@@ -33,6 +34,7 @@ fn task_cannot_spoof_sniff_or_take_an_address() -> Result<()> {
         fixture.shell(&["--network=bridge"], &format!("curl -sS {victim}/?secret")),
         "victim"
     );
+
     socket.send_to(b"end", attacker)?;
     let exit_code = wait("the attacker to end", || fixture.row("attacker")["exit_code"].as_u64());
     assert_eq!(exit_code, 0, "{}", errors());

@@ -30,10 +30,12 @@ fn checks_and_accounting_work_while_host_ports_are_enforced() -> anyhow::Result<
         &["-p", "80", "--health-http=/", "--health-delay=0", "--health-interval=100ms"],
     );
     wait("a successful check", || (fixture.row("web")["healthy"] == true).then_some(()));
+
     let json = fixture.mezzo(&["stats", "web", "--interval=10ms", "--output=json"]);
     let statistics: serde_json::Value = serde_json::from_str(&json)?;
     assert!(statistics[0]["net_in_bytes"].as_u64() > Some(0), "{json}");
     assert_eq!(statistics[0]["denials"], 0);
+
     // Inside its namespace, a task may use the number of another task's host port.
     fixture.shell(&["--network=bridge"], "busybox httpd -p 31000; curl -s 127.0.0.1:31000");
     Ok(())
@@ -44,6 +46,7 @@ fn other_machines_and_tasks_reach_published_ports() -> anyhow::Result<()> {
     let wire = Wire::new()?;
     let client = wire.far.run(|| UdpSocket::bind((FAR, 9000)))?;
     client.set_read_timeout(Some(scaled_timeout(60)))?;
+
     wire.near.run(|| {
         on_host(&format!("ip route add default via {FAR}"));
         let fixture = Fixture::start(&["--ip=0.0.0.0", "--insecure"]);

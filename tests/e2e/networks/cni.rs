@@ -58,6 +58,7 @@ fn docker_task_joins_a_network_that_was_defined_after_the_agent_started() -> Res
         fixture.row("web")["addresses"],
         json!([{"network": "blue", "ip_address": "10.99.0.2"}])
     );
+
     fixture.cluster.kill_agent()?;
     fixture.cluster.start_agent()?;
     assert_eq!(page("10.99.0.1:31080"), "welcome\n");
@@ -95,6 +96,7 @@ fn hanging_plugin_fails_its_task_and_leaves_nothing() -> Result<()> {
     )?;
     fs::set_permissions(&plugin, fs::Permissions::from_mode(0o755))?;
     define(&directory, &json!({}), "hang")?;
+
     fixture.assert_refused(&["--network=blue"], "timed out");
     fixture.wait_until_clean();
     wait("the address to be released", || (leases(&directory) == 0).then_some(()));

@@ -61,6 +61,7 @@ fn agent_restart_fails_no_lookup_even_without_a_master() -> Result<()> {
     let image = registry.push_busybox("musl", ADD_MUSL, &["--config.cmd=sh"])?;
     let configs = format!("--network-cni-config-dir={}", directory.path().display());
     let mut fixture = Fixture::start(&[SUBNET, &configs, "--network-cni-plugins-dir=/usr/lib/cni"]);
+
     let files = [
         start_client(&fixture, "host", &[], GLIBC_LOOKUP),
         start_client(&fixture, "bridge", &["--network=bridge"], GLIBC_LOOKUP),
@@ -77,6 +78,7 @@ fn agent_restart_fails_no_lookup_even_without_a_master() -> Result<()> {
         wait("queries to wait in the sockets of the host and the bridge", || {
             (on_host("ss -Hlun | awk '$2 > 0'").lines().count() == 2).then_some(())
         });
+
         fixture.cluster.start_agent_alone()?;
         expect_lookups(&files);
     }

@@ -32,10 +32,12 @@ fn tasks_keep_their_files_and_the_agent_follows_the_hosts_resolver() -> anyhow::
     for network in networks {
         fixture.shell(&["-d", "--name", network, "--network", network], "sleep 1000");
     }
+
     let describe = |fixture: &Fixture| {
         networks.map(|task| fixture.mezzo(&["exec", task, "--", "sh", "-c", DESCRIBE]))
     };
     let original = describe(&fixture);
+
     for script in ["mv $file.new $file", "rm $file; cp $file.new $file", "ln -sf $file.new $file"] {
         replace_host_files(script);
         wait(script, || (describe(&fixture) == original).then_some(()));

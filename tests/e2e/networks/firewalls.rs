@@ -39,6 +39,7 @@ fn busy_connection_survives_flush_of_ruleset() -> Result<()> {
     let fixture = Fixture::start(&[]);
     fixture.shell(&["-d", "-p", "31000:80"], "exec busybox nc -l -p 80 -e cat");
     let mut stream = wait("the server", || TcpStream::connect("127.0.0.1:31000").ok());
+
     let reloads = thread::spawn(|| {
         for _ in 0..3 {
             on_host("nft flush ruleset");
@@ -50,6 +51,7 @@ fn busy_connection_survives_flush_of_ruleset() -> Result<()> {
             });
         }
     });
+
     while !reloads.is_finished() {
         stream.write_all(&[0])?;
         stream.read_exact(&mut [0])?;
@@ -65,6 +67,7 @@ fn dns_works_under_defaults_of_ufw_and_after_restart() -> Result<()> {
     fixture.shell(&["-d", "--name=client", "--network=bridge"], "exec sleep 1000");
     let lookup = ["exec", "client", "--", "getent", "hosts", "leader.mesos"];
     fixture.mezzo(&lookup);
+
     fixture.cluster.kill_agent()?;
     fixture.cluster.start_agent()?;
     fixture.mezzo(&lookup);

@@ -55,6 +55,7 @@ fn runs_bridged_tasks_of_marathon() {
     let image = build_image("nginx");
     let fixture = Fixture::start(&["--image-local-dirs=/"]);
     let mut client = Client::subscribe(&fixture.cluster, None);
+
     let mappings = |port| json!([{"host_port": port, "container_port": 80, "protocol": "tcp"}]);
     let docker = json!({"type": "DOCKER", "docker": {
         "image": image, "network": "BRIDGE", "port_mappings": mappings(31005),
@@ -68,6 +69,7 @@ fn runs_bridged_tasks_of_marathon() {
             "port_mappings": mappings(31006),
         }],
     });
+
     let offer = client.offer(|resource| resource["name"] == "ports");
     let scalar = |name, value| json!({"name": name, "type": "SCALAR", "scalar": {"value": value}});
     let cases = [("docker", 31005, &docker), ("mesos", 31006, &mesos), ("thief", 31007, &docker)];
@@ -84,6 +86,7 @@ fn runs_bridged_tasks_of_marathon() {
             },
         })
     });
+
     client.accept(
         &fixture.cluster,
         &offer,

@@ -7,6 +7,7 @@ fn addresses_and_mappings_survive_the_agent_and_the_launcher() -> anyhow::Result
     let mut fixture = Fixture::start(&["--ports-policy=enforce"]);
     let address = fixture.serve("old", &["-p", "31080:80"]);
     let before = fixture.row("old");
+
     fixture.cluster.kill_agent()?;
     assert!(fixture.cluster.kill_launcher()?);
     assert_eq!(page("127.0.0.1:31080"), "old");
@@ -14,6 +15,7 @@ fn addresses_and_mappings_survive_the_agent_and_the_launcher() -> anyhow::Result
     fixture.cluster.start_agent()?;
     assert_ne!(fixture.serve("new", &["-p", "31081:80"]), address);
     assert_eq!([page("127.0.0.1:31080"), page("127.0.0.1:31081")], ["old", "new"]);
+
     for name in ["old", "new"] {
         fixture.mezzo(&["kill", name]);
     }
@@ -23,6 +25,7 @@ fn addresses_and_mappings_survive_the_agent_and_the_launcher() -> anyhow::Result
     for field in ["addresses", "port_mappings"] {
         assert_eq!(after[field], before[field]);
     }
+
     fixture.wait_until_clean();
     assert!(!on_host("nft list ruleset").contains("31080"));
     Ok(())

@@ -17,6 +17,7 @@ fn root_in_its_own_network_is_not_a_local_caller() -> anyhow::Result<()> {
         agent_flags: vec![SUBNET.to_owned(), cni],
         ..Options::default()
     });
+
     let master = fixture.cluster.address().replace("0.0.0.0", GATEWAY);
     let backup = format!("{} --master {master} log backup copy", binary("mezzo")?.display());
     let run = |network| fixture.try_shell(&["--mem=256", "--network", network], &backup);
@@ -33,6 +34,7 @@ fn executor_reaches_only_the_executor_api_with_its_token_also_after_a_restart() 
     let mut fixture = Fixture::start(&[SUBNET, "--executor-reregistration-timeout=15secs"]);
     let mut client = Client::subscribe(&fixture.cluster, None);
     let offer = client.offer(|resource| resource["name"] == "ports");
+
     let scalar = |name, value| json!({"name": name, "type": "SCALAR", "scalar": {"value": value}});
     let resources = [scalar("cpus", 1.0), scalar("mem", 64.0)];
     let arguments = ["python3", "-c", include_str!("executor.py")];
@@ -45,6 +47,7 @@ fn executor_reaches_only_the_executor_api_with_its_token_also_after_a_restart() 
             "container": {"type": "MESOS", "network_infos": [{"name": "bridge"}]},
         },
     });
+
     client.accept(
         &fixture.cluster,
         &offer,

@@ -46,6 +46,7 @@ fn task_survives_upgrade_and_removal_by_the_installer() -> Result<()> {
     for component in ["^Source package glibc 2", "^## react ", "SIL OPEN FONT LICENSE"] {
         machine.run_ok(&["grep", component, "/usr/share/doc/mezzo/third-party-licenses.txt"]);
     }
+
     let settings = "MEZZO_RESOURCES=cpus:2;mem:512;disk:512";
     machine.write("/etc/default/mezzo-agent", settings)?;
     shell(&machine, "mezzo cluster init --agent --ip 127.0.0.1");

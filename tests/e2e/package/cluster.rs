@@ -77,6 +77,7 @@ fn reset_disables_the_units_and_keeps_volumes() -> Result<()> {
     first.connect(&second)?;
     first
         .write("/etc/default/mezzo-agent", "MEZZO_AGENT_OPTIONS=\"--work-dir /var/lib/tasks\"\n")?;
+
     shell(&first, "mezzo cluster init && mezzo cluster init --agent");
     shell(&second, &shell(&first, "mezzo cluster token create master"));
     wait_for(&mut first, "mezzo masters | grep following")?;

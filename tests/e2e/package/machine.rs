@@ -26,15 +26,18 @@ impl Machine {
             nix::unistd::geteuid().is_root(),
             "this test creates namespaces and mounts: run it as root"
         );
+
         let directory = tempfile::tempdir().context("cannot create a temporary directory")?;
         let stderr_file = tempfile::tempfile().context("cannot create a temporary file")?;
         let name = directory.path().file_name().context("the directory has no name")?;
         let cgroup = format!("mezzo-package{}", name.display());
+
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("package/machine.sh");
         let mut command = Command::new("sh");
         command.arg(script).arg(&cgroup).arg(directory.path());
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(stderr_file.try_clone()?);
         let unshare = command.spawn().context("cannot run machine.sh")?;
+
         let mut machine = Self { init: 0, unshare, stderr_file, cgroup, _directory: directory };
         machine.wait_for_boot()?;
         Ok(machine)
@@ -168,6 +171,7 @@ impl Drop for Machine {
         // Killing `unshare` kills the machine's init, and so all its processes.
         let _ = self.unshare.kill();
         let _ = self.unshare.wait();
+
         let mounts = std::fs::read_to_string("/proc/self/mounts").unwrap_or_default();
         let groups = mounts.lines().filter_map(|line| {
             let mut fields = line.split(' ').skip(1);

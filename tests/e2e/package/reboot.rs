@@ -80,6 +80,7 @@ fn restart_and_upgrade_move_no_task_and_fail_no_lookup() -> Result<()> {
     shell(&machine, "mezzo cluster init --agent --ip 127.0.0.1");
     shell(&machine, CREATE_WEB);
     wait_for(&mut machine, "mezzo run --cpus 0.1 -- getent hosts web.marathon.mesos")?;
+
     machine.write("/root/lookup.c", include_str!("lookup.c"))?;
     for (library, compiler) in [("glibc", "cc"), ("musl", "musl-gcc")] {
         shell(&machine, &format!("{compiler} -o /usr/bin/lookup-{library} /root/lookup.c"));
@@ -99,12 +100,14 @@ fn restart_and_upgrade_move_no_task_and_fail_no_lookup() -> Result<()> {
         shell(&machine, step);
         wait_for(&mut machine, "systemctl is-active mezzo-shutdown")?;
         wait_for(&mut machine, "mezzo app ls && mezzo run --cpus 0.1 -- true")?;
+
         // A client that has failed or moved no longer has this PID.
         for pid in clients.lines() {
             shell(&machine, &format!("rm /proc/{pid}/cwd/resolved"));
             wait_for(&mut machine, &format!("test -e /proc/{pid}/cwd/resolved"))?;
         }
     }
+
     shell(&machine, "! journalctl -u mezzo-agent | grep 'preparing for a shutdown'");
     Ok(())
 }

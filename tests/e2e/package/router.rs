@@ -23,6 +23,7 @@ fn restart_and_upgrade_lose_no_request_and_no_download() -> Result<()> {
     shell(&machine, "mezzo cluster add-router");
     shell(&machine, CREATE_WEB);
     wait_for(&mut machine, REQUEST)?;
+
     machine.write("/root/download", DOWNLOAD)?;
     shell(&machine, &format!("install -D /root/download {SANDBOX}/cgi-bin/download"));
     shell(
@@ -39,6 +40,7 @@ fn restart_and_upgrade_lose_no_request_and_no_download() -> Result<()> {
     ] {
         shell(&machine, &format!("{step} && {REQUEST} && systemctl is-active load"));
     }
+
     shell(&machine, &format!("touch {SANDBOX}/cgi-bin/finish"));
     wait_for(&mut machine, "grep complete /run/download")
 }

@@ -36,16 +36,19 @@ async fn plugins_run_in_order_and_must_not_set_the_same_key() {
     let [a, b] = ["a", "b"].map(|name| Plugin::scripted(&cluster, name));
     start_agent(&mut cluster, &[&a.flag(), &b.flag()]);
     let mut probe = Probe::connect_in_role(&cluster, "web").await;
+
     let hidden = format!("test ! -e {}", a.socket.display());
     let plain = task("t").label("team", "blue").secret("TOKEN", Secret::value("hunter2"));
     finishes(&mut probe, plain.shell(hidden)).await;
     a.wait_for_containers(&cluster, 0);
+
     let calls = a.calls().into_iter().filter(|entry| entry["container"].is_object());
     let calls = Vec::from_iter(calls.map(|entry| format!("{}.{}", entry["plugin"], entry["call"])));
     assert_eq!(
         calls.join(" ").replace('"', ""),
         "a.Prepare b.Prepare a.Isolate b.Isolate a.Attach b.Attach b.Cleanup a.Cleanup"
     );
+
     let attached = &containers(&a, "Attach")[0];
     let fields = ["kind", "task_id", "role", "user", "labels"].map(|field| &attached[field]);
     assert_eq!(json!(fields), json!(["TASK", "t", "web", "root", {"team": "blue"}]));
@@ -69,12 +72,14 @@ async fn plugins_apply_to_pods_with_and_without_images() {
     let device = device(&cluster, 0);
     let [source, target] = ["source", "target"].map(|name| cluster.directory().join(name));
     fs::write(&source, "mounted").and_then(|()| fs::write(&target, "")).unwrap();
+
     plugin.script(json!({
         "Prepare": {"environment": {"SITE": "north"}, "labels": {"site": "north"}},
         "Isolate": {"mounts": [{"host_path": source, "container_path": target}], "devices": [{"path": device}]},
     }));
     start_agent(&mut cluster, &[&plugin.flag()]);
     let mut probe = Probe::connect(&cluster).await;
+
     let script =
         format!("test $SITE = north && grep mounted {} && {}", target.display(), may_open(&device));
     let pod = Pod::new("pod").task(task("host").shell(&script));
@@ -85,6 +90,7 @@ async fn plugins_apply_to_pods_with_and_without_images() {
         assert_eq!(status.plugin_labels.unwrap().labels[0].key, "site");
     }
     assert_eq!(fs::read_to_string(target).unwrap(), "", "the host should not see the mount");
+
     let [pod, tasks @ ..]: [Value; 3] = containers(&plugin, "Isolate").try_into().unwrap();
     assert_eq!(pod["kind"], "POD");
     assert!(tasks.iter().all(|task| task["kind"] == "TASK" && task["parent_id"] == pod["id"]));
@@ -105,10 +111,12 @@ async fn plugins_apply_to_nested_and_standalone_containers() {
         "Isolate": {"devices": [{"path": device}]},
     }));
     start_agent(&mut cluster, &[&plugin.flag(), "--allow-standalone-containers"]);
+
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("parent").user("nobody").shell("sleep 1000"));
     let status = probe.until_state("parent", TaskState::TaskRunning).await;
     let parent = status.container_status.unwrap().container_id.unwrap().value;
+
     let call = |name: &str, content: Value| {
         let body = json!({"type": name.to_uppercase(), name: content}).to_string();
         request_to(cluster.agent_address(), "POST", "/api/v1", &[JSON], body.as_bytes())
@@ -123,6 +131,7 @@ async fn plugins_apply_to_nested_and_standalone_containers() {
         let launch = json!({"container_id": id, "command": command, "resources": resources});
         let launched = call("launch_container", launch);
         assert!(launched.code == 200, "{}", launched.text());
+
         let ended = call("wait_container", json!({"container_id": id})).json();
         assert_eq!(ended["wait_container"]["exit_status"], 7 << 8, "{kind}");
         plugin.wait_for_containers(&cluster, 1);
@@ -141,10 +150,12 @@ async fn failed_update_fails_only_the_new_task_of_an_executor() {
         "Update": "fail",
     }));
     start_agent(&mut cluster, &[&plugin.flag()]);
+
     let executor = test_executor();
     let mut framework = TestFramework::connect(&cluster).await;
     framework.launch(&executor, "first", "wait").await;
     framework.until_state("first", TaskState::TaskRunning).await;
+
     framework.launch(&executor, "refused", "wait").await;
     let status = framework.until_ended("refused").await;
     assert_failed_with(&status, "plugin 'p' failed in Update: out of order");
@@ -155,6 +166,7 @@ async fn failed_update_fails_only_the_new_task_of_an_executor() {
     let status = framework.until_state("third", TaskState::TaskRunning).await;
     assert_eq!(status.plugin_labels.unwrap().labels[0].key, "site");
     assert_eq!(listed_task(&cluster, "first")["state"], "TASK_RUNNING");
+
     let updated = containers(&plugin, "Update").pop().unwrap();
     assert_eq!(updated["resources"]["mem"]["scalar"], 128.0 + 2.0 * 32.0);
     let cgroups = updated["cgroups"].as_object().unwrap().values();
@@ -170,6 +182,7 @@ fn failed_update_undoes_a_resize() {
     start_agent(&mut cluster, &[&plugin.flag()]);
     mezzo(&cluster, &["run", "--detach", "--name=t", "--", "sleep", "1000"]);
     mezzo(&cluster, &["resize", "t", "--mem=64"]);
+
     plugin.script(json!({"Update": "fail"}));
     let refused = cluster.mezzo(&["resize", "t", "--mem=128"]).unwrap();
     assert_failed(&refused, "plugin 'p' failed in Update");
@@ -188,6 +201,7 @@ fn failed_update_undoes_a_resize() {
     );
     let logged = |cluster: &Cluster| cluster.count_log_lines(Daemon::Agent, &line);
     assert!(logged(&cluster) > 0, "{}", cluster.logs());
+
     kill_agent(&mut cluster);
     cluster.start_agent().unwrap();
     let before = logged(&cluster);

@@ -16,8 +16,10 @@ async fn isolator_gives_each_device_to_one_task() {
     fs::create_dir(&firmware).and_then(|()| fs::write(firmware.join("a.bin"), "")).unwrap();
     let mut plugin = Plugin::example(&cluster, "devices", &[&firmware, &first, &second]);
     assert_eq!(plugin.check(&cluster).matches(" ok ").count(), 6);
+
     start_agent(&mut cluster, &[&plugin.flag()]);
     mezzo(&cluster, &["run", "--resource=fpgas:1", "--", "ls", "firmware/a.bin"]);
+
     let mut probe = Probe::connect(&cluster).await;
     let with_device = |id: &str| task(id).resource(scalar("fpgas", 1.0));
     let has_first = may_open(&first);
@@ -59,8 +61,10 @@ async fn hook_sets_variables_labels_and_attributes() {
     let mut plugin = Plugin::example(&cluster, "hook", &["r1".as_ref()]);
     plugin.check(&cluster);
     start_agent(&mut cluster, &[&plugin.flag()]);
+
     let run = ["run", "--constraint=rack:IS:r1", "--env=RACK=own", "--", "printenv", "RACK"];
     assert_eq!(mezzo(&cluster, &run), "r1");
+
     let mut probe = Probe::connect_in_role(&cluster, "web/shop").await;
     probe.launch(task("t").label("cost-center", "other").label("own", "1").shell("sleep 1000"));
     probe.until_running("t").await;
@@ -72,6 +76,7 @@ async fn hook_sets_variables_labels_and_attributes() {
     cluster.kill_agent().and_then(|()| cluster.kill_master()).unwrap();
     cluster.start_master().and_then(|()| cluster.start_agent()).unwrap();
     probe.until_seen("the labels after the restarts", || has_labels(&cluster)).await;
+
     mezzo(&cluster, &["kill", "t"]);
     let has_ended_with_labels = |probe: &Probe| {
         let mut statuses = probe.updates["t"].iter();

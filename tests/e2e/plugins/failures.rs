@@ -15,6 +15,7 @@ async fn command_never_starts_after_a_failed_call() {
     let mut probe = Probe::connect(&cluster).await;
     let marker = cluster.directory().join("started");
     let touch = |id: usize| task(&id.to_string()).shell(format!("touch {marker:?}"));
+
     let cases = [
         (json!({"Prepare": "garbage"}), "failed in Prepare"),
         (json!({"Isolate": "fail"}), "failed in Isolate: out of order"),
@@ -30,10 +31,12 @@ async fn command_never_starts_after_a_failed_call() {
         plugin.wait_for_containers(&cluster, 0);
     }
     assert!(!marker.exists());
+
     let check =
         cluster.mezzo(&["plugins", "check", "--call-timeout=60s", &plugin.address()]).unwrap();
     let table = String::from_utf8_lossy(&check.stdout);
     assert!(!check.status.success() && table.contains("must be absolute"), "{table}");
+
     plugin.script(json!({}));
     finishes(&mut probe, touch(cases.len())).await;
     assert!(marker.exists());
@@ -46,11 +49,14 @@ async fn hanging_call_delays_neither_other_launches_nor_a_kill() {
     plugin.script(json!({"Isolate": "hang"}));
     start_agent(&mut cluster, &[&plugin.flag()]);
     let mut probe = Probe::connect(&cluster).await;
+
     probe.launch(task("hanging").shell("true"));
     let hangs = || plugin.calls().iter().any(|entry| entry["hangs"] == true);
     probe.until_seen("the call to hang", hangs).await;
+
     plugin.script(json!({}));
     finishes(&mut probe, task("other").shell("true")).await;
+
     mezzo(&cluster, &["kill", "hanging"]);
     assert_eq!(probe.until_ended("hanging").await.state(), TaskState::TaskKilled);
     plugin.wait_for_containers(&cluster, 0);
@@ -63,10 +69,12 @@ async fn launch_times_out_if_the_plugin_hangs_or_is_down() {
     plugin.script(json!({"Describe": {"calls": ["ISOLATE"]}, "Isolate": "hang"}));
     start_agent(&mut cluster, &[&format!("--plugin=p={}", plugin.address())]);
     let mut probe = Probe::connect(&cluster).await;
+
     let message =
         format!("plugin 'p' did not answer Isolate within 2s; check {}", plugin.socket.display());
     assert_failed_with(&probe.run(task("hangs").shell("true")).await, &message);
     plugin.wait_for_row(&cluster, |row| row["state"] == "up" && row["last_error"].is_string());
+
     plugin.kill();
     plugin.wait_for_row(&cluster, |row| row["state"] == "down");
     assert_failed_with(&probe.run(task("down").shell("true")).await, &message);
@@ -93,12 +101,15 @@ fn new_agent_waits_for_its_plugin_and_refuses_conflicting_attributes() {
     let wait_for_log = |cluster: &Cluster, text, count| {
         wait(text, || (cluster.count_log_lines(Daemon::Agent, text) >= count).then_some(()));
     };
+
     cluster.set_agent_flags(&[&plugin.flag(), "--attributes=zone:z1"]);
     cluster.respawn(Daemon::Agent, &[]).unwrap();
     wait_for_log(&cluster, "waiting to register, because plugin 'p'", 1);
+
     cluster.end_agent(Signal::SIGTERM).unwrap();
     cluster.respawn(Daemon::Agent, &[]).unwrap();
     wait_for_log(&cluster, "waiting to register", 2);
+
     plugin.script(json!({"Describe": {"attributes": {"zone": "z2"}}}));
     plugin.restart();
     assert!(!cluster.wait_for_agent_exit().unwrap().success());

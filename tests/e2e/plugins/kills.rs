@@ -40,13 +40,16 @@ fn kill_in_each_call(victim: Victim, rounds: usize) {
     let plugin = Plugin::scripted(&cluster, "p");
     start_agent(&mut cluster, &[&plugin.flag(), "--ebpf=off"]);
     mezzo(&cluster, &["run", "--detach", "--name=survivor", "--", "sleep", "10000"]);
+
     for (index, call) in CALLS.repeat(rounds).into_iter().enumerate() {
         let count = |plugin: &Plugin, field: &str, value: Value| {
             plugin.calls().iter().filter(|entry| entry[field] == value).count()
         };
+
         plugin.script(json!({call: "hang"}));
         let client = provoke(&cluster, &plugin, call, index);
         wait(call, || (count(&plugin, "hangs", json!(true)) > index).then_some(()));
+
         let sessions = count(&plugin, "call", json!("Watch"));
         plugin.script(json!({}));
         match victim {
@@ -56,6 +59,7 @@ fn kill_in_each_call(victim: Victim, rounds: usize) {
                 cluster.start_agent().unwrap();
             }
         }
+
         wait("a new session", || (count(&plugin, "call", json!("Watch")) > sessions).then_some(()));
         if let Some(output) = client.map(|client| output_of(client).unwrap()) {
             let is_launch = ["Prepare", "Isolate", "Attach"].contains(&call);
@@ -63,10 +67,12 @@ fn kill_in_each_call(victim: Victim, rounds: usize) {
         }
         plugin.wait_for_containers(&cluster, 1);
     }
+
     assert_eq!(listed_task(&cluster, "survivor")["state"], "TASK_RUNNING");
     let mut calls = plugin.calls();
     calls.retain(|entry| entry["container"]["task_id"] == "survivor" && entry["call"] != "Update");
     assert_eq!(calls.len(), 3, "recovery should repeat no call of the launch");
+
     mezzo(&cluster, &["kill", "survivor"]);
     plugin.wait_for_containers(&cluster, 0);
     // The plugin's own process would count as a leak.

@@ -42,6 +42,7 @@ impl Rivals {
                 () = tokio::time::sleep(scaled_timeout(60)) => panic!("no offer arrived"),
             };
             let Event::Offers(offers) = event.unwrap() else { continue };
+
             let mut capacity = OfferCapacity::of(&offers[0]);
             let mut tasks = Vec::new();
             while let Some(info) =
@@ -79,6 +80,7 @@ async fn shares_follow_the_policy_even_while_the_plugin_hangs() {
     replace(&weights, &json!({"a": 1, "b": 1}));
     let table = Plugin::example(&cluster, "policy", &[&weights]).check(&cluster);
     assert!(table.contains("PolicyPlugin.Watch"));
+
     let mut plugin = Plugin::new(&cluster, "lasting", LASTING.as_ref());
     plugin.command.arg(&weights).arg(Path::new(EXAMPLES).join("policy.py"));
     plugin.restart();
@@ -98,6 +100,7 @@ async fn shares_follow_the_policy_even_while_the_plugin_hangs() {
     replace(&weights, &json!({"a": 5, "b": -1}));
     plugin
         .wait_for_row(&cluster, |row| row["last_error"].to_string().contains("invalid weight -1"));
+
     let pid = plugin.process.as_ref().unwrap().id().try_into().unwrap();
     kill(Pid::from_raw(pid), Signal::SIGSTOP).unwrap();
     assert!(mezzo(&cluster, &["explain", "role", "a"]).contains("role weight 3"));

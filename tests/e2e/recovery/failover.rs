@@ -52,12 +52,14 @@ async fn clients_find_new_leader_from_master_list() {
     cluster.set_master(&addresses);
     cluster.start_agent_alone().expect("the agent should start");
     wait_for_agent(&mut masters);
+
     // Later, the probe could hold the only offer while this command blocks the test.
     assert_output_contains(&cluster, &["run", "--name=ended", "--", "echo", "kept"], "kept");
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("sleeper").shell("sleep 1000"));
     probe.until_running("sleeper").await;
     let operator = Master::connect(&addresses).await.expect("connect should succeed");
+
     for round in 0..3 {
         // Make a call, so that the client is connected to the current leader when that leader is
         // killed.
@@ -66,15 +68,18 @@ async fn clients_find_new_leader_from_master_list() {
         masters.signal_and_wait(leader, Signal::SIGKILL).expect("the master should exit");
         masters.leader().expect("a new leader should be elected");
         wait_for_agent(&mut masters);
+
         // The new leader can launch on the re-registered agent.
         let status = probe.run_on_new_offers(&format!("round-{round}"), "true").await;
         assert_eq!(status.state(), TaskState::TaskFinished, "{}", masters.logs());
         assert_output_contains(&cluster, &["ps"], "sleeper");
         assert_output_contains(&cluster, &["logs", "ended"], "kept");
         operator.agents().await.expect("the new leader should list the agents");
+
         masters.start(leader, &founder_flags(&addresses)).expect("the master should restart");
     }
     assert!(probe.terminal_status("sleeper").is_none(), "the task should still be running");
+
     // `--master` also works with only a follower's address, because the follower redirects to the
     // leader, and with a file that lists the masters.
     let leader = masters.leader().expect("a master should be leader");
@@ -112,11 +117,13 @@ fn new_leader_knows_running_and_ended_tasks() {
     cluster.set_master(&addresses);
     cluster.start_agent_alone().expect("the agent should start");
     wait_for_agent(&mut masters);
+
     let crash = ["run", "--name=crashed", "--", "sh", "-c", "echo last words; exit 3"];
     assert_eq!(cluster.mezzo(&crash).expect("mezzo should run").status.code(), Some(3));
     let run = "run -d --name=web --health-cmd=true --health-delay=0 -- sleep 1000";
     mezzo(&cluster, &Vec::from_iter(run.split(' ')));
     wait_for_output(&mut cluster, &["ps"], "healthy");
+
     let before = task_reports(&cluster).expect("the leader should know the tasks");
     let assert_unchanged = |cluster: &mut Cluster, masters: &mut Masters| {
         wait_for_agent(masters);

@@ -50,6 +50,7 @@ fn recovers_from_minority_and_other_masters_rejoin() {
     set_weight(&masters, 0, 2.5);
     let survivor = masters.leader().expect("a master should be leader");
     let other = (survivor + 1) % 3;
+
     // Retry until the master `other` has stored the id of its raft group. Without that id, it could
     // not later be recognised as a member of the group from before the recovery.
     let knows_its_group = (0..10).any(|_| {
@@ -63,6 +64,7 @@ fn recovers_from_minority_and_other_masters_rejoin() {
         has_group_id
     });
     assert!(knows_its_group, "{}", masters.logs());
+
     for index in (0..3).filter(|index| *index != other) {
         masters.signal_and_wait(index, SIGKILL).expect("the master should exit");
     }
@@ -82,6 +84,7 @@ fn recovers_from_minority_and_other_masters_rejoin() {
     let recover = ["master", "recover-from-minority"];
     let (code, text) = run_tool(&masters, survivor, &recover);
     assert!(code == Some(1) && text.contains("nothing was changed"), "{text}");
+
     let accept = [&recover[..], &["--yes-lose-what-the-others-had"]].concat();
     let (code, text) = run_tool(&masters, survivor, &accept);
     assert!(code == Some(0) && text.contains("would create two clusters"), "{text}");
@@ -92,16 +95,19 @@ fn recovers_from_minority_and_other_masters_rejoin() {
     masters.start(survivor, &[]).expect("the master should start alone");
     assert_eq!(masters.leader().expect("a master should be leader"), survivor);
     assert_eq!(weight(&masters, survivor), Some(2.5));
+
     // After the recovery, the survivor forms a new cluster. A master that still has its old data
     // must be rejected as a member of another cluster.
     masters.start_founder(other).expect("the master should start with its old data");
     until_logged(&mut masters, "another cluster's data");
     masters.signal_and_wait(other, SIGKILL).expect("the master should exit");
+
     let address = masters.address(survivor).to_owned();
     let error = masters
         .startup_error(other, &["join", &address], &[])
         .expect("the master should refuse to start");
     assert!(error.contains("delete its work directory and join again"), "{error}");
+
     masters.lose_disk(other).expect("the work directory should be deleted");
     masters.start_joiner(other, &address).expect("the master should join");
     until_following(&mut masters, other);
@@ -123,27 +129,32 @@ fn torn_log_is_truncated_and_corrupt_log_requires_rejoin() {
         set_weight(&masters, leader, f64::from(round) + 0.5);
     }
     until_following(&mut masters, damaged);
+
     masters.signal_and_wait(damaged, SIGKILL).expect("the master should exit");
     damage(&masters.work_dir(damaged), |bytes| {
         let offset = bytes.len() / 4;
         bytes[offset] ^= 0x55;
     });
+
     let cluster = masters.addresses();
     let error = masters
         .startup_error(damaged, &[], &["--initial-cluster", &cluster])
         .expect("the master should refuse to start");
     assert!(error.contains("the write-ahead log of store"), "{error}");
     assert!(error.contains("`mezzo master repair`"), "{error}");
+
     // `mezzo master repair` must refuse to run. A repair may lose data, and it is unnecessary
     // because the other masters have a complete copy.
     for arguments in [&["log", "verify"][..], &["master", "repair", "--yes"]] {
         let (code, text) = run_tool(&masters, damaged, arguments);
         assert!(code == Some(1) && text.contains("the other masters have all the data"), "{text}");
     }
+
     masters.lose_disk(damaged).expect("the work directory should be deleted");
     let others = format!("{},{}", masters.address(leader), masters.address(third));
     masters.start_joiner(damaged, &others).expect("the master should join");
     until_following(&mut masters, damaged);
+
     masters.signal_and_wait(leader, SIGKILL).expect("the master should exit");
     masters.leader().expect("two of three masters should elect a leader");
     assert_eq!(weight(&masters, damaged), Some(8.5));
@@ -166,6 +177,7 @@ fn rejects_duplicate_node_identity() {
     let leader = masters.leader().expect("a master should be leader");
     let twin = (leader + 1) % 3;
     until_following(&mut masters, twin);
+
     masters.signal_and_wait(twin, SIGKILL).expect("the master should exit");
     let status = Command::new("cp")
         .arg("-a")
@@ -181,6 +193,7 @@ fn rejects_duplicate_node_identity() {
         .startup_error(3, &["join", &address], &[])
         .expect("the master should refuse to start");
     assert!(error.contains("this work directory is a copy"), "{error}");
+
     masters.start(3, &[]).expect("the master should start");
     until_logged(&mut masters, "two processes run as node");
     masters.signal_and_wait(3, SIGKILL).expect("the master should exit");
@@ -203,6 +216,7 @@ async fn task_survives_master_restore_from_backup() {
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("runs").shell(script_until_go_file(&cluster)));
     probe.until_running("runs").await;
+
     let file = cluster.directory().join("backup").display().to_string();
     let (code, text) =
         code_and_text(&cluster.mezzo(&["log", "backup", &file]).expect("mezzo should run"));
@@ -225,6 +239,7 @@ async fn task_survives_master_restore_from_backup() {
         (cluster.master_metric("master/slaves_active").ok()? == 1.0).then_some(())
     };
     cluster.wait("the agent to re-register", reregistered).expect("the wait should succeed");
+
     create_go_file(&cluster);
     assert_expected_exit(&mut probe, "runs").await;
     let after = probe.run(task("after").shell("true")).await;

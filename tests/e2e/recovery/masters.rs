@@ -18,6 +18,7 @@ fn call(masters: &Masters, index: usize, call: &Value) -> (u16, String) {
         if response.code != 307 {
             return (response.code, response.body());
         }
+
         let location =
             response.header("location").expect("the redirect should have a Location header");
         let rest = location.strip_prefix("//").expect("the redirect should start with //");
@@ -60,6 +61,7 @@ pub(crate) fn weight(masters: &Masters, index: usize) -> Option<f64> {
 #[test]
 fn three_masters_survive_leader_loss_and_redirect_to_leader() {
     let mut masters = Masters::bootstrap(3).expect("the masters should form a cluster");
+
     for round in 1..=3 {
         let leader = masters.leader().expect("a master should be leader");
         let other = (leader + 1) % 3;
@@ -69,6 +71,7 @@ fn three_masters_survive_leader_loss_and_redirect_to_leader() {
         assert_eq!(weight(&masters, other), Some(f64::from(round) + 0.5));
         masters.start_founder(leader).expect("the master should restart");
     }
+
     // The weight also survives if the leader shuts down gracefully instead of being killed.
     let leader = masters.leader().expect("a master should be leader");
     masters.signal_and_wait(leader, Signal::SIGTERM).expect("the master should exit");
@@ -98,11 +101,13 @@ fn minority_rejects_calls_and_keeps_data() {
         request_to(&last, "POST", "/api/v1?stale", &[JSON], body.as_bytes())
     };
     let has_weight = || stale_read("GET_ROLES").body().contains(r#""name":"eng","weight":2.5"#);
+
     // Wait for master 2 to apply the new weight, because a follower learns of a commit slightly
     // later than the leader.
     masters
         .wait("the remaining master to apply the write", |_| has_weight().then_some(()))
         .expect("the wait should succeed");
+
     masters.signal_and_wait(0, Signal::SIGKILL).expect("the master should exit");
     masters.signal_and_wait(1, Signal::SIGKILL).expect("the master should exit");
     masters
@@ -111,6 +116,7 @@ fn minority_rejects_calls_and_keeps_data() {
             (response.code == 503).then_some(())
         })
         .expect("the wait should succeed");
+
     let (code, body) = call(&masters, 2, &json!({ "type": "GET_WEIGHTS" }));
     assert_eq!((code, body.as_str()), (503, "No leader elected\n"));
     let message = crate::security::access::combined_output(
@@ -121,6 +127,7 @@ fn minority_rejects_calls_and_keeps_data() {
         message.contains(masters.address(0)) && !message.contains(masters.address(2)),
         "{message}"
     );
+
     let health = request_to(masters.address(2), "GET", "/health", &[], b"");
     assert_eq!(health.code, 200);
     // Clients that accept stale data can still read.
@@ -131,6 +138,7 @@ fn minority_rejects_calls_and_keeps_data() {
         400,
         "GET_MASTER should not be served from stale data"
     );
+
     masters.start_founder(0).expect("the master should restart");
     masters.leader().expect("two of three masters should elect a leader");
     assert_eq!(weight(&masters, 2), Some(2.5));
@@ -141,6 +149,7 @@ fn masters_join_and_replace_lost_member() {
     let mut masters = Masters::prepare(3).expect("the masters should be set up");
     masters.start(0, &[]).expect("the master should start alone");
     set_weight(&masters, 0, 2.5);
+
     let first = masters.address(0).to_owned();
     for joiner in [1, 2] {
         masters.start_joiner(joiner, &first).expect("the master should join");
@@ -153,9 +162,11 @@ fn masters_join_and_replace_lost_member() {
             );
         }
     }
+
     masters.signal_and_wait(0, Signal::SIGKILL).expect("the master should exit");
     masters.leader().expect("a new leader should be elected");
     assert_eq!(weight(&masters, 1), Some(2.5));
+
     // The first master loses its disk, and a new master takes its address.
     masters.lose_disk(0).expect("the work directory should be deleted");
     let others = format!("{},{}", masters.address(1), masters.address(2));
@@ -168,6 +179,7 @@ fn masters_join_and_replace_lost_member() {
             (is_voter && size == Some(3.0)).then_some(())
         })
         .expect("the wait should succeed");
+
     // After a restart, the new master needs no join flags, because it has the list of masters on
     // its disk.
     masters.signal_and_wait(0, Signal::SIGKILL).expect("the master should exit");
@@ -188,6 +200,7 @@ fn leader_hands_over_and_removed_master_exits() {
         assert!(output.status.success(), "{stderr}{}", masters.logs());
         stderr.into_owned()
     };
+
     let first = masters.leader().expect("a master should be leader");
     let stderr = run_mezzo(&masters, &["master", "hand-over"]);
     let next = masters
@@ -197,8 +210,10 @@ fn leader_hands_over_and_removed_master_exits() {
         })
         .expect("the wait should succeed");
     assert_eq!(stderr, format!("{} is now the leader\n", masters.address(next)));
+
     let repeated = run_mezzo(&masters, &["master", "hand-over", "--to", masters.address(next)]);
     assert_eq!(repeated, stderr, "a handover to the leader should change nothing");
+
     // This master is leader, so it must transfer leadership before it can be removed.
     let removed = masters.address(next).to_owned();
     run_mezzo(&masters, &["master", "leave", &removed]);
@@ -210,6 +225,7 @@ fn leader_hands_over_and_removed_master_exits() {
     // Wait for the removed master to exit on its own. `signal_and_wait` needs a signal to send, so
     // pass the harmless SIGCONT.
     masters.signal_and_wait(next, Signal::SIGCONT).expect("the master should exit");
+
     let leader = masters.leader().expect("a remaining master should be leader");
     let output = masters.mezzo(&["masters", "--output", "json"]).expect("mezzo should run");
     let rows: Vec<Value> = serde_json::from_slice(&output.stdout).expect("the JSON should parse");
@@ -223,16 +239,19 @@ fn leader_hands_over_and_removed_master_exits() {
 fn rejects_inconsistent_cluster_flags_with_reason() {
     let mut masters = Masters::prepare(3).expect("the masters should be set up");
     let cluster = masters.addresses();
+
     let not_listed = masters
         .startup_error(0, &[], &["--hostname", "elsewhere.example", "--initial-cluster", &cluster])
         .expect("the master should refuse to start");
     assert!(not_listed.contains("does not name this master"), "{not_listed}");
     assert!(not_listed.contains("elsewhere.example"), "{not_listed}");
+
     let six = format!("{cluster},127.0.0.1:1,127.0.0.1:2,127.0.0.1:3");
     let too_many = masters
         .startup_error(0, &[], &["--initial-cluster", &six])
         .expect("the master should refuse to start");
     assert!(too_many.contains("lists 6 masters: a cluster can have at most 5"), "{too_many}");
+
     // `--initial-cluster` cannot grow an existing single-master cluster.
     masters.start(0, &[]).expect("the master should start alone");
     masters.signal_and_wait(0, Signal::SIGTERM).expect("the master should exit");
@@ -240,6 +259,7 @@ fn rejects_inconsistent_cluster_flags_with_reason() {
         .startup_error(0, &[], &["--initial-cluster", &cluster])
         .expect("the master should refuse to start");
     assert!(grow_error.contains("error") && grow_error.contains("initial members"), "{grow_error}");
+
     // The error for an invalid join address shows the expected format.
     let bad_address = masters
         .startup_error(1, &["join", "http://x"], &[])

@@ -56,6 +56,7 @@ async fn paused_agent_becomes_unreachable_and_returns_with_tasks() {
     assert!(status.unreachable_time.is_some());
     let status = plain_probe.until_state("plain", TaskState::TaskLost).await;
     assert_eq!(status.reason(), Reason::AgentRemoved);
+
     assert_becomes("the unreachable agents", Some(1.0), || {
         cluster.master_metric("master/slaves_unreachable").ok()
     });
@@ -93,8 +94,10 @@ async fn crashed_agent_returns_after_being_marked_unreachable() {
     probe.launch(task("waits").shell(waiting_script(&file)));
     probe.until_running("waits").await;
     let before = pid_of(&mut cluster, &file);
+
     cluster.kill_agent().expect("the agent should be killed");
     probe.until_state("waits", TaskState::TaskUnreachable).await;
+
     // The task ends while its agent is down.
     signal_exit(&file);
     cluster.start_agent().expect("the agent should restart");
@@ -109,12 +112,14 @@ async fn reboot_reports_running_tasks_as_gone_or_lost() {
     let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut aware_probe = Probe::connect(&cluster).await;
     let mut plain_probe = Probe::connect_legacy(&cluster).await;
+
     aware_probe.launch(task("over").shell("exit 7"));
     let status = aware_probe.until_ended("over").await;
     assert_eq!(status.state(), TaskState::TaskFailed);
     aware_probe.launch(task("aware").shell("sleep 1000"));
     plain_probe.launch(task("plain").shell("sleep 1000"));
     until_both_run((&mut aware_probe, "aware"), (&mut plain_probe, "plain")).await;
+
     let agent_id = |cluster: &Cluster| {
         let output = cluster.mezzo(&["--output", "json", "agents"]).expect("mezzo should run");
         let agents: serde_json::Value =
@@ -129,12 +134,14 @@ async fn reboot_reports_running_tasks_as_gone_or_lost() {
         .expect("the write should succeed");
     cluster.options().boot_id = Some(boot_id);
     cluster.start_agent().expect("the agent should restart");
+
     let status = aware_probe.until_state("aware", TaskState::TaskGone).await;
     assert_eq!(status.reason(), Reason::AgentRestarted);
     assert_eq!(status.message(), "the agent's host was restarted");
     let status = plain_probe.until_state("plain", TaskState::TaskLost).await;
     assert_eq!(status.reason(), Reason::AgentRestarted);
     assert_eq!(agent_id(&cluster), before, "the agent should keep its id");
+
     // The task that ended before the reboot must not get a different terminal state.
     let failed_count =
         aware_probe.updates["over"].iter().filter(|s| s.state() == TaskState::TaskFailed).count();
@@ -144,6 +151,7 @@ async fn reboot_reports_running_tasks_as_gone_or_lost() {
         "{:#?}",
         aware_probe.updates["over"]
     );
+
     // Disconnect the other framework, so that it cannot hold the offer that the next task needs.
     drop(plain_probe);
     let status = aware_probe.run(task("next").shell("true")).await;
@@ -167,6 +175,7 @@ async fn agent_resources_may_grow_but_not_shrink() {
     let message = restart_error(&mut cluster, 65);
     assert!(message.contains("the agent's resources changed from"), "{message}");
     assert!(message.contains("--reconfiguration-policy=additive"), "{message}");
+
     cluster.options().agent_flags = vec!["--reconfiguration-policy=additive".to_owned()];
     let message = restart_error(&mut cluster, 63);
     let expected = "the agent's resource cpus changed from 'cpus:64' to 'cpus:63' since it joined the \
@@ -179,6 +188,7 @@ async fn agent_resources_may_grow_but_not_shrink() {
     let output = cluster.mezzo(&["agents"]).expect("mezzo should run");
     let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(stdout.contains("0.1/65"), "{stdout}");
+
     signal_exit(&file);
     let status = probe.until_ended("waits").await;
     assert_eq!(
@@ -194,6 +204,7 @@ async fn agent_marked_gone_shuts_down_with_reason() {
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("t").shell("sleep 1000"));
     probe.until_running("t").await;
+
     let output = cluster.mezzo(&["--output", "json", "agents"]).expect("mezzo should run");
     let agents: serde_json::Value =
         serde_json::from_slice(&output.stdout).expect("the JSON should parse");
@@ -206,15 +217,18 @@ async fn agent_marked_gone_shuts_down_with_reason() {
     assert!(output.status.success(), "{output:?}");
     let status = probe.until_state("t", TaskState::TaskGoneByOperator).await;
     assert_eq!(status.reason(), Reason::AgentRemovedByOperator);
+
     let exit_status = cluster.wait_for_agent_exit().expect("the agent should exit");
     assert!(!exit_status.success());
     assert!(cluster.logs().contains("was marked gone by an operator"), "{}", cluster.logs());
     let end_of_span = format!(" agent={agent}}}:");
     assert_ne!(cluster.count_log_lines(Daemon::Master, &end_of_span), 0, "{}", cluster.logs());
     assert!(cluster.container_cgroups().is_empty(), "the agent's tasks should have been killed");
+
     let output = cluster.mezzo(&["agents"]).expect("mezzo should run");
     let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(stdout.contains("gone"), "{stdout}");
+
     // The host can join again as a new agent.
     cluster.start_agent().expect("the agent should join as a new agent");
     let status = probe.run(task("next").shell("true")).await;
@@ -227,6 +241,7 @@ async fn reboot_with_another_host_name_ends_tasks_of_old_agent() {
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("dead").shell("sleep 1000"));
     probe.until_running("dead").await;
+
     cluster.kill_host().expect("the host's processes should be killed");
     let boot_id = cluster.directory().join("boot_id");
     std::fs::write(&boot_id, "6f1f2f5e-0000-4000-8000-000000000002\n")
@@ -234,6 +249,7 @@ async fn reboot_with_another_host_name_ends_tasks_of_old_agent() {
     cluster.options().boot_id = Some(boot_id);
     cluster.set_agent_flags(&["--hostname=localhost"]);
     cluster.start_agent().expect("the agent should restart");
+
     let status = probe.until_state("dead", TaskState::TaskGone).await;
     assert_eq!(status.reason(), Reason::AgentRestarted);
     assert!(status.message().contains("joined as agent"), "{status:?}");

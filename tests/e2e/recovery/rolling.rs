@@ -40,10 +40,12 @@ async fn rolling_restart_agrees_on_newest_format_and_keeps_tasks() {
             .expect("the process should start");
     }
     masters.leader().expect("a master should be leader");
+
     let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
     cluster.set_master(&addresses);
     cluster.start_agent_alone().expect("the agent should start");
     wait_for_agent(&mut masters);
+
     let mut probe = Probe::connect(&cluster).await;
     let go_file = cluster.directory().join("go");
     let script = format!("while [ ! -e {} ]; do sleep 0.05; done; exit 5", go_file.display());
@@ -58,6 +60,7 @@ async fn rolling_restart_agrees_on_newest_format_and_keeps_tasks() {
             reported.iter().all(|(_, _, format)| *format == u64::from(OLDEST_FORMAT)),
             "the format should stay the same with {index} upgraded masters: {reported:?}"
         );
+
         masters.signal_and_wait(index, Signal::SIGTERM).expect("the master should exit");
         masters.start(index, &common_flags).expect("the newer master should start");
         masters.leader().expect("a master should be leader");
@@ -65,6 +68,7 @@ async fn rolling_restart_agrees_on_newest_format_and_keeps_tasks() {
         let status = probe.run_on_new_offers(&format!("beside-{index}"), "true").await;
         assert_eq!(status.state(), TaskState::TaskFinished, "{}", masters.logs());
     }
+
     masters
         .wait("the cluster's format to be upgraded", |masters| {
             let rows = formats(masters)?;

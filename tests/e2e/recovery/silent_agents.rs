@@ -23,6 +23,7 @@ fn power_loss_starts_spare_and_fails_no_request() -> Result<()> {
             original["state"] == "unknown" && original["index"] == spare["index"],
             "{instances:#?}"
         );
+
         for command in ["app show web", "app explain web", "status"] {
             // `mezzo status` prints its report also when it fails.
             let output = site.laptop.mezzo(&Vec::from_iter(command.split(' ')))?;
@@ -32,6 +33,7 @@ fn power_loss_starts_spare_and_fails_no_request() -> Result<()> {
                 "mezzo {command}: {text}"
             );
         }
+
         let page = format!("{survivor}:{}", spare["ports"][0]);
         eventually("a response of the spare", || {
             visitors.since(lost_at).into_iter().find(|visit| visit.text == page)
@@ -85,6 +87,7 @@ fn app_keeps_serving_while_all_agents_are_unreachable() -> Result<()> {
                     killed_early = Some(original);
                 }
             }
+
             ensure!(
                 ready.len() == 3 && inits.len() == 3,
                 "{inits:#?} run, and {ready:#?} are ready"

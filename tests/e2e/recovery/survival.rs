@@ -20,6 +20,7 @@ async fn task_survives_agent_crash_with_exact_exit_code() {
     probe.until_running("waits").await;
     probe.until_running("ends").await;
     assert_eq!(cluster.inits().len(), 2);
+
     cluster.kill_agent().expect("the agent should be killed");
     // Let the task named "ends" exit while the agent is down. Only its `mezzo-init` and the
     // launcher see the exit.
@@ -27,9 +28,11 @@ async fn task_survives_agent_crash_with_exact_exit_code() {
     let wait_result = cluster
         .wait("the unwatched task to end", |cluster| (cluster.inits().len() < 2).then_some(()));
     wait_result.expect("the task should end while the agent is down");
+
     cluster.start_agent().expect("the agent should restart");
     let status = probe.until_ended("ends").await;
     assert_eq!(status.termination.and_then(|t| t.exit_code), Some(6));
+
     std::fs::write(&go_file, "").expect("the write should succeed");
     let status = probe.until_ended("waits").await;
     assert_eq!(status.state(), TaskState::TaskFailed);
@@ -44,6 +47,7 @@ async fn unrecorded_exit_status_comes_from_kernel() {
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("struck").shell("sleep 1000"));
     probe.until_running("struck").await;
+
     let inits = cluster.inits();
     assert!(cluster.kill_launcher().expect("the launcher should be killed"));
     let pid = nix::unistd::Pid::from_raw(inits[0].pid);
@@ -62,11 +66,13 @@ async fn task_survives_master_crash() {
     let script = format!("while [ ! -e {} ]; do sleep 0.05; done; exit 5", go_file.display());
     probe.launch(task("waits").shell(&script));
     probe.until_running("waits").await;
+
     cluster.kill_master().expect("the master should be killed");
     cluster.start_master().expect("the master should restart");
     std::fs::write(&go_file, "").expect("the write should succeed");
     let status = probe.until_ended("waits").await;
     assert_eq!(status.termination.and_then(|t| t.exit_code), Some(5));
+
     // The cluster has recovered: the agent is offered again.
     let status = probe.run(task("next").shell("true")).await;
     assert_eq!(status.state(), TaskState::TaskFinished);
@@ -75,14 +81,17 @@ async fn task_survives_master_crash() {
 #[tokio::test]
 async fn sigterm_leaves_tasks_running_and_sigusr1_ends_them() {
     use nix::sys::signal::Signal;
+
     let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("stays").kill_grace(Duration::from_secs(1)).shell("sleep 1000"));
     probe.until_running("stays").await;
+
     cluster.end_agent(Signal::SIGTERM).expect("the agent should exit");
     assert!(!cluster.container_cgroups().is_empty(), "the task should still be running");
     cluster.start_agent().expect("the agent should restart");
     assert!(probe.terminal_status("stays").is_none());
+
     cluster.end_agent(Signal::SIGUSR1).expect("the agent should exit");
     let status = probe.until_ended("stays").await;
     assert_eq!(status.state(), TaskState::TaskLost);
@@ -111,6 +120,7 @@ fn agent_leaving_right_after_join_removes_cgroups() {
 #[test]
 fn tasks_are_killed_before_daemons_when_memory_runs_out() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
+
     // Find the `oom_score_adj` that the daemons can get on this machine. They ask for -900, but
     // without `CAP_SYS_RESOURCE` even root cannot lower the value.
     let mut shell = std::process::Command::new("sh");
@@ -120,6 +130,7 @@ fn tasks_are_killed_before_daemons_when_memory_runs_out() {
         let path = format!("/proc/{}/oom_score_adj", pid.expect("the process should be running"));
         assert_eq!(std::fs::read(path).expect("the process should be running"), expected_score);
     }
+
     let output =
         cluster.mezzo(&["run", "--", "cat", "/proc/self/oom_score_adj"]).expect("mezzo should run");
     let score: i32 = String::from_utf8_lossy(&output.stdout)

@@ -31,6 +31,7 @@ async fn tasks_survive_agent_and_master_upgrade() {
     for id in ["first", "second"] {
         probe.until_running(id).await;
     }
+
     let before = cluster.inits();
     assert_eq!(before.len(), 2, "{before:?}");
     let build = new_build(cluster.directory());

@@ -21,6 +21,7 @@ fn cli_needs_only_the_address_of_the_master() {
             .expect("the cluster should start");
         let agent = cluster.agent_address();
         assert!(wire.far.run(|| std::net::TcpStream::connect(agent)).is_err());
+
         let mezzo = |arguments: &[&str]| {
             succeeded(&wire.far.run(|| cluster.mezzo(arguments)).expect("mezzo should run"))
         };
@@ -28,6 +29,7 @@ fn cli_needs_only_the_address_of_the_master() {
         assert_eq!(mezzo(&["logs", "--follow", "greeter"]), "hello");
         assert_eq!(mezzo(&["cp", "greeter:stdout", "-"]), "hello");
         assert!(mezzo(&["fs", "greeter"]).contains("stderr"));
+
         mezzo(&["run", "--detach", "--name=sleeper", "--", "sleep", "1000"]);
         assert!(mezzo(&["top", "--count=1", "--interval=1ms"]).contains("sleeper"));
         for command in
@@ -51,6 +53,7 @@ fn agent_applies_the_permissions_of_the_caller() {
         cluster.run("mkdir dir; echo '<script>' > a.html; printf hello; exec sleep 1000");
     let ops = cluster.tab(0).log_in(&OPS);
     let bob = cluster.tab(0).log_in(&BOB);
+
     let mut log = ops.socket();
     assert_eq!(
         log.call("readFile", &with(stdout.clone(), json!({ "follow": true })))["data"]["data"],
@@ -71,6 +74,7 @@ fn agent_applies_the_permissions_of_the_caller() {
     ] {
         assert_eq!(page.header(name), Some(value));
     }
+
     let sandbox = with(stdout.clone(), json!({ "path": "" }));
     for tab in [bob, cluster.tab(0)] {
         assert_eq!(tab.curl(&download("a.html"), &[]).status, 403);
@@ -124,10 +128,12 @@ fn stalled_download_holds_little_memory_and_fails_at_logout() {
         cluster.run("truncate -s 64M small; truncate -s 1G large; touch done; exec sleep 1000");
     let ops = cluster.tab(0).log_in(&OPS);
     wait("the files", || (ops.curl(&download("done"), &[]).status == 200).then_some(()));
+
     let memory_kib = || process_counter(cluster.masters.pid(0), "status", "RssAnon:");
     let read_bytes = || process_counter(agent.agent_pid(), "io", "rchar:");
     let memory_before = memory_kib();
     let read_before = read_bytes();
+
     let mut stalled =
         ops.command(&download("large")).stdout(Stdio::piped()).spawn().expect("curl should start");
     stalled
@@ -159,6 +165,7 @@ fn agent_without_credentials_applies_its_acls_to_the_caller() {
         .expect("the cluster should be set up");
     cluster.start_master().expect("the master should start");
     cluster.start_agent_alone().expect("the agent should start");
+
     let mezzo = |user, arguments: &[&str]| {
         cluster
             .mezzo(&[&[&*keys.flag("credential", user)], arguments].concat())

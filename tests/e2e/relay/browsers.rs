@@ -63,6 +63,7 @@ fn proxy_admits_one_browser_and_survives_its_master() {
     let ops = stranger.clone().log_in_at(&login, &[]);
     assert_eq!(ops.curl(SESSION, &[]).json()["principal"], "ops");
     assert_eq!(stranger.curl(&login, &["-XPOST"]).status, 401);
+
     let mut without_key = ops.clone();
     let mut without_cookie = ops.clone();
     without_key.key = None;
@@ -73,6 +74,7 @@ fn proxy_admits_one_browser_and_survives_its_master() {
     for thief in [stranger, without_key, without_cookie, at_master] {
         assert_eq!(thief.curl(SESSION, &[]).status, 401);
     }
+
     assert_eq!(ops.curl("/state", &[]).status, 404);
     assert_eq!(ops.curl(SESSION, &["-HHost: evil.example"]).status, 403);
     let refusal = ops.socket_from("http://127.0.0.1:31000").unwrap_err();
@@ -89,6 +91,7 @@ fn proxy_admits_one_browser_and_survives_its_master() {
     assert_eq!(ops.curl(SESSION, &["-XDELETE"]).status, 204);
     for _message in socket {}
     assert_eq!(ops.curl(SESSION, &[]).status, 401);
+
     let (tab, login) = proxy.next_link();
     let _open = tab.log_in_at(&login, &[]).socket();
     kill(Pid::from_raw(proxy.child.id().cast_signed()), Signal::SIGINT).unwrap();

@@ -68,6 +68,7 @@ fn relay_bypasses_neither_the_credentials_of_the_scheduler_nor_the_acls_of_the_m
     cluster.keys.write("users", r#"{"credentials": [{"principal": "bob", "secret": "other"}]}"#);
     let _scheduler =
         start_scheduler(&cluster, "marathon", &[&cluster.keys.flag("http-credentials", "users")]);
+
     for (user, advice) in [(OPS, "--http-credentials"), (BOB, "--acls")] {
         let reply = wait("the scheduler", || {
             Some(cluster.tab(0).curl(APPS, &user)).filter(|reply| reply.status != 503)
@@ -137,12 +138,14 @@ fn remote_framework_of_another_principal_gets_no_request_without_tls() {
         let mut cluster = Cluster::prepare(Options { master_flags, ..Options::default() })
             .expect("the cluster should be set up");
         cluster.start_master().expect("the master should start");
+
         // Basic authentication for `agent:a1` and for `bob:hunter2`.
         pose_as_scheduler(
             cluster.address(),
             &[JSON, ("Authorization", "Basic YWdlbnQ6YTE=")],
             &impostor,
         );
+
         let reply = request_to(
             cluster.address(),
             "GET",

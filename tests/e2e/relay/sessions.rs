@@ -34,6 +34,7 @@ fn session_needs_cookie_and_key_and_serves_only_the_page() {
 
     let bob = cluster.tab(0).log_in(&BOB);
     assert_eq!(bob.curl(SESSION, &[]).json()["principal"], "bob");
+
     let mut without_key = bob.clone();
     let mut without_cookie = bob.clone();
     let mut forged = bob.clone();
@@ -47,6 +48,7 @@ fn session_needs_cookie_and_key_and_serves_only_the_page() {
             .expect_err("the socket should be refused");
         assert!(refusal.contains("401"), "{refusal}");
     }
+
     for path in [
         "/state",
         "/api/v1",
@@ -57,6 +59,7 @@ fn session_needs_cookie_and_key_and_serves_only_the_page() {
     ] {
         assert!(matches!(bob.curl(path, &["-XPOST"]).status, 401 | 404), "{path}");
     }
+
     let list = json!({ "namespace": "mezzo.sessions", "list": {} }).to_string();
     let listed = bob.curl(
         "/api/v1/state",
@@ -141,6 +144,7 @@ fn open_cluster_needs_no_login_but_refuses_other_sites_and_tasks() {
     let mut masters = Masters::bootstrap(3).expect("the masters should start");
     let leader = masters.leader().expect("a master should lead");
     let follower = masters.address((leader + 1) % 3);
+
     for address in [follower, masters.address(leader)] {
         let get = |host| {
             http_request(address, host, "GET", SESSION, "").expect("the master should respond")
@@ -149,6 +153,7 @@ fn open_cluster_needs_no_login_but_refuses_other_sites_and_tasks() {
         let link =
             succeeded(&masters.mezzo(&["ui", "--master", address]).expect("mezzo should run"));
         assert_eq!(link, format!("http://{address}/ui/"));
+
         assert_eq!(get("evil.example").status, 403);
         for header in [("Origin", "http://127.0.0.1:31000"), ("Sec-Fetch-Site", "same-site")] {
             assert_eq!(
@@ -156,6 +161,7 @@ fn open_cluster_needs_no_login_but_refuses_other_sites_and_tasks() {
                 403
             );
         }
+
         let mut task = Tab::socket_of_user(address, 65534);
         let refused = task.call("handOver", &json!({ "nodeId": 0 }));
         assert_eq!(refused["error"]["status"], 403, "{refused}");

@@ -55,6 +55,7 @@ impl Tab {
     pub(super) fn log_in_at(mut self, path: &str, flags: &[&str]) -> Tab {
         let reply = self.curl(path, &[&["-XPOST"], flags].concat());
         assert_eq!(reply.status, 200, "{reply:?}");
+
         let cookie = reply.header("set-cookie").and_then(|cookie| cookie.split_once("; "));
         let (cookie, attributes) = cookie.expect("a cookie should be set");
         let secure = if self.ca.is_some() { "; Secure" } else { "" };
@@ -175,6 +176,7 @@ impl Iterator for Socket {
             if let Err(tungstenite::Error::Io(error)) = &frame {
                 assert_ne!(error.kind(), ErrorKind::WouldBlock, "the socket is open but silent");
             }
+
             let message: Value =
                 serde_json::from_slice(&frame.ok()?.into_data()).unwrap_or_default();
             if message["id"] == self.id {

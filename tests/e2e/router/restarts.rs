@@ -105,6 +105,7 @@ fn starts_without_leader_from_stored_file_unless_it_is_damaged() -> Result<()> {
             killpg(old, Signal::SIGKILL)?;
             eventually("a new router", || machine.pid("router").filter(|new| *new != old))
         };
+
         let file = machine.directory().join("router/routes.json");
         let backend = format!("{}:", machine.ip());
         let read = || fs::read_to_string(&file).ok();
@@ -126,6 +127,7 @@ fn starts_without_leader_from_stored_file_unless_it_is_damaged() -> Result<()> {
         fs::write(&file, "{")?;
         crash()?;
         assert_eq!(wait_for_admin("/health", r#""serving":false"#)?.status, 503);
+
         kill(pid("master")?, Signal::SIGCONT)?;
         assert_eq!(fixture.get("/")?.status, 200);
         wait_for_admin("/health", r#""current":true"#).map(drop)

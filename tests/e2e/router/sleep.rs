@@ -28,10 +28,12 @@ fn open_request_keeps_app_awake_and_held_request_survives_a_new_leader() -> Resu
     let mut cluster = JoinedCluster::init(&["--agent"])?;
     let edge = cluster.add_router()?;
     let first = &cluster.first;
+
     create_app(first, "busy")?;
     let mut download = first.host().run(|| TcpStream::connect(first.router_address()))?;
     download.write_all(b"GET /download HTTP/1.1\r\nHost: busy.example.org\r\n\r\n")?;
     download.read_exact(&mut [0])?;
+
     create_app(first, "idle")?;
     retry("the idle app to sleep", || {
         ensure!(is_sleeping(first, "idle")?);
@@ -43,6 +45,7 @@ fn open_request_keeps_app_awake_and_held_request_survives_a_new_leader() -> Resu
     eventually("the stored route", || fs::read_to_string(&file).ok()?.find(r#""backends":[]"#))?;
     kill(first.pid("app-scheduler").context("no scheduler")?, Signal::SIGSTOP)?;
     edge.restart_daemon("router", Signal::SIGTERM)?;
+
     let reply = edge.host().run(|| {
         wait_for_admin("/health", r#""current":false"#)?;
         thread::scope(|scope| {

@@ -32,6 +32,7 @@ fn grpcurl_gets_messages_streams_and_status_with_and_without_tls() -> Result<()>
         let python = copy.join("bin/python").display().to_string();
         let route = format!("--route grpc://{HOST} --mem 256");
         fixture.create_app("api", &route, &python, include_str!("grpc_app.py"))?;
+
         for target in [
             format!("-cacert site.pem -authority {HOST} {}", fixture.machine.https_address()),
             format!("-plaintext -authority {HOST} {}", fixture.machine.router_address()),
@@ -106,6 +107,7 @@ fn testssl_finds_no_weak_protocol_or_cipher_and_no_vulnerability() -> Result<()>
         let printed = run(fixture, "testssl", &arguments)?;
         let scan = fs::read(fixture.machine.directory().join("scan.json"))?;
         let findings: Vec<Value> = serde_json::from_slice(&scan)?;
+
         for id in ["TLS1_2", "TLS1_3", "heartbleed"] {
             let is_fine = |finding: &Value| finding["id"] == id && finding["severity"] == "OK";
             ensure!(findings.iter().any(is_fine), "{id}: {printed}");

@@ -29,6 +29,7 @@ impl Keys {
     pub(crate) fn new() -> Self {
         let keys =
             Self { directory: TempDir::new().expect("a temporary directory should be created") };
+
         // The operator's secret is hashed, as documented.
         let hash = keys.hash("open sesame");
         let credentials = serde_json::json!({ "credentials": [
@@ -38,6 +39,7 @@ impl Keys {
             { "principal": "agent", "secret": "a1" },
         ] });
         keys.write("known", &credentials.to_string());
+
         for (principal, secret) in
             [("ops", "open sesame"), ("master", "m1"), ("agent", "a1"), ("wrong", "a1")]
         {
@@ -105,6 +107,7 @@ fn master_requires_authentication() {
     };
     let realm = |name: &str| (401, Some(format!("Basic realm=\"{name}\"")));
     let ok = (200, None);
+
     assert_eq!(request("POST", "/api/v1", &[], weights), realm("mesos-master-readwrite"));
     assert_eq!(
         request("POST", "/api/v1", &[WRONG_PASSWORD], weights),
@@ -113,6 +116,7 @@ fn master_requires_authentication() {
     for credential in [OPS, BOB, OPS] {
         assert_eq!(request("POST", "/api/v1", &[credential], weights), ok, "{credential:?}");
     }
+
     assert_eq!(request("POST", "/api/v1/scheduler", &[], b"{}"), realm("mesos-master-scheduler"));
     assert_eq!(request("GET", "/weights", &[], b""), realm("mesos-master-readwrite"));
     assert_eq!(
@@ -128,6 +132,7 @@ fn master_requires_authentication() {
         "{}",
         combined_output(&refused)
     );
+
     let ops = keys.flag("credential", "ops");
     let echo_output =
         cluster.mezzo(&["run", &ops, "--", "echo", "hello"]).expect("mezzo should run");
@@ -137,6 +142,7 @@ fn master_requires_authentication() {
         "{}",
         combined_output(&echo_output)
     );
+
     let listed = cluster.mezzo(&["ps", "--all", &ops]).expect("mezzo should run");
     assert!(listed.status.success(), "{}", combined_output(&listed));
     assert_eq!(cluster.mezzo(&["ps"]).expect("mezzo should run").status.code(), Some(1));
@@ -152,6 +158,7 @@ fn rejects_stream_id_of_another_principal() {
         let headers = [&[JSON], headers].concat();
         request_to(cluster.address(), "POST", SCHEDULER, &headers, call.to_string().as_bytes())
     };
+
     let info = serde_json::json!({"user": "nobody", "name": "victim", "principal": "ops"});
     let subscribe = serde_json::json!({"type": "SUBSCRIBE", "subscribe": {"framework_info": info}});
     let mut stream = post(&[OPS], subscribe);
@@ -159,12 +166,14 @@ fn rejects_stream_id_of_another_principal() {
         stream.header("mesos-stream-id").expect("the response should have a stream id").to_owned();
     let subscribed: serde_json::Value =
         serde_json::from_slice(&stream.record()).expect("the JSON should parse");
+
     let call = |caller: (&str, &str), kind: &str| {
         let framework = &subscribed["subscribed"]["framework_id"];
         let call = serde_json::json!({"type": kind, "framework_id": framework});
         let response = post(&[caller, ("Mesos-Stream-Id", stream_id.as_str())], call);
         (response.code, response.body())
     };
+
     let (code, message) = call(BOB, "TEARDOWN");
     assert_eq!(code, 400, "{message}");
     assert!(message.contains("another principal opened the subscription"), "{message}");
@@ -180,6 +189,7 @@ fn pymesos_authenticates() {
     };
     let python =
         python("pymesos-0.3.15", &script("install.sh")).expect("pymesos should be installed");
+
     let mut scheduler = Command::new(python);
     scheduler.arg(script("scheduler.py")).args([cluster.address(), "bob", "hunter2"]);
     let output = output(&mut scheduler).expect("Python should run");
@@ -204,6 +214,7 @@ fn agent_authenticates_operators_and_executors() {
         vec![keys.flag("credential", "agent"), keys.flag("http-credentials", "known")];
     let options = Options { master_flags, agent_flags, ..Options::default() };
     let cluster = Cluster::start(options).expect("the cluster should start");
+
     let request = |method, path, headers: &[_], body: &str| {
         let headers = [&[JSON], headers].concat();
         let response = request_to(cluster.agent_address(), method, path, &headers, body.as_bytes());
@@ -211,6 +222,7 @@ fn agent_authenticates_operators_and_executors() {
     };
     let unauthorized = |realm: &str| (401, Some(format!("Basic realm=\"{realm}\"")));
     let health = r#"{"type":"GET_HEALTH"}"#;
+
     for path in ["/state", "/containers", "/flags", "/metrics/snapshot", "/files/debug"] {
         assert_eq!(request("GET", path, &[], ""), unauthorized("mesos-agent-readonly"), "{path}");
         assert_eq!(request("GET", path, &[BOB], "").0, 200, "{path}");
@@ -231,6 +243,7 @@ fn agent_authenticates_operators_and_executors() {
             "{credential:?}"
         );
     }
+
     // Executors that the agent started have valid tokens.
     crate::clients::sdk_examples::run_executor_example(&cluster, "grpc");
     crate::clients::sdk_examples::run_executor_example(&cluster, "http");
@@ -247,6 +260,7 @@ fn documented_acls_allow_and_deny_as_described() {
     let (_, rules) = documentation.split_once("## Rules").expect("the section should exist");
     let lines = rules.lines().skip_while(|line| !line.contains(r#""permissive": false,"#));
     let acls = format!("{{{}", Vec::from_iter(lines.take_while(|line| !line.is_empty())).concat());
+
     let keys = Keys::new();
     let principals = ["ops", "agent-1", "marathon", "guest"];
     let credentials =
@@ -258,6 +272,7 @@ fn documented_acls_allow_and_deny_as_described() {
             &credential.to_string(),
         );
     }
+
     let master_flags = vec![
         keys.flag("credentials", "known"),
         "--authenticate-http-readonly=false".to_owned(),
@@ -268,6 +283,7 @@ fn documented_acls_allow_and_deny_as_described() {
     let mut cluster = Cluster::prepare(options).expect("the cluster should be set up");
     cluster.start_master().expect("the master should start");
     cluster.start_agent_alone().expect("the agent should start");
+
     let run = |cluster: &Cluster, principal: &str, flags: &[&str]| {
         let credential_flag = keys.flag("credential", principal);
         let command =
@@ -275,11 +291,13 @@ fn documented_acls_allow_and_deny_as_described() {
         let output = cluster.mezzo(&command).expect("mezzo should run");
         (output.status.success(), combined_output(&output))
     };
+
     let (succeeded, text) = run(&cluster, "ops", &["--user=nobody", "--role=db"]);
     assert!(succeeded && text.contains("hello"), "{text}");
     let (succeeded, text) =
         run(&cluster, "marathon", &["--detach", "--user=www-data", "--role=web/a"]);
     assert!(succeeded, "{text}");
+
     for (principal, flags, reason) in [
         ("marathon", ["--user=nobody", "--role=web"], "may not run_tasks"),
         ("marathon", ["--user=www-data", "--role=db"], "may not register_frameworks"),
@@ -305,6 +323,7 @@ fn documented_acls_allow_and_deny_as_described() {
 fn rejects_agent_with_unknown_credential() {
     let keys = Keys::new();
     let mut cluster = keys.cluster();
+
     cluster.kill_agent().expect("the agent should be killed");
     cluster.set_agent_flags(&[&keys.flag("credential", "wrong")]);
     cluster.start_agent_alone().expect("the agent should start");
@@ -335,9 +354,11 @@ fn masters_authenticate_each_other() {
     let flags = [credentials.as_str(), &credential, "--authenticate-http-readonly=false"];
     masters.set_flags(&flags);
     masters.start_founders().expect("the masters should elect a leader");
+
     let ops = keys.flag("credential", "ops");
     let set_output = masters.mezzo(&["weights", "set", "eng=2.5", &ops]).expect("mezzo should run");
     assert!(set_output.status.success(), "{}", combined_output(&set_output));
+
     let leader = masters.leader().expect("a master should be leader");
     masters.signal_and_wait(leader, Signal::SIGKILL).expect("the master should exit");
     masters.leader().expect("a new leader should be elected");
@@ -363,14 +384,17 @@ fn accepts_jwt_instead_of_secret() {
     let token = keys.write("token", TOKEN);
     let jwk_set = jwk_set.display();
     let token = token.display();
+
     let flags = [format!("--jwt-keys={jwk_set}")];
     let master_flags = [&flags[..], &["--authenticate-http-readonly=false".to_owned()]].concat();
     // The agent authenticates with a token too.
     let agent_flags = [&flags[..], &[format!("--token={token}")]].concat();
     let options = Options { master_flags, agent_flags, ..Options::default() };
     let cluster = Cluster::start(options).expect("the agent's token should be accepted");
+
     let refused = cluster.mezzo(&["run", "--", "true"]).expect("mezzo should run");
     assert!(!refused.status.success(), "{}", combined_output(&refused));
+
     let echo_output = cluster.mezzo(&["run", &format!("--token={token}"), "--", "echo", "hello"]);
     let echo_output = echo_output.expect("mezzo should run");
     assert!(combined_output(&echo_output).contains("hello"), "{}", combined_output(&echo_output));
@@ -393,6 +417,7 @@ impl Certificates {
     pub(crate) fn new() -> Self {
         let certificates =
             Self { directory: TempDir::new().expect("a temporary directory should be created") };
+
         let dir = certificates.path("");
         for arguments in [
             &["master", "--host=127.0.0.1,localhost"][..],
@@ -438,10 +463,12 @@ fn tls_encrypts_traffic_of_masters_agents_and_clients() {
     for index in 0..3 {
         masters.start_founder(index).expect("the master should start");
     }
+
     let set_output = masters
         .mezzo(&[&["weights", "set", "eng=2.5"], &as_ops[..]].concat())
         .expect("mezzo should run");
     assert!(set_output.status.success(), "{}{}", combined_output(&set_output), masters.logs());
+
     for command in [&["weights", "list"][..], &["run", "--", "true"]] {
         let plaintext_output = masters.mezzo(command).expect("mezzo should run");
         assert!(!plaintext_output.status.success(), "{}", combined_output(&plaintext_output));
@@ -456,6 +483,7 @@ fn tls_encrypts_traffic_of_masters_agents_and_clients() {
     cluster.set_master(&masters.addresses());
     cluster.set_agent_flags(&certificates.flags_for("agent").each_ref().map(String::as_str));
     cluster.start_agent_alone().expect("the agent should start");
+
     let echo_args = [&["run"], &as_ops[..], &["--", "echo", "hello"]].concat();
     let echo_output = cluster.mezzo(&echo_args).expect("mezzo should run");
     // The task's output comes from the agent, whose port is also encrypted.
@@ -465,6 +493,7 @@ fn tls_encrypts_traffic_of_masters_agents_and_clients() {
         combined_output(&echo_output),
         cluster.logs()
     );
+
     // The agent accepts plaintext only from local executors. The source address 127.0.0.2 stands in
     // for a remote client.
     let plaintext_url = format!("http://{}/api/v1/executor", cluster.agent_address());
@@ -478,6 +507,7 @@ fn tls_encrypts_traffic_of_masters_agents_and_clients() {
         );
         assert!(text.contains(expected_text), "from {source_ip}: {text}");
     }
+
     let state_url = format!("https://{}/state", cluster.agent_address());
     let ca = certificates.path("ca.pem");
     let (_, refused) = run("curl", &["--silent", "--include", "--cacert", &ca, &state_url]);
@@ -495,12 +525,14 @@ fn enables_tls_without_downtime() {
     let agent_tls = agent_tls.each_ref().map(String::as_str);
     let as_ops = certificates.flags_for("ops");
     let as_ops = as_ops.each_ref().map(String::as_str);
+
     let mut masters = Masters::prepare(3).expect("the masters should be set up");
     masters.set_flags(&["--root-submissions"]);
     masters.start_founders().expect("the masters should elect a leader");
     let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
     cluster.set_master(&masters.addresses());
     cluster.start_agent_alone().expect("the agent should start");
+
     let assert_echo_runs = |cluster: &Cluster, client_flags: &[&str]| {
         let echo_args = [&["run"], client_flags, &["--", "echo", "hello"]].concat();
         let echo_output = cluster.mezzo(&echo_args).expect("mezzo should run");
@@ -534,13 +566,17 @@ fn enables_tls_without_downtime() {
                 .expect("the wait should succeed");
         }
     };
+
     restart(&mut masters, &[&master_tls[..], &["--allow-plaintext"]].concat(), &[]);
     assert_echo_runs(&cluster, &[]);
+
     cluster.end_agent(Signal::SIGTERM).expect("the agent should exit");
     cluster.set_agent_flags(&[&agent_tls[..], &["--allow-plaintext"]].concat());
     cluster.start_agent_alone().expect("the agent should start");
     assert_echo_runs(&cluster, &[]);
     assert_echo_runs(&cluster, &as_ops);
+
+    // Every daemon has a certificate now, so the next restarts forbid plaintext.
     restart(&mut masters, &master_tls, &as_ops);
     cluster.end_agent(Signal::SIGTERM).expect("the agent should exit");
     cluster.set_agent_flags(&agent_tls);
@@ -559,6 +595,7 @@ fn rejects_master_with_agent_certificate() {
     let mut impostor = Masters::prepare(1).expect("the master should be set up");
     impostor.set_flags(&certificates.flags_for("agent").each_ref().map(String::as_str));
     impostor.start(0, &["--tls-master-name=127.0.0.1"]).expect("the process should start");
+
     let as_ops = certificates.flags_for("ops");
     let as_ops = as_ops.each_ref().map(String::as_str);
     let refused = impostor.mezzo(&[&["agents"], &as_ops[..]].concat()).expect("mezzo should run");
@@ -591,6 +628,7 @@ fn tls_works_with_curl_and_openssl() {
     let [authority, certificate, key] = flags.each_ref().map(String::as_str);
     masters.set_flags(&[authority, certificate, key, &credentials_flag, acls]);
     masters.start(0, &[]).expect("the process should start");
+
     let address = masters.address(0);
     let ca = certificates.path("ca.pem");
     let url = |path: &str| format!("https://{address}{path}");
@@ -609,6 +647,7 @@ fn tls_works_with_curl_and_openssl() {
             assert!(succeeded, "{version:?} {auth_args:?} {request_args:?}: {code}");
             code
         };
+
         assert_eq!(request(&[], &[&health]), "200");
         for request_args in [&[flags.as_str()][..], &write] {
             assert_eq!(request(&[], request_args), "401", "{version:?} {request_args:?}");
@@ -629,8 +668,10 @@ fn tls_works_with_curl_and_openssl() {
             );
         }
     }
+
     let (succeeded, text) = curl(&[&url("/health")]);
     assert!(!succeeded && text.contains("certificate"), "{text}");
+
     // A client without credentials is rejected; a client certificate is sufficient.
     assert_eq!(curl(&["--cacert", &ca, &url("/state")]), (true, "401".to_owned()));
     let certificate = certificates.path("ops.pem");
@@ -647,6 +688,7 @@ fn tls_works_with_curl_and_openssl() {
         let is_verified = text.contains("Verify return code: 0 (ok)");
         assert!(succeeded && is_verified && text.contains(name), "{text}");
     }
+
     let (succeeded, text) =
         run("openssl", &["s_client", "-connect", address, "-CAfile", &ca, "-tls1_1"]);
     assert!(!succeeded, "older TLS versions should be refused: {text}");

@@ -60,6 +60,7 @@ impl Spy {
             ..Register::default()
         };
         send(&outgoing, ToMaster::Register(Box::new(register))).await;
+
         let channel = tonic::transport::Channel::from_shared(format!("http://{master}"));
         let channel = channel
             .expect("the address should be valid")
@@ -74,6 +75,7 @@ impl Spy {
             .connect(request)
             .await
             .expect("the master should accept the agent's stream");
+
         let mut incoming = response.into_inner();
         tokio::spawn(async move {
             while let Ok(Some(envelope)) = incoming.message().await {
@@ -195,6 +197,7 @@ async fn fake_agent_cannot_reuse_client_credentials() {
         let run = ["run", &auth_flag, "--detach", "--cpus=2", "--name", task, "--", "true"];
         let run = cluster.mezzo(&run).expect("mezzo should run");
         assert!(run.status.success(), "{}", combined_output(&run));
+
         let file = format!("{task}:stdout");
         for command in [
             &["logs", task][..],
@@ -206,12 +209,14 @@ async fn fake_agent_cannot_reuse_client_credentials() {
             cluster.mezzo(&[command, &[auth_flag.as_str()]].concat()).expect("mezzo should run");
             let authorizations = std::mem::take(&mut *spy.authorizations.lock());
             assert!(!authorizations.is_empty(), "{command:?} did not call the agent");
+
             for authorization in authorizations {
                 let authorization = ("Authorization", authorization.as_str());
                 assert!(
                     authorization.1.starts_with("Bearer "),
                     "{command:?} showed {authorization:?}"
                 );
+
                 let request = |address, method, path, body: &str| {
                     request_to(address, method, path, &[JSON, authorization], body.as_bytes()).code
                 };
@@ -235,6 +240,7 @@ fn agent_accepts_tokens_issued_by_master() {
     let mut cluster = cluster(&keys, &[acls.to_owned()]);
     let ops = keys.flag("credential", "ops");
     let bob = keys.flag("credential", "bob");
+
     let trigger_file = cluster.directory().join("go");
     let script = format!(
         "echo one; until [ -e {} ]; do sleep 0.1; done; echo two; sleep 1000",
@@ -263,11 +269,13 @@ fn agent_accepts_tokens_issued_by_master() {
             .expect("the line should be readable")
     };
     assert_eq!(next_line(), "one");
+
     // After a restart, the agent has a new key, so `mezzo` needs a new token.
     cluster.kill_agent().expect("the agent should be killed");
     cluster.start_agent().expect("the agent should register");
     std::fs::write(trigger_file, "").expect("the write should succeed");
     assert_eq!(next_line(), "two");
+
     logs.kill().expect("the process should be killed");
     logs.wait().expect("the process should exit");
 }

@@ -29,6 +29,7 @@ async fn plugin_authorizes_calls_and_resolves_secrets() {
         .stdin(Stdio::piped())
         .spawn()
         .expect("the process should start");
+
     let address = format!("unix://{}", socket.display());
     let acls = format!("--acls={address}");
     let options = Options {
@@ -39,9 +40,11 @@ async fn plugin_authorizes_calls_and_resolves_secrets() {
     };
     let cluster = Cluster::start(options).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
+
     let with_secret = task("knows").shell("[ \"$GREETING\" = hello ]");
     let status = probe.run(with_secret.secret("GREETING", Secret::named("greeting"))).await;
     assert_eq!(status.state(), TaskState::TaskFinished, "{status:?}");
+
     let status = probe.run(task("asks").shell("true").secret("A", Secret::named("other"))).await;
     assert_eq!(status.state(), TaskState::TaskFailed, "{status:?}");
     assert!(status.message().contains("role '*' has no secret 'other'"), "{}", status.message());
@@ -53,6 +56,7 @@ async fn plugin_authorizes_calls_and_resolves_secrets() {
     probe.until_seen("the new policy to take effect", || can_i().status.code() == Some(1)).await;
     let status = probe.run(task("refused").shell("true")).await;
     assert_eq!(status.reason(), Reason::TaskUnauthorized, "{status:?}");
+
     let log = cluster.logs();
     for (action, outcome) in [
         ("SUBSCRIBE framework 'probe'", "carried out"),
@@ -64,6 +68,7 @@ async fn plugin_authorizes_calls_and_resolves_secrets() {
         };
         assert!(log.lines().any(is_audit_line), "{action}: {log}");
     }
+
     plugin.kill().expect("the process should be killed");
     plugin.wait().expect("the process should exit");
 }
@@ -101,10 +106,12 @@ async fn assert_kill_cancels_lookups(task: Task) {
     let server =
         Server::builder().add_service(SecretResolverServer::from_arc(Arc::clone(&resolver)));
     tokio::spawn(server.serve_with_incoming(UnixListenerStream::new(listener)));
+
     let agent_flags = vec![format!("--secrets=unix://{}", socket.display())];
     let cluster = Cluster::start(Options { agent_flags, ..Options::default() })
         .expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
+
     let requests = || resolver.requests.load(Ordering::SeqCst);
     let id = task.id().to_owned();
     probe.launch(task);

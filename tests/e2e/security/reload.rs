@@ -19,6 +19,7 @@ fn master_reloads_credentials_unless_they_are_invalid() -> Result<()> {
     let cluster = keys.cluster();
     let master = Pid::from_raw(cluster.master_pid().context("no master")?);
     let status = |user| request_to(cluster.address(), "GET", "/weights", &[user], b"").code;
+
     let only_bob = r#"{"credentials": [{"principal": "bob", "secret": "hunter2"}]}"#;
     for (round, text, expected) in [(1, "{", [200, 200]), (2, only_bob, [401, 200])] {
         keys.write("known", text);
@@ -72,6 +73,7 @@ fn all_daemons_reload_acls_and_certificates_unless_they_are_invalid() -> Result<
         fs::write(machine.config_dir().join("acls.json"), r#"{"run_task": []}"#)?;
         assert_eq!(reload(machine, daemons)?.matches("unknown ACL action").count(), with_acls);
     }
+
     // With the old modification time, only the signal makes the agent read the file.
     let certificate = agent.config_dir().join("agent/cert.pem");
     let modified = certificate.metadata()?.modified()?;

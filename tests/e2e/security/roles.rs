@@ -65,11 +65,13 @@ fn commands_accept_names_of_apps_and_machines() -> Result<()> {
     let ann = add_developer(&mut cluster, "ann", "shop")?;
     let script = "echo number $MEZZO_INSTANCE_INDEX; sleep 1000";
     shell(&ann, "app create web --instances 2 --wait", script)?;
+
     for (command, expected) in
         [("exec web", "0"), ("exec web.1", "1"), ("app exec /shop/web.1", "1")]
     {
         assert_eq!(shell(&ann, command, "echo $MEZZO_INSTANCE_INDEX")?.trim(), expected);
     }
+
     eventually("a line of each instance", || {
         run(&ann, "logs web").ok().filter(|logs| logs.lines().count() == 2)
     })?;
@@ -78,6 +80,7 @@ fn commands_accept_names_of_apps_and_machines() -> Result<()> {
     run(&ann, "cp /etc/passwd /shop/web.1:copy")?;
     assert!(run(&ann, "cp web.1:copy -")?.contains("root:"));
     assert_fails(&ann, "port-forward web.2 80", "/shop/web has no instance 2");
+
     for command in ["ps", "agents"] {
         let table = run(&cluster.first, command)?;
         assert!(table.lines().all(|line| line.chars().count() <= 100), "{table}");
@@ -87,6 +90,7 @@ fn commands_accept_names_of_apps_and_machines() -> Result<()> {
     assert_fails(&ann, "exec web -- true", "/shop/web has no running instance");
     run(&ann, "run --detach --cpus 0.1 --name web -- sleep 1000")?;
     assert_fails(&ann, "logs web", "matches both the app /shop/web and the task web");
+
     // A decoy wins neither through its container's name, nor against an app without tasks.
     run(&ann, "run --detach --cpus 0.1 --name proxy -- sleep 1000")?;
     assert_fails(&ann, "logs /shop/web --container proxy", "/shop/web has no container");
@@ -98,6 +102,7 @@ fn commands_accept_names_of_apps_and_machines() -> Result<()> {
     let name = std::fs::read_to_string("/proc/sys/kernel/hostname")?.trim().to_lowercase();
     run(&cluster.first, &format!("drain {name}"))?;
     running(&ann, 0)?;
+
     run(&cluster.first, &format!("maintenance schedule {name}"))?;
     run(&cluster.first, &format!("maintenance start {name}"))?;
     eventually("the agent to leave", || {
@@ -113,6 +118,7 @@ fn developers_cannot_see_enter_or_stop_tasks_of_other_roles() -> Result<()> {
     let ann = add_developer(&mut cluster, "ann", "shop")?;
     let bob = add_developer(&mut cluster, "bob", "bank")?;
     let viewer = cluster.add_user("eve", &["--permissions", "viewer"])?;
+
     shell(&ann, "run --detach --cpus 0.1 --name checkout-trial", SCRIPT)?;
     shell(&ann, "app create checkout --wait", SCRIPT)?;
     run(&bob, "app create ledger --wait -- sleep 1000")?;
@@ -139,11 +145,13 @@ fn developers_cannot_see_enter_or_stop_tasks_of_other_roles() -> Result<()> {
         let seen = request(&bob, &url, call.as_ref())?;
         assert!(seen.contains("ledger") && !seen.contains("checkout"), "{url}: {seen}");
     }
+
     for ids @ [framework, task] in &tasks {
         let has_logged = |log: &String| log.contains("confidential");
         eventually("the log", || run(&ann, &format!("logs {task}")).ok().filter(has_logged))?;
         assert_eq!(run(&ann, &format!("cp {task}:file -"))?, "confidential\n");
         assert_eq!(run(&ann, &format!("exec {task} -- id -un"))?, "nobody\n");
+
         check_agent_refuses(&agent_api, ids, &ann, [&bob, &viewer])?;
         assert_fails(&bob, &format!("kill {task}"), "not found");
         assert_fails(&bob, &format!("kill {task} --framework {framework}"), "not found");
@@ -163,6 +171,7 @@ fn developers_cannot_see_enter_or_stop_tasks_of_other_roles() -> Result<()> {
             "fetch",
         );
     }
+
     let restart =
         request(&bob, &format!("{apps}/v2/apps/shop/checkout/restart"), Some(&json!({})))?;
     assert!(restart.contains(DENIED), "{restart}");
@@ -190,6 +199,7 @@ fn check_agent_refuses(
     let container = containers.iter().find(|row| row["executor_id"] == *task).context("no row")?;
     let id = json!({ "value": container["container_id"] });
     let child = json!({"container_id": {"parent": id, "value": "spy"}, "command": {"value": "id"}});
+
     let path = format!("/frameworks/{framework}/executors/{task}/runs/latest/file");
     for (name, fields) in [
         ("read_file", json!({ "path": path, "offset": 0 })),
@@ -213,6 +223,7 @@ fn check_services(admin: &Machine, ann: &Machine, bob: &Machine) -> Result<()> {
     run(ann, &format!("{create} locks"))?;
     assert_eq!(ann.rows(&["service", "ls"])?.len(), 1);
     assert_eq!(bob.rows(&["service", "ls"])?.len(), 0);
+
     assert_fails(bob, "service delete locks", DENIED);
     assert_fails(bob, &format!("{create} other --set role=shop"), DENIED);
     assert_fails(
@@ -220,6 +231,7 @@ fn check_services(admin: &Machine, ann: &Machine, bob: &Machine) -> Result<()> {
         "service create hdfs --insecure --set zookeeper=locks",
         "view_service_secrets",
     );
+
     // The attack: Bob takes the name that the profile gives to a dependency.
     run(bob, &format!("{create} hdfs-zookeeper"))?;
     let with_dependency = "service create hdfs --profile dev --insecure --dry-run";
@@ -249,10 +261,12 @@ fn developer_is_root_only_inside_images() -> Result<()> {
             assert_fails(&ann, &format!("{command} {flags} -- true"), DENIED);
         }
     }
+
     let container = json!({"type": "DOCKER", "docker": {"image": image, "privileged": true}});
     let app = json!({ "id": "/shop/attack", "container": container });
     let reply = request(&ann, &format!("{}:8080/v2/apps", cluster.first.ip()), Some(&app))?;
     assert!(reply.contains(DENIED), "{reply}");
+
     let key = agent.config_dir().join("agent/key.pem");
     assert!(key.exists());
     let key = key.display();

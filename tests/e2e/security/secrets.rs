@@ -48,6 +48,7 @@ async fn secrets_are_visible_only_to_task() {
         .expect("the directory should be created");
     std::fs::write(secrets_dir.path().join("all/db/password"), STORED_SECRET)
         .expect("the write should succeed");
+
     let (_key_file, key) = new_key().expect("the key should be written");
     let options = Options {
         master_flags: vec![key],
@@ -78,6 +79,7 @@ async fn secrets_are_visible_only_to_task() {
         .secret("TOKEN", Secret::named("token"))
         .secret_file("creds/sent", Secret::value(INLINE_SECRET))
         .secret_file("kept", Secret::named("db/password"));
+
     probe.launch(task_with_secrets);
     let is_ready = || std::fs::read_to_string(&ready).is_ok_and(|pid| pid.ends_with('\n'));
     probe.until_seen("the task to have its secrets", is_ready).await;
@@ -119,10 +121,12 @@ async fn secrets_are_visible_only_to_task() {
             (cluster.master_metric("master/tasks_running").ok()? == 1.0).then_some(())
         })
         .expect("the wait should succeed");
+
     let mut found = Vec::new();
     find_files_with_secrets(cluster.directory(), &mut found);
     assert_eq!(found, [""; 0]);
     assert_eq!(probe.terminal_status("knows"), None);
+
     cluster.end_agent(Signal::SIGTERM).expect("the agent should exit");
     find_files_with_secrets(cluster.directory(), &mut found);
     assert_eq!(found, [""; 0]);

@@ -38,12 +38,14 @@ async fn restore_checks_the_key_and_a_lost_key_can_be_replaced() -> Result<()> {
     let master = Master::connect(cluster.address()).await?;
     master.set_secret("*", "db/password", VALUE).await?;
     master.namespace("shop").write(Batch::new().put_encrypted("password", VALUE)).await?;
+
     let refusal = master.namespace("mezzo.secrets").list("").await.unwrap_err();
     assert!(refusal.to_string().contains("reserved"), "{refusal}");
     let malformed = format!(r#"{{"set": "{VALUE}"}}"#);
     let answer =
         request_to(cluster.address(), "POST", "/api/v1/secrets", &[JSON], malformed.as_bytes());
     assert!(answer.code == 400 && !answer.body().contains(VALUE));
+
     let backup = cluster.directory().join("backup").display().to_string();
     succeeded(&cluster.mezzo(&["log", "backup", &backup])?);
     assert!(!String::from_utf8_lossy(&fs::read(&backup)?).contains(VALUE));
@@ -54,9 +56,11 @@ async fn restore_checks_the_key_and_a_lost_key_can_be_replaced() -> Result<()> {
     };
     cluster.kill_master()?;
     fs::remove_dir_all(&work_dir)?;
+
     assert_failed(&restore(&cluster, "--config-dir=/nonexistent")?, "needs their key");
     assert_failed(&restore(&cluster, &wrong)?, "does not match");
     assert!(!work_dir.exists());
+
     succeeded(&restore(&cluster, "--without-secrets-key")?);
     fs::remove_dir_all(&work_dir)?;
     succeeded(&restore(&cluster, &right)?);
@@ -71,6 +75,7 @@ async fn restore_checks_the_key_and_a_lost_key_can_be_replaced() -> Result<()> {
     assert_eq!(master.secrets_status().await?.key(), KeyState::Wrong);
     assert_eq!(cluster.master_metric("master/secrets_key_wrong")?, 1.0);
     assert!(matches!(master.namespace("shop").get("password").await, Err(StateError::Key(_))));
+
     let mut probe = Probe::connect(&cluster).await;
     assert_eq!(probe.run(task("plain").shell("true")).await.state(), TaskState::TaskFinished);
     let status = probe.run(reader("locked")).await;

@@ -100,6 +100,7 @@ fn check_other_role(bob: &Machine, master: &Machine) -> Result<()> {
     assert!(bob.rows(&words("secret ls"))?.is_empty());
     assert!(bob.run_with_input(&words("secret set db/password --role shop"), "mine").is_err());
     bob.error_of(&words("secret rm db/password --role shop --force"))?;
+
     let own = bob.error_of(&words("run --secret A=db/password -- true"))?;
     assert_contains(&own, "the role 'bank' has no secret 'db/password'");
     for command in ["run", "app create /shop/thief"] {
@@ -108,6 +109,7 @@ fn check_other_role(bob: &Machine, master: &Machine) -> Result<()> {
         };
         assert_eq!(attempt("db/password")?, attempt("missing")?);
     }
+
     let curl = Curl::with_certificate(bob, Holder::User)?;
     assert_eq!(curl.run(&[&url(master, "8080/mezzo/v1/secrets?role=shop")]), "[]");
     Ok(())
@@ -155,6 +157,7 @@ fn search_files(master: &Machine, agent: &Machine) -> Result<()> {
         let found = output(grep.arg(master.directory()).arg(agent.directory()))?;
         Ok(String::from_utf8(found.stdout)?)
     };
+
     // The name proves that the search can read the backup.
     assert_contains(&files_with("db/password")?, &backup);
     assert_eq!(files_with(PASSWORD)? + &files_with(ENCODED_PASSWORD)?, "");

@@ -38,6 +38,7 @@ fn passwords_force_and_own_packages_need_their_own_permissions() -> Result<()> {
         ServiceCluster::start(ServiceOptions { scheduler_flags, ..Default::default() })?;
     let leader = cluster.scheduler_address().to_owned();
     let standby = cluster.start_scheduler()?;
+
     let send = |address: &str, caller: &str, method: &str, path: &str, body: &Value| {
         let mut curl = Command::new("curl");
         curl.args([
@@ -64,6 +65,7 @@ fn passwords_force_and_own_packages_need_their_own_permissions() -> Result<()> {
     let east = json!({ "package": "cassandra" });
     let west =
         json!({ "package": "cassandra", "parameters": { "join": "east", "datacenter": "west" } });
+
     for (caller, method, path, body, status, text) in [
         ("eve", "GET", "", &none, 401, ""),
         ("ann", "POST", "/shop", &own, 403, "upload_service_packages"),
@@ -94,6 +96,7 @@ fn passwords_force_and_own_packages_need_their_own_permissions() -> Result<()> {
         assert!(text == "sesame" || !reply.body.contains("sesame"), "{path} reveals the password");
         assert!(caller == "ops" || status != 200 || !reply.body.contains("bank"));
     }
+
     let metrics = send(&leader, "ops", "GET", "/metrics/prometheus", &none)?.body;
     assert!(
         metrics.contains(r#"mezzo_services_nodes{service="bank",state="pending"} 1"#),

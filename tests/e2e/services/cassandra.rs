@@ -73,6 +73,7 @@ mod suite {
         // The restart needs a gate, and the client must log in again.
         ledger.operate(&cluster, "node restart ring server")?;
         ledger.verify(&cluster)?;
+
         cluster.isolate(west, false)?;
         let all = records(&cluster, "ring")?;
         cluster.wait_until_ready("west")?;
@@ -97,6 +98,7 @@ mod suite {
     fn data_center_joins_by_seeds() -> Result<()> {
         let (cluster, ledger) = start_with(3, DATACENTER)?;
         assert_eq!(cluster.endpoints("ring")?["endpoints"]["gossip_secret"], "");
+
         cluster.mezzo("service update ring --set publish_secret=true")?;
         let ring = cluster.endpoints("ring")?;
         let mut flags =
@@ -106,6 +108,7 @@ mod suite {
             flags += &format!(" --set {name}={value}");
         }
         cluster.create("cassandra", "west", &flags)?;
+
         cluster.mezzo("service run west forget --set datacenter=datacenter1")?;
         cluster.wait_for("west", |status| waits_because(status, "ledger has replicas only in"))?;
         for line in ["plan cancel west", "update west --set keyspaces=ledger", "run west replicate"]
@@ -113,6 +116,7 @@ mod suite {
             cluster.mezzo(&format!("service {line}"))?;
             cluster.wait_until_ready("west")?;
         }
+
         ledger.verify(&cluster)?;
         let all = read(&cluster, &ring)?;
         assert_eq!(records(&cluster, "west")?, all);

@@ -17,6 +17,7 @@ pub fn trusted_file(cluster: &ServiceCluster) -> PathBuf {
 pub fn store(cluster: &ServiceCluster, service: &str) -> Result<PathBuf> {
     let issued = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()])?;
     let secret = issued.cert.pem() + &issued.signing_key.serialize_pem();
+
     let address = cluster.master.address();
     let role = format!("services/{service}");
     cluster.as_client(|| {
@@ -25,6 +26,7 @@ pub fn store(cluster: &ServiceCluster, service: &str) -> Result<PathBuf> {
         runtime.block_on(master.set_secret(&role, "tls", secret))?;
         anyhow::Ok(())
     })?;
+
     let file = trusted_file(cluster);
     fs::write(&file, issued.cert.pem())?;
     Ok(file)

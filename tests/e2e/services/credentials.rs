@@ -32,6 +32,7 @@ fn update_renews_a_certificate_and_changes_a_password() -> Result<()> {
     fs::create_dir(&package)?;
     fs::write(package.join("package.yaml"), PACKAGE)?;
     fs::write(package.join("software.lock"), "")?;
+
     let runtime = tokio::runtime::Runtime::new()?;
     let master = runtime.block_on(Master::connect(cluster.master.address()))?;
     let store =
@@ -46,6 +47,7 @@ fn update_renews_a_certificate_and_changes_a_password() -> Result<()> {
     cluster.mezzo(&format!("service create {} {flags}", package.display()))?;
     let refusal = cluster.mezzo("service update safe --set certificate=typo").unwrap_err();
     assert!(refusal.to_string().contains("secret set typo --role services/safe"), "{refusal}");
+
     let issued = rcgen::generate_simple_self_signed(["safe".to_owned()])?;
     store(&(issued.cert.pem() + &rcgen::KeyPair::generate()?.serialize_pem()))?;
     assert_eq!(read()?, "first");
@@ -58,6 +60,7 @@ fn update_renews_a_certificate_and_changes_a_password() -> Result<()> {
     cluster.mezzo("service update safe --set certificate=tls")?;
     let after = cluster.wait_for("safe", |status| waits_because(status, "does not belong"))?;
     assert_eq!(after["nodes"], before["nodes"]);
+
     store(&(issued.cert.pem() + &issued.signing_key.serialize_pem() + "second"))?;
     cluster.mezzo("service update safe --set certificate=tls --wait")?;
     assert_eq!(read()?, "second");

@@ -79,6 +79,7 @@ pub fn drain_two_agents(cluster: &ServiceCluster, ledger: &mut Ledger, kind: &st
 
     cluster.mezzo(&format!("drain {first} --graceful --deadline 1h"))?;
     cluster.wait_for(&service, |status| is_drained(status, first))?;
+
     cluster.mezzo(&format!("drain {second} --graceful --deadline 1h"))?;
     cluster.wait_for(&service, |status| waits_because(status, "is down for maintenance"))?;
     ledger.progress(cluster)?;
@@ -86,6 +87,7 @@ pub fn drain_two_agents(cluster: &ServiceCluster, ledger: &mut Ledger, kind: &st
         unchanged(&cluster.status(&service)?, &victims[1..2], "task") == 1,
         "the second drain did not wait"
     );
+
     reactivate_when_drained(first)?;
     reactivate_when_drained(second)?;
     recover(cluster, ledger, &victims[..2], "task")

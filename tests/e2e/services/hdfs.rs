@@ -18,6 +18,7 @@ mod suite {
             packages: vec!["zookeeper", "hdfs"],
             ..Default::default()
         })?;
+
         cluster.create("zookeeper", "zk", &format!("--set servers={zookeeper_servers}"))?;
         cluster.create("hdfs", "files", "--set zookeeper=zk")?;
         let ledger = Ledger::start(&cluster, "files", &python, "hdfs_client.py")?;

@@ -79,6 +79,7 @@ fn assert_placement(cluster: &ServiceCluster, brokers: &[u32], replicas: usize) 
     let (ids, racks): (BTreeSet<u32>, BTreeSet<String>) = partitions.concat().into_iter().unzip();
     assert_eq!(Vec::from_iter(ids), brokers);
     assert!(racks.len() > 1, "{racks:?}");
+
     for partition in &partitions {
         let used = BTreeSet::from_iter(partition.iter().map(|(_, rack)| rack));
         assert_eq!(
@@ -221,6 +222,7 @@ mod suite {
     #[test]
     fn stops_and_replaces_nodes_safely() -> Result<()> {
         let (cluster, mut ledger) = start("--set controllers=3")?;
+
         for (kind, change, reason) in [
             (
                 "broker",
@@ -232,6 +234,7 @@ mod suite {
             ledger.operate(&cluster, &format!("node stop events {kind}-0"))?;
             cluster.mezzo(&format!("service node {change}"))?;
             let before = cluster.wait_for("events", |status| waits_because(status, reason))?;
+
             ledger.operate(&cluster, &format!("node start events {kind}-0"))?;
             let before = nodes(&before, kind);
             let after = nodes(&cluster.status("events")?, kind);
@@ -243,6 +246,7 @@ mod suite {
         let first = leader(&cluster.status("events")?, "controller");
         assert_eq!(first["leader"], true);
         faults::kill(&cluster, &mut ledger, &[first])?;
+
         let second = leader(&cluster.status("events")?, "controller");
         cluster.isolate(&second, true)?;
         cluster.wait_for("events", |status| {

@@ -113,6 +113,7 @@ mod suite {
             let new = endpoint(&cluster, "db", parameter)?;
             log_in(&new)?;
             log_in(&old)?;
+
             ledger.operate(&cluster, &format!("update db --retire {parameter}"))?;
             assert!(log_in(&old).unwrap_err().to_string().contains("Access denied"));
             log_in(&new)?;
@@ -130,6 +131,7 @@ mod suite {
         cluster.wait_for("db", |_| {
             query(&cluster, "db", RECORDS).is_ok_and(|rows| !rows.is_empty())
         })?;
+
         let saved = query(&cluster, "db", RECORDS)?;
         let old = endpoint(&cluster, "db", "password")?;
         ledger.operate(&cluster, "update db --generate password")?;

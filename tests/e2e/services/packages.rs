@@ -70,6 +70,7 @@ fn creation_masks_passwords_and_deletion_checks_all_names() -> Result<()> {
     std::fs::create_dir(&package)?;
     std::fs::write(package.join("package.yaml"), VAULT)?;
     std::fs::write(package.join("software.lock"), "")?;
+
     let flags = "--set runtime=host --set password=sesame --wait";
     let create = format!("service create {} {flags} --name", package.display());
     let printed = cluster.mezzo(&format!("{create} masked"))?;
@@ -84,9 +85,11 @@ fn creation_masks_passwords_and_deletion_checks_all_names() -> Result<()> {
         let refusal = cluster.mezzo(&format!("service delete {names} --data")).unwrap_err();
         assert!(refusal.to_string().contains(expected), "{refusal}");
     }
+
     let printed = cluster.mezzo("service delete masked shown --data --dry-run")?;
     assert!(printed.starts_with("shown:\nstop") && printed.contains("masked:\nstop"), "{printed}");
     assert_eq!(cluster.status("shown")?["state"], "ready");
+
     cluster.mezzo("service delete masked shown --data --wait")?;
     assert!(cluster.status("masked").is_err() && cluster.status("shown").is_err());
     Ok(())
@@ -108,6 +111,7 @@ fn hooks_in_an_image_share_software_and_report_their_output() -> Result<()> {
         COPY_PROGRAMS,
         &["--config.entrypoint=false", "--config.workingdir=/etc"],
     )?;
+
     let directory = cluster.master.directory();
     let pack = "umask 022; mkdir tool; echo 7 > tool/version; tar cf tool.tar tool";
     ensure!(output(Command::new("sh").args(["-c", pack]).current_dir(directory))?.status.success());
@@ -133,6 +137,7 @@ fn hooks_in_an_image_share_software_and_report_their_output() -> Result<()> {
     let status =
         cluster.wait_for("probe", |status| waits_because(status, "closed, password=********"))?;
     assert_eq!(nodes(&status, "main")[0]["task"], node["task"]);
+
     cluster.mezzo("service plan retry probe --force")?;
     assert_ne!(nodes(&cluster.wait_until_ready("probe")?, "main")[0]["task"], node["task"]);
     Ok(())

@@ -93,6 +93,7 @@ fn check_denials(ann: &Machine, eve: &Machine) -> Result<()> {
         "app update web -- env".to_owned(),
         print_command(ann)?,
     ];
+
     let secrets = json!({ "db": { "source": "service://db/password" } });
     let env = json!({ "PASSWORD": { "secret": "db" } });
     let app =
@@ -113,6 +114,7 @@ fn check_denials(ann: &Machine, eve: &Machine) -> Result<()> {
         fs::write(&path, content.to_string())?;
         commands.push(format!("app apply -f {}", path.display()));
     }
+
     for command in commands {
         assert_contains(&eve.error_of(&words(&command))?, "view_service_secrets");
     }

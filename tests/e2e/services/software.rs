@@ -34,11 +34,13 @@ fn nodes_share_one_copy_that_neither_root_nor_pruning_can_change() -> Result<()>
         ServiceCluster::start(ServiceOptions { agents: 1, agent_flags, ..Default::default() })?;
     let registry = Registry::start()?;
     let image = registry.push_busybox("bash", COPY_PROGRAMS, &["--config.user=0"])?;
+
     let directory = cluster.master.directory();
     ensure!(output(Command::new("sh").args(["-c", PACK]).current_dir(directory))?.status.success());
     fs::create_dir(directory.join("vandal"))?;
     fs::write(directory.join("vandal/package.yaml"), PACKAGE)?;
     fs::write(directory.join("vandal/software.lock"), "")?;
+
     let agent = cluster.agent_directories().next().context("the cluster has no agent")?;
     let copies_after_pruning = || -> Result<usize> {
         cluster.mezzo("images prune")?;
@@ -53,6 +55,7 @@ fn nodes_share_one_copy_that_neither_root_nor_pruning_can_change() -> Result<()>
             directory.display()
         ))?;
         assert_eq!(copies_after_pruning()?, 1, "{runtime}");
+
         cluster.mezzo(&format!("service run {runtime} tamper --wait"))?;
         cluster.mezzo(&format!("service delete {runtime} --data --wait"))?;
         eventually("the removal", || (copies_after_pruning().ok()? == 0).then_some(()))?;

@@ -65,6 +65,7 @@ fn restore_of_the_masters_holds_a_service_until_it_is_adopted() -> Result<()> {
         work_dir.display(),
         cluster.master.directory().join("secrets-key").display()
     ))?;
+
     cluster.master.start_master()?;
     cluster.start_scheduler()?;
     let tasks = field(&before, "task");

@@ -122,6 +122,7 @@ mod suite {
         let flags = "--set zookeeper=zk --set hdfs=files --set nodemanagers=2 \
                      --set placement=@agent:UNIQUE;@hostname:UNLIKE:agent0";
         let mut ledger = start_yarn(&cluster, flags)?;
+
         let setting = "resourcemanager_heap=136";
         faults::survive_all(&mut cluster, &mut ledger, "resourcemanager", setting)?;
         ledger.verify(&cluster)

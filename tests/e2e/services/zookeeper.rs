@@ -22,6 +22,7 @@ fn start(agents: usize, images: Option<&Path>) -> Result<(ServiceCluster, Ledger
         ),
         ..Default::default()
     })?;
+
     let runtime = if images.is_some() { "--set runtime=image --set image=java" } else { "" };
     cluster.create("zookeeper", "zk", &format!("--set servers=3 {runtime}"))?;
     let ledger = Ledger::start(&cluster, "zk", &python, "zookeeper_client.py")?;

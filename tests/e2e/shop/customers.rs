@@ -97,6 +97,7 @@ fn place_orders(
         let outcome = place_order(site, router, number);
         let error = outcome.err().map(|error| format!("order {number} at {router}: {error:#}"));
         orders.lock().push(Order { number, error });
+
         match changes.recv_timeout(ORDER_INTERVAL) {
             Ok(changed) => routers = changed,
             Err(RecvTimeoutError::Timeout) => {}

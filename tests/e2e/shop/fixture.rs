@@ -40,6 +40,7 @@ impl Shop {
         machines.laptop.run_with_input(&words("secret set web/certificate"), site.pem())?;
         export_variables(&mut machines.laptop, &images);
         apply(&machines.laptop).with_context(|| machines.diagnosis())?;
+
         let customers = Customers::start(&machines.laptop, site.clone(), machines.routers());
         customers.wait_until_served().with_context(|| machines.diagnosis())?;
         Ok(Self { customers, machines, site, _images: images })

@@ -32,6 +32,7 @@ fn commands_store_an_order() -> Result<()> {
         shell.env("no_proxy", "*");
         transcript.push_str(&succeeded(&output(&mut shell)?));
     }
+
     assert!(transcript.contains("confirmed 42"), "{transcript}");
     assert!(transcript.ends_with("(1 row)"), "{transcript}");
     Ok(())

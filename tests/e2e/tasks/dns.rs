@@ -19,6 +19,7 @@ fn dig(agent: u8, arguments: &str) -> Option<String> {
     let mut dig = Command::new("dig");
     dig.args(["+short", "+tries=1", &format!("@127.0.53.{agent}")]).args(arguments.split(' '));
     let output = output(&mut dig).expect("dig should run");
+
     let text = String::from_utf8_lossy(&output.stdout);
     let mut lines = Vec::from_iter(text.lines());
     lines.sort_unstable();
@@ -68,6 +69,7 @@ async fn names_follow_tasks_and_published_names_hide_them() {
         probe.launch(web(id).ports(1));
         probe.until_running(id).await;
     }
+
     let both = [record("31000"), record("31001")].join(", ");
     for (query, expected) in [
         ("web.probe.mesos", "127.0.0.1"),
@@ -83,11 +85,14 @@ async fn names_follow_tasks_and_published_names_hide_them() {
     publish(&cluster, &probe, names, Vec::new()).await;
     wait_for(&mut cluster, 1, SERVICE, &record("31001"));
     wait_for(&mut cluster, 1, "AAAA probe.mesos", "fd00::7");
+
     succeeded(&cluster.mezzo(&["kill", "second"]).unwrap());
     probe.until_ended("second").await;
     wait_for(&mut cluster, 1, SERVICE, "");
+
     publish(&cluster, &probe, Vec::new(), vec!["web".to_owned()]).await;
     wait_for(&mut cluster, 1, SERVICE, &record("31000"));
+
     probe.calls.teardown().await.unwrap();
     wait_for(&mut cluster, 1, "AAAA probe.mesos", "");
 }
@@ -161,6 +166,7 @@ async fn other_principal_cannot_take_a_domain_even_after_a_master_restart() {
         let info = FrameworkInfo { principal: Some(principal.to_owned()), ..framework.into() };
         frameworks.push(Scheduler::connect(cluster.address(), info).await.unwrap());
     }
+
     let [owner, rival] = [0, 1].map(|index| frameworks[index].0.framework_id());
     let publish_both = async |cluster: &mut Cluster, address: &str| {
         let namespace = Master::connect(cluster.address()).await.unwrap().namespace("shop");
@@ -171,6 +177,7 @@ async fn other_principal_cannot_take_a_domain_even_after_a_master_restart() {
         wait_for(cluster, 1, "db.shop.mesos", address);
     };
     publish_both(&mut cluster, "192.0.2.1").await;
+
     cluster.kill_master().unwrap();
     cluster.start_master().unwrap();
     wait_for(&mut cluster, 1, "leader.mesos", "127.0.0.1");
@@ -187,6 +194,7 @@ async fn bound_domain_is_only_for_its_principal() {
             ..Framework::new(zone, "root").into()
         };
         let (calls, _events) = Scheduler::connect(cluster.address(), info).await.unwrap();
+
         let namespace = Master::connect(cluster.address()).await.unwrap().namespace(zone);
         let names = vec![name("db", &[], &["192.0.2.1"])];
         let published = namespace.publish(calls.framework_id(), names, Vec::new()).await;
@@ -215,6 +223,7 @@ fn agent_runs_tasks_while_port_53_is_taken_or_dns_is_off() {
     for network in ["--network=host", "--network=bridge"] {
         succeeded(&cluster.mezzo(&["run", network, "--", "true"]).unwrap());
     }
+
     drop(other_server);
     cluster.kill_agent().unwrap();
     cluster.set_agent_flags(&["--no-dns", "--bridge-subnet=10.88.0.0/24"]);

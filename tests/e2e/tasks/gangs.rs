@@ -23,6 +23,7 @@ fn gang_holds_nothing_while_it_waits() {
             cluster.master_metric("master/commits_conflicted").ok().filter(|count| *count > 0.0)
         })
         .unwrap();
+
     let explanation = mezzo(&cluster, "explain role small");
     assert!(
         explanation.contains("commits: 0 placed") && explanation.contains("limit"),
@@ -33,6 +34,7 @@ fn gang_holds_nothing_while_it_waits() {
     cluster
         .wait("the warning", |cluster| mezzo(cluster, "ps").contains("waiting").then_some(()))
         .unwrap();
+
     mezzo(&cluster, "quota set small --limit cpus:3");
     let output = output_of(gang).unwrap();
     succeeded(&output);

@@ -37,12 +37,14 @@ fn cluster(ebpf: &str) -> Cluster {
         ..Options::default()
     };
     let mut cluster = Cluster::prepare(options).expect("the cluster should be set up");
+
     let nodes = ["gpu0", "gpu1"].map(|name| cluster.directory().join(name));
     for (path, minor) in nodes.iter().zip(MINORS) {
         let mode = Mode::S_IRUSR | Mode::S_IWUSR;
         mknod(path, SFlag::S_IFCHR, mode, makedev(MAJOR, minor)).expect("mknod should succeed");
     }
     let devices = format!("{},{}", nodes[0].display(), nodes[1].display());
+
     cluster.set_agent_flags(&["--isolation", ISOLATION, "--ebpf", ebpf, "--gpu-devices", &devices]);
     cluster.start_master().expect("the master should start");
     cluster.start_agent().expect("the agent should start");
@@ -72,12 +74,14 @@ async fn refuse_half_a_gpu(probe: &mut Probe) {
             break offers.swap_remove(0);
         }
     };
+
     let allocated = |name: &str, value: f64| v1::Resource {
         allocation_info: offer.allocation_info.clone(),
         ..scalar(name, value)
     };
     let resources = vec![allocated("cpus", 0.1), allocated("mem", 32.0), allocated("gpus", 0.5)];
     let half = task("half").shell("true").on(offer.agent_id.clone(), resources);
+
     probe.calls.launch(&offer, vec![half]).await.expect("the launch should be sent");
     let status = probe.until_ended("half").await;
     assert_eq!(status.state(), TaskState::TaskError);
@@ -98,9 +102,11 @@ async fn check_gpu_isolation(ebpf: &str) {
     for id in ["one", "two", "none"] {
         probe.until_running(id).await;
     }
+
     let one = gpu_report(&mut cluster, "one", "first");
     let two = gpu_report(&mut cluster, "two", "first");
     assert!(one.1.len() == 1 && two.1.len() == 1 && one.1 != two.1, "{one:?} {two:?}");
+
     let none = gpu_report(&mut cluster, "none", "first");
     // The agent can deny access to a GPU only with eBPF or the cgroup v1 devices controller.
     // Without either, every task can open both GPUs.
@@ -111,6 +117,7 @@ async fn check_gpu_isolation(ebpf: &str) {
     } else {
         assert_eq!((one.0.len(), two.0.len(), none.0.len()), (2, 2, 2));
     }
+
     let metrics =
         cluster.get(cluster.agent_address(), "/metrics/snapshot").expect("GET should succeed");
     for (name, enabled) in [("guarded", is_enforced), ("guarded_by_ebpf", ebpf == "auto")] {
@@ -124,6 +131,7 @@ async fn check_gpu_isolation(ebpf: &str) {
     std::fs::write(cluster.directory().join("again"), "").expect("the write should succeed");
     assert_eq!(gpu_report(&mut cluster, "two", "second"), two);
     assert_eq!(gpu_report(&mut cluster, "none", "second"), none);
+
     probe.launch(reporting_task("three").gpus(1));
     probe
         .calls

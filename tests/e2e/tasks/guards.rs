@@ -47,6 +47,7 @@ fn enforcing(extra_flags: &[&str]) -> Options {
 async fn only_owning_task_can_bind_port() {
     let mut cluster = Cluster::start(enforcing(&[])).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
+
     let file = cluster.directory().join("port");
     let owner = format!(
         "port = int(os.environ['PORT0'])\n\
@@ -66,10 +67,12 @@ async fn only_owning_task_can_bind_port() {
          assert binds(port) == {{'EPERM'}}, binds(port)\n",
         file.display()
     );
+
     probe.launch(task("owner").ports(1).argv(python(&owner)));
     let status = probe.run(task("thief").ports(1).argv(python(&thief))).await;
     let logs = cluster.mezzo(&["logs", "--stderr", "thief"]).expect("mezzo should run");
     assert_eq!(status.state(), TaskState::TaskFinished, "{status:?} {logs:?}");
+
     let violations_logged = |times: usize| {
         move |cluster: &Cluster| {
             let count = cluster.count_log_lines(
@@ -115,6 +118,7 @@ async fn port_enforcement_continues_without_agent() {
     );
     probe.launch(task("prober").cpus(0.5).argv(python(&prober)));
     probe.until_running("prober").await;
+
     let count = move |_: &Cluster| -> u64 {
         std::fs::read_to_string(&attempts).ok().and_then(|n| n.parse().ok()).unwrap_or_default()
     };
@@ -126,26 +130,31 @@ async fn port_enforcement_continues_without_agent() {
             .expect("every attempt should be refused");
     };
     wait_for_attempts(&mut cluster);
+
     cluster.signal_agent(Signal::SIGSTOP).expect("the signal should be sent");
     wait_for_attempts(&mut cluster);
     cluster.signal_agent(Signal::SIGCONT).expect("the signal should be sent");
+
     for _ in 0..3 {
         cluster.kill_agent().expect("the agent should be killed");
         wait_for_attempts(&mut cluster);
         cluster.start_agent().expect("the agent should restart");
         wait_for_attempts(&mut cluster);
     }
+
     // Restart the agent with `--ports-policy=observe`, which allows the bind. The task `prober`
     // expects every bind to be denied, so it then fails.
     cluster.end_agent(Signal::SIGTERM).expect("the agent should exit");
     wait_for_attempts(&mut cluster);
     cluster.options().agent_flags = vec!["--ports-policy=observe".to_owned()];
     cluster.start_agent().expect("the agent should restart");
+
     let status = probe.until_ended("prober").await;
     assert_eq!(status.state(), TaskState::TaskFailed, "{status:?}");
     let logs = cluster.mezzo(&["logs", "--stderr", "prober"]).expect("mezzo should run");
     let logs = String::from_utf8_lossy(&logs.stdout).into_owned();
     assert!(logs.contains("AssertionError: ok"), "{logs}");
+
     cluster
         .wait("the task to be removed from the eBPF map", |cluster| {
             (cluster.ebpf_container_count() == 0).then_some(())
@@ -178,6 +187,7 @@ async fn task_opens_only_default_and_allowed_devices() {
     cluster.start_master().expect("the master should start");
     cluster.start_agent().expect("the agent should start");
     let mut probe = Probe::connect(&cluster).await;
+
     let program = format!(
         "def attempt(path, mode):\n\
          \x20   try: os.close(os.open(path, mode)); return 'ok'\n\
@@ -198,6 +208,7 @@ async fn task_opens_only_default_and_allowed_devices() {
     let status = probe.run(task("opens").argv(python(&program))).await;
     let logs = cluster.mezzo(&["logs", "--stderr", "opens"]).expect("mezzo should run");
     assert_eq!(status.state(), TaskState::TaskFinished, "{status:?} {logs:?}");
+
     let denials_logged = |cluster: &Cluster| {
         (cluster.count_log_lines(Daemon::Agent, "a task was denied access to a device") >= 2)
             .then_some(())
@@ -246,6 +257,7 @@ async fn agent_without_ebpf_runs_tasks_but_rejects_enforce_policy() {
         cluster.options().agent_flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
         cluster.start_agent()
     };
+
     restart(&mut cluster, &[&bpffs]).expect("the agent should restart");
     let status = probe.run_on_new_offers("runs", "true").await;
     assert_eq!(status.state(), TaskState::TaskFinished, "{status:?}");
@@ -262,6 +274,7 @@ async fn agent_without_ebpf_runs_tasks_but_rejects_enforce_policy() {
         }
         let logs = cluster.logs();
         assert!(logs.contains("--ports-policy=enforce is not available on this machine"), "{logs}");
+
         cluster.options().agent_flags = Vec::new();
         cluster.start_agent().expect("the agent should restart");
     }
@@ -273,6 +286,7 @@ async fn agent_without_ebpf_runs_tasks_but_rejects_enforce_policy() {
         .expect("the wait should succeed");
     restart(&mut cluster, &["--ebpf=off"]).expect("the agent should restart");
     assert_eq!(cluster.ebpf_container_count(), 1);
+
     let killed = cluster.mezzo(&["kill", "stays"]).expect("mezzo should run");
     assert!(killed.status.success(), "{killed:?}");
     probe.until_ended("stays").await;

@@ -78,12 +78,14 @@ async fn kills_task_after_three_failed_health_checks() {
     let up = Switch::new(&cluster, "up");
     up.on();
     let mut probe = Probe::connect(&cluster).await;
+
     let server = "trap 'exit 0' TERM; while :; do sleep 1000 & wait; done";
     probe.launch(task("t").shell(server).health_check(eager_health_check(up.check())));
     probe.until("the task to be healthy", |probe| health(probe, "t") == [true]).await;
     let output = cluster.mezzo(&["ps"]).expect("mezzo should run");
     let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(stdout.contains(" healthy "), "{stdout}");
+
     up.off();
     let final_status = probe.until_ended("t").await;
     assert_eq!(health(&probe, "t"), [true, false, false, false]);
@@ -94,11 +96,13 @@ async fn kills_task_after_three_failed_health_checks() {
         (Some(false), None),
         "{final_status:?}"
     );
+
     let running = |status: &&TaskStatus| status.state() == TaskState::TaskRunning;
     let last = updates(&probe, "t").iter().rev().find(running);
     let message = last.expect("the task should have a status update").message().to_owned();
     let expected = "The health check failed 3 times in a row: the command exited with status 1";
     assert_eq!(message, expected);
+
     assert!(agent_metric(&cluster, "slave/health_checks_failed") >= 3.0);
     assert!(
         agent_metric(&cluster, "slave/health_checks")
@@ -111,6 +115,7 @@ async fn grace_period_ends_at_first_success() {
     let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let up = Switch::new(&cluster, "up");
     let mut probe = Probe::connect(&cluster).await;
+
     let check = eager_health_check(up.check()).grace(Duration::from_secs(3600));
     probe.launch(task("t").shell("exec sleep 1000").health_check(check));
     probe.until_running("t").await;
@@ -119,9 +124,11 @@ async fn grace_period_ends_at_first_success() {
             (agent_metric(cluster, "slave/health_checks_failed") >= 5.0).then_some(())
         })
         .expect("the wait should succeed");
+
     up.on();
     probe.until("the first health status", |probe| !health(probe, "t").is_empty()).await;
     assert_eq!(health(&probe, "t"), [true]);
+
     up.off();
     let final_status = probe.until_ended("t").await;
     assert_eq!(health(&probe, "t"), [true, false, false, false]);
@@ -136,6 +143,7 @@ async fn health_checks_survive_agent_restart() {
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("t").shell("exec sleep 1000").health_check(eager_health_check(up.check())));
     probe.until("the task to be healthy", |probe| health(probe, "t") == [true]).await;
+
     cluster.kill_agent().expect("the agent should be killed");
     cluster.start_agent().expect("the agent should start");
     cluster
@@ -148,6 +156,7 @@ async fn health_checks_survive_agent_restart() {
         [true],
         "an unchanged health status should not be reported again"
     );
+
     up.off();
     let final_status = probe.until_ended("t").await;
     assert_eq!(health(&probe, "t"), [true, false, false, false]);
@@ -177,12 +186,14 @@ async fn http_checks_report_health_and_readiness() {
     let ready = Switch::new(&cluster, "ready");
     healthy.on();
     let mut probe = Probe::connect(&cluster).await;
+
     let server = web_server(&cluster.directory().display().to_string());
     // The grace period covers the failures until the server listens.
     let check = eager_health_check(HealthCheck::http(CheckPort::Own(0), "/health"));
     let check = check.grace(Duration::from_secs(3600));
     let readiness = eager_check(Check::http(CheckPort::Own(0), "/ready"));
     probe.launch(task("web").ports(1).shell(server).health_check(check).check(readiness));
+
     let code = |probe: &Probe| {
         let http = updates(probe, "web").last()?.check_status?.http?;
         http.status_code
@@ -197,6 +208,7 @@ async fn http_checks_report_health_and_readiness() {
         .expect("the first update should have an HTTP check status");
     assert_eq!(empty.status_code, None);
     probe.until("the task to be healthy", |probe| health(probe, "web") == [true]).await;
+
     ready.on();
     probe
         .until("the check to report that the task is ready", |probe| code(probe) == Some(200))
@@ -207,6 +219,7 @@ async fn http_checks_report_health_and_readiness() {
     let output = cluster.mezzo(&["ps"]).expect("mezzo should run");
     let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(stdout.contains("healthy, HTTP 200"), "{stdout}");
+
     healthy.off();
     let final_status = probe.until_ended("web").await;
     assert_eq!((final_status.state(), final_status.healthy), (TaskState::TaskKilled, Some(false)));
@@ -226,11 +239,13 @@ async fn tcp_check_fails_without_listener() {
     let cluster = Cluster::start(Options { resources, ..Options::default() })
         .expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
+
     let check = eager_health_check(HealthCheck::tcp(CheckPort::Own(0))).consecutive_failures(2);
     let no_listener = task("deaf").ports(1).shell("exec sleep 1000").health_check(check.clone());
     let final_status = probe.run(no_listener).await;
     assert_eq!(health(&probe, "deaf"), [false, false]);
     assert_eq!((final_status.state(), final_status.healthy), (TaskState::TaskKilled, Some(false)));
+
     let server = "exec python3 -c \"import os, socket, time
 s = socket.create_server(('127.0.0.1', int(os.environ['PORT0']))); time.sleep(1000)\"";
     let check = check.grace(Duration::from_secs(3600));
@@ -243,6 +258,7 @@ s = socket.create_server(('127.0.0.1', int(os.environ['PORT0']))); time.sleep(10
 async fn hanging_check_kills_task_and_is_cleaned_up() {
     let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
+
     let hang = HealthCheck::shell("setsid sleep 1234567 & sleep 1234567");
     let check =
         eager_health_check(hang).timeout(Duration::from_millis(300)).consecutive_failures(1);
@@ -254,6 +270,7 @@ async fn hanging_check_kills_task_and_is_cleaned_up() {
         messages.contains(&"The health check failed: timed out after 0.3 s (timeout_seconds)"),
         "{messages:?}"
     );
+
     cluster
         .wait("the cgroups to be removed", |cluster| {
             cluster.container_cgroups().is_empty().then_some(())
@@ -265,6 +282,7 @@ async fn hanging_check_kills_task_and_is_cleaned_up() {
 async fn rejects_invalid_check_with_reason() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
+
     // `Own(0)` means the first port allocated to the task, but this task requests no ports.
     let check = HealthCheck::tcp(CheckPort::Own(0));
     let final_status = probe.run(task("t").shell("true").health_check(check)).await;

@@ -17,6 +17,7 @@ use crate::framework::{Probe, task};
 async fn two_hundred_isolated_tasks_each_finish_once() {
     let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
+
     const PRINT_ISOLATION: &str = "readlink /proc/self/ns/pid /proc/self/ns/mnt \
                          /proc/self/ns/ipc /proc/self/ns/uts; \
                          grep -o '[^/]*$' /proc/self/cgroup | sort -u | tail -1; pwd";
@@ -31,6 +32,7 @@ async fn two_hundred_isolated_tasks_each_finish_once() {
     // Run one more task as a barrier: any duplicate update of the 200 tasks would arrive before
     // this task ends.
     probe.run(task("after").shell("true")).await;
+
     let mut containers = BTreeSet::new();
     for n in 0..200 {
         let id = format!("t.{n}");
@@ -43,18 +45,21 @@ async fn two_hundred_isolated_tasks_each_finish_once() {
             "{:?}",
             terminal_updates[0]
         );
+
         let states: Vec<_> = updates.iter().map(|s| s.state()).collect();
         assert!(
             states.windows(2).all(|pair| !is_terminal(pair[0])),
             "task {id} has an update after its terminal state: {states:?}"
         );
         assert!(states.contains(&TaskState::TaskRunning), "{id}: {states:?}");
+
         let sandbox = sandboxes(&cluster, &id).pop().expect("the task should have a sandbox");
         let output =
             std::fs::read_to_string(sandbox.join("stdout")).expect("the log should be readable");
         let lines: Vec<_> = output.lines().map(str::to_owned).collect();
         assert!(lines.len() >= 6, "{id}: {output:?}");
         assert!(lines[5].contains("/runs/"), "the task should run in its sandbox: {output}");
+
         // Tell the containers apart by cgroup and sandbox. The inode number of the PID namespace is
         // not unique, because the kernel reuses the numbers of destroyed namespaces.
         containers.insert((lines[4].clone(), lines[5].clone()));
@@ -62,6 +67,7 @@ async fn two_hundred_isolated_tasks_each_finish_once() {
         assert_ne!(lines[0], host.to_string_lossy(), "the task should have its own PID namespace");
     }
     assert_eq!(containers.len(), 200, "each task should have its own cgroup and sandbox");
+
     cluster
         .wait("the cgroups to be removed", |cluster| {
             (cluster.container_cgroups().is_empty() && cluster.ebpf_container_count() == 0)
@@ -74,6 +80,7 @@ async fn two_hundred_isolated_tasks_each_finish_once() {
 async fn exit_codes_and_signals_are_exact() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
+
     for code in [0, 1, 3, 127, 255] {
         let status = probe.run(task(&format!("exit.{code}")).shell(format!("exit {code}"))).await;
         let expected = if code == 0 { TaskState::TaskFinished } else { TaskState::TaskFailed };
@@ -83,19 +90,23 @@ async fn exit_codes_and_signals_are_exact() {
         assert_eq!(status.message.as_deref(), Some(&*format!("Command exited with status {code}")));
         assert_eq!(status.source.map(|s| s == Source::Executor as i32), Some(true));
     }
+
     for (name, signal) in [("KILL", 9), ("TERM", 15), ("SEGV", 11)] {
         let status = probe.run(task(name).shell(format!("kill -{name} $$"))).await;
         assert_eq!(status.state(), TaskState::TaskFailed, "{status:?}");
         let termination = status.termination.expect("the update should report the signal");
         assert_eq!((termination.exit_code, termination.signal), (None, Some(signal)));
     }
+
     // Without a shell, the arguments reach the program unchanged.
     let status = probe.run(task("argv").argv(["/bin/sh", "-c", "test \"$0\" = x", "x"])).await;
     assert_eq!(status.state(), TaskState::TaskFinished, "{status:?}");
+
     let status = probe.run(task("none").argv(["/no/such/program"])).await;
     assert_eq!(status.state(), TaskState::TaskFailed);
     assert_eq!(status.reason(), Reason::ContainerLaunchFailed);
     assert!(status.message().contains("No such file"), "{}", status.message());
+
     let status = probe.run(task("user").user("no-such-user").shell("true")).await;
     assert_eq!(status.state(), TaskState::TaskFailed);
     assert_eq!(status.reason(), Reason::ContainerLaunchFailed);
@@ -104,6 +115,7 @@ async fn exit_codes_and_signals_are_exact() {
         cluster.count_log_lines(mezzo_tests_harness::Daemon::Agent, "could not launch a container"),
         2
     );
+
     // The spans name the task in the lines about its launch and its failure, and the master in the
     // registration.
     let count = |text| cluster.count_log_lines(mezzo_tests_harness::Daemon::Agent, text);
@@ -117,6 +129,7 @@ async fn environment_matches_mesos_and_user_owns_sandbox() {
     let mut probe = Probe::connect(&cluster).await;
     let file = cluster.directory().join("payload");
     std::fs::write(&file, "fetched\n").expect("the write should succeed");
+
     let script = "set -e; test \"$(cat payload)\" = fetched; test \"$GREETING\" = hello; \
                 test \"$MESOS_TASK_ID\" = env; test -n \"$MESOS_FRAMEWORK_ID\"; \
                 test \"$MESOS_EXECUTOR_ID\" = env; test -n \"$MESOS_SLAVE_ID\"; \
@@ -129,6 +142,7 @@ async fn environment_matches_mesos_and_user_owns_sandbox() {
         .user("nobody")
         .uri(file.display().to_string())
         .shell(script);
+
     let status = probe.run(task).await;
     let errors = cluster.mezzo(&["logs", "--stderr", "env"]).expect("mezzo should run");
     assert_eq!(status.state(), TaskState::TaskFinished, "{status:?} {errors:?}");
@@ -138,6 +152,7 @@ async fn environment_matches_mesos_and_user_owns_sandbox() {
 async fn killed_task_gets_sigterm_and_ends_promptly() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
+
     probe.launch(task("default").kill_grace(Duration::from_secs(60)).shell("sleep 1000"));
     probe.launch(
         task("handles")
@@ -149,6 +164,7 @@ async fn killed_task_gets_sigterm_and_ends_promptly() {
             .kill_grace(Duration::from_millis(300))
             .shell("trap '' TERM; echo up; sleep 1000"),
     );
+
     for id in ["default", "handles", "ignores"] {
         probe.until_running(id).await;
     }
@@ -158,6 +174,7 @@ async fn killed_task_gets_sigterm_and_ends_promptly() {
             cluster.mezzo(&["logs", id]).ok().map(|output| output.stdout)
         });
     }
+
     let kill_time = Instant::now();
     for id in ["default", "handles", "ignores"] {
         let id = mezzo_sdk::v1::TaskId { value: id.to_owned() };
@@ -171,6 +188,7 @@ async fn killed_task_gets_sigterm_and_ends_promptly() {
         kill_time.elapsed() < Duration::from_secs(30),
         "the tasks took too long to end after the kill"
     );
+
     let termination_of = |id: &str| {
         probe
             .terminal_status(id)
@@ -197,6 +215,7 @@ async fn time_limit_fails_task() {
 async fn memory_limit_kills_task_and_is_reported() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
+
     // Exceed the memory limit: `tail -c` must keep the last 900 MB of its input in memory.
     const HOG: &str = "head -c 1000000000 /dev/zero | tail -c 900000000 >/dev/null";
     let status = probe.run(task("hog").mem(40.0).shell(HOG)).await;
@@ -217,6 +236,7 @@ async fn memory_limit_kills_task_and_is_reported() {
 async fn cpu_limit_throttles_task() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
+
     // Burns half a second of CPU time after startup (50 ticks, proc(5)) and prints its start and
     // end times.
     const BURN: &str = "used() { read a b c d e f g h i j k l m user system rest < /proc/self/stat; \
@@ -225,6 +245,7 @@ async fn cpu_limit_throttles_task() {
         read ended _ < /proc/uptime; echo $began $ended";
     let status = probe.run(task("burn").cpus(0.2).shell(BURN)).await;
     assert_eq!(status.state(), TaskState::TaskFinished, "{status:?}");
+
     let output = cluster.mezzo(&["logs", "burn"]).expect("mezzo should run");
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     let times = Vec::from_iter(text.split_whitespace().map(|word| word.parse::<f64>()));
@@ -246,6 +267,7 @@ async fn task_with_endless_grace_period_is_accounted_for_until_teardown_ends_it(
     let resources = "cpus:1;mem:1024;disk:1024".to_owned();
     let cluster = Cluster::start(Options { resources, ..Options::default() })
         .expect("the cluster should start");
+
     // The task holds this lock for as long as it exists.
     let lock = cluster.directory().join("lock");
     let is_alive = || {
@@ -258,6 +280,7 @@ async fn task_with_endless_grace_period_is_accounted_for_until_teardown_ends_it(
             .expect("the command should run")
             .success()
     };
+
     let mut attacker = Probe::connect(&cluster).await;
     let line = format!("trap '' TERM; exec flock {} sleep 1000", lock.display());
     attacker.launch(task("stubborn").cpus(1.0).kill_grace(Duration::MAX).shell(line));
@@ -267,6 +290,7 @@ async fn task_with_endless_grace_period_is_accounted_for_until_teardown_ends_it(
     let mut next = Probe::connect(&cluster).await;
     next.launch(task("next").shell(format!("flock --shared --nonblock {} true", lock.display())));
     attacker.calls.teardown().await.expect("TEARDOWN should succeed");
+
     let ps = || {
         let output = cluster.mezzo(&["ps"]).expect("mezzo should run");
         assert!(output.status.success(), "{output:?}");
@@ -287,6 +311,7 @@ async fn task_with_endless_grace_period_is_accounted_for_until_teardown_ends_it(
         );
         !is_alive
     };
+
     next.until_seen("the task to end", has_ended).await;
     next.until_seen("`mezzo ps` to drop the task", || !ps().contains("stubborn")).await;
     let status = next.until_ended("next").await;

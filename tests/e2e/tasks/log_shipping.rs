@@ -52,15 +52,18 @@ fn running_and_short_tasks_are_shipped_once_tls_sink_is_configured() -> Result<(
     rsyslog.start()?;
     let mut cluster = start_cluster(&[])?;
     run(&cluster, &["-d", "--name=old"], "echo first; while sleep 0.1; do echo more; done")?;
+
     cluster.kill_agent()?;
     let pem = rsyslog.path("identity.pem");
     let sink = "--log-sink=syslog+tls://127.0.0.1:6514";
     cluster.set_agent_flags(&[sink, "--log-sink-ca", &pem, "--log-sink-identity", &pem]);
     cluster.start_agent()?;
+
     run(&cluster, &["--name=short"], "printf unfinished >&2")?;
     cluster.wait("the last line", |_| {
         (rsyslog.lines("short", "stderr").last()? == "unfinished").then_some(())
     })?;
+
     let known = rsyslog.lines("old", "stdout").len();
     cluster.wait("a new line", |_| (rsyslog.lines("old", "stdout").len() > known).then_some(()))?;
     assert_eq!(rsyslog.lines("old", "stdout")[0], "first");
@@ -74,9 +77,11 @@ fn frozen_sink_delays_no_task_and_its_unread_lines_are_repeated() -> Result<()> 
     let sink = format!("--log-sink=unix://{}", rsyslog.path("socket"));
     let mut cluster = start_cluster(&[&sink, SMALL_FILES, "--task-log-files=1"])?;
     until_metric(&mut cluster, "connected", |connected| connected == 1.0)?;
+
     rsyslog.signal(Signal::SIGSTOP)?;
     run(&cluster, &["--name=unread"], "echo hello")?;
     until_metric(&mut cluster, "sent_bytes", |bytes| bytes >= 6.0)?;
+
     let script = "seq -f %099g 8000; until grep -qs 07500 stdout.1; do sleep 0.1; done; echo rotated >&2; sleep 600";
     run(&cluster, &["-d", "--name=flood"], script)?;
     cluster.wait("rotation to delete output", |cluster| {
@@ -86,6 +91,7 @@ fn frozen_sink_delays_no_task_and_its_unread_lines_are_repeated() -> Result<()> 
     ensure!(cluster.mezzo(&["kill", "flood"])?.status.success());
     cluster
         .wait("the task to end", |cluster| cluster.container_cgroups().is_empty().then_some(()))?;
+
     rsyslog.kill();
     rsyslog.start()?;
     cluster.wait("the repetition", |_| {

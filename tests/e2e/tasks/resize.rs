@@ -58,6 +58,7 @@ fn assert_size(cluster: &mut Cluster, size: [f64; 2]) {
             Some(limits(cluster)),
         ]
     };
+
     let outcome =
         cluster.wait("equal sizes", |cluster| (sizes(cluster) == [Some(size); 3]).then_some(()));
     assert!(outcome.is_ok(), "{:?} instead of {size:?}: {outcome:?}", sizes(cluster));
@@ -78,14 +79,17 @@ fn cgroups_follow_resizes_of_the_same_process() {
     let mut cluster = Cluster::start(Options::default()).unwrap();
     mezzo(&cluster, "run --detach --name t --cpus 0.1 --mem 64 -- sleep 1000");
     let pid = sleeper(&mut cluster);
+
     assert!(mezzo(&cluster, "resize t --cpus 0.3 --mem 1G").contains("1024M"));
     assert_size(&mut cluster, [0.3, 1024.0]);
+
     let size = json!({"resources": [{"name": "mem", "type": "SCALAR", "scalar": {"value": 48}}], "limits": {}});
     Tab::open(cluster.address(), "", &[])
         .unwrap()
         .call("resizeTask", json!({"task_id": {"value": "t"}, "size": size}))
         .unwrap();
     assert_size(&mut cluster, [0.3, 48.0]);
+
     mezzo(&cluster, "resize t --cpu-limit 2 --mem-limit 100");
     assert_eq!(limits(&cluster), [2.0, 100.0]);
     mezzo(&cluster, "resize t --cpu-limit unlimited");
@@ -105,6 +109,7 @@ async fn cgroups_never_shrink_below_the_memory_in_use() {
     );
     probe.until_running("t").await;
     let pid = sleeper(&mut cluster);
+
     let master = Master::connect(cluster.address()).await.unwrap();
     for _ in 0..100 {
         let outcome = master
@@ -117,6 +122,7 @@ async fn cgroups_never_shrink_below_the_memory_in_use() {
         let error = outcome.unwrap_err().to_string();
         assert!(error.contains("more than the new limit of 32 MB"), "{error}");
     }
+
     assert_size(&mut cluster, [1.0, 256.0]);
     assert_eq!(sleeper(&mut cluster), pid);
 }
@@ -127,6 +133,7 @@ async fn cgroups_of_a_pod_follow_its_task() {
     let mut probe = Probe::connect(&cluster).await;
     probe.launch_pod(Pod::new("p").task(task("t").shell("exec sleep 1000")));
     probe.until_running("t").await;
+
     for (round, size @ [cpus, mem]) in [[2.0, 512.0], [0.5, 64.0]].into_iter().enumerate() {
         probe
             .calls
@@ -159,6 +166,7 @@ fn sizes_agree_after_a_kill_at_each_step() {
         cluster.options().environment.clear();
         mezzo(&cluster, "run --detach --name t --cpus 0.5 --mem 128 -- sleep 1000");
         let pid = sleeper(&mut cluster);
+
         let mut client =
             cluster.mezzo_in_background(&["resize", "t", "--cpus=1", "--mem=64"]).unwrap();
         crate::apps::wait("the daemon to die", || cluster.try_wait(daemon).unwrap());

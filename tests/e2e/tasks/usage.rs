@@ -59,12 +59,14 @@ async fn all_interfaces_report_same_usage() {
         assert!(cpus <= 0.5, "{stats_row}");
         assert_eq!(stats_row["cpus_limit"], 0.3);
         assert_eq!(stats_row["mem_limit_bytes"], 128 << 20);
+
         if anon_bytes >= 20_000_000 && cpus > 0.0 && stats_row["throttled"].as_f64() > Some(0.0) {
             break;
         }
         anon_bytes = 0;
     }
     assert!(anon_bytes >= 20_000_000, "the task should use 20 MB of memory and be throttled");
+
     let table = cluster.mezzo(&["stats", "hungry"]).expect("mezzo should run");
     let table = String::from_utf8_lossy(&table.stdout).into_owned();
     assert!(table.contains(" of 128 MiB"), "{table}");
@@ -85,6 +87,7 @@ async fn all_interfaces_report_same_usage() {
         assert!(entry["statistics"]["cpus_user_time_secs"].as_f64() > Some(0.0), "{entry}");
         assert_eq!(entry.get("container_id").is_some(), path == "/containers", "{entry}");
     }
+
     let metrics = cluster.get(&agent, "/metrics").expect("GET should succeed");
     let labels = r#"executor="hungry",task="hungry",role="*"}"#;
     for name in ["mezzo_task_cpu_seconds_total", "mezzo_task_memory_anon_bytes"] {
@@ -92,6 +95,7 @@ async fn all_interfaces_report_same_usage() {
         let value = line.and_then(|line| line.rsplit(' ').next()?.parse::<f64>().ok());
         assert!(value > Some(0.0), "{name}: {line:?}");
     }
+
     let unknown = cluster.mezzo(&["stats", "nobody"]).expect("mezzo should run");
     let message = String::from_utf8_lossy(&unknown.stderr).into_owned();
     assert!(message.contains("task \"nobody\" was not found"), "{message}");
@@ -124,6 +128,7 @@ async fn ebpf_counters_are_exact() {
             (stats_row["port_denials"] != 0).then_some(stats_row)
         })
         .expect("the wait should succeed");
+
     // Each datagram also counts 20 bytes of IPv4 header and 8 bytes of UDP header.
     for direction in ["in", "out"] {
         assert_eq!(stats_row[format!("net_ipv4_udp_{direction}_packets")], 1000, "{stats_row}");
@@ -133,6 +138,7 @@ async fn ebpf_counters_are_exact() {
         // of data once, plus the headers of data packets and acknowledgements.
         assert!(tcp > Some(1 << 20) && tcp < Some(2 << 20), "{stats_row}");
     }
+
     let features_off = stats_row["features_off"].to_string();
     assert!(
         !["network", "ports", "scheduler"].iter().any(|name| features_off.contains(name)),
@@ -140,6 +146,7 @@ async fn ebpf_counters_are_exact() {
     );
     assert!(stats_row["run_queue_delay_p99_ns"].as_u64() >= Some(1024), "{stats_row}");
     assert!(stats_row["execs"].as_u64() > Some(0) && stats_row["denials"] == 1, "{stats_row}");
+
     let denial = &stats_row["recent_denials"][0];
     let expected = ["bind", "tcp", "ipv4", "perl"].map(Value::from);
     let actual = ["call", "protocol", "family", "command"].map(|name| denial[name].clone());
@@ -150,6 +157,7 @@ async fn ebpf_counters_are_exact() {
         cluster.mezzo(&["stats", "--interval", "100ms", "talker"]).expect("mezzo should run");
     let table = String::from_utf8_lossy(&table.stdout).into_owned();
     assert!(table.contains("ago: bind tcp/ipv4 port 30999 by perl (pid "), "{table}");
+
     let top = ["--output", "json", "top", "-n", "1", "-i", "100ms", "--sort", "net"];
     let top = only_element(&cluster.mezzo(&top).expect("mezzo should run").stdout);
     assert_eq!((&top["denials"], &top["net_ipv4_udp_in_bytes"]), (&1.into(), &528_000.into()));
@@ -159,6 +167,7 @@ async fn ebpf_counters_are_exact() {
         cluster.get(&agent, "/monitor/statistics").expect("GET should succeed").as_bytes(),
     );
     let statistics = &entry["statistics"];
+
     let sum = |direction: &str| {
         let bytes_of =
             |protocol: &str| stats_row[format!("net_{protocol}_{direction}_bytes")].as_u64();
@@ -210,6 +219,7 @@ async fn disabled_counters_are_absent_and_explained() {
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("quiet").shell("sleep 1000"));
     probe.until_running("quiet").await;
+
     let stats = ["--output", "json", "stats", "--interval", "100ms", "quiet"];
     let stats_row = only_element(&cluster.mezzo(&stats).expect("mezzo should run").stdout);
     let ebpf_counters = ["net_in_bytes", "block_read_bytes", "denials", "run_queue_delay_seconds"];
@@ -218,13 +228,16 @@ async fn disabled_counters_are_absent_and_explained() {
     }
     assert!(stats_row["threads"].as_u64() > Some(0), "{stats_row}");
     assert_eq!(stats_row["features_off"].as_array().map(Vec::len), Some(9), "{stats_row}");
+
     let table =
         cluster.mezzo(&["stats", "--interval", "100ms", "quiet"]).expect("mezzo should run");
     let table = String::from_utf8_lossy(&table.stdout).into_owned();
     assert!(table.contains("network traffic is not counted, because eBPF is disabled"), "{table}");
+
     let top = cluster.mezzo(&["top", "-n", "1", "-i", "100ms"]).expect("mezzo should run");
     let top = String::from_utf8_lossy(&top.stdout).into_owned();
     assert!(top.contains("; 1 agent cannot measure all values"), "{top}");
+
     let metrics = cluster.get(cluster.agent_address(), "/metrics").expect("GET should succeed");
     assert_eq!(metric(&metrics, r#"mezzo_ebpf_feature{feature="network"}"#), Some(0.0));
     assert!(metrics.contains("mezzo_task_threads{"), "{metrics}");

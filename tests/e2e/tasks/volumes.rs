@@ -32,6 +32,7 @@ impl Client {
             call["framework_id"] = json!({"value": framework});
         }
         call["subscribe"] = json!({"framework_info": info});
+
         let headers = [JSON, ("Accept", "application/json")];
         let stream = request(cluster, "POST", SCHEDULER, &headers, call.to_string().as_bytes());
         assert_eq!(stream.code, 200);
@@ -39,6 +40,7 @@ impl Client {
             .header("mesos-stream-id")
             .expect("the response should have a stream id")
             .to_owned();
+
         let mut client = Client { framework: None, stream_id, stream, events: Vec::new() };
         let subscribed = client.until("SUBSCRIBED", |_| true);
         let id = &subscribed["subscribed"]["framework_id"]["value"];
@@ -62,6 +64,7 @@ impl Client {
         if let Some(index) = self.events.iter().position(is_match) {
             return self.events.remove(index);
         }
+
         loop {
             let event: Value =
                 serde_json::from_slice(&self.stream.record()).expect("the JSON should parse");
@@ -171,6 +174,7 @@ fn volume_dir(cluster: &Cluster) -> PathBuf {
 fn volume_survives_tasks_and_restarts_until_destroyed() {
     let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut client = Client::subscribe(&cluster, None);
+
     let offer = client.offer(|resource| resource["name"] == "disk");
     let reserve = json!({"type": "RESERVE", "reserve": {"resources": [reserved("disk", 100.0)]}});
     let create = json!({"type": "CREATE", "create": {"volumes": [volume()]}});
@@ -180,6 +184,7 @@ fn volume_survives_tasks_and_restarts_until_destroyed() {
         &offer,
         json!([with_id(reserve, "r"), with_id(create, "c"), launch_writer]),
     );
+
     for operation in ["r", "c"] {
         let status = client.operation_status(operation);
         assert_eq!(status["state"], "OPERATION_FINISHED", "{status}");
@@ -197,6 +202,7 @@ fn volume_survives_tasks_and_restarts_until_destroyed() {
     cluster.start_agent().expect("the agent should start");
     let framework = client.framework.clone();
     let mut client = Client::subscribe(&cluster, framework.as_deref());
+
     let offer = client.offer(is_volume);
     let launch_reader = launch("reader", &offer, "test \"$(cat data/file)\" = precious");
     client.accept(&cluster, &offer, json!([launch_reader]));
@@ -227,6 +233,7 @@ fn volume_survives_tasks_and_restarts_until_destroyed() {
         !volume_dir(&cluster).exists(),
         "the data should be deleted before OPERATION_FINISHED is sent"
     );
+
     client.acknowledge_operation(&cluster, &status);
     let removed_dir = cluster.agent_work_dir().join("volumes/.removed");
     let emptied = |_: &Cluster| (removed_dir.read_dir().ok()?.count() == 0).then_some(());
@@ -243,12 +250,14 @@ fn agent_refuses_disk_with_planted_link() {
         fs::create_dir_all(directory).expect("the directory should be created");
     }
     symlink(&victim, disk.join("volumes/.removed")).expect("the link should be created");
+
     let resources = json!([{"name": "disk", "type": "SCALAR", "scalar": {"value": 64},
                             "disk": {"source": {"type": "PATH", "path": {"root": disk}}}}]);
     let resources = format!("--resources={resources}");
     let work_dir = format!("--work-dir={}/other-work", cluster.directory().display());
     let runtime_dir = format!("--runtime-dir={}/other-run", cluster.directory().display());
     let arguments = ["agent", "--port=0", &work_dir, &runtime_dir, &resources];
+
     for (mode, advice) in [(0o1777, "chmod o-w"), (0o755, "remove the link")] {
         fs::set_permissions(&disk, Permissions::from_mode(mode)).expect("chmod should succeed");
         let output = cluster.mezzo(&arguments).expect("mezzo should run");
@@ -270,6 +279,7 @@ fn operator_reserves_resources_and_creates_volumes() {
     assert_eq!(code, 200);
     let agents: Value = serde_json::from_str(&agents).expect("the JSON should parse");
     let agent = &agents["get_agents"]["agents"][0]["agent_info"]["id"];
+
     let reserve = |amount: f64| {
         json!({"type": "RESERVE_RESOURCES", "reserve_resources":
             {"agent_id": agent, "resources": [reserved("disk", amount)]}})
@@ -277,12 +287,14 @@ fn operator_reserves_resources_and_creates_volumes() {
     assert_eq!(operator_call(&cluster, reserve(128.0)).0, 202);
     let (code, message) = operator_call(&cluster, reserve(1e9));
     assert_eq!(code, 409, "{message}");
+
     let create = json!({"type": "CREATE_VOLUMES",
                         "create_volumes": {"agent_id": agent, "volumes": [volume()]}});
     assert_eq!(operator_call(&cluster, create.clone()).0, 202);
     let (code, message) = operator_call(&cluster, create);
     assert_eq!(code, 400, "{message}");
     assert!(message.contains("the persistence id 'v-1' is in use"), "{message}");
+
     // A framework in the role is offered both the reservation and the volume.
     let mut client = Client::subscribe(&cluster, None);
     client.offer(is_volume);
@@ -292,14 +304,17 @@ fn operator_reserves_resources_and_creates_volumes() {
             volume_dir(cluster).is_dir().then_some(())
         })
         .expect("the wait should succeed");
+
     let destroy = json!({"type": "DESTROY_VOLUMES",
                          "destroy_volumes": {"agent_id": agent, "volumes": [volume()]}});
     assert_eq!(operator_call(&cluster, destroy).0, 202);
     client.until("RESCIND", |_| true);
+
     let unreserve = json!({"type": "UNRESERVE_RESOURCES", "unreserve_resources":
         {"agent_id": agent, "resources": [reserved("disk", 128.0)]}});
     assert_eq!(operator_call(&cluster, unreserve).0, 202);
     client.offer(|resource| resource["name"] == "disk" && !is_reserved("disk")(resource));
+
     let (code, message) = operator_call(&cluster, json!({"type": "UNRESERVE_RESOURCES"}));
     assert_eq!((code, message.as_str()), (400, "Expecting 'unreserve_resources' to be present"));
 }
@@ -314,10 +329,12 @@ fn agent_keeps_reservations_after_reconfiguration() {
     let status = client.operation_status("r");
     assert_eq!(status["state"], "OPERATION_FINISHED", "{status}");
     client.acknowledge_operation(&cluster, &status);
+
     cluster.kill_agent().expect("the agent should be killed");
     cluster.options().resources = "cpus:64;mem:65536;disk:70000;ports:[31000-31999]".to_owned();
     cluster.set_agent_flags(&["--reconfiguration-policy=additive"]);
     cluster.start_agent().expect("the agent should start");
+
     let has_reserved_disk =
         |amount: f64| move |r: &Value| is_reserved("disk")(r) && r["scalar"]["value"] == amount;
     let offer = client

@@ -98,6 +98,7 @@ pub(super) fn replace_tasks(machines: &Machines) -> Result<()> {
         ensure!(runs.iter().all(|run| run["state"] == "succeeded"), "{runs:#?}");
         Ok(())
     })?;
+
     for line in ["job run batch", "app restart web --wait", "app restart db --wait"] {
         run(laptop, line)?;
     }

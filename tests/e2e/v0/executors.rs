@@ -51,6 +51,7 @@ fn executor_runs_task_across_agent_restart() -> Result<()> {
     })?;
     let mut scheduler = Scheduler::connect(&cluster, "")?.register()?;
     let framework = scheduler.id.clone();
+
     let agent = scheduler.launch(|task| {
         task.executor = Some(v1::ExecutorInfo {
             executor_id: v1::ExecutorId { value: EXECUTOR.to_owned() },
@@ -69,11 +70,13 @@ fn executor_runs_task_across_agent_restart() -> Result<()> {
         let pid = std::fs::read_to_string(cluster.directory().join("pid")).ok()?;
         Some(pid.split_once('@')?.0.to_owned())
     })?;
+
     let _without_token = register(&cluster, "slave(1)", &framework)?;
     let _with_foreign_token = register(&cluster, &receiver, "another-framework")?;
     cluster.wait("two refusals", |cluster| {
         (cluster.count_log_lines(Daemon::Agent, "invalid executor token") == 2).then_some(())
     })?;
+
     let mut executor = register(&cluster, &receiver, &framework)?;
     assert_eq!(executor.receive("ExecutorRegistered")?.field(5)?.text(1)?, agent);
     assert_eq!(executor.receive("RunTask")?.decode::<v1::TaskInfo>(4)?.task_id.value, "task");
@@ -88,11 +91,13 @@ fn executor_runs_task_across_agent_restart() -> Result<()> {
     reregister(&mut executor, &framework, Vec::new())?;
     let _impostor = register(&cluster, &receiver, &framework)?;
     until_logged(&mut cluster, Daemon::Agent, "another process has registered")?;
+
     let message = |data| [id(1, &agent), id(2, &framework), id(3, EXECUTOR), field(4, data)];
     scheduler.peer.send("internal.FrameworkToExecutorMessage", &message("ping"))?;
     assert_eq!(executor.receive("FrameworkToExecutor")?.text(4)?, "ping");
     executor.send("internal.ExecutorToFrameworkMessage", &message("pong"))?;
     assert_eq!(scheduler.peer.receive("ExecutorToFramework")?.text(4)?, "pong");
+
     scheduler.kill()?;
     assert_eq!(executor.receive("KillTask")?.field(2)?.text(1)?, "task");
 
@@ -101,6 +106,7 @@ fn executor_runs_task_across_agent_restart() -> Result<()> {
     executor.reconnect(cluster.agent_address())?;
     reregister(&mut executor, &framework, field(4, update(&framework, TaskState::TaskKilled)))?;
     assert_eq!(scheduler.until(TaskState::TaskKilled)?.source(), v1::task_status::Source::Executor);
+
     scheduler.call(Type::Teardown, Vec::new())?;
     executor.receive("ShutdownExecutor").map(drop)
 }

@@ -38,6 +38,7 @@ impl Peer {
                 link.shutdown(Shutdown::Both).ok();
             }
         });
+
         let connection = TcpStream::connect(address)?;
         Ok(Peer {
             upid,

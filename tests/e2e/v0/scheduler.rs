@@ -57,6 +57,7 @@ impl Scheduler {
         let resources = vec![scalar("cpus", 0.1), scalar("mem", 32.0)];
         let mut task = task("task").shell("sleep 600").on(offer.agent_id.clone(), resources);
         edit(&mut task);
+
         let launch = Operation {
             r#type: Some(operation::Type::Launch as i32),
             launch: Some(operation::Launch { task_infos: vec![task] }),
@@ -84,6 +85,7 @@ impl Scheduler {
                     [field(1, update.field(3)?.0), id(2, "task"), field(3, update.field(6)?.0)];
                 self.call(Type::Acknowledge, field(8, fields.concat()))?;
             }
+
             if status.state() == state {
                 return Ok(status);
             }

@@ -56,6 +56,7 @@ fn resubscription_and_deactivation_take_offers_back() -> Result<()> {
 fn refused_accept_loses_its_task_and_returns_its_offer() -> Result<()> {
     let mut cluster = Cluster::start(Options::default())?;
     let mut scheduler = Scheduler::connect(&cluster, "")?.register()?;
+
     let port = Resource {
         name: "ports".to_owned(),
         r#type: value::Type::Ranges as i32,
@@ -64,6 +65,7 @@ fn refused_accept_loses_its_task_and_returns_its_offer() -> Result<()> {
     };
     scheduler.launch(|task| task.resources = vec![port; 1001])?;
     scheduler.until(TaskState::TaskLost)?;
+
     scheduler.call(Type::Revive, Vec::new())?;
     scheduler.offer()?;
     until_logged(&mut cluster, Daemon::Master, "refused a v0 message")

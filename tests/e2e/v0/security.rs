@@ -94,6 +94,7 @@ fn authentication_turns_v0_off() -> Result<()> {
         &keys.flag("credential", "agent"),
     ]);
     cluster.start_agent_alone()?;
+
     for address in [cluster.address(), cluster.agent_address()] {
         let response = post(address, CALL, SENDER)?;
         assert!(response.contains("--allow-v0") && response.ends_with("403"), "{response}");
@@ -105,6 +106,7 @@ fn authentication_turns_v0_off() -> Result<()> {
 fn master_limits_rate_of_parallel_guesses() -> Result<()> {
     let keys = Keys::new();
     let cluster = start_master(vec![keys.flag("credentials", "known"), "--allow-v0".to_owned()])?;
+
     let start = Instant::now();
     let mut peers = Vec::new();
     for _ in 0..11 {
@@ -113,6 +115,7 @@ fn master_limits_rate_of_parallel_guesses() -> Result<()> {
         peer.send("internal.AuthenticationStepMessage", &[field(1, "bob guess")])?;
         peers.push(peer);
     }
+
     for peer in &mut peers {
         peer.receive("AuthenticationFailed")?;
     }
@@ -127,6 +130,7 @@ fn secured_master_requires_cram_md5_and_hides_upid() -> Result<()> {
     let acls = r#"--acls={"permissive": true, "administrators": {"values": ["ops"]}}"#;
     let flags = [keys.flag("credentials", "known"), acls.to_owned(), "--allow-v0".to_owned()];
     let mut cluster = start_master([flags, certificates.flags_for("master")].concat())?;
+
     for (principal, secret, reason) in [
         ("bob", "guess", "failed for principal 'bob'"),
         ("unknown", "", "failed for principal 'unknown'"),
@@ -139,6 +143,7 @@ fn secured_master_requires_cram_md5_and_hides_upid() -> Result<()> {
         scheduler.assert_error("not authenticated")?;
         until_logged(&mut cluster, Daemon::Master, reason)?;
     }
+
     let mut scheduler = authenticate(&cluster, "bob", "hunter2")?;
     scheduler.peer.receive("AuthenticationCompleted")?;
     let scheduler = scheduler.register()?;

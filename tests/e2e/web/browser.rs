@@ -108,6 +108,7 @@ fn page_works_through_the_proxy_of_a_cluster_with_tls() -> Result<()> {
     cluster.set_agent_flags(&certificates.flags_for("agent").each_ref().map(String::as_str));
     cluster.start_master()?;
     cluster.start_agent_alone()?;
+
     let variables = [
         ("MEZZO_MASTER", cluster.address().to_owned()),
         ("MEZZO_TLS_CA", certificates.path("ca.pem")),
@@ -146,14 +147,17 @@ fn page_reports_outages_and_recovers() -> Result<()> {
 
     browser.wait_for("start the scheduler");
     let _scheduler = Marathon::start(&masters.addresses(), &[])?;
+
     browser.wait_for("kill the agent");
     agent.kill_agent()?;
     browser.wait_for("start the agent");
     agent.start_agent_alone()?;
+
     browser.wait_for("kill the leader");
     // Without a majority, the outage lasts until the browser test has seen its message.
     masters.signal_and_wait(third, Signal::SIGKILL)?;
     masters.signal_and_wait(leader, Signal::SIGKILL)?;
+
     browser.wait_for("allow an election");
     masters.start_founder(third)?;
     browser.expect_success();

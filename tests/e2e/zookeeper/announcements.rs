@@ -17,16 +17,19 @@ async fn raft_leader_is_always_listed_first() {
     let url = format!("zk://{}/some/where/mezzo", ensemble.servers());
     let detector = Detector::parse(&url).expect("the URL should be valid");
     let announcers = [1, 2, 3].map(|number| announce(&url, number, LONG_SESSION));
+
     announcers[0].follow();
     until(announcers[0].status(), "master 1 is listed", is_order(&[1])).await;
     announcers[1].follow();
     until(announcers[0].status(), "masters 1 and 2 are listed", is_order(&[1, 2])).await;
+
     // The leader creates its znode last, but must still come first in the list of masters.
     announcers[2].lead();
     for announcer in &announcers {
         until(announcer.status(), "master 3 is listed first", is_first_of(3, 3)).await;
     }
     wait_for_leader(&detector, 3).await;
+
     // Master 2 announces itself as leader while master 3 still claims to lead. Master 2 must be
     // listed first without waiting for master 3 to step down.
     announcers[1].lead();
@@ -37,11 +40,13 @@ async fn raft_leader_is_always_listed_first() {
     announcers[2].follow();
     until(announcers[0].status(), "master 2 is first of three", is_first_of(2, 3)).await;
     wait_for_leader(&detector, 2).await;
+
     announcers[1].leave();
     until(announcers[0].status(), "master 2 is no longer listed", |status| {
         status.order.as_ref().is_some_and(|order| order.len() == 2)
     })
     .await;
+
     let [first, _, third] = announcers;
     let status = first.status();
     third.close().await;
@@ -59,6 +64,7 @@ async fn hung_leader_loses_its_node() {
     hanging.lead();
     other.follow();
     until(other.status(), "masters 1 and 2 are listed", is_order(&[1, 2])).await;
+
     // Stop the traffic without closing the connection. ZooKeeper removes the znode once the session
     // times out.
     proxy.set(Flow::Stopped);
@@ -69,6 +75,7 @@ async fn hung_leader_loses_its_node() {
         })
         .await;
     assert!(status_after_loss.problem.is_some());
+
     // Resume the traffic. No other master became leader in the meantime, so master 1 is listed
     // first again.
     proxy.set(Flow::Open);
@@ -88,10 +95,12 @@ async fn new_leader_does_not_wait_for_old_session_to_expire() {
     let dead = announce(&proxy_url, 1, LONG_SESSION);
     let next = announce(&url, 2, LONG_SESSION);
     let detector = Detector::parse(&url).expect("the URL should be valid");
+
     dead.lead();
     next.follow();
     until(next.status(), "masters 1 and 2 are listed", is_order(&[1, 2])).await;
     wait_for_leader(&detector, 1).await;
+
     proxy.set(Flow::Stopped);
     let watcher = detector.clone();
     let new_leader =
@@ -110,10 +119,12 @@ async fn restarted_master_removes_its_stale_node() {
     let proxy_url = format!("zk://{}/mezzo", proxy.address);
     let killed = announce(&proxy_url, 1, LONG_SESSION);
     let other = announce(&url, 2, LONG_SESSION);
+
     killed.follow();
     until(killed.status(), "master 1 is listed", is_order(&[1])).await;
     other.follow();
     until(other.status(), "masters 1 and 2 are listed", is_order(&[1, 2])).await;
+
     proxy.set(Flow::Stopped);
     let restarted = announce(&url, 1, LONG_SESSION);
     restarted.follow();

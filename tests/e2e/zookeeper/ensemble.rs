@@ -28,6 +28,7 @@ async fn announcements_survive_server_restart() {
     let mut ensemble = Ensemble::start(1).expect("ZooKeeper should start");
     let url = format!("zk://{}/mezzo", ensemble.servers());
     let (leader, follower, detector) = announce_two_masters(&url, Duration::from_secs(60)).await;
+
     ensemble.kill(0).expect("the ZooKeeper server should be killed");
     for announcer in [&leader, &follower] {
         until(announcer.status(), "the master notices that ZooKeeper is down", |status| {
@@ -41,6 +42,7 @@ async fn announcements_survive_server_restart() {
         [address(1), address(2)],
         "the last known masters should be used while ZooKeeper is down"
     );
+
     ensemble.launch(0).expect("the ZooKeeper server should start");
     ensemble.wait_until_ready().expect("ZooKeeper should become ready");
     for announcer in [&leader, &follower] {
@@ -66,6 +68,7 @@ async fn announcements_survive_loss_of_ensemble_leader_and_quorum() {
         )
         .await;
     }
+
     // Master 2 takes over as leader while one ZooKeeper server is down.
     follower.lead();
     leader.follow();
@@ -107,6 +110,7 @@ async fn leader_is_first_again_after_all_sessions_expire() {
     let mut ensemble = Ensemble::start(1).expect("ZooKeeper should start");
     let url = format!("zk://{}/mezzo", ensemble.servers());
     let (leader, follower, detector) = announce_two_masters(&url, Duration::from_secs(2)).await;
+
     // Pause the ZooKeeper server. Each master's ZooKeeper client gets no responses, and treats its
     // session as expired.
     ensemble.signal(0, Signal::SIGSTOP).expect("the signal should be sent");
@@ -120,6 +124,7 @@ async fn leader_is_first_again_after_all_sessions_expire() {
         detector.candidates().await.expect("the detector should return masters")[0],
         address(1)
     );
+
     // Resume the ZooKeeper server and restart it, so that the masters have to reconnect to a new
     // server process.
     ensemble.signal(0, Signal::SIGCONT).expect("the signal should be sent");

@@ -36,10 +36,12 @@ async fn mesos_client_finds_current_and_next_leader() {
     let session_timeout = Duration::from_secs(30);
     let first = announce(&url, 1, session_timeout);
     let second = announce(&url, 2, session_timeout);
+
     first.follow();
     until(first.status(), "master 1 is listed", is_order(&[1])).await;
     second.lead();
     until(first.status(), "master 2 is listed first", is_first_of(2, 2)).await;
+
     let (address, node) = leader(&servers, "/mesos");
     assert_eq!(address, "10.0.0.2:5050");
     // The znode must have all fields that a Mesos client reads, including the IP address as an

@@ -37,6 +37,7 @@ async fn wait_for_order(first: &str, url: &str) -> Vec<Address> {
         if order.first().map(Address::as_str) == Some(first) && order.len() == 3 {
             return order;
         }
+
         let current = order.first().cloned();
         let leader_change =
             tokio::time::timeout_at(deadline, detector.leader_other_than(current.as_ref()));
@@ -83,6 +84,7 @@ fn pymesos_framework_follows_failover() {
         .stderr(Stdio::piped())
         .spawn()
         .expect("the process should start");
+
     let mut stdout = BufReader::new(framework.stdout.take().expect("the output should be piped"));
     let mut line = String::new();
     stdout.read_line(&mut line).expect("the output should be readable");
@@ -90,6 +92,7 @@ fn pymesos_framework_follows_failover() {
         let leader = masters.leader().expect("a master should be leader");
         masters.signal_and_wait(leader, Signal::SIGKILL).expect("the master should exit");
     }
+
     stdout.read_to_string(&mut line).expect("the output should be readable");
     let output = framework.wait_with_output().expect("the process should exit");
     let stderr = String::from_utf8_lossy(&output.stderr);
@@ -106,12 +109,14 @@ async fn zookeeper_election_picks_next_listed_master() {
     let url = format!("zk://{}/mezzo", ensemble.servers());
     let flags = ["--election", "zookeeper", "--zk-session-timeout", "2secs"];
     let mut masters = start_masters(&url, &flags);
+
     for _ in 0..2 {
         let leader = masters.leader().expect("a master should be leader");
         let order = wait_for_order(masters.address(leader), &url).await;
         masters.signal_and_wait(leader, Signal::SIGKILL).expect("the master should exit");
         let next = masters.leader().expect("a new leader should be elected");
         assert_eq!(masters.address(next), order[1].as_str(), "{order:?}{}", masters.logs());
+
         let addresses = masters.addresses();
         let common = ["--initial-cluster", &addresses, "--zk", &url, "--root-submissions"];
         masters.start(leader, &[&common[..], &flags].concat()).expect("the master should restart");
@@ -146,6 +151,7 @@ async fn agent_ignores_false_leader_in_zookeeper() {
     let impostor =
         Announcer::start(zookeeper_url, &false_leader, settings(Duration::from_secs(30)));
     impostor.lead();
+
     let noticed = |cluster: &Cluster| {
         (cluster.count_log_lines(Daemon::Agent, "does not respond as the leader") > 0).then_some(())
     };
@@ -163,6 +169,7 @@ async fn masters_warn_about_open_path_and_blocked_election() {
     let impostor = announce(&url, 9, Duration::from_secs(30));
     impostor.follow();
     until(impostor.status(), "the impostor is listed", is_order(&[9])).await;
+
     let mut masters = Masters::prepare(3).expect("the masters should be set up");
     let addresses = masters.addresses();
     let common = ["--initial-cluster", &addresses, "--zk", &url];
@@ -170,6 +177,7 @@ async fn masters_warn_about_open_path_and_blocked_election() {
     for index in 0..3 {
         masters.start(index, &flags).expect("the process should start");
     }
+
     until_all_logged(&mut masters, "--zk has no password and TLS is off");
     until_all_logged(&mut masters, "blocks the election");
     assert!(masters.logs().contains("10.0.0.9:5050"), "{}", masters.logs());
@@ -192,10 +200,12 @@ async fn check_leader_outlives_zookeeper(flags: &[&str]) {
     };
     let before = leader_and_term(&mut masters);
     wait_for_order(masters.address(before.0), &url).await;
+
     ensemble.kill(0).expect("the ZooKeeper server should be killed");
     // Wait until all masters have lost their ZooKeeper sessions. The ZooKeeper client logs this
     // text only when it gives up a session.
     until_all_logged(&mut masters, "fail to connect to cluster");
+
     let output = masters.mezzo(&["weights", "set", "eng=2.5"]).expect("mezzo should run");
     assert!(
         output.status.success(),

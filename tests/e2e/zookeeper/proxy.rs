@@ -25,6 +25,7 @@ impl PausableProxy {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port should be free");
         let address = listener.local_addr().expect("the socket should have an address");
         let (flow, flow_receiver) = watch::channel(Flow::Open);
+
         tokio::spawn(async move {
             while let Ok((client, _)) = listener.accept().await {
                 let mut flow_receiver = flow_receiver.clone();
@@ -33,6 +34,7 @@ impl PausableProxy {
                     if flow_receiver.wait_for(|flow| *flow == Flow::Open).await.is_err() {
                         return;
                     }
+
                     let Ok(server) = TcpStream::connect(server).await else { return };
                     let (from_client, to_client) = client.into_split();
                     let (from_server, to_server) = server.into_split();

@@ -30,8 +30,10 @@ async fn only_password_of_path_verifies_master() {
     let owner = announce(&url("mezzo:first@"), 1, SESSION_TIMEOUT);
     owner.lead();
     until(owner.status(), "master 1 is listed", is_order(&[1])).await;
+
     let found = verified_candidates(&url("mezzo:first@")).await;
     assert_eq!(found.expect("master 1 should be verified"), [address(1)]);
+
     // A client with another password, or without a password, must not trust master 1. From that
     // client's view, master 1 could be an attacker who has locked the ZooKeeper path under the
     // masters' user name.
@@ -76,6 +78,7 @@ async fn agent_contacts_unverified_remote_master_only_with_insecure_flag() {
             cluster.set_agent_flags(&["--insecure"]);
         }
         cluster.start_agent_alone().expect("the agent should start");
+
         let has_tried = |cluster: &Cluster| {
             (cluster.count_log_lines(Daemon::Agent, "could not find the leading master yet") > 0)
                 .then_some(())

@@ -51,6 +51,7 @@ pub(super) fn records(data: &[u8]) {
             }
         }
     }
+
     if let Ok(mut core) = Core::recover(NOW, config(), checkpoint, &observed, [1, 2]) {
         drain(&mut core);
         let later = NOW.advanced(Duration::from_secs(1000));
@@ -69,6 +70,7 @@ pub(super) fn messages(data: &[u8]) {
     let link = LinkId(1);
     core.handle(now, Input::LinkUp { link });
     let mut containers = settle(&mut core);
+
     for (kind, piece) in pieces(data) {
         let container = containers.last().cloned();
         match (kind % 8, container) {

@@ -10,6 +10,7 @@ pub(crate) fn definitions(data: &[u8]) {
     let settings = Settings::default();
     let parser = Parser::new(&settings, &None);
     let _ = parser.group(&PathId::root(), body.clone());
+
     for app in parser.apply(body.clone(), ApplyMode::Replace).unwrap_or_default().apps {
         let host_ports = (31_000..).take(app.demand().ports.len()).collect();
         let launch = Launch { host_ports, ..Launch::default() };
@@ -19,6 +20,7 @@ pub(crate) fn definitions(data: &[u8]) {
         } else {
             let _ = app.task_info(&launch);
         }
+
         let stored = serde_json::from_value::<App>(json!(app)).ok();
         assert_eq!(stored.as_ref(), Some(&app));
         let parser = Parser::new(&settings, &stored);

@@ -15,6 +15,7 @@ pub(crate) fn calls(data: &[u8]) {
     let mut follower = State::default();
     let mut now = Now::default();
     leader.lead(now, &Counters::default());
+
     for (seconds, piece) in pieces(data) {
         let Ok(call) = decode_checked(piece) else { continue };
         now = now.advanced(std::time::Duration::from_secs(seconds.into()));
@@ -28,6 +29,7 @@ pub(crate) fn calls(data: &[u8]) {
             }
         }
     }
+
     assert_eq!(leader.bytes(), follower.bytes());
 }
 

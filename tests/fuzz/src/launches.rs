@@ -58,8 +58,10 @@ fn launch_apps(body: Value) -> Option<usize> {
     let mut scheduler =
         apps::Scheduler::restore(apps::Config::default(), NOW, [1, 2], [], false).ok()?;
     scheduler.handle(NOW, apps::Input::Subscribed { id: "framework".into(), region: None });
+
     let plan = scheduler.plan(NOW, apps::Change::Define(definitions)).ok()?;
     scheduler.deploy(NOW, plan, false).ok()?;
+
     scheduler.handle(NOW, apps::Input::Offers(vec![agent.offer()]));
     while let Some(effect) = scheduler.poll_effect() {
         match effect {
@@ -77,12 +79,14 @@ fn launch_service(body: Value) -> Option<usize> {
         package: Some(PackageSource::Files(files)),
         ..serde_json::from_value(body).ok()?
     };
+
     let config = services::Config::default();
     let mut scheduler = services::Scheduler::restore(config, NOW, &BTreeMap::new()).ok()?;
     scheduler.handle(NOW, services::Input::Subscribed { id: "framework".into(), is_local: true });
     let draft = scheduler.draft("zk", services::Command::Create(changes), &mut || 7).ok()?;
     let mut agent = Agent::new(&draft.service.role())?;
     scheduler.commit(NOW, draft);
+
     for _ in 0..SERVICE_ROUNDS {
         scheduler.handle(NOW, services::Input::Offers(vec![agent.offer()]));
         while let Some(effect) = scheduler.poll_effect() {
@@ -162,6 +166,7 @@ impl Agent {
             ..Default::default()
         };
         assert!(description.encoded_len() <= DESCRIPTION_BYTES_MAX);
+
         self.tasks += 1;
         self.updates.push(services::Input::Update(v1::TaskStatus {
             task_id: task.task_id.clone(),

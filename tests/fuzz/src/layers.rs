@@ -30,6 +30,7 @@ pub(super) fn archive(data: &[u8]) {
     }
     let secret = outside.join("secret");
     fs::write(&secret, "secret").expect("the file should be written");
+
     let host_state = || [root.path(), &outside, &secret].map(state);
     let before = host_state();
     let _ = unpack(&archive[..], &lower, &[], LIMITS);
@@ -72,6 +73,7 @@ pub(super) fn seeds() -> Vec<Vec<u8>> {
         "--format=posix --sparse-version=0.1",
         "--format=posix --sparse-version=1.0 --pax-option=SCHILY.xattr.user.name:=value",
     ];
+
     let seed = |format| {
         let tree = tempfile::tempdir().expect("a temporary directory should be created");
         let script = format!(

@@ -33,6 +33,7 @@ pub(super) fn records(data: &[u8]) {
             registry.apply(command);
         }
     }
+
     let mut master = master(&registry);
     drain(&mut master, &mut registry);
     for seconds in [1, 100, 1000, 1_000_000] {
@@ -47,6 +48,7 @@ pub(super) fn inputs(data: &[u8]) {
     let mut registry = Registry::default();
     let mut master = self::master(&registry);
     let mut now = NOW;
+
     // Start with one registered agent and one subscribed framework.
     let registration =
         AgentToMaster::decode(seeds::register().as_slice()).expect("the seed input should decode");
@@ -65,6 +67,7 @@ pub(super) fn inputs(data: &[u8]) {
         Call::decode(seeds::subscribe().as_slice()).expect("the seed input should decode");
     let call = Box::new(subscribe);
     master.handle(now, Input::Subscribe { stream, call, principal: None });
+
     let mut framework = None;
     let mut checks_invariants = true;
     settle(&mut master, &mut registry);
@@ -110,6 +113,7 @@ pub(super) fn inputs(data: &[u8]) {
                     if mezzo_master_core::validation::scheduler_call(&call).is_err() {
                         continue;
                     }
+
                     let bytes = bytes::Bytes::copy_from_slice(piece);
                     let task_infos = raw::task_infos(&bytes).unwrap_or_default();
                     let request = RequestId(next_id);
@@ -119,12 +123,15 @@ pub(super) fn inputs(data: &[u8]) {
                 }
             }
         }
+
         if checks_invariants {
             settle(&mut master, &mut registry)
         } else {
             drain(&mut master, &mut registry)
         }
     }
+
+    // A new leader must be able to recover from the stored records.
     let mut successor = self::master(&registry);
     drain(&mut successor, &mut registry);
 }

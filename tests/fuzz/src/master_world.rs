@@ -48,6 +48,7 @@ pub(super) fn operations(data: &[u8]) {
     world.register_agent();
     world.subscribe(&mut Tape::new(&[]));
     world.advance(Duration::from_secs(1));
+
     let mut tape = Tape::new(data);
     for _ in 0..STEPS {
         if tape.is_empty() {
@@ -103,6 +104,7 @@ impl World {
         let counters = Counters { cluster_id: "c".to_owned(), ..Counters::default() };
         let registry = Registry { counters, ..Registry::default() };
         let master = Master::recover(config.clone(), 1, &registry, allocator(), START);
+
         let mut dictionary = Dictionary::default();
         let texts = |values: &[&str]| values.iter().map(|text| text.as_bytes().to_vec()).collect();
         for (field, values) in [
@@ -117,6 +119,7 @@ impl World {
         ] {
             dictionary.texts.insert(field, values);
         }
+
         let task_ids: Vec<v1::TaskId> =
             (0..6).map(|n| v1::TaskId { value: format!("t{n}") }).collect();
         let executors: Vec<v1::ExecutorId> =
@@ -130,6 +133,7 @@ impl World {
         dictionary.messages.insert(".mezzo.v1.CommandInfo", encoded(&[command]));
         dictionary.texts.insert("task_id", ids("t", 6));
         dictionary.texts.insert("executor_id", ids("e", 3));
+
         let mut world = Self {
             master,
             config,
@@ -191,6 +195,7 @@ impl World {
                         "a subscription begins with {first_event:?} instead of SUBSCRIBED or ERROR"
                     );
                 }
+
                 let framework = self.frameworks.iter_mut().find(|f| f.stream == Some(stream));
                 let Some(framework) = framework else { return };
                 // An ERROR event may mean that the master has removed the framework. Forget the id,
@@ -279,6 +284,7 @@ impl World {
         let request = RequestId(self.next_id());
         let framework = self.frameworks.get(tape.below(self.frameworks.len()));
         let framework = framework.and_then(|f| f.id.as_ref()).map(Into::into);
+
         let input = match tape.below(12) {
             8.. => return self.send_operator_operation(request, tape),
             0 => Input::Teardown {
@@ -298,6 +304,7 @@ impl World {
                 Input::KillTask { request, principal: None, framework, task, policy: None }
             }
         };
+
         self.pending_requests.insert(request);
         self.handle_input(input);
     }
@@ -309,6 +316,7 @@ impl World {
         let Ok(operation) = decode_checked::<v1::offer::Operation>(&bytes) else { return };
         let agent = self.agents.get(tape.below(self.agents.len()));
         let agent = agent.and_then(|agent| agent.id.clone()).unwrap_or_default().into();
+
         self.pending_requests.insert(request);
         let principal = None;
         self.handle_input(Input::Operate {
@@ -327,6 +335,7 @@ impl World {
         self.past_statistics.push(self.master.statistics());
         self.master =
             Master::recover(self.config.clone(), self.term, &self.registry, allocator(), self.now);
+
         for framework in &mut self.frameworks {
             framework.stream = None;
             framework.offers.clear();
@@ -365,6 +374,7 @@ mod tests {
         let mut updates = 0;
         let mut states = BTreeSet::new();
         let mut refused = 0;
+
         for seed in 0..100 {
             let tape = Rng::new(seed).bytes(20_000);
             let mut tape = Tape::new(&tape);
@@ -380,6 +390,7 @@ mod tests {
                 states.extend(reached.filter(|(_, count)| **count > 0).map(|(state, _)| state));
             }
         }
+
         let reached = format!(
             "{accepted} accepted, {updates} updates, {refused} refused acknowledgements, \
              states {states:?}"
@@ -401,6 +412,7 @@ mod tests {
                 kinds.insert(call.r#type().as_str_name());
             }
         }
+
         // Do not expect these calls, because purely random fields rarely make them valid. SUBSCRIBE
         // and UPDATE_FRAMEWORK need two equal ids, and the acknowledgements need a UUID of the
         // right length.

@@ -47,6 +47,7 @@ pub(super) fn protobuf(data: &[u8]) {
             tasks.extend(operation.launch.iter().flat_map(|launch| &launch.task_infos));
             tasks.extend(operation.launch_group.iter().flat_map(|group| &group.task_group.tasks));
         }
+
         let raw = raw::task_infos(&Bytes::copy_from_slice(data))
             .expect("the tasks of a valid call should be extractable");
         // Compare only if `raw::task_infos` found as many tasks as the full decoding did. The
@@ -63,6 +64,7 @@ pub(super) fn protobuf(data: &[u8]) {
             }
         }
     }
+
     check_bytes::<master::Call>(data);
     check_bytes::<agent::Call>(data);
     check_bytes::<executor::Call>(data);
@@ -86,6 +88,7 @@ fn check_bytes<M: JsonMessage + Required + PartialEq + Debug>(data: &[u8]) -> Op
         decoded_size::<M>(data).expect("a decodable message should have a decoded size")
             <= MAX_DECODED_BYTES
     );
+
     let bytes = message.encode_to_vec();
     let decoded = M::decode(bytes.as_slice()).expect("the re-encoded message should decode");
     assert_eq!(
@@ -93,6 +96,7 @@ fn check_bytes<M: JsonMessage + Required + PartialEq + Debug>(data: &[u8]) -> Op
         bytes,
         "decoding and encoding the message again changes its bytes"
     );
+
     let text = mapping::to_vec(&message);
     assert!(
         !text.contains(&b'\n'),

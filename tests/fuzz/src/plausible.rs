@@ -129,6 +129,7 @@ impl Generator<'_> {
                 }
                 oneofs.push(index);
             }
+
             let is_data_field = kind.as_ref().map(|(_, name)| name == field.name());
             match (&kind, field.name()) {
                 (Some((number, _)), "type") => {
@@ -139,6 +140,7 @@ impl Generator<'_> {
                 _ if self.is_omitted(name, field, depth, is_data_field, tape) => continue,
                 _ => {}
             }
+
             let count = match field.label() {
                 Label::Repeated => 1 + tape.below(2),
                 _ => 1,
@@ -169,6 +171,7 @@ impl Generator<'_> {
         if field.label() == Label::Required {
             return false;
         }
+
         let probability = match (message_name, field.name(), is_data_field) {
             (_, _, Some(true)) => Some(KNOWN_VALUE_PROBABILITY),
             (
@@ -184,6 +187,7 @@ impl Generator<'_> {
             (_, _, Some(false)) if field.r#type() == Type::Message && depth == 0 => Some(4),
             _ => None,
         };
+
         let too_deep = depth >= DEPTH_MAX && field.r#type() == Type::Message;
         too_deep
             || field.oneof_index.is_none()
@@ -202,6 +206,7 @@ impl Generator<'_> {
             encode_key(number as u32, WireType::Varint, out);
             encode_varint(value, out);
         };
+
         match field.r#type() {
             Type::Message => {
                 let inner = match self.dictionary.messages.get(field.type_name()) {

@@ -102,6 +102,7 @@ fn calls() -> Vec<Call> {
         launch: Some(launch),
         ..v1::offer::Operation::default()
     };
+
     vec![
         Call {
             framework_id: None,
@@ -250,6 +251,7 @@ pub(super) fn agent_records() -> Vec<Vec<u8>> {
         explicit: Some(Default::default()),
     };
     let last = LastLaunch { position: Some(LaunchPosition { term: 3, sequence: 9 }) };
+
     let record = |phase| TaskRecord {
         framework_info: Some(framework_info(Some("f"))),
         task_info: task("t").encode_to_vec().into(),
@@ -270,6 +272,7 @@ pub(super) fn agent_records() -> Vec<Vec<u8>> {
         start_time_ticks: 9,
         ..ContainerRecord::default()
     };
+
     let records = |phase, observed: u8| {
         join(&[
             (0, identity.encode_to_vec()),
@@ -286,6 +289,7 @@ pub(super) fn agent_records() -> Vec<Vec<u8>> {
 
 pub(super) fn agent_messages() -> Vec<Vec<u8>> {
     use master_to_agent::Message as Kind;
+
     let encode = |kind: Kind| MasterToAgent { message: Some(kind) }.encode_to_vec();
     let registered = Registered {
         agent_id: "S0".to_owned(),
@@ -301,6 +305,7 @@ pub(super) fn agent_messages() -> Vec<Vec<u8>> {
         role: String::new(),
         secrets_error: None,
     };
+
     let mut task_with_checks = task("t");
     task_with_checks.health_check = Some(v1::HealthCheck {
         r#type: Some(v1::health_check::Type::Tcp as i32),
@@ -314,6 +319,7 @@ pub(super) fn agent_messages() -> Vec<Vec<u8>> {
         ..Default::default()
     });
     let run_with_checks = RunTask { task_info: task_with_checks.encode_to_vec().into(), ..run(1) };
+
     let framework_id = "f".to_owned();
     let task_id = "t".to_owned();
     let kill = KillTask {
@@ -323,6 +329,7 @@ pub(super) fn agent_messages() -> Vec<Vec<u8>> {
     };
     let acknowledge =
         Acknowledge { framework_id: framework_id.clone(), task_id, uuid: vec![7; 16].into() };
+
     let from_master = |kind: Kind| (7, encode(kind));
     vec![
         join(&[
@@ -375,6 +382,7 @@ pub(super) fn register() -> Vec<u8> {
 
 pub(super) fn master_records() -> Vec<Vec<u8>> {
     use command::Command as Kind;
+
     let agent_info = v1::AgentInfo {
         hostname: "host".to_owned(),
         id: Some(v1::AgentId { value: "S0".to_owned() }),
@@ -390,6 +398,7 @@ pub(super) fn master_records() -> Vec<Vec<u8>> {
     };
     let key = TaskKey { framework_id: "f".to_owned(), task_id: "t".to_owned() };
     let counters = Counters { cluster_id: "c".to_owned(), next_agent: 3, ..Counters::default() };
+
     let kinds = vec![
         Kind::PutCounters(PutCounters { counters: Some(counters) }),
         Kind::PutAgent(PutAgent {
@@ -406,6 +415,7 @@ pub(super) fn master_records() -> Vec<Vec<u8>> {
         Kind::RemoveFramework(RemoveFramework { framework_id: "f".to_owned() }),
         Kind::RemoveAgent(RemoveAgent { agent_id: "S0".to_owned() }),
     ];
+
     let commands: Vec<Command> =
         kinds.into_iter().map(|kind| Command { command: Some(kind) }).collect();
     (1..=commands.len())
@@ -418,6 +428,7 @@ pub(super) fn master_records() -> Vec<Vec<u8>> {
 
 pub(super) fn master_inputs() -> Vec<Vec<u8>> {
     use agent_to_master::Message as Kind;
+
     let encode = |kind: Kind| AgentToMaster { message: Some(kind) }.encode_to_vec();
     let update = StatusUpdate {
         framework_id: "f".to_owned(),
@@ -441,6 +452,7 @@ pub(super) fn master_inputs() -> Vec<Vec<u8>> {
         frameworks: vec![framework_info(Some("f"))],
         ..Register::default()
     };
+
     let call_pieces = calls().iter().map(|call| (2, call.encode_to_vec())).collect::<Vec<_>>();
     let others = [
         (5, encode(Kind::Register(Box::new(register)))),
@@ -449,6 +461,7 @@ pub(super) fn master_inputs() -> Vec<Vec<u8>> {
         (0xf8, Vec::new()),
         (1, encode(Kind::Unregister(Unregister {}))),
     ];
+
     let mut seeds: Vec<Vec<u8>> =
         call_pieces.iter().map(|piece| join(std::slice::from_ref(piece))).collect();
     seeds.push(join(&call_pieces));
@@ -470,6 +483,7 @@ pub(super) fn launcher_packets() -> Vec<Vec<u8>> {
         prost::encoding::bytes::encode(number, &text.to_vec(), &mut out);
         out
     };
+
     let launch = [
         text(1, b"c1"),
         text(2, b"/bin/sh"),
@@ -489,6 +503,7 @@ pub(super) fn launcher_packets() -> Vec<Vec<u8>> {
         text(8, b"stderr"),
     ]
     .concat();
+
     let request = |call: u32, body: &[u8]| [vec![5, 0, 0x08, 9], text(call, body)].concat();
     let by_name = text(1, b"c1");
     vec![

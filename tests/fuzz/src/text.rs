@@ -7,6 +7,7 @@ pub(super) fn resources(data: &[u8]) {
     let decoded = Resources::from_proto(&parsed.to_proto())
         .expect("the generated protobuf messages should be valid");
     assert_eq!(decoded, parsed, "{text:?} changes in a round trip through protobuf");
+
     // The input is either JSON or the text format. Skip the text round trip for JSON input, because
     // JSON can describe disks and volumes that the text format cannot.
     let is_text = !text.trim_start().starts_with(['[', '{']);
@@ -19,6 +20,7 @@ pub(super) fn resources(data: &[u8]) {
             Err(error) => panic!("{text:?} was printed as {printed:?}: {error}"),
         }
     }
+
     assert!(parsed.contains(&parsed) && (&parsed + &parsed).contains(&parsed));
     let difference = parsed.checked_sub(&parsed);
     assert!(
@@ -41,6 +43,7 @@ pub(super) fn attributes(data: &[u8]) {
     let decoded = Attributes::from_proto(&parsed.to_proto())
         .expect("the generated protobuf messages should be valid");
     assert_eq!(decoded, parsed, "{text:?} changes in a round trip through protobuf");
+
     if !text.trim_start().starts_with('[') && !parsed.is_empty() {
         let printed = parsed.to_string();
         match Attributes::parse(&printed) {

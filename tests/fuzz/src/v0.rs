@@ -40,16 +40,19 @@ fn is_accepted(data: &[u8]) -> bool {
     let (name, _) = SAMPLES[usize::from(*index) % SAMPLES.len()];
     let body = Bytes::copy_from_slice(body);
     let budget = Budget::new(MEMORY_BYTES);
+
     let from_scheduler = scheduler::parse(name, &body, &budget);
     if let Ok(Message::Authenticate(upid)) = &from_scheduler {
         assert_eq!(upid.to_string().parse::<Upid>().ok().as_ref(), Some(upid));
     }
+
     let from_executor = executor::parse(name, &body, &budget);
     if let Some(update) =
         from_executor.as_ref().ok().and_then(|decoded| decoded.call.update.as_ref())
     {
         assert_eq!(update.status.source(), Source::Executor);
     }
+
     from_scheduler.is_ok() || from_executor.is_ok()
 }
 

@@ -60,6 +60,7 @@ fn run_all(seed: u64, count: usize, time: Duration) {
     // Peak memory is measured for the whole process.
     static ALONE: Mutex<()> = Mutex::new(());
     let _alone = ALONE.lock();
+
     // Run all targets, so that one run reports all failures.
     let mut failed = Vec::new();
     for target in TARGETS {
@@ -87,6 +88,7 @@ fn run(target: &Target, input: &[u8]) -> Result<(), String> {
     let before = MEMORY.current_usage();
     let outcome = catch_unwind(|| (target.body)(input));
     let peak = MEMORY.peak_usage().saturating_sub(before);
+
     let allowed = match target.name {
         "launches" => LAUNCH_MEMORY,
         _ => MEMORY_BASE + MEMORY_PER_BYTE * input.len(),
@@ -96,6 +98,7 @@ fn run(target: &Target, input: &[u8]) -> Result<(), String> {
         Ok(()) => format!("used {peak} bytes of memory (limit: {allowed})"),
         Err(_) => "panicked".to_owned(),
     };
+
     let path = std::env::temp_dir().join(format!("mezzo-fuzz-{}", target.name));
     std::fs::write(&path, input).expect("the failing input should be saved");
     let name = target.name;

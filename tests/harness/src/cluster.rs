@@ -237,6 +237,7 @@ impl Cluster {
         let address = self.address.clone();
         let cgroup = self.leftovers.cgroup.clone();
         let resources = self.options.resources.clone();
+
         let mut flags = vec![
             "--master",
             &address,
@@ -284,6 +285,7 @@ impl Cluster {
     /// Kills everything that a reboot would end: the agent, its tasks and its launcher.
     pub fn kill_host(&mut self) -> Result<()> {
         self.kill_agent()?;
+
         let master = self.master.as_ref().and_then(|child| i32::try_from(child.id()).ok());
         retry("the agent's processes to end", || {
             let mut remaining = self.leftovers.processes();
@@ -428,6 +430,7 @@ impl Cluster {
         let start = Instant::now();
         let spawned = command.stderr(log).spawn();
         let mut child = spawned.with_context(|| format!("cannot start the {daemon}"))?;
+
         let line = first_line(&mut child).with_context(|| self.logs())?;
         match line.trim().strip_prefix("ready ") {
             Some(address) => Ok((child, address.to_owned(), start.elapsed())),
@@ -443,6 +446,7 @@ impl Cluster {
     fn daemon_command(&self, daemon: &str, flags: &[&str]) -> Result<(Command, File)> {
         let log = File::options().create(true).append(true).open(self.log_path(daemon));
         let log = log.context("cannot open the log file")?;
+
         let program = match &self.program {
             Some(program) => program.clone(),
             None => binary("mezzo")?,
@@ -457,11 +461,13 @@ impl Cluster {
         } else {
             Command::new(&program)
         };
+
         if let Some(umask) = self.options.umask {
             let inner = std::mem::replace(&mut command, Command::new("sh"));
             command.args(["-c", r#"umask "$0" && exec "$@""#, umask]);
             command.arg(inner.get_program()).args(inner.get_args());
         }
+
         command.arg(daemon).args(flags).stdin(Stdio::null()).stdout(Stdio::piped());
         // Require no free disk space. Otherwise the agent would remove a test's images when the
         // disk is nearly full.

@@ -83,6 +83,7 @@ impl JoinedCluster {
     pub fn join_with(&mut self, token: &str, flags: &[&str]) -> Result<Machine> {
         let mut machine = self.machine()?;
         machine.start(&[&["cluster", "join", token], flags].concat())?;
+
         let ip = machine.ip().to_string();
         let has_row = |list, field: &str, value: &str, states: &[&str]| {
             let rows = self.first.rows(&[list]).unwrap_or_default();

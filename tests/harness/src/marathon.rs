@@ -26,6 +26,7 @@ impl Marathon {
         let reservation = reserve_port()?;
         let router = reservation.local_addr()?;
         let log = NamedTempFile::new()?;
+
         let mut command = Command::new(binary("mezzo")?);
         // The alias also works with release 0.2, against which benchmarks compare.
         command.args(["marathon", "--master", masters, "--port=0"]).args(flags);
@@ -34,6 +35,7 @@ impl Marathon {
             command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(log.reopen()?).spawn()?;
         let mut marathon =
             Self { child, address: String::new(), router_address: router.to_string(), log };
+
         let line = first_line(&mut marathon.child).with_context(|| marathon.logs())?;
         let address = line.trim().strip_prefix("ready ");
         marathon.address = address

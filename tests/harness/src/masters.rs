@@ -46,6 +46,7 @@ impl Masters {
             .iter()
             .map(|socket| Ok(socket.local_addr()?.to_string()))
             .collect::<std::io::Result<_>>()?;
+
         let running = (0..count).map(|_| None).collect();
         Ok(Self {
             directory,

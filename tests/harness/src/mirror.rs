@@ -42,6 +42,7 @@ impl Mirror {
             .context("no target directory")?
             .join("maven-mirror");
         std::fs::create_dir_all(&directory)?;
+
         for package in packages {
             let files = std::fs::read_dir(Self::packages().join(package))?
                 .flatten()

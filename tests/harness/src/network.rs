@@ -40,6 +40,7 @@ impl Network {
             ip("link add switch type bridge")?;
             ip("link set switch up")
         })?;
+
         let hosts = (0..count).map(|_| Host::new()).collect::<Result<Vec<_>>>()?;
         for (number, host) in hosts.iter().enumerate() {
             host.run(|| {
@@ -55,6 +56,7 @@ impl Network {
                 nft(TABLE)
             })?;
         }
+
         let blocked = Mutex::new(vec![BTreeSet::new(); count]);
         Ok(Network { hosts, blocked, switch })
     }
@@ -98,6 +100,7 @@ impl Network {
             if blocked[number] == blocked_senders {
                 continue;
             }
+
             let from =
                 Vec::from_iter(blocked_senders.iter().map(|from| Self::address(*from).to_string()));
             let mut rules = "flush chain ip cuts input\n".to_owned();
@@ -145,6 +148,7 @@ mod tests {
                 .expect("the timeout should be set");
             socket
         });
+
         let send = |from: usize, to: usize, payload: &[u8]| {
             sockets[from]
                 .send_to(payload, (Network::address(to), 1000))
@@ -156,6 +160,7 @@ mod tests {
                 sockets[to].recv_from(&mut buffer).expect("the datagram should arrive");
             assert_eq!(&buffer[..length], payload);
         };
+
         network.cut(&[(0, 1), (2, 1)]).expect("the network should be cut");
         send(0, 1, b"lost");
         send(2, 1, b"lost");
@@ -163,6 +168,7 @@ mod tests {
         assert_receives(0, b"the way back");
         send(0, 2, b"a third");
         assert_receives(2, b"a third");
+
         // Restore the direction from host 0 to host 1. The packets that were dropped must not be
         // delivered late, so "mended" must be the first packet that host 1 receives.
         network.cut(&[(2, 1)]).expect("one direction should be restored");

@@ -132,14 +132,18 @@ impl Cluster {
         let mut leaks: Vec<String> = processes
             .map(|pid| format!("process {pid}: {}", name(pid).unwrap_or_default()))
             .collect();
+
         let groups = self.leftovers.containers();
         leaks.extend(groups.iter().map(|group| format!("control group {}", group.display())));
+
         let mut mounts = self.directory.mounts();
         mounts.retain(|point| *point != self.directory.masters_disk());
         leaks.extend(mounts.iter().map(|point| format!("mount {}", point.display())));
+
         let exits = std::fs::read_dir(self.directory().join("run").join("exits"));
         let exits = exits.into_iter().flatten().flatten();
         leaks.extend(exits.map(|entry| format!("exit file {}", entry.path().display())));
+
         let ebpf_entries = self.leftovers.ebpf_container_count();
         if ebpf_entries > 0 {
             leaks.push(format!("{ebpf_entries} entries in the eBPF counter map"));
@@ -167,6 +171,7 @@ pub(crate) fn inits(leftovers: &Leftovers) -> Vec<Init> {
             inits.push(Init { pid, task });
         }
     }
+
     inits.sort_unstable_by_key(|init| init.pid);
     inits
 }

@@ -26,6 +26,7 @@ pub fn installed(name: &str, install: &Path) -> Result<PathBuf> {
         .nth(3)
         .context("the test's executable is not in a cargo target directory")?;
     let directory = target.join(name);
+
     let output = output(bash_with_downloads().arg(install).arg(&directory))?;
     ensure!(
         output.status.success(),

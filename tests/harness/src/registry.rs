@@ -48,6 +48,7 @@ impl Registry {
         let directory = tempfile::tempdir().context("cannot create a temporary directory")?;
         let port = reserve_port()?;
         let address = port.local_addr()?.to_string();
+
         let root = directory.path().display();
         let mut config = format!(
             "version: 0.1\nstorage: {{filesystem: {{rootdirectory: {root}/data}}}}\nhttp: {{addr: '{address}'}}\n"
@@ -57,6 +58,7 @@ impl Registry {
             config += &format!("auth: {{htpasswd: {{realm: test, path: {root}/passwords}}}}\n");
         }
         fs::write(directory.path().join("config.yml"), config)?;
+
         let log = File::create(directory.path().join("log"))?;
         let mut serve = Command::new("docker-registry");
         serve
@@ -65,6 +67,7 @@ impl Registry {
             .stdout(log.try_clone()?)
             .stderr(log);
         let process = serve.spawn().context("cannot start docker-registry")?;
+
         let registry = Registry { directory, process, address, _reserved_port: port };
         retry("the registry to listen", || Ok(TcpStream::connect(&registry.address)?))
             .with_context(|| registry.log())?;

@@ -53,6 +53,7 @@ impl ServiceCluster {
         let listen = |host| vec![format!("--ip={}", ip(host)), "--insecure".to_owned()];
         let files = Mirror::download(&options.packages)?;
         let mirror = on_host(&network, 0, || Mirror::serve(&files, ip(0)))?;
+
         let master_options =
             Options { master_flags: listen(0), root_submissions: false, ..Options::default() };
         let mut master = Cluster::prepare(master_options)?;
@@ -77,6 +78,7 @@ impl ServiceCluster {
             on_host(&network, number + 1, || agent.start_agent_alone())?;
             agents.push(Some(agent));
         }
+
         let mut cluster = Self {
             options,
             schedulers: Vec::new(),
@@ -87,6 +89,7 @@ impl ServiceCluster {
             network,
         };
         cluster.scheduler_address = cluster.start_scheduler()?;
+
         let expected = Some(cluster.agents.len() as f64);
         on_host(&cluster.network, 0, || {
             cluster.master.wait("the agents", |master| {

@@ -56,6 +56,7 @@ impl Site {
         let shares_machines = options.agents == 0;
         let flags = Vec::from_iter(shares_machines.then_some("--agent"));
         let mut cluster = JoinedCluster::init_with(&flags, options.environment)?;
+
         let mut masters = Vec::new();
         for _ in 1..options.masters {
             let token = retry("a token", || cluster.token(&["master"]))?;
@@ -64,6 +65,7 @@ impl Site {
         let agents =
             (0..options.agents).map(|_| cluster.add_agent()).collect::<Result<Vec<_>>>()?;
         let laptop = cluster.add_user("ann", &["--role", "site"])?;
+
         masters.insert(0, cluster.first);
         let addresses = |machines: &[Machine]| machines.iter().map(Machine::ip).collect();
         Ok(Self {
@@ -165,6 +167,7 @@ impl Site {
         for agent in &self.agents {
             self.machine(*agent).drop_incoming(&["tcp sport 5050", "tcp dport 5051"])?;
         }
+
         let agents = Vec::from_iter(self.agents.iter().map(Ipv4Addr::to_string)).join(", ");
         let from_agents = format!("ip saddr {{ {agents} }} tcp dport 5050");
         for master in &self.masters {

@@ -68,6 +68,7 @@ impl Tab {
                 self.skipped.push_back(reply);
                 continue;
             };
+
             ensure!(reply["type"] == "data", "{reply}");
             data = reply["data"].take();
             if is_wanted(&data) {

@@ -53,8 +53,10 @@ impl Throttle {
             fs::write(root.join("cgroup.subtree_control"), "+io")
                 .context("cannot enable the io controller of cgroup v2")?;
         }
+
         let group = root.join(format!("mezzo-e2e-slow-{pid}"));
         fs::create_dir(&group).with_context(|| format!("cannot create {}", group.display()))?;
+
         let metadata = fs::metadata(disk.path()).context("cannot find the disk's device number");
         let device = metadata.map(|metadata| {
             let device = metadata.dev();
@@ -78,11 +80,13 @@ impl Throttle {
         let format_limit = |limit: Option<u32>, unlimited: &str| {
             limit.map_or_else(|| unlimited.to_owned(), |limit| limit.to_string())
         };
+
         if self.unified {
             let writes = format_limit(writes, "max");
             let bytes = format_limit(bytes, "max");
             return self.write("io.max", &format!("{device} wiops={writes} wbps={bytes}"));
         }
+
         let writes = format_limit(writes, "0");
         let bytes = format_limit(bytes, "0");
         self.write("blkio.throttle.write_iops_device", &format!("{device} {writes}"))?;

@@ -98,6 +98,7 @@ fn read_with_timeout<T: std::fmt::Debug + Send + 'static>(
     if let Ok(result) = receiver.recv_timeout(scaled_timeout(PROCESS_TIMEOUT_S)) {
         return Ok(result?);
     }
+
     kill(pid, Signal::SIGKILL)?;
     let last_output = receiver.recv_timeout(scaled_timeout(OUTPUT_TIMEOUT_S));
     bail!(

@@ -69,6 +69,7 @@ impl Visitors {
             // A thread inherits the network namespace of its parent.
             client.host().run(|| thread::spawn(move || keep_visiting(&router, request, &visits)));
         }
+
         let mut visitors = Self { routers, visits, served_since: started };
         visitors.wait_for_fresh_visits(Visit::succeeded)?;
         visitors.served_since = Instant::now();
@@ -117,6 +118,7 @@ fn keep_visiting(
             Ok(reply) => (Some(reply.status), reply.body),
             Err(error) => (None, format!("{error:#}")),
         };
+
         let Some(visits) = visits.upgrade() else { return };
         let mut visits = visits.lock();
         visits.push(Visit {

@@ -28,6 +28,7 @@ impl Host {
             ip("link set lo up")?;
             Ok(File::open("/proc/thread-self/ns/net")?)
         };
+
         // Use a separate thread, so that the caller stays in its namespace.
         let joined = std::thread::spawn(create_namespace).join();
         Ok(Host {

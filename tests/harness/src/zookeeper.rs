@@ -55,6 +55,7 @@ impl Ensemble {
             Path::new(JAR).exists(),
             "{JAR} does not exist; run `apt-get install zookeeper`, or `cargo xtask test`, which installs it"
         );
+
         let directory = tempfile::Builder::new().prefix("mezzo-zookeeper-").tempdir()?;
         let number = ENSEMBLES_STARTED.fetch_add(1, Ordering::Relaxed);
         let ips = Vec::from_iter((1..=servers).map(|server| address(number, server)));
@@ -64,6 +65,7 @@ impl Ensemble {
             configure(&directory, server, &ips)?;
             configured_servers.push(Server { ip: *ip, directory, running: None });
         }
+
         let mut ensemble = Ensemble { servers: configured_servers, _directory: directory };
         for server in 0..ensemble.servers.len() {
             ensemble.launch(server)?;
@@ -201,6 +203,7 @@ fn configure(directory: &Path, server: u8, ips: &[IpAddr]) -> Result<()> {
     let data = directory.join("data");
     std::fs::create_dir_all(&data)?;
     std::fs::write(data.join("myid"), server.to_string())?;
+
     let ip = ips[usize::from(server) - 1];
     let mut lines = vec![
         format!("tickTime={TICK_MS}"),

@@ -51,6 +51,7 @@ fn inject_faults(testbed: &mut Testbed, seed: u64, kills: u32, verbose: bool) ->
     // restarted master never does.
     let is_repeatable = |name: &&str| *name != "master.start.founded";
     let points: Vec<_> = testbed::fault_points().filter(is_repeatable).collect();
+
     for (number, step) in Schedule::new(seed, &points).enumerate() {
         if testbed.kills >= kills {
             break;
@@ -59,11 +60,13 @@ fn inject_faults(testbed: &mut Testbed, seed: u64, kills: u32, verbose: bool) ->
             println!("{number}: {step:?}");
         }
         testbed.run_step(&step).with_context(|| format!("at step {number}, {step:?}"))?;
+
         if testbed.kills / 100 > reported_hundreds {
             reported_hundreds = testbed.kills / 100;
             println!("{} kills in {:.0} s", testbed.kills, start.elapsed().as_secs_f64());
         }
     }
+
     let elapsed_s = start.elapsed().as_secs_f64();
     let tally = testbed.close()?;
     println!(
@@ -73,12 +76,14 @@ fn inject_faults(testbed: &mut Testbed, seed: u64, kills: u32, verbose: bool) ->
     for (ending, count) in &tally.endings {
         println!("  {count:>6}  {ending}");
     }
+
     let NestedTally { launched, completed, completed_in_task, survivors } =
         testbed.nested.ledger().tally;
     println!(
         "{launched} nested and standalone containers launched, {completed} ended as planned \
          ({completed_in_task} in a task, {survivors} across a kill of the agent)"
     );
+
     ensure!(survivors > 0, "no nested container outlived a kill of the agent; raise --kills");
     let unreached = testbed.unreached_fault_points();
     ensure!(unreached.is_empty(), "fault points that were never reached: {}", unreached.join(", "));

@@ -84,6 +84,7 @@ impl Iterator for Schedule {
 
     fn next(&mut self) -> Option<Step> {
         let awaits_recovery = self.random.percent(70);
+
         // Half of the steps kill a process at a fault point. Every point is used once before any
         // point is repeated.
         if !self.points.is_empty() && self.random.percent(50) {
@@ -97,6 +98,7 @@ impl Iterator for Schedule {
             let trap = Trap { target, point, hit };
             return Some(Step { fault: Fault::Point { trap }, awaits_recovery });
         }
+
         let count = *self.random.choose(&[1, 1, 1, 2, 2, 3, 5])?;
         let mut targets = ALL.to_vec();
         self.random.shuffle(&mut targets);
@@ -119,6 +121,7 @@ mod tests {
         let steps: Vec<Step> = Schedule::new(3, &points).take(100).collect();
         assert_eq!(steps, Schedule::new(3, &points).take(100).collect::<Vec<_>>());
         assert_ne!(steps, Schedule::new(4, &points).take(100).collect::<Vec<_>>());
+
         let used: BTreeSet<&str> = steps
             .iter()
             .filter_map(|step| match &step.fault {

@@ -67,6 +67,7 @@ impl mezzo_tests_load::Testbed for Testbed {
             traps_armed: 0,
             agent_may_exit: false,
         };
+
         testbed.load.start()?;
         testbed.until_another_task_ends()?;
         // Only the long-running tasks are resized, and the first kills may end them all.
@@ -76,6 +77,7 @@ impl mezzo_tests_load::Testbed for Testbed {
                 .filter(|name| name.contains(".resize."))
                 .all(|name| reached.contains(name))
         })?;
+
         let agent = testbed.cluster.agent_address();
         testbed.nested.start(
             agent,
@@ -116,6 +118,7 @@ impl Testbed {
             }
             Fault::Point { trap } => self.trigger(*trap)?,
         }
+
         if step.awaits_recovery {
             self.until_another_task_ends()?;
         }
@@ -142,6 +145,7 @@ impl Testbed {
             }
             Target::Framework => self.load.kill()?,
         };
+
         if killed {
             self.count_kill(target);
         }
@@ -193,6 +197,7 @@ impl Testbed {
             self.kill(Target::Launcher)?;
         }
         self.kill(if daemon == Daemon::Master { Target::Master } else { Target::Agent })?;
+
         self.traps_armed += 1;
         // A process kills itself at the fault point only if it can delete this file. So at most one
         // process dies, and a missing file shows that the fault point fired.
@@ -201,6 +206,7 @@ impl Testbed {
         let points = format!("{}=kill@{}", trap.point, trap.hit);
         let token_path = token.display().to_string();
         self.respawn(&[("MEZZO_FAULT_POINTS", &points), ("MEZZO_FAULT_POINTS_ONCE", &token_path)])?;
+
         let deadline = Instant::now() + FAULT_POINT_TIMEOUT;
         while token.exists()
             && Instant::now() < deadline
@@ -208,12 +214,14 @@ impl Testbed {
         {
             std::thread::sleep(POLL_INTERVAL);
         }
+
         if std::fs::remove_file(&token).is_err() {
             self.count_kill(target);
             self.fault_point_kills += 1;
         } else {
             self.kill(target)?;
         }
+
         if target != Target::Launcher {
             // Make sure that the daemon is dead before restarting it. It may have hit the fault
             // point but not exited yet.
@@ -264,10 +272,12 @@ impl Testbed {
         self.nested.ledger().is_stopping = true;
         self.wait("all nested containers to end", |testbed| testbed.nested.is_settled())?;
         self.until_no_leaks(nested::leaks)?;
+
         self.load.stop()?;
         self.wait("all tasks to end", |testbed| testbed.load.is_settled())?;
         self.load.check_guarantees(true)?;
         self.until_no_leaks(Cluster::leaks)?;
+
         let containers = self.nested.ledger().tally.launched;
         let tally = self.load.tally();
         let sandboxes = self.cluster.sandboxes().len();

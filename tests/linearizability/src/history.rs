@@ -98,6 +98,7 @@ impl<K: Ord + Debug, V: Ord + Clone + Debug> History<K, V> {
                 return Err(Violation::WrittenTwice { key: key(), write, again });
             }
         }
+
         for operation in operations {
             let Call::Read(value) = &operation.call else { continue };
             let read = || describe(operation);
@@ -110,6 +111,7 @@ impl<K: Ord + Debug, V: Ord + Clone + Debug> History<K, V> {
             }
             zone.add(operation, operation.invoked, operation.end());
         }
+
         match find_conflict(zones.into_values().collect()) {
             None => Ok(()),
             Some(conflicting) => {
@@ -193,6 +195,7 @@ mod tests {
         if remaining.iter().all(|(_, _, returned)| returned.is_none()) {
             return true;
         }
+
         let first_end = remaining.iter().filter_map(|(_, _, returned)| *returned).min();
         (0..remaining.len()).any(|index| {
             let (call, invoked, _) = remaining[index];
@@ -225,6 +228,7 @@ mod tests {
                     }
                 });
             }
+
             let found = history(&operations).check();
             prop_assert_eq!(found.is_ok(), is_linearizable(0, &operations), "{:?}", found);
         }

@@ -63,6 +63,7 @@ pub(crate) fn find_conflict<V>(zones: Vec<Zone<'_, V>>) -> Option<[&Operation<V>
     {
         return Some(pair[0].conflict_with(&pair[1]));
     }
+
     // Now look for a backward zone that lies inside a forward zone; see the module docs. The
     // forward zones are sorted and disjoint. So the only candidate is the last forward zone that
     // starts before the backward zone.

@@ -70,6 +70,7 @@ async fn launch(arguments: Arguments) -> Result<()> {
     if let Some(id) = previous_id {
         framework = framework.id(id);
     }
+
     let scheduler = Scheduler::new(&arguments.master, framework)
         .acknowledgement(Acknowledgement::Manual)
         .start_timeout(Duration::from_secs(120))
@@ -77,6 +78,7 @@ async fn launch(arguments: Arguments) -> Result<()> {
     let (calls, events) = scheduler.start().await.context("cannot subscribe the framework")?;
     let framework = calls.framework_id().value.clone();
     journal.write(&Entry::Subscribed { framework })?;
+
     let load_scheduler = LoadScheduler {
         arguments,
         journal,
@@ -138,6 +140,7 @@ impl LoadScheduler {
             if !stopping {
                 self.launch_tasks().await?;
             }
+
             // Both arms are cancel-safe.
             tokio::select! {
                 event = events.next() => self.handle_event(event.context("the subscription ended")?).await?,
@@ -176,6 +179,7 @@ impl LoadScheduler {
         if status.uuid.is_some() {
             ignore_expected_error(self.calls.acknowledge(status).await)?;
         }
+
         if is_last_update(&update) {
             self.open_tasks.remove(&update.task);
         } else if update.state == "TASK_RUNNING"
@@ -207,6 +211,7 @@ impl LoadScheduler {
             {
                 launches.push(launch);
             }
+
             for number in first_number..self.next_number {
                 let task = task::id(number);
                 let agent = offer.agent_id.value.clone();
@@ -214,6 +219,7 @@ impl LoadScheduler {
                 self.journal.write(&Entry::Launching { task: task.clone(), agent })?;
                 self.open_tasks.insert(task, open_task);
             }
+
             let refuse = (!launches.is_empty()).then_some(Duration::ZERO);
             let result = self.calls.accept(vec![offer.id], launches, refuse).await;
             let tasks: BTreeSet<String> = (first_number..self.next_number).map(task::id).collect();
@@ -248,6 +254,7 @@ impl LoadScheduler {
             self.next_number += 1;
             return Some(operation::launch([info]));
         };
+
         let tasks = (self.next_number..group.numbers.end).map(task);
         let launch = capacity.fit_pod(&tasks.fold(Pod::new(group.pod), Pod::task))?;
         self.next_number = group.numbers.end;
@@ -259,6 +266,7 @@ impl LoadScheduler {
         if !self.connected {
             return Ok(());
         }
+
         let tasks: Vec<_> = self
             .open_tasks
             .iter()
@@ -270,6 +278,7 @@ impl LoadScheduler {
         if !tasks.is_empty() {
             ignore_expected_error(self.calls.reconcile(tasks).await)?;
         }
+
         let running: Vec<String> = self
             .open_tasks
             .iter()

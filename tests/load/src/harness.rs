@@ -69,6 +69,7 @@ impl Harness {
                     .with_context(|| format!("replay: {replay}"))
             }
         };
+
         match outcome {
             Ok(()) => ExitCode::SUCCESS,
             Err(error) => {

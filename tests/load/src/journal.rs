@@ -102,6 +102,7 @@ impl Reader {
         file.seek(SeekFrom::Start(self.offset)).context("cannot seek in the journal")?;
         let mut text = String::new();
         file.read_to_string(&mut text).context("cannot read the journal")?;
+
         // Leave an incomplete last line for the next read.
         let complete_len = text.rfind('\n').map_or(0, |end| end + 1);
         self.offset += complete_len as u64;
@@ -124,13 +125,16 @@ mod tests {
         let path = directory.path().join("journal");
         let mut reader = Reader::new(&path);
         assert_eq!(reader.read().unwrap(), []);
+
         let (mut journal, before) = Journal::open(&path).unwrap();
         assert_eq!(before, []);
         let first = Entry::Launching { task: "t".into(), agent: "a".into() };
         journal.write(&first).unwrap();
         assert_eq!(reader.read().unwrap(), std::slice::from_ref(&first));
+
         journal.file.write_all(b"{\"accept").unwrap();
         assert_eq!(reader.read().unwrap(), []);
+
         journal.file.write_all(b"ed\":{\"task\":\"t\"}}\n").unwrap();
         let second = Entry::Accepted { task: "t".into() };
         assert_eq!(reader.read().unwrap(), std::slice::from_ref(&second));

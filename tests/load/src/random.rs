@@ -57,9 +57,11 @@ mod tests {
         };
         assert_eq!(shuffled(1), shuffled(1));
         assert_ne!(shuffled(1), shuffled(2));
+
         let mut sorted = shuffled(1);
         sorted.sort_unstable();
         assert_eq!(sorted, (0..20).collect::<Vec<_>>());
+
         let mut random = Random::new(3, 4);
         assert!((0..100).all(|_| (5..8).contains(&random.between(5, 8))));
         assert_eq!(random.choose::<u32>(&[]), None);

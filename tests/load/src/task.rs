@@ -34,6 +34,7 @@ impl Kind {
         if number < LONG_RUNNING_TASKS {
             return Kind::LongRunning;
         }
+
         let mut random = Random::new(seed, number);
         let code = if random.percent(50) { 0 } else { random.between(1, 256) as i32 };
         let mut exits = |from, to| Kind::Exits { after_ms: random.between(from, to) as u32, code };

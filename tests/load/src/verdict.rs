@@ -146,6 +146,7 @@ impl Verdict {
         if self.frameworks.len() > 1 {
             violations.push(format!("the framework changed its id: {:?}", self.frameworks));
         }
+
         for (id, history) in &self.tasks {
             let kind = task::number(id).map(|number| Kind::generate(self.seed, number));
             let start_count = evidence.start_counts.get(id).copied().unwrap_or(0);
@@ -177,6 +178,7 @@ impl Verdict {
                 ));
             }
         }
+
         for id in
             evidence.started_before_journal_read.iter().filter(|id| !self.tasks.contains_key(*id))
         {
@@ -208,6 +210,7 @@ impl History {
             {
                 continue;
             }
+
             // `reconciled` is a reconciliation answer with a terminal state. A later update with a
             // different state contradicts that answer. A non-terminal update from the agent is an
             // exception, because the answer may have overtaken it. The exception does not apply if
@@ -223,6 +226,7 @@ impl History {
                     update.state, reconciled.state
                 ));
             }
+
             match &update.uuid {
                 None if has_terminal_state(update) => reconciled = Some(update),
                 None => {}
@@ -248,6 +252,7 @@ impl History {
                     }
                 }
             }
+
             if update.uuid.is_none()
                 && let Some(last) = last
                 && (rank < self::rank(&last.state)
@@ -289,6 +294,7 @@ impl History {
             return ran
                 .then(|| format!("{} was reported, although the task ran", final_update.state));
         }
+
         let failed = final_update.state == "TASK_FAILED";
         let by_signal = |signal| failed && final_update.signal == Some(signal);
         // True if the launch failed: the launcher or the container's init process died before the
@@ -296,6 +302,7 @@ impl History {
         let launch_failed = failed && reason == Some("REASON_CONTAINER_LAUNCH_FAILED");
         let ended_by_init_kill = init_killed
             && (by_signal(9) || launch_failed || reason == Some("REASON_EXECUTOR_TERMINATED"));
+
         let is_expected = match kind {
             Kind::Exits { code: 0, .. } => final_update.state == "TASK_FINISHED",
             Kind::Exits { code, .. } => failed && final_update.exit_code == Some(code),
@@ -317,6 +324,7 @@ impl History {
                 final_update.state == "TASK_KILLED" && self.killing
             }
         };
+
         let must_have_run =
             is_expected && kind != Kind::MissingProgram && final_update.state != "TASK_KILLED";
         if must_have_run && start_count == 0 {
@@ -385,9 +393,11 @@ mod tests {
         for update in updates {
             verdict.apply(Entry::Update(Update { task: id.clone(), ..update.clone() }));
         }
+
         let mut evidence = Evidence::default();
         let witness = format!("{id}\n").repeat(start_count as usize);
         evidence.read_witness(&witness, &witness);
+
         let violations = verdict.violations(&evidence, true);
         match expected {
             "" => assert_eq!(violations, Vec::<String>::new()),
@@ -399,6 +409,7 @@ mod tests {
     fn accepts_valid_histories() {
         let dropped = update("TASK_DROPPED", "");
         check(&[dropped, update("TASK_GONE", "")], 0, "");
+
         let [starting, running, finished] =
             [("TASK_STARTING", "1"), ("TASK_RUNNING", "2"), ("TASK_FINISHED", "3")]
                 .map(|(state, uuid)| update(state, uuid));
@@ -407,6 +418,7 @@ mod tests {
         check(&[starting.clone(), starting.clone(), finished.clone(), finished.clone()], 1, "");
         check(&[starting.clone(), update("TASK_RUNNING", ""), running, finished], 1, "");
         check(&[starting.clone(), update("TASK_DROPPED", "2")], 0, "");
+
         let mut reconciled = update("TASK_FINISHED", "");
         reconciled.message = "Reconciliation: Latest task state".to_owned();
         check(&[reconciled, starting, update("TASK_FINISHED", "2")], 1, "");
@@ -417,6 +429,7 @@ mod tests {
         let starting = update("TASK_STARTING", "1");
         let running = update("TASK_RUNNING", "2");
         let finished = update("TASK_FINISHED", "3");
+
         check(std::slice::from_ref(&running), 1, "lost");
         check(&[starting.clone(), finished.clone()], 2, "2 times");
         check(&[running.clone(), starting.clone(), finished.clone()], 1, "out of order");
@@ -437,6 +450,7 @@ mod tests {
         check(&[update("TASK_GONE", "")], 1, "although the task ran");
         check(&[update("TASK_UNKNOWN", "")], 0, "lost");
         check(&[running.clone(), update("TASK_STAGING", ""), finished], 1, "contradicts");
+
         let mut other = running.clone();
         other.message = "other".to_owned();
         check(&[running, other], 1, "differs");

@@ -61,14 +61,17 @@ fn inject_faults(testbed: &mut Testbed, seed: u64, count: usize, verbose: bool) 
             println!("{} outages in {:.0} s", number + 1, start.elapsed().as_secs_f64());
         }
     }
+
     let elapsed_s = start.elapsed().as_secs_f64();
     let (tally, counts) = testbed.close()?;
+
     println!(
         "{count} outages in {elapsed_s:.0} s; seconds until a write succeeded (median, longest):"
     );
     print_durations(&testbed.time_to_serve);
     println!("seconds from the end of the outage to full recovery (median, longest):");
     print_durations(&testbed.time_to_recover);
+
     println!(
         "registry: {} writes ({} with unknown outcome) and {} reads are linearizable",
         counts.writes, counts.unknown, counts.reads

@@ -56,6 +56,7 @@ impl Masters {
             Ok(Member { process: None, throttle: None, disk })
         };
         let members = (0..MASTERS).map(member).collect::<Result<_>>()?;
+
         let mut masters = Masters { members, network, directory: directory.to_owned() };
         for number in 0..MASTERS {
             masters.respawn(number)?;
@@ -92,6 +93,7 @@ impl Masters {
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(log.context("cannot open the log file")?);
+
         let child = self.network.host(number).run(|| command.spawn());
         member.process = Some(child.context("cannot start a master")?);
         Ok(())

@@ -43,6 +43,7 @@ impl Partition {
                 Partition::MastersApart => both_masters,
             }
         };
+
         let directions = (0..hosts).flat_map(|from| (0..hosts).map(move |to| (from, to)));
         directions.filter(|(from, to)| from != to && is_cut(*from, *to)).collect()
     }

@@ -72,6 +72,7 @@ impl Registers {
             last_served_write: AtomicU64::new(0),
             stopping: AtomicBool::new(false),
         });
+
         let start = |number: u64| {
             let random = Random::new(seed, 1_000 + number);
             let client =
@@ -111,6 +112,7 @@ impl Registers {
     /// Fails if those operations are not linearizable.
     pub fn close(&mut self) -> Result<OperationCounts> {
         self.shared.stopping.store(true, Ordering::Relaxed);
+
         let mut counts = OperationCounts { writes: 0, reads: 0, unknown: 0 };
         let mut history = History::new(INITIAL);
         for client in self.clients.drain(..) {
@@ -123,6 +125,7 @@ impl Registers {
                 history.push(register, operation);
             }
         }
+
         history.check().context("the history of the registry clients is not linearizable")?;
         Ok(counts)
     }
@@ -189,6 +192,7 @@ impl Client {
         let weight = json!({ "role": role(register), "weight": value });
         let update =
             json!({ "type": "UPDATE_WEIGHTS", "update_weights": { "weight_infos": [weight] } });
+
         let outcome = self.call_master(&update)?;
         let returned = match outcome {
             Outcome::NoEffect => return Ok(()),
@@ -198,6 +202,7 @@ impl Client {
             }
             Outcome::Unknown => None,
         };
+
         let call = Call::Write(value);
         recorded.push((register, Operation { client: self.id, call, invoked, returned }));
         if returned.is_none() {
@@ -212,6 +217,7 @@ impl Client {
             return Ok(());
         };
         let returned = Some(self.shared.now());
+
         let weights = parse_weights(&body)
             .with_context(|| format!("invalid GET_WEIGHTS response: {body}"))?;
         for register in 0..REGISTERS {
@@ -238,6 +244,7 @@ impl Client {
                         });
                     }
                 };
+
             match response {
                 Response { code: 200, body, .. } => {
                     // Switch masters occasionally, so that redirects from followers are tested too.
@@ -259,6 +266,7 @@ impl Client {
                 }
             }
         }
+
         self.switch_master();
         Ok(Outcome::NoEffect)
     }

@@ -31,6 +31,7 @@ impl Registry {
         // Records are compared as bytes, so accept any format version.
         let store = Store::open(store, &Layout::new("master", u32::MAX, FAMILIES));
         let store = store.context("cannot open a master's store")?;
+
         let mut records = Vec::new();
         for family in FAMILIES {
             for record in store.scan(family, "") {
@@ -38,6 +39,7 @@ impl Registry {
                 records.push((family, key, value));
             }
         }
+
         let has_family = |family| records.iter().any(|(other, ..)| *other == family);
         ensure!(
             has_family("weights") && has_family("masters"),
@@ -71,6 +73,7 @@ mod tests {
         };
         let original = registry(&[("a", "1"), ("b", "2")]);
         assert_eq!(original.difference(&registry(&[("a", "1"), ("b", "2")])), None);
+
         let others = [registry(&[("a", "1")]), registry(&[("a", "1"), ("b", "3")])];
         for other in others {
             assert_eq!(original.difference(&other).as_deref(), Some("weights: b = 2"));

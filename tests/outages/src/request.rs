@@ -33,6 +33,7 @@ pub fn request(
     let deadline = Instant::now() + timeout;
     let mut stream =
         TcpStream::connect_timeout(&address, timeout).map_err(|_| RequestError::NotConnected)?;
+
     let method = if body.is_some() { "POST" } else { "GET" };
     let body = body.unwrap_or_default();
     let request = format!(
@@ -40,6 +41,7 @@ pub fn request(
         body.len()
     );
     stream.write_all(request.as_bytes()).map_err(|_| RequestError::NoResponse)?;
+
     let mut response = Vec::new();
     let mut buffer = vec![0; 64 << 10];
     loop {

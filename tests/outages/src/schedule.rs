@@ -116,6 +116,7 @@ impl Iterator for Schedule {
             self.remaining = round.collect();
             self.random.shuffle(&mut self.remaining);
         }
+
         let outage = self.remaining.pop()?;
         // Choose the length at random, so that some outages end before the masters detect the
         // failure and some end later.

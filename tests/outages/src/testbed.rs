@@ -61,6 +61,7 @@ impl mezzo_tests_load::Testbed for Testbed {
         // Let all users enter the directory, because each task records its start in a file below it
         // (the witness file).
         std::fs::set_permissions(directory.path(), PermissionsExt::from_mode(0o755))?;
+
         let network = Arc::new(Network::new(HOSTS)?);
         let masters = Masters::start(Arc::clone(&network), directory.path())?;
         let addresses = Masters::addresses();
@@ -71,12 +72,14 @@ impl mezzo_tests_load::Testbed for Testbed {
             Ok(agent)
         };
         let agents = (0..AGENTS).map(agent).collect::<Result<_>>()?;
+
         let mut load = Load::prepare(directory.path().join("load"), &addresses, seed)?;
         let registers = network.host(CLIENT_HOST).run(|| {
             load.start()?;
             let masters = (0..MASTERS).map(Masters::address).collect();
             anyhow::Ok(Registers::start(masters, seed))
         })?;
+
         let mut testbed = Testbed {
             registers,
             load,
@@ -118,6 +121,7 @@ impl Testbed {
         std::thread::sleep(Duration::from_millis(after_ms));
         let leader = self.wait_for_leader()?;
         let follower = (leader + follower_offset) % MASTERS;
+
         let start = Instant::now();
         let moment = self.registers.now();
         self.begin_outage(outage, leader, follower).context("cannot inject the outage")?;
@@ -126,6 +130,7 @@ impl Testbed {
             self.time_to_serve.entry(outage).or_default().push(start.elapsed());
         }
         std::thread::sleep(Duration::from_millis(min_duration_ms).saturating_sub(start.elapsed()));
+
         let end = Instant::now();
         let moment = self.registers.now();
         self.end_outage(outage, leader, follower).context("cannot end the outage")?;
@@ -190,6 +195,7 @@ impl Testbed {
             elected = testbed.masters.leader();
             elected.is_some()
         })?;
+
         let (leader, status) = elected.context("the masters have no leader")?;
         ensure!(
             status.term >= self.term,
@@ -255,11 +261,13 @@ impl Testbed {
         self.wait("all tasks to end", |testbed| testbed.load.is_settled())?;
         self.load.check_guarantees(true)?;
         let counts = self.registers.close()?;
+
         retry("the cleanup", || {
             let leaks = Vec::from_iter(self.agents.iter().flat_map(Cluster::leaks));
             ensure!(leaks.is_empty(), "the cleanup left these behind:\n  {}", leaks.join("\n  "));
             Ok(())
         })?;
+
         check_one_leader_per_term(&self.masters.terms())?;
         // Stop the agents, because their reconnections would change the registry.
         self.agents.clear();

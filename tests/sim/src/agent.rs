@@ -106,6 +106,7 @@ impl World {
             return;
         }
         agent.starts += 1;
+
         let boot_id = format!("boot-{}", agent.boots);
         let checkpoint = agent.store.load();
         let mut observed = agent.host.observe();
@@ -114,6 +115,7 @@ impl World {
             let state = if record.pid > 0 { ended } else { ObservedState::NotStarted };
             observed.entry(record.container_id.as_str().into()).or_insert(state);
         }
+
         let config = Config {
             reconfiguration_policy: ReconfigurationPolicy::Additive,
             lending: agent.lending,
@@ -131,6 +133,7 @@ impl World {
         if self.agents[number].disk_full {
             core.handle(now, agent_disk_space(true));
         }
+
         self.note(format_args!("agent {number} starts and finds {} containers", observed.len()));
         let process = Box::new(AgentProcess {
             core,
@@ -150,10 +153,12 @@ impl World {
         if self.agents[number].process.take().is_none() {
             return;
         }
+
         self.note(format_args!("agent {number} dies"));
         for conn in self.network.conns_of_client(Client::Agent(number)) {
             self.close(conn, End::Client);
         }
+
         let agent = &mut self.agents[number];
         let requested: Vec<ContainerId> = agent
             .host
@@ -181,6 +186,7 @@ impl World {
         for conn in self.network.conns_of_client(Client::Agent(number)) {
             self.break_silently(conn);
         }
+
         let agent = &mut self.agents[number];
         agent.process = None;
         agent.boots += 1;
@@ -209,6 +215,7 @@ impl World {
         if agent.starts != starts || process.link.is_some() {
             return;
         }
+
         // Sometimes connect to a deposed leader, because a real agent may be given an outdated
         // address.
         let deposed = self.masters.keys().find(|master| Some(**master) != self.leader).copied();
@@ -323,6 +330,7 @@ impl World {
                 effect => process.outbox.push(effect.after(), Action::Effect(Box::new(effect))),
             }
         }
+
         if let Some((batch, sync)) = process.unwritten.take_if(|_| !process.outbox.is_writing()) {
             if std::mem::take(&mut self.agents[number].disk_fails) {
                 self.note(format_args!("agent {number} cannot write to its disk"));
@@ -331,18 +339,22 @@ impl World {
                 self.start_agent_later(number, 500 * MS);
                 return;
             }
+
             for change in &batch {
                 self.monitor.observe(&Fact::Recorded { agent: number, change });
             }
             self.write_changes(number, &mut process, batch, sync);
         }
+
         if let Err(violation) = process.core.check_invariants() {
             self.monitor.fail_from_message(violation.to_string());
         }
+
         let mut has_left = None;
         while let Some(action) = process.outbox.pop_ready() {
             has_left = self.execute_action(number, &mut process, action).or(has_left);
         }
+
         if let Some(due) = process.core.poll_timeout() {
             let wake_at = self.now_ns.max(process.started_ns.saturating_add(due));
             if process.wake_at_ns.is_none_or(|wake| wake_at < wake) {
@@ -351,6 +363,7 @@ impl World {
                 self.queue.push(wake_at, SimEvent::WakeAgent { agent: number, starts });
             }
         }
+
         self.agents[number].process = Some(process);
         if has_left.is_some() {
             self.agent_left(number);
@@ -369,6 +382,7 @@ impl World {
         let batch = agent.store.write(changes);
         let position = process.position;
         process.outbox.mark_written(position, sync);
+
         if sync {
             let at = self.now_ns + agent.rng.skewed(MS / 10, agent.sync_max_ns);
             let starts = agent.starts;
@@ -468,6 +482,7 @@ impl World {
         let written = &agent.store.written;
         let flushed = agent.store.flushed();
         self.monitor.observe(&Fact::LaunchesContainer { agent: number, spec, written, flushed });
+
         let container = Container {
             key: key_of(spec),
             resources: spec.resources.clone(),
@@ -480,10 +495,12 @@ impl World {
             exceeded_memory_limit: false,
             destroyed: false,
         };
+
         let id = spec.container_id.clone();
         let delay = agent.rng.skewed(MS, 300 * MS);
         let fails = agent.rng.chance(4) && !self.settling;
         agent.host.containers.insert(id.clone(), container);
+
         let boot = agent.boots;
         let starts = agent.starts;
         let event = if fails {
@@ -506,6 +523,7 @@ impl World {
             key,
             is_running,
         });
+
         let exits_on_sigterm = container.behaviour.exits_on_sigterm;
         match container.command {
             Command::Requested => container.got_early_sigterm = true,
@@ -535,6 +553,7 @@ impl World {
                 is_running,
             });
         }
+
         let boot = agent.boots;
         let starts = agent.starts;
         let event =
@@ -547,6 +566,7 @@ impl World {
         if container.command != Command::Requested {
             return;
         }
+
         container.command = Command::NeverStarted;
         self.note(format_args!("host {number}: launch of {} failed", short_id(id)));
         let message = "simulated launch failure".to_owned();
@@ -571,12 +591,14 @@ impl World {
             key: &container.key,
             resources: &resources,
         });
+
         let task = container.key.1.clone();
         let behaviour = container.behaviour;
         let terminated_early = container.got_early_sigterm && behaviour.exits_on_sigterm;
         let boot = agent.boots;
         self.observe_load(number);
         self.write_to_volumes(number, &resources);
+
         if terminated_early {
             let end_event =
                 SimEvent::CommandEnds { agent: number, boot, container: id.clone(), status: 15 };
@@ -587,6 +609,7 @@ impl World {
                 SimEvent::CommandEnds { agent: number, boot, container: id.clone(), status };
             self.queue.push(self.now_ns + ms * MS, end_event);
         }
+
         self.note(format_args!("host {number}: {task} runs in {}", short_id(id)));
         let start_time_ticks = Host::start_time(pid);
         self.agent_input(
@@ -616,6 +639,7 @@ impl World {
         if self.agents[number].starts != starts || self.agents[number].process.is_none() {
             return;
         }
+
         self.command_ends(number, id, CommandExit::Status(9));
         let containers = &mut self.agents[number].host.containers;
         if let Some(container) = containers.get_mut(id) {
@@ -624,6 +648,7 @@ impl World {
                 container.command = Command::NeverStarted;
             }
         }
+
         self.agent_input(
             number,
             Input::Container(ContainerEvent::Destroyed { container: id.clone() }),

@@ -59,6 +59,7 @@ pub fn run(seed: u64, steps: u64, keep_trace: bool) -> Outcome {
     } else {
         new_world(&mut rng, faults, keep_trace)
     };
+
     let scenario = || {
         if has_only_false_alarms {
             false_alarms::simulate(&mut world, &mut rng, faults)
@@ -69,6 +70,7 @@ pub fn run(seed: u64, steps: u64, keep_trace: bool) -> Outcome {
     if let Err(panic) = catch_unwind(AssertUnwindSafe(scenario)) {
         world.monitor.fail("no-panic", panic_text(&*panic));
     }
+
     Outcome {
         tier: Tier::Apps,
         seed,
@@ -115,6 +117,7 @@ fn start(world: &mut World, rng: &mut Rng) {
 fn simulate(world: &mut World, rng: &mut Rng) {
     // Fill the cluster first, because only a full cluster preempts.
     world.fill_cluster(rng);
+
     let mut next_action_ns = 0;
     while !world.faults.is_done() && world.step() {
         if world.now_ns >= next_action_ns {
@@ -127,9 +130,11 @@ fn simulate(world: &mut World, rng: &mut Rng) {
             }
         }
     }
+
     world.end_suspicions();
     world.heal();
     settle(world, None, RECOVERY_QUIET_NS, RECOVERY_TIMEOUT_NS);
+
     for _ in 0..CALM_CHANGES {
         if world.monitor.failure().is_some() {
             return;
@@ -164,6 +169,7 @@ fn settle(
             next_check_ns = world.now_ns + CHECK_INTERVAL_NS;
             result = result.and_then(|()| fairness::check_guarantees(world));
         }
+
         match result {
             Err(failure) if world.now_ns >= deadline_ns => {
                 world.monitor.fail(failure.name, failure.detail);
@@ -175,6 +181,7 @@ fn settle(
         }
         world.step();
     }
+
     if let Some(Err(failure)) = evictions.map(|evictions| evictions.check_jobs(world)) {
         world.monitor.fail(failure.name, failure.detail);
     }

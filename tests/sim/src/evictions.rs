@@ -34,12 +34,14 @@ impl World {
             agent.lending.mode = if rng.chance(25) { Lend::Unused } else { Lend::Unallocated };
             agent.lending.eviction_grace = Duration::from_secs(rng.below(4));
         }
+
         // The simulated clusters are rarely full, so only a demand for most of the largest agent
         // leads to preemptions.
         let totals =
             self.agents.iter().flat_map(|agent| Resources::from_proto(&agent.info.resources));
         let largest = totals.map(|total| total.cpus()).max().unwrap_or_default();
         let demand = Scalar::from_thousandths(largest.thousandths() * 4 / 5);
+
         let has_rivals = self.frameworks.len() > 1;
         for (number, framework) in self.frameworks.iter_mut().enumerate() {
             framework.role = if number == 0 && has_rivals {
@@ -59,12 +61,14 @@ impl World {
                 framework.strategy = Strategy::Borrow;
             }
         }
+
         self.allocator_config = AllocatorConfig {
             roles: Sorter::Priority,
             preempt_after: Some(Duration::from_millis(rng.skewed(50, 1_000))),
             rescind_after: Some(Duration::from_millis(rng.skewed(200, 5_000))),
             ..AllocatorConfig::default()
         };
+
         let quota = v1::quota::QuotaConfig {
             role: "dev".to_owned(),
             preemptible: Some(true),
@@ -110,6 +114,7 @@ impl World {
         if agent.starts != starts {
             return;
         }
+
         let mut samples = BTreeMap::new();
         for (id, container) in
             agent.host.containers.iter_mut().filter(|(_, container)| container.is_running())

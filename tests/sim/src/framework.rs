@@ -247,6 +247,7 @@ impl World {
                 return;
             }
         };
+
         let info = framework.info();
         let call = Call {
             framework_id: info.id.clone(),
@@ -257,6 +258,7 @@ impl World {
             })),
             ..Call::default()
         };
+
         let conn = self.network.open(Client::Framework(number), master);
         self.note(format_args!("framework {number} dials master {master}: stream {conn}"));
         let framework = &mut self.frameworks[number];
@@ -284,6 +286,7 @@ impl World {
         if framework.stream != Some(conn) {
             return;
         }
+
         let kind = event.r#type();
         if kind != event::Type::Heartbeat {
             let text = describe::event(&event);
@@ -298,6 +301,7 @@ impl World {
             id,
             event: &event,
         });
+
         match kind {
             event::Type::Subscribed => {
                 if let Some(subscribed) = event.subscribed {
@@ -344,6 +348,7 @@ impl World {
             // that was sent before the framework resubscribed.
             task.killed = false;
         }
+
         self.reconcile(number);
         self.state_demand(number);
         self.schedule_tick(number, MS);
@@ -355,6 +360,7 @@ impl World {
         let state = status.state();
         let id = status.task_id.value.clone();
         framework.confirm_committed(&id);
+
         if let Some(task) = framework.tasks.get_mut(&id) {
             // Ignore a rejected launch if the task is already known to exist. The rejection is for
             // a second launch with the same task id, and does not affect the original task.
@@ -362,6 +368,7 @@ impl World {
             if refused && task.confirmed {
                 return;
             }
+
             task.confirmed = true;
             task.state = state;
             if let Some(agent) = &status.agent_id {
@@ -371,10 +378,12 @@ impl World {
             // get a non-terminal update after TASK_LOST.
             task.has_ended = is_terminal(state) || state == TaskState::TaskUnknown;
         }
+
         let Some(uuid) = status.uuid else { return };
         if framework.received_uuids.len() < 64 {
             framework.received_uuids.push(uuid.clone());
         }
+
         let delay_ns = match framework.profile {
             _ if settling => MS,
             Profile::Greedy => MS,
@@ -403,6 +412,7 @@ impl World {
         if is_terminal_state || status.state() == v1::OperationState::OperationUnknown {
             framework.pending_operations.remove(&operation);
         }
+
         let Some(uuid) = status.uuid else { return };
         let delay_ns = match framework.profile {
             _ if settling => MS,
@@ -421,6 +431,7 @@ impl World {
         if !removed {
             return;
         }
+
         self.close(conn, End::Client);
         let framework = &mut self.frameworks[number];
         framework.unsubscribe();

@@ -127,6 +127,7 @@ impl Host {
             if container.command == Command::Requested {
                 container.command = Command::NeverStarted;
             }
+
             let limitation = container.exceeded_memory_limit.then(limitation);
             let state = match container.command {
                 Command::Requested | Command::NeverStarted => ObservedState::NotStarted,

@@ -53,6 +53,7 @@ pub(crate) fn agent_with(rng: &mut Rng, number: u64, resources: &str) -> Agent {
             }));
         }
     }
+
     let info =
         v1::AgentInfo { hostname: format!("host-{number}"), resources, ..v1::AgentInfo::default() };
     Agent {

@@ -89,6 +89,7 @@ fn sweep(arguments: &Arguments) -> ExitCode {
     if arguments.count == 1 {
         return print_outcome(&arguments.tier.run(arguments.first_seed, arguments.steps, false));
     }
+
     let start = Instant::now();
     let next = AtomicU64::new(arguments.first_seed);
     let end = arguments.first_seed.saturating_add(arguments.count);
@@ -102,6 +103,7 @@ fn sweep(arguments: &Arguments) -> ExitCode {
                 if seed >= end {
                     return None;
                 }
+
                 let outcome = arguments.tier.run(seed, arguments.steps, false);
                 work.fetch_add(outcome.work, Ordering::Relaxed);
                 lines.fetch_add(outcome.trace.lines(), Ordering::Relaxed);
@@ -114,9 +116,11 @@ fn sweep(arguments: &Arguments) -> ExitCode {
         let handles = Vec::from_iter((0..workers).map(|_| scope.spawn(worker)));
         handles.into_iter().filter_map(|handle| handle.join().ok().flatten()).collect()
     });
+
     if let Some(outcome) = failed.iter().min_by_key(|outcome| outcome.seed) {
         return print_outcome(outcome);
     }
+
     let seconds = start.elapsed().as_secs_f64();
     println!(
         "{} seeds passed in {seconds:.1} s ({:.1} seeds/s); {} {}, {} lines",

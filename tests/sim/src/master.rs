@@ -82,10 +82,12 @@ impl World {
         for command in surviving {
             self.commit(&command);
         }
+
         let term = self.log.term;
         self.note(format_args!("master {number} leads in term {term}"));
         let registry = &self.log.registry;
         self.monitor.observe(&Fact::BecameLeader { master: number, term, registry });
+
         let allocator = Box::new(HierarchicalAllocator::new(self.allocator_config.clone()));
         let now = Now { mono_ns: 0, unix_ns: EPOCH_NS + self.now_ns as i64 };
         let core = Master::recover(self.master_config.clone(), term, registry, allocator, now);
@@ -102,6 +104,7 @@ impl World {
             requests: BTreeSet::new(),
             next_request: 0,
         };
+
         self.leader = Some(number);
         self.settle_master(process);
         if self.master_disk_full {
@@ -166,6 +169,7 @@ impl World {
         for command in &entry {
             self.commit(command);
         }
+
         let Some(mut process) = self.masters.remove(&number) else { return };
         if let Some(position) = process.in_flight.pop_front() {
             for (to, outgoing) in process.outbox.committed(position) {
@@ -216,6 +220,7 @@ impl World {
                 Effect::Halt(reason) => panic!("the master halts: {reason}"),
             }
         }
+
         if !entry.is_empty() {
             match self.log.append(self.now_ns, process.number, entry) {
                 Some(at) => {
@@ -227,10 +232,12 @@ impl World {
                 None => process.in_flight.push_back(process.persisted),
             }
         }
+
         self.monitor.observe(&Fact::OutboxSize { count: process.outbox_len });
         if let Err(violation) = process.core.check_invariants() {
             self.monitor.fail(violation.name, violation.detail);
         }
+
         if let Some(due) = process.core.poll_timeout() {
             let at = self.now_ns.max(process.started_ns.saturating_add(due));
             if process.wake_at_ns.is_none_or(|wake| at < wake) {
@@ -238,6 +245,7 @@ impl World {
                 self.queue.push(at, SimEvent::WakeMaster { master: process.number });
             }
         }
+
         self.masters.insert(process.number, process);
     }
 
@@ -288,6 +296,7 @@ impl World {
             Some(Client::Apps) => APP_SCHEDULER,
             Some(Client::Agent(_)) | None => return,
         };
+
         let registry = &self.log.registry;
         let deposed = term != self.log.term;
         self.monitor.observe(&Fact::SentToFramework {
@@ -296,6 +305,7 @@ impl World {
             event: &event,
             registry,
         });
+
         if let Some(at) = self.network.send(self.now_ns, conn, End::Client) {
             self.queue.push(at, SimEvent::Event { conn, event });
         }

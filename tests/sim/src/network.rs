@@ -164,6 +164,7 @@ mod tests {
         let id = network.open(Client::Agent(0), 0);
         let arrivals = Vec::from_iter((0..50).map(|now| network.send(now, id, End::Master)));
         assert!(arrivals.is_sorted() && arrivals.iter().all(Option::is_some));
+
         network.cut(id, End::Master);
         assert!(!network.can_deliver(id, End::Master) && network.can_deliver(id, End::Client));
         assert_eq!(
@@ -172,6 +173,7 @@ mod tests {
             "the master should not notice the close on a cut link"
         );
         assert!(network.is_open(id, End::Master));
+
         assert_eq!(network.close(70, id, End::Master), None);
         assert!(network.get(id).is_none());
     }

@@ -19,9 +19,11 @@ impl World {
         else {
             return;
         };
+
         let resources = if fails { &resize.from.resources } else { &resize.to.resources };
         container.resources.clone_from(resources);
         self.monitor.observe(&Fact::ContainerResized { agent: number, container: &id, resources });
+
         let event =
             SimEvent::ResizeEnds { agent: number, starts: agent.starts, container: id, fails };
         self.queue.push(self.now_ns + delay, event);

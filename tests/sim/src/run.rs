@@ -120,6 +120,7 @@ pub(crate) fn run_with(
     if let Err(panic) = result {
         world.monitor.fail("no-panic", panic_text(&*panic));
     }
+
     let work = world.frameworks.iter().map(|framework| framework.next_task).sum();
     Outcome {
         tier: Tier::Cores,
@@ -146,6 +147,7 @@ fn settle(world: &mut World) {
             continue;
         }
         next_check_ns = world.now_ns + CHECK_INTERVAL_NS;
+
         let monitor = std::mem::take(&mut world.monitor);
         let settled = monitor.check_converged(world);
         world.monitor = monitor;

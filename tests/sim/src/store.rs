@@ -173,12 +173,15 @@ mod tests {
         for sequence in 1..=5 {
             assert_eq!(store.write(batch(sequence)), sequence);
         }
+
         store.flush(2);
         assert_eq!(store.flushed().last_launch.sequence, 2);
         assert_eq!(store.written.last_launch.sequence, 5);
+
         store.lose_power(1);
         assert_eq!(store.written.last_launch.sequence, 3);
         assert_eq!((store.pending_count(), store.written_count()), (0, 3));
+
         assert_eq!(store.write(batch(9)), 4);
         assert_eq!(store.load().last_launch.sequence, 9);
     }

@@ -37,10 +37,12 @@ impl Trace {
         let micros = now_ns / 1000 % 1_000_000;
         // Writing to a string does not fail.
         let _ = write!(line, "{seconds:>5}.{micros:06} {message}");
+
         for byte in line.bytes() {
             self.hash = (self.hash ^ u64::from(byte)).wrapping_mul(FNV_PRIME);
         }
         self.lines += 1;
+
         if let Some(full_text) = &mut self.full_text {
             full_text.push_str(&line);
             full_text.push('\n');

@@ -27,6 +27,7 @@ impl World {
                 }
             }
         }
+
         let starts = agent.starts;
         let delay = agent.rng.skewed(MS / 10, 50 * MS);
         let event = SimEvent::VolumesMade { agent: number, starts, operation, outcome };

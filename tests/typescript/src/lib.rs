@@ -38,6 +38,7 @@ impl Declarations {
         for declaration in self.0.values() {
             expected.push_str(&format!("\nexport {declaration}\n"));
         }
+
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(DIRECTORY).join(file);
         if env::var_os("MEZZO_RECORD").is_some() {
             fs::write(&path, &expected).expect("the repository should be writable");

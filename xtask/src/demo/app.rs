@@ -70,6 +70,7 @@ fn update_under_load(
     let mut update = cluster.mezzo(["app", "update", "web", "--wait"]);
     let mut update =
         update.args(flags).stdout(Stdio::null()).spawn().context("cannot start mezzo")?;
+
     let mut requests = 0;
     let status = cluster.wait("the update", |cluster| {
         requests += 1;
@@ -78,6 +79,7 @@ fn update_under_load(
     });
     // The command still runs if a request failed.
     let _ = update.kill();
+
     let status = status?;
     ensure!(status.success() == should_succeed, "the update ended with {status}");
     let page = get(cluster)?;

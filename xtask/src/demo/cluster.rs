@@ -48,6 +48,7 @@ impl Cluster {
             signal_hook::flag::register(signal, Arc::clone(&interrupted))
                 .context("cannot watch for signals")?;
         }
+
         let directory = create_directory().context("cannot create a temporary directory")?;
         let mezzo = mode.provide_programs(binaries, directory.path())?;
         Ok(Cluster {
@@ -127,6 +128,7 @@ impl Cluster {
         if self.mode != Mode::Isolated {
             return self.start_dev();
         }
+
         let master = self.address();
         let port = self.agent_port.to_string();
         let work_dir = self.path("agent");
@@ -301,6 +303,7 @@ impl Cluster {
             // The process may have exited already.
             let _ = kill(pid(daemon), Signal::SIGTERM);
         }
+
         let deadline = Instant::now() + Duration::from_secs(5);
         for (_, mut daemon) in daemons {
             while Instant::now() < deadline && matches!(daemon.try_wait(), Ok(None)) {
@@ -309,6 +312,7 @@ impl Cluster {
             let _ = daemon.kill();
             let _ = daemon.wait();
         }
+
         // Tasks and their launcher outlive the agent by design, so the demo must kill them itself.
         let deadline = Instant::now() + self.timeout;
         loop {
@@ -325,6 +329,7 @@ impl Cluster {
             }
             std::thread::sleep(POLL_INTERVAL);
         }
+
         self.unmount()?;
         for group in self.cgroups() {
             remove_cgroup(&group)?;
@@ -443,6 +448,7 @@ fn remove_cgroup(group: &Path) -> Result<()> {
     for entry in entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir())) {
         remove_cgroup(&entry.path())?;
     }
+
     let deadline = Instant::now() + Duration::from_secs(5);
     loop {
         match std::fs::remove_dir(group) {

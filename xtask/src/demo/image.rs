@@ -14,6 +14,7 @@ pub fn run(cluster: &mut Cluster) -> Result<String> {
     let image = format!("{address}/busybox:demo");
     cluster.spawn("registry", registry::command(cluster.directory(), &address)?)?;
     registry::push_busybox(cluster.directory(), &image)?;
+
     let mut run = || {
         let script = "echo $(cat /greeting) $(id -un) $(cat /proc/self/uid_map)";
         let run = cluster.mezzo(["run", "--image", &image, "--", "sh", "-c", script]);

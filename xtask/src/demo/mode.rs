@@ -64,6 +64,7 @@ impl Mode {
         if self != Mode::RootlessAsNobody {
             return Ok(binaries.join("mezzo"));
         }
+
         // The build may be in root's home directory, which is private.
         for name in ["mezzo", "mezzo-launcher"] {
             let copy = directory.join(name);
@@ -71,6 +72,7 @@ impl Mode {
                 .and_then(|_| std::fs::set_permissions(&copy, Permissions::from_mode(0o755)))
                 .with_context(|| format!("cannot create {}", copy.display()))?;
         }
+
         // Root writes its logs into `directory`, so the user must not be able to put symbolic links
         // there.
         let data = directory.join(ROOTLESS_DATA);

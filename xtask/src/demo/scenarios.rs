@@ -24,6 +24,7 @@ pub fn burner(cluster: &mut Cluster) -> Result<String> {
         script, argument,
     ]);
     run_checked(cluster, run)?;
+
     let before = wait_for_shell(cluster, argument)?;
     let start = Instant::now();
     cluster.sleep(MEASURE_TIME)?;
@@ -32,6 +33,7 @@ pub fn burner(cluster: &mut Cluster) -> Result<String> {
     let after = after.context("the CPU burner task exited unexpectedly")?;
     let cpu_seconds = after.cpu_time().saturating_sub(before.cpu_time()).as_secs_f64();
     let used_cpus = cpu_seconds / wall_time.as_secs_f64();
+
     let kill = cluster.mezzo(["kill", "burner"]);
     run_checked(cluster, kill)?;
     cluster.wait("the burner to be gone", |_| {
@@ -39,6 +41,7 @@ pub fn burner(cluster: &mut Cluster) -> Result<String> {
             .is_none_or(|current| !current.is_same(&before))
             .then_some(()))
     })?;
+
     // Allow a wide margin below the requested CPUs, because a busy machine may give the task less.
     // Allow only a small margin above.
     ensure!(
@@ -64,10 +67,12 @@ pub fn hog(cluster: &mut Cluster) -> Result<String> {
         "/dev/zero",
     ]);
     let output = cluster.output(run, cluster.timeout())?;
+
     let stderr = String::from_utf8_lossy(&output.stderr);
     let reason = "REASON_CONTAINER_LIMITATION_MEMORY";
     ensure!(stderr.contains(reason), "expected {reason} in the output: {}", stderr.trim());
     ensure!(!output.status.success(), "the task failed, but `mezzo run` exited with 0");
+
     // Return only the line that reports the failure. The other lines may contain memory statistics.
     let line = stderr.lines().find(|line| line.contains("hog failed"));
     let line = line.with_context(|| format!("no failure was reported: {}", stderr.trim()))?;
@@ -86,11 +91,13 @@ pub fn survivor(cluster: &mut Cluster) -> Result<String> {
         "run", "--name", "survivor", "--cpus", "0.1", "--mem", "32", "--", "sh", "-c", &script,
         argument,
     ]);
+
     let log_path = cluster.directory().join("survivor.log");
     let log = File::create(&log_path).context("cannot create the task's log")?;
     let read_log = || std::fs::read_to_string(&log_path).unwrap_or_default();
     run.stdout(log.try_clone()?).stderr(log);
     let mut run = run.spawn().context("cannot start mezzo")?;
+
     // `mezzo run` needs the master to find the task's output, and the rootless agent shares its
     // process with the master.
     cluster.wait("the task's output", |_| {
@@ -104,6 +111,7 @@ pub fn survivor(cluster: &mut Cluster) -> Result<String> {
     cluster.wait("the agent to be disconnected", |cluster| {
         Ok(cluster.list("agents").iter().all(|agent| agent["state"] != "active").then_some(()))
     })?;
+
     cluster.start_agent()?;
     let start = Instant::now();
     cluster.wait("the task to be running on the restarted agent", |cluster| {
@@ -151,6 +159,7 @@ pub fn batch(cluster: &mut Cluster) -> Result<String> {
     let output = cluster.output(run, 4 * cluster.timeout())?;
     let stderr = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "the batch failed with {}: {}", output.status, stderr.trim());
+
     let summary: Value =
         serde_json::from_slice(&output.stdout).context("the summary is invalid JSON")?;
     let summary = if summary.is_array() { &summary[0] } else { &summary };

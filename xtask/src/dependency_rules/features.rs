@@ -29,6 +29,7 @@ fn compare(released: &BTreeSet<Crate>, measured: &BTreeSet<Crate>) -> Vec<String
             }
         }
     }
+
     for Crate { name, features } in released.difference(measured) {
         violations
             .push(format!("the benchmarks must build {name} as a release does, with [{features}]"));

@@ -25,9 +25,11 @@ pub fn bundle(tree: &Tree, binary: &Path) -> Result<()> {
     else {
         return Ok(());
     };
+
     for library in &libraries {
         tree.copy(library, &format!("{DIRECTORY}/{}", name(library)))?;
     }
+
     // Patch only the binary's reference to RocksDB. RocksDB finds the other bundled libraries in
     // its own directory.
     let prefix = rocksdb
@@ -68,6 +70,7 @@ pub fn dependencies(tree: &Tree, binaries: &[PathBuf]) -> Result<String> {
         )
     };
     write().with_context(|| format!("cannot write to {debian:?}"))?;
+
     let mut shlibdeps = command("dpkg-shlibdeps", &["-O"]);
     if tree.path(DIRECTORY).exists() {
         // No installed package owns the bundled libraries, so they have no dependency information.
@@ -75,6 +78,7 @@ pub fn dependencies(tree: &Tree, binaries: &[PathBuf]) -> Result<String> {
     }
     shlibdeps.args(binaries).current_dir(tree.parent());
     let output = cargo::read(shlibdeps)?;
+
     let depends = output.trim().strip_prefix("shlibs:Depends=").map(str::to_owned);
     let depends = depends.context("dpkg-shlibdeps did not say what the binaries depend on")?;
     ensure!(

@@ -89,6 +89,7 @@ impl Licenses {
     fn add_crate(&mut self, name: &str, package: &Value) -> Result<()> {
         let repository = package["repository"].as_str().unwrap_or_default();
         self.crates.insert(format!("{name} ({}) {repository}", field(package, "license")?));
+
         let manifest = Path::new(field(package, "manifest_path")?);
         let directory = manifest.parent().context("a manifest has no directory")?;
         let mut files = Vec::new();
@@ -148,6 +149,7 @@ mod tests {
     fn covers_linked_libraries_but_no_tools() {
         let licenses = Licenses::of_crates("host-tuple", &[]).unwrap();
         let text = licenses.render("packaging/licenses/linux.txt").unwrap();
+
         for included in [
             "\ntokio v",
             ": jemalloc/COPYING\n",

@@ -51,10 +51,12 @@ pub fn add_files(tree: &Tree, release: &Release, licenses: &Path) -> Result<Vec<
         libraries::bundle(tree, &binary)?;
         binaries.push(binary);
     }
+
     for (source, destination) in FILES {
         tree.copy(source, destination)?;
     }
     tree.copy(licenses, "usr/share/doc/mezzo/third-party-licenses.txt")?;
+
     for (shell, destination) in COMPLETIONS {
         let mut completion = Command::new(tree.path("usr/bin/mezzo"));
         completion.args(["completion", shell]);

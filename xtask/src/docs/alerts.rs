@@ -21,6 +21,7 @@ pub fn check(page: &str) -> Result<()> {
         write(&directory.path().join(name), saved_file(page, name)?)?;
     }
     write(&directory.path().join("tests.yml"), RULE_TESTS)?;
+
     // Take promtool from Debian's `prometheus` package, because conda-forge's package does not
     // include it.
     let program = apt::find_or_unpack("promtool", "prometheus")?;

@@ -113,12 +113,14 @@ fn run_section(binaries: &Path, section: &Section, directory: &str) -> Result<()
     for command in section.preparation {
         Step { command, expected: "" }.run(binaries, &setup)?;
     }
+
     let lines = commands(&read_source(section.page)?, section.heading)?;
     // Skip the commands that omit flags, which the guides mark with `…`.
     for line in lines.into_iter().filter(|line| !line.contains('…')) {
         let replacements = section.replacements.iter();
         let line = replacements.fold(line, |line, (from, to)| line.replace(from, to));
         let line = line.replace(CONFIG_DIR, directory);
+
         if is_assignment(&line) {
             // Each command runs in a new shell, so repeat the assignment before the following
             // commands.

@@ -23,6 +23,7 @@ pub fn check(repository: &Path, site: &Path, pages: &[&Path]) -> Result<BTreeSet
         let main = main.with_context(|| format!("{page:?} has no <main> element"))?;
         contents.insert(page, main.to_owned());
     }
+
     let mut files = BTreeSet::new();
     let mut broken = Vec::new();
     for (page, html) in &contents {
@@ -44,6 +45,7 @@ pub fn check(repository: &Path, site: &Path, pages: &[&Path]) -> Result<BTreeSet
             broken.push(format!("{}: {link} {problem}", page.with_extension("md").display()));
         }
     }
+
     ensure!(broken.is_empty(), "broken links:\n  {}", broken.join("\n  "));
     Ok(files)
 }
@@ -58,6 +60,7 @@ fn resolve(page: &Path, link: &str) -> Option<PathBuf> {
     if link.is_empty() {
         return Some(page.to_owned());
     }
+
     let mut path = page.parent()?.to_owned();
     for component in Path::new(link).components() {
         match component {

@@ -72,6 +72,7 @@ impl Catalog {
         for snapshot in Deserializer::from_str(&scrape.snapshot).into_iter::<Map<String, Value>>() {
             keys.extend(snapshot.context("invalid snapshot")?.into_iter().map(|(key, _)| key));
         }
+
         let mut problems = Vec::new();
         for (name, family) in &families {
             if !self.0.iter().any(|metric| metric.declares_family(name, family)) {
@@ -83,6 +84,7 @@ impl Catalog {
                 problems.push(format!("{key} is exported but not declared"));
             }
         }
+
         for metric in self.0.iter().filter(|metric| metric.condition.is_none()) {
             if let Some(name) = &metric.family
                 && !families.iter().any(|(name, family)| metric.declares_family(name, family))
@@ -95,6 +97,7 @@ impl Catalog {
                 problems.push(format!("{name} is declared but not exported"));
             }
         }
+
         ensure!(problems.is_empty(), "{}", problems.join("\n"));
         Ok(())
     }
@@ -108,6 +111,7 @@ impl Metric {
             bail!("a row must have six columns, separated by tabs");
         };
         ensure!(!description.is_empty(), "the description must not be empty");
+
         let (base, kind) = match (kind, name.strip_suffix("_ms")) {
             ("timer", Some(base)) => (format!("{base}_seconds"), "histogram"),
             ("counter" | "gauge" | "histogram", _) => (name.to_owned(), kind),
@@ -122,6 +126,7 @@ impl Metric {
             "snapshot" => (None, Some(name.to_owned())),
             _ => bail!("the endpoints must be `both`, `prometheus` or `snapshot`"),
         };
+
         Ok(Metric {
             family,
             key,

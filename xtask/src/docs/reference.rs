@@ -25,6 +25,7 @@ pub fn commands(mezzo: &Path, path: &[&str]) -> Result<String> {
     let help = cargo::read(command)?;
     let title = [&["mezzo"], path].concat().join(" ");
     let mut text = format!("\n## {title}\n```text\n{help}```\n");
+
     let names = subcommands(&help);
     ensure!(!path.is_empty() || !names.is_empty(), "`mezzo --help` lists no commands");
     for name in names {

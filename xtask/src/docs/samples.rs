@@ -44,13 +44,16 @@ pub fn run(binaries: &Path) -> Result<()> {
         })
         .with_context(|| format!("the commands in {page} failed"))?;
     }
+
     in_network_namespace(binaries, || guides::run(binaries))?;
     in_network_namespace(binaries, || guides::rate_limits(binaries))
         .context("the sample in docs/operations/rate-limits.md failed")?;
+
     let (page, heading) = IMAGES;
     let text = read_source(page)?;
     in_network_namespace(binaries, || with_mirror(binaries, &commands(&text, heading)?))
         .with_context(|| format!("the commands in {page} failed"))?;
+
     let (page, heading) = THREE_MASTERS;
     let text = read_source(page)?;
     in_network_namespace(binaries, || three_masters(binaries, &commands(&text, heading)?))
@@ -73,6 +76,7 @@ fn with_mirror(binaries: &Path, commands: &[String]) -> Result<()> {
 fn on_dev_cluster(binaries: &Path, commands: &[String], variables: &[(&str, &Path)]) -> Result<()> {
     let _cluster =
         Cluster::dev(binaries, &Step { command: "mezzo dev", expected: "ready …" }, variables)?;
+
     let should_run = |command: &&String| !SKIPPED.iter().any(|prefix| command.starts_with(prefix));
     for command in commands.iter().filter(should_run) {
         Step { command, expected: "" }.run(binaries, "")?;
@@ -93,6 +97,7 @@ fn three_masters(binaries: &Path, lines: &[String]) -> Result<()> {
         bash.env("MEZZO_CGROUPS_ROOT", format!("mezzo-docs-{}", std::process::id()));
         bash
     })?;
+
     let export = format!("{}\n", lines[0]);
     for step in [
         Step { command: "mezzo masters | grep -cE 'leading|following'", expected: "3" },

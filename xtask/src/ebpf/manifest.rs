@@ -39,6 +39,7 @@ impl Manifest {
             .with_context(|| format!("cannot read {MANIFEST}; run `cargo xtask build-ebpf`"))?;
         let value: Value =
             serde_json::from_str(&text).with_context(|| format!("{MANIFEST}: invalid JSON"))?;
+
         let field = |name: &str| {
             let text = value[name].as_str().with_context(|| format!("{MANIFEST} lacks {name}"))?;
             Ok::<_, anyhow::Error>(text.to_owned())

@@ -43,6 +43,7 @@ impl Toolchain {
              and rust-web-src, run `rustup component add rust-src`, or set EBPF_RUSTC to a \
              suitable compiler",
         )?;
+
         let major = toolchain.llvm_major();
         if !toolchain.llvm_prefix().join("bin/llvm-config").exists() {
             if major != PACKAGED_LLVM {
@@ -50,6 +51,7 @@ impl Toolchain {
             }
             apt::install(packages::LLVM, &[])?;
         }
+
         toolchain.prepare_linker()?;
         Ok(toolchain)
     }
@@ -72,6 +74,7 @@ impl Toolchain {
         if linker_directory.join("bin/bpf-linker").exists() {
             return Ok(());
         }
+
         // Install bpf-linker into a directory of its own. Unset `RUSTFLAGS`, because flags meant
         // for Mezzo may not suit it.
         let mut install =
@@ -105,11 +108,13 @@ impl Toolchain {
             let output = Command::new(&rustc).args(arguments).output().ok()?;
             output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
         };
+
         let library = Path::new(run(&["--print", "sysroot"])?.trim()).join("lib/rustlib/src/rust");
         // Cargo's `build-std`, which compiles `core` for the eBPF target, needs this file.
         if !library.join("library/Cargo.lock").exists() {
             return None;
         }
+
         let version = run(&["-vV"])?;
         let field = |name: &str| {
             version.lines().find_map(|line| Some(line.strip_prefix(name)?.trim().to_owned()))

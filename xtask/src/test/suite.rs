@@ -127,6 +127,7 @@ impl Suite {
         if !matches!(self, Suite::DeliberateBugs | Suite::Ebpf) {
             Requirement::Privileges.check().context("this suite needs root with all privileges")?;
         }
+
         match self {
             Suite::Ecosystem => {
                 prebuilt::require_manager().context("install micromamba first")?;

@@ -55,6 +55,7 @@ impl Archive {
         for field in fields {
             self.bytes.extend(format!("{field:08X}").as_bytes());
         }
+
         self.bytes.extend(name.as_bytes());
         self.bytes.push(0);
         self.pad();

@@ -34,6 +34,7 @@ impl Kernel {
         if !root.join("complete").exists() {
             unpack(&root)?;
         }
+
         let modules = root.join("lib/modules");
         let mut releases = std::fs::read_dir(&modules)
             .with_context(|| format!("cannot list {modules:?}"))?
@@ -41,6 +42,7 @@ impl Kernel {
         let release = releases.next().context("the kernel's package has no modules")?.file_name();
         let release = release.to_string_lossy().into_owned();
         let modules = modules.join(&release);
+
         let mut drivers = Vec::new();
         for name in DRIVERS {
             for driver in module_files(&root, &release, name)? {
@@ -49,6 +51,7 @@ impl Kernel {
                 }
             }
         }
+
         let image = root.join("boot").join(format!("vmlinuz-{release}"));
         Ok(Kernel { release, image, modules, drivers })
     }
@@ -60,6 +63,7 @@ fn unpack(root: &Path) -> Result<()> {
         std::fs::remove_dir_all(root).with_context(|| format!("cannot remove {root:?}"))?;
     }
     std::fs::create_dir_all(root).with_context(|| format!("cannot create {root:?}"))?;
+
     let mut depends = Command::new("apt-cache");
     depends.args(["depends", KERNEL_METAPACKAGE]);
     let depends = cargo::read(depends)?;
@@ -68,6 +72,7 @@ fn unpack(root: &Path) -> Result<()> {
         format!("the package lists have no {KERNEL_METAPACKAGE}; run `apt-get update`, and check that apt uses Debian's \
              repositories")
     })?;
+
     let mut download = Command::new("apt-get");
     // Keep apt from switching to its unprivileged user `_apt`, which cannot write below `target`.
     download.args(["--quiet", "-o", "APT::Sandbox::User=root", "download", package]);
@@ -82,6 +87,7 @@ fn unpack(root: &Path) -> Result<()> {
     let mut unpack = Command::new("dpkg-deb");
     unpack.arg("--extract").arg(&archive).arg(root);
     cargo::run(unpack)?;
+
     let modules = root.join("lib/modules");
     for entry in
         std::fs::read_dir(&modules).with_context(|| format!("cannot list {modules:?}"))?.flatten()
@@ -91,6 +97,7 @@ fn unpack(root: &Path) -> Result<()> {
         depmod.arg("-b").arg(root).arg(entry.file_name());
         cargo::run(depmod)?;
     }
+
     std::fs::remove_file(&archive).with_context(|| format!("cannot remove {archive:?}"))?;
     std::fs::write(root.join("complete"), package).context("cannot write below target/vm")
 }
@@ -100,6 +107,7 @@ fn unpack(root: &Path) -> Result<()> {
 fn module_files(root: &Path, release: &str, name: &str) -> Result<Vec<PathBuf>> {
     let mut modprobe = Command::new("/sbin/modprobe");
     modprobe.arg("-d").arg(root).args(["-S", release, "--show-depends", name]);
+
     let mut files = Vec::new();
     for line in cargo::read(modprobe)?.lines() {
         let Some(path) = line.strip_prefix("insmod ") else { continue };

@@ -60,17 +60,20 @@ impl Machine {
             signal_hook::flag::register(signal, Arc::clone(&interrupted))
                 .context("cannot watch for signals")?;
         }
+
         let parent_dir = cargo::root().join("target/vm");
         std::fs::create_dir_all(&parent_dir)
             .with_context(|| format!("cannot create {parent_dir:?}"))?;
         let work_dir = tempfile::Builder::new().prefix("run-").tempdir_in(&parent_dir);
         let work_dir = work_dir.context("cannot create a directory below target/vm")?;
         let path = work_dir.path();
+
         let initramfs = path.join("boot.cpio");
         std::fs::write(&initramfs, archive::build(&self.kernel, &script(line)?)?)
             .with_context(|| format!("cannot write {initramfs:?}"))?;
         create_disk(&path.join("disk"))?;
         let _server = serve_files(path)?;
+
         let accelerator = Accelerator::probe();
         eprintln!(
             "$ qemu-system-x86_64 (Linux {}, {})",
@@ -81,6 +84,7 @@ impl Machine {
             KillOnDrop(self.qemu(&work_dir, &accelerator).spawn().context("cannot start QEMU")?);
         let stdout = qemu.0.stdout.take().context("QEMU's stdout is not piped")?;
         let copier = std::thread::spawn(move || copy(stdout));
+
         let wait_result = wait_for_exit(&mut qemu.0, &path.join("heartbeat"), limit, &interrupted);
         drop(qemu);
         // The thread ends when QEMU's pipe closes.
@@ -88,6 +92,7 @@ impl Machine {
         let status = wait_result.map_err(|error| {
             anyhow!("stopped the virtual machine: {error:#}{}", console_tail(path))
         })?;
+
         let code = std::fs::read_to_string(path.join("code")).unwrap_or_default();
         match code.trim().parse() {
             Ok(code) => Ok(code),
@@ -108,6 +113,7 @@ impl Machine {
         qemu.args(accelerator.arguments());
         qemu.args(["-display", "none", "-vga", "none", "-net", "none", "-no-reboot"]);
         qemu.args(["-monitor", "none"]);
+
         // virtiofsd needs shared access to the guest's memory.
         qemu.args([
             "-object",
@@ -125,6 +131,7 @@ impl Machine {
             "-device",
             "virtio-blk-pci,drive=disk",
         ]);
+
         qemu.args(["-serial", &format!("file:{}", path("console"))]);
         // The command's output goes to a pipe, and its exit code and the heartbeats to files.
         qemu.args([
@@ -143,6 +150,7 @@ impl Machine {
             "-device",
             "virtserialport,chardev=heartbeat,name=heartbeat",
         ]);
+
         qemu.arg("-kernel").arg(&self.kernel.image).args(["-initrd", &path("boot.cpio")]);
         qemu.args(["-append", KERNEL_PARAMETERS]);
         qemu.stdin(Stdio::null()).stdout(Stdio::piped());
@@ -211,6 +219,7 @@ fn wait_for_exit(
         if start.elapsed() > limit {
             bail!("timed out after {} s", limit.as_secs());
         }
+
         let bytes = heartbeat.metadata().map_or(0, |metadata| metadata.len());
         if bytes > heartbeat_bytes {
             heartbeat_bytes = bytes;
@@ -261,6 +270,7 @@ fn script(line: &str) -> Result<String> {
         writeln!(script, "export {name}={}", quoted(&value))?;
     }
     writeln!(script, "export TMPDIR=/run/disk")?;
+
     let directory = std::env::current_dir().context("cannot determine the current directory")?;
     writeln!(script, "cd {} || exit 1", quoted(&directory.display().to_string()))?;
     writeln!(script, "{line}")?;
@@ -287,6 +297,7 @@ fn serve_files(work_dir: &Path) -> Result<KillOnDrop> {
     let socket = work_dir.join("files.socket");
     let log = work_dir.join("files.log");
     let output = File::create(&log).with_context(|| format!("cannot create {log:?}"))?;
+
     let mut server = Command::new(program);
     server.arg(format!("--socket-path={}", socket.display()));
     for option in ["source=/", "sandbox=chroot", "cache=always", "no_posix_lock"] {
@@ -294,6 +305,7 @@ fn serve_files(work_dir: &Path) -> Result<KillOnDrop> {
     }
     server.stdin(Stdio::null()).stdout(Stdio::null()).stderr(output);
     let mut server = KillOnDrop(server.spawn().with_context(|| format!("cannot start {program}"))?);
+
     let start = Instant::now();
     while !socket.exists() {
         let exit_status = server.0.try_wait().context("cannot wait for virtiofsd")?;
@@ -314,6 +326,7 @@ fn console_tail(work_dir: &Path) -> String {
     if lines.is_empty() {
         return "; its console is empty".to_owned();
     }
+
     let mut message = String::from("; its console ends with:");
     for line in &lines[lines.len().saturating_sub(30)..] {
         message.push_str("\n  ");

@@ -103,6 +103,7 @@ pub fn run(filters: &[String]) -> Result<()> {
     list.arg("--message-format=json");
     let list: Value =
         serde_json::from_str(&cargo::read(list)?).context("nextest printed invalid JSON")?;
+
     let mut commands = Vec::new();
     if matches_any("demo", filters) {
         let binaries = quoted(&cargo::binaries()?.to_string_lossy());
@@ -114,6 +115,7 @@ pub fn run(filters: &[String]) -> Result<()> {
         commands.extend(selection.command(&list, filters)?);
     }
     ensure!(!commands.is_empty(), "no test of the suite matches {filters:?}; see {}", file!());
+
     let commands = commands.concat();
     let script =
         format!("export MEZZO_TEST_TIME_SCALE={TIME_SCALE}\nfailed=0\n{commands}exit $failed");
@@ -142,6 +144,7 @@ impl TestSelection {
                 bail!("{binary_id} has no test '{name}'; update the list in {}", file!());
             }
         }
+
         let mut selected = Vec::from_iter(tests.keys().map(String::as_str));
         selected.retain(|test| matches_any(test, names) && matches_any(test, filters));
         if !names.contains(&MEASURING_TEST) {
@@ -150,6 +153,7 @@ impl TestSelection {
         if selected.is_empty() {
             return Ok(None);
         }
+
         let wrapper =
             quoted(&cargo::root().join("tests/harness/src/private_network.sh").to_string_lossy());
         let command = format!("{wrapper} {} --exact {}", quoted(path), selected.join(" "));

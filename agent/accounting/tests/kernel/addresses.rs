@@ -49,6 +49,7 @@ fn translates_tcp_by_port_and_then_by_address() {
     let mut addresses = accounting.stable_addresses().unwrap();
     addresses.set(ALL_PORTS, &backends([1], 0)).unwrap();
     addresses.set(SocketAddrV4::new(STABLE, 5432), &backends([2], 80)).unwrap();
+
     let program = "
 for host in '127.9.9.9', '::ffff:127.9.9.9':
     assert reach(host) == '127.1.0.1'
@@ -87,6 +88,7 @@ fn every_connection_reaches_own_backend_while_lists_change() {
     let task = fixture.unrestricted_task(&accounting, "task");
     let mut addresses = accounting.stable_addresses().unwrap();
     addresses.set(ALL_PORTS, &backends([1], 0)).unwrap();
+
     let seen = std::thread::scope(|scope| {
         let client = scope.spawn(|| reached(&task, 10_000 / time_scale()));
         while !client.is_finished() {
@@ -157,6 +159,7 @@ fn denies_udp_to_tunnel_port() {
     let fixture = Fixture::new("tunnel");
     let accounting = fixture.open();
     accounting.stable_addresses().unwrap().configure(Some(80), None).unwrap();
+
     let program = "
 for family, host in (AF_INET, '127.0.0.1'), (AF_INET6, '::ffff:127.0.0.1'), (AF_INET6, '::1'):
     udp = socket(family, SOCK_DGRAM)
@@ -181,6 +184,7 @@ fn rejected_hook_turns_off_only_stable_addresses() {
         bytes[start..][..section.len()].copy_from_slice(b"cgroup/recvmsg4");
     }
     options.object = Object::new(bytes);
+
     let accounting = Accounting::open(&options, &[]).unwrap();
     let off = Feature::ALL.into_iter().filter(|feature| !accounting.state().is_on(*feature));
     assert_eq!(Vec::from_iter(off), [Feature::Addresses]);

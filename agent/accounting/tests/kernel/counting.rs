@@ -15,6 +15,7 @@ fn processor_time_agrees_with_the_controller() {
     const ATTEMPTS: usize = 40;
     let fixture = Fixture::new("cpu");
     let accounting = fixture.open();
+
     let mut ratios = Vec::new();
     for attempt in 0..ATTEMPTS {
         let task = fixture.unrestricted_task(&accounting, &format!("task{attempt}"));
@@ -23,6 +24,7 @@ fn processor_time_agrees_with_the_controller() {
         // be much longer.
         let seconds = 0.3 * f64::from(time_scale().pow(2));
         task.python(&format!("import time\nwhile time.process_time() < {seconds}: pass\n"));
+
         // Poll until the CPU time stops changing. eBPF counts a process's last time slice only when
         // the process leaves the CPU, which can be after its parent has seen the exit.
         let ratio = eventually("the last slice to count", || {
@@ -40,6 +42,7 @@ fn processor_time_agrees_with_the_controller() {
             (before > 0 && before == ebpf_cpu_ns(()))
                 .then(|| (before as f64 - steal_ns) / controller_ns)
         });
+
         if (0.99..=1.01).contains(&ratio) {
             return;
         }
@@ -60,11 +63,13 @@ fn histogram_counts_each_run_queue_delay() {
     let fixture = Fixture::new("delay");
     let accounting = fixture.open();
     let task = fixture.unrestricted_task(&accounting, "task");
+
     // Two processes share one CPU, so one of them always waits.
     let busy = "import os, time\nos.sched_setaffinity(0, {min(os.sched_getaffinity(0))})\n\
         os.fork()\nb = time.process_time()\nwhile time.process_time() - b < 0.2: pass\n\
         try: os.wait()\nexcept ChildProcessError: pass\n";
     task.python(busy);
+
     let usage = eventually("every wait to be in a bucket", || {
         let usage = task.usage(&accounting);
         let switches = usage.counters.voluntary_switches + usage.counters.involuntary_switches;
@@ -90,6 +95,7 @@ fn direct_io_is_counted_to_the_byte() {
     let fixture = Fixture::new("block");
     let accounting = fixture.open();
     let writer = fixture.unrestricted_task(&accounting, "writer");
+
     let path = fixture.directory.path().join("file");
     let input = format!("if={}", path.display());
     let output = format!("of={}", path.display());
@@ -137,6 +143,7 @@ fn check_short_tasks(rounds: u64) {
     let fixture = Fixture::new("many");
     let accounting = fixture.open();
     let grant = ports(PortPolicy::Enforce, false, &[(31000, 31010)]);
+
     // The script forks one process per cgroup, and each process sends one UDP datagram. Sending
     // succeeds although no process listens on the destination port.
     let script = "import os, socket, sys\n\
@@ -147,12 +154,14 @@ fn check_short_tasks(rounds: u64) {
         \x20       socket.socket(type=socket.SOCK_DGRAM).sendto(b'x' * 10, ('127.0.0.1', 9))\n\
         \x20       os._exit(3)\n\
         \x20   assert os.waitpid(pid, 0)[1] == 3 << 8\n";
+
     let mut total = Usage::default();
     for round in 0..rounds {
         let name = |number| format!("task{}", round * TASKS + number);
         let tasks =
             (0..TASKS).map(|number| fixture.task_with_grant(&accounting, &name(number), &grant));
         let tasks = Vec::from_iter(tasks);
+
         let groups = Vec::from_iter(tasks.iter().map(|task| task.cgroup.display().to_string()));
         let mut command = Command::new(python());
         command.args(["-c", script]).stdin(Stdio::piped()).stdout(Stdio::piped());
@@ -161,12 +170,14 @@ fn check_short_tasks(rounds: u64) {
         input.write_all(groups.join("\n").as_bytes()).expect("listens");
         drop(input);
         expect_success(child.wait_with_output().expect("runs"));
+
         let mut sum = Usage::default();
         let snapshot = accounting.snapshot().expect("reads");
         assert_eq!(snapshot.len() as u64, TASKS);
         for (_, counters) in snapshot {
             sum += &Usage { counters, ..Usage::default() };
         }
+
         for task in &tasks {
             let usage = accounting.remove(task.id).expect("removes").expect("a task");
             assert_eq!(usage.counters.ipv4.udp_out, Flow { bytes: DATAGRAM, packets: 1 });
@@ -176,6 +187,7 @@ fn check_short_tasks(rounds: u64) {
         }
         assert_eq!(sum.counters.exits, TASKS);
     }
+
     let total_tasks = rounds * TASKS;
     assert_eq!(total.counters.exits, total_tasks);
     assert_eq!(
@@ -196,6 +208,7 @@ fn admits_every_task_of_a_burst() {
     let fixture = Fixture::new("burst");
     let accounting = fixture.open();
     let grant = ports(PortPolicy::Enforce, false, &[(31000, 31010)]);
+
     let tasks = std::thread::scope(|scope| {
         let spawn_thread = |thread: usize| {
             let fixture = &fixture;
@@ -213,6 +226,7 @@ fn admits_every_task_of_a_burst() {
         Vec::from_iter(batches.flatten())
     });
     assert_eq!(accounting.snapshot().expect("reads").len(), TASKS);
+
     for task in &tasks {
         accounting.remove(task.id).expect("removes").expect("the task should be known");
     }
@@ -227,6 +241,7 @@ fn removal_deletes_port_and_device_grants() {
     let mut grant = ports(PortPolicy::Enforce, false, &[(31000, 31010)]);
     let device = Device::character(10, 200, Access::READ_WRITE);
     grant.devices = Devices::Only(vec![device]);
+
     let mut execs = 0;
     let mut exits = 0;
     for number in 0..TASKS {
@@ -258,12 +273,14 @@ fn a_grant_is_changed_in_place() {
     let accounting = fixture.open();
     let task = fixture.unrestricted_task(&accounting, "task");
     task.run(&["true"]);
+
     let device = |minor| Device::character(1, minor, Access::READ);
     let grant_only =
         |devices: &[Device]| Grant { devices: Devices::Only(devices.to_vec()), ..Grant::default() };
     accounting.admit(task.id, &grant_only(&[device(1), device(2)])).expect("changes");
     accounting.admit(task.id, &grant_only(&[device(2)])).expect("changes");
     assert_eq!(task.usage(&accounting).counters.execs, 1, "the counters must survive the change");
+
     accounting.remove(task.id).expect("removes");
     assert_eq!(accounting.tasks().expect("reads"), []);
 }

@@ -23,18 +23,21 @@ fn allows_only_granted_devices_under_any_name() {
     let fixture = Fixture::new("devices");
     let accounting = fixture.open();
     let mut events = accounting.events().expect("a stream");
+
     let directory = fixture.directory.path();
     // Create nodes for /dev/zero, /dev/kmsg and /dev/loop0 under other names. The test uses them in
     // place of devices such as GPUs, which the test machine may lack.
     create_node(directory, "safe", SFlag::S_IFCHR, 1, 5);
     create_node(directory, "messages", SFlag::S_IFCHR, 1, 11);
     create_node(directory, "disk", SFlag::S_IFBLK, 7, 0);
+
     let granted = Device::character(1, 11, Access::READ);
     let grant =
         |devices: &[Device]| Grant { devices: Devices::Only(devices.to_vec()), ..Grant::default() };
     let without_devices = fixture.task_with_grant(&accounting, "none", &grant(&[]));
     let with_device = fixture.task_with_grant(&accounting, "some", &grant(&[granted]));
     let unrestricted = fixture.unrestricted_task(&accounting, "free");
+
     let program = format!(
         "{ATTEMPT}print(attempt(d + '/safe', os.O_RDWR), attempt(d + '/messages', os.O_RDONLY), \
          attempt(d + '/messages', os.O_WRONLY), attempt(d + '/disk', os.O_RDONLY))\n\
@@ -47,6 +50,7 @@ fn allows_only_granted_devices_under_any_name() {
         let mut command = task.command("x/y", &[python(), "-c", &program, &path, name]);
         crate::fixture::expect_success(command.output().expect("runs"))
     };
+
     assert_eq!(attempt(&without_devices, "none"), "ok EPERM EPERM EPERM\nrefused");
     assert_eq!(attempt(&with_device, "some"), "ok ok EPERM EPERM\nrefused");
     let unguarded = attempt(&unrestricted, "free");

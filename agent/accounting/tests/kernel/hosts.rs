@@ -43,12 +43,14 @@ fn enforces_ports_and_devices_without_btf() {
     let mut options = fixture.options();
     options.kernel_types = fixture.directory.path().join("none");
     let accounting = Accounting::open(&options, &[]).expect("opens");
+
     let state = accounting.state();
     let enabled = Feature::ALL.into_iter().filter(|feature| state.is_on(*feature));
     assert_eq!(Vec::from_iter(enabled), [Feature::Network, Feature::Devices, Feature::Addresses]);
     let warnings = state.warnings();
     assert_eq!(warnings.len(), 6);
     assert!(warnings.iter().all(|line| line.contains("no type information")), "{warnings:?}");
+
     let task =
         fixture.task_with_grant(&accounting, "task", &ports(PortPolicy::Enforce, false, &[]));
     let bind = "import socket\n\
@@ -67,12 +69,14 @@ fn full_map_rejects_task_without_leaving_entries() {
     let mut options = fixture.options();
     options.capacity = 2;
     let accounting = Accounting::open(&options, &[]).expect("opens");
+
     let tasks = ["one", "two", "three"].map(|name| fixture.task(name));
     accounting.admit(tasks[0].id, &Grant::default()).expect("fits");
     accounting.admit(tasks[1].id, &Grant::default()).expect("fits");
     let error = accounting.admit(tasks[2].id, &Grant::default()).expect_err("must not fit");
     assert!(matches!(error, AdmitError::Full { capacity: 2, .. }), "{error}");
     assert_eq!(accounting.tasks().expect("reads").len(), 2);
+
     let reopened =
         Accounting::open(&fixture.options(), &[]).expect("the pinned maps should be adopted");
     assert_eq!(
@@ -80,6 +84,7 @@ fn full_map_rejects_task_without_leaving_entries() {
         2,
         "the adopted maps must keep their capacity instead of taking the requested capacity"
     );
+
     accounting.remove(tasks[0].id).expect("removes");
     accounting
         .admit(tasks[2].id, &Grant::default())

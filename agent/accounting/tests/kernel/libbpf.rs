@@ -43,12 +43,14 @@ fn libbpf_sees_expected_programs_links_and_pins() {
     let accounting = fixture.open();
     let root =
         std::os::unix::fs::MetadataExt::ino(&std::fs::metadata(&fixture.root).expect("a cgroup"));
+
     let links = attached_programs(root);
     let names = program_names();
     let by_type: BTreeMap<&str, &str> = links
         .iter()
         .map(|(attach_type, program)| (attach_type.as_str(), names[program].as_str()))
         .collect();
+
     let expected = [
         (ProgramAttachType::CgroupDevice, "device"),
         (ProgramAttachType::CgroupInet4Bind, "bind4"),
@@ -101,10 +103,12 @@ fn libbpf_run_counts_and_map_values_match_usage() {
     let root =
         std::os::unix::fs::MetadataExt::ino(&std::fs::metadata(&fixture.root).expect("a cgroup"));
     let programs = attached_programs(root);
+
     let before = run_counts(&programs);
     let server = receiver.serve(RECEIVER);
     send(&sender, "127.0.0.1", &server.first_line);
     let after = run_counts(&programs);
+
     let run_count = |attach_type: ProgramAttachType| {
         let attach_type = format!("{attach_type:?}");
         after[&attach_type] - before[&attach_type]
@@ -124,6 +128,7 @@ fn libbpf_run_counts_and_map_values_match_usage() {
     let counters = layout.expect("a layout").path().join("COUNTERS");
     let map = MapHandle::from_pinned_path(counters).expect("a map");
     assert_eq!(map.value_size() as usize, size_of::<Counters>());
+
     let key = sender.id.0.to_ne_bytes();
     let copies = map.lookup_percpu(&key, MapFlags::ANY).expect("reads").expect("a task");
     let offset = std::mem::offset_of!(Counters, ipv4.udp_out.packets);

@@ -48,6 +48,7 @@ fn datagrams_on_loopback_are_counted_to_the_byte_for_both_sides() {
     assert_eq!((received.ipv4.udp_in, received.ipv6.udp_in), (ipv4, ipv6));
     assert_eq!((sent.ipv4.udp_in, received.ipv4.udp_out), (flow(0, 0), flow(0, 0)));
     assert_eq!(other.usage(&accounting).counters, Default::default());
+
     let snapshot = accounting.snapshot().expect("reads");
     assert_eq!(snapshot.len(), 3);
     let sender_entry = snapshot.iter().find(|(task, _)| *task == sender.id).expect("the sender");
@@ -96,6 +97,7 @@ fn a_stream_over_a_veth_pair_is_counted_to_the_byte() {
     let accounting = fixture.open();
     let client = fixture.unrestricted_task(&accounting, "client");
     let server = fixture.unrestricted_task(&accounting, "server");
+
     let client_netns = Namespace::new();
     let server_netns = Namespace::new();
     client_netns.ip(&format!("link add v0 type veth peer name v1 netns {}", server_netns.0.id()));
@@ -123,6 +125,7 @@ fn a_stream_over_a_veth_pair_is_counted_to_the_byte() {
     let mut output = std::io::BufReader::new(server_process.stdout.take().expect("a pipe"));
     let mut line = String::new();
     std::io::BufRead::read_line(&mut output, &mut line).expect("reads");
+
     let connect = format!(
         "import socket\ns = socket.create_connection(('10.99.0.2', 7000))\n\
          s.sendall(b'x' * {BYTES}); s.shutdown(1); s.recv(1)\n"
@@ -145,6 +148,7 @@ fn a_stream_over_a_veth_pair_is_counted_to_the_byte() {
     } else {
         assert!(payload(outbound) > BYTES, "{sent:?}");
     }
+
     let replies = received.counters.ipv4.tcp_out;
     assert_eq!(payload(replies), 0, "the server sends no payload");
     assert!(sent.tcp_rtt_us().is_some(), "{sent:?}");
@@ -162,6 +166,7 @@ fn a_lossy_link_shows_in_retransmits() {
     netns.ip("addr add 10.98.0.1/24 dev v0");
     netns.ip("link set v1 up");
     netns.ip("link set v0 arp off up");
+
     let connect = "import socket\ns = socket.socket(); s.setblocking(False)\n\
         s.connect_ex(('10.98.0.2', 7000)); print('trying', flush=True)\nimport time; time.sleep(600)\n";
     let mut connector = client
@@ -172,6 +177,7 @@ fn a_lossy_link_shows_in_retransmits() {
     eventually("a retransmit", || {
         (client.usage(&accounting).counters.tcp_retransmits > 0).then_some(())
     });
+
     connector.kill().expect("kills");
     connector.wait().expect("waits");
 }

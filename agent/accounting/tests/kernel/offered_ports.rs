@@ -56,12 +56,15 @@ fn run_and_hand_over(
     let mut command = creator.command("", &[python(), "-uc", &program]);
     command.arg(&holder.cgroup).stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut child = command.spawn().expect("starts");
+
     let mut output = BufReader::new(child.stdout.take().expect("a pipe"));
     let mut stdout = String::new();
     output.read_line(&mut stdout).expect("reads");
     assert_eq!(stdout, "ready\n");
+
     change();
     child.stdin.take().expect("a pipe").write_all(b"\n").expect("writes");
+
     stdout.clear();
     output.read_to_string(&mut stdout).expect("reads");
     assert!(child.wait().expect("waits").success());
@@ -79,6 +82,7 @@ fn sockets_of_an_ended_task_receive_nothing_new() {
     let accounting = open(&fixture, 31900..=31901);
     let creator = fixture.task_with_grant(&accounting, "maker", &port_grant(&[(31900, 31901)]));
     let holder = fixture.task_with_grant(&accounting, "holder", &port_grant(&[]));
+
     let before = "tcp, udp, idle = listener(31900), bound(UDP, 31900), bound(TCP, 31901)";
     // The task `holder` also tries to open a connection from port 31901, which belonged to the
     // ended task.
@@ -96,6 +100,7 @@ fn connection_of_an_ended_task_delivers_its_data_and_closes() {
     let accounting = open(&fixture, 31910..=31910);
     let server = fixture.task_with_grant(&accounting, "server", &port_grant(&[(31910, 31910)]));
     let client = fixture.task_with_grant(&accounting, "client", &port_grant(&[]));
+
     // The server fills its send buffer, which then drains only if the client's acknowledgements
     // arrive.
     let before = "l = listener(31910); c = socket.create_connection((HOST, 31910), 60)\n\
@@ -112,6 +117,7 @@ fn executor_receives_nothing_at_ports_that_it_lost() {
     let fixture = Fixture::new("lost");
     let accounting = open(&fixture, 31920..=31922);
     let executor = fixture.task_with_grant(&accounting, "executor", &port_grant(&[(31920, 31922)]));
+
     let before = "lost = listener(31920), bound(UDP, 31920)\n\
         kept = listener(31922), bound(UDP, 31922)\n\
         peer, connected = bound(UDP, 0), bound(UDP, 31921); connected.connect(peer.getsockname())";
@@ -120,6 +126,7 @@ fn executor_receives_nothing_at_ports_that_it_lost() {
         print(*map(reach, lost), fate(connected))\n\
         client = socket.socket(type=UDP); client.sendto(b'x', peer.getsockname())\n\
         print(*map(reach, kept), reach(client))";
+
     let stdout = run_and_hand_over(&executor, before, &executor, shrink, after);
     assert_eq!(stdout, "dropped dropped dropped\nreceived received received");
     let counters = executor.usage(&accounting).counters;
@@ -147,6 +154,7 @@ fn unregistered_cgroup_receives_at_ports_that_are_not_offered() {
         task.python(&format!("{HELPERS}print(reach(listener({port})), reach(bound(UDP, {port})))"))
     };
     assert_eq!([reach(31930), reach(31931)], ["dropped dropped", "received received"]);
+
     // Simulate three restarts of the agent: with `--ebpf=off`, with `--ports-policy=enforce`, and
     // with another policy.
     clear_offered_ports(&fixture.options().pins).expect("clears");

@@ -38,6 +38,7 @@ fn only_owner_can_bind_port() {
         "two",
         &ports(PortPolicy::Enforce, false, &[(31810, 31819)]),
     );
+
     assert_eq!(
         bind(&first_task, &["31800", "31809", "31810"]),
         [ALL_ALLOWED, ALL_ALLOWED, ALL_REFUSED]
@@ -54,6 +55,7 @@ fn only_owner_can_bind_port() {
     let denied = Vec::from_iter(denied);
     assert_eq!(denied.len(), 12);
     assert!(denied.iter().all(|event| event.process != 0 && python().ends_with(&event.command)));
+
     let first_denial = EventKind::PortDenied {
         denial: Denial::Bind,
         transport: Transport::Tcp,
@@ -62,6 +64,7 @@ fn only_owner_can_bind_port() {
         enforced: true,
     };
     assert_eq!((denied[0].task, denied[0].kind), (first_task.id, first_denial));
+
     let udp6 = denied.iter().filter(|event| {
         matches!(event.kind, EventKind::PortDenied { transport: Transport::Udp, ipv6: true, .. })
     });
@@ -86,12 +89,14 @@ fn ports_that_the_kernel_chooses_are_guarded_unless_granted() {
     let observed =
         fixture.task_with_grant(&accounting, "seen", &ports(PortPolicy::Observe, false, &[]));
     let off = fixture.task_with_grant(&accounting, "off", &ports(PortPolicy::Off, false, &[]));
+
     assert_eq!(bind(&strict, &["0", "31820"]), [ALL_REFUSED, ALL_ALLOWED]);
     assert_eq!(bind(&lenient, &["0", "31830"]), [ALL_ALLOWED, ALL_REFUSED]);
     assert_eq!(bind(&observed, &["0", "31831"]), [ALL_ALLOWED, ALL_ALLOWED]);
     assert_eq!(bind(&off, &["0", "31832"]), [ALL_ALLOWED, ALL_ALLOWED]);
     let denials = |task: &crate::fixture::Task| task.usage(&accounting).counters.port_denials;
     assert_eq!([&strict, &lenient, &observed, &off].map(denials), [4, 4, 8, 0]);
+
     let reported = std::iter::from_fn(|| events.take())
         .filter(|event| matches!(event.kind, EventKind::PortDenied { .. }));
     let reported = Vec::from_iter(reported);
@@ -115,6 +120,7 @@ fn daemon_ports_are_refused_under_every_policy() {
     let accounting = fixture.open();
     accounting.reserve_daemon_ports(&[31890]).expect("refuses");
     accounting.reserve_daemon_ports(&[31891]).expect("refuses");
+
     let grants = [
         ("unlisted", mezzo_agent_accounting::Grant::default()),
         ("off", ports(PortPolicy::Off, false, &[])),
@@ -127,6 +133,7 @@ fn daemon_ports_are_refused_under_every_policy() {
         let results = bind(&task, &["31890", "31891", "31892"]);
         assert_eq!(results, [ALL_REFUSED, ALL_REFUSED, ALL_ALLOWED], "{name}");
     }
+
     // The daemon ports stay denied across an agent restart if a task is running. The restarted
     // agent can add more ports.
     let running = fixture.task("running");
@@ -137,6 +144,7 @@ fn daemon_ports_are_refused_under_every_policy() {
     let accounting = Accounting::open(&options, &[(running.id, observed.clone())])
         .expect("accounting should reopen");
     assert_eq!(bind(&running, &["31890", "31892"]), [ALL_REFUSED, ALL_REFUSED]);
+
     // If the agent restarts while no task runs, the set of denied daemon ports is reset. Tasks may
     // then bind the ports that daemons no longer use.
     drop(accounting);
@@ -171,8 +179,10 @@ fn drops_connections_to_a_daemon_port_that_the_kernel_chose() {
     accounting.reserve_daemon_ports(&[45678]).expect("refuses");
     let task = fixture.task_with_grant(&accounting, "task", &ports(PortPolicy::Off, true, &[]));
     let client = fixture.unrestricted_task(&accounting, "client");
+
     let server = task.serve(LISTEN);
     assert_eq!(server.first_line, "45678", "this test needs Linux 6.3 and the port to be free");
+
     let connect =
         "import socket\nsocket.create_connection(('127.0.0.1', 45678)); print('connected')\n";
     let mut connector = client.command("", &[python(), "-c", connect]).spawn().expect("starts");
@@ -183,6 +193,7 @@ fn drops_connections_to_a_daemon_port_that_the_kernel_chose() {
         connector.try_wait().expect("the process status should be readable").is_none(),
         "the client must not have connected"
     );
+
     connector.kill().expect("kills");
     connector.wait().expect("waits");
 }
@@ -200,6 +211,7 @@ fn nothing_arrives_at_a_listener_that_never_called_bind() {
     let lenient =
         fixture.task_with_grant(&accounting, "lenient", &ports(PortPolicy::Enforce, true, &[]));
     let client = fixture.unrestricted_task(&accounting, "client");
+
     const LISTEN: &str = "import socket\ns = socket.socket(); s.listen(); print(s.getsockname()[1])\n\
         while True: s.accept()\n";
     let guarded = strict.serve(LISTEN);
@@ -211,6 +223,7 @@ fn nothing_arrives_at_a_listener_that_never_called_bind() {
         )
     };
     assert_eq!(client.python(&connect(&open.first_line)), "connected");
+
     let mut connector = client
         .command("", &[python(), "-c", &connect(&guarded.first_line)])
         .spawn()
@@ -225,11 +238,13 @@ fn nothing_arrives_at_a_listener_that_never_called_bind() {
     connector.kill().expect("kills");
     connector.wait().expect("waits");
     assert_eq!(lenient.usage(&accounting).counters.listen_drops, 0);
+
     let event = eventually("an event", || {
         events.take().filter(|event| matches!(event.kind, EventKind::PortDenied { .. }))
     });
     let EventKind::PortDenied { denial, port, .. } = event.kind else { panic!("{event:?}") };
     assert_eq!((event.task, denial, port), (strict.id, Denial::Listen, 0));
+
     // The socket option `IP_BIND_ADDRESS_NO_PORT` (24) delays the choice of a port until `listen`.
     // That port must be counted as denied too.
     let late_bind_script = "import socket\ns = socket.socket()\n\
@@ -249,10 +264,12 @@ fn datagrams_to_sockets_that_the_kernel_bound_are_counted() {
         "server",
         &ports(PortPolicy::Enforce, false, &[(31850, 31850)]),
     );
+
     let echo = "import socket\ns = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)\n\
         s.bind(('127.0.0.1', 31850)); print('up')\n\
         while True: d, a = s.recvfrom(100); s.sendto(d, a)\n";
     let _server = server.serve(echo);
+
     let client_script = "import socket\ns = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)\n\
         s.settimeout(60)\nfor _ in range(5): s.sendto(b'x', ('127.0.0.1', 31850)); s.recv(10)\n";
     client.python(client_script);
@@ -271,6 +288,7 @@ fn passed_listener_stays_attributed_to_its_creator() {
     );
     let receiver =
         fixture.task_with_grant(&accounting, "taker", &ports(PortPolicy::Enforce, false, &[]));
+
     let path = fixture.directory.path().join("socket");
     let sender_script = format!(
         "import socket\nl = socket.socket(); l.bind(('127.0.0.1', 31860)); l.listen()\n\
@@ -287,10 +305,12 @@ fn passed_listener_stays_attributed_to_its_creator() {
     );
     let _sender_process = creator.serve(&sender_script);
     let _receiver_process = receiver.serve(&receiver_script);
+
     let client = fixture.unrestricted_task(&accounting, "client");
     let client_script = "import socket\ns = socket.create_connection(('127.0.0.1', 31860)); s.settimeout(60)\n\
         n = 0\nwhile n < 1000: n += len(s.recv(4096))\nprint(n)\n";
     assert_eq!(client.python(client_script), "1000");
+
     // Port and traffic belong to the task that created the socket.
     assert!(creator.usage(&accounting).counters.ipv4.tcp_out.bytes > 1000);
     assert_eq!(receiver.usage(&accounting).counters.ipv4.tcp_out.bytes, 0);

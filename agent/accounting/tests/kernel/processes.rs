@@ -23,6 +23,7 @@ fn counts_forks_execs_and_exits_and_reports_first_process_exit() {
     let accounting = fixture.open();
     let mut events = accounting.events().expect("a stream");
     let task = fixture.unrestricted_task(&accounting, "task");
+
     // The program starts two children that exec, one child that does not, and a thread. The thread
     // must not count as a process.
     let program = "import os, subprocess, threading\n\
@@ -32,6 +33,7 @@ fn counts_forks_execs_and_exits_and_reports_first_process_exit() {
         os.wait()\n\
         t = threading.Thread(target=lambda: None); t.start(); t.join()\n\
         os._exit(7)\n";
+
     let child = task.command("", &[python(), "-c", program]).spawn().expect("starts");
     let process = child.id();
     let status = { child }.wait().expect("waits");
@@ -67,6 +69,7 @@ impl MemoryCgroup {
             fs::write(path.join("memory.limit_in_bytes"), bytes.to_string()).expect("a limit");
             return MemoryCgroup { v1: Some(path) };
         }
+
         // Enable the controller from the root down to the test's cgroup.
         let ancestors =
             fixture.root.ancestors().take_while(|path| path.join("cgroup.procs").exists());
@@ -113,6 +116,7 @@ fn an_out_of_memory_kill_names_its_victim_and_its_size() {
     let mut events = accounting.events().expect("a stream");
     let task = fixture.unrestricted_task(&accounting, "task");
     let memory_cgroup = MemoryCgroup::new(&fixture, &task, LIMIT);
+
     let script = format!(
         "echo $$ > {}; exec {} -c 'x = b\"x\" * (256 << 20)'",
         memory_cgroup.procs_path(),
@@ -121,6 +125,7 @@ fn an_out_of_memory_kill_names_its_victim_and_its_size() {
     let child = task.command("", &["sh", "-c", &script]).spawn().expect("starts");
     let victim = child.id();
     { child }.wait().expect("waits");
+
     let event = next_event(&mut events);
     assert_eq!((event.task, event.process, &event.command), (task.id, victim, &python_comm()));
     let EventKind::OomKill { anonymous, total, .. } = event.kind else { panic!("{event:?}") };

@@ -98,6 +98,7 @@ fn enforces_while_owner_is_stopped_killed_and_replaced() {
     let (owner, status_line) = OwnerProcess::start(&fixture);
     assert_eq!(status_line, "Fresh []");
     let mut prober = Prober::new(&task);
+
     // Read the task's count of denied binds from the pinned eBPF map. `prober` tries to bind a
     // forbidden port in a loop, and only a rising count shows that it is still trying.
     let pinned_denials = |task: &Task| {
@@ -109,6 +110,7 @@ fn enforces_while_owner_is_stopped_killed_and_replaced() {
         let copies = values.chunks_exact(map.value_length());
         copies.map(|copy| u64::from_ne_bytes(copy[offset..offset + 8].try_into().expect("8"))).sum()
     };
+
     prober.assert_still_denied(pinned_denials);
     owner.signal(Signal::SIGSTOP);
     prober.assert_still_denied(pinned_denials);
@@ -119,6 +121,7 @@ fn enforces_while_owner_is_stopped_killed_and_replaced() {
     assert_eq!(status_line, "Reused []");
     prober.assert_still_denied(pinned_denials);
     owner.kill();
+
     let accounting = fixture.open();
     assert_eq!(accounting.state().reuse, ReuseOutcome::Reused);
     assert_eq!(accounting.tasks().expect("reads"), [task.id]);
@@ -133,6 +136,7 @@ fn replacing_programs_keeps_enforcement_and_counters() {
     let task = fixture.task_with_grant(&first, "task", &grant);
     let mut prober = Prober::new(&task);
     prober.assert_still_denied(denials(&first));
+
     for round in 1..=5usize {
         // Simulate an upgrade by appending zeros to the eBPF object. The object then has a new
         // digest and counts as a new version, but its programs are unchanged.
@@ -140,6 +144,7 @@ fn replacing_programs_keeps_enforcement_and_counters() {
         let mut bytes = options.object.bytes().to_vec();
         bytes.extend(vec![0; round * 8]);
         options.object = Object::new(bytes);
+
         let before = task.usage(&first).counters.port_denials;
         let next = Accounting::open(&options, &[(task.id, grant.clone())])
             .expect("accounting should reopen");
@@ -158,9 +163,12 @@ fn another_layout_of_maps_is_replaced_without_a_gap() {
     let task = fixture.task_with_grant(&old, "task", &grant);
     let mut prober = Prober::new(&task);
     prober.assert_still_denied(denials(&old));
+
+    // Make the pinned maps look like those of an earlier layout.
     let pins = fixture.options().pins;
     let layout = fs::read_dir(&pins).expect("lists").flatten().next().expect("a layout").path();
     fs::rename(&layout, pins.join("v0")).expect("renames");
+
     let new = Accounting::open(&fixture.options(), &[(task.id, grant)])
         .expect("accounting should reopen");
     assert_eq!(new.state().reuse, ReuseOutcome::Renewed);

@@ -81,6 +81,7 @@ pub(super) fn start(shared: Arc<Shared>, running: RunningContainers) {
             return;
         }
     }
+
     let thread = std::thread::Builder::new().name("mezzo-accounts".to_owned());
     let thread_shared = Arc::clone(&shared);
     if let Err(error) = thread.spawn(move || run(&thread_shared, &running)) {
@@ -133,6 +134,7 @@ fn open(shared: &Shared, running: &RunningContainers) -> Result<Accounting, Unav
     if !is_bpffs(&shared.options.bpffs) {
         return Err(OpenError::NoBpffs { path: settings.pins.clone() }.into());
     }
+
     let agents = shared.options.agents_dir();
     pin_directory::claim(&shared.options)
         .map_err(|error| Unavailable::PinDirectory(agents.clone(), error))?;
@@ -143,6 +145,7 @@ fn open(shared: &Shared, running: &RunningContainers) -> Result<Accounting, Unav
              agent's cgroup no longer exists"
         );
     }
+
     let accounting = Accounting::open(settings, running)?;
     let events = accounting.events()?;
     *shared.thread_control.events.lock() = Some(EventStream(events));
@@ -168,6 +171,7 @@ fn read_events(shared: &Shared, [endings, denials]: &[OwnedFd; 2]) {
     let Some(stop_fd) = shared.thread_control.stop_fd.get() else { return };
     loop {
         shared.drain();
+
         let mut poll_fds = [endings.as_fd(), denials.as_fd(), stop_fd.as_fd()]
             .map(|fd| PollFd::new(fd, PollFlags::POLLIN));
         match poll(&mut poll_fds, PollTimeout::NONE) {

@@ -90,6 +90,7 @@ impl Accounts {
             offered_ports: options.offered_ports.clone(),
             ..Options::new(root, pins)
         });
+
         let stage = if !options.enabled {
             Stage::Unavailable(Unavailable::Disabled)
         } else if settings.is_none() {
@@ -98,6 +99,7 @@ impl Accounts {
             Stage::Idle
         };
         let (opened, _) = watch::channel(!matches!(stage, Stage::Idle));
+
         let shared = Shared {
             options,
             settings,
@@ -121,6 +123,7 @@ impl Accounts {
             Stage::Unavailable(reason) => {
                 tracing::warn!("eBPF accounting and enforcement are off: {}", chain(reason));
                 drop(stage);
+
                 // Detach the eBPF programs of the agent's previous run only if no container exists,
                 // so that running containers keep their restrictions. Otherwise a later start of
                 // the agent detaches the programs.
@@ -139,6 +142,7 @@ impl Accounts {
             Stage::Opening | Stage::Open(_) => return,
         }
         drop(stage);
+
         let mut running = Vec::new();
         let mut table = self.shared.table();
         for (owner, cgroup, grant) in existing {
@@ -150,6 +154,7 @@ impl Accounts {
             }
         }
         drop(table);
+
         event_thread::start(Arc::clone(&self.shared), running);
     }
 
@@ -196,6 +201,7 @@ impl Accounts {
             return Err(AdmitFailed::Unguarded(reason));
         }
         let Some(accounting) = accounting else { return Ok(()) };
+
         let cgroup_id = cgroup_id_of(cgroup)?;
         let container = owner.container.clone();
         self.shared.table().insert(owner, cgroup_id);
@@ -210,6 +216,7 @@ impl Accounts {
         // Process pending kernel events first: after the removal they could no longer be attributed
         // to the container.
         self.shared.drain();
+
         // If eBPF accounting is still being initialized, only remove the container from the
         // in-memory table. Later, `finish_init` deletes the eBPF map entries of all containers that
         // are not in that table.
@@ -217,6 +224,7 @@ impl Accounts {
         let Some(cgroup_id) = self.shared.table().remove(container) else { return };
         let Some(accounting) = stage.open() else { return };
         drop(stage);
+
         match accounting.remove(cgroup_id) {
             Ok(usage) => {
                 let usage = usage.unwrap_or_default();
@@ -314,6 +322,7 @@ impl Accounts {
             (table.removed_usage, table.removed_containers)
         };
         let usages = self.usages();
+
         let mut totals = Totals { usage: removed_usage, removed_containers, ..Totals::default() };
         for usage in usages.values() {
             totals.usage += usage;
@@ -322,6 +331,7 @@ impl Accounts {
             totals.capacity = u64::from(accounting.capacity());
             totals.lost = accounting.lost_events().unwrap_or_default();
         }
+
         let mut table = self.shared.table();
         totals.entries = table.len() as u64;
         totals.usage = table.monotonic_total(&totals.usage);
@@ -343,6 +353,7 @@ impl Accounts {
         if !accounting.state().is_on(Feature::Addresses) {
             return None;
         }
+
         let opened =
             tokio::task::spawn_blocking(move || accounting.stable_addresses()).await.ok()?;
         if let Err(error) = &opened {
@@ -427,8 +438,10 @@ impl Shared {
             Err(reason) => Stage::Unavailable(reason),
         };
         drop(stage);
+
         self.initialized.notify_all();
         self.opened.send_replace(true);
+
         // Delete the eBPF map entries of ended containers only after waking the waiting launches,
         // because there may be many entries. A new container cannot collide with such an entry: the
         // key is the cgroup id, which the kernel never reuses.

@@ -70,6 +70,7 @@ pub(super) fn ensure_bpffs(bpffs: &Path) -> io::Result<()> {
     if is_bpffs(bpffs) {
         return Ok(());
     }
+
     check_bpffs(bpffs, create_owner_writable).map_err(io::Error::other)?;
     let _lock = lock_directory(bpffs, LOCK_TIMEOUT)?;
     if is_bpffs(bpffs) {
@@ -79,6 +80,7 @@ pub(super) fn ensure_bpffs(bpffs: &Path) -> io::Result<()> {
         // The mount would hide the directory's contents from the whole machine.
         return Err(io::ErrorKind::DirectoryNotEmpty.into());
     }
+
     mount_bpffs(bpffs)
 }
 

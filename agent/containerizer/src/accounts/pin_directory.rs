@@ -38,6 +38,7 @@ pub(super) fn claim(options: &AccountsOptions) -> Result<(), DirectoryError> {
     if is_protected(options) {
         return Ok(());
     }
+
     // First remove other users' write access to the bpffs. Otherwise another user could recreate
     // the entry right after the rename below.
     let mode = fs::metadata(bpffs)?.mode();
@@ -47,9 +48,11 @@ pub(super) fn claim(options: &AccountsOptions) -> Result<(), DirectoryError> {
         "removed other users' write access to the BPF file system, because it let them change the \
          files that keep the agent's eBPF programs loaded"
     );
+
     // Check again: the first `check_bpffs` may have returned at the world-writable mode, without
     // checking the owner.
     check_bpffs(bpffs, |_| Ok(()))?;
+
     // The lock keeps this agent from renaming the directory that another agent has just created.
     let _lock = lock_directory(bpffs, LOCK_TIMEOUT)?;
     create_if_missing(&agents)?;
@@ -152,8 +155,10 @@ mod tests {
             let host = Host::new(0o1777);
             assert!(host.attack(script), "{script}");
             assert!(!is_protected(&host.options), "{script}");
+
             claim(&host.options).unwrap();
             assert!(is_protected(&host.options), "{script}");
+
             discard(&host.options.pins("agent")).unwrap();
             assert!(host.directory.path().join("victim/file").exists(), "{script}");
             assert!(!host.attack("mkdir other"), "the bpffs must be closed");

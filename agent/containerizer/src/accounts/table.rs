@@ -129,6 +129,7 @@ impl AccountTable {
                     entry.denials.pop_front();
                 }
                 entry.denials.push_back(denial.clone());
+
                 if event.time_ns.saturating_sub(entry.logged_since_ns) > MINUTE_NS {
                     entry.logged = 0;
                     entry.logged_since_ns = event.time_ns;
@@ -195,6 +196,7 @@ mod tests {
             usage.counters.execs = execs;
             usage
         };
+
         assert_eq!(table.monotonic_total(&sum(5, 2)), sum(5, 2));
         assert_eq!(table.monotonic_total(&sum(3, 4)), sum(5, 4));
     }
@@ -209,6 +211,7 @@ mod tests {
             let kind = EventKind::PortDenied { denial, transport, ipv6, port, enforced };
             table.record(&event(1, kind)).is_some()
         };
+
         for (denial, enforced) in [(Denial::BindEphemeral, true), (Denial::Bind, false)] {
             assert!(is_logged(&mut table, denial, 40001, enforced));
             assert!(!is_logged(&mut table, denial, 40002, enforced));
@@ -223,15 +226,18 @@ mod tests {
         table.insert(owner("c1"), CgroupId(1));
         let device =
             |minor| EventKind::DeviceDenied(Device::character(10, minor, Access::READ_WRITE));
+
         let mut logged = 0;
         for _ in 0..3 {
             logged += usize::from(table.record(&event(1, device(1))).is_some());
         }
         assert_eq!((logged, table.denials(&"c1".into()).len()), (1, 3));
+
         for minor in 2..100 {
             logged += usize::from(table.record(&event(1, device(minor))).is_some());
         }
         assert_eq!(logged, DENIALS_MAX);
+
         let later = Event { time_ns: 2 * MINUTE_NS, ..event(1, device(1)) };
         assert!(table.record(&later).is_some());
         assert!(table.record(&event(1, device(99))).is_none());

@@ -20,6 +20,7 @@ pub(super) fn set(dir: &Path, version: Version, limits: &IoLimits) -> Result<(),
         ("read_iops", "riops", limits.read_operations_per_second.map(u64::from)),
         ("write_iops", "wiops", limits.write_operations_per_second.map(u64::from)),
     ];
+
     for disk in disks()? {
         for (v1_name, v2_name, limit) in settings {
             let Some(limit) = limit else { continue };
@@ -30,6 +31,7 @@ pub(super) fn set(dir: &Path, version: Version, limits: &IoLimits) -> Result<(),
                 ),
                 Version::V2 => (dir.join("io.max"), format!("{disk} {v2_name}={limit}")),
             };
+
             // ENODEV means that the disk has just been removed.
             if let Err(error) = files::write_io(&path, &value)
                 && error.raw_os_error() != Some(ENODEV)

@@ -160,11 +160,13 @@ impl ContainerCgroup {
             }),
             _ => Ok(()),
         };
+
         if *version == Version::V1 {
             let Some(wanted) = lowered else { return Ok(()) };
             // The kernel reclaims what it can, and refuses a limit below the remaining use.
             return self.set_memory(limits).or_else(|error| check_use(wanted).and(Err(error)));
         }
+
         // On v2, such a limit would invoke the OOM killer. `memory.high` only reclaims and
         // throttles.
         let high = dir.join("memory.high");
@@ -420,6 +422,7 @@ impl ContainerCgroup {
                 Err(e) => return Err(watch_error(e)),
             }
         }
+
         // Wait for the remaining processes one at a time, by pidfd. `cgroup.events` exists only on
         // cgroup v2, so it misses processes that are only in v1 cgroups.
         loop {
@@ -430,6 +433,7 @@ impl ContainerCgroup {
             let Some(pidfd) = pids.iter().find_map(|pid| PidFd::open(*pid).ok()) else {
                 return Ok(());
             };
+
             let path = || self.cgroup_dirs[0].dir.clone();
             let process = files::watch(pidfd, Interest::READABLE)
                 .map_err(|source| CgroupError::Watch { path: path(), source })?;
@@ -463,6 +467,7 @@ impl ContainerCgroup {
                     self.wait_empty(KILL_ROUND).await?;
                     tokio::time::sleep(Duration::from_millis(pause)).await;
                 }
+
                 match remove_tree(&cgroup_dir.dir) {
                     Ok(()) => {
                         last_error = None;
@@ -474,6 +479,7 @@ impl ContainerCgroup {
                     break;
                 }
             }
+
             if let Some(source) = last_error {
                 return Err(CgroupError::Remove { path: cgroup_dir.dir.clone(), source });
             }
@@ -501,6 +507,7 @@ impl ContainerCgroup {
                 return Ok(());
             }
         }
+
         Err(CgroupError::StillPopulated {
             path: self.cgroup_dirs[0].dir.clone(),
             pids: self.pids()?,
@@ -569,11 +576,13 @@ fn children(dir: &Path) -> io::Result<Vec<PathBuf>> {
     if fs::metadata(dir).is_ok_and(|metadata| metadata.nlink() == 2) {
         return Ok(Vec::new());
     }
+
     let entries = match fs::read_dir(dir) {
         Ok(entries) => entries,
         Err(e) if is_removed(&e) => return Ok(Vec::new()),
         Err(e) => return Err(e),
     };
+
     let mut subdirs = Vec::new();
     for entry in entries {
         let entry = entry?;

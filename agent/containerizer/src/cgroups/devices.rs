@@ -14,6 +14,7 @@ use super::{CgroupError, files};
 pub(super) fn set(dir: &Path, devices: &[Device]) -> Result<(), CgroupError> {
     let mut wanted = rules(devices);
     wanted.sort_unstable();
+
     let path = dir.join("devices.list");
     let read_rules = || {
         let mut found: Vec<String> = files::read(&path)?.lines().map(str::to_owned).collect();
@@ -23,6 +24,7 @@ pub(super) fn set(dir: &Path, devices: &[Device]) -> Result<(), CgroupError> {
     if read_rules()? == wanted {
         return Ok(());
     }
+
     files::write(&dir.join("devices.deny"), "a")?;
     let allow = dir.join("devices.allow");
     // The kernel accepts only one rule per write.
@@ -78,6 +80,7 @@ mod tests {
         for rule in ["c 195:0 rw", "b 8:1 rm", "c 1:3 rwm", "c 136:* rwm"] {
             assert!(rules.iter().any(|other| other == rule), "{rule}: {rules:?}");
         }
+
         // Duplicate devices merge into one rule. A device without any access yields no rule.
         let write = Access { write: true, ..Access::default() };
         let twice = [Device::character(10, 1, Access::READ), Device::character(10, 1, write)];

@@ -24,6 +24,7 @@ const RECORD_BYTES: usize = 8192;
 pub(super) fn victim_in(name: &str) -> Option<OomVictim> {
     let mut log =
         fs::OpenOptions::new().read(true).custom_flags(libc::O_NONBLOCK).open("/dev/kmsg").ok()?;
+
     let mut record = vec![0; RECORD_BYTES];
     let mut newest = None;
     loop {

@@ -106,11 +106,13 @@ pub(super) fn cpu_quota(dir: &Path, version: Version, quota: CpuQuota) -> (PathB
 /// Writes CPU limits into the cgroup `dir`, and reads the quota back.
 pub(super) fn set_cpu(dir: &Path, version: Version, limits: &CpuLimits) -> Result<(), CgroupError> {
     set_cpu_share(dir, version, limits)?;
+
     let cpu = CpuController::new(dir.to_owned(), dir.to_owned(), version == Version::V2);
     let (quota_us, period_us) = match limits.quota {
         Some(quota) => (i64::try_from(quota.quota_us).unwrap_or(i64::MAX), quota.period_us),
         None => (-1, CPU_PERIOD_US),
     };
+
     let (quota_file, found) = match version {
         Version::V1 => {
             // Write the period first, then the quota that refers to that period.
@@ -127,6 +129,7 @@ pub(super) fn set_cpu(dir: &Path, version: Version, limits: &CpuLimits) -> Resul
             (path, (cpu.cfs_quota(), cpu.cfs_period()))
         }
     };
+
     match found {
         (Ok(quota), Ok(period)) if quota == quota_us && period == period_us => Ok(()),
         (quota, period) => Err(CgroupError::NotApplied {
@@ -150,11 +153,13 @@ pub(super) fn set_memory(
         Version::V1 => ("memory.soft_limit_in_bytes", "memory.limit_in_bytes"),
         Version::V2 => ("memory.low", "memory.max"),
     };
+
     let hard_path = dir.join(hard_file);
     let set_hard = || {
         memory.set_limit(hard).map_err(|e| write_error(&hard_path, hard, e))?;
         check_bytes(&hard_path, limits.hard_bytes)
     };
+
     match version {
         Version::V1 => {
             // The kernel rejects a limit on memory plus swap that is below the memory limit. So
@@ -180,6 +185,7 @@ pub(super) fn set_memory(
             }
         }
     }
+
     memory.set_soft_limit(soft).map_err(|e| write_error(&dir.join(soft_file), soft, e))
 }
 
@@ -254,6 +260,7 @@ fn check_bytes(path: &Path, wanted: Option<u64>) -> Result<(), CgroupError> {
     if is_applied {
         return Ok(());
     }
+
     Err(CgroupError::NotApplied {
         path: path.to_owned(),
         wanted: wanted.unwrap_or(u64::MAX).to_string(),

@@ -155,6 +155,7 @@ impl CgroupMounts {
                     if hierarchies.iter().any(|hierarchy| hierarchy.controllers.contains(&first)) {
                         continue;
                     }
+
                     hierarchies.push(Hierarchy {
                         version: Version::V1,
                         mount_point: mount.mount_point,
@@ -165,6 +166,7 @@ impl CgroupMounts {
                 _ => {}
             }
         }
+
         hierarchies.extend(unified);
         if hierarchies.is_empty() {
             return Err(DetectError::NotMounted);
@@ -201,6 +203,7 @@ impl CgroupMounts {
                 Version::V2 => needed.remove(&Controller::Cpuacct),
             };
         }
+
         for controller in &needed {
             if self.hierarchy_of(*controller).is_none() {
                 return Err(CgroupError::MissingController { controller: *controller });

@@ -48,6 +48,7 @@ impl OomWatch {
                 let file = File::open(&control).map_err(watch_error)?;
                 let event = EventFd::from_flags(EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK)
                     .map_err(|e| watch_error(e.into()))?;
+
                 files::write_io(
                     &dir.join("cgroup.event_control"),
                     &format!("{} {}", event.as_raw_fd(), file.as_raw_fd()),
@@ -80,6 +81,7 @@ impl OomWatch {
                             self.seen_kills = kills;
                             return Ok(kills);
                         }
+
                         // Cgroup v1 signals the eventfd before it kills, so the kill counter may
                         // lag. If the eventfd was signalled, reread the counter after each pause.
                         // Otherwise stop polling and wait for the eventfd.
@@ -90,6 +92,7 @@ impl OomWatch {
                         }
                         tokio::time::sleep(Duration::from_millis(pause)).await;
                     }
+
                     let mut ready = event
                         .readable()
                         .await
@@ -105,6 +108,7 @@ impl OomWatch {
                         self.seen_kills = kills;
                         return Ok(kills);
                     }
+
                     let mut ready = events.ready(Interest::PRIORITY).await.map_err(watch_error)?;
                     ready.clear_ready();
                 }
@@ -120,6 +124,7 @@ pub(super) fn set_score(
     score: u32,
 ) -> Result<(), CgroupError> {
     const ROUNDS: usize = 8;
+
     let score = score.to_string();
     for _ in 0..ROUNDS {
         let mut is_changed = false;
@@ -185,6 +190,7 @@ impl OomReport {
                 (number("memory.max")?, number("memory.current")?, number("memory.peak"))
             }
         };
+
         let statistics = files::read(&dir.join("memory.stat"))?
             .lines()
             .filter_map(|line| line.split_once(' '))
@@ -193,6 +199,7 @@ impl OomReport {
                 *value != 0 && (version == Version::V2 || key.starts_with("total_"))
             })
             .collect();
+
         Ok(OomReport {
             // cgroup v1 shows a missing limit as a number near 2^63.
             limit_bytes: (limit_bytes < 1 << 62).then_some(limit_bytes),

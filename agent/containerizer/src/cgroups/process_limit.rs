@@ -55,6 +55,7 @@ impl RefusedForks {
         let has_own_risen = self.container.swap(own_refusals, Ordering::Relaxed) < own_refusals;
         let has_shared_risen =
             self.shared.swap(shared_refusals, Ordering::Relaxed) < shared_refusals;
+
         if is_full(dir)? {
             return Ok(false);
         }
@@ -113,6 +114,7 @@ mod tests {
         for (name, text) in idle.iter().chain(changes) {
             fs::write(root.path().join(name), text).unwrap();
         }
+
         let forks = RefusedForks::default();
         [(); 2].map(|()| forks.read(&root.path().join("c")).unwrap())
     }

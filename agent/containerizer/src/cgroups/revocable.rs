@@ -72,12 +72,14 @@ impl RevocableRoot {
     ) -> T {
         // After a failure, the kill only takes longer.
         let _ = victim.set_cpu(&CpuLimits::from_millis(VICTIM_MILLIS, None));
+
         let mut kill = std::pin::pin!(kill);
         self.change(|state| state.boosts += 1);
         let boost = Boost(self);
         mezzo_fault_points::hit!("agent.revocable.boosted");
         let result = tokio::time::timeout(BOOST_MAX, &mut kill).await;
         drop(boost);
+
         match result {
             Ok(result) => result,
             Err(_) => kill.await,
@@ -88,6 +90,7 @@ impl RevocableRoot {
         let mut state = self.state.lock();
         let before = *state;
         change(&mut state);
+
         let is_idle = state.boosts == 0;
         let mut result = Ok(());
         if is_idle != (before.boosts == 0) {

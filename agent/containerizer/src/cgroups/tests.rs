@@ -34,12 +34,15 @@ fn detects_hybrid_cgroup_layout() {
     let cgroup_mounts =
         parse_mounts(HYBRID_MOUNTS, "8:pids:/a\n2:cpu,cpuacct:/b\n0::/u\n", "hugetlb\n");
     assert_eq!(cgroup_mounts.layout(), Layout::Hybrid);
+
     let cpu = cgroup_mounts.hierarchy_of(Controller::Cpu).expect("cpu");
     assert_eq!(cpu.mount_point, Path::new("/sys/fs/cgroup/cpu,cpuacct"));
     assert_eq!(cgroup_mounts.hierarchy_of(Controller::Cpuacct), Some(cpu));
     assert_eq!(cpu.own_path, "/b");
+
     let memory = cgroup_mounts.hierarchy_of(Controller::Memory).expect("memory");
     assert_eq!(memory.mount_point, Path::new("/sys/fs/cgroup/mem ory"));
+
     let unified = cgroup_mounts.unified().expect("v2");
     assert_eq!(unified.mount_point, Path::new("/sys/fs/cgroup/unified"));
     assert_eq!(unified.own_path, "/u");
@@ -80,9 +83,11 @@ fn writes_v2_limits_to_control_files() {
         fs::write(dir.path().join(file), "").expect("write");
     }
     fs::write(dir.path().join("cpu.max"), "max 100000\n").expect("write");
+
     limits::set_cpu(dir.path(), Version::V2, &CpuLimits::from_millis(1_000, Some(500)))
         .expect("cpu limits");
     assert_eq!((content("cpu.weight"), content("cpu.max")), ("39".into(), "50000 100000".into()));
+
     let bytes = 64 << 20;
     limits::set_memory(
         dir.path(),
@@ -94,6 +99,7 @@ fn writes_v2_limits_to_control_files() {
         (content("memory.max"), content("memory.swap.max")),
         (bytes.to_string(), "0".into())
     );
+
     limits::set_pids(dir.path(), Version::V2, None).expect("pids limit");
     assert_eq!(content("pids.max"), "max");
 }
@@ -237,6 +243,7 @@ async fn enforces_cpu_quota() {
     group.set_cpu(&CpuLimits::from_millis(200, Some(200))).expect("cpu");
     let mut child = spawn_in_cgroup(&group, "echo up; while :; do :; done");
     assert_eq!(child.first_line(), "up\n");
+
     // Measure time in elapsed CPU quota periods instead of wall-clock time, so that the result does
     // not depend on the machine's load.
     let cpu = || group.usage().expect("usage").cpu.expect("usage should be counted");
@@ -254,6 +261,7 @@ async fn enforces_cpu_quota() {
     };
     group.destroy().await.expect("destroy");
     child.wait();
+
     let periods = end.periods - begin.periods;
     assert!(periods >= 15, "the window count did not move: {begin:?} {end:?}");
     assert!(end.throttled_periods > begin.throttled_periods, "{end:?}");
@@ -268,6 +276,7 @@ async fn oom_kill_is_reported_with_memory_statistics() {
     let mut watch = group.watch_oom().expect("watch");
     let result = tokio::time::timeout(Duration::from_millis(10), watch.next()).await;
     assert!(result.is_err(), "no kill yet: {result:?}");
+
     // A child process exhausts the memory, so the container's first process survives the kill.
     let mut child =
         spawn_in_cgroup(&group, "tail -c 200M /dev/zero | tail -c 200M; echo survived; sleep 1000");
@@ -277,6 +286,7 @@ async fn oom_kill_is_reported_with_memory_statistics() {
         .expect("watch");
     assert!(kills >= 1);
     assert_eq!(child.first_line(), "survived\n");
+
     let report = group.oom_report().expect("report");
     assert_eq!(report.limit_bytes, Some(32 << 20));
     assert!(report.peak_bytes > 30 << 20 && report.peak_bytes <= 32 << 20, "{report:?}");
@@ -287,6 +297,7 @@ async fn oom_kill_is_reported_with_memory_statistics() {
     if let Some(victim) = report.victim {
         assert_eq!(victim.name, "tail");
     }
+
     group.destroy().await.expect("destroy");
     child.wait();
     assert!(watch.next().await.is_err(), "the watch should end with its cgroup");
@@ -301,6 +312,7 @@ async fn enforces_pids_limit() {
         &group,
         "n=0; while [ $n -lt 50 ]; do sleep 1000 & n=$((n+1)); done 2>/dev/null; echo not reached",
     );
+
     // The shell exits when the process limit makes a fork fail. The `sleep` processes that it has
     // started keep running.
     child.wait();
@@ -350,11 +362,13 @@ async fn limits_the_buffers_of_tcp_sockets() {
         &group,
         &format!("exec 2>&1; sleep 1000 | python3 -c \"{FILL_TCP_BUFFERS}\""),
     );
+
     let line = child.first_line();
     let oom_kills = group.oom_kills().expect("OOM kills should be counted");
     let used = group.usage().expect("usage").memory.expect("usage should be counted").tcp_bytes;
     group.destroy().await.expect("destroy");
     child.wait();
+
     // Cgroup v2 counts the buffers as ordinary memory, so the OOM killer may enforce the limit.
     if oom_kills > 0 && Path::new("/sys/fs/cgroup/cgroup.controllers").exists() {
         assert!(used < 64 << 20, "{used} bytes");
@@ -370,6 +384,7 @@ async fn limits_the_buffers_of_tcp_sockets() {
 async fn v1_controller_restricts_devices() {
     use mezzo_agent_accounting::{Access, Device};
     use nix::sys::stat::{Mode, SFlag, makedev, mknod};
+
     let root = Root::new();
     let has_v1_devices = Path::new("/sys/fs/cgroup/devices/devices.allow").exists();
     let group = root.cgroups.create("before").expect("create");
@@ -382,6 +397,7 @@ async fn v1_controller_restricts_devices() {
         has_v1_devices
     );
     group.destroy().await.expect("destroy");
+
     let group = root.cgroups.create("guarded").expect("create");
     let allowed = Device::character(195, 240, Access::READ_WRITE);
     if !has_v1_devices {
@@ -390,6 +406,7 @@ async fn v1_controller_restricts_devices() {
         group.destroy().await.expect("destroy");
         return;
     }
+
     group.set_devices(&[allowed]).expect("rules");
     let directory = tempfile::tempdir().expect("tempdir");
     for (name, minor) in [("mine", 240), ("other", 241)] {
@@ -397,6 +414,7 @@ async fn v1_controller_restricts_devices() {
         let device = makedev(195, minor);
         mknod(&directory.path().join(name), SFlag::S_IFCHR, mode, device).expect("a node");
     }
+
     // The script opens both nodes from a child cgroup, where the device rules must apply too. No
     // driver serves these devices, so opening the allowed node fails with ENXIO, and opening the
     // denied node fails with EPERM.
@@ -411,11 +429,13 @@ async fn v1_controller_restricts_devices() {
             .join("deeper")
             .display(),
     );
+
     let mut child = spawn_in_cgroup(&group, &script);
     let line = child.first_line();
     assert_eq!(line, "No such device or address,Operation not permitted,\n");
     child.wait();
     group.destroy().await.expect("destroy");
+
     // After a restart, the agent finds the cgroups that its previous run created in the devices
     // hierarchy, even if it no longer asks for that controller.
     let name = format!("{}-next", root.name);
@@ -423,6 +443,7 @@ async fn v1_controller_restricts_devices() {
     assert!(first.guard_devices().expect("devices should be guarded"));
     let orphan = first.create("orphan").expect("create");
     drop(first);
+
     let cgroup_mounts = root.cgroup_mounts.clone();
     let next = Cgroups::open(&cgroup_mounts, &name, &ALL).expect("root");
     let next = Root { cgroups: next, name, cgroup_mounts };
@@ -437,11 +458,13 @@ async fn root_is_exclusive_and_rejects_unsafe_names() {
     let root = Root::new();
     let second = Cgroups::open(&root.cgroup_mounts, &root.name, &ALL).expect_err("in use");
     let CgroupError::RootInUse { path } = second else { panic!("{second}") };
+
     // Other users must not be able to open the agent's root cgroup directory. Otherwise a task
     // could lock the directory after the agent exits, and so keep the agent from restarting.
     let mode =
         std::os::unix::fs::MetadataExt::mode(&path.metadata().expect("the cgroup should exist"));
     assert_eq!(mode & 0o777, 0o711);
+
     for bad in ["", "..", "a/b", ".hidden", "launcher", "a b", "a\nb"] {
         assert!(matches!(root.cgroups.create(bad), Err(CgroupError::BadName { .. })), "{bad:?}");
     }

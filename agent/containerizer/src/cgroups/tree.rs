@@ -131,6 +131,7 @@ impl Cgroups {
             }
             cgroup_dirs.push(open_cgroup_dir(hierarchy, &parts, controllers)?);
         }
+
         // Report a missing controller if the loop above created no cgroup. That happens if `needed`
         // is empty and cgroup v2 is not mounted.
         let first = cgroup_dirs
@@ -157,6 +158,7 @@ impl Cgroups {
         // found and removed.
         let has_devices_root =
             devices.is_some_and(|devices| devices.mount_point.join(&root).is_dir());
+
         let inner = Inner {
             root,
             cgroup_dirs,
@@ -186,6 +188,7 @@ impl Cgroups {
         {
             return Ok(true);
         }
+
         let Some(hierarchy) = &self.inner.devices else { return Ok(false) };
         let parts: Vec<&str> = self.inner.root.split('/').collect();
         let cgroup_dir = open_cgroup_dir(hierarchy, &parts, vec![Controller::Devices])?;
@@ -202,6 +205,7 @@ impl Cgroups {
         if !lends && !siblings.iter().any(|sibling| sibling.dir.is_dir()) {
             return Ok(());
         }
+
         for sibling @ CgroupDir { dir, version, controllers } in &siblings {
             create_traversable(dir)
                 .map_err(|source| CgroupError::Create { path: dir.clone(), source })?;
@@ -210,6 +214,7 @@ impl Cgroups {
                 limit_all_pids(sibling, REVOCABLE_PIDS_DIVISOR)?;
             }
         }
+
         let root = RevocableRoot::new(siblings)?;
         self.inner.revocable.get_or_init(|| root);
         Ok(())
@@ -266,11 +271,13 @@ impl Cgroups {
         if limits.is_unlimited() {
             return Ok(group);
         }
+
         let hierarchy = self.inner.io.as_ref().ok_or(CgroupError::NoIoController)?;
         let is_beside = hierarchy.version == Version::V2 && group.is_revocable();
         let root = format!("{}{}", self.inner.root, if is_beside { REVOCABLE_SUFFIX } else { "" });
         let parts = Vec::from_iter(root.split('/'));
         let dir = open_cgroup_dir(hierarchy, &parts, vec![Controller::Io])?.dir.join(group.id());
+
         fs::create_dir_all(&dir)
             .map_err(|source| CgroupError::Create { path: dir.clone(), source })?;
         block_io::set(&dir, hierarchy.version, limits)?;
@@ -316,6 +323,7 @@ impl Cgroups {
                 if !entry.file_type().map_err(read_error)?.is_dir() {
                     continue;
                 }
+
                 // Skip names that are not valid container ids: the agent did not create those
                 // cgroups.
                 if let Ok(name) = entry.file_name().into_string()
@@ -442,6 +450,7 @@ fn delegate(dir: &Path, version: Version, controllers: &[Controller]) -> Result<
     if version == Version::V1 || controllers.is_empty() {
         return Ok(());
     }
+
     let path = dir.join("cgroup.subtree_control");
     let enabled = files::read(&path)?;
     let missing: Vec<String> = controllers
@@ -452,6 +461,7 @@ fn delegate(dir: &Path, version: Version, controllers: &[Controller]) -> Result<
     if missing.is_empty() {
         return Ok(());
     }
+
     let controllers = missing.join(" ");
     files::write_io(&path, &controllers).map_err(|source| CgroupError::Enable {
         controllers,

@@ -49,6 +49,7 @@ pub(super) async fn run_probe(
 async fn wait_for_outcome(socket: ReportSocket) -> io::Result<CheckOutcome> {
     #[expect(deprecated, reason = "the replacement is unsafe; the socket owns its descriptor")]
     let socket = AsyncFd::with_interest(socket, Interest::READABLE)?;
+
     let mut reports = 0;
     while reports < REPORTS_MAX {
         let mut packet = [0; CheckReport::SIZE];
@@ -67,6 +68,7 @@ async fn wait_for_outcome(socket: ReportSocket) -> io::Result<CheckOutcome> {
                 "the check command was killed before its exit status was reported".to_owned(),
             ));
         }
+
         match packet.get(..length).and_then(CheckReport::parse) {
             Some(CheckReport::Started) | None => reports += 1,
             Some(CheckReport::Failed(failure)) => {

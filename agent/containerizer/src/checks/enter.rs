@@ -88,10 +88,12 @@ fn enter(
             ));
         }
     };
+
     let client = launcher()
         .ok_or_else(|| EnterError::Agent("could not start or reach mezzo-launcher".to_owned()))?;
     let (socket, report) = check_socket()?;
     let socket = ReportSocket::new(socket, permits);
+
     let mut enter_spec = EnterSpec {
         program: command_line.program,
         arguments: command_line.arguments,
@@ -112,6 +114,7 @@ fn enter(
         enter_spec.stdin = report.as_fd();
         enter_spec.output = None;
     }
+
     let result = match client.enter(&enter_spec) {
         Err(ClientError::Refused { code: RefusalCode::Unknown, .. }) => {
             enter_spec.run_as = context::run_as(target)?;

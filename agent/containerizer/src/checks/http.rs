@@ -50,6 +50,7 @@ pub(super) async fn run_probe(
             Ok(response) => response,
             Err(outcome) => return outcome,
         };
+
         let next = match response.location {
             Some(location) if follows_redirects && is_redirect(response.status) => {
                 url.resolve_redirect(&location)
@@ -77,6 +78,7 @@ async fn request_head(target: &Target, url: &LocalUrl) -> Result<ResponseHead, C
             CheckOutcome::Failed(format!("could not connect to port {}: {error}", url.port))
         }
     })?;
+
     let address = network::address(url.ipv6, url.port);
     let response = if url.https {
         let stream = tls::wrap(stream, address.ip()).await;
@@ -101,12 +103,14 @@ async fn get(
         .header(USER_AGENT, concat!("mezzo-agent/", env!("CARGO_PKG_VERSION")))
         .header(ACCEPT, "*/*")
         .body(Empty::<Bytes>::new())?;
+
     // Limit the total bytes read. With only a buffer limit, a task could send `100 Continue`
     // forever and use up the agent's CPU time.
     let (reader, writer) = tokio::io::split(stream);
     let stream = tokio::io::join(reader.take(2 * HEAD_MAX as u64), writer);
     let (mut sender, connection) =
         http1::Builder::new().max_buf_size(HEAD_MAX).handshake(TokioIo::new(stream)).await?;
+
     let mut response = pin!(sender.send_request(request));
     let response = tokio::select! {
         biased;
@@ -119,6 +123,7 @@ async fn get(
             (Err(_), Err(error)) | (Err(error), Ok(())) => return Err(error.into()),
         },
     };
+
     let location = response.headers().get(LOCATION);
     Ok(ResponseHead {
         status: response.status(),
@@ -148,6 +153,7 @@ impl LocalUrl {
             };
             return Some(LocalUrl { path: percent_encode(&path), ..self.clone() });
         };
+
         let (origin, path) = absolute.split_at(path_start(&absolute));
         let uri: Uri = format!("{origin}/").parse().ok()?;
         let https = match uri.scheme_str()? {
@@ -213,6 +219,7 @@ mod tests {
         {
             assert_eq!(base.resolve_redirect(location), Some(url(path)), "{location}");
         }
+
         let secure = LocalUrl { https: true, port: 443, ..url("/l?x") };
         assert_eq!(base.resolve_redirect("https://localhost/l?x"), Some(secure.clone()));
         assert_eq!(
@@ -221,6 +228,7 @@ mod tests {
         );
         let ipv6 = LocalUrl { ipv6: true, port: 1, ..url("/?q") };
         assert_eq!(base.resolve_redirect("http://[::1]:1?q"), Some(ipv6));
+
         for remote in
             ["http://example.com/", "ftp://127.0.0.1/", "http://10.0.0.1:8080/", "https://"]
         {

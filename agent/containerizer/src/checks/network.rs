@@ -47,6 +47,7 @@ pub(super) async fn connect(
     let Some(published) = target.published.iter().find(is_checked) else {
         return connect_to_loopback(target, ipv6, port).await;
     };
+
     let socket =
         socket(target, ipv6).await.map_err(|e| ConnectFailure::Unavailable(e.to_string()))?;
     // Checks in Mesos come from loopback, and some servers allow their health page only for that
@@ -55,6 +56,7 @@ pub(super) async fn connect(
     if let Ok(stream) = socket.connect(*published).await {
         return Ok(stream);
     }
+
     connect_to_loopback(target, ipv6, port).await.and(Err(ConnectFailure::OnlyLoopback))
 }
 

@@ -71,6 +71,7 @@ async fn run_probe_with_timeout(
 async fn server(respond: impl Fn(&str) -> String + Send + Sync + 'static) -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
     let port = listener.local_addr().expect("address").port();
+
     tokio::spawn(async move {
         loop {
             let (mut stream, _) = listener.accept().await.expect("accept");
@@ -78,6 +79,7 @@ async fn server(respond: impl Fn(&str) -> String + Send + Sync + 'static) -> u16
             let length = stream.read(&mut request).await.unwrap_or(0);
             let request = String::from_utf8_lossy(&request[..length]).into_owned();
             let path = request.split(' ').nth(1).unwrap_or_default().to_owned();
+
             let reply = respond(&path);
             let _ = stream.write_all(reply.as_bytes()).await;
         }
@@ -124,6 +126,7 @@ async fn reports_status_and_follows_only_local_redirects() {
     })
     .await;
     let task = TestProcess::sleeping();
+
     for (path, status) in [
         ("/ok", 200),
         ("/odd path?a=b", 204),
@@ -137,9 +140,11 @@ async fn reports_status_and_follows_only_local_redirects() {
         let outcome = run_probe(&task, http(port, path)).await;
         assert_eq!(outcome, CheckOutcome::HttpStatus(status), "{path}");
     }
+
     let path = "/to-bad".to_owned();
     let direct = Probe::Http { https: false, ipv6: false, port, path, follows_redirects: false };
     assert_eq!(run_probe(&task, direct).await, CheckOutcome::HttpStatus(301));
+
     let outcome = run_probe(&task, http(port, "/round")).await;
     assert_eq!(
         outcome,
@@ -157,9 +162,11 @@ async fn fails_without_valid_http_response() {
     };
     let reason = failure_reason(run_probe(&task, http(port, "/")).await);
     assert!(reason.starts_with("no valid HTTP response: "), "{reason}");
+
     let port = server(|_| "HTTP/1.1 200 OK\r\n".to_owned() + &"X: y\r\n".repeat(100_000)).await;
     let reason = failure_reason(run_probe(&task, http(port, "/")).await);
     assert!(reason.starts_with("no valid HTTP response: "), "{reason}");
+
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
     let port = listener.local_addr().expect("address").port();
     // The kernel accepts the connection, but no response follows.
@@ -167,6 +174,7 @@ async fn fails_without_valid_http_response() {
         run_probe_with_timeout(&task, http(port, "/"), Duration::from_millis(200)).await,
     );
     assert_eq!(reason, "timed out after 0.2 s (timeout_seconds)");
+
     drop(listener);
     let reason = failure_reason(run_probe(&task, http(port, "/")).await);
     assert!(reason.starts_with(&format!("could not connect to port {port}: ")), "{reason}");
@@ -183,6 +191,7 @@ async fn https_check_accepts_any_certificate() {
         .with_single_cert(vec![certificate], key)
         .expect("config");
     let acceptor = TlsAcceptor::from(Arc::new(config));
+
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
     let port = listener.local_addr().expect("address").port();
     tokio::spawn(async move {
@@ -194,6 +203,7 @@ async fn https_check_accepts_any_certificate() {
             let _ = stream.write_all(b"HTTP/1.1 201 Created\r\nContent-Length: 0\r\n\r\n").await;
         }
     });
+
     let task = TestProcess::sleeping();
     let secure = Probe::Http {
         https: true,
@@ -203,6 +213,7 @@ async fn https_check_accepts_any_certificate() {
         follows_redirects: true,
     };
     assert_eq!(run_probe(&task, secure).await, CheckOutcome::HttpStatus(201));
+
     let plain = run_probe(&task, http(port, "/")).await;
     assert!(matches!(plain, CheckOutcome::Failed(_)), "{plain:?}");
 }
@@ -220,6 +231,7 @@ async fn connects_in_network_namespace_of_task() {
             .stderr(Stdio::null()),
     );
     let port: u16 = isolated_task.first_line().trim().parse().expect("a port");
+
     assert_eq!(
         run_probe(&isolated_task, Probe::Tcp { ipv6: false, port }).await,
         CheckOutcome::Connected(true)
@@ -232,6 +244,7 @@ async fn connects_in_network_namespace_of_task() {
         run_probe(&isolated_task, http(port, "/no-such-file")).await,
         CheckOutcome::HttpStatus(404)
     );
+
     let host_listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
     let port = host_listener.local_addr().expect("address").port();
     assert_eq!(
@@ -239,6 +252,7 @@ async fn connects_in_network_namespace_of_task() {
         CheckOutcome::Connected(false),
         "a host port must not be reachable from the task's namespace"
     );
+
     let own_netns = std::fs::read_link("/proc/self/ns/net").expect("own namespace");
     let is_in_other_netns = |thread: std::io::Result<std::fs::DirEntry>| {
         // A thread may have ended meanwhile.
@@ -272,12 +286,14 @@ async fn slow_starts_of_one_framework_do_not_delay_other_frameworks() {
         let target = Target { framework: framework.into(), ..target_of(&task) };
         Box::pin(checks.run_probe(target, Probe::Command(Default::default()), None, || None))
     };
+
     // Simulate probes that start slowly: poll each probe only once, so that it keeps any permits
     // that it got.
     let mut slow = Vec::from_iter((0..4 * STARTS_AT_ONCE).map(|_| probe("slow")));
     for slow_probe in &mut slow {
         let _ = slow_probe.as_mut().poll(&mut Context::from_waker(Waker::noop()));
     }
+
     let outcome = tokio::time::timeout(Duration::from_secs(10), probe("other")).await;
     assert!(matches!(outcome, Ok(CheckOutcome::Failed(_))), "{outcome:?}");
 }
@@ -302,6 +318,7 @@ fn check_is_unavailable_without_ephemeral_ports() {
             excuse_failure(CheckOutcome::Exited(1), &target_of(&task), Arc::default()).await
         };
         assert_eq!(excuse_exit().await, CheckOutcome::Exited(1));
+
         std::fs::write("/proc/sys/net/ipv4/ip_local_port_range", "40000 40000").expect("range");
         let _last_port = TcpListener::bind("127.0.0.1:40000").await.expect("bind");
         let tcp = run_probe(&task, Probe::Tcp { ipv6: false, port: 1 }).await;
@@ -309,6 +326,7 @@ fn check_is_unavailable_without_ephemeral_ports() {
             assert!(matches!(outcome, CheckOutcome::Unavailable(_)), "{outcome:?}");
         }
     };
+
     // Use a thread with its own network namespace, so that other tests keep their ports.
     let thread = std::thread::spawn(move || {
         unshare(CloneFlags::CLONE_NEWNET).expect("a network namespace");

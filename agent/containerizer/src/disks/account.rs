@@ -130,6 +130,7 @@ impl State {
             visit();
             limit.is_none_or(|limit| usage.inodes <= limit.inodes)
         };
+
         let names = logs.names();
         let files = sandbox.usage(|name| names.iter().any(|log| log == name), &mut proceed)?;
         let logs = logs.measure(&sandbox.path, &names);
@@ -162,6 +163,7 @@ impl State {
             true
         };
         let remote = LazyCell::new(remote_devices);
+
         for file in deleted_files(pids, |device| remote.contains(&device), proceed) {
             let volume = self.volumes.iter().position(|volume| roots.was_in(&file, &volume.path));
             let is_hidden =
@@ -241,6 +243,7 @@ impl Account {
         let path = sandbox.path.clone();
         let marker = *marker;
         drop(state);
+
         self.snapshot().apply_limit();
         marker.write(&path)
     }
@@ -262,6 +265,7 @@ impl Account {
         else {
             return Ok(());
         };
+
         let measurement = state.measure_trees(sandbox, &marker.logs, &mut pace.throttle())?;
         let mut current = self.state.lock();
         current.subcontainers.insert(id.clone(), measurement.total());
@@ -294,6 +298,7 @@ impl Account {
             }
             None => (state.used(), state.limit()),
         };
+
         if let Some(limit) = limit.filter(|limit| used.exceeds(sandbox.tolerated(*limit))) {
             self.breach.exceeded("the task", used, limit, &mut state.ceiling, "request more disk");
         }
@@ -366,6 +371,7 @@ impl Measurable for Account {
         if state.needs_repair && sandbox.project.is_some() {
             logs.repair(&sandbox.path);
         }
+
         let cpu_ns = state.cpu_time_ns();
         let mut visit = pace.throttle();
         let pids = state.cgroup.as_ref().and_then(|cgroup| cgroup.pids().ok()).unwrap_or_default();
@@ -374,6 +380,7 @@ impl Measurable for Account {
         for (volume, usage) in state.volumes.iter().zip(deleted.volumes) {
             volume.report_activity(&self.id, usage);
         }
+
         match state.measure_trees(sandbox, logs, &mut visit) {
             Ok(mut measurement) => {
                 measurement.sandbox += deleted.sandbox;
@@ -402,6 +409,7 @@ mod tests {
         let sandbox = Some((Tree { path: path.to_owned(), device: 0, project: None }, marker));
         let account =
             Account::new("c".into(), State { is_enforced: true, sandbox, ..State::default() });
+
         for (resources, limit_mib) in
             [("disk:5", Some(5)), ("disk:8", Some(8)), ("disk:2", Some(8)), ("mem:1", None)]
         {

@@ -90,6 +90,7 @@ impl Cleaner<'_> {
         let device = self.file_system.device;
         accounts.retain(|account| account.log_bytes(device) > LOG_TAIL_BYTES);
         accounts.sort_by_cached_key(|account| Reverse(account.log_bytes(device)));
+
         let mut freed_bytes: u64 = 0;
         for account in accounts {
             let trimmed = self.sandboxes.trim_logs(&account.id, LOG_TAIL_BYTES).await;

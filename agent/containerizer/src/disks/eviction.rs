@@ -42,6 +42,7 @@ pub(crate) async fn keep_reserve(
     if disks.options.reserve == Reserve::Bytes(0) {
         return;
     }
+
     let refusals = Refusals { problems, shortages: Mutex::default() };
     let disks = &*disks;
     let sandboxes = &sandboxes;
@@ -70,6 +71,7 @@ impl Refusals {
         } else if shortages.remove(path).is_some() {
             tracing::info!(?path, "--disk-reserve is free again");
         }
+
         let message = shortages.first_key_value().map(|(path, shortage)| {
             format!(
                 "the disk of {} has {shortage} (--disk-reserve); delete files there or enlarge the disk \
@@ -92,6 +94,7 @@ impl<'a> Guard<'a> {
     async fn run(self, mut cleaner: Cleaner<'a>) {
         // A refusal must not lapse because the agent restarts.
         self.refusals.set(&self.file_system.path, self.shortage());
+
         loop {
             while let Some(shortage) = self.shortage() {
                 tokio::select! {
@@ -101,6 +104,7 @@ impl<'a> Guard<'a> {
                 self.advance_baselines();
                 self.wait_until(RECOVERY_TIME, |shortage| shortage.is_some()).await;
             }
+
             self.refusals.set(&self.file_system.path, None);
             self.advance_baselines();
             // Other programs can fill the disk of an agent without containers, but that is not
@@ -116,6 +120,7 @@ impl<'a> Guard<'a> {
         let Some(shortage) = self.measure().await else { return };
         let mut growth =
             Growth::new(&shortage, &before, self.footprints(&shortage, |state| state.latest));
+
         loop {
             cleaner.run().await;
             let Some(remaining) = self.shortage() else { return };
@@ -130,12 +135,14 @@ impl<'a> Guard<'a> {
                 self.evict(id, added);
                 continue;
             }
+
             // On a full disk, growth no longer shows in the free space.
             let is_full = shortage.space.negligible().exceeds(shortage.space.free);
             let is_urgent = is_full || growth.awaits_release(now);
             let delay = if is_urgent { RELEASE_TIME } else { RETRY_INTERVAL };
             let worse = remaining.missing + remaining.space.negligible();
             self.wait_until(delay, |now| now.is_none_or(|now| now.missing.exceeds(worse))).await;
+
             // The cleanup needs the current sizes of the logs.
             let Some(shortage) = self.measure().await else { return };
             growth.observe(Instant::now(), self.footprints(&shortage, |state| state.latest));

@@ -67,6 +67,7 @@ impl Disks {
                 tracing::warn!(path = ?file_system.path, %error, "could not remove unused project quotas");
             }
         }
+
         Ok(Arc::new(Disks {
             options,
             log_limits: config.sandboxes.logs,
@@ -154,6 +155,7 @@ impl Disks {
         let command = spec.task().and_then(|task| task.command.as_ref()).map(CommandHash::of);
         let account =
             self.insert(id, &spec.resources, State { layers, command, ..State::default() });
+
         for volume in &request.volumes {
             if let VolumeSource::Named { name, .. } = &volume.source {
                 let breach = (!volume.read_only).then(|| account.breach.clone());
@@ -185,6 +187,7 @@ impl Disks {
             logs: Logs::found_in(path, self.log_limits),
         };
         marker.write(path)?;
+
         let tree = if self.uses_quotas(path) {
             Tree::with_quota(self.file_systems.of(path), path, state.layers.as_ref())
         } else {
@@ -270,6 +273,7 @@ impl Disks {
             owner.subcontainers.entry(id.clone()).or_default();
             owner.allocated_bytes
         });
+
         let state = State {
             is_enforced: self.options.enforce,
             reserve: self.options.reserve,

@@ -74,6 +74,7 @@ impl Isolator for Disks {
             );
             self.set_persistent_volumes(&account, container);
             add_mounted_volumes(&account, container, &named_volumes);
+
             let state = account.snapshot();
             state.apply_limit();
             for volume in &state.volumes {
@@ -90,6 +91,7 @@ impl Disks {
     fn set_persistent_volumes(&self, account: &Account, container: &Container) {
         let State { is_exempt, volumes: mut unused, .. } = account.snapshot();
         unused.retain(|volume| volume.is_persistent());
+
         for resource in container.demand.resources.iter() {
             let Some(volume) = self.volumes.persistent(resource) else { continue };
             let mount = resource.disk.as_ref().and_then(|disk| disk.volume.as_ref());
@@ -103,6 +105,7 @@ impl Disks {
             unused.retain(|other| !Arc::ptr_eq(other, &volume));
             account.add_volume(volume);
         }
+
         for volume in unused {
             volume.remove_user(&account.id);
             account.state.lock().volumes.retain(|other| !Arc::ptr_eq(other, &volume));

@@ -66,6 +66,7 @@ impl Logs {
                 Some(_) => 0,
                 None => file.len().min(self.limits.max_bytes),
             };
+
             // XFS preallocates up to twice the length of a growing file.
             let allowed = length.saturating_mul(3).saturating_add(OVERHEAD_BYTES);
             let bytes = Usage::of_file(file.blocks()).bytes;

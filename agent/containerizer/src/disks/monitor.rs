@@ -96,6 +96,7 @@ async fn measure_each(subjects: &[Arc<impl Measurable>], pace: &Arc<Pace>) {
             subject.measure(&pace);
             drop(turn);
         };
+
         match spawn_detached("disk-usage", measure) {
             Ok(ended) => {
                 let _ = timeout(PATIENCE, ended).await;

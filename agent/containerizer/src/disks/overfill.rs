@@ -81,6 +81,7 @@ impl Overfills {
             *tolerated = ceiling;
             self.culprits.push(self.last_writer);
         }
+
         if self.culprits.len() == OVERFILLS_MAX {
             return Err(Refusal::TooOften);
         }

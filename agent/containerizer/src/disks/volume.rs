@@ -155,6 +155,7 @@ impl Volume {
             Some(user) if user.since.is_none() => user.breach.is_some(),
             _ => return Ok(()),
         };
+
         let tree = self.apply_limit();
         let mut visits = 0..LAUNCH_VISITS_MAX;
         let found = tree.usage(|_| false, |_| visits.next().is_some());
@@ -171,6 +172,7 @@ impl Volume {
                 source,
             })?;
         }
+
         self.set_baseline(id, found);
         Ok(())
     }
@@ -269,6 +271,7 @@ impl Volume {
         if tree.project.is_none() {
             used += state.users.values().map(|user| user.deleted).sum();
         }
+
         let is_almost_full = |used: Usage| {
             limit.is_some_and(|limit| used.bytes > limit.bytes / 100 * WARNING_PERCENT)
         };
@@ -276,6 +279,7 @@ impl Volume {
             tracing::warn!(path = ?self.path, "a volume is more than {WARNING_PERCENT}% full; see `mezzo status`");
         }
         state.used = Some(used);
+
         for user in
             state.users.values_mut().filter(|user| user.since.is_some_and(|since| since <= started))
         {
@@ -306,6 +310,7 @@ impl Measurable for Volume {
         self.state.lock().is_current = true;
         let started = Instant::now();
         let tree = self.apply_limit();
+
         let mut visit = pace.throttle();
         let proceed = |_| {
             visit();

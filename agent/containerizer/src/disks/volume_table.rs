@@ -53,6 +53,7 @@ impl VolumeTable {
             entries: Mutex::default(),
             changed: Arc::default(),
         };
+
         for path in list_named(work_dir) {
             table.entry(&mut table.entries.lock(), path);
         }
@@ -85,6 +86,7 @@ impl VolumeTable {
                 kept.insert(volume.path.clone());
             }
         }
+
         let mut entries = self.entries.lock();
         let destroyed = entries
             .volumes
@@ -136,6 +138,7 @@ impl VolumeTable {
                 name: name.to_owned(),
             });
         };
+
         if volume.usage().in_use {
             return Err(NamedVolumeError::InUse(name.to_owned()));
         }
@@ -143,6 +146,7 @@ impl VolumeTable {
             return Err(NamedVolumeError::Removing(name.to_owned()));
         }
         drop(entries);
+
         let removed = storage.remove_named(&volume.path);
         let mut entries = self.entries.lock();
         entries.removing.remove(&volume.path);

@@ -54,6 +54,7 @@ impl Assignments {
         if wanted == 0 || !held.is_empty() {
             return Ok(held);
         }
+
         let ending = &self.ending;
         let all = self.slots.iter().filter(|slot| slot.assignable).count();
         let mut free: Vec<&mut Slot> = self
@@ -65,6 +66,7 @@ impl Assignments {
         if free.len() < wanted {
             return Err(NotEnoughGpus { wanted, free: free.len(), all });
         }
+
         // Prefer the GPUs with the fewest waiting containers. The sort is stable, so ties keep
         // their order.
         free.sort_by_key(|slot| slot.containers.len());
@@ -89,6 +91,7 @@ impl Assignments {
             }
             return Ok(self.gpus_of(container));
         }
+
         // Add only GPUs that no other container holds or waits for. Unlike a launch, a running
         // container cannot wait for a GPU to be released.
         let missing = wanted - held.len();
@@ -98,6 +101,7 @@ impl Assignments {
         if free.len() < missing {
             return Err(NotEnoughGpus { wanted: missing, free: free.len(), all });
         }
+
         for slot in free.iter_mut().take(missing) {
             slot.containers.push_back(container.clone());
         }
@@ -117,6 +121,7 @@ impl Assignments {
                 self.slots.push(Slot { id: id.clone(), assignable: false, containers });
                 self.slots.len() - 1
             });
+
             let containers = &mut self.slots[index].containers;
             match (containers.contains(container), started) {
                 (true, _) => {}

@@ -83,6 +83,7 @@ impl CdiSelection {
         let specifications = Vec::from_iter(
             directories.iter().rev().flat_map(|directory| read_directory(directory)),
         );
+
         let mut selection = CdiSelection::default();
         for gpu in gpus {
             let found =
@@ -94,6 +95,7 @@ impl CdiSelection {
                     gpu.id
                 ));
             }
+
             for edits in found.into_iter().flatten() {
                 if !selection.edits.contains(edits) {
                     selection.edits.push(edits.clone());

@@ -42,6 +42,7 @@ pub fn discover(options: &GpuOptions) -> Result<Inventory, DiscoverError> {
         tracing::info!(gpus = inventory.len(), "using the GPUs from --gpu-devices");
         return Ok(inventory);
     }
+
     let library = options.nvml_library.as_ref();
     tracing::debug!("querying the NVIDIA Management Library (NVML) for GPUs");
     match nvml::query(library.map(|path| path.as_os_str()), Path::new("/dev")) {

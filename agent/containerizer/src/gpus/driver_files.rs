@@ -48,6 +48,7 @@ impl DriverFiles {
                 ));
             }
         }
+
         let folders =
             Vec::from_iter(hook_values(edits, "update-ldcache", "--folder").map(Path::new));
         let is_library =
@@ -68,6 +69,7 @@ impl DriverFiles {
                 );
                 libraries.push(target.clone());
             }
+
             let read_only = mount.options.iter().any(|option| option == "ro");
             files.mounts.push(Mount::new(
                 path_bytes(target),
@@ -75,21 +77,26 @@ impl DriverFiles {
                 read_only,
             ));
         }
+
         let listed = hook_values(edits, "create-symlinks", "--link")
             .filter_map(|link| link.split_once("::"));
         links.extend(listed.map(|(target, path)| (path.into(), target.into())));
+
+        // Link every library into one directory.
         libraries.extend(links.keys().filter(|path| is_library(path)).cloned());
         files.library_directory = (!libraries.is_empty()).then_some(LIBRARY_DIRECTORY);
         for library in libraries {
             let name = library.file_name().unwrap_or_default();
             links.entry(Path::new(LIBRARY_DIRECTORY).join(name)).or_insert(library);
         }
+
         let links = links
             .iter()
             .map(|(path, target)| Link { path: path_bytes(path), target: path_bytes(target) });
         files.links = links
             .filter(|link| files.mounts.iter().all(|mount| mount.target != link.path))
             .collect();
+
         let variables =
             edits.iter().flat_map(|edits| &edits.env).filter_map(|entry| entry.split_once('='));
         files.environment = variables.map(|(name, value)| (name.into(), value.into())).collect();

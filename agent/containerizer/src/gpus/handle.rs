@@ -79,6 +79,7 @@ impl Gpus {
                 gpus.push(id.clone());
             }
         }
+
         self.inner.assignments.lock().recover(container, &gpus, started);
     }
 
@@ -102,6 +103,7 @@ impl Gpus {
             if self.inner.assignments.lock().is_ready(container) {
                 return;
             }
+
             let gpus = self.gpus_of(container).join(",");
             tracing::info!(
                 %container, gpus,

@@ -57,6 +57,7 @@ fn list(path: &OsStr, nodes: &Path) -> Result<Vec<Gpu>, NvmlError> {
             "NVML reported more GPUs than the agent supports; ignoring the excess GPUs"
         );
     }
+
     let mut gpus = Vec::new();
     for index in 0..count.min(GPUS_MAX) {
         // Skip a GPU that cannot be queried, for example after a hardware failure, so that the
@@ -75,6 +76,7 @@ fn gpu(library: &Nvml, index: u32, nodes: &Path) -> Result<Option<Gpu>, NvmlErro
     let device = library.device_by_index(index)?;
     let id = device.uuid()?;
     let minor = device.minor_number()?;
+
     let path = nodes.join(format!("nvidia{minor}"));
     match device_at(&path, Access::READ_WRITE) {
         Ok(device) => Ok(Some(Gpu { id, path, device, vendor: Vendor::Nvidia })),

@@ -51,6 +51,7 @@ fn detects_only_gpus_with_device_nodes() {
     let nodes = directory.path();
     let working_library = build_stub_library(nodes, "WHOLE");
     assert!(query_inventory(&working_library, nodes).is_empty(), "GPUs without nodes are unusable");
+
     let paths = [create_node(nodes, "nvidia0", 0), create_node(nodes, "nvidia1", 1)];
     let inventory = query_inventory(&working_library, nodes);
     let gpu = |id: &str, minor: u32| Gpu {
@@ -64,6 +65,7 @@ fn detects_only_gpus_with_device_nodes() {
         inventory.gpus(),
         [first.clone(), gpu("GPU-02c7b2e0-3d4a-4f0b-9b67-5c2f6e1a7d11", 1)]
     );
+
     assert_eq!(query_inventory(build_stub_library(nodes, "HALF"), nodes).gpus(), [first]);
 }
 
@@ -75,18 +77,22 @@ fn distinguishes_failing_library_from_missing_library() {
         nvml::query(Some(broken.as_os_str()), directory.path()),
         NvmlOutcome::Failed(_)
     ));
+
     let empty_library = directory.path().join("empty.so");
     std::fs::write(&empty_library, "").expect("writes");
     assert!(matches!(
         nvml::query(Some(empty_library.as_os_str()), directory.path()),
         NvmlOutcome::Failed(_)
     ));
+
     // Use a library that does not exist, to simulate a machine without `libnvidia-ml.so.1`.
     let absent = nvml::query(Some(OsStr::new("libmezzo-nowhere.so.1")), directory.path());
     assert!(matches!(absent, NvmlOutcome::Absent), "{absent:?}");
+
     // If the NVML library fails, discovery succeeds and finds no GPUs.
     let options = GpuOptions { nvml_library: Some(broken), ..GpuOptions::default() };
     assert!(discover(&options).expect("discovery should not fail").is_empty());
+
     let options = GpuOptions { nvml_library: Some("/no/such.so".into()), ..GpuOptions::default() };
     let error =
         discover(&options).expect_err("a missing configured library should fail").to_string();
@@ -101,6 +107,7 @@ fn builds_inventory_from_gpu_devices_flag() {
         let options = GpuOptions { devices: paths.to_vec(), ..GpuOptions::default() };
         discover(&options).map_err(|error| chain(&error).to_string())
     };
+
     let inventory = discover_devices(&paths).expect("the devices should exist");
     let ids: Vec<&str> = inventory.gpus().iter().map(|gpu| gpu.id.as_str()).collect();
     assert_eq!(ids, [paths[0].to_str().unwrap(), paths[1].to_str().unwrap()]);
@@ -145,6 +152,7 @@ fn gpu_is_exclusive_until_released() {
         "the last GPUs should be released first"
     );
     assert_eq!(gpus.resize(&one, 0), Ok(vec![]));
+
     assert_eq!(gpus.assign(&one, 0), Ok(vec![]));
     assert_eq!(gpus.assign(&one, 2), Ok(vec!["a".to_owned(), "b".to_owned()]));
     assert_eq!(
@@ -152,19 +160,23 @@ fn gpu_is_exclusive_until_released() {
         Ok(vec!["a".to_owned(), "b".to_owned()]),
         "the container should keep its GPUs"
     );
+
     assert_eq!(gpus.assign(&two, 1), Ok(vec!["c".to_owned()]));
     let error = gpus.assign(&three, 1).expect_err("no GPU should be free");
     assert_eq!(error.to_string(), "1 GPUs were requested, but only 0 of 3 are free");
     assert_eq!(gpus.gpus_of(&three), [""; 0]);
+
     // The master may give an ended task's GPU to a new task while the old container is still being
     // destroyed. So `three` is assigned GPU "a", but has to wait until `one` releases it.
     gpus.mark_ending(&one);
     assert_eq!(gpus.assign(&three, 1), Ok(vec!["a".to_owned()]));
     assert!(!gpus.is_ready(&three) && gpus.is_ready(&one));
     assert_eq!(gpus.assign(&four, 2).expect_err("one GPU is already assigned").free, 1);
+
     assert!(gpus.release(&one) && !gpus.release(&one));
     assert!(gpus.is_ready(&three));
     assert_eq!(gpus.assign(&four, 1), Ok(vec!["b".to_owned()]));
+
     // A container that ends while waiting leaves the queue.
     gpus.mark_ending(&three);
     assert_eq!(gpus.assign(&one, 1), Ok(vec!["a".to_owned()]));
@@ -177,6 +189,7 @@ fn gpu_is_exclusive_until_released() {
 fn recovers_assignments_from_records() {
     let [running, waiting, new] = ["z-runs", "a-waited", "new"].map(ContainerId::from);
     let mut gpus = assignments(&["a", "b"]);
+
     // Two recovered containers claim GPU "a". The container that had started gets the GPU, even
     // though it is recovered second.
     gpus.recover(&waiting, &["a".to_owned()], false);
@@ -184,6 +197,7 @@ fn recovers_assignments_from_records() {
     assert!(gpus.is_ready(&running) && !gpus.is_ready(&waiting));
     assert_eq!(gpus.assign(&new, 1), Ok(vec!["b".to_owned()]), "the GPU should be free and known");
     assert_eq!(gpus.gpus_of(&running), ["a", "gone"]);
+
     gpus.release(&running);
     gpus.release(&new);
     gpus.release(&waiting);
@@ -198,10 +212,12 @@ async fn next_container_waits_until_gpu_is_released() {
     let gpus = Gpus::new(Inventory::new(vec![gpu]).0, 1);
     gpus.assign(&one, 1).expect("the GPU should be free");
     gpus.wait_until_ready(&one).await;
+
     gpus.mark_ending(&one);
     gpus.assign(&two, 1).expect("the GPU of an ending container should be assignable");
     let mut ready = std::pin::pin!(gpus.wait_until_ready(&two));
     assert!(futures::poll!(&mut ready).is_pending());
+
     gpus.release(&one);
     ready.await;
 }
@@ -214,6 +230,7 @@ proptest! {
         let mut gpus = assignments(&["a", "b", "c", "d"]);
         let ids: Vec<ContainerId> = (0..6).map(|n| format!("c{n}").as_str().into()).collect();
         let mut ending = [false; 6];
+
         for (step, n, wanted) in steps {
             let held_before = gpus.gpus_of(&ids[n]).len();
             match step {
@@ -225,6 +242,7 @@ proptest! {
                 2 => { gpus.release(&ids[n]); ending[n] = false; }
                 _ => {}
             }
+
             for (n, container) in ids.iter().enumerate() {
                 for (m, other) in ids.iter().enumerate().skip(n + 1) {
                     let held = gpus.gpus_of(container);

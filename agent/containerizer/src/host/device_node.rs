@@ -35,6 +35,7 @@ pub(crate) fn device_at(path: &Path, access: Access) -> Result<Device, NodeError
     } else {
         return Err(NodeError::NotADevice { path: path.to_owned() });
     };
+
     let number = |number: u64| {
         u32::try_from(number).map_err(|_| NodeError::OutOfRange { path: path.to_owned() })
     };
@@ -55,6 +56,7 @@ pub(crate) fn nodes_of(devices: &[Device]) -> Vec<PathBuf> {
     if devices.is_empty() {
         return Vec::new();
     }
+
     let entries = |directory: &Path| std::fs::read_dir(directory).into_iter().flatten().flatten();
     let has_type = |entry: &DirEntry, predicate: fn(&FileType) -> bool| {
         entry.file_type().is_ok_and(|kind| predicate(&kind))
@@ -63,6 +65,7 @@ pub(crate) fn nodes_of(devices: &[Device]) -> Vec<PathBuf> {
         .filter(|entry| has_type(entry, FileType::is_dir) && is_in_device_directory(&entry.path()));
     let candidates = entries(Path::new("/dev"))
         .chain(directories.flat_map(|directory| entries(&directory.path())));
+
     let is_wanted = |path: &PathBuf| {
         let Ok(node) = device_at(path, Access::default()) else { return false };
         devices.iter().any(|device| Device { access: node.access, ..*device } == node)

@@ -59,13 +59,16 @@ mod tests {
             .mode(0o700)
             .create(directory.path().join("a"))
             .expect("the directory should be created");
+
         create_traversable(&path).expect("the directory should be created");
         create_traversable(&path).expect("an existing directory should be accepted");
         let mode = |path: &Path| fs::metadata(path).expect("exists").permissions().mode() & 0o777;
         assert_eq!((mode(&path), mode(&directory.path().join("a/b"))), (MODE, MODE));
+
         fs::set_permissions(directory.path(), Permissions::from_mode(MODE))
             .expect("the mode should be set");
         assert_eq!(untraversable_ancestor(&path), Some(directory.path().join("a")));
+
         fs::write(directory.path().join("file"), "").expect("the file should be written");
         create_traversable(&directory.path().join("file")).expect_err("a file is in the way");
     }

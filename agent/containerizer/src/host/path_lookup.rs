@@ -40,6 +40,7 @@ pub(crate) fn open_path(
 ) -> Result<OwnedFd, Errno> {
     let mut components = Components::default();
     components.prepend(path)?;
+
     // The file that the lookup has reached, and its path without links.
     let mut current = None::<OwnedFd>;
     let mut current_path = PathBuf::from(".");
@@ -59,6 +60,7 @@ pub(crate) fn open_path(
                 Some(open_without_links(directory, &current_path, OFlag::O_DIRECTORY, links)?);
             continue;
         }
+
         let parent = current.as_ref().map_or(directory, AsFd::as_fd);
         // Open all components but the last with `O_DIRECTORY`. Otherwise the kernel would not
         // trigger automounts.
@@ -77,6 +79,7 @@ pub(crate) fn open_path(
             Err(errno) => return Err(errno),
         }
     }
+
     current.map_or_else(|| open_without_links(directory, Path::new("."), OFlag::empty(), links), Ok)
 }
 

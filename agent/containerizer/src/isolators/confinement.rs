@@ -31,6 +31,7 @@ pub fn parse_capabilities(text: &str) -> Result<u64, CapabilitiesError> {
     if text == "ALL" {
         return Ok(u64::MAX);
     }
+
     let names: Vec<String> = match text.strip_prefix('{') {
         Some(_) => {
             let json: serde_json::Value = serde_json::from_str(text)?;
@@ -38,6 +39,7 @@ pub fn parse_capabilities(text: &str) -> Result<u64, CapabilitiesError> {
         }
         None => text.split(',').map(|name| name.trim().to_owned()).collect(),
     };
+
     let mut set = 0;
     for name in names.into_iter().filter(|name| !name.is_empty()) {
         set |= capability_bit(&name).ok_or(CapabilitiesError::Unknown(name))?;

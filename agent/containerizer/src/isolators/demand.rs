@@ -75,6 +75,7 @@ impl ContainerDemand {
         if thousandths % 1000 != 0 {
             return Err(fraction_error());
         }
+
         let wanted = thousandths / 1000;
         let assigned = gpu_ids.len();
         if assigned != wanted {
@@ -121,6 +122,7 @@ fn limit(
     if limit.value == f64::INFINITY {
         return Ok(Limit::Infinite);
     }
+
     let invalid_limit_error =
         || DemandError::BadLimit { name: name.to_owned(), value: limit.value.to_string() };
     let value = Scalar::from_f64(limit.value).map_err(|_| invalid_limit_error())?;

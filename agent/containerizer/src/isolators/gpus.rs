@@ -32,12 +32,14 @@ impl Isolator for GpusIsolator {
         if gpus.is_empty() {
             return Ok(());
         }
+
         let mut devices: Vec<Device> = gpus.iter().map(|gpu| gpu.device).collect();
         if gpus.iter().any(|gpu| gpu.is_nvidia()) {
             devices.extend(control_devices());
         }
         plan.cdi = CdiSelection::read(&self.cdi_spec_dirs, &gpus);
         devices.extend(plan.cdi.devices());
+
         plan.allow_devices(&devices);
         plan.environment.extend(variables(&gpus));
         Ok(())

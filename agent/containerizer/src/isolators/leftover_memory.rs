@@ -118,6 +118,7 @@ mod tests {
         }
         leftovers.remove(&tenant("shop/x"), &"donor".into(), 1 << 20);
         assert!(!leftovers.is_over_limit(&tenant("shop")), "a repeated removal must not count");
+
         end_donor(&mut leftovers, 1);
         assert!(
             leftovers.is_over_limit(&tenant("shop")) && !leftovers.is_over_limit(&tenant("bank"))

@@ -107,6 +107,7 @@ impl Isolators {
             let breach = isolator.watch(container).transpose()?;
             Some(async { breach?.await }.map_err(isolator_error(isolator.name(), "watch")))
         }));
+
         Box::pin(async move {
             while let Some(result) = watches.next().await {
                 match result {

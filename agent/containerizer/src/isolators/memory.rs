@@ -127,6 +127,7 @@ impl Isolator for MemoryIsolator {
             (Some(wanted), Some(_)) => Some(wanted),
             _ => None,
         };
+
         let result = cgroup.set_memory(&limits);
         if result.is_err() && limits.hard_bytes < current_limit {
             // Lowering the hard limit failed: usage has grown since it was read, and the kernel
@@ -136,6 +137,7 @@ impl Isolator for MemoryIsolator {
         } else {
             result?;
         }
+
         let requested = demand.memory_bytes().max(MIN_MEMORY_BYTES);
         let exceeds_request = limits.hard_bytes.is_none_or(|limit| limit > requested);
         let score = if cgroup.is_revocable() || self.may_hold_leftovers(container) {
@@ -170,6 +172,7 @@ impl Isolator for MemoryIsolator {
         if bytes == 0 || !self.may_hold_leftovers(container) {
             return Ok(());
         }
+
         let suspects = self.leftovers.lock().take_suspects(tenant);
         if !suspects.is_empty() {
             tracing::warn!(
@@ -249,6 +252,7 @@ mod tests {
                 .expect("the plan should be prepared");
             plan.process.oom_score_adj
         };
+
         assert_eq!(score("cpus:1;mem:64", None), 0);
         assert!(score("cpus:1;mem:64", Some(f64::INFINITY)) > 900);
         // A container that requests no memory is scored as if it had requested the minimum.

@@ -45,6 +45,7 @@ impl IsolationPlan {
             Devices::Only(granted) => granted,
             Devices::Unguarded => Vec::new(),
         };
+
         for Device { kind, major, minor, access } in devices {
             let is_same_device = |other: &&mut Device| {
                 (other.kind, other.major, other.minor) == (*kind, *major, *minor)
@@ -63,6 +64,7 @@ impl IsolationPlan {
                 }),
             }
         }
+
         self.grant.devices = Devices::Only(allowed);
     }
 }

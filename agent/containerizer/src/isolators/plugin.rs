@@ -43,12 +43,14 @@ impl Isolator for AgentPlugins {
         let sandbox = container.sandbox.as_ref().ok_or(IsolateError::NoSandbox)?;
         let cgroups = container.cgroup.paths_by_controller();
         let added = AgentPlugins::isolate(self, id, sandbox.display().to_string(), cgroups).await?;
+
         if !added.mounts.is_empty() && !container.namespaces.mount {
             return Err(IsolateError::NoMountNamespace.into());
         }
         for mount in added.mounts {
             add_mount(&mut plan.process, sandbox, mount);
         }
+
         // A subcontainer can open only the devices of the container whose limits it shares.
         let devices = limit_owner(id).map_or(added.devices, |owner| self.devices(owner));
         plan.allow_plugin_devices(&devices);
@@ -57,6 +59,7 @@ impl Isolator for AgentPlugins {
                 Mount::new(node.container_path, MountSource::Device(node.host_path.into()), false)
             }));
         }
+
         plan.process.pause |= self.needs_attach(id);
         Ok(())
     }

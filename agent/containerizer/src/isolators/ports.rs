@@ -27,6 +27,7 @@ impl Isolator for PortsIsolator {
     fn prepare(&self, demand: &ContainerDemand, plan: &mut IsolationPlan) -> Result<(), BoxError> {
         let mut ports = demand.resources.ports();
         ports.add(&demand.pod_ports);
+
         // Numbers above 65535 cannot be bound.
         let port = |number: u64| u16::try_from(number).ok();
         let range =

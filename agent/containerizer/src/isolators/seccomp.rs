@@ -137,6 +137,7 @@ mod tests {
         fs::write(directory.path().join("own.json"), profile).expect("written");
         let profiles = Profiles { directory: Some(directory.path().to_owned()), default: None };
         let isolator = SeccompIsolator::new(profiles.clone(), 0).expect("valid");
+
         let plan_filter = |system_calls| {
             let mut plan = IsolationPlan::default();
             let demand = ContainerDemand { system_calls, ..ContainerDemand::default() };
@@ -145,11 +146,13 @@ mod tests {
                 .map(|()| (plan.process.system_calls, plan.process.use_zygote))
         };
         let profile_named = |name: &str| SystemCalls::Profile(name.to_owned());
+
         assert_eq!(
             plan_filter(SystemCalls::Default).expect("the default profile"),
             (Filter::for_tasks(0).expect("valid").program().to_vec(), true)
         );
         assert_eq!(plan_filter(SystemCalls::All).expect("none"), (Vec::new(), false));
+
         let custom_filter = Filter::new(profile, 0).expect("valid");
         assert_eq!(
             plan_filter(profile_named("own.json")).expect("the named profile should load"),
@@ -158,10 +161,12 @@ mod tests {
         for name in ["none.json", "../own.json", "/etc/passwd", ""] {
             plan_filter(profile_named(name)).expect_err(name);
         }
+
         let with_default = Profiles { default: Some("own.json".to_owned()), ..profiles };
         let with_default = SeccompIsolator::new(with_default, 0).expect("valid");
         assert_eq!(with_default.default_filter, custom_filter);
         assert_eq!(with_default.host_user_filter, custom_filter);
+
         let without_directory = Profiles { directory: None, default: Some("own.json".to_owned()) };
         let error = SeccompIsolator::new(without_directory, 0).expect_err("no directory is set");
         assert!(error.to_string().contains("--seccomp-config-dir"), "{error}");

@@ -138,11 +138,13 @@ impl Isolators {
                     continue;
                 }
             };
+
             if isolators.iter().any(|other| other.name() == isolator.name()) {
                 return Err(IsolationError::Duplicate { name: isolator.name() });
             }
             isolators.push(isolator);
         }
+
         let has = |name| isolators.iter().any(|isolator| isolator.name() == name);
         if has("gpus") && !has("devices") {
             return Err(IsolationError::GpusWithoutDevices);
@@ -155,6 +157,7 @@ impl Isolators {
         {
             return Err(IsolationError::PortsNotIsolated);
         }
+
         if let Some(set) = namespaces {
             isolators.push(Arc::new(NamespacesIsolator::new(set)));
         }

@@ -28,13 +28,16 @@ fn a_demand_has_the_limits_of_its_task() {
     let plain = demand(0.5, 64.0, &[]).expect("demand");
     assert_eq!((plain.cpu_millis(), plain.cpu_limit_millis()), (500, Some(500)));
     assert_eq!((plain.memory_bytes(), plain.memory_limit_bytes()), (64 << 20, Some(64 << 20)));
+
     let burstable = demand(0.5, 64.0, &[("cpus", f64::INFINITY), ("mem", 128.0)]).expect("demand");
     assert_eq!(
         (burstable.cpu_limit_millis(), burstable.memory_limit_bytes()),
         (None, Some(128 << 20))
     );
+
     let fractional = demand(0.1, 32.5, &[]).expect("demand");
     assert_eq!(fractional.memory_bytes(), 65 << 19);
+
     for (name, value) in [("cpus", -1.0), ("cpus", f64::NAN), ("mem", 0.0)] {
         let error = demand(0.5, 64.0, &[(name, value)]).expect_err("must be refused");
         assert!(matches!(error, DemandError::BadLimit { .. }), "{name}={value}: {error}");
@@ -58,10 +61,12 @@ fn parses_isolation_list() {
         ["memory", "cpu", "namespaces"]
     );
     assert_eq!(parse("").expect("nothing").names(), [""; 0]);
+
     let unknown = parse("cpu,gpu/amd").expect_err("unknown").to_string();
     assert!(unknown.contains("'gpu/amd'") && unknown.contains("memory (cgroups/mem)"), "{unknown}");
     let message = parse("cpu,cgroups/cpu").expect_err("twice").to_string();
     assert_eq!(message, "--isolation names 'cpu' twice");
+
     assert_eq!(parse("gpu/nvidia,cgroups/devices").expect("aliases").names(), ["gpus", "devices"]);
     let error = parse("cpu,gpus").expect_err("unguarded");
     assert!(matches!(error, IsolationError::GpusWithoutDevices), "{error}");
@@ -76,6 +81,7 @@ fn plans_only_assigned_gpus() {
         device: Device::character(major, minor, Access::READ_WRITE),
         vendor,
     };
+
     let inventory = Inventory::new(vec![
         gpu("GPU-1", Vendor::Nvidia, 240, 0),
         gpu("GPU-2", Vendor::Nvidia, 240, 1),
@@ -89,9 +95,11 @@ fn plans_only_assigned_gpus() {
         let demand = ContainerDemand { gpu_ids, ..ContainerDemand::default() };
         Isolators::parse(list, &options).expect("list").prepare(&demand).expect("plan")
     };
+
     let without_gpus = plan("devices,gpus", &[]);
     assert_eq!(without_gpus.grant.devices, Devices::Only(options.allowed_devices.clone()));
     assert_eq!(without_gpus.environment, []);
+
     let with_gpu = plan("devices,gpus", &["GPU-2"]);
     let Devices::Only(devices) = &with_gpu.grant.devices else { panic!("unguarded") };
     // Both `allowed_devices` and the GPU isolator allow device 240:1, so it is listed once, with
@@ -108,6 +116,7 @@ fn plans_only_assigned_gpus() {
             variable("NVIDIA_VISIBLE_DEVICES", "GPU-2"),
         ]
     );
+
     // Listing `gpus` before `devices` allows the same devices. The GPU `/dev/dri` is not from
     // NVIDIA, so the CUDA and NVIDIA variables are not set.
     let other_vendor = plan("gpus,devices", &["/dev/dri", "gone"]);
@@ -134,6 +143,7 @@ fn rejects_fractional_or_missing_gpus() {
         let demand = ContainerDemand { resources, ..ContainerDemand::default() }.with_gpus(ids);
         demand.map(|demand| demand.gpu_ids.len()).map_err(|error| error.to_string())
     };
+
     assert_eq!(gpu_count(2.0, &["a", "b"]), Ok(2));
     let error = gpu_count(2.0, &[]).expect_err("too few");
     assert!(
@@ -172,10 +182,12 @@ fn a_plan_grants_the_ports_and_devices_of_its_task() {
         let isolators = Isolators::parse(list, &options).expect("list");
         isolators.prepare(&demand).expect("plan").grant
     };
+
     let granted = grant(DEFAULT_ISOLATION);
     assert_eq!(granted.ports.ranges, [(31000, 31002), (31005, 31005), (65535, 65535)]);
     assert_eq!((granted.ports.policy, granted.ports.ephemeral), (PortPolicy::Enforce, true));
     assert_eq!(granted.devices, Devices::Only(options.allowed_devices.clone()));
+
     let error = Isolators::parse("cpu,memory", &options).expect_err("must be refused");
     assert!(matches!(error, IsolationError::PortsNotIsolated), "{error}");
     let isolators = Isolators::parse("cpu,memory", &IsolationOptions::default()).expect("list");

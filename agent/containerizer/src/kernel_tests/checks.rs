@@ -63,6 +63,7 @@ async fn check_runs_in_context_of_command() {
     task.user = "nobody".to_owned();
     f.containers.launch(task);
     let (pid, ticks) = f.expect_started().await;
+
     let script = "until pgrep sleep >/dev/null; do :; done; \
                  whoami; pwd; echo $A; echo $B; cat /proc/1/comm; pgrep -c sleep; \
                  cat /proc/self/cgroup > mine; cat /proc/2/cgroup > its; cmp mine its; exit 3";
@@ -70,6 +71,7 @@ async fn check_runs_in_context_of_command() {
     let sandbox = f.sandbox("c1").display().to_string();
     let expected = ["nobody", &sandbox, "of the task", "of the check", "mezzo-init", "1", ""];
     assert_eq!(f.output("c1", "stderr"), expected.join("\n"));
+
     assert_eq!(f.check("c1", "exit 0").await, CheckOutcome::Exited(0));
     let killed = f.check("c1", "kill -KILL $$").await;
     assert_eq!(
@@ -128,8 +130,10 @@ async fn check_runs_as_the_task_even_if_its_init_was_attacked() {
     task.user = "nobody".to_owned();
     f.containers.launch(task);
     f.expect_started().await;
+
     f.wait_until("the attack is over", |f| f.sandbox("c1").join("tried").exists()).await;
     assert_eq!(f.check("c1", "exit $(id -u | grep -cx 0)").await, CheckOutcome::Exited(0));
+
     f.containers.destroy(&"c1".into());
     f.expect_exited().await;
     f.expect_destroyed("c1").await;
@@ -159,6 +163,7 @@ async fn check_ignores_path_that_the_task_planted() {
     // by its absolute path.
     let traversable = std::os::unix::fs::PermissionsExt::from_mode(0o755);
     fs::set_permissions(f.temp_dir.path(), traversable).expect("mode");
+
     let mut task = spec("c1", &format!("exec python3 - <<'END'{REPLACE_PATH}END"));
     task.user = "nobody".to_owned();
     f.containers.launch(with_command_check(task));
@@ -166,10 +171,12 @@ async fn check_ignores_path_that_the_task_planted() {
     f.wait_until("the attack is over", |f| f.output("c1", "stdout").ends_with('\n')).await;
     assert_eq!(f.output("c1", "stdout"), "True\n", "the task changed its own environment");
     assert_eq!(f.check("c1", "id").await, CheckOutcome::Exited(0));
+
     // Kill the launcher. Its replacement does not know the task's environment, and the check must
     // still not use the `PATH` that the task has planted.
     f.kill_launcher().await;
     assert_eq!(f.check("c1", "id").await, CheckOutcome::Exited(0));
+
     f.containers.destroy(&"c1".into());
     f.expect_exited().await;
     f.expect_destroyed("c1").await;
@@ -183,9 +190,11 @@ async fn checks_go_on_after_the_launcher_was_killed() {
     task.user = "nobody".to_owned();
     f.containers.launch(with_command_check(task));
     f.expect_started().await;
+
     f.kill_launcher().await;
     let line = "test \"$(whoami) $MESOS_TASK_ID $B\" = 'nobody c1 of the check'";
     assert_eq!(f.check("c1", line).await, CheckOutcome::Exited(0));
+
     f.containers.destroy(&"c1".into());
     f.expect_exited().await;
     f.expect_destroyed("c1").await;
@@ -199,8 +208,10 @@ async fn check_ignores_sandbox_owner_that_the_task_chose() {
     f.containers.launch(with_command_check(task));
     f.expect_started().await;
     f.wait_until("the attack is over", |f| f.sandbox("c1").join("tried").exists()).await;
+
     f.kill_launcher().await;
     assert_eq!(f.check("c1", "test $(whoami) = root").await, CheckOutcome::Exited(0));
+
     f.containers.destroy(&"c1".into());
     f.expect_exited().await;
     f.expect_destroyed("c1").await;
@@ -214,11 +225,13 @@ async fn context_file_is_outside_the_runtime_directory_and_hidden_from_tasks() {
     let mut f = Fixture::new().await;
     f.containers.launch(with_command_check(spec("c1", "exec sleep 1000")));
     f.expect_started().await;
+
     let file = f.temp_dir.path().join("work/slaves/.contexts/c1");
     assert!(file.exists());
     assert!(!f.temp_dir.path().join("run/contexts").exists());
     let line = format!("test ! -e {}", file.display());
     assert_eq!(f.check("c1", &line).await, CheckOutcome::Exited(0));
+
     f.containers.destroy(&"c1".into());
     f.expect_exited().await;
     f.expect_destroyed("c1").await;
@@ -233,6 +246,7 @@ async fn check_without_context_file_runs_only_until_the_launcher_is_killed() {
     fs::remove_file(f.temp_dir.path().join("work/slaves/.contexts/c1"))
         .expect("the file should exist");
     assert_eq!(f.check("c1", "true").await, CheckOutcome::Exited(0));
+
     f.kill_launcher().await;
     let outcome = f.check("c1", "true").await;
     let is_explained = |reason: &str| reason.contains("could not read the task's user");
@@ -240,6 +254,7 @@ async fn check_without_context_file_runs_only_until_the_launcher_is_killed() {
         matches!(&outcome, CheckOutcome::Unavailable(reason) if is_explained(reason)),
         "{outcome:?}"
     );
+
     f.containers.destroy(&"c1".into());
     f.expect_exited().await;
     f.expect_destroyed("c1").await;
@@ -256,6 +271,7 @@ async fn timeout_kills_check_and_descendants() {
         dirs.map(|dir| pids_in(&dir).len()).max().unwrap_or(0)
     };
     let before = process_count(&f);
+
     let line = "setsid sh -c 'sleep 1000 & exec sleep 1000' & sleep 1000 & wait";
     assert!(f.containers.check(&"c1".into(), check(line, Some(Duration::from_millis(500)))));
     let outcome = f.expect_checked("c1").await;
@@ -277,6 +293,7 @@ async fn a_check_that_cannot_be_run_says_why() {
     let mut f = Fixture::new().await;
     f.containers.launch(spec("c1", "exec sleep 1000"));
     f.expect_started().await;
+
     let mut missing_program_check = check("/no/such/program", Some(WAIT_TIMEOUT));
     if let Probe::Command(command) = &mut missing_program_check.probe {
         command.shell = Some(false);
@@ -284,6 +301,7 @@ async fn a_check_that_cannot_be_run_says_why() {
     assert!(f.containers.check(&"c1".into(), missing_program_check));
     let reason = "cannot execute the command: No such file or directory";
     assert_eq!(f.expect_checked("c1").await, CheckOutcome::Failed(reason.to_owned()));
+
     f.containers.destroy(&"c1".into());
     f.expect_exited().await;
     f.expect_destroyed("c1").await;

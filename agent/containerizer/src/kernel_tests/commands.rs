@@ -14,6 +14,7 @@ async fn runs_isolated_command_and_reports_status() {
     let (pid, ticks) = f.expect_started().await;
     assert!(pid > 1 && ticks > 0);
     assert_eq!(f.expect_exited().await, CommandExit::Status(7 << 8));
+
     let expected = format!("c1 {}\n", f.sandbox("c1").display());
     let stdout = f.output("c1", "stdout");
     let (own_pid, rest) = stdout.split_once(' ').expect("pid and rest");
@@ -28,6 +29,7 @@ async fn runs_isolated_command_and_reports_status() {
         ["c1"],
         "the cgroup should remain until the container is destroyed"
     );
+
     f.containers.destroy(&"c1".into());
     f.expect_destroyed("c1").await;
     f.finish().await;
@@ -54,6 +56,7 @@ async fn signals_reach_the_command_and_destruction_ends_all_of_it() {
     f.containers.destroy(&"deaf".into());
     assert_eq!(f.expect_exited().await, CommandExit::Status(nix::libc::SIGKILL));
     f.expect_destroyed("deaf").await;
+
     f.containers.destroy(&"never-was".into());
     f.expect_destroyed("never-was").await;
     f.finish().await;
@@ -62,10 +65,12 @@ async fn signals_reach_the_command_and_destruction_ends_all_of_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_launch_reports_reason() {
     let mut f = Fixture::new().await;
+
     let mut cases = Vec::new();
     let mut unknown_user = spec("user", "true");
     unknown_user.user = "no-such-user-here".to_owned();
     cases.push((unknown_user, LaunchStage::Task, "user 'no-such-user-here' does not exist"));
+
     let missing_program = with_task(spec("program", ""), |task| {
         task.command = Some(v1::CommandInfo {
             shell: Some(false),
@@ -74,8 +79,10 @@ async fn failed_launch_reports_reason() {
         });
     });
     cases.push((missing_program, LaunchStage::Program, "No such file or directory"));
+
     let fetch = spec_with_uri("fetch", "/no/such/file");
     cases.push((fetch, LaunchStage::Fetch, "/no/such/file"));
+
     let docker = with_task(spec("docker", "true"), |task| {
         task.container = Some(v1::ContainerInfo {
             r#type: v1::container_info::Type::Docker as i32,
@@ -83,11 +90,14 @@ async fn failed_launch_reports_reason() {
         });
     });
     cases.push((docker, LaunchStage::Task, "container.docker is missing"));
+
     let limit = with_task(spec("limit", "true"), |task| {
         task.limits.insert("mem".to_owned(), v1::value::Scalar { value: 16.0 });
     });
     cases.push((limit, LaunchStage::Task, "resource limit 'mem' is 16, less than the 32"));
+
     cases.push((spec("../up", "true"), LaunchStage::Sandbox, "cannot name a directory"));
+
     for (spec, expected_stage, expected_message) in cases {
         let id = spec.container_id.clone();
         f.containers.launch(spec);
@@ -98,6 +108,7 @@ async fn failed_launch_reports_reason() {
             }
             other => panic!("{id}: {other:?}"),
         }
+
         f.containers.destroy(&id);
         f.expect_destroyed(id.as_str()).await;
     }
@@ -109,6 +120,7 @@ async fn a_memory_hog_is_limited_before_it_exits() {
     let mut f = Fixture::new().await;
     f.containers.launch(spec("hog", "exec tail /dev/zero"));
     f.expect_started().await;
+
     let limitation = match f.next_event().await {
         ContainerEvent::Limited { limitation, .. } => limitation,
         other => panic!("expected a limitation: {other:?}"),
@@ -119,6 +131,7 @@ async fn a_memory_hog_is_limited_before_it_exits() {
         "{limitation:?}"
     );
     assert_eq!(limitation.resources[0].name, "mem");
+
     f.containers.destroy(&"hog".into());
     assert_eq!(f.expect_exited().await, CommandExit::Status(nix::libc::SIGKILL));
     f.expect_destroyed("hog").await;
@@ -130,6 +143,7 @@ async fn a_gpu_is_waited_for_until_its_last_container_is_gone() {
     let options = GpuOptions { devices: vec!["/dev/full".into()], ..GpuOptions::default() };
     let gpus = Gpus::new(discover(&options).expect("a device"), 1);
     let mut f = Fixture::with_gpus(gpus).await;
+
     let with_gpu = |id: &str, line: &str| {
         let resources = [scalar("cpus", 1.0), scalar("mem", 32.0), scalar("gpus", 1.0)];
         let resources = Resources::from_proto(&resources).expect("resources");
@@ -139,10 +153,12 @@ async fn a_gpu_is_waited_for_until_its_last_container_is_gone() {
         f.containers.assign_gpus(&spec.container_id, &spec.resources).ok()
     };
     let expected_gpus = Some(vec!["/dev/full".to_owned()]);
+
     let first = with_gpu("first", "sleep 1000");
     assert_eq!(assign(&f, &first), expected_gpus);
     f.containers.launch(first);
     f.expect_started().await;
+
     // The only GPU cannot be assigned to "early", because "first" holds it and is not being
     // destroyed yet.
     let early = with_gpu("early", "true");
@@ -160,6 +176,7 @@ async fn a_gpu_is_waited_for_until_its_last_container_is_gone() {
     assert_eq!(assign(&f, &next), expected_gpus);
     f.containers.launch(next);
     assert_eq!(f.expect_exited().await, CommandExit::Status(nix::libc::SIGKILL));
+
     // The container "next" needs the GPU of "first", so it starts only after "first" is destroyed
     // and forgotten.
     assert_eq!(f.next_event().await, ContainerEvent::Destroyed { container: "first".into() });
@@ -188,6 +205,7 @@ async fn fifty_concurrent_containers_each_report_one_exit() {
     for number in 0..COUNT {
         f.containers.launch(spec(&format!("c{number}"), &format!("exit {}", number % 5)));
     }
+
     let mut events_by_container: BTreeMap<ContainerId, Vec<&'static str>> = BTreeMap::new();
     let mut destroyed = 0;
     while destroyed < COUNT {
@@ -209,6 +227,7 @@ async fn fifty_concurrent_containers_each_report_one_exit() {
         };
         events_by_container.entry(container).or_default().push(event_name);
     }
+
     assert_eq!(events_by_container.len(), COUNT);
     assert!(
         events_by_container.values().all(|events| *events == ["started", "exited", "destroyed"]),
@@ -226,13 +245,16 @@ async fn start_error_names_the_invalid_setting() {
         let error = Containerizer::start(config, sender).await.expect_err("must be refused");
         chain(&error).to_string()
     };
+
     let relative_path_error = start(|config| config.work_dir = "here".into()).await;
     assert_eq!(relative_path_error, "work directory 'here' must be an absolute path");
+
     let unknown_isolator_error = start(|config| config.isolation = "cpu,magic".to_owned()).await;
     assert!(
         unknown_isolator_error.contains("--isolation names 'magic', which is unknown"),
         "{unknown_isolator_error}"
     );
+
     let cgroup_root_error = start(|config| config.cgroups_root = "../x".to_owned()).await;
     assert!(cgroup_root_error.contains("cgroup root '../x' is not usable"), "{cgroup_root_error}");
 }
@@ -251,6 +273,7 @@ async fn refuses_to_fetch_files_of_other_tasks_and_of_the_agent() {
     let mut f = Fixture::new().await;
     f.containers.launch(spec("victim", "echo secret; sleep 1000"));
     let (pid, _) = f.expect_started().await;
+
     fs::create_dir_all("/run/user").expect("directory");
     let in_run_user = tempfile::NamedTempFile::new_in("/run/user").expect("a file");
     let cases = [
@@ -259,6 +282,7 @@ async fn refuses_to_fetch_files_of_other_tasks_and_of_the_agent() {
         (format!("/proc/{pid}/environ").into(), "files on procfs"),
         (in_run_user.path().to_owned(), "hidden from tasks"),
     ];
+
     for (number, (path, reason)) in cases.iter().enumerate() {
         let id = format!("thief-{number}");
         f.containers.launch(spec_with_uri(&id, path.to_str().expect("a path")));
@@ -271,6 +295,7 @@ async fn refuses_to_fetch_files_of_other_tasks_and_of_the_agent() {
         f.containers.destroy(&id.as_str().into());
         f.expect_destroyed(&id).await;
     }
+
     f.containers.destroy(&"victim".into());
     f.expect_exited().await;
     f.expect_destroyed("victim").await;
@@ -284,6 +309,7 @@ async fn slow_downloads_delay_only_their_own_framework() {
     let mut f = Fixture::new().await;
     let server = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("binds");
     let uri = format!("http://{}/x", server.local_addr().expect("an address"));
+
     let slow_ids: Vec<String> = (0..9).map(|number| format!("slow-{number}")).collect();
     for id in &slow_ids {
         f.containers.launch(spec_with_uri(id, &uri));
@@ -292,6 +318,7 @@ async fn slow_downloads_delay_only_their_own_framework() {
     for _ in 0..8 {
         stalled_connections.push(server.accept().await.expect("a download"));
     }
+
     let mut other = spec_with_uri("other", "/etc/hosts");
     other.framework_id = "other".into();
     f.containers.launch(other);
@@ -299,6 +326,7 @@ async fn slow_downloads_delay_only_their_own_framework() {
     f.expect_exited().await;
     f.containers.destroy(&"other".into());
     f.expect_destroyed("other").await;
+
     // Destroy the slow containers in reverse order. This starts with the ninth container, whose
     // launch still waits for a download slot.
     for id in slow_ids.iter().rev() {
@@ -320,6 +348,7 @@ async fn destroys_a_task_that_keeps_its_output_pipe_locked() {
     f.wait_until("the task is about to lock its pipe", |f| f.sandbox("c1").join("ready").exists())
         .await;
     tokio::time::sleep(Duration::from_millis(200)).await;
+
     let start = std::time::Instant::now();
     f.containers.destroy(&"c1".into());
     assert_eq!(f.expect_exited().await, CommandExit::Status(nix::libc::SIGKILL));

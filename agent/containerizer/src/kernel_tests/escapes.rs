@@ -82,10 +82,12 @@ async fn task_sees_no_volumes_but_its_own() {
         web = web.display(),
         roles = f.temp_dir.path().join("work/volumes/roles").display(),
     );
+
     let stdout = f.run_as_nobody("c1", &line, &[volume("batch")]).await;
     assert_eq!(stdout, "batch\nof batch\n");
     assert_eq!(fs::read_to_string(&web).expect("file"), "of web\n");
     assert_eq!(fs::read_to_string(&batch).expect("file"), "of batch\nmore\n");
+
     let stdout = f.run_as_nobody("c2", &line, &[]).await;
     assert_eq!(stdout, "");
     f.finish().await;
@@ -105,9 +107,11 @@ async fn executor_sees_volumes_when_it_gets_them() {
     spec.user = "nobody".to_owned();
     let resources =
         Resources::from_proto(&[volume("batch")]).expect("valid") + spec.resources.clone();
+
     f.containers.launch(spec);
     f.expect_started().await;
     f.wait_until("it looks", |f| f.sandbox("e1").join("ready").exists()).await;
+
     // The first update adds the volume. The second update has the same resources, and must leave
     // the volume mounted.
     for resize_seq in [1, 2] {
@@ -115,10 +119,12 @@ async fn executor_sees_volumes_when_it_gets_them() {
         let updated = ContainerEvent::Updated { container: "e1".into(), resize_seq };
         assert_eq!(f.next_event().await, updated);
     }
+
     fs::write(f.sandbox("e1").join("go"), "").expect("go");
     f.expect_exited().await;
     f.containers.destroy(&"e1".into());
     f.expect_destroyed("e1").await;
+
     assert_eq!(f.output("e1", "stdout"), "batch\nof batch\n", "{}", f.output("e1", "stderr"));
     assert_eq!(fs::read_to_string(&batch).expect("file"), "of batch\nmore\n");
     assert_eq!(fs::read_to_string(&web).expect("file"), "of web\n");
@@ -171,6 +177,7 @@ print("listening", flush=True); signal.pause()'"#
     f.containers.launch(as_nobody(unconfined(spec("victim", &listen))));
     f.expect_started().await;
     f.wait_until("the victim listens", |f| f.output("victim", "stdout") == "listening\n").await;
+
     let enter = format!("/usr/bin/python3 -c '{ENTER_PEER}' {name}");
     for (id, task) in [("c1", spec("c1", &enter)), ("c2", unconfined(spec("c2", &enter)))] {
         let output = f.run_for_output(id, as_nobody(task)).await;
@@ -181,6 +188,7 @@ print("listening", flush=True); signal.pause()'"#
             f.output(id, "stderr")
         );
     }
+
     f.containers.destroy(&"victim".into());
     f.expect_exited().await;
     f.expect_destroyed("victim").await;
@@ -194,12 +202,15 @@ async fn second_mount_of_procfs_is_hidden() {
     let chroot_proc = f.temp_dir.path().join("chroot proc");
     fs::create_dir(&chroot_proc).expect("directory");
     fs::write(chroot_proc.join("file"), "").expect("written");
+
     let line = format!("cd '{}' && ls", chroot_proc.display());
     assert_eq!(f.run_as_nobody("c1", &line, &[]).await, "file\n");
+
     mount(Some("proc"), &chroot_proc, Some("proc"), MsFlags::empty(), None::<&str>).expect("mount");
     let while_mounted = f.run_as_nobody("c2", &line, &[]).await;
     umount(&chroot_proc).expect("unmount");
     assert_eq!(while_mounted, "");
+
     assert_eq!(f.run_as_nobody("c3", &line, &[]).await, "file\n");
     f.finish().await;
 }
@@ -237,11 +248,14 @@ async fn task_sees_only_its_own_terminals() {
 print(os.ttyname(os.openpty()[1]), *sorted(os.listdir("/dev/pts"))); {last_statement}'"#
         )
     };
+
     f.containers.launch(as_nobody(spec("victim", &open_terminal("signal.pause()"))));
     f.expect_started().await;
     f.wait_until("the victim has a terminal", |f| f.output("victim", "stdout").ends_with('\n'))
         .await;
+
     assert_eq!(f.run_as_nobody("c1", &open_terminal("pass"), &[]).await, "/dev/pts/0 0 ptmx\n");
+
     f.containers.destroy(&"victim".into());
     f.expect_exited().await;
     f.expect_destroyed("victim").await;
@@ -260,6 +274,7 @@ async fn set_uid_program_runs_as_the_task() {
         let program = f.temp_dir.path().join("id-as-root");
         fs::copy("/usr/bin/id", &program).expect("copied");
         fs::set_permissions(&program, mode(0o4755)).expect("mode");
+
         let id_command = format!("{} -u", program.display());
         let mut task = spec("c1", &format!("{id_command}; exec sleep 1000"));
         task.user = "nobody".to_owned();
@@ -267,12 +282,15 @@ async fn set_uid_program_runs_as_the_task() {
         f.expect_started().await;
         f.wait_until("it has tried", |f| f.output("c1", "stdout").ends_with('\n')).await;
         assert_eq!(f.output("c1", "stdout").trim(), uid);
+
         let check = format!("test $({id_command}) = {uid}");
         assert_eq!(f.check("c1", &check).await, CheckOutcome::Exited(0));
+
         // Kill the launcher, so that the check runs through a new launcher that does not know how
         // the task was started.
         f.kill_launcher().await;
         assert_eq!(f.check("c1", &check).await, CheckOutcome::Exited(0));
+
         f.containers.destroy(&"c1".into());
         f.expect_exited().await;
         f.expect_destroyed("c1").await;

@@ -28,6 +28,7 @@ async fn an_executors_container_grows_and_shrinks_while_it_runs() {
     let mut f = Fixture::new().await;
     let line = "trap 'exit 3' TERM; env; while :; do sleep 0.05; done";
     f.containers.launch(executor("e1", line));
+
     // Send an update during the launch. The containerizer defers the update until it has sent the
     // launch request to the launcher.
     f.containers.update(&"e1".into(), &"f".into(), &"e1".into(), resources(1.0, 64.0), 1);
@@ -40,6 +41,7 @@ async fn an_executors_container_grows_and_shrinks_while_it_runs() {
             other => panic!("expected a start and a change: {other:?}"),
         }
     }
+
     let limits = |f: &Fixture| {
         let usage = f.containers.usage(&"e1".into()).and_then(|usage| usage.memory);
         let memory = usage.expect("memory is counted");
@@ -51,12 +53,15 @@ async fn an_executors_container_grows_and_shrinks_while_it_runs() {
     let (soft, hard) = limits(&f);
     let has_soft = soft.is_some();
     assert_eq!((soft, hard), (has_soft.then_some(64), 64));
+
     f.containers.update(&"e1".into(), &"f".into(), &"e1".into(), resources(2.0, 128.0), 2);
     assert!(matches!(f.next_event().await, ContainerEvent::Updated { resize_seq: 2, .. }));
     assert_eq!(limits(&f), (has_soft.then_some(128), 128));
+
     f.containers.update(&"e1".into(), &"f".into(), &"e1".into(), resources(0.5, 32.0), 3);
     assert!(matches!(f.next_event().await, ContainerEvent::Updated { resize_seq: 3, .. }));
     assert_eq!(limits(&f), (has_soft.then_some(32), 32));
+
     f.wait_until("the environment", |f| f.output("e1", "stdout").contains("LIBPROCESS_PORT")).await;
     let environment = f.output("e1", "stdout");
     for line in [
@@ -76,6 +81,7 @@ async fn an_executors_container_grows_and_shrinks_while_it_runs() {
         assert!(environment.lines().any(|actual| actual == line), "{line} in {environment}");
     }
     assert!(!environment.contains("MESOS_TASK_ID"), "an executor should have no task id");
+
     f.containers.signal(&"e1".into(), nix::libc::SIGTERM);
     assert_eq!(f.expect_exited().await, CommandExit::Status(3 << 8));
     f.containers.destroy(&"e1".into());
@@ -93,6 +99,7 @@ async fn raises_oom_score_of_executor_that_keeps_memory() {
         trap 'held=; echo given back' TERM; echo held; while :; do sleep 0.05; done";
     f.containers.launch(executor("e1", line));
     let (pid, _) = f.expect_started().await;
+
     let resize = async |f: &mut Fixture, mem, resize_seq| {
         f.containers.update(
             &"e1".into(),
@@ -110,13 +117,16 @@ async fn raises_oom_score_of_executor_that_keeps_memory() {
         (usage.expect("memory is counted").limit_bytes >> 20, score)
     };
     assert_eq!(resize(&mut f, 512.0, 1).await, (512, 0));
+
     std::fs::write(f.sandbox("e1").join("go"), "").expect("writes");
     f.wait_until("the memory is held", |f| f.output("e1", "stdout").contains("held")).await;
     let (limit, score) = resize(&mut f, 32.0, 2).await;
     assert!((57..512).contains(&limit) && score > 0, "{limit} MB, {score}");
+
     f.containers.signal(&"e1".into(), nix::libc::SIGTERM);
     f.wait_until("the memory is given back", |f| f.output("e1", "stdout").contains("back")).await;
     assert_eq!(resize(&mut f, 32.0, 3).await, (32, 0));
+
     f.containers.destroy(&"e1".into());
     f.expect_exited().await;
     f.expect_destroyed("e1").await;
@@ -128,6 +138,7 @@ async fn reports_failed_update() {
     let mut f = Fixture::new().await;
     f.containers.launch(executor("e1", "sleep 1000"));
     f.expect_started().await;
+
     let gpus =
         Resources::from_proto(&[scalar("cpus", 1.0), scalar("mem", 32.0), scalar("gpus", 1.0)]);
     let gpus = gpus.expect("resources");
@@ -136,6 +147,7 @@ async fn reports_failed_update() {
         panic!("there is no GPU")
     };
     assert!(message.contains("asks for 1 GPUs but was assigned 0"), "{message}");
+
     f.containers.destroy(&"e1".into());
     assert_eq!(f.expect_exited().await, CommandExit::Status(9));
     f.expect_destroyed("e1").await;

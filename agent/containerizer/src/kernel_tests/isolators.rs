@@ -129,8 +129,10 @@ async fn waiting_isolator_delays_no_other_launch_and_can_be_cancelled() {
         f.containers.launch(spec(id, "echo ran"));
     }
     f.wait_until("all launches wait", |_| faulty.hanging.load(Ordering::SeqCst) == 12).await;
+
     f.run_to_end("other", "true").await;
     f.destroy("other").await;
+
     for id in &ids {
         f.destroy(id).await;
         assert_eq!(f.output(id, "stdout"), "");
@@ -151,6 +153,7 @@ async fn command_does_not_start_if_attach_fails() {
     assert_eq!(f.next_event().await, failed);
     f.wait_until_empty("fails").await;
     assert_eq!(f.output("fails", "stdout"), "");
+
     f.destroy("fails").await;
     assert_eq!(faulty.cleanups.load(Ordering::SeqCst), 1);
     f.finish().await;
@@ -161,6 +164,7 @@ async fn command_does_not_start_if_the_agent_stops_during_attach() {
     let (f, faulty) = Fixture::with_faulty().await;
     f.containers.launch(spec("hangs", "echo ran"));
     f.wait_until("the launch waits", |_| faulty.hanging.load(Ordering::SeqCst) == 1).await;
+
     let (mut f, observed) = f.restart(Vec::new()).await;
     match &observed[&ContainerId::from("hangs")] {
         ObservedState::Launching => {
@@ -169,6 +173,7 @@ async fn command_does_not_start_if_the_agent_stops_during_attach() {
         other => assert!(matches!(other, ObservedState::Failed { .. }), "{other:?}"),
     }
     assert_eq!(f.output("hangs", "stdout"), "");
+
     f.destroy("hangs").await;
     assert_eq!(faulty.cleanups.load(Ordering::SeqCst), 1);
     f.finish().await;
@@ -184,6 +189,7 @@ async fn kills_process_outside_the_pid_namespace_before_cleanup() {
             fs::write(cgroup.join("cgroup.procs"), outsider.pid().to_string()).expect("move");
         }
     }
+
     f.destroy("c").await;
     assert_eq!(faulty.cleanups.load(Ordering::SeqCst), 1);
     outsider.wait();
@@ -257,11 +263,13 @@ async fn launch_survives_a_launcher_that_dies_before_the_request() {
     let slow = Arc::new(SlowIsolator::default());
     let mut f = Fixture::with_isolator(slow.clone()).await;
     f.containers.launch(spec("c", "true"));
+
     let mut launchers = hierarchies().flat_map(|dir| pids_in(&dir.join(&*f.root).join("launcher")));
     let launcher = mezzo_agent_sys::PidFd::open(launchers.next().expect("a launcher"));
     drop(launchers);
     launcher.and_then(|launcher| launcher.signal(nix::libc::SIGKILL)).expect("killed");
     f.wait_until("the loss is noticed", |f| !f.containers.has_launcher()).await;
+
     slow.0.notify_one();
     f.expect_started().await;
     assert_eq!(f.expect_exited().await, CommandExit::Status(0));

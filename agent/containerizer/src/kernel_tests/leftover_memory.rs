@@ -61,6 +61,7 @@ async fn oom_killer_takes_the_task_that_holds_memory_of_ended_tasks() {
     f.containers.launch(python(&f, "holder", "eve", 32.0, HOLDER));
     let (pid, start_time_ticks) = f.expect_started().await;
     f.wait_until("the holder listens", |f| f.output("holder", "stdout").contains("ready")).await;
+
     let record = ContainerRecord {
         principal: "eve".to_owned(),
         ..f.record("holder", pid, start_time_ticks)
@@ -83,6 +84,7 @@ async fn oom_killer_takes_the_task_that_holds_memory_of_ended_tasks() {
             exits.insert(container, exit);
         }
     }
+
     for id in exits.keys() {
         f.containers.destroy(id);
         f.expect_destroyed(id.as_str()).await;

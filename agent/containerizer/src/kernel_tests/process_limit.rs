@@ -73,6 +73,7 @@ async fn health_check_is_unavailable_while_another_task_holds_all_process_ids() 
     f.containers.launch(spec("victim", &python(SERVER)));
     f.expect_started().await;
     f.wait_until("the port", |f| f.output("victim", "stdout").ends_with('\n')).await;
+
     let port = f.output("victim", "stdout").trim().parse().expect("a port");
     let http = || Check {
         probe: Probe::Http {

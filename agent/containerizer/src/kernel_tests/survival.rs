@@ -12,9 +12,11 @@ async fn containers_outlive_the_agent() {
         f.containers.launch(spec(id, "while ! [ -e go ]; do sleep 0.05; done; exit 3"));
         processes.insert(id, f.expect_started().await);
     }
+
     let record = |f: &Fixture, id: &str| f.record(id, processes[id].0, processes[id].1);
     let mut records = vec![record(&f, "stays"), record(&f, "ends"), f.record("prepared", 0, 0)];
     records.push(ContainerRecord { boot_id: "another".to_owned(), ..f.record("older", 1, 1) });
+
     // The container "ends" exits while no agent runs.
     f.containers.stop().await;
     fs::write(f.sandbox("ends").join("go"), "").expect("go");
@@ -23,6 +25,7 @@ async fn containers_outlive_the_agent() {
     if let Some(process) = pidfd {
         assert!(process.wait(Some(WAIT_TIMEOUT)).expect("wait"));
     }
+
     let (mut f, observed) = f.restart(records).await;
     let (pid, start_time_ticks) = processes["stays"];
     let running = |(pid, start_time_ticks)| ObservedState::Running {
@@ -38,6 +41,7 @@ async fn containers_outlive_the_agent() {
     );
     assert_eq!(observed[&ContainerId::from("prepared")], ObservedState::NotStarted);
     assert_eq!(observed.len(), 4);
+
     for id in ["ends", "prepared"] {
         f.containers.destroy(&id.into());
         f.expect_destroyed(id).await;
@@ -45,6 +49,7 @@ async fn containers_outlive_the_agent() {
     f.containers.destroy(&"orphan".into());
     assert_eq!(f.expect_exited().await, CommandExit::Status(nix::libc::SIGKILL));
     f.expect_destroyed("orphan").await;
+
     fs::write(f.sandbox("stays").join("go"), "").expect("go");
     assert_eq!(f.expect_exited().await, CommandExit::Status(3 << 8));
     f.containers.destroy(&"stays".into());
@@ -93,10 +98,12 @@ async fn containers_outlive_the_launcher() {
     f.expect_started().await;
     exits.insert("new", f.expect_exited().await);
     assert_ne!(launcher_pids(&f.root), [old_launcher_pid]);
+
     fs::write(f.sandbox("old").join("go"), "").expect("go");
     exits.insert("old", f.expect_exited().await);
     assert_eq!(exits["new"], CommandExit::Status(5 << 8));
     assert_eq!(exits["old"], CommandExit::Status(4 << 8));
+
     for id in ["old", "new"] {
         f.containers.destroy(&id.into());
         f.expect_destroyed(id).await;
@@ -115,6 +122,7 @@ async fn new_agent_upgrades_the_running_launcher() {
     }
     let pids = launcher_pids(&f.root);
     let [pid] = pids.as_slice() else { panic!("one launcher: {pids:?}") };
+
     // Make a modified copy of the launcher binary, and let a subprocess write it. If this process
     // wrote the copy, a child that another test forks could inherit the open file, and executing
     // the copy would fail with `ETXTBSY`.
@@ -129,6 +137,7 @@ async fn new_agent_upgrades_the_running_launcher() {
     assert_eq!(launcher_pids(&f.root), [*pid], "the same process");
     let image = fs::read(format!("/proc/{pid}/exe")).expect("image");
     assert!(image == fs::read(&new_launcher).expect("program"), "another program");
+
     assert!(matches!(observed[&ContainerId::from("stays")], ObservedState::Running { .. }));
     match observed[&ContainerId::from("ends")] {
         ObservedState::Running { .. } => {
@@ -139,11 +148,13 @@ async fn new_agent_upgrades_the_running_launcher() {
             panic!("the container should have started")
         }
     }
+
     f.containers.launch(spec("new", "exit 5"));
     f.expect_started().await;
     assert_eq!(f.expect_exited().await, CommandExit::Status(5 << 8));
     fs::write(f.sandbox("stays").join("go"), "").expect("go");
     assert_eq!(f.expect_exited().await, CommandExit::Status(8 << 8));
+
     for id in ["stays", "ends", "new"] {
         f.containers.destroy(&id.into());
         f.expect_destroyed(id).await;
@@ -160,24 +171,28 @@ async fn containers_outlive_both_agent_and_launcher() {
         let (pid, ticks) = f.expect_started().await;
         records.push(f.record(id, pid, ticks));
     }
+
     for pid in launcher_pids(&f.root) {
         let process = mezzo_agent_sys::PidFd::open(pid).expect("the launcher");
         process.signal(nix::libc::SIGKILL).expect("kill");
         assert!(process.wait(Some(WAIT_TIMEOUT)).expect("wait"));
     }
     f.containers.stop().await;
+
     fs::write(f.sandbox("ended").join("go"), "").expect("go");
     let ended = &records[1];
     let process = mezzo_agent_sys::PidFd::open_started(ended.pid, ended.start_time_ticks);
     if let Some(process) = process.expect("open") {
         assert!(process.wait(Some(WAIT_TIMEOUT)).expect("wait"));
     }
+
     let (mut f, observed) = f.restart(records).await;
     assert_eq!(
         observed[&ContainerId::from("ended")],
         ObservedState::Ended { exit: CommandExit::Status(6 << 8), limitation: None }
     );
     assert!(matches!(observed[&ContainerId::from("runs")], ObservedState::Running { .. }));
+
     fs::write(f.sandbox("runs").join("go"), "").expect("go");
     assert_eq!(f.expect_exited().await, CommandExit::Status(6 << 8));
     for id in ["ended", "runs"] {
@@ -197,11 +212,13 @@ async fn a_launch_is_cancelled_while_it_fetches() {
         let uri = v1::command_info::Uri { value: uri, ..Default::default() };
         task.command.as_mut().expect("command").uris.push(uri);
     }));
+
     let accepted = tokio::task::spawn_blocking(move || server.accept().expect("a connection"));
     let _connection = tokio::time::timeout(WAIT_TIMEOUT, accepted)
         .await
         .expect("the wait should not time out")
         .expect("accepted");
+
     f.containers.destroy(&"slow".into());
     f.expect_destroyed("slow").await;
     f.finish().await;

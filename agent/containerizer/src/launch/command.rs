@@ -41,6 +41,7 @@ impl CommandLine {
             .as_deref()
             .filter(|value| !value.is_empty())
             .ok_or(CommandError::NoValue)?;
+
         let texts = std::iter::once(("command.value".to_owned(), value)).chain(
             (0..).zip(&command.arguments).map(|(index, argument): (usize, &String)| {
                 (format!("command.arguments[{index}]"), argument.as_str())
@@ -51,12 +52,14 @@ impl CommandLine {
                 return Err(CommandError::ZeroByte { field });
             }
         }
+
         if command.shell() {
             return Ok(CommandLine {
                 program: "/bin/sh".into(),
                 arguments: vec!["sh".into(), "-c".into(), value.into()],
             });
         }
+
         let mut arguments: Vec<OsString> = command.arguments.iter().map(OsString::from).collect();
         if arguments.is_empty() {
             // Use the program as argv[0]. Programs rely on argv[0], and without it the kernel would
@@ -78,6 +81,7 @@ impl CommandLine {
         if info.shell() || (value.is_some() && !request.is_docker) {
             return CommandLine::from_command_info(command);
         }
+
         // Like `docker run --entrypoint`, a new entrypoint also removes the image's Cmd.
         let (entrypoint, default_cmd) = match &request.overrides.entrypoint {
             Some(program) if program.is_empty() => (&[][..], &[][..]),
@@ -85,6 +89,7 @@ impl CommandLine {
             None if image.entrypoint == [""] => (&[][..], &image.cmd[..]),
             None => (&image.entrypoint[..], &image.cmd[..]),
         };
+
         let task_arguments = Vec::from_iter(value.into_iter().chain(&info.arguments));
         let kept_cmd_words =
             match (task_arguments.is_empty(), entrypoint.is_empty() && !request.is_docker) {
@@ -98,6 +103,7 @@ impl CommandLine {
                 (false, true) => 1,
                 (false, false) => 0,
             };
+
         let arguments =
             entrypoint.iter().chain(&default_cmd[..kept_cmd_words]).chain(task_arguments);
         let arguments = Vec::from_iter(arguments.map(OsString::from));
@@ -173,6 +179,7 @@ mod tests {
                 cmd: words(cmd),
                 ..Default::default()
             };
+
             let line = |is_docker| {
                 let request = ContainerRequest { is_docker, ..ContainerRequest::default() };
                 let line = CommandLine::in_image(Some(&info), &request, &image);
@@ -193,6 +200,7 @@ mod tests {
             CommandLine::from_command_info(Some(&command(None, Some(""), &[]))),
             Err(CommandError::NoValue)
         );
+
         let result =
             CommandLine::from_command_info(Some(&command(Some(false), Some("a"), &["a", "b\0"])));
         assert_eq!(

@@ -68,6 +68,7 @@ impl ExecutorSettings {
             ("MESOS_SUBSCRIPTION_BACKOFF_MAX", format_duration(self.backoff_max)),
             ("LIBPROCESS_PORT", "0".to_owned()),
         ];
+
         let token = self.tokens.as_ref().map(|tokens| token_variable(spec, tokens));
         if !agent_endpoint.is_empty() {
             let id = match &token {
@@ -153,6 +154,7 @@ mod tests {
         ] {
             assert_eq!(variables.get(name).map(String::as_str), Some(value), "{name}");
         }
+
         let executor = v1::ExecutorInfo {
             shutdown_grace_period: Some(v1::DurationInfo { nanoseconds: 90_000_000_000 }),
             ..v1::ExecutorInfo::default()

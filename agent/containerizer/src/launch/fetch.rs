@@ -27,6 +27,7 @@ pub(super) fn fetch(
     let user = FileAccess { uid: user.uid, gid: user.gid, groups: &user.groups };
     let tenant = &spec.tenant();
     let mut report = fetch_reporter(spec, events);
+
     if !spec.has_shared_uris() {
         let uris = spec.uris().iter().enumerate().map(|(done, uri)| {
             report(done);
@@ -37,6 +38,7 @@ pub(super) fn fetch(
             .map_err(LaunchError::at_stage(LaunchStage::Fetch))?;
         return Ok(None);
     }
+
     provisioner.register(&spec.container_id);
     let holder = spec.container_id.as_str();
     let request = SharedRequest { holder, uris: spec.uris(), user, tenant };

@@ -42,6 +42,7 @@ fn describe(spec: &ContainerSpec, request: &ContainerRequest) -> Container {
         Workload::Executor(executor) => (Kind::Executor, &executor.labels),
     };
     let labels = labels.iter().flat_map(|labels| &labels.labels);
+
     Container {
         id: spec.container_id.to_string(),
         parent_id: parent.map(|id| id.to_string()).unwrap_or_default(),

@@ -30,6 +30,7 @@ impl Inheritance {
         request.check_nested()?;
         // In a nested container, `share_pid_namespace` refers to the parent instead of the host.
         let shares_processes = std::mem::take(&mut request.host_pid_namespace);
+
         let is_root = parent.demand.privileged || context.uid == 0;
         let rules = [
             (
@@ -60,6 +61,7 @@ impl Inheritance {
         if let Some((_, rule)) = rules.into_iter().find(|(is_broken, _)| *is_broken) {
             return Err(refusal(rule));
         }
+
         request.hostname = request.hostname.take().or_else(|| context.hostname.clone());
         Ok(Inheritance { init, context, shares_processes })
     }
@@ -79,6 +81,7 @@ impl Inheritance {
         let uid = map(parent.uid)?;
         let gid = map(parent.gid)?;
         let groups = parent.groups.iter().copied().map(map).collect::<Result<_, _>>()?;
+
         let is_named = request.overrides.user.is_some()
             || spec.command().is_some_and(|command| command.user.is_some());
         match resolved {
@@ -103,12 +106,14 @@ impl Inheritance {
         {
             return Err(refusal("can have only capabilities that its parent has"));
         }
+
         if let Some(confinement) = &mut process.confinement {
             confinement.capabilities &= parent.capabilities;
             confinement.no_new_privileges |= parent.no_new_privileges;
         }
         process.system_calls = parent.system_calls.to_vec();
         process.use_zygote = false;
+
         for limit in &parent.rlimits {
             match process.rlimits.iter().find(|own| own.resource == limit.resource) {
                 Some(own) if own.hard > limit.hard => {
@@ -127,6 +132,7 @@ impl Inheritance {
         if !self.shares_processes {
             return Ok(());
         }
+
         plan.parent_pid_namespace = Some(self.init.open_namespace("pid_for_children")?);
         plan.process.join_pid_namespace = true;
         plan.process.pid_namespace = false;

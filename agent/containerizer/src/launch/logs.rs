@@ -13,6 +13,7 @@ pub(super) fn configure(request: &LogRequest, agent: LogLimits, sandbox: &Sandbo
         let ignored = request.ignored.join(", ");
         warn(sandbox, &format!("ignoring {ignored}: output goes to files in the sandbox"));
     }
+
     let wanted = LogLimits {
         max_bytes: request.max_bytes.unwrap_or(agent.max_bytes),
         pieces: request.max_files.map_or(agent.pieces, |files| files.saturating_sub(1)),
@@ -20,6 +21,7 @@ pub(super) fn configure(request: &LogRequest, agent: LogLimits, sandbox: &Sandbo
     if wanted == agent {
         return;
     }
+
     let max_bytes = wanted.max_bytes.max(ROTATION_BYTES_MIN).min(agent.max_bytes);
     let limits = LogLimits { max_bytes, pieces: wanted.pieces.max(1).min(agent.pieces) };
     if let Err(error) = limits.store(&sandbox.stdout).and_then(|()| limits.store(&sandbox.stderr)) {

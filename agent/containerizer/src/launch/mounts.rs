@@ -94,6 +94,7 @@ impl Sources<'_> {
                 mounts.push(mount(&volume.container_path, volume.read_only, source)?);
             }
         }
+
         let mut images = self.images.iter().enumerate();
         let mut secrets = 0..;
         let mut external_paths = self.external_paths.iter();
@@ -151,6 +152,7 @@ impl Sources<'_> {
             };
             mounts.push(Mount { source_inode, ..mount(target, read_only, source)? });
         }
+
         mounts.sort_by_key(|mount| mount.target.len());
         Ok(mounts)
     }
@@ -165,6 +167,7 @@ impl Sources<'_> {
         {
             return Some(&volume.container_path);
         }
+
         self.request.external_volumes().map(|(volume, _)| &volume.target).find(|target| {
             let target = Path::new(target);
             let overlaps =
@@ -177,6 +180,7 @@ impl Sources<'_> {
         if path == "/" && !self.request.privileged {
             return Err(SourceError::HostRoot.into());
         }
+
         let config = self.config;
         let forbidden_paths =
             if self.request.privileged { Vec::new() } else { private_paths(config) };
@@ -189,6 +193,7 @@ impl Sources<'_> {
             }
             resolved => resolved?,
         };
+
         // A task with an image cannot read other processes itself, but can pass the directory to a
         // task that can.
         if !self.request.privileged && self.proc_mounts.shows_processes(&host_path.path)? {
@@ -204,6 +209,7 @@ impl Sources<'_> {
         let mount = |source, read_only| {
             Mount::new(target, MountSource::Path(path_bytes(source)), read_only)
         };
+
         let volumes = volumes::list(&self.config.work_dir, &parent.demand.resources)?;
         let Some((volume, rest)) = volume_at(&volumes, path) else {
             let sandbox =
@@ -211,6 +217,7 @@ impl Sources<'_> {
             volumes::share_directory(&sandbox, Path::new(path), self.owner)?;
             return Ok(mount(sandbox.join(path), read_only));
         };
+
         let read_only = read_only || volume.read_only;
         volumes::share_volume(volume, self.owner, read_only)?;
         let source_inode = volume.look_up(rest, self.user(), self.request.has_user_namespace())?;
@@ -235,6 +242,7 @@ impl Sources<'_> {
         if !self.request.is_docker || !is_exclusive || name.components().count() != 1 {
             return Ok(());
         }
+
         let store = self.provisioner.images().layers_dir();
         let covered = DirectoryCopy {
             layers: image.layers().iter().map(|layer| store.join(layer.to_string())).collect(),
@@ -242,6 +250,7 @@ impl Sources<'_> {
             map_id: &|id| self.host_id(id),
             is_cancelled: &|| false,
         };
+
         let is_root = self.owner.uid == self.host_id(0);
         let (owner, mode) = match covered.ownership()? {
             Some((uid, gid, mode)) if is_root => (FileOwner { uid, gid }, mode),
@@ -328,6 +337,7 @@ impl Sources<'_> {
         // A task could change a link between two lookups.
         let node = real_device_path(Path::new(path));
         let node = node.ok_or_else(|| SourceError::NotADevice(path.to_owned()))?;
+
         let wanted = device_at(&node, Access::default())?;
         let is_wanted = |device: &Device| Device { access: wanted.access, ..*device } == wanted;
         if let Devices::Only(allowed) = self.devices

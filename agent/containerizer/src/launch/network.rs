@@ -63,6 +63,7 @@ pub(super) fn file_mounts(
     };
     let is_common =
         files.attachment.is_none() && !files.uses_musl && *files.dns == DnsRequest::default();
+
     let mut mounts = Vec::new();
     for target in NETWORK_FILES {
         let source = match files.content(target) {

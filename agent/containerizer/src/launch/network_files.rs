@@ -63,6 +63,7 @@ impl NetworkFiles<'_> {
         let network = self.attachment.map(|own| own.dns.clone()).unwrap_or_default();
         let of_network = first_filled([network.search, Vec::from_iter(network.domain)]);
         let search = self.search_domains(of_network, host_file);
+
         // With `rotate`, some queries for the cluster's names would go to the host's servers.
         let host_options = settings(host_file, &["options"]).flatten().filter(|it| it != "rotate");
         let mut options =
@@ -104,6 +105,7 @@ impl NetworkFiles<'_> {
         if !self.dns.servers.is_empty() {
             return texts(&self.dns.servers);
         }
+
         let mut servers = texts(match self.attachment {
             Some(own) => &own.dns.nameservers,
             None => self.host_nameserver.as_slice(),

@@ -30,6 +30,7 @@ pub(super) async fn join(
         request.check_top_level().map_err(invalid_task)?;
         return Ok((None, shared.networks.attach(&shared.config, spec, request).await?));
     };
+
     let parent = match limit_owner(spec.container_id.as_str()) {
         Some(_) => running(shared, &id, request).await?,
         None => pod(shared, &id, request).await?,

@@ -45,6 +45,7 @@ impl ProvisionJob {
         if launch.images.is_empty() {
             return ProvisionJob::default();
         }
+
         let (cgroup_sender, cgroup) = cgroups.map(|_| oneshot::channel()).unzip();
         let (namespace_sender, user_namespace) = oneshot::channel();
         let provisioner = Arc::clone(provisioner);
@@ -52,6 +53,7 @@ impl ProvisionJob {
         let cgroups = cgroups.cloned();
         let id = id.clone();
         let launch = Arc::clone(launch);
+
         blocking::spawn(move || {
             // Ignore failed sends: if the agent is stopping, the launch no longer waits for the
             // results.
@@ -65,6 +67,7 @@ impl ProvisionJob {
                 user_namespaces.refill();
             }
         });
+
         ProvisionJob { cgroup, user_namespace: Some(user_namespace) }
     }
 

@@ -48,6 +48,7 @@ pub(super) async fn pull_images(
     let images =
         try_join_all(request.images().map(|image| pull(services, spec, image, request.is_docker)))
             .await?;
+
     if let Some(first) = images.first() {
         let image = request.image.as_ref().map(|_| ResolvedImage {
             name: Some(first.reference().to_string()),
@@ -76,6 +77,7 @@ async fn pull(
         stage: LaunchStage::Image,
         message: format!("could not pull image {reference}: {cause}"),
     };
+
     let mut request = PullRequest {
         reference: reference.clone(),
         always_pull: image.always_pull,
@@ -88,10 +90,13 @@ async fn pull(
         Ok(image) => return Ok(image),
         Err(error) => error,
     };
+
     let cause = chain(&error).to_string();
     if !is_docker || spec.uris().is_empty() || !matches!(error, PullError::Registry(_)) {
         return Err(failed(cause));
     }
+
+    // The task's URIs may contain a Docker login for the registry.
     let fetcher = services.fetcher.clone();
     let login = in_fetch_slot(services, spec, move |spec, cancellation| {
         // Only the image can name the task's user. Root of a container has no privileges on the
@@ -104,6 +109,7 @@ async fn pull(
         Ok(None) => return Err(failed(cause)),
         Err(error) => return Err(failed(format!("{cause}; the search for a login {error}"))),
     }
+
     let pulled = pull_with_reports(services, spec, request).await;
     pulled.map_err(|error| failed(format!("{} (with the fetched login)", chain(&error))))
 }

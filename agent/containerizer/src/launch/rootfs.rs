@@ -33,6 +33,7 @@ pub(super) fn add(
         links: std::mem::take(&mut plan.driver.links),
         host_cgroups: request.host_cgroup_namespace,
     });
+
     // These mounts come first, so that the task's own volumes cover them.
     process.mounts.extend(declared_volumes(image));
     process.mounts.extend(network_files);

@@ -69,6 +69,7 @@ pub(super) fn contents(
         if file.is_template {
             content = render(path, &content, variables)?;
         }
+
         total_bytes += content.len();
         if total_bytes > TOTAL_BYTES_MAX {
             return Err(SecretFileError::TooLarge { path: path.to_owned() });
@@ -96,6 +97,7 @@ pub(super) fn link(
     if files(request).next().is_none() {
         return Ok(());
     }
+
     for (number, (path, _)) in files(request).enumerate() {
         if !path.starts_with('/') {
             let file = visible_path.join(SECRETS).join(number.to_string());
@@ -103,6 +105,7 @@ pub(super) fn link(
                 .map_err(|source| SecretFileError::Link { path: path.to_owned(), source })?;
         }
     }
+
     mkdirat(&sandbox.directory, SECRETS, Mode::S_IRWXU)
         .map_err(|errno| SecretFileError::Link { path: SECRETS.to_owned(), source: errno.into() })
 }

@@ -38,6 +38,7 @@ pub(super) fn apply(
     {
         return Err(needs_isolator("a seccomp profile", "seccomp"));
     }
+
     set_namespaces(request, policy, process)?;
     set_capabilities(request, policy, process)?;
     process.terminal = request.terminal;
@@ -86,6 +87,7 @@ fn set_namespaces(
     if request.host_ipc_namespace && !may_share {
         return Err(ContainerError::new("sharing the host's IPC namespace", NEEDS_PRIVILEGED));
     }
+
     // A container with its own network also has its own host name and its own files in `/etc`.
     if request.network != NetworkMode::Host {
         namespaces.uts = true;
@@ -93,6 +95,7 @@ fn set_namespaces(
     }
     namespaces.pid &= !request.host_pid_namespace;
     namespaces.ipc &= !request.host_ipc_namespace;
+
     if !request.volumes.is_empty() && !namespaces.mount {
         return Err(needs_isolator("container.volumes", "namespaces/mount"));
     }
@@ -102,6 +105,7 @@ fn set_namespaces(
     if request.shm_bytes.is_some() && !(namespaces.ipc && namespaces.mount) {
         return Err(needs_isolator("the size of /dev/shm", "namespaces"));
     }
+
     process.set_namespaces(namespaces);
     process.nested_pid_namespace = request.no_init && namespaces.pid;
     process.user_namespace = request.has_user_namespace();
@@ -129,6 +133,7 @@ fn set_capabilities(
             Err(needs_isolator("capabilities", "confinement"))
         };
     };
+
     let allowed = confinement.capabilities
         | ping_capability(request, policy, policy.is_root || !confinement.no_new_privileges);
     // When root executes a program, it gains all capabilities of its bounding set. So for root, use
@@ -151,6 +156,7 @@ fn set_capabilities(
             return Err(ContainerError::new(setting, NEEDS_PRIVILEGED));
         }
     }
+
     // To speed up launches, the launcher forks containers from a prepared process, the zygote. The
     // zygote has the default capabilities, so do not use it for a container that needs other
     // capabilities.
@@ -185,6 +191,7 @@ fn resource_limit(limit: Rlimit, policy: Policy) -> Result<ResourceLimit, Contai
     let invalid =
         |rule| ContainerError::new(format!("the resource limit {}", kind.as_str_name()), rule);
     let resource = kernel_number(kind).ok_or_else(|| invalid("it is unknown".to_owned()))?;
+
     let agent_hard_limit =
         hard_resource_limit(resource).map_err(|error| invalid(error.to_string()))?;
     if hard > agent_hard_limit && kind != Type::RlmtMemlock && !policy.allow_privileged {
@@ -243,6 +250,7 @@ mod tests {
             ..ProcessSpec::default()
         };
         process.set_namespaces(Namespaces::ALL);
+
         apply(request, policy, &mut process).map_err(|error| error.to_string())?;
         Ok(process)
     }

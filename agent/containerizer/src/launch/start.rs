@@ -97,6 +97,7 @@ pub(super) async fn start(
             [&plan.process.program, &root.working_directory].map(|path| OsStr::from_bytes(path));
         format!("program {program:?}, working directory {directory:?}")
     });
+
     let pid_receiver = send_launch_request(
         services,
         &client,
@@ -136,6 +137,7 @@ pub(super) async fn isolate(
         None => services.cgroups.create_as(spec.container_id.as_str(), spec.is_revocable()),
     };
     let cgroup = cgroup.and_then(|cgroup| services.cgroups.limit_io(cgroup, &demand.io));
+
     let container = services.containers.insert(Container {
         id: spec.container_id.clone(),
         tenant: spec.tenant(),
@@ -150,6 +152,7 @@ pub(super) async fn isolate(
         process: None,
     });
     mezzo_fault_points::hit!("agent.launch.grouped");
+
     services.isolators.isolate(&container, &mut plan).await.map_err(isolation_error)?;
     // A subcontainer inherits the devices, the ports and the account of its ancestor.
     let has_limits = !container.is_subcontainer();
@@ -160,6 +163,7 @@ pub(super) async fn isolate(
             .map_err(isolation_error)?;
     }
     mezzo_fault_points::hit!("agent.launch.limited");
+
     let owner = AccountOwner {
         framework: spec.framework_id.clone(),
         task: spec.executor_id.as_str().into(),
@@ -175,6 +179,7 @@ pub(super) async fn isolate(
         visibility::hide_pins(confinement, services.bpffs);
     }
     mezzo_fault_points::hit!("agent.launch.admitted");
+
     if !spec.is_pod() {
         let path = &services.context_path;
         write_context_file(path, &plan.process).map_err(|error| LaunchError {
@@ -209,6 +214,7 @@ fn send_launch_request(
         ),
     })?;
     mezzo_fault_points::hit!("agent.launch.exit_file");
+
     let files = LaunchFiles {
         directory: sandbox.directory.as_fd(),
         stdio: [
@@ -228,6 +234,7 @@ fn send_launch_request(
         pid_namespace: plan.parent_pid_namespace.as_ref().map(AsFd::as_fd),
         network_namespace: plan.network_namespace.as_ref().map(AsFd::as_fd),
     };
+
     let mailboxes = services.link.mailboxes.clone();
     let id = container.id.clone();
     let (sender, receiver) = oneshot::channel();

@@ -86,6 +86,7 @@ impl User {
             },
         };
         user.groups.extend(image.resolve_groups(&request.overrides.groups)?);
+
         if request.has_user_namespace() {
             for id in [&mut user.uid, &mut user.gid].into_iter().chain(&mut user.groups) {
                 *id = host_id(*id).ok_or(UserError::Unmapped(*id))?;
@@ -118,6 +119,7 @@ impl User {
             // The process may have another group than the user database says, and cannot change it.
             return Ok(User { gid: Gid::effective().as_raw(), ..user });
         }
+
         // Masters check only the user name when they decide whether a task may run as root, so
         // reject other names for uid 0.
         if user.uid == 0 && user.name != "root" {
@@ -139,6 +141,7 @@ impl User {
         if name.is_empty() {
             return Err(UserError::Empty);
         }
+
         let unknown_error = || UserError::Unknown { name: name.to_owned() };
         let lookup_error = |source| UserError::Lookup { name: name.to_owned(), source };
         let c_name = CString::new(name).map_err(|_| unknown_error())?;
@@ -146,6 +149,7 @@ impl User {
             nix::unistd::User::from_name(name).map_err(lookup_error)?.ok_or_else(unknown_error)?;
         let groups = getgrouplist(&c_name, passwd_entry.gid).map_err(lookup_error)?;
         let home = passwd_entry.dir.to_str().filter(|home| !home.is_empty()).unwrap_or("/");
+
         Ok(User {
             name: name.to_owned(),
             uid: Uid::as_raw(passwd_entry.uid),

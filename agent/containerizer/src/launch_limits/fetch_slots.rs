@@ -96,6 +96,7 @@ impl Queue {
         let waiting = self.order.iter().enumerate();
         let ((principal_has_slot, running), index) =
             waiting.filter_map(|(index, role)| Some((priority(role)?, index))).min()?;
+
         let slot_limit = match (principal_has_slot, running) {
             (false, _) => TOTAL_SLOTS,
             (true, 0) => ROLE_SLOTS,
@@ -104,6 +105,7 @@ impl Queue {
         if self.principals.total() >= slot_limit {
             return None;
         }
+
         let role = self.order.remove(index)?;
         let launches = self.roles.get_mut(&role)?;
         let ticket = launches.waiting.pop_first()?;
@@ -163,6 +165,7 @@ impl FetchSlots {
             state.grant_slots();
             Slot { slots: self.clone(), role, ticket }
         };
+
         // This cannot fail: the sender is dropped only after it was used, or when `slot` is
         // dropped.
         let _ = grant_receiver.await;
@@ -229,6 +232,7 @@ mod tests {
                         queue.remove(&(framework.to_string().into(), String::new()), ticket);
                     }
                 }
+
                 while let Some(started) = queue.poll_start() {
                     let running = launches.iter().filter(|(.., runs)| *runs).count();
                     let launch = launches.iter().find(|(ticket, ..)| *ticket == started);
@@ -237,6 +241,7 @@ mod tests {
                     let oldest = own.find(|(.., runs)| !*runs).expect("waits");
                     prop_assert_eq!(oldest.0, started);
                     oldest.2 = true;
+
                     let now_running = launches.iter().filter(|(.., runs)| *runs);
                     let framework_running = now_running.clone().filter(|(_, owner, _)| *owner == framework);
                     let principal_running =
@@ -244,6 +249,7 @@ mod tests {
                     prop_assert!(running < SHARED_SLOTS || framework_running.count() == 1);
                     prop_assert!(running < ROLE_SLOTS || principal_running.count() == 1);
                 }
+
                 let running: Vec<u8> =
                     launches.iter().filter(|(.., runs)| *runs).map(|launch| launch.1).collect();
                 let frameworks = BTreeSet::from_iter(running.iter().copied());
@@ -251,6 +257,7 @@ mod tests {
                 let running = running.len();
                 prop_assert!(running <= TOTAL_SLOTS);
                 prop_assert_eq!(running, queue.principals.total());
+
                 for (_, framework, _) in launches.iter().filter(|(.., runs)| !*runs) {
                     prop_assert!(running >= SHARED_SLOTS, "a slot is free");
                     let has_slot = frameworks.contains(framework);
@@ -289,11 +296,13 @@ mod tests {
             let wait = Duration::from_millis(20);
             tokio::time::timeout(wait, slots.acquire(&framework, &tenant(principal, "*"))).await
         };
+
         let mut held = Vec::new();
         for number in 0..PRINCIPAL_SLOTS {
             held.push(slots.acquire(&framework(number), &tenant("slow", "*")).await);
         }
         try_acquire_as(PRINCIPAL_SLOTS, "slow").await.expect_err("the principal has its slots");
+
         for number in PRINCIPAL_SLOTS..ROLE_SLOTS {
             held.push(
                 try_acquire_as(number, "other").await.expect("the first slot of a framework"),
@@ -308,18 +317,22 @@ mod tests {
         let slots = FetchSlots::default();
         let slow = FrameworkId::from("slow");
         let other = FrameworkId::from("other");
+
         let mut held = Vec::new();
         for _ in 0..SHARED_SLOTS {
             held.push(slots.acquire(&slow, &Tenant::default()).await);
         }
         try_acquire(&slots, &slow).await.expect_err("all slots are taken");
+
         let first =
             try_acquire(&slots, &other).await.expect("another framework should get its first slot");
         try_acquire(&slots, &other).await.expect_err("the framework's second launch should wait");
+
         drop(first);
         try_acquire(&slots, &other).await.expect("the slot was given back");
         held.pop();
         try_acquire(&slots, &slow).await.expect("a cancelled launch should release its slot");
+
         drop(held);
         assert!(slots.0.lock().queue.roles.is_empty() && slots.0.lock().waiting.is_empty());
     }

@@ -24,6 +24,7 @@ pub(super) async fn destroy(shared: &Arc<Shared>, id: &ContainerId, state: State
             "could not destroy a container: the cleanup panicked, or the agent is stopping"
         );
     }
+
     shared.networks.detach(id).await;
     shared.external_volumes.start_release(id);
     shared.containers.remove(id);
@@ -57,6 +58,7 @@ async fn remove(shared: Arc<Shared>, id: ContainerId, state: State) {
             "could not destroy a container; the agent tries again at its next start"
         );
     }
+
     // The isolators have not seen a container whose launch ended before it had a cgroup.
     shared.config.plugins.cleanup(id.as_str()).await;
     shared.disks.release(&id);
@@ -77,6 +79,7 @@ async fn remove_cgroup(
         return Ok(());
     };
     mezzo_fault_points::hit!("agent.destroy.killed");
+
     // A pid namespace ends with its init, so no process of the task can be left in a v1 hierarchy.
     // Subcontainers may still run, and `populated` finds those.
     let has_pid_namespace = container.as_ref().is_some_and(|container| container.namespaces.pid);
@@ -85,6 +88,7 @@ async fn remove_cgroup(
     if !is_empty {
         retry(|| kill_until_empty(&cgroup, count_error)).await?;
     }
+
     if let Some(container) = container {
         shared.isolators.cleanup(&container).await?;
     }

@@ -43,6 +43,7 @@ impl ContainerTask {
             CommandExit::Unknown => self.exit_seen_by_ebpf().await,
             exit => exit,
         };
+
         if let Some(output) = self.last_output.take()
             && let Err(error) = output.finish().await
         {
@@ -51,8 +52,10 @@ impl ContainerTask {
                 "could not write the last output of a killed container to its log files"
             );
         }
+
         self.set_state(State::Ended);
         self.exit_watch = ExitWatch::none();
+
         if !self.limitation_reported {
             self.shared.disks.measure_after_exit(&self.id).await;
         }
@@ -62,10 +65,12 @@ impl ContainerTask {
         {
             self.report_limitation(limitation).await;
         }
+
         // Free the mapped ports first, because the master offers them again as soon as it learns of
         // the exit.
         self.shared.networks.detach(&self.id).await;
         self.release_external_volumes().await;
+
         if let Some(data) = self.termination_message().await {
             self.shared.emit(ContainerEvent::Reported { container: self.id.clone(), data }).await;
         }
@@ -119,6 +124,7 @@ impl ContainerTask {
         self.limitation_reported = true;
         self.shared.pods.remove(&self.id);
         self.checks.shutdown().await;
+
         let cgroups = self.shared.cgroups.clone();
         let borrower = self
             .container()
@@ -127,9 +133,11 @@ impl ContainerTask {
             Some((root, borrower)) => Box::pin(root.boosted(&borrower.cgroup, self.kill())).await,
             None => self.kill().await,
         }
+
         self.shared.config.plugins.mark_ended(self.id.as_str());
         self.release_external_volumes().await;
         destroy::destroy(&self.shared, &self.id, self.state).await;
+
         if let Err(error) = dropped::preserve(&self.shared.exit_path(&self.id), &self.sandbox).await
         {
             tracing::warn!(
@@ -138,6 +146,7 @@ impl ContainerTask {
             );
         }
         self.shared.sandboxes.mark_ended(&self.id).await;
+
         // Remove the container's mailbox before emitting `Destroyed`, so that the receiver of the
         // event can launch a container with the same id.
         self.shared.mailboxes.remove(&self.id);
@@ -149,6 +158,7 @@ impl ContainerTask {
         if let State::Running(process) = self.state {
             self.last_output = OutputSaver::start(process).await.ok();
         }
+
         while self.may_be_running() {
             if let Some(container) = self.container()
                 && let Err(error) = container.cgroup.kill()
@@ -158,6 +168,7 @@ impl ContainerTask {
                     "could not kill the processes in a container's cgroup"
                 );
             }
+
             // Killing the cgroup is not enough, because the container's first process may not have
             // joined the cgroup yet. Kill that process directly too.
             match self.state {
@@ -166,6 +177,7 @@ impl ContainerTask {
                 _ if mezzo_agent_sys::is_rootless() => {}
                 _ => self.kill_through_launcher().await,
             }
+
             // Both branches are cancel-safe.
             tokio::select! {
                 message = self.mailbox.recv() => match message {

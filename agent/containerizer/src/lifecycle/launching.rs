@@ -42,6 +42,7 @@ impl ContainerTask {
             Err(_) if cancellation.is_cancelled() => {}
             Err(error) => self.handle_launch_failure(error).await,
         }
+
         if cancellation.is_cancelled() {
             // The launch was cancelled by a destroy request. Put that request back into the
             // mailbox, so that it is handled after the launcher's events that have arrived
@@ -135,6 +136,7 @@ impl ContainerTask {
             self.watch_exit(process).await;
             return;
         }
+
         match self.recorded_exit() {
             CommandExit::Unknown => {
                 let message =

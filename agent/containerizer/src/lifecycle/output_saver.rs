@@ -29,6 +29,7 @@ impl OutputSaver {
         let (opened_sender, opened_receiver) = oneshot::channel();
         let (exit_sender, exit_receiver) = oneshot::channel();
         let (saved_sender, saved_receiver) = oneshot::channel();
+
         thread::Builder::new().name("last-output".to_owned()).spawn(move || {
             let output = process.last_output().ok().flatten();
             // The sends fail only if the container's supervisor no longer waits.
@@ -39,6 +40,7 @@ impl OutputSaver {
                 let _ = saved_sender.send(output.flush_to_logs());
             }
         })?;
+
         // If the thread does not open the pipes in time, let the kill proceed anyway. The output
         // that is left in the pipes may then be lost.
         let _ = tokio::time::timeout(OPEN_TIMEOUT, opened_receiver).await;

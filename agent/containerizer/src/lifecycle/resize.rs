@@ -22,6 +22,7 @@ pub(super) async fn resize(
     let container = shared.containers.get(&id).ok_or(UpdateError::Removed)?;
     let old = with_size(&container, from)?;
     let new = with_size(&container, to)?;
+
     let result = apply(&shared, &new).await;
     if result.is_ok() {
         mezzo_fault_points::hit!("agent.resize.applied");

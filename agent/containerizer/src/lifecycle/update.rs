@@ -62,6 +62,7 @@ impl Update {
             link_volumes(&shared, sandbox, &self.resources)?;
             mount_volumes(&shared, container.process, &self.resources)?;
         }
+
         let demand = ContainerDemand::new(self.resources, &BTreeMap::new())?
             .with_gpus(shared.gpus().gpus_of(&id))?;
         let ContainerDemand { privileged, own_network, .. } = container.demand;
@@ -69,6 +70,7 @@ impl Update {
         let demand = ContainerDemand { privileged, own_network, pod_ports, ..demand };
         let grant = shared.grant(&id, &demand)?;
         let container = Container { demand, ..Arc::unwrap_or_clone(container) };
+
         shared.isolators.update(&container).await?;
         shared.device_access.limit(&container.cgroup, &grant.devices)?;
         let owner = AccountOwner {
@@ -77,6 +79,7 @@ impl Update {
             container: id,
         };
         shared.accounts.admit(owner, &container.cgroup, &grant)?;
+
         let container = shared.containers.insert(container);
         Ok(shared.config.plugins.update(container.id.as_str(), &container.demand.resources).await?)
     }

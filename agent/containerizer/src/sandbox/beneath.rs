@@ -113,6 +113,7 @@ pub(crate) fn find_beneath(
         SFlag::S_IFDIR => OFlag::O_DIRECTORY,
         kind => return Err(SandboxPathError::NotRegularFile(kind_name(kind))),
     };
+
     if kind == SFlag::S_IFREG && metadata.nlink() > 1 {
         // Refuse a hard-linked file that does not belong to the sandbox's owner, unless that owner
         // is root. If the sysctl `fs.protected_hardlinks` is off, a task can link any user's file
@@ -122,6 +123,7 @@ pub(crate) fn find_beneath(
             return Err(SandboxPathError::ForeignHardLink);
         }
     }
+
     // Reopen the same file, even if the path has changed.
     let proc_path = format!("/proc/self/fd/{}", path_file.as_raw_fd());
     let flags = OFlag::O_RDONLY | OFlag::O_NONBLOCK | OFlag::O_NOCTTY | OFlag::O_CLOEXEC;
@@ -149,12 +151,14 @@ fn list(
     else {
         return Err(SandboxPathError::NotADirectory);
     };
+
     let mut entries = Vec::new();
     for entry in std::fs::read_dir(format!("/proc/self/fd/{}", listed_directory.as_raw_fd()))? {
         let name = entry?.file_name();
         if entries.len() == ENTRIES_MAX {
             return Err(SandboxPathError::TooMany);
         }
+
         // The entry may have been removed meanwhile.
         let flags = AtFlags::AT_SYMLINK_NOFOLLOW;
         let Ok(mut stat) = fstatat(&listed_directory, name.as_os_str(), flags) else { continue };
@@ -166,6 +170,7 @@ fn list(
         }
         entries.push(Entry { name: name.to_string_lossy().into_owned(), stat });
     }
+
     entries.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(entries)
 }
@@ -209,6 +214,7 @@ mod tests {
         for path in ["file", "inside", "deep/../file"] {
             open_beneath(&directory, path).unwrap_or_else(|e| panic!("{path}: {e}"));
         }
+
         let error_message =
             |path: &str| open_beneath(&directory, path).expect_err(path).to_string();
         for path in ["absolute", "up", "magic/etc/passwd", "/etc/passwd", "../secret"] {
@@ -236,6 +242,7 @@ mod tests {
         assert_eq!(names("deep"), ["er"]);
         assert_eq!(names("deep/er/parent"), ["er"]);
         assert_eq!(names("").len(), 9);
+
         let kind = |path: &str, name: &str| {
             let entries = list_beneath(&directory, path).expect("lists");
             let entry = entries
@@ -247,6 +254,7 @@ mod tests {
         assert_eq!(kind("", "inside"), SFlag::S_IFREG);
         assert_eq!(kind("deep/er", "parent"), SFlag::S_IFDIR);
         assert_eq!(kind("", "up"), SFlag::S_IFLNK);
+
         assert!(matches!(list_beneath(&directory, "up"), Err(SandboxPathError::Outside)));
         assert!(matches!(list_beneath(&directory, "file"), Err(SandboxPathError::NotADirectory)));
     }

@@ -206,12 +206,15 @@ mod tests {
         let mut file = tempfile::tempfile().expect("a file");
         let mut first = changes.follow(&file).expect("follows");
         let mut second = changes.follow(&file).expect("follows");
+
         file.write_all(b"x").expect("writes");
         first.changed().await;
         second.changed().await;
+
         drop(first);
         file.write_all(b"y").expect("writes");
         second.changed().await;
+
         drop(second);
         assert!(changes.0.broadcaster.followed.lock().is_empty());
     }

@@ -144,6 +144,7 @@ impl Collector {
                 tracing::warn!(path = %path.display(), %error, "could not record the end time of a sandbox");
             }
         }
+
         let now = self.clock.now();
         self.state.lock().ended.add(now, sandbox, now.unix_ns);
         self.changed.notify_one();
@@ -160,6 +161,7 @@ impl Collector {
             if self.stop.load(Ordering::Relaxed) {
                 return;
             }
+
             let mut state = self.state.lock();
             if let Some(entry) = state.live.get_mut(&sandbox.container) {
                 *entry = Some(sandbox);
@@ -173,9 +175,11 @@ impl Collector {
                 state.ended.add(self.clock.now(), sandbox, modified_unix_ns);
             }
         }
+
         let leftovers = fs::read_dir(&self.removing_dir).into_iter().flatten().flatten();
         let leftovers = leftovers.filter_map(|entry| entry.file_name().into_string().ok());
         self.state.lock().stuck.extend(leftovers);
+
         tracing::debug!(found, "scanned the work directory for old sandboxes to garbage-collect");
         self.changed.notify_one();
     }
@@ -237,6 +241,7 @@ impl Collector {
                 allowed_age = self.allowed_age();
             }
             self.remove_older(allowed_age);
+
             let wake_time = {
                 let state = self.state.lock();
                 let due = state.ended.poll_timeout(allowed_age);
@@ -248,6 +253,7 @@ impl Collector {
                 let due = if self.removal_permits.available_permits() > 0 { due } else { None };
                 next_disk_check.into_iter().chain(due).min()
             };
+
             let sleep = async {
                 match wake_time {
                     Some(deadline) => tokio::time::sleep_until(self.clock.instant(deadline)).await,
@@ -275,6 +281,7 @@ impl Collector {
                 state.next_number += 1;
                 (sandbox, name)
             };
+
             self.active_removals.fetch_add(1, Ordering::Relaxed);
             let this = Arc::clone(self);
             tokio::task::spawn_blocking(move || {
@@ -292,6 +299,7 @@ impl Collector {
                         this.state.lock().unmoved.push(sandbox);
                     }
                 }
+
                 this.active_removals.fetch_sub(1, Ordering::Relaxed);
                 drop(permit);
                 this.changed.notify_one();
@@ -347,6 +355,7 @@ impl Collector {
         let path = sandbox_path(&self.work_dir, sandbox).map_err(io::Error::other)?;
         create_private_dir(&self.removing_dir)?;
         let to = self.removing_dir.join(name);
+
         let _moving = self.move_lock.lock();
         let moved = match fs::rename(&path, &to) {
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
@@ -363,6 +372,7 @@ impl Collector {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
             Err(error) => return Err(error),
         }
+
         let Some(runs) = path.parent() else { return Ok(true) };
         // Take this lock only after the rename, because all launches need the lock and any task can
         // delay the rename for hours.
@@ -373,6 +383,7 @@ impl Collector {
         {
             fs::remove_file(&latest)?;
         }
+
         // Remove empty parent directories, from `runs` up to and including `slaves/<agent id>`.
         for directory in runs.ancestors().take_while(|path| !path.ends_with(SANDBOXES)) {
             if fs::remove_dir(directory).is_err() {
@@ -523,6 +534,7 @@ mod tests {
         let removing = fixture.work_dir.path().join(REMOVING);
         fs::remove_dir(&removing).expect("the directory should exist from the start");
         fs::write(&removing, "in the way").expect("writes");
+
         fixture.restart(IMMEDIATELY);
         fixture.collector.mark_live(&ids.container, Some(ids.clone()));
         fixture.collector.mark_ended(&ids.container);
@@ -531,6 +543,7 @@ mod tests {
         fixture.collect_until("three attempts", failed).await;
         assert!(start.elapsed() >= fixture.collector.interval * 2, "no attempt follows at once");
         assert!(path.exists() && fixture.collector.removals().pending == 1);
+
         fs::remove_file(&removing).expect("removes");
         fixture.collect_until("the sandbox to go", |_| !path.exists()).await;
     }
@@ -544,14 +557,17 @@ mod tests {
             fixture.collector.mark_live(&ids.container, Some(ids.clone()));
             fixture.create(ids);
         }
+
         // The scan for old sandboxes may run after new containers have started. It must not
         // schedule their sandboxes for removal.
         fixture.collector.scan(&BTreeSet::new());
         assert_eq!(fixture.collector.removals().pending, 0);
+
         fixture.collector.mark_ended(&ended.container);
         fixture.collect_until("one removal", |f| f.collector.removals().succeeded == 1).await;
         let executors = fixture.work_dir.path().join("slaves/a/frameworks/f/executors");
         assert!(!executors.join("e1").exists() && executors.join("e2/runs/c2/stdout").exists());
+
         fixture.collector.mark_ended(&live.container);
         fixture.collect_until("the other", |f| f.collector.removals().succeeded == 2).await;
         assert!(!fixture.work_dir.path().join("slaves/a").exists(), "all parents were empty");
@@ -563,6 +579,7 @@ mod tests {
         let fixture = Fixture::new(IMMEDIATELY);
         let ids = sandbox_id("a", "e", "c");
         let path = fixture.create(&ids);
+
         std::thread::scope(|scope| {
             let _launch = fixture.collector.layout_lock.read();
             scope.spawn(|| fixture.collector.move_to_trash(&ids, "1.0").unwrap());
@@ -612,17 +629,20 @@ mod tests {
         let retention = Retention { delay: week, headroom: 0.1 };
         let collector = Collector::new(work.path(), retention, Duration::from_millis(100));
         let fixture = Fixture { work_dir: work, collector };
+
         let ids = sandbox_id("a", "e", "c");
         fixture.collector.mark_live(&ids.container, Some(ids.clone()));
         let sandbox = fixture.create(&ids);
         fs::write(sandbox.join("file"), vec![1; 5 << 20]).expect("writes");
         fixture.collector.mark_ended(&ids.container);
+
         let before = fixture.collector.allowed_age();
         let filler = fixture.work_dir.path().join("filler");
         fs::write(filler, vec![1; 51 << 20]).expect("writes");
         let usage = disk_usage(fixture.work_dir.path());
         fixture.collect_until("the sandbox to go", |f| f.collector.removals().succeeded == 1).await;
         let after = fixture.collector.allowed_age();
+
         assert!((0.86..0.89).contains(&usage), "{usage}");
         assert!(before > week / 2 && after > Duration::ZERO, "{before:?} {after:?}");
     }
@@ -639,19 +659,23 @@ mod tests {
             let directory = open_directory(&path).expect("opens");
             directory.set_modified(hour_ago).expect("sets");
         }
+
         // The run `new` ends before the restart, and the agent records the end time.
         fixture.collector.mark_live(&new.container, Some(new.clone()));
         fixture.collector.mark_ended(&new.container);
+
         // The allowed age of a sandbox is the retention delay times a factor that depends on disk
         // usage. Measure that factor, and choose the delay so that the allowed age is half an hour.
         let factor = fixture.collector.allowed_age().as_secs_f64() / NEVER.delay.as_secs_f64();
         let half_an_hour = Duration::from_secs_f64(1800.0 / factor);
         fixture.restart(Retention { delay: half_an_hour, headroom: 0.0 });
+
         // Tell the scan that the container `crashed` was running when the machine went down. The
         // retention period of its sandbox then starts now.
         fixture.collector.scan(&BTreeSet::from([crashed.container.clone()]));
         assert_eq!(fixture.collector.removals().pending, 3);
         fixture.collect_until("the old one", |f| f.collector.removals().succeeded == 1).await;
+
         let runs = |agent: &str| {
             let path = format!("slaves/{agent}/frameworks/f/executors/e/runs");
             subdirectories(fixture.work_dir.path().join(path))
@@ -670,8 +694,10 @@ mod tests {
         let gone = sandbox_id("a", "e", "c");
         let path = fixture.create(&gone);
         symlink(outside.path(), path.join("link")).expect("links");
+
         assert!(fixture.collector.move_to_trash(&gone, "1.0").expect("moves"));
         assert!(!path.exists() && fixture.work_dir.path().join("removing/1.0/stdout").exists());
+
         fixture.restart(NEVER);
         fixture.collector.scan(&BTreeSet::new());
         fixture.collect_until("the rest", |f| f.collector.removals().succeeded == 1).await;
@@ -684,6 +710,7 @@ mod tests {
         let work = tempfile::tempdir().expect("tempdir");
         let options = super::super::SandboxOptions { retention: IMMEDIATELY, ..Default::default() };
         let sandboxes = super::super::Sandboxes::start(work.path(), options).expect("starts");
+
         let creators = (0..4).map(|creator| {
             let sandboxes = sandboxes.clone();
             tokio::task::spawn_blocking(move || {
@@ -699,6 +726,7 @@ mod tests {
         for creator in creators.collect::<Vec<_>>() {
             creator.await.expect("the task should not panic");
         }
+
         let wait = tokio::time::timeout(Duration::from_secs(60), async {
             while sandboxes.removals().succeeded < 800 {
                 tokio::time::sleep(Duration::from_millis(5)).await;

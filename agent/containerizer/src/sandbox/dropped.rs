@@ -54,6 +54,7 @@ pub(crate) async fn preserve(exit_file: &Path, sandbox: &Path) -> Result<(), San
     let Some(counts) = counts(exit_file)?.filter(|counts| *counts != [0; 2]) else {
         return Ok(());
     };
+
     let sandbox = sandbox.to_owned();
     let store = move || {
         for (name, bytes) in OUTPUTS.into_iter().zip(counts).filter(|(_, bytes)| *bytes > 0) {

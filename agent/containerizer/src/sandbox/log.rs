@@ -128,9 +128,11 @@ impl Method {
         let file = openat(&directory, name, flags | OFlag::O_CLOEXEC, mode)?;
         unlinkat(&directory, name, UnlinkatFlags::NoRemoveDir)?;
         let file = File::from(file);
+
         if let Err(error) = set_xattr(&file, &xattr_name(ATTRIBUTE), b"0 0") {
             return if is_out_of_space(&error) { Err(error) } else { Ok(None) };
         }
+
         let block = block_size(&file)?;
         // Find the alignment that collapsing a range needs, by trying 1, 2, 4, … 256 blocks. Some
         // file systems allocate and collapse only whole clusters of blocks.
@@ -142,6 +144,7 @@ impl Method {
                 return Ok(Some(Method { collapse: true, align }));
             }
         }
+
         let can_punch = punch_hole(&file, 0, block).is_ok();
         Ok(can_punch.then_some(Method { collapse: false, align: block }))
     }
@@ -249,6 +252,7 @@ impl Log {
         let flags = OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
         let path_file = File::from(openat(&directory, name, flags, Mode::empty())?);
         let metadata = path_file.metadata()?;
+
         // The task may have replaced the file with a hard link to another user's file.
         let is_original = match inode {
             Some(inode) => metadata.ino() == inode,
@@ -262,6 +266,7 @@ impl Log {
                 "the log file '{name}' was replaced; it is not the file that the agent created"
             )));
         }
+
         // Reopen the same file, even if the path has changed.
         let proc_path = format!("/proc/self/fd/{}", path_file.as_raw_fd());
         let flags = OFlag::O_RDWR | OFlag::O_NONBLOCK | OFlag::O_CLOEXEC;
@@ -297,6 +302,7 @@ impl Log {
             // repair is repeated if the agent crashes before this point.
             self.remove(&self.draft_name())?;
         }
+
         if method.collapse
             && let Some(newest) = self.newest()?
             && newest.length > 0
@@ -347,11 +353,13 @@ impl Log {
         if metadata.nlink() == 0 {
             return Ok(false);
         }
+
         let head = self.head()?;
         let unrotated_bytes = metadata.len().saturating_sub(head.offset);
         if unrotated_bytes <= limits.max_bytes {
             return Ok(false);
         }
+
         let limit = head.offset.saturating_add(limits.max_bytes.max(method.align));
         // Find the end of the range to rotate. It normally ends at the size limit. If that offset
         // is inside a hole of a sparse file, include the whole hole, because a hole takes no disk
@@ -364,6 +372,7 @@ impl Log {
         if length == 0 {
             return Ok(false);
         }
+
         // Delete old rotated files first, to make room on a full disk. Readers need `.1` for their
         // positions.
         for number in limits.pieces.max(2)..=PIECES_MAX {
@@ -383,6 +392,7 @@ impl Log {
             self.remove(&draft)?;
             return Err(data_removed_error());
         }
+
         self.shift_pieces()?;
         punch_hole(&self.file, head.offset, length)?;
         self.rename(&draft, &self.piece_name(1))?;
@@ -420,6 +430,7 @@ impl Log {
         original: &std::fs::Metadata,
     ) -> io::Result<u64> {
         fchown(draft, Some(original.uid()), Some(original.gid()))?;
+
         let end = head.offset.saturating_add(length);
         // Find all data before reading any. In space that a task has only preallocated, ext4 and
         // XFS report cached pages as data. The read-ahead of this copy would otherwise keep turning
@@ -435,6 +446,7 @@ impl Log {
                 return Err(data_removed_error());
             }
         }
+
         draft.set_len(length)?;
         set_xattr(
             draft,
@@ -520,10 +532,12 @@ impl Log {
         let _guard = self.lock().read();
         let head = self.head()?;
         let location = self.find(head, position)?;
+
         let mut buffer =
             vec![0; max.min(usize::try_from(location.bytes_left).unwrap_or(usize::MAX))];
         let length = location.file(self).read_at(&mut buffer, location.offset)?;
         buffer.truncate(length);
+
         if length == 0 && location.piece.is_none() {
             // Limit the returned position to the end of the output. A reader can be beyond the end
             // if the task has truncated its file.
@@ -554,6 +568,7 @@ impl Log {
             // byte or, if that byte was deleted, the oldest remaining byte.
             piece = self.pieces()?.into_iter().take_while(|piece| piece.end() > position).last();
         }
+
         Ok(match piece {
             Some(piece) => {
                 let position = position.max(piece.start);

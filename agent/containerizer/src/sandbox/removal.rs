@@ -51,6 +51,7 @@ pub(crate) fn remove_tree(
     let flags = OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
     let parent = open(parent, flags, Mode::empty()).map_err(remove_error)?;
     let root = openat(&parent, name, flags, Mode::empty()).map_err(remove_error)?;
+
     let mut removal = Removal { root: &root, stop, moved: 0, first_error: None };
     removal.remove_contents(&root, &path, 0)?;
     // Directories that were nested too deeply have been moved to the tree's root under numbered
@@ -61,6 +62,7 @@ pub(crate) fn remove_tree(
         removal.remove_entry(&root, &path, OsStr::new(&moved_name(next)), 0)?;
         next += 1;
     }
+
     if let Some(error) = removal.first_error {
         return Err(error);
     }
@@ -92,6 +94,7 @@ impl Removal<'_> {
                 return Ok(());
             }
         };
+
         for entry in entries {
             match entry {
                 Ok(entry) => self.remove_entry(directory, path, &entry.file_name(), depth)?,
@@ -116,6 +119,7 @@ impl Removal<'_> {
         if self.stop.load(Ordering::Relaxed) {
             return Err(RemovalError::Stopped);
         }
+
         let path = || parent.join(name);
         let unlinked = match unlink(directory, name, UnlinkatFlags::NoRemoveDir) {
             Err(Errno::EISDIR) => unlink(directory, name, UnlinkatFlags::RemoveDir),
@@ -126,6 +130,7 @@ impl Removal<'_> {
             Err(Errno::ENOTEMPTY | Errno::EEXIST) => open_directory(directory, name),
             Err(errno) => Err(errno),
         };
+
         match opened {
             Err(errno) => self.record_error(&path(), errno),
             Ok(_) if depth >= DEPTH_MAX => self.move_up(directory, name, &path()),
@@ -183,6 +188,7 @@ pub(super) fn unlink(directory: &OwnedFd, name: &OsStr, flags: UnlinkatFlags) ->
         Err(Errno::EPERM) => {}
         result => return result,
     }
+
     // The directory or the entry may be immutable. If clearing fails, the final unlink reports the
     // error.
     let _ = clear_protection(directory);
@@ -198,6 +204,7 @@ pub(super) fn unlink(directory: &OwnedFd, name: &OsStr, flags: UnlinkatFlags) ->
     {
         let _ = clear_protection(file);
     }
+
     unlinkat(directory, name, flags)
 }
 
@@ -260,6 +267,7 @@ mod tests {
         for number in 0..5000 {
             fs::write(fixture.path(&format!("tree/a/b/c/{number}")), "").expect("writes");
         }
+
         fixture.remove().expect("removes");
         assert!(!fixture.path("tree").exists());
         assert_eq!(
@@ -295,6 +303,7 @@ mod tests {
             assert!(status.expect("chattr").success(), "{name}");
         }
         fs::remove_file(fixture.path("tree/a/b/file")).expect_err("protected");
+
         fixture.remove().expect("removes");
         assert!(!fixture.path("tree").exists());
     }
@@ -306,12 +315,14 @@ mod tests {
         fs::create_dir(fixture.path("elsewhere")).expect("creates");
         fs::write(fixture.path("elsewhere/data"), "precious").expect("writes");
         fs::write(fixture.path("tree/a/file"), "").expect("writes");
+
         let mount_point = fixture.path("tree/a/mounted");
         // Bind-mount a directory of the same file system into the tree. The removal must detect
         // this mount point, although it has the same device number as its parent.
         let nothing = None::<&str>;
         mount(Some(&fixture.path("elsewhere")), &mount_point, nothing, MsFlags::MS_BIND, nothing)
             .expect("root");
+
         let result = fixture.remove();
         let data = fs::read(fixture.path("elsewhere/data"));
         umount(&mount_point).expect("unmounts");
@@ -319,6 +330,7 @@ mod tests {
         assert!(message.contains("tree/a/mounted is a mount point"), "{message}");
         assert_eq!(data.expect("the file should be kept"), b"precious");
         assert!(!fixture.path("tree/a/file").exists());
+
         fixture.remove().expect("the remaining files should be removed");
         assert_eq!(
             fs::read(fixture.path("elsewhere/data")).expect("the file should be kept"),
@@ -343,8 +355,10 @@ mod tests {
         fs::create_dir_all(root.join("d/".repeat(20 * DEPTH_MAX))).expect("directories");
         let inotify = Inotify::init(InitFlags::IN_NONBLOCK).expect("inotify");
         inotify.add_watch(&root, AddWatchFlags::IN_OPEN).expect("watches");
+
         remove_tree(parent.path(), "tree", &AtomicBool::new(false)).expect("removes");
         assert!(!root.exists());
+
         let events = std::iter::from_fn(|| inotify.read_events().ok()).flatten();
         let open_events = events
             .filter(|event| event.mask.contains(AddWatchFlags::IN_OPEN) && event.name.is_none());

@@ -133,6 +133,7 @@ mod tests {
         runs.add(at(10, 1010), "new", 1_005_000_000_000);
         runs.add(at(10, 1010), "old", 400_000_000_000);
         runs.add(at(10, 1010), "future", 9_999_000_000_000);
+
         let allowed_age = Duration::from_secs(100);
         assert_eq!(runs.poll_timeout(allowed_age), Some(0), "the oldest run should be overdue");
         assert_eq!(runs.take_older(at(10, 1010), allowed_age), Some("old"));
@@ -141,6 +142,7 @@ mod tests {
             None,
             "the wall clock does not matter"
         );
+
         assert_eq!(runs.poll_timeout(allowed_age), Some(105_000_000_000));
         assert_eq!(runs.take_older(at(105, 0), allowed_age), Some("new"));
         assert_eq!(runs.take_older(at(105, 0), allowed_age), None);
@@ -192,16 +194,19 @@ mod tests {
             for (run, end) in ends.iter().enumerate() {
                 runs.add(at(0, 1000), run, end * 1_000_000_000);
             }
+
             let now = at(elapsed_s, -5);
             let mut taken = Vec::new();
             while let Some(run) = runs.take_older(now, Duration::from_secs(allowed_s)) {
                 taken.push(run);
             }
+
             let is_expired = |end: &i64| 1000 + elapsed_s as i64 - end >= allowed_s as i64;
             let mut expected: Vec<usize> = (0..ends.len()).filter(|run| is_expired(&ends[*run])).collect();
             expected.sort_by_key(|run| (ends[*run], *run));
             prop_assert_eq!(&taken, &expected);
             prop_assert_eq!(runs.len(), ends.len() - taken.len());
+
             let next = runs.poll_timeout(Duration::from_secs(allowed_s));
             prop_assert!(next.is_none_or(|next| next > now.mono_ns));
         }

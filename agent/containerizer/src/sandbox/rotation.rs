@@ -145,6 +145,7 @@ impl Rotation {
             ),
             Some(_) => {}
         }
+
         let rotator = Arc::new(Rotator {
             limits,
             method,
@@ -175,6 +176,7 @@ impl Rotation {
         if rotator.method.is_none() {
             return;
         }
+
         rotator.state.lock().keys_by_container.entry(container.clone()).or_default();
         for (name, output) in OUTPUTS.into_iter().zip(outputs) {
             match nix::sys::stat::fstat(output) {
@@ -196,6 +198,7 @@ impl Rotation {
         let rotator = &self.0.rotator;
         let Some(method) = rotator.method else { return };
         rotator.state.lock().keys_by_container.entry(container.clone()).or_default();
+
         let rotator = Arc::clone(rotator);
         let id = container.clone();
         let sandbox = sandbox.to_owned();
@@ -206,6 +209,7 @@ impl Rotation {
             let _running = running;
             rotator.recover(&id, &owner, &sandbox, method);
         });
+
         let deadline = self.0.recovery_deadline.get_or_init(|| Instant::now() + RECOVERY_TIMEOUT);
         let remaining = deadline.saturating_duration_since(Instant::now());
         let _ = ended.recv_timeout(remaining.min(CHECK_TIMEOUT));
@@ -310,6 +314,7 @@ impl Rotator {
             failed: AtomicBool::new(false),
             discarded: AtomicU32::new(0),
         };
+
         let mut state = self.state.lock();
         let key = state.next_key;
         state.next_key += 1;
@@ -317,6 +322,7 @@ impl Rotator {
         let Some(keys) = state.keys_by_container.get_mut(container) else { return };
         keys.push(key);
         state.logs.insert(key, Arc::new(watched));
+
         // Schedule a size check right away, because the file may already exceed its limit. The size
         // check also adds the file's inotify watch.
         state.due.insert(key);
@@ -387,6 +393,7 @@ impl Rotator {
                     continue;
                 }
             };
+
             // Watch before measuring, so that no write is missed.
             let flags = AddWatchFlags::IN_MODIFY | AddWatchFlags::IN_ONESHOT;
             match self.inotify.add(log.file(), flags) {
@@ -409,6 +416,7 @@ impl Rotator {
                     self.due.notify_one();
                 }
             }
+
             if watched.rotating.swap(true, Ordering::AcqRel) {
                 continue;
             }
@@ -439,9 +447,11 @@ impl Rotator {
         if watched.trimming.swap(true, Ordering::AcqRel) {
             return 0;
         }
+
         let log = self.open(&watched.sandbox, watched.name, Some(watched.inode));
         let freed = log.and_then(|log| log.trim(tail_bytes, method));
         watched.trimming.store(false, Ordering::Release);
+
         match &freed {
             Ok(0) => {}
             Ok(bytes) => tracing::info!(
@@ -477,6 +487,7 @@ impl Rotator {
             }
         };
         watched.rotating.store(false, Ordering::Release);
+
         if needs_recheck {
             // Schedule another size check of the file, because the task may have written more
             // during the rotation.

@@ -93,6 +93,7 @@ impl Profile {
         let default = action(&self.default_action, self.default_errno_ret)?;
         let mut filter = ScmpFilterContext::new(default)?;
         filter.set_ctl_optimize(OPTIMIZE_BINARY_TREE)?;
+
         let native = ScmpArch::native();
         let parse_all =
             |names: &[String]| names.iter().map(|name| name.parse()).collect::<Vec<_>>();
@@ -104,6 +105,7 @@ impl Profile {
         for architecture in sub_architectures.chain(parse_all(&self.architectures)) {
             filter.add_arch(architecture?)?;
         }
+
         let applies = |rule: &&Rule| {
             rule.includes.evaluate(capabilities).all(|holds| holds)
                 && !rule.excludes.evaluate(capabilities).any(|holds| holds)
@@ -123,6 +125,7 @@ impl Rule {
             // libseccomp rejects rules that repeat the default action.
             return Ok(());
         }
+
         let arguments = self.args.as_deref().unwrap_or_default();
         let arguments = arguments.iter().map(Argument::compare).collect::<Result<Vec<_>, _>>()?;
         for name in self.names.iter().chain(&self.name) {
@@ -174,6 +177,7 @@ impl Conditions {
             self.arches.iter().map(move |names| names.iter().any(|name| name == architecture));
         let kernel =
             self.min_kernel.iter().map(|minimum| version(&running_kernel()) >= version(minimum));
+
         caps.chain(arches).chain(kernel)
     }
 }
@@ -217,6 +221,7 @@ mod tests {
         let filter = |text: &str, capabilities| Filter::new(&rule(text), capabilities);
         let size =
             |text: &str, capabilities| filter(text, capabilities).expect(text).program().len();
+
         let empty_size = size("", 0);
         assert!(
             size(r#"{"names": ["read", "write"], "action": "SCMP_ACT_ALLOW"}"#, 0) > empty_size
@@ -224,9 +229,11 @@ mod tests {
         assert!(
             size(r#"{"name": "read", "action": "SCMP_ACT_ALLOW", "args": null}"#, 0) > empty_size
         );
+
         let admin_only_rule = r#"{"names": ["mount"], "action": "SCMP_ACT_ALLOW", "args": [], "includes": {"caps": ["CAP_SYS_ADMIN"]}}"#;
         assert_eq!(size(admin_only_rule, 0), empty_size);
         assert!(size(admin_only_rule, 1 << 21) > empty_size);
+
         for ignored in [
             r#"{"names": ["of_next_year"], "action": "SCMP_ACT_ALLOW"}"#,
             r#"{"names": ["read"], "action": "SCMP_ACT_ERRNO"}"#,
@@ -238,6 +245,7 @@ mod tests {
         ] {
             assert_eq!(size(ignored, 0), empty_size, "{ignored}");
         }
+
         filter(r#"{"names": ["read"], "action": "SCMP_ACT_WISH"}"#, 0).expect_err("no action");
         Filter::new("{}", 0).expect_err("no default action");
     }

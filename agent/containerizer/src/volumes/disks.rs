@@ -81,6 +81,7 @@ pub fn check_volumes(work_dir: &Path, record: &ResourcesRecord) -> Result<(), Di
     let [total, configured] = [&record.total, &record.configured]
         .map(|list| Resources::from_proto(list).unwrap_or_default());
     let created = total.persistent_volumes().without(&configured);
+
     let mut missing = Vec::new();
     for path in created.iter().filter_map(|volume| Some(locate(work_dir, volume).ok()?.path)) {
         match path.try_exists() {
@@ -105,6 +106,7 @@ fn check_tree(root: &Path) -> Result<(), DiskError> {
     let volumes = root.join("volumes");
     check_entry(&volumes)?;
     check_entry(&volumes.join(REMOVED))?;
+
     for parent in [volumes.join("roles"), volumes.join("named")] {
         check_entry(&parent)?;
         let inspect_error = |source| DiskError::Inspect { path: parent.clone(), source };
@@ -129,6 +131,7 @@ fn check_entry(path: &Path) -> Result<(), DiskError> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         Err(source) => return Err(DiskError::Inspect { path, source }),
     };
+
     let owner = metadata.uid();
     if metadata.is_symlink() {
         Err(DiskError::Link(path))
@@ -181,6 +184,7 @@ mod tests {
                 let path = root.join(part);
                 create_traversable(path.parent().unwrap()).unwrap();
                 let expected = plant(path);
+
                 let error = check_disks(work.path(), &resources).unwrap_err();
                 assert_eq!(error.to_string(), expected.to_string());
             }

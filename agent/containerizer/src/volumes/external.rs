@@ -101,6 +101,7 @@ impl ExternalVolumes {
     pub(crate) fn recover(self: &Arc<Self>, live: &BTreeSet<String>) -> Result<(), StartError> {
         let records = Record::load_all(&self.records)
             .map_err(|source| StartError::ReadDirectory { path: self.records.clone(), source })?;
+
         // A release must see all other users of its volume.
         let attachments =
             Vec::from_iter(records.into_iter().map(|record| Attachment::register(self, record)));
@@ -129,6 +130,7 @@ impl ExternalVolumes {
         if self.attachments.lock().values().filter(is_counted).count() >= ATTACHMENTS_MAX {
             return Err(AttachError::TooMany);
         }
+
         let record = Record {
             container: container.to_string(),
             index,
@@ -138,6 +140,7 @@ impl ExternalVolumes {
             is_mounted: false,
             mount: None,
         };
+
         let (sender, outcome) = oneshot::channel();
         tokio::spawn(Attachment::register(self, record).run(volume, sender).in_current_span());
         match timeout(MOUNT_TIMEOUT, outcome).await {

@@ -53,6 +53,7 @@ impl HostPath {
         if fstat(&top)?.st_ino != self.inode {
             return Err(Errno::ESTALE.into());
         }
+
         let create = |parent: OwnedFd, name: &OsStr| match mkdirat(
             &parent,
             name,
@@ -120,6 +121,7 @@ impl AllowedHostPaths {
         let existing =
             ancestors.find(|(_, found)| !found.as_ref().is_err_and(HostPathError::is_missing));
         let Some((ancestor, Ok(parent))) = existing else { return Ok(()) };
+
         // Only the closest entry counts: a read-only entry elsewhere below `parent` does not
         // contain the new directory.
         let containing =
@@ -132,6 +134,7 @@ impl AllowedHostPaths {
         if private.any(|private| parent.path.starts_with(private)) {
             return Err(HostPathError::Private(path.to_owned()));
         }
+
         let names = path.iter().skip(ancestor.iter().count());
         parent
             .create_below(names, user)
@@ -156,11 +159,13 @@ impl AllowedHostPaths {
         let Some(matching) = matching.max_by_key(|entry| entry.path.as_os_str().len()) else {
             return Err(HostPathError::NotAllowed(path.to_owned()));
         };
+
         let open_error = |source| HostPathError::Open { path: path.to_owned(), source };
         // Look the path up with the task user's permissions before resolving it as root, so that
         // errors do not reveal files that the user cannot see.
         matching.look_up(&matching.path, path, user, Links::Anywhere).map_err(open_error)?;
         let resolved_path = real_path(path).map_err(open_error)?;
+
         let (entries, other_entries): (Vec<_>, Vec<_>) =
             self.real_entries().partition(|(allowed, _)| resolved_path.starts_with(allowed));
         let Some((allowed_path, closest)) =
@@ -168,6 +173,7 @@ impl AllowedHostPaths {
         else {
             return Err(HostPathError::NotAllowed(path.to_owned()));
         };
+
         let contains_read_only = other_entries
             .iter()
             .any(|(allowed, entry)| entry.read_only && allowed.starts_with(&resolved_path));
@@ -180,6 +186,7 @@ impl AllowedHostPaths {
         }) {
             return Err(HostPathError::Private(path.to_owned()));
         }
+
         let inode = closest
             .look_up(allowed_path, &resolved_path, user, Links::Never)
             .map_err(open_error)?;
@@ -255,12 +262,14 @@ impl FromStr for AllowedHostPaths {
             if path.is_relative() || path.components().any(|part| part == Component::ParentDir) {
                 return Err(AllowedHostPathsError::Path(text.to_owned()));
             }
+
             Ok(Entry {
                 path: path.to_owned(),
                 read_only: options.contains(&"ro"),
                 maps_ids: options.contains(&"idmap"),
             })
         };
+
         let entries = text.split(',').map(str::trim).filter(|text| !text.is_empty());
         entries.map(entry).collect::<Result<_, _>>().map(AllowedHostPaths)
     }
@@ -309,6 +318,7 @@ mod tests {
             };
             assert_eq!(source.kind(), io::ErrorKind::PermissionDenied, "{name}");
         }
+
         resolve("", "data/private", 4001)
             .expect("the mode of the source itself applies on the mount");
         resolve(":idmap", "data/link", HOST_ID_OF_ROOT)
@@ -348,6 +358,7 @@ mod tests {
         }
         symlink("/etc", path_of("data/a/out")).unwrap();
         symlink("../b/config", path_of("data/a/config")).unwrap();
+
         let text = format!(
             "{}:idmap,{}:ro",
             path_of("data").display(),
@@ -372,6 +383,7 @@ mod tests {
                 inode: inode("data/b/config")
             }
         );
+
         for name in ["data/a/config", "data/b"] {
             assert!(matches!(resolve(name, false), Err(HostPathError::ReadOnly(_))), "{name}");
         }

@@ -73,6 +73,7 @@ impl PersistentVolume {
         let flags = OFlag::O_PATH | OFlag::O_CLOEXEC;
         let how = OpenHow::new().flags(flags).resolve(ResolveFlag::RESOLVE_NO_SYMLINKS);
         let mut opened = open(&self.path, flags, Mode::empty())?;
+
         let mut names = path.iter();
         while has_user_namespace
             && id_in_container(fstat(&opened)?.st_uid).is_some()
@@ -80,6 +81,7 @@ impl PersistentVolume {
         {
             opened = openat2(&opened, name, how)?;
         }
+
         let rest = names.as_path();
         if !rest.as_os_str().is_empty() {
             opened = with_file_access(user, || openat2(&opened, rest, how))??;
@@ -117,6 +119,7 @@ pub(crate) fn list(
         if let Err(rule) = validate_container_path(&container_path) {
             return Err(LinkError::Path { path: container_path, rule });
         }
+
         let path = locate(work_dir, volume)?.path;
         let read_only = mount.mode == v1::volume::Mode::Ro as i32;
         volumes.push(PersistentVolume { container_path, path, read_only, shared: volume.shared });
@@ -158,6 +161,7 @@ pub(crate) fn put_link(
 ) -> io::Result<()> {
     let mut parts: Vec<&str> = path.split('/').collect();
     let Some(name) = parts.pop() else { return Err(Errno::EINVAL.into()) };
+
     let mut directory: Option<OwnedFd> = None;
     for part in parts {
         let subdirectory = match &directory {
@@ -166,6 +170,7 @@ pub(crate) fn put_link(
         };
         directory = Some(subdirectory);
     }
+
     let directory = directory.as_ref().map_or(sandbox.as_fd(), AsFd::as_fd);
     match symlinkat(target, directory, name) {
         // The link already exists if a running executor's resources are being updated.
@@ -187,6 +192,7 @@ fn open_or_create_directory(
         Err(Errno::EEXIST) => false,
         Err(errno) => return Err(errno.into()),
     };
+
     let how = OpenHow::new()
         .flags(OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC)
         .resolve(ResolveFlag::RESOLVE_BENEATH | ResolveFlag::RESOLVE_NO_SYMLINKS);
@@ -252,6 +258,7 @@ mod tests {
         fs::set_permissions(&volume.path, fs::Permissions::from_mode(0o700)).unwrap();
         fs::create_dir(volume.path.join("open")).unwrap();
         let inode = fs::metadata(volume.path.join("open")).unwrap().ino();
+
         let look_up = |id: u32, has_user_namespace: bool| {
             let user = FileAccess { uid: id, gid: id, groups: &[] };
             volume
@@ -263,6 +270,7 @@ mod tests {
         assert_eq!(look_up(NOBODY.uid, false), Ok(inode));
         assert_eq!(look_up(4001, false), denied);
         assert_eq!(look_up(HOST_ID_OF_ROOT, true), denied);
+
         chown(&volume.path, Some(HOST_ID_OF_ROOT + 999), None).unwrap();
         assert_eq!(look_up(HOST_ID_OF_ROOT, true), Ok(inode));
         assert_eq!(look_up(4001, false), denied);
@@ -296,10 +304,12 @@ mod tests {
         let fixture = Fixture::new();
         symlink("/etc", fixture.sandbox.join("out")).unwrap();
         fs::write(fixture.sandbox.join("there"), "x").unwrap();
+
         for path in ["out/data", "there", "there/data", "/data", "../data", "a/../../b", "."] {
             fixture.link(&resources("v", path, false), NOBODY).expect_err(path);
         }
         assert!(!Path::new("/etc/data").exists() && !fixture.work.path().join("data").exists());
+
         // Linking also fails if the volume's directory was replaced with a symbolic link.
         let volume = fixture.work.path().join("volumes/roles/web/v");
         fs::remove_dir(&volume).unwrap();

@@ -29,10 +29,12 @@ pub(crate) fn mount_into_container(
         // The volume is not below a hidden directory, so the container can see it already.
         return Ok(());
     };
+
     let directory = open_directory(path)?;
     let volume_stat = fstat(&directory)?;
     let mount = copy_mount(directory.as_fd())?;
     let target = CString::new(path.as_os_str().as_bytes())?;
+
     in_mount_namespace(process.as_fd(), || {
         if stat(path).is_ok_and(|current| {
             (current.st_dev, current.st_ino) == (volume_stat.st_dev, volume_stat.st_ino)
@@ -55,6 +57,7 @@ fn make_mount_point(root: &Path, path: &Path) -> io::Result<()> {
     let relative = path.strip_prefix(root).map_err(io::Error::other)?;
     let writable_mount = copy_mount(open_directory(root)?.as_fd())?;
     allow_writing(writable_mount.as_fd())?;
+
     let mut directory = PathBuf::new();
     for name in relative {
         directory.push(name);

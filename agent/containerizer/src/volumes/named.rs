@@ -67,6 +67,7 @@ pub(crate) fn fill_named(
     fs::create_dir_all(&staging)?;
     let lock = File::open(&staging)?;
     lock.lock()?;
+
     let partial = staging.join("partial");
     let complete = staging.join("complete");
     if partial.try_exists()? {
@@ -85,9 +86,11 @@ pub(crate) fn fill_named(
         }
         fs::rename(&partial, &complete)?;
     }
+
     let metadata = fs::metadata(&complete)?;
     chown(volume, Some(metadata.uid()), Some(metadata.gid()))?;
     fs::set_permissions(volume, metadata.permissions())?;
+
     for entry in fs::read_dir(&complete)? {
         let name = entry?.file_name();
         let from = complete.join(&name);

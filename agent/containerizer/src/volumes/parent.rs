@@ -31,6 +31,7 @@ pub(crate) fn share_directory(sandbox: &Path, path: &Path, owner: FileOwner) -> 
             Err(Errno::ENOTDIR) => return Ok(()),
             opened => opened?,
         };
+
         // The empty mode marks a new directory, also if a concurrent launch has created it.
         if fstat(&directory)?.st_mode & ALL_USERS.bits() == 0 {
             fchown(&directory, Some(owner.uid), Some(owner.gid))?;
@@ -55,6 +56,7 @@ pub(crate) fn share_volume(
     if !read_only {
         super::link::set_owner(&volume.path, true, user)?;
     }
+
     let directory = File::from(open(&volume.path, DIRECTORY, Mode::empty())?);
     let owner = directory.metadata()?.uid();
     let is_root =
@@ -62,6 +64,7 @@ pub(crate) fn share_volume(
     if volume.shared || is_root || user.uid == owner {
         return Ok(());
     }
+
     posix_acl::grant(&directory, user.uid, if read_only { 0o5 } else { 0o7 }).map_err(|error| {
         io::Error::other(format!(
             "the volume belongs to another user, and its POSIX ACL could not be extended: {error}"

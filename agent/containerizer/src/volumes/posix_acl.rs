@@ -34,9 +34,11 @@ pub(super) fn grant(file: &File, uid: u32, permissions: u16) -> io::Result<()> {
             u16::from_le_bytes([c, d]),
         );
     }
+
     for key in [(USER_TAG, uid), MASK] {
         *entries.entry(key).or_default() |= permissions;
     }
+
     let mut value = VERSION.to_vec();
     for ((tag, id), permissions) in entries {
         value.extend(tag.to_le_bytes());

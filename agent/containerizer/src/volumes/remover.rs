@@ -21,6 +21,7 @@ impl Remover {
         let (queue, receiver) = mpsc::channel::<PathBuf>();
         let stop = Arc::new(AtomicBool::new(false));
         let stop_flag = Arc::clone(&stop);
+
         // A single thread leaves disk bandwidth to tasks. The queue stays short: one entry per
         // destroyed volume.
         let work = move || {
@@ -31,6 +32,7 @@ impl Remover {
                 remove_contents(&directory, &stop_flag);
             }
         };
+
         if let Err(error) = std::thread::Builder::new().name("volumes".to_owned()).spawn(work) {
             tracing::error!(
                 %error,
@@ -66,6 +68,7 @@ fn remove_contents(directory: &Path, stop: &AtomicBool) {
         } else {
             std::fs::remove_file(&path)
         };
+
         if stop.load(Ordering::Relaxed) {
             return;
         }

@@ -29,12 +29,14 @@ pub(crate) fn create_subdirectory(
     if volume.join(name).symlink_metadata().is_ok() {
         return Ok(());
     }
+
     let volume = File::open(volume)?;
     match unlinkat(&volume, DRAFT, UnlinkatFlags::RemoveDir) {
         Err(Errno::ENOENT) => {}
         removed => removed?,
     }
     mkdirat(&volume, DRAFT, Mode::S_IRWXU)?;
+
     let flags = OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
     let draft = File::from(openat(&volume, DRAFT, flags, Mode::empty())?);
     fchown(&draft, Some(owner.uid), Some(owner.gid))?;

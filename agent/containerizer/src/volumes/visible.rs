@@ -34,6 +34,7 @@ impl VolumeRoot {
                 }
                 Ok(None) | Err(_) => continue,
             };
+
             // Skip a disk's directory if it contains the work directory. Hiding it from containers
             // would hide their sandboxes too.
             if !roots.contains(&root) && !work_dir.starts_with(&root.path) {
@@ -104,6 +105,7 @@ mod tests {
         let path = r#""source": {"type": "PATH", "path": {"root": "/disk2"}}"#;
         let total = resources(mount, "") + resources(path, "");
         let roots = VolumeRoot::all(work_dir, &total);
+
         let visible = |resources: &Resources| {
             let visibility = Visibility::new(work_dir, &roots, resources).expect("valid");
             assert_eq!(visibility.hidden.len(), 3);
@@ -112,6 +114,7 @@ mod tests {
             }
             visibility.visible
         };
+
         assert_eq!(visible(&Resources::new()), [""; 0].map(PathBuf::from));
         let volume_on = |source: &str| {
             resources(&format!("{source}{}", if source.is_empty() { "" } else { "," }), VOLUME)

@@ -80,12 +80,14 @@ impl Core {
                 return;
             }
         };
+
         match call.r#type() {
             call::Type::Subscribe => {
                 let Some(stream) = stream else {
                     self.answer(request, Err(ExecutorRefusal::MisplacedSubscribe));
                     return;
                 };
+
                 // Answer the call before subscribing the executor, because the answer must precede
                 // the first event on the stream.
                 self.answer(request, Ok(ExecutorAnswer::Subscribed));
@@ -105,6 +107,7 @@ impl Core {
             }
             call::Type::Heartbeat | call::Type::Unknown => {}
         }
+
         // The call may have been a status update that ended the executor's last task. A draining
         // agent then sends SHUTDOWN, which must follow the ACKNOWLEDGED event for that update.
         self.drain_executor_if_idle(now, &key);
@@ -123,6 +126,7 @@ impl Core {
         if kind == call::Type::Heartbeat {
             return Ok(None);
         }
+
         let key: ExecutorKey = ((&call.framework_id).into(), (&call.executor_id).into());
         if !self.frameworks.contains(&key.0) {
             return Err(ExecutorRefusal::UnknownFramework);
@@ -131,6 +135,7 @@ impl Core {
         let Some(executor) = self.executors.get(&key).filter(|executor| !executor.is_pod()) else {
             return Err(ExecutorRefusal::UnknownExecutor);
         };
+
         // Reject a token that was issued for an earlier container of this executor. Leftover
         // processes of that container still have the token.
         if let Some(container) = container.filter(|id| id != executor.container()) {
@@ -142,6 +147,7 @@ impl Core {
         if executor.must_subscribe() && kind != call::Type::Subscribe {
             return Err(ExecutorRefusal::NotSubscribed);
         }
+
         match kind {
             call::Type::Unknown => Err(ExecutorRefusal::Unknown(number)),
             _ => Ok(Some(key)),
@@ -158,6 +164,7 @@ impl Core {
             self.statistics.messages_invalid += 1;
             return;
         };
+
         self.statistics.messages_valid += 1;
         let message = ExecutorMessage {
             framework_id: key.0.to_string(),
@@ -178,6 +185,7 @@ impl Core {
             self.statistics.messages_invalid += 1;
             return;
         }
+
         self.statistics.messages_valid += 1;
         // Copy the data. `message.data` shares the buffer of the whole received message, and would
         // keep that buffer in memory.

@@ -58,6 +58,7 @@ impl Core {
         let Some(executor) = self.executors.get(key) else { return };
         let container = executor.container().clone();
         let resources = executor.resources().clone();
+
         self.persist_container(&container);
         let update = Effect::Update {
             container: container.clone(),
@@ -115,6 +116,7 @@ impl Core {
         self.output.view(ViewChange::ExecutorGone(key.0.clone(), key.1.clone()));
         self.statistics.executors_ended += 1;
         executor.close_stream("the executor ended", &mut self.output);
+
         let cause = executor.exit_cause(&self.containers, exit);
         for task in executor.task_keys(key) {
             let status = match &cause {
@@ -123,9 +125,11 @@ impl Core {
             };
             self.end_task(now, &task, status);
         }
+
         let mut deletions = vec![Change::DeleteExecutor(key.0.clone(), key.1.clone())];
         deletions.extend(self.descriptions.remove_executor(key));
         self.output.persist(deletions);
+
         // Mesos' default executor exits with 0 after its last task.
         let is_done = executor.is_pod() && executor.is_idle();
         self.send_executor_exited(key, if is_done { CommandExit::Status(0) } else { exit });

@@ -358,6 +358,7 @@ impl Executor {
                 return Err(Violation::Queue(key.clone(), task));
             }
         }
+
         if self.must_subscribe() && !self.pulling && self.due_ns.is_none() {
             return Err(Violation::NoExecutorTimer(key.clone()));
         }

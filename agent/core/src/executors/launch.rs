@@ -50,6 +50,7 @@ impl ExecutorLaunch {
             executor.framework_id.get_or_insert_with(|| (&self.framework_id).into());
         }
         allocate(&mut info.resources, &self.role);
+
         let key = (self.framework_id.clone(), TaskId::from(&info.task_id));
         let assignment = Assignment {
             executor: (&self.executor.executor_id).into(),
@@ -81,6 +82,7 @@ impl Core {
     pub(crate) fn run_task_group(&mut self, now: Now, link: LinkId, run: RunTaskGroup) {
         let position = run.position.unwrap_or_default();
         self.identity.advance(position);
+
         let tasks: Option<Vec<_>> =
             run.task_infos.iter().map(|raw| ReceivedTask::decode(raw)).collect();
         let framework = Arc::new(run.framework_info.unwrap_or_default());
@@ -91,11 +93,13 @@ impl Core {
             self.skip_malformed(link, "received a malformed task group launch");
             return;
         };
+
         let ids: BTreeSet<_> = tasks.iter().map(|task| &task.info.task_id.value).collect();
         if ids.len() < tasks.len() {
             self.skip_malformed(link, "received a task group with duplicate task ids");
             return;
         }
+
         let launch = ExecutorLaunch {
             framework,
             framework_id,
@@ -123,18 +127,21 @@ impl Core {
             return;
         }
         self.statistics.launches += ids.len() as u64;
+
         let target = self
             .validate_launch(&launch, &tasks)
             .and_then(|()| self.choose_target(&key, &launch))
             .and_then(|target| {
                 self.admit_to_executor(now, &key, &launch.executor, &tasks).map(|()| target)
             });
+
         let tasks: Vec<_> = tasks.into_iter().map(|task| launch.new_task(task)).collect();
         let bytes = tasks.iter().map(|(_, task)| task.bytes()).sum();
         let batch = Batch { tasks: ids.clone(), group: launch.group };
         let count = ids.len() + usize::from(launch.launch_executor);
         let role = TopLevelRole::of(&launch.role);
         let admitted = self.check_admission(&key.0, &launch.framework, &role, count, bytes);
+
         match target.and_then(|target| admitted.map(|()| target)) {
             Ok(Target::New { user }) => self.start_executor(now, &key, launch, user, batch, tasks),
             Ok(Target::Running { container }) => {
@@ -151,6 +158,7 @@ impl Core {
                 return;
             }
         }
+
         for id in ids {
             self.publish_task(&(key.0.clone(), id));
         }
@@ -224,6 +232,7 @@ impl Core {
         if is_pod(&launch.executor) {
             launch.validate_pod(tasks).map_err(|rule| launch.invalid(rule))?;
         }
+
         let check = |field: &str, resources: &[v1::Resource]| {
             let resources = Resources::from_proto(resources).map_err(|error| {
                 launch.invalid(InvalidLaunch::Resources { field: field.to_owned(), error })
@@ -238,6 +247,7 @@ impl Core {
             );
             Err(Failure::dropped(Reason::ResourcesUnknown, message))
         };
+
         check("resources", &launch.executor.resources)?;
         for ReceivedTask { info, .. } in tasks {
             check(&format!("resources of task '{}'", info.task_id.value), &info.resources)?;
@@ -280,6 +290,7 @@ impl Core {
             let changes = std::mem::take(&mut changes);
             self.reject_task(now, &task_key, task, launch.framework.clone(), failure, changes);
         }
+
         if !launch.launch_executor {
             return;
         }

@@ -54,6 +54,7 @@ impl Core {
     fn launch_group(&mut self, key: &ExecutorKey, group: Batch) {
         let Some(pod) = self.pod(key).map(Executor::container).cloned() else { return };
         let Some(framework) = self.frameworks.info(&key.0).cloned() else { return };
+
         let mut launches = Vec::new();
         let mut changes = Vec::new();
         for task in group.tasks.into_iter().map(|id| (key.0.clone(), id)) {
@@ -65,9 +66,11 @@ impl Core {
             changes.extend(self.container_record(&container));
             launches.push((task, container, original.info));
         }
+
         // One write covers the whole group, so a restarted agent finds either all of its tasks
         // queued or none.
         self.output.persist(changes);
+
         for (task, container, info) in launches {
             // The user and the resources were validated when the group arrived.
             let user = command_user(info.command.as_ref(), &framework).unwrap_or_default();
@@ -98,6 +101,7 @@ impl Core {
         if self.pod(&key).is_none() || status.state() == TaskState::TaskFinished {
             return;
         }
+
         let group = position(task);
         let state = status.state().as_str_name();
         let message = format!("Killed because task '{}' of its group ended with {state}", ended.1);
@@ -159,6 +163,7 @@ impl Core {
             let message = "The agent was restarted before it started the task";
             self.end_interrupted_launch(now, &task, Reason::AgentRestarted, message);
         }
+
         match state {
             ObservedState::Launching => self.continue_pod(now, key, id, None),
             ObservedState::Running { pid, start_time_ticks, limitation } => {

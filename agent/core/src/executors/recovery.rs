@@ -38,11 +38,13 @@ impl Core {
             self.statistics.recovery_errors += 1;
             return;
         };
+
         let key: ExecutorKey = (framework_id.into(), (&executor.info().executor_id).into());
         if startup != Startup::Restart {
             self.output.persist(vec![Change::DeleteExecutor(key.0, key.1)]);
             return;
         }
+
         let container = executor.container();
         if container.as_str().is_empty()
             || container.parent().is_some()
@@ -52,6 +54,7 @@ impl Core {
             self.statistics.recovery_errors += 1;
             return;
         }
+
         self.statistics.recovery_errors += u64::from(lost_description);
         let framework = self.descriptions.framework_or(&key.0, framework);
         self.insert_executor(key, executor, framework);
@@ -66,6 +69,7 @@ impl Core {
             self.fail_task(now, task, &Failure::failed(Reason::ExecutorTerminated, message));
             return;
         };
+
         let resources = self.tasks.get(task).map_or(&[][..], |task| &task.info().resources);
         self.executors.update(key, |executor| executor.adopt(task.1.clone(), resources));
         if !self.tasks.get(task).is_some_and(Task::is_command) {
@@ -83,11 +87,13 @@ impl Core {
         for key in self.executors.keys() {
             self.executors.update(&key, |executor| executor.rebuild_queue(&key, &self.tasks));
         }
+
         // The restart may have come between the end of a task and the kill of its group. Such a
         // task is still here, because its acknowledgement is checkpointed after the kill.
         for task in self.tasks.keys_where(|_, task| task.has_ended()) {
             self.kill_group_if_broken(now, &task);
         }
+
         for key in self.executors.keys() {
             self.publish_executor(&key);
             if let Some(id) = self.executors.get(&key).map(Executor::container).cloned() {

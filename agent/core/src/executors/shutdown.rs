@@ -52,6 +52,7 @@ impl Core {
             );
             self.end_task(now, &task, status);
         }
+
         if self.executors.get(key).is_some_and(Executor::is_unneeded) {
             self.shut_down_executor(now, key);
         }
@@ -107,9 +108,11 @@ impl Core {
         if self.executors.get(key).is_none_or(Executor::is_terminating) {
             return;
         }
+
         let graceful = self.executors.update(key, |executor| executor.shut_down(now, &self.config));
         self.persist_executor(key, Vec::new());
         self.publish_executor(key);
+
         if self.pod(key).is_some() {
             self.stop_pod(now, key);
         } else if graceful == Some(true) {
@@ -129,6 +132,7 @@ impl Core {
 
     pub(crate) fn executor_timeout(&mut self, now: Now, key: &ExecutorKey) {
         let Some(executor) = self.executors.get(key) else { return };
+
         // Extend the deadline after an overload of the agent's port, which may have kept the
         // executor from subscribing. Otherwise any task could get other frameworks' executors
         // killed by flooding the port.
@@ -140,6 +144,7 @@ impl Core {
             self.executors.update(key, |executor| executor.set_deadline(due_ns));
             return;
         }
+
         let failure = match executor.phase() {
             ExecutorPhase::Registering => {
                 let timeout = format_duration(self.config.executor_registration_timeout);

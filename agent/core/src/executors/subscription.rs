@@ -29,11 +29,13 @@ impl Core {
             self.send_event(key, event::Type::Shutdown, |_| {});
             return;
         }
+
         let is_first_since_start = executor.must_subscribe();
         if is_first_since_start {
             self.executors.update(key, Executor::subscribe);
             self.persist_executor(key, Vec::new());
         }
+
         // Executors expect SUBSCRIBED as the first event, so it must precede the acknowledgements
         // of replayed updates.
         self.send_subscribed(key);
@@ -42,6 +44,7 @@ impl Core {
             self.executors.update(key, |executor| executor.close_stream(reason, &mut self.output));
             return;
         }
+
         let received =
             subscribe.unacknowledged_tasks.iter().map(|task| TaskId::from(&task.task_id));
         for task in self.undeliverable_tasks(key, &received.collect()) {
@@ -54,10 +57,12 @@ impl Core {
                 if restarted { Reason::AgentRestarted } else { Reason::ExecutorUnregistered };
             self.end_interrupted_launch(now, &task, reason, message);
         }
+
         if self.executors.get(key).is_some_and(Executor::is_unneeded) {
             self.shut_down_executor(now, key);
             return;
         }
+
         self.publish_executor(key);
         self.deliver_tasks(key);
         // Earlier KILL events may have been lost with the previous stream.
@@ -72,6 +77,7 @@ impl Core {
         else {
             return;
         };
+
         let subscribed = event::Subscribed {
             executor_info: executor.info().clone(),
             framework_info: (**framework).clone(),
@@ -119,12 +125,14 @@ impl Core {
             tasks.extend(self.update_task(task, Task::deliver));
             self.record_task(task, &mut changes);
         }
+
         // Checkpoint the delivery before sending the event, so that a restarted agent never
         // delivers a task twice.
         self.output.persist(changes);
         for task in &keys {
             self.publish_task(task);
         }
+
         let event = if batch.group && !tasks.is_empty() {
             Some(ExecutorEvent::LaunchGroup(tasks))
         } else {

@@ -104,6 +104,7 @@ impl Executors {
             executor.check_invariants(key, tasks)?;
             expected.reschedule(None, executor.due_ns(), || key.clone());
         }
+
         if let Some(key) = expected.first_missing_in(&self.timers) {
             return Err(Violation::NoExecutorTimer(key.clone()));
         }

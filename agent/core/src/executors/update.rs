@@ -45,6 +45,7 @@ impl Core {
             self.statistics.updates_invalid += 1;
             return Ok(());
         };
+
         if let Some(task) = self.tasks.get(&task_key).filter(|task| task.executor() == Some(&key.1))
         {
             self.statistics.updates_valid += 1;
@@ -59,6 +60,7 @@ impl Core {
         } else {
             self.statistics.updates_invalid += 1;
         }
+
         self.acknowledge_to_executor(key, &task_key.1, uuid);
         Ok(())
     }
@@ -76,6 +78,7 @@ impl Core {
         if self.updates.fits(framework, owner, &status) {
             return Ok(status);
         }
+
         let bytes = self.updates.backlog_bytes(framework);
         if !is_terminal(status.state()) {
             return Err(ExecutorRefusal::FullBacklog { bytes });
@@ -97,6 +100,7 @@ impl Core {
         status.executor_id = generated.executor_id;
         status.plugin_labels = generated.plugin_labels;
         status.timestamp = status.timestamp.or(generated.timestamp);
+
         let container = generated.container_status.unwrap_or_default();
         let reported = status.container_status.get_or_insert_default();
         // As in Mesos, an executor may report a container that is nested in its own container.
@@ -105,12 +109,14 @@ impl Core {
         }
         reported.executor_pid = container.executor_pid;
         reported.image = container.image;
+
         // An address on the cluster network carries the rights of its task's role, so only the
         // agent may report it.
         let mut networks = reported.network_infos.iter().chain(&container.network_infos);
         if reported.network_infos.is_empty() || networks.any(|it| is_cluster_network(it.name())) {
             reported.network_infos = container.network_infos;
         }
+
         // An evicted executor sees an ordinary SHUTDOWN, so it cannot know the reason.
         if matches!(status.state(), TaskState::TaskKilled | TaskState::TaskFailed)
             && let Some(evicted) = self.evicted_status(now, key)
@@ -119,6 +125,7 @@ impl Core {
             status.reason = evicted.reason;
             status.message = evicted.message;
         }
+
         let cause = self.tasks.get(key).and_then(Task::kill_cause);
         if cause == Some(KillCause::Draining)
             && matches!(status.state(), TaskState::TaskKilling | TaskState::TaskKilled)
@@ -148,11 +155,13 @@ impl Core {
                 last_processed.insert(id, index);
             }
         }
+
         let mut acknowledged = 0;
         for (index, update) in updates.into_iter().enumerate() {
             if acknowledged == REPLAYED_UPDATES_MAX {
                 return false;
             }
+
             let id = TaskId::from(&update.status.task_id);
             let uuid = update.status.uuid.as_deref().and_then(Uuid16::from_slice);
             match (last_processed.get(&id), uuid) {

@@ -57,6 +57,7 @@ pub(super) fn validate_update(
     if Uuid16::from_slice(uuid).is_none() {
         return Err(InvalidCall::UuidLength(uuid.len()));
     }
+
     if let Some(status_executor) = &status.executor_id
         && status_executor.value != executor.as_str()
     {
@@ -65,10 +66,12 @@ pub(super) fn validate_update(
             in_status: status_executor.into(),
         });
     }
+
     // A missing source is rejected too, because its protobuf default is SOURCE_MASTER.
     if status.source != Some(Source::Executor as i32) {
         return Err(InvalidCall::Source(executor.clone()));
     }
+
     // Mesos refuses only TASK_STAGING from an executor. Mezzo also refuses TASK_UNREACHABLE and
     // TASK_UNKNOWN. The operator API does not count the resources of tasks in these states, so an
     // executor could hide a running task.

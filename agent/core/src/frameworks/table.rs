@@ -123,6 +123,7 @@ impl Frameworks {
         if self.info(id) == Some(&info) || self.check_user(id, &info).is_err() {
             return false;
         }
+
         output.view(ViewChange::Framework(id.clone(), info.clone()));
         let info_bytes = memory_of(&*info);
         self.memory.take(id, info.principal.as_deref(), info_bytes);
@@ -281,6 +282,7 @@ impl Frameworks {
             let executors = executors.iter().filter(|(key, _)| key.0 == *id);
             let sizes: Vec<usize> =
                 tasks.chain(executors.map(|(_, executor)| executor.bytes())).collect();
+
             let framework = id.to_string();
             if sizes.is_empty() || sizes.len() != entry.members {
                 return Err(Violation::FrameworkCount {
@@ -289,6 +291,7 @@ impl Frameworks {
                     tasks: sizes.len(),
                 });
             }
+
             let counted = self.memory.usage(id);
             let bytes = entry.info_bytes + sizes.iter().sum::<usize>();
             if counted != bytes {

@@ -53,6 +53,7 @@ pub(crate) fn reapply(
     let configured = parse(configured)?;
     let mut total = configured.clone();
     let Some(record) = record else { return Ok(total) };
+
     let reserved = parse(&record.total)?.filter(Resource::is_made_by_operation);
     for checkpointed in reserved.iter() {
         // The volume may already be part of the configured resources, because `--resources` in JSON
@@ -60,6 +61,7 @@ pub(crate) fn reapply(
         if total.contains_resource(checkpointed) {
             continue;
         }
+
         let conversion = checkpointed.conversion_from_configured();
         total = total.convert(std::slice::from_ref(&conversion)).map_err(|_| {
             let former = parse(&record.configured).unwrap_or_default();
@@ -120,6 +122,7 @@ fn check_equal(before: &v1::AgentInfo, after: &v1::AgentInfo) -> Result<(), Reco
     if before.domain != after.domain {
         return Err(incompatible("domain", domain_text(before), domain_text(after)));
     }
+
     let check_same = |field, before: String, after: String| {
         if before == after {
             Ok(())
@@ -138,6 +141,7 @@ fn check_additive(before: &v1::AgentInfo, after: &v1::AgentInfo) -> Result<(), R
     if before.domain.is_some() && before.domain != after.domain {
         return Err(incompatible("domain", domain_text(before), domain_text(after)));
     }
+
     let old = resources(before);
     let new = resources(after);
     for resource in old.iter() {
@@ -154,6 +158,7 @@ fn check_additive(before: &v1::AgentInfo, after: &v1::AgentInfo) -> Result<(), R
             ));
         }
     }
+
     let old = attributes(before);
     let new = attributes(after);
     for attribute in old.iter() {
@@ -267,6 +272,7 @@ mod tests {
         check_change(old, reordered, None, None);
         let grown = ["cpus:5;mem:1024;ports:[1-20];labels:{a,b,c};gpus:1", ""];
         check_change(old, grown, Some("resources"), None);
+
         for (reduced, name) in [
             ("cpus:3;mem:1024;ports:[1-10];labels:{a,b}", "resource cpus"),
             ("cpus:4;mem:1024;ports:[2-20];labels:{a,b}", "resource ports"),
@@ -288,6 +294,7 @@ mod tests {
             Some("attributes"),
             None,
         );
+
         for (reduced, name) in [
             ("rack:a2;level:2;slots:[1-4]", "attribute rack"),
             ("rack:a1;level:1;slots:[1-4]", "attribute level"),
@@ -307,11 +314,13 @@ mod tests {
             rejected_fields(&old, &moved),
             [Some("hostname".to_owned()), Some("hostname".to_owned())]
         );
+
         let port = v1::AgentInfo { port: Some(6000), ..old.clone() };
         assert_eq!(
             rejected_fields(&old, &port),
             [Some("port".to_owned()), Some("port".to_owned())]
         );
+
         let domain = v1::AgentInfo { domain: Some(v1::DomainInfo::default()), ..old.clone() };
         assert_eq!(rejected_fields(&old, &domain), [Some("domain".to_owned()), None]);
         assert_eq!(
@@ -332,10 +341,12 @@ mod tests {
              the machine to join as a new agent. That ends its tasks and keeps the data of its volumes, \
              but stateful services must replace their nodes on it"
         );
+
         let error = check(ReconfigurationPolicy::Additive, &more, &old).expect_err("shrank");
         let expected = "resource cpus changed from 'cpus:8' to 'cpus:4' since it joined the cluster; \
                         restore the old value, or reboot";
         assert!(error.to_string().contains(expected), "{error}");
+
         let error = check(ReconfigurationPolicy::Additive, &more, &info("mem:1", ""));
         let error = error.expect_err("the change should be refused").to_string();
         assert!(error.contains("from 'cpus:8' to 'none'"), "{error}");

@@ -35,6 +35,7 @@ pub(super) fn governed(record: &AgentIdentity, config: &Config) -> [v1::AgentInf
         names.resources.extend_from_slice(&recorded.resources);
         names.attributes.extend_from_slice(&recorded.attributes);
     }
+
     // Only flags, such as `--default-role`, can change the role or the disk of a detected resource.
     let [before, after] = infos.each_ref().map(resources);
     for old in before.iter() {
@@ -43,6 +44,7 @@ pub(super) fn governed(record: &AgentIdentity, config: &Config) -> [v1::AgentInf
             names.resources.push(old.name.as_str().to_owned());
         }
     }
+
     for info in &mut infos {
         info.resources.retain(|resource| names.resources.contains(&resource.name));
         info.attributes.retain(|attribute| names.attributes.contains(&attribute.name));

@@ -114,10 +114,12 @@ impl DeferredMessages {
         for role in changed_roles(&dependencies) {
             self.roles.take(role, 1);
         }
+
         self.last_position = position_of(message).unwrap_or(self.last_position);
         if let Some(task) = task_to_kill(message) {
             self.kills.insert((task, self.next_number));
         }
+
         let encoded = message.encode_to_vec();
         let bytes = encoded.len() + overhead_bytes(message);
         self.bytes += bytes;
@@ -146,6 +148,7 @@ impl DeferredMessages {
                 self.roles.release(role, 1);
             }
         }
+
         let (number, Entry { encoded, dependencies, bytes }) = self.queue.pop_first()?;
         self.bytes -= bytes;
         // Decoding cannot fail, because `push` encoded the message.

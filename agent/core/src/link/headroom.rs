@@ -70,6 +70,7 @@ impl Headroom {
                 return false;
             }
         }
+
         if let Some(used) = &mut self.used {
             *used += wanted;
         }

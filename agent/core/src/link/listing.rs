@@ -34,9 +34,11 @@ pub(super) fn build_lists(entries: &[Entry<'_>]) -> Register {
         return full;
     }
     drop(full);
+
     let mut selection = Selection::minimal(entries);
     selection.raise(Detail::Brief, BRIEF_BYTES_MAX);
     selection.raise(Detail::Full, selection.total.bytes + FULL_BYTES_MAX);
+
     let mut register = Register::default();
     for (entry, (detail, _)) in entries.iter().zip(selection.chosen) {
         entry.add_to(&mut register, detail);
@@ -80,6 +82,7 @@ impl<'a> Selection<'a> {
             self.entries.iter().enumerate().filter_map(candidate).collect();
         let share = |size: &Size| size.dominant_share(bytes_max);
         candidates.sort_by(|(_, a), (_, b)| share(a).total_cmp(&share(b)));
+
         for (index, size) in candidates {
             let total = self.total.minus(self.chosen[index].1).plus(size);
             if share(&total) <= 1.0 {

@@ -20,6 +20,7 @@ impl Core {
         if awaits_orphans || self.operations.is_creating_volumes() {
             return;
         }
+
         let Some(id) = self.link.begin_registration() else { return };
         let digest = if self.link.takes_digests() { self.task_digest() } else { None };
         self.send_register(id, digest);
@@ -43,6 +44,7 @@ impl Core {
         // executors. The master could mistake a later report for the exit of a new executor with
         // the same id.
         self.link.take_held_exits();
+
         let mut all_operations = self.operations.list();
         all_operations.extend(self.resizes.list());
         let tasks = self.tasks.iter().map(|(key, task)| Entry::Task(key, task, &self.updates));
@@ -55,6 +57,7 @@ impl Core {
         entries.extend(all_operations.iter().map(Entry::Operation));
         let Register { tasks, ending_tasks, frameworks, executors, operations, .. } =
             listing::build_lists(&entries);
+
         let register = Register {
             version: self.config.version.clone(),
             release: env!("CARGO_PKG_VERSION").to_owned(),
@@ -101,6 +104,7 @@ impl Core {
             self.close_link(id, error.to_string());
             return;
         }
+
         let stays_registered = self.departure.stays_registered();
         if stays_registered {
             self.identity.confirm(&message, &mut self.output);
@@ -110,6 +114,7 @@ impl Core {
         self.drain.stop(&mut self.output);
         self.link.confirm_registration(now, message, &mut self.output);
         self.statistics.registrations += 1;
+
         if stays_registered {
             // A shutdown may have begun, or a problem changed, after `Register` was sent.
             self.announce_shutdown();

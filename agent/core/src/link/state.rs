@@ -115,6 +115,7 @@ impl Link {
         connection.timeout = timeout;
         connection.due_ns = (!timeout.is_zero()).then(|| now.plus(timeout));
         self.takes_digests = message.takes_digests;
+
         output.view(ViewChange::Registered(Some(message.term)));
         output.view(ViewChange::TokenKey(message.token_key));
     }

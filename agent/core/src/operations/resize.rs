@@ -73,6 +73,7 @@ impl Core {
         if let Some(shortage) = &self.disk_shortage {
             return Err(OperationError::Host { message: shortage.clone() });
         }
+
         let resources = Resources::from_proto(&size.resources).unwrap_or_default();
         if let Some(unknown) = self.operations.unknown_resources(&resources) {
             return Err(OperationError::UnknownResources(unknown));
@@ -106,6 +107,7 @@ impl Core {
         let from = task_size(task.info());
         let to = task_size(&resized(task.info(), &self.resizes.by_task.get(key)?.size));
         self.resizes.by_task.get_mut(key)?.has_started = true;
+
         // Until the result is known, neither size may be lent.
         let needed = from.resources.clone() + to.resources.without(&from.resources);
         let resize = Box::new(Resize { from, to });
@@ -139,6 +141,7 @@ impl Core {
         let Some(task) = self.tasks.get(key) else { return Vec::new() };
         let info = resized(task.info(), &size);
         let container = task.container().cloned();
+
         // The copy of the latest status keeps the results of the task's checks.
         let running = task
             .latest()
@@ -150,6 +153,7 @@ impl Core {
             size: Some(Box::new(v1::TaskSize { limits: info.limits.clone(), ..size })),
             ..latest.clone()
         });
+
         self.update_task(key, |task| task.replace_info(info));
         let mut changes = Vec::from_iter(self.descriptions.remove_task(key));
         changes.extend(container.and_then(|id| self.container_record(&id)));

@@ -147,6 +147,7 @@ impl Operations {
             changes.push(self.resources_record());
         }
         self.store_result(now, request, status, changes, identity, output);
+
         let Some(validated) = validated else { return };
         if let ResourceOperation::Destroy { volumes } = validated.operation
             && !volumes.is_empty()
@@ -268,6 +269,7 @@ impl Operations {
         if self.updates.len() != self.by_uuid.len() {
             return Err(Violation::StrayOperation);
         }
+
         let configured = Resources::from_proto(&self.configured).unwrap_or_default();
         if self.total.quantities() != configured.quantities() {
             return Err(Violation::Total(self.total.to_string()));

@@ -70,6 +70,7 @@ impl Core {
         if !self.lending.is_changed {
             return;
         }
+
         for (victim, cause) in self.lending.choose_victims(now) {
             self.evict(now, &victim, &cause);
         }
@@ -104,6 +105,7 @@ impl Core {
     fn evict(&mut self, now: Now, id: &ContainerId, cause: &Cause) {
         self.lending.ledger.mark_evicted(id);
         let Some(owner) = self.live_owner(id) else { return };
+
         // A task that is ending for another reason keeps that reason, and only has less time.
         let is_killed = matches!(&owner, ContainerOwner::Task(key) if self.tasks.get(key).is_some_and(Task::is_being_killed));
         if !is_killed && self.containers.limitation(id).is_none() {
@@ -118,6 +120,7 @@ impl Core {
             self.statistics.evictions += 1;
             self.statistics.qos_evictions += u64::from(matches!(cause, Cause::Delay { .. }));
         }
+
         self.stop_owner(now, id, self.config.lending.eviction_grace);
     }
 
@@ -149,6 +152,7 @@ impl Core {
         if running != Some(true) && !lists.clone().any(borrows) {
             return Ok(());
         }
+
         let mut containers = tasks.chain(is_pod(executor).then_some(&executor.resources));
         if running == Some(false) || !containers.all(borrows) {
             let message = format!(
@@ -157,6 +161,7 @@ impl Core {
             );
             return Err(Failure::error(Reason::TaskInvalid, message));
         }
+
         self.lending
             .admit(now, &lists.map(|list| Resources::from_proto(list).unwrap_or_default()).sum())
     }
@@ -174,6 +179,7 @@ impl Core {
         if !self.lending.is_active {
             return;
         }
+
         let starts = BTreeMap::from_iter(
             tasks.iter().map(|task| (&task.container_id, task.started_unix_ns)),
         );
@@ -181,6 +187,7 @@ impl Core {
             checkpoint.iter().filter(|record| record.boot_id == self.config.boot_id),
         );
         records.sort_by_key(|record| record.start_time_ticks);
+
         for record in records {
             let started = starts.get(&record.container_id).copied().unwrap_or_default();
             let request =
@@ -191,6 +198,7 @@ impl Core {
                 elapsed_since(now, started).as_secs(),
             );
         }
+
         for record in checkpoint.iter().filter(|record| record.limitation.is_some()) {
             self.lending.ledger.mark_evicted(&record.container_id.as_str().into());
         }

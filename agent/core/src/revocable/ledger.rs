@@ -220,6 +220,7 @@ impl Ledger {
             self.entries.iter().map(|(id, entry)| (Reverse(entry.launch), id.clone())),
         );
         order.sort_unstable();
+
         let mut victims = Vec::new();
         for (_, id) in order {
             let Some(entry) = self.entries.get(&id).filter(|entry| entry.eviction.is_none()) else {
@@ -277,6 +278,7 @@ impl Ledger {
                 entry.unproven = entry.unproven.max(1);
                 continue;
             };
+
             let on_cpu_ns = after.on_cpu_ns.saturating_sub(before.on_cpu_ns);
             let thousandths = u128::from(on_cpu_ns) / elapsed.as_micros().max(1);
             entry.history.truncate(HISTORY - 1);

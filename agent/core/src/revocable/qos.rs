@@ -79,6 +79,7 @@ impl Qos {
             self.confirmations = confirmations;
             return None;
         };
+
         let throttled = intervals
             .iter()
             .find(|interval| interval.container == delayed)
@@ -87,6 +88,7 @@ impl Qos {
             self.paused_until_ns = now.plus(PAUSE);
             return None;
         };
+
         if confirmations + 1 < CONFIRMATIONS {
             self.confirmations = confirmations + 1;
             return None;

@@ -59,6 +59,7 @@ impl Reporter {
         let is_large = |change: Amount| {
             is_large(change.cpus, reported.cpus) || is_large(change.mem_mb, reported.mem_mb)
         };
+
         let increase = pool - reported;
         let decrease = reported - pool;
         let reports_decrease = std::mem::take(&mut self.reports_any_decrease) || is_large(decrease);
@@ -66,6 +67,7 @@ impl Reporter {
             self.next_increase_ns = now.plus(INCREASE_INTERVAL);
             return pool;
         }
+
         self.has_postponed_increase = is_large(increase);
         if reports_decrease { reported - decrease } else { reported }
     }

@@ -23,6 +23,7 @@ impl Core {
             self.output.persist(changes);
             return;
         };
+
         let killed = task.is_being_killed();
         self.update_task(key, |task| task.start_command(now, pid));
         if killed {
@@ -32,6 +33,7 @@ impl Core {
             self.publish_task(key);
             return;
         }
+
         self.report_running(now, key, changes);
         self.update_task(key, |task| task.supervise(now, Some(now.unix_ns)));
     }
@@ -76,9 +78,11 @@ impl Core {
             self.send_sigterm(key);
             return;
         }
+
         let action = self.update_task(key, |task| task.finish_check(now, kind, outcome));
         let Some(action) = action.flatten() else { return };
         self.statistics.count_check(kind, outcome);
+
         let CheckAction::Report { message, kill } = action else { return };
         self.report_check(now, key, kind, message);
         if kill {

@@ -29,6 +29,7 @@ impl Core {
             };
             push_status(&mut statuses, self.failure_status(now, key, &failure));
         }
+
         Some(CompletedTaskRecord {
             number: 0,
             framework_info: Some(summary::of_framework(self.frameworks.info(&key.0)?)),
@@ -86,12 +87,14 @@ fn remove_confidential(info: &mut v1::TaskInfo) {
     if let Some(check) = &mut info.health_check {
         check.command = None;
     }
+
     let Some(v1::ContainerInfo { docker, mesos, volumes, .. }) = &mut info.container else {
         return;
     };
     if let Some(docker) = docker {
         docker.parameters.clear();
     }
+
     for source in volumes.iter_mut().filter_map(|volume| volume.source.as_mut()) {
         if let Some(volume) = &mut source.docker_volume {
             volume.driver_options = None;
@@ -100,6 +103,7 @@ fn remove_confidential(info: &mut v1::TaskInfo) {
             volume.static_provisioning = None;
         }
     }
+
     let root_image = mesos.as_mut().and_then(|mesos| mesos.image.as_mut());
     let images = volumes.iter_mut().filter_map(|volume| volume.image.as_mut()).chain(root_image);
     for image in images.filter_map(|image| image.docker.as_mut()) {

@@ -55,6 +55,7 @@ impl Core {
             CommandExit::Status(status) => Some(Exit::from_wait_status(status)),
             CommandExit::Unknown => None,
         };
+
         let container = self.tasks.get(key).and_then(Task::container);
         let limitation = container.and_then(|id| self.containers.limitation(id));
         let mut status = match limitation {
@@ -64,6 +65,7 @@ impl Core {
             None => self.exit_status(now, key, exit),
         };
         status.data = container.and_then(|id| self.containers.report(id)).map(Into::into);
+
         let oom = limitation.is_some_and(|limit| limit.reason == Reason::ContainerLimitationMemory);
         let (exit_code, signal) = match exit {
             Some(Exit::Code(code)) => (Some(code), None),
@@ -86,6 +88,7 @@ impl Core {
             }
             _ => exit.map_or_else(|| unknown_exit_message.to_owned(), Exit::message),
         };
+
         let (state, reason) = match (cause, exit) {
             (Some(KillCause::CompletionTime), _) => {
                 (TaskState::TaskFailed, Some(Reason::MaxCompletionTimeReached))
@@ -101,6 +104,7 @@ impl Core {
                 return self.failure_status(now, key, &failure);
             }
         };
+
         v1::TaskStatus {
             reason: reason.map(i32::from),
             message: Some(message),

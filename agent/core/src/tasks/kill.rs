@@ -22,6 +22,7 @@ impl Core {
             self.kill_task(now, &key, grace_period(request.kill_policy), KillCause::Requested);
             return;
         }
+
         let message = format!(
             "task '{}' cannot be killed: the agent does not know it; either the task has ended \
              and its terminal status update was acknowledged, or its launch never reached the \
@@ -68,6 +69,7 @@ impl Core {
             self.destroy_task_container(key);
             return;
         }
+
         let has_killing_capability =
             self.frameworks.has_capability(&key.0, capability::Type::TaskKillingState);
         // Mesos' executor sends no TASK_KILLING when `max_completion_time` expires.
@@ -78,6 +80,7 @@ impl Core {
         } else {
             self.persist_task(key, Vec::new());
         }
+
         match self.tasks.get(key).and_then(|task| task.pre_stop(&key.0, grace)) {
             Some(effect) => self.output.push(effect),
             None => self.send_sigterm(key),

@@ -25,6 +25,7 @@ impl Core {
     pub(crate) fn run_task(&mut self, now: Now, link: LinkId, run: RunTask) {
         let position = run.position.unwrap_or_default();
         self.identity.advance(position);
+
         let framework = Arc::new(run.framework_info.unwrap_or_default());
         let framework_id = framework.id.as_ref().map(FrameworkId::from);
         let (Some(mut task), Some(framework_id)) =
@@ -33,6 +34,7 @@ impl Core {
             self.skip_malformed(link, "received a malformed launch");
             return;
         };
+
         if let (Some(executor), None) = (&task.info.executor, &task.info.command) {
             let launch = ExecutorLaunch {
                 framework,
@@ -47,6 +49,7 @@ impl Core {
             self.run_in_executor(now, launch, vec![task]);
             return;
         }
+
         allocate(&mut task.info.resources, &run.role);
         let key = (framework_id, TaskId::from(&task.info.task_id));
         self.run_command(now, key, task, framework, run.secrets_error.as_deref());
@@ -67,6 +70,7 @@ impl Core {
             return;
         }
         self.statistics.launches += 1;
+
         let validated = self
             .validate_command(&key.1, &received.info, &framework, secrets_error)
             .and_then(|valid| self.lending.admit(now, &valid.1).map(|()| valid));
@@ -74,6 +78,7 @@ impl Core {
         received.drop_data();
         let mut task = Task::new(received, None);
         let workload = Workload::Task(task.deliver().info);
+
         let admitted =
             self.check_admission(&key.0, &framework, task.top_level_role(), 1, task.bytes());
         let (user, resources) = match (validated, admitted) {
@@ -83,12 +88,14 @@ impl Core {
                 return;
             }
         };
+
         let container = self.add_container(ContainerOwner::Task(key.clone()));
         task.place_in(container.clone(), None);
         self.insert_task(key.clone(), task, framework);
         if !is_on(Bug::AgentLaunchesBeforeCheckpoint) {
             changes.extend(self.container_record(&container));
         }
+
         // As in Mesos, the task stays in TASK_STAGING until its process starts, also while its URIs
         // are being fetched. So no status update is sent yet.
         self.persist_task(&key, changes);
@@ -109,6 +116,7 @@ impl Core {
             return Err(Failure::failed(Reason::ContainerLaunchFailed, error));
         }
         self.problems.check_disk(&info.resources)?;
+
         let invalid = |rule: InvalidLaunch| {
             Failure::error(Reason::TaskInvalid, format!("task '{id}': {rule}"))
         };
@@ -116,6 +124,7 @@ impl Core {
             return Err(invalid(InvalidLaunch::CommandAndExecutor));
         }
         let command = info.command.as_ref().ok_or_else(|| invalid(InvalidLaunch::NoCommand))?;
+
         let resources = Resources::from_proto(&info.resources).map_err(|error| {
             invalid(InvalidLaunch::Resources { field: "resources".to_owned(), error })
         })?;
@@ -126,6 +135,7 @@ impl Core {
             );
             return Err(Failure::dropped(Reason::ResourcesUnknown, message));
         }
+
         Ok((command_user(Some(command), framework).map_err(invalid)?, resources))
     }
 
@@ -182,12 +192,14 @@ impl Core {
         task.shrink(|bytes| self.frameworks.check_memory(&key.0, &framework, &role, bytes).is_ok());
         let within_task_limit = self.frameworks.check_count(&key.0, &framework, &role, 1).is_ok();
         self.insert_task(key.clone(), task, framework);
+
         let status = self.failure_status(now, key, failure);
         let owner = UpdateOwner { principal: self.frameworks.principal(&key.0), role: &role };
         if within_task_limit && self.updates.check_capacity(&key.0, owner).is_ok() {
             self.report(now, key, status, changes);
             return;
         }
+
         // The framework has reached its limit of tasks or unacknowledged updates, so send this
         // rejection once without storing it. Otherwise a framework that never acknowledges could
         // pile up rejections without limit. If the update is lost, the master ends the task when

@@ -44,6 +44,7 @@ impl Core {
             self.statistics.recovery_errors += 1;
             return;
         };
+
         let key: TaskKey = (framework_id.into(), (&task.info().task_id).into());
         if self.tasks.contains(&key) {
             // This task was already recovered from another checkpoint record. Records are keyed by
@@ -55,6 +56,7 @@ impl Core {
             self.output.persist(vec![Change::DeleteTask(key.0, key.1)]);
             return;
         }
+
         let role = task.top_level_role().clone();
         self.insert_task(key.clone(), task, self.descriptions.framework_or(&key.0, framework));
         if startup == Startup::Reboot && self.tasks.live(&key).is_some() {
@@ -63,20 +65,24 @@ impl Core {
             self.publish_task(&key);
             return;
         }
+
         let owner = UpdateOwner { principal: self.frameworks.principal(&key.0), role: &role };
         let invalid_updates = self.updates.recover(now, &key, owner, record.updates, updates);
         let lost_description = record.summarized;
         self.statistics.recovery_errors += invalid_updates + u64::from(lost_description);
+
         // The latest status in the task record may be outdated, because the record is not rewritten
         // for every update. Use the newest unacknowledged update instead.
         if let Some(last) = self.updates.pending(&key).last() {
             self.tasks.update(&key, &mut self.frameworks, |task| task.remember_status(last));
         }
         self.publish_task(&key);
+
         let Some(task) = self.tasks.live(&key) else { return };
         if let Some(executor) = task.executor_key(&key) {
             self.rejoin_executor(now, &executor, &key);
         }
+
         let command = self.tasks.live(&key).filter(|task| task.is_command());
         if let Some(container) = command.and_then(Task::container).cloned() {
             // The container is normally known from its own checkpoint record. Add it here in case
@@ -92,6 +98,7 @@ impl Core {
         let Some(task) = self.tasks.get(key) else { return };
         let was_running = task.is_running();
         let killed = task.is_being_killed();
+
         match state {
             ObservedState::NotStarted | ObservedState::Failed { .. } if was_running => {
                 self.container_exited(now, id, CommandExit::Unknown);
@@ -137,6 +144,7 @@ impl Core {
             self.update_task(key, |task| task.place_in(id.clone(), Some(process.pid)));
             self.persist_container(id);
         }
+
         let Some(task) = self.tasks.get(key) else { return };
         if task.is_being_killed() {
             // Send SIGTERM again, because the previous agent process may have stopped before it
@@ -144,6 +152,7 @@ impl Core {
             self.send_sigterm(key);
             return;
         }
+
         let started_unix_ns = task.start_time_unix_ns();
         if task.latest().is_none() {
             let status = self.status(now, key, TaskState::TaskRunning, Source::Executor);

@@ -162,6 +162,7 @@ fn without_data(info: &v1::TaskInfo) -> Option<v1::TaskInfo> {
     if info.data.is_none() && !executor_has_data {
         return None;
     }
+
     let mut info = info.clone();
     info.data = None;
     if let Some(executor) = &mut info.executor {

@@ -72,6 +72,7 @@ impl Core {
         let executor = task.and_then(Task::executor);
         // A command task has no separate executor, so its task id is the executor id.
         let executor_id = executor.map_or(key.1.as_str(), ExecutorId::as_str).to_owned();
+
         v1::TaskStatus {
             task_id: (&key.1).into(),
             state: state as i32,

@@ -107,6 +107,7 @@ impl Tasks {
             if task.has_ended() {
                 continue;
             }
+
             if let Some(owner) = task.executor_key(key)
                 && !executors.get(&owner).is_some_and(|executor| executor.has_task(&key.1))
             {
@@ -116,6 +117,7 @@ impl Tasks {
                 return Err(Violation::NoContainer(key.clone()));
             }
         }
+
         self.check_timers()
     }
 
@@ -124,6 +126,7 @@ impl Tasks {
         for (key, task) in &self.by_key {
             reschedule(&mut expected, key, Deadlines::default(), task.deadlines());
         }
+
         if let Some(timer) = expected.first_missing_in(&self.timers) {
             let (TaskTimer::Kill(key) | TaskTimer::Completion(key) | TaskTimer::Check(key, _)) =
                 timer;

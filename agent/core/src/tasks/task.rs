@@ -241,6 +241,7 @@ impl Task {
             network_infos =
                 vec![v1::NetworkInfo { ip_addresses: vec![address], ..Default::default() }];
         }
+
         Some(v1::ContainerStatus {
             container_id: Some(self.container()?.to_proto()),
             network_infos,

@@ -126,6 +126,7 @@ fn world_with_lifecycle(
 fn task_is_healthy_only_while_all_health_checks_pass() {
     let lifecycle = Lifecycle { health_checks: vec![quick_health()], ..Lifecycle::default() };
     let (mut world, container) = world_with_lifecycle(Some(quick_health()), lifecycle);
+
     let first = CheckKind::Health;
     let second = CheckKind::FurtherHealth(0);
     for (kind, outcome, reported) in [
@@ -151,6 +152,7 @@ fn readiness_check_runs_until_it_gets_a_listed_status() {
     check.set_type(v1::health_check::Type::Http);
     let lifecycle = Lifecycle { readiness_check: Some(check), ..Lifecycle::default() };
     let (mut world, container) = world_with_lifecycle(None, lifecycle);
+
     for status in [200, 500, 500, 500, 404] {
         assert_eq!(take_updates(&mut world), []);
         world.advance(1.0);
@@ -162,6 +164,7 @@ fn readiness_check_runs_until_it_gets_a_listed_status() {
             CheckOutcome::HttpStatus(status),
         );
     }
+
     let record = &world.records.tasks[&("f".to_owned(), "t".to_owned())];
     assert_eq!(record.updates[0].ready, Some(true));
     world.advance(2.0);
@@ -232,6 +235,7 @@ fn check_runs_after_delay_and_then_at_intervals() {
     let (mut world, container) = world_with_running_task(&checked_task(Some(health()), None));
     world.advance(14.9);
     assert_eq!(requested_checks(&mut world), []);
+
     world.advance(0.1);
     let check = world.effects.iter().find_map(|effect| match effect {
         Effect::Check { container, check } => {
@@ -243,9 +247,11 @@ fn check_runs_after_delay_and_then_at_intervals() {
     let limit = Some(std::time::Duration::from_secs(20));
     assert_eq!(check, Some((container.clone(), CheckKind::Health, probe, limit)));
     world.effects.clear();
+
     // No new check starts until the running check has a result, however long that takes.
     world.advance(100.0);
     assert_eq!(requested_checks(&mut world), []);
+
     finish_check(&mut world, &container, CheckKind::Health, PASS);
     world.advance(9.9);
     assert_eq!(requested_checks(&mut world), []);
@@ -261,8 +267,10 @@ fn zero_interval_is_clamped_and_zero_timeout_is_unlimited() {
         ..quick_health()
     };
     let (mut world, container) = world_with_running_task(&checked_task(Some(check), None));
+
     world.advance(0.0);
     assert!(world.transcript().contains("check Health for None"));
+
     finish_check(&mut world, &container, CheckKind::Health, PASS);
     world.advance(0.09);
     assert_eq!(requested_checks(&mut world), []);
@@ -273,10 +281,12 @@ fn zero_interval_is_clamped_and_zero_timeout_is_unlimited() {
 #[test]
 fn reports_health_like_mesos() {
     let (mut world, container) = world_with_running_task(&checked_task(Some(quick_health()), None));
+
     run_health_check(&mut world, &container, PASS);
     assert_eq!(take_updates(&mut world), [(TaskRunning, Some(true), HEALTH)]);
     run_health_check(&mut world, &container, PASS);
     assert_eq!(take_updates(&mut world), []);
+
     // Every failure is reported.
     for count in 1..=2 {
         run_health_check(&mut world, &container, FAIL);
@@ -290,12 +300,14 @@ fn reports_health_like_mesos() {
         world.latest("t").message(),
         "The health check failed 2 times in a row: the TCP connection failed"
     );
+
     run_health_check(&mut world, &container, CheckOutcome::Unavailable("no launcher".into()));
     assert_eq!(take_updates(&mut world), []);
     run_health_check(&mut world, &container, PASS);
     assert_eq!(take_updates(&mut world), [(TaskRunning, Some(true), HEALTH)]);
     assert_eq!(world.latest("t").message, None);
     assert!(world.latest("t").container_status.is_some(), "earlier results are repeated");
+
     let statistics = world.core.statistics();
     assert_eq!((statistics.health_checks, statistics.health_checks_failed), (5, 2));
     assert_eq!((statistics.checks, statistics.checks_unavailable), (0, 1));
@@ -311,12 +323,15 @@ fn consecutive_failures_kill_task() {
     }
     run_health_check(&mut world, &container, CheckOutcome::Failed("it took too long".into()));
     acknowledge_all(&mut world);
+
     run_health_check(&mut world, &container, FAIL);
     let transcript = world.transcript();
     assert!(transcript.contains("signal 15"), "{transcript}");
     assert_eq!(take_updates(&mut world), [(TaskRunning, Some(false), HEALTH)]);
+
     world.advance(2.9);
     assert_eq!(requested_checks(&mut world), [], "the checks have stopped");
+
     world.exited(&container, 15);
     assert_eq!(take_updates(&mut world), [(TaskKilled, Some(false), None)]);
     assert_eq!(world.latest("t").message(), "Command terminated with signal Terminated");
@@ -334,9 +349,11 @@ fn unhealthy_task_is_killed_gracefully() {
     let container = world.container_of("t");
     world.started(&container);
     acknowledge_all(&mut world);
+
     world.advance(0.0);
     finish_check(&mut world, &container, CheckKind::Check, CheckOutcome::Exited(1));
     assert_eq!(take_updates(&mut world), [(TaskRunning, None, CHECK)]);
+
     finish_check(&mut world, &container, CheckKind::Health, FAIL);
     assert_eq!(
         take_updates(&mut world),
@@ -344,6 +361,7 @@ fn unhealthy_task_is_killed_gracefully() {
     );
     let empty = v1::check_status_info::Command { exit_code: None };
     assert_eq!(world.latest("t").check_status.and_then(|status| status.command), Some(empty));
+
     world.effects.clear();
     world.advance(6.9);
     assert_eq!(world.transcript(), "");
@@ -381,6 +399,7 @@ fn reports_check_result_when_it_changes() {
         status.command.expect("the check status has a command result").exit_code
     };
     assert_eq!(code(&world), None, "the check has no result yet");
+
     let mut expect = |outcome: CheckOutcome, changed: bool, exit_code: Option<i32>| {
         world.advance(1.0);
         assert_eq!(requested_checks(&mut world), [CheckKind::Check]);
@@ -390,6 +409,7 @@ fn reports_check_result_when_it_changes() {
         assert_eq!(code(&world), exit_code);
         world.effects.clear();
     };
+
     expect(CheckOutcome::Failed("too late".into()), false, None);
     expect(CheckOutcome::Exited(1), true, Some(1));
     expect(CheckOutcome::Exited(1), false, Some(1));
@@ -405,12 +425,14 @@ fn update_carries_results_of_both_checks() {
         world_with_running_task(&checked_task(Some(quick_health()), Some(readiness_check())));
     world.advance(0.0);
     assert_eq!(requested_checks(&mut world), [CheckKind::Health, CheckKind::Check]);
+
     finish_check(&mut world, &container, CheckKind::Check, CheckOutcome::Exited(4));
     finish_check(&mut world, &container, CheckKind::Health, PASS);
     let latest = world.latest("t");
     assert_eq!(latest.healthy, Some(true));
     let command = latest.check_status.and_then(|status| status.command);
     assert_eq!(command.and_then(|command| command.exit_code), Some(4));
+
     // The terminal status does not repeat the last results of the health check and the general
     // check.
     world.exited(&container, 0);
@@ -427,8 +449,10 @@ fn kill_stops_checks() {
     world.advance(0.0);
     finish_check(&mut world, &container, CheckKind::Health, PASS);
     acknowledge_all(&mut world);
+
     world.kill("t", Some(grace(1000.0)));
     acknowledge_all(&mut world);
+
     // At the time of the kill, the general check was running and the health check was scheduled.
     // Neither has any effect now.
     finish_check(&mut world, &container, CheckKind::Check, CheckOutcome::Exited(0));
@@ -450,16 +474,19 @@ fn health_state_survives_restart() {
         finish_check(&mut world, &container, CheckKind::Check, CheckOutcome::Exited(7));
     }
     acknowledge_all(&mut world);
+
     let alive = ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None };
     world.restart(config(), &[(&container, alive)]);
     world.register(super::LINK, super::TERM);
     world.effects.clear();
+
     world.advance(0.0);
     assert_eq!(requested_checks(&mut world), [CheckKind::Health, CheckKind::Check]);
     finish_check(&mut world, &container, CheckKind::Check, CheckOutcome::Exited(7));
     assert_eq!(take_updates(&mut world), [], "an unchanged result must not be reported again");
     finish_check(&mut world, &container, CheckKind::Health, FAIL);
     assert_eq!(take_updates(&mut world), [(TaskRunning, Some(false), HEALTH)]);
+
     world.effects.clear();
     world.advance(1.0);
     finish_check(&mut world, &container, CheckKind::Health, FAIL);
@@ -468,6 +495,7 @@ fn health_state_survives_restart() {
         transcript.contains("signal 15"),
         "the fourth failure in a row must kill the task: {transcript}"
     );
+
     // After another restart, the agent still knows that it killed the task for being unhealthy.
     let alive = ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None };
     world.restart(config(), &[(&container, alive)]);
@@ -491,6 +519,7 @@ fn restart_does_not_reset_delay() {
 fn slow_framework_eventually_gets_latest_result() {
     let check = v1::HealthCheck { consecutive_failures: Some(u32::MAX), ..quick_health() };
     let (mut world, container) = world_with_running_task(&checked_task(Some(check), None));
+
     for _ in 0..15 {
         run_health_check(&mut world, &container, FAIL);
         run_health_check(&mut world, &container, PASS);
@@ -499,6 +528,7 @@ fn slow_framework_eventually_gets_latest_result() {
     let waiting = world.records.tasks[&("f".to_owned(), "t".to_owned())].updates.len();
     assert_eq!(waiting, PENDING_UPDATES_MAX);
     assert_eq!(world.latest("t").healthy, Some(true));
+
     assert_eq!(take_updates(&mut world).last(), Some(&(TaskRunning, Some(false), HEALTH)));
     assert_eq!(world.latest("t").healthy, Some(false));
 }
@@ -514,11 +544,14 @@ fn completion_time_counts_from_the_start_also_after_a_restart() {
         run_health_check(&mut world, &container, FAIL);
         run_health_check(&mut world, &container, PASS);
     }
+
     let alive = ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None };
     world.restart(config(), &[(&container, alive)]);
     world.transcript();
+
     world.advance(1.9);
     assert!(!world.transcript().contains("signal"));
+
     world.advance(0.1);
     let transcript = world.transcript();
     // A task that exceeds its `max_completion_time` is killed without a grace period.
@@ -569,11 +602,13 @@ proptest! {
         let started_at = world.now;
         let mut reference =
             MesosHealthChecker { initializing: true, consecutive_failures: 0, limit, grace_s };
+
         for (choice, duration_s) in steps {
             world.effects.clear();
             world.advance(1.0);
             prop_assert_eq!(requested_checks(&mut world), [CheckKind::Health]);
             world.advance(duration_s);
+
             if choice == 0 {
                 // Restart the agent while the check runs, so that its result is lost.
                 let alive = ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None };
@@ -581,10 +616,12 @@ proptest! {
                 world.register(super::LINK, super::TERM);
                 continue;
             }
+
             let passes = choice > 4;
             finish_check(&mut world, &container, CheckKind::Health, if passes { PASS } else { FAIL });
             let elapsed_s = world.now.since(started_at.mono_ns).as_secs_f64();
             let (expected, killed) = reference.result(elapsed_s, passes);
+
             let reported_health: Vec<Option<bool>> = take_updates(&mut world).iter().map(|status| status.1).collect();
             prop_assert_eq!(reported_health, expected.map(Some).into_iter().collect::<Vec<_>>());
             prop_assert_eq!(world.transcript().contains("signal 15"), killed);

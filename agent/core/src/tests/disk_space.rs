@@ -22,8 +22,10 @@ fn full_disk_rejects_launches_and_keeps_running_tasks() {
         let mut world = World::registered();
         let container = world.running("t");
         world.transcript();
+
         set_shortage(&mut world, Some(SHORTAGE));
         assert_eq!(world.transcript(), "", "a full disk must not affect running tasks");
+
         world.run(&task("u"), framework(capabilities));
         assert_eq!(
             world.transcript(),
@@ -32,6 +34,7 @@ fn full_disk_rejects_launches_and_keeps_running_tasks() {
         let status = world.latest("u");
         assert_eq!((status.message(), status.reason()), (SHORTAGE, Reason::ContainerLaunchFailed));
         assert_eq!(status.source(), Source::Agent);
+
         world.acknowledge("u");
         assert_eq!(world.transcript(), "persist no u, completed 0");
 
@@ -87,6 +90,7 @@ fn disk_limit_stops_a_task_with_its_grace_period_up_to_a_maximum() {
         world.run(&v1::TaskInfo { kill_policy: Some(grace(grace_s)), ..task("t") }, framework(&[]));
         let container = world.container_of("t");
         world.started(&container);
+
         let reason = Reason::ContainerLimitationDisk;
         let limitation = Limitation {
             reason,
@@ -96,14 +100,17 @@ fn disk_limit_stops_a_task_with_its_grace_period_up_to_a_maximum() {
         };
         let stop = ContainerEvent::StopRequested { container: container.clone(), limitation };
         world.handle(Input::Container(stop));
+
         world.advance(expected_s - 1.0);
         let transcript = world.transcript();
         assert!(
             transcript.contains("signal 15") && !transcript.contains("destroy"),
             "{transcript}"
         );
+
         world.advance(1.0);
         assert!(world.transcript().contains("destroy"));
+
         world.exited(&container, 0);
         let status = world.latest("t");
         assert_eq!((status.state(), status.reason()), (v1::TaskState::TaskFailed, reason));

@@ -26,6 +26,7 @@ fn drain_kills_every_task_with_draining_reason() {
     let running = world.running("t");
     let launching = world.launched("u");
     world.transcript();
+
     drain(&mut world, None, false);
     let lines = world.transcript();
     assert_eq!(
@@ -33,6 +34,7 @@ fn drain_kills_every_task_with_draining_reason() {
         "persist synced drain\npersist t KILLING [STARTING RUNNING]\nsignal 15 after 6\n\
          persist u KILLING []\ndestroy after 7"
     );
+
     world.exited(&running, 15);
     world.destroyed(&launching);
     for id in ["t", "u"] {
@@ -54,10 +56,12 @@ fn check_grace(task_grace: Option<f64>, max_grace: Option<f64>, expected: f64) {
     world.run(&info, framework(&[]));
     let container = world.container_of("t");
     world.started(&container);
+
     drain(&mut world, max_grace, false);
     world.transcript();
     world.advance(expected - 0.001);
     assert_eq!(world.transcript(), "", "own {task_grace:?}, longest {max_grace:?}");
+
     world.advance(0.001);
     assert!(world.transcript().starts_with("destroy"), "own {task_grace:?}, longest {max_grace:?}");
 }
@@ -79,9 +83,11 @@ fn repeated_drain_shortens_endless_grace_period() {
     world.run(&info, framework(&[]));
     let container = world.container_of("t");
     world.started(&container);
+
     drain(&mut world, None, false);
     world.advance(30.0);
     assert!(!world.transcript().contains("destroy"));
+
     drain(&mut world, Some(1.0), false);
     world.advance(1.0);
     assert!(world.transcript().contains("destroy"));
@@ -107,12 +113,14 @@ fn capable_framework_gets_drain_reason_and_gone_state() {
     world.run(&task("t"), framework(&capabilities));
     let container = world.container_of("t");
     world.started(&container);
+
     drain(&mut world, None, true);
     let killing = world.latest("t");
     assert_eq!(
         (killing.state(), killing.reason()),
         (TaskState::TaskKilling, Reason::AgentDraining)
     );
+
     world.exited(&container, 15);
     let ended = world.latest("t");
     let gone = (TaskState::TaskGoneByOperator, Reason::AgentDraining);
@@ -157,14 +165,18 @@ fn applies_and_checkpoints_framework_update() {
         let framework_info = Some(info.clone());
         master_to_agent::Message::UpdateFramework(Box::new(UpdateFramework { framework_info }))
     };
+
     world.send_as_master(update(&renamed));
     assert_eq!(world.records.tasks, tasks, "an update must not rewrite the records of all tasks");
+
     world.transcript();
     world.send_as_master(update(&renamed));
     assert_eq!(world.transcript(), "", "a repeated framework update must have no effect");
+
     let unknown = v1::FrameworkInfo { id: None, ..renamed.clone() };
     world.send_as_master(update(&unknown));
     assert_eq!(world.transcript(), "");
+
     let alive = ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None };
     world.restart(config(), &[(&container, alive)]);
     assert_eq!(world.core.frameworks.info(&"f".into()).map(|info| &**info), Some(&renamed));

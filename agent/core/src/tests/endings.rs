@@ -21,6 +21,7 @@ struct ExitScenario {
 fn check(scenario: ExitScenario, expected: (&str, Source, Option<Reason>, &str, [i32; 3])) {
     let mut world = World::registered();
     let container = world.running("t");
+
     if scenario.killed {
         world.kill("t", None);
     }
@@ -32,12 +33,14 @@ fn check(scenario: ExitScenario, expected: (&str, Source, Option<Reason>, &str, 
             Limitation { reason, message, resources, memory_limit_bytes: None },
         );
     }
+
     let exit = if scenario.exit_unknown {
         CommandExit::Unknown
     } else {
         CommandExit::Status(scenario.wait_status)
     };
     world.handle(Input::Container(ContainerEvent::Exited { container, exit }));
+
     let status = world.latest("t");
     let termination = status.termination.unwrap_or_default();
     let numbers = [
@@ -56,6 +59,7 @@ fn check(scenario: ExitScenario, expected: (&str, Source, Option<Reason>, &str, 
 fn terminal_statuses_match_mesos() {
     use Source::{Agent, Executor};
     let scenario = ExitScenario::default;
+
     check(
         scenario(),
         ("TASK_FINISHED", Executor, None, "Command exited with status 0", [0, -1, -1]),
@@ -78,6 +82,7 @@ fn terminal_statuses_match_mesos() {
             [-1, 11, -1],
         ),
     );
+
     check(
         ExitScenario { killed: true, wait_status: 15, ..scenario() },
         ("TASK_KILLED", Executor, None, "Command terminated with signal Terminated", [-1, 15, -1]),
@@ -86,6 +91,7 @@ fn terminal_statuses_match_mesos() {
         ExitScenario { killed: true, wait_status: 0, ..scenario() },
         ("TASK_KILLED", Executor, None, "Command exited with status 0", [0, -1, -1]),
     );
+
     check(
         ExitScenario {
             limitation_reason: Some(Reason::ContainerLimitationMemory),
@@ -100,6 +106,7 @@ fn terminal_statuses_match_mesos() {
             [-1, 9, 1],
         ),
     );
+
     check(
         ExitScenario { exit_unknown: true, ..scenario() },
         (
@@ -135,6 +142,7 @@ fn task_fails_after_max_completion_time() {
     world.run(&info, super::framework(&[]));
     let container = world.container_of("t");
     world.started(&container);
+
     world.advance(4.9);
     world.transcript();
     world.advance(0.1);
@@ -143,6 +151,7 @@ fn task_fails_after_max_completion_time() {
         world.transcript(),
         "persist t KILLING [STARTING RUNNING]\nsignal 15 after 4\ndestroy after 4"
     );
+
     world.exited(&container, 15);
     let status = world.latest("t");
     assert_eq!(status.state(), v1::TaskState::TaskFailed);
@@ -161,14 +170,17 @@ fn completion_time_skips_task_killing_and_zero_is_unlimited() {
     world.run(&info, super::framework(&[killing]));
     let container = world.container_of("t");
     world.started(&container);
+
     world.advance(80.0);
     assert_eq!(world.latest("t").state(), v1::TaskState::TaskRunning);
+
     info.task_id.value = "u".into();
     info.max_completion_time = Some(v1::DurationInfo { nanoseconds: 1 });
     world.run(&info, super::framework(&[killing]));
     let container = world.container_of("u");
     world.started(&container);
     world.transcript();
+
     world.advance(0.1);
     assert!(world.transcript().contains("destroy"));
     assert_eq!(
@@ -188,11 +200,13 @@ fn earlier_kill_keeps_its_grace_period() {
     world.run(&info, super::framework(&[]));
     let container = world.container_of("t");
     world.started(&container);
+
     world.advance(4.0);
     world.kill("t", Some(super::grace(20.0)));
     world.transcript();
     world.advance(19.0);
     assert!(!world.transcript().contains("destroy"));
+
     world.exited(&container, 15);
     assert_eq!(world.latest("t").state(), v1::TaskState::TaskKilled);
 }

@@ -45,12 +45,14 @@ fn newest_tasks_survive_reboot_but_not_new_id() {
         while world.acknowledge("t").is_some() {}
     }
     world.running("interrupted");
+
     world.restart(Config { boot_id: "boot-2".into(), ..config() }, &[]);
     world.register(LINK, TERM);
     assert_eq!(world.records.completed_tasks.len(), HISTORY_TASKS_MAX);
     let listed =
         Vec::from_iter(list(&mut world, 2).completed.iter().map(|task| states(&task.statuses)));
     assert_eq!(listed, [["STARTING", "RUNNING", "LOST"], ["STARTING", "RUNNING", "FINISHED"]]);
+
     world.records.identity = None;
     world.restart(config(), &[]);
     assert!(world.records.completed_tasks.is_empty());
@@ -65,6 +67,7 @@ fn completed_task_has_no_passwords() {
         Some(password());
     info.check.get_or_insert_default().command.get_or_insert_default().command.value =
         Some(password());
+
     let container = info.container.get_or_insert_default();
     let parameter = v1::Parameter { key: "env".to_owned(), value: password() };
     container.docker.get_or_insert_default().parameters.push(parameter);
@@ -72,6 +75,7 @@ fn completed_task_has_no_passwords() {
     let image = image.docker.get_or_insert_default();
     image.name = "alpine".to_owned();
     image.credential.get_or_insert_default().secret = Some(password());
+
     let mut world = World::registered();
     world.run(&info, framework(&[]));
     world.shutdown_framework();

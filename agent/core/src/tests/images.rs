@@ -32,6 +32,7 @@ fn progress_reports_do_not_pile_up() {
         (world.latest("t").state(), world.latest("t").message()),
         (v1::TaskState::TaskStarting, "1 MB")
     );
+
     world.acknowledge("t");
     world.pulling(&container, "3 MB");
     world.restart(config(), &[(&container, ObservedState::NotStarted)]);

@@ -13,12 +13,15 @@ fn kill_sends_sigterm_and_destroys_after_three_seconds() {
     let mut world = World::registered();
     let container = world.running("t");
     world.transcript();
+
     world.kill("t", None);
     assert_eq!(world.transcript(), "persist t KILLING [STARTING RUNNING]\nsignal 15 after 4");
+
     world.advance(2.999);
     assert_eq!(world.transcript(), "");
     world.advance(0.001);
     assert_eq!(world.transcript(), "destroy after 4");
+
     world.exited(&container, 9);
     assert_eq!(world.latest("t").state(), v1::TaskState::TaskKilled);
     assert_eq!(world.latest("t").message(), "Command terminated with signal Killed");
@@ -33,6 +36,7 @@ fn capable_framework_gets_task_killing() {
     world.acknowledge("t");
     world.acknowledge("t");
     world.transcript();
+
     world.kill("t", None);
     assert_eq!(
         world.transcript(),
@@ -50,9 +54,11 @@ fn check_grace(task_grace: Option<f64>, first: Option<f64>, second: Option<f64>,
     world.run(&info, framework(&[]));
     let container = world.container_of("t");
     world.started(&container);
+
     world.kill("t", first.map(grace));
     world.advance(1.0);
     world.kill("t", second.map(grace));
+
     // Advance the time in steps of 0.5 s until the container is destroyed. If the second kill moved
     // the deadline into the past, the container is destroyed at once.
     let mut elapsed_s: f64 = 1.0;
@@ -86,10 +92,13 @@ fn kill_aborts_launch() {
     let mut world = World::registered();
     let container = world.launched("t");
     world.transcript();
+
     world.kill("t", None);
     assert_eq!(world.transcript(), "persist t KILLING []\ndestroy after 3");
+
     world.kill("t", None);
     assert_eq!(world.transcript(), "");
+
     world.destroyed(&container);
     assert_eq!(
         world.transcript(),
@@ -116,10 +125,12 @@ fn kill_of_ended_or_unknown_task_changes_no_state() {
     let container = world.running("t");
     world.exited(&container, 0);
     world.transcript();
+
     world.kill("t", None);
     assert_eq!(world.transcript(), "");
     world.kill("other", None);
     assert_eq!(world.transcript(), "send other LOST (LOST) after 0");
+
     // A partition-aware framework gets TASK_DROPPED instead of TASK_LOST.
     world.run(&task("u"), framework(&[capability::Type::PartitionAware]));
     world.transcript();
@@ -136,6 +147,7 @@ fn framework_shutdown_leaves_no_records() {
     world.exited(&ended, 0);
     world.destroyed(&ended);
     world.transcript();
+
     world.shutdown_framework();
     assert_eq!(
         world.transcript(),
@@ -143,6 +155,7 @@ fn framework_shutdown_leaves_no_records() {
          persist u LAUNCHING []\npersist u KILLING []\ndestroy after 12\n\
          persist no v, completed 0"
     );
+
     world.exited(&running, 15);
     assert_eq!(world.transcript(), "persist no t, completed 1\ndestroy after 14");
     world.destroyed(&running);
@@ -157,12 +170,14 @@ fn framework_shutdown_leaves_no_records() {
 fn reports_framework_ended_after_its_last_task() {
     let mut world = World::registered();
     let containers = ["t", "u"].map(|name| world.running(name));
+
     world.shutdown_framework();
     for container in &containers {
         assert!(!world.transcript().contains("framework f ended"));
         world.exited(container, 15);
     }
     assert!(world.transcript().contains("framework f ended"));
+
     // The master may send `ShutdownFramework` again after the agent reregisters. The agent then
     // repeats its report that the framework has ended.
     world.shutdown_framework();
@@ -176,6 +191,7 @@ fn leaving_agent_unregisters_and_kills_tasks() {
     world.acknowledge("t");
     world.acknowledge("t");
     world.transcript();
+
     world.handle(Input::Leave);
     world.handle(Input::Leave);
     assert_eq!(
@@ -184,10 +200,12 @@ fn leaving_agent_unregisters_and_kills_tasks() {
          persist t KILLING []\nsignal 15 after 7"
     );
     assert_eq!(world.records.identity, None);
+
     // The master closes the link, and the agent does not register again.
     world.handle(Input::LinkDown { link: LINK });
     world.handle(Input::LinkUp { link: LinkId(2) });
     assert_eq!(world.transcript(), "close link 2: the agent left the cluster");
+
     world.exited(&container, 15);
     world.destroyed(&container);
     assert_eq!(
@@ -226,6 +244,7 @@ fn agent_killed_while_leaving_destroys_orphans_and_rejoins() {
     let mut world = World::registered();
     let container = world.running("t");
     world.handle(Input::Leave);
+
     let alive = ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None };
     world.restart(super::config(), &[(&container, alive)]);
     assert!(world.records.tasks.is_empty());
@@ -233,6 +252,7 @@ fn agent_killed_while_leaving_destroys_orphans_and_rejoins() {
         world.transcript().contains("destroy"),
         "the container is an orphan and must be destroyed"
     );
+
     // The agent registers only after it has destroyed the container left over from its previous
     // run.
     world.handle(Input::LinkUp { link: LINK });
@@ -276,10 +296,12 @@ fn disconnected_agent_still_leaves() {
     world.handle(Input::LinkDown { link: LINK });
     world.handle(Input::Leave);
     assert!(!world.transcript().contains("unregister"));
+
     world.register(LinkId(2), super::TERM + 1);
     let transcript = world.transcript();
     assert!(transcript.ends_with("send unregister after 5"), "{transcript}");
     assert_eq!(world.records.identity, None);
+
     world.exited(&container, 15);
     world.destroyed(&container);
     assert!(world.transcript().contains("left None"));
@@ -297,6 +319,7 @@ fn framework_removal_caps_task_grace_period() {
             .run(&v1::TaskInfo { kill_policy: Some(endless_grace()), ..task("t") }, framework(&[]));
         let container = world.container_of("t");
         world.started(&container);
+
         if killed_before {
             world.kill("t", Some(endless_grace()));
         }

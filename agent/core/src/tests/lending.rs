@@ -75,8 +75,10 @@ fn service_and_loop(mode: Lend) -> (World, Load) {
 fn reports_decreases_at_once_and_increases_every_fifteen_seconds() {
     let mut world = lender(Lend::Unallocated);
     assert!(world.transcript().contains("lend 4 cpus 400 MB"));
+
     start(&mut world, "small", "cpus:0.1");
     assert!(!world.transcript().contains("lend"));
+
     let containers = ["a", "b"].map(|id| start(&mut world, id, "cpus:1"));
     assert!(world.transcript().contains("lend 1.9 cpus"));
 
@@ -93,9 +95,11 @@ fn reports_decreases_at_once_and_increases_every_fifteen_seconds() {
 fn regular_launch_evicts_newest_borrower_and_waits_for_its_end() {
     let mut world = lender(Lend::Unallocated);
     let [old, new] = ["batch-old", "batch-new"].map(|id| start(&mut world, id, "cpus:1;mem:200"));
+
     submit(&mut world, "web", "cpus:1;mem:100");
     assert!(is_evicted(&world, &new) && !is_evicted(&world, &old));
     assert!(!world.transcript().contains("launch web"));
+
     world.exited(&new, 0);
     world.destroyed(&new);
     let effects = world.transcript();
@@ -104,6 +108,7 @@ fn regular_launch_evicts_newest_borrower_and_waits_for_its_end() {
         effects.contains("batch-new STARTING (GONE)"),
         "the end should not wait for an acknowledgement: {effects}"
     );
+
     let status = world.latest("batch-new");
     assert_eq!(
         (status.state(), status.reason()),
@@ -120,6 +125,7 @@ fn restarted_agent_completes_an_eviction() {
     let mut world = lender(Lend::Unallocated);
     let batch = start(&mut world, "batch", "cpus:4");
     submit(&mut world, "web", "cpus:1");
+
     let running = ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None };
     world.restart(lending_config(Lend::Unallocated), &[(&batch, running)]);
     world.advance(3.0);
@@ -128,6 +134,7 @@ fn restarted_agent_completes_an_eviction() {
             |effect| matches!(effect, Effect::Destroy { container, .. } if *container == batch)
         )
     );
+
     world.exited(&batch, 9);
     world.destroyed(&batch);
     assert_eq!(world.latest("batch").reason(), Reason::ContainerPreempted);
@@ -156,11 +163,13 @@ fn evicts_borrower_that_causes_delay_after_five_samples() {
         effects =
             load.second(&mut world, 200, if effects.contains("throttle true") { 10 } else { 150 });
     }
+
     assert!(is_evicted(&world, &load.batch));
     assert!(
         effects.contains("throttle false") && effects.contains("lend 0 cpus 0 MB"),
         "{effects}"
     );
+
     world.advance(60.0);
     assert!(world.transcript().contains("lend 2 cpus 300 MB"));
 }

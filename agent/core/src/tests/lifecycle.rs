@@ -19,23 +19,29 @@ fn task_runs_from_launch_to_acknowledgement() {
         "persist last launch 7.1, container with pid 0, t LAUNCHING []\n\
          launch t as nobody after 2"
     );
+
     world.started(&container);
     assert_eq!(
         world.transcript(),
         "persist container with pid 42, t RUNNING [STARTING RUNNING]\n\
          send t STARTING (RUNNING) after 3"
     );
+
     assert_eq!(world.acknowledge("t").as_deref(), Some("TASK_STARTING"));
     assert_eq!(world.transcript(), "persist t RUNNING [RUNNING]\nsend t RUNNING (RUNNING) after 3");
+
     world.exited(&container, 0);
     assert_eq!(world.transcript(), "persist t ENDED [RUNNING FINISHED]\ndestroy after 5");
+
     world.acknowledge("t");
     assert_eq!(
         world.transcript(),
         "persist t ENDED [FINISHED]\nsend t FINISHED (FINISHED) after 5"
     );
+
     world.destroyed(&container);
     assert_eq!(world.transcript(), "persist no container");
+
     world.acknowledge("t");
     assert_eq!(world.transcript(), "persist no t, completed 0");
     assert!(world.records.tasks.is_empty() && world.records.containers.is_empty());
@@ -52,6 +58,7 @@ fn status_has_ids_address_and_timestamp() {
     assert_eq!(status.agent_id.unwrap().value, "S0");
     assert_eq!(status.timestamp, Some(1_700_000_000.0));
     assert_eq!(status.uuid.unwrap().len(), 16);
+
     let container_status = status.container_status.unwrap();
     assert_eq!(container_status.container_id.unwrap().value, container.as_str());
     assert_eq!(container_status.executor_pid, Some(42));
@@ -73,6 +80,7 @@ fn task_gets_role_from_master() {
         role: "ann".to_owned(),
         secrets_error: None,
     })));
+
     let launch = world.effects.iter().find_map(|effect| match effect {
         Effect::Launch { spec, .. } => Some(spec),
         _ => None,
@@ -96,6 +104,7 @@ fn ignores_duplicate_launch() {
             secrets_error: None,
         }))
     };
+
     world.send_as_master(launch_at(1));
     assert_eq!(world.transcript(), "");
     world.send_as_master(launch_at(2));
@@ -109,6 +118,7 @@ fn failed_launch_ends_task() {
     let mut world = World::registered();
     let container = world.launched("t");
     world.transcript();
+
     let message = "no user 'x' on this host".to_owned();
     world.handle(Input::Container(ContainerEvent::LaunchFailed {
         stage: LaunchStage::Launch,
@@ -119,6 +129,7 @@ fn failed_launch_ends_task() {
         world.transcript(),
         "persist t ENDED [FAILED]\ndestroy after 3\nsend t FAILED (FAILED) after 3"
     );
+
     let status = world.latest("t");
     assert_eq!(status.reason(), v1::task_status::Reason::ContainerLaunchFailed);
     assert_eq!(status.source(), v1::task_status::Source::Agent);

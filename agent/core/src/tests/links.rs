@@ -23,6 +23,7 @@ fn checkpoints_identity_after_admission() {
     assert_eq!(register.agent_info.as_ref().unwrap().id, None);
     assert_eq!((register.boot_id.as_str(), register.highest_term), ("boot-1", 0));
     world.transcript();
+
     let registered = Registered {
         agent_id: "S0".into(),
         term: TERM,
@@ -72,11 +73,14 @@ fn reregistration_uses_digest_if_master_accepts_it() {
         "close link 2: a newer link to the master is in use\n\
          send register of term 7 by digest after 3"
     );
+
     let list = master_to_agent::Message::ListTasks(ListTasks::default());
     world.send_as_master_on(third, list.clone());
     assert_eq!(world.transcript(), "send register of term 7 [RUNNING] after 3");
+
     world.send_as_master_on(third, master_to_agent::Message::Registered(registered));
     assert_eq!(world.transcript(), "send t STARTING (RUNNING) after 3");
+
     world.send_as_master_on(third, list);
     assert_eq!(world.transcript(), "send tasks [RUNNING] after 3");
 
@@ -101,11 +105,13 @@ fn older_terms_are_refused() {
          send register of term 7 [] after 1\n\
          close link 2: the master's term 6 is stale: the agent has seen term 7"
     );
+
     world.register(LinkId(3), TERM + 1);
     assert_eq!(
         world.transcript(),
         "send register of term 7 [] after 1\npersist synced identity of term 8"
     );
+
     // A launch with the old master's term arrives on the new master's link.
     world.send_as_master_on(
         LinkId(3),
@@ -144,6 +150,7 @@ fn closes_link_on_wrong_agent_id() {
     let mut world = World::registered();
     world.handle(Input::LinkUp { link: SECOND_LINK });
     world.transcript();
+
     let registered = Registered {
         agent_id: "S9".into(),
         term: TERM,
@@ -191,6 +198,7 @@ fn refused_agent_kills_tasks_and_leaves() {
     let mut world = World::registered();
     let container = world.running("t");
     world.transcript();
+
     let refused = Refused { message: "marked gone".into(), shutdown: true };
     world.send_as_master(master_to_agent::Message::Refused(refused));
     assert_eq!(
@@ -199,6 +207,7 @@ fn refused_agent_kills_tasks_and_leaves() {
          persist synced no identity, last launch 0.0\n\
          persist t KILLING [STARTING RUNNING]\nsignal 15 after 5"
     );
+
     world.exited(&container, 15);
     world.destroyed(&container);
     assert!(world.transcript().ends_with("left Some(\"marked gone\") after 8"));

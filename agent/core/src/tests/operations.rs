@@ -31,6 +31,7 @@ fn world() -> World {
         starts: 1,
         effects: Vec::new(),
     };
+
     world.register(LINK, TERM);
     world.effects.clear();
     world
@@ -149,8 +150,10 @@ fn reservation_is_synced_before_it_is_reported() {
          operation [OPERATION_FINISHED]\nsend OPERATION_FINISHED after 2"
     );
     assert_eq!(world.total(), "cpus:3; cpus(dynamic web):1; disk:1000");
+
     world.acknowledge_operation(1);
     assert_eq!(world.transcript(), "persist no operation");
+
     // A duplicate is ignored.
     world.apply_at(1, 1, reserve("cpus:1"));
     assert_eq!(world.transcript(), "");
@@ -162,12 +165,14 @@ fn defers_messages_while_creating_volume() {
     let mut world = world();
     world.apply(1, reserve("disk:300"));
     world.effects.clear();
+
     world.apply(2, create("v"));
     let mut info = task("t");
     info.resources = vec![volume("v")];
     world.run(&info, framework(&[]));
     world.kill("t", None);
     assert_eq!(world.transcript(), "make volumes disk(dynamic web)[volume v]:100 after 2");
+
     world.volumes_made(2, Ok(()));
     let lines = world.transcript();
     let lines: Vec<&str> = lines.lines().collect();
@@ -189,10 +194,12 @@ fn failed_volume_creation_changes_nothing() {
     let mut world = world();
     world.apply(1, reserve("disk:300"));
     let before = world.total();
+
     world.apply(2, create("v"));
     world.volumes_made(2, Err("the disk is on fire"));
     assert_eq!(world.operation_state(2), Some(OperationState::OperationFailed));
     assert_eq!(world.total(), before);
+
     let mut info = task("t");
     info.resources = vec![volume("v")];
     world.run(&info, framework(&[]));
@@ -240,8 +247,10 @@ fn refuses_to_destroy_volume_in_use() {
     world.run(&info, framework(&[]));
     let container = world.container_of("t");
     world.started(&container);
+
     world.apply(3, destroy("v"));
     assert_eq!(world.operation_state(3), Some(OperationState::OperationFailed));
+
     world.exited(&container, 0);
     world.apply(4, destroy("v"));
     assert_eq!(world.operation_state(4), Some(OperationState::OperationFinished));
@@ -253,8 +262,10 @@ fn restart_recovers_total_and_resends_updates() {
     world.set_up_volume();
     world.apply(3, reserve("cpus:1"));
     let total = world.total();
+
     world.restart(config_with_disk(), &[]);
     assert_eq!(world.total(), total);
+
     world.register(LinkId(2), TERM);
     let register = world.effects.iter().find_map(|effect| match effect {
         Effect::Send { message, .. } => match &message.message {
@@ -268,6 +279,7 @@ fn restart_recovers_total_and_resends_updates() {
     assert_eq!(register.operations.len(), 1);
     assert_eq!(register.operations[0].operation_uuid, uuid(3).as_bytes().to_vec());
     assert!(world.transcript().contains("send OPERATION_FINISHED"));
+
     // The total resources and the unacknowledged operation also survive a reboot.
     let mut rebooted = config_with_disk();
     rebooted.boot_id = "boot-2".into();
@@ -286,12 +298,14 @@ fn restart_completes_interrupted_volume_removal() {
         world.transcript().contains("remove volumes"),
         "the removal must be repeated while the operation is unacknowledged"
     );
+
     // After a restart the agent syncs its records before it removes the volume, because the
     // previous agent process may have died before its own sync.
     world.restart(config_with_disk(), &[]);
     let lines = world.transcript();
     assert!(lines.starts_with("persist synced total"), "{lines}");
     assert!(lines.contains("remove volumes disk(dynamic web)[volume v]:100 after 1"), "{lines}");
+
     // A new volume that reuses the name must not be removed.
     world.register(LINK, TERM);
     world.apply(4, create("v"));
@@ -306,6 +320,7 @@ fn registration_waits_for_volume_creation() {
     world.apply(1, reserve("disk:300"));
     world.apply(2, create("v"));
     world.effects.clear();
+
     world.handle(Input::LinkDown { link: LINK });
     world.handle(Input::LinkUp { link: LinkId(2) });
     assert_eq!(
@@ -313,6 +328,7 @@ fn registration_waits_for_volume_creation() {
         "",
         "the agent must not register while its resources are about to change"
     );
+
     world.volumes_made(2, Ok(()));
     assert!(world.transcript().contains("send register of term 7"));
 }
@@ -321,6 +337,7 @@ fn registration_waits_for_volume_creation() {
 fn new_configuration_must_cover_reservations() {
     let mut world = world();
     world.set_up_volume();
+
     let mut larger = config_with_disk();
     larger.info.resources = Resources::parse("cpus:8;disk:2000", "*").unwrap().to_proto();
     larger.reconfiguration_policy = crate::ReconfigurationPolicy::Additive;
@@ -330,6 +347,7 @@ fn new_configuration_must_cover_reservations() {
         "cpus:8; disk:1700; disk(dynamic web):200; disk(dynamic web)[volume v]:100"
     );
     assert!(world.transcript().contains("persist synced total cpus:8"));
+
     let mut smaller = config_with_disk();
     smaller.info.resources = Resources::parse("cpus:4;disk:250", "*").unwrap().to_proto();
     let checkpoint = world.records.checkpoint();

@@ -97,6 +97,7 @@ impl Scenario {
                     }
                 }
             }
+
             if let Some(update) = sent_update(&effect) {
                 self.receive(update.status.unwrap_or_default());
             }
@@ -112,6 +113,7 @@ impl Scenario {
         {
             return;
         }
+
         let uuid = status.uuid.as_deref().unwrap_or_default().to_vec();
         let id = status.task_id.value.clone();
         let received = self.received.entry(id.clone()).or_default();
@@ -185,6 +187,7 @@ impl Scenario {
             17 => self.complete_resize(),
             _ => self.acknowledge(),
         }
+
         self.apply_effects();
     }
 
@@ -236,6 +239,7 @@ impl Scenario {
         self.connected = false;
         self.destroying.clear();
         self.executors.agent_crashed();
+
         let observed: Vec<_> = self
             .host
             .iter()
@@ -287,11 +291,13 @@ impl Scenario {
         self.crash();
         self.apply_effects();
         self.reconnect();
+
         for _ in 0..10_000 {
             while !self.destroying.is_empty() {
                 self.finish_one_destroy();
                 self.apply_effects();
             }
+
             for id in self.host.keys().cloned().collect::<Vec<_>>() {
                 match self.host[&id].clone() {
                     HostState::Launching => {
@@ -305,9 +311,11 @@ impl Scenario {
                 }
                 self.apply_effects();
             }
+
             for (id, uuid) in std::mem::take(&mut self.to_acknowledge) {
                 self.acknowledge_one(&id, uuid);
             }
+
             let records = &self.world.records;
             if records.tasks.is_empty()
                 && records.containers.is_empty()

@@ -52,11 +52,13 @@ fn recovered_view_is_available_before_writes() {
     let observed = [(world.running("t"), ended(0))].into();
     let checkpoint = world.records.checkpoint();
     let mut core = Core::recover(world.now, config(), checkpoint, &observed, [2, 2]).unwrap();
+
     let views = core.take_views();
     assert!(matches!(views.first(), Some(ViewChange::Agent(_))), "{views:?}");
     let is_shown =
         |view: &ViewChange| matches!(view, ViewChange::Task(task) if task.task_id.as_str() == "t");
     assert!(views.iter().any(is_shown), "{views:?}");
+
     let remaining = Vec::from_iter(std::iter::from_fn(|| core.poll_effect()));
     assert!(matches!(remaining.first(), Some(Effect::Persist(_))), "{remaining:?}");
     assert!(!remaining.iter().any(|effect| matches!(effect, Effect::View(_))), "{remaining:?}");
@@ -76,6 +78,7 @@ fn distinguishes_interrupted_launch_from_completed_launch() {
         Some(ObservedState::Failed { message: "no luck".into() }),
         "persist t ENDED [FAILED]\ndestroy after 1",
     );
+
     let partition_aware = |world: &mut World| {
         world.run(&task("t"), framework(&[capability::Type::PartitionAware]));
         world.container_of("t")
@@ -94,10 +97,12 @@ fn recovers_container_without_record_through_its_task() {
             container
         }
     };
+
     check(without_record(World::running), Some(alive()), "persist container with pid 42");
     let failed = "persist t ENDED [STARTING RUNNING FAILED]\ndestroy after 1";
     check(without_record(World::running), Some(ended(7 << 8)), failed);
     check(without_record(World::running), None, failed);
+
     check(
         without_record(World::launched),
         Some(alive()),
@@ -140,6 +145,7 @@ fn kill_continues_after_restart() {
     };
     check(killing, Some(alive()), "signal 15 after 0");
     check(killing, Some(ended(15)), "persist t ENDED [STARTING RUNNING KILLED]\ndestroy after 1");
+
     let killed_during_launch = |world: &mut World| {
         let container = world.launched("t");
         world.kill("t", None);
@@ -206,14 +212,17 @@ fn resends_pending_updates_with_same_uuid() {
     world.exited(&container, 0);
     world.destroyed(&container);
     let before = world.records.tasks.clone();
+
     world.restart(config(), &[]);
     assert_eq!(world.transcript(), "");
+
     world.register(LINK, TERM);
     assert_eq!(
         world.transcript(),
         "send register of term 7 [FINISHED] after 0\nsend t STARTING (FINISHED) after 0"
     );
     assert_eq!(world.records.tasks, before);
+
     for _ in 0..3 {
         world.acknowledge("t");
     }
@@ -229,9 +238,11 @@ fn detects_duplicate_launch_after_restart() {
     for _ in 0..3 {
         world.acknowledge("t");
     }
+
     world.restart(config(), &[]);
     world.register(LINK, TERM);
     world.transcript();
+
     world.sequence = 0;
     world.run(&task("t"), framework(&[]));
     assert_eq!(world.transcript(), "");
@@ -243,12 +254,14 @@ fn reboot_keeps_only_ended_tasks() {
     world.running("alive");
     let container = world.running("over");
     world.exited(&container, 0);
+
     let rebooted = Config { boot_id: "boot-2".into(), ..config() };
     world.restart(rebooted, &[]);
     let transcript = world.transcript();
     assert!(transcript.starts_with("persist synced identity of term 7\n"), "{transcript}");
     assert!(transcript.contains("persist no alive"), "{transcript}");
     assert!(world.records.containers.is_empty());
+
     world.register(LinkId(2), TERM);
     assert_eq!(
         world.transcript(),
@@ -331,12 +344,14 @@ fn reports_only_durable_state_after_power_loss() {
     snapshots.push(world.records.clone());
     world.exited(&container, 7 << 8);
     snapshots.push(world.records.clone());
+
     for records in snapshots {
         let ended = records.tasks.values().any(|task| task.phase() == task_record::Phase::Ended);
         let mut world = World::registered();
         world.records = records;
         world.restart(Config { boot_id: "boot-2".into(), ..config() }, &[]);
         world.transcript();
+
         world.handle(crate::Input::LinkUp { link: LINK });
         let reported = world.transcript();
         let expected =
@@ -355,8 +370,10 @@ fn detects_broken_invariants() {
         world.core.check_invariants()
     };
     assert_eq!(check_after(|_| {}), Ok(()));
+
     let no_container = check_after(|core| core.containers = Default::default());
     assert!(matches!(no_container, Err(Violation::NoContainer(_))));
+
     let no_update = check_after(|core| {
         let key = ("f".into(), "t".into());
         let status =
@@ -365,15 +382,18 @@ fn detects_broken_invariants() {
         core.updates.discard(&key);
     });
     assert!(matches!(no_update, Err(Violation::EndedWithoutUpdate(_))));
+
     let wrong_latest = check_after(|core| {
         let status = v1::TaskStatus::default();
         core.update_task(&("f".into(), "t".into()), |task| task.apply_status(&status));
     });
     assert!(matches!(wrong_latest, Err(Violation::NewestUpdate(_))));
+
     let wrong_count = check_after(|core| {
         core.frameworks.add_member(&"f".into(), &crate::role_shares::TopLevelRole::of("*"), 0)
     });
     assert!(matches!(wrong_count, Err(Violation::FrameworkCount { .. })));
+
     let future_position = check_after(|core| {
         let after = core.output.position().next();
         core.output.push(crate::Effect::Left { reason: None, after });

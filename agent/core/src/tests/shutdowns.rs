@@ -66,13 +66,17 @@ fn task_of_silent_framework_gets_its_whole_grace_period() {
     world.advance(24.0);
     world.handle(Input::MachineShutdown);
     assert_eq!(world.transcript(), "");
+
     world.advance(1.0);
     assert!(world.transcript().contains("signal 15"));
+
     world.advance(59.0);
     assert_eq!(world.transcript(), "");
     assert_eq!(world.core.shutdown_progress(), Some(Stopping { tasks: 1 }));
+
     world.exited(&world.container_of("db"), 0);
     assert_eq!(outcome(&world, "db"), (TaskState::TaskKilled, Reason::AgentDraining));
+
     world.advance(5.0);
     assert_eq!(world.core.shutdown_progress(), Some(Ready { unreported: 1 }));
 }

@@ -145,6 +145,7 @@ impl Updates {
             number,
             status: Some(status.clone()),
         });
+
         let was_evicted = status.reason() == v1::task_status::Reason::ContainerPreempted;
         let queued = self.enqueue(now, key, owner, status, after, number);
         if was_evicted {
@@ -163,6 +164,7 @@ impl Updates {
         if is_terminal(status.state()) {
             return None;
         }
+
         let mut bytes = status.encoded_len();
         let mut newest = None;
         for update in self.streams.pending(key) {
@@ -196,6 +198,7 @@ impl Updates {
             bytes,
             role: owner.role.clone(),
         };
+
         let queued = self.streams.push(now, key.clone(), Update { uuid, terminal, body })
             == Ok(PushOutcome::Queued);
         if queued {
@@ -219,10 +222,12 @@ impl Updates {
         if is_on(Bug::AgentForgetsUpdates) {
             return 0;
         }
+
         let separate = separate.into_iter().map(|(number, status)| (Some(number), status));
         let inline = inline.into_iter().map(|status| (None, status));
         let (terminal, non_terminal): (Vec<_>, Vec<_>) =
             inline.partition(|(_, status)| is_terminal(status.state()));
+
         let mut invalid = 0;
         for (number, status) in non_terminal.into_iter().chain(separate).chain(terminal) {
             if !self.enqueue(now, key, owner, status, Position::NONE, number) {
@@ -316,6 +321,7 @@ impl Updates {
 
     pub(crate) fn check_invariants(&self, tasks: &Tasks) -> Result<(), Violation> {
         self.streams.check_invariants()?;
+
         let mut used: BTreeMap<&FrameworkId, usize> = BTreeMap::new();
         for (key, task) in tasks.iter() {
             match self.pending(key).last() {
@@ -328,6 +334,7 @@ impl Updates {
             let bytes: usize = self.streams.pending(key).map(|update| update.body.bytes).sum();
             *used.entry(&key.0).or_default() += bytes;
         }
+
         for (id, bytes) in used {
             let counted = self.memory.usage(id);
             if counted != bytes {

@@ -34,6 +34,7 @@ async fn answers_known_names_and_denies_unrelated_names_whatever_the_master_does
         }
         announce(dns.stable_names(), true);
         let server = Server::serve(dns.clone()).await;
+
         for (name, kind, code, expected) in [
             ("DB.shop.Mezzo.internal", A, NoError, "10.207.0.1"),
             (VIP, A, NoError, "10.207.0.1"),
@@ -48,6 +49,7 @@ async fn answers_known_names_and_denies_unrelated_names_whatever_the_master_does
             let actual = (response.metadata.response_code, &*answers);
             assert_eq!(actual, (code, expected), "{name} {link:?}");
         }
+
         cached = dns.export_cache().collect();
     }
 }

@@ -54,6 +54,7 @@ fn read_from_zip(
     let mut opened = decoder::open_with_limits(input, context, |input, limits: DecoderLimits| {
         Ok(zip_list::open(BufReader::new(input), limits.zip_list_bytes)?)
     })?;
+
     for index in 0..opened.inner.len() {
         let entry = opened.inner.by_index(index).map_err(bad_archive)?;
         let is_file = !entry.is_dir() && !entry.is_symlink();

@@ -30,6 +30,7 @@ impl TarBuilder {
         header.set_mtime(1_000_000_000);
         header.set_size(content.len() as u64);
         header.set_cksum();
+
         self.0.append(&header, content).unwrap();
         self
     }
@@ -91,6 +92,7 @@ fn unpacks_tar_archives_however_compressed() {
         encoder.write_all(bytes).unwrap();
         encoder.finish().unwrap()
     };
+
     let archives = [
         ("a.tar", tar.clone()),
         ("a.tar.gz", gzip(&tar)),
@@ -106,6 +108,7 @@ fn unpacks_tar_archives_however_compressed() {
         ("b.tar", xz(&tar)),
         ("b.txz", gzip(&tar)),
     ];
+
     for (name, bytes) in archives {
         let fixture = Fixture::new();
         let source = fixture.source(name, &bytes);
@@ -116,9 +119,12 @@ fn unpacks_tar_archives_however_compressed() {
             bytes,
             "the archive should be kept"
         );
+
         // Unpack again over the existing files.
         fixture.fetch(uri(&source)).unwrap();
         assert_sample_unpacked(&fixture);
+
+        // An archive is not unpacked if the URI disables that, or marks it as executable.
         let plain = Fixture::new();
         plain.fetch(Uri { extract: Some(false), ..uri(&source) }).unwrap();
         assert_eq!(fs::read_dir(plain.sandbox()).unwrap().count(), 1);
@@ -126,6 +132,7 @@ fn unpacks_tar_archives_however_compressed() {
         plain.fetch(Uri { executable: Some(true), ..uri(&source) }).unwrap();
         assert_eq!(fs::read_dir(plain.sandbox()).unwrap().count(), 1);
     }
+
     let fixture = Fixture::new();
     let source = fixture.source("log.txt.gz", &gzip(b"text"));
     fixture.fetch(uri(&source)).unwrap();
@@ -221,11 +228,13 @@ fn hostile_archives_are_refused_and_nothing_outside_is_touched() {
             "the archive's entry `s` is a link without a target",
         ),
     ];
+
     for (bytes, message) in cases {
         let fixture = Fixture::new();
         let secret = fixture.source("secret", b"secret");
         let outside = fixture.directory.path().join("outside");
         fs::create_dir(&outside).unwrap();
+
         let source = fixture.source("a.tar", &bytes);
         assert_eq!(fixture.fetch_error(uri(&source)), message);
         assert!(fs::read_dir(&outside).unwrap().next().is_none(), "{message}");
@@ -246,6 +255,7 @@ fn a_link_in_the_place_of_a_file_or_directory_is_replaced() {
         .symlink("d", "../secret")
         .entry("d", tar::EntryType::Directory, 0o755, "", b"")
         .finish();
+
     fixture.fetch(uri(&fixture.source("a.tar", &bytes))).unwrap();
     assert_eq!(
         (fixture.read("f").as_str(), fs::read(&secret).unwrap().as_slice()),
@@ -264,20 +274,24 @@ fn decompression_bombs_are_stopped_at_the_limits() {
         encoder.write_all(bytes).unwrap();
         encoder.finish().unwrap()
     };
+
     let mut zip = zip::ZipWriter::new(Cursor::new(Vec::new()));
     for name in ["a", "b", "c"] {
         zip.start_file(name, zip::write::SimpleFileOptions::default()).unwrap();
         zip.write_all(&zeros[..500 << 10]).unwrap();
     }
     let zip = zip.finish().unwrap().into_inner();
+
     let many_entries = (0..11)
         .fold(TarBuilder::new(), |builder, index| builder.file(&index.to_string(), b""))
         .finish();
+
     // Announces a file name of two gigabytes without supplying it.
     let mut header = tar::Header::new_gnu();
     header.set_entry_type(tar::EntryType::GNULongName);
     header.set_size(2 << 30);
     header.set_cksum();
+
     // Build two archives of global PAX headers, which describe no file: one has 20 such headers in
     // a row, and the other has a header that announces two gigabytes.
     let mut global = tar::Header::new_ustar();
@@ -288,6 +302,7 @@ fn decompression_bombs_are_stopped_at_the_limits() {
     global.set_size(2 << 30);
     global.set_cksum();
     let global = global.as_bytes().to_vec();
+
     let cases = [
         ("a.tgz", gzip(&TarBuilder::new().file("z", &zeros).finish()), too_large),
         ("a.gz", gzip(&zeros), too_large),
@@ -309,6 +324,7 @@ fn decompression_bombs_are_stopped_at_the_limits() {
             "the archive cannot be read: an entry has too many PAX or GNU extension headers",
         ),
     ];
+
     for (name, bytes, message) in cases {
         let fixture = Fixture::with_limits(limits);
         assert_eq!(fixture.fetch_error(uri(&fixture.source(name, &bytes))), message, "{name}");
@@ -338,6 +354,7 @@ fn damaged_archives_are_refused() {
         let fixture = Fixture::new();
         assert_eq!(fixture.fetch_error(uri(&fixture.source(name, &bytes))), message, "{name}");
     }
+
     let magic_numbers: [(&str, &[u8]); 5] = [
         ("e.tgz", &[0x1f, 0x8b]),
         ("f.zip", b"PK"),
@@ -371,6 +388,7 @@ fn unpacks_zip_archives_and_refuses_hostile_ones() {
         }
         zip.finish().unwrap().into_inner()
     };
+
     let fixture = Fixture::new();
     let good = [
         ("d/", 0o755, ""),
@@ -406,12 +424,14 @@ fn docker_config_comes_only_from_small_regular_files() {
     let find = |uris: &[Uri]| {
         fixture.fetcher.docker_config(uris, None, &Tenant::default(), &CancellationToken::new())
     };
+
     let archive = |name, tar: TarBuilder| uri(&fixture.source(name, &tar.finish()));
     let plain = fixture.source("plain", b"plain");
     let login = archive("login.tar", TarBuilder::new().file("a", b"a").file(PATH, b"login"));
     let link = archive("link.tar", TarBuilder::new().symlink(PATH, &plain));
     let large = archive("large.tar", TarBuilder::new().file(PATH, &vec![1; 2 << 20]));
     let renamed = Uri { output_file: Some(PATH.to_owned()), ..uri(&plain) };
+
     let mut zip = zip::ZipWriter::new(Cursor::new(Vec::new()));
     zip.start_file(PATH, zip::write::SimpleFileOptions::default()).unwrap();
     zip.write_all(b"zipped").unwrap();

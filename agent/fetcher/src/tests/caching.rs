@@ -16,6 +16,7 @@ fn cached_file_is_shared_only_within_a_principal_and_role() {
     let fixture = Fixture::new();
     let store = Images::new(ImagesConfig::new(fixture.directory.path().join("store")));
     let fetcher = fixture.fetcher.clone().with_cache(store);
+
     let uris = [Uri { cache: Some(true), ..uri(&format!("{server}/file")) }];
     for (principal, role, version) in [
         ("marathon", "shop", "0"),

@@ -44,6 +44,7 @@ fn archive_and_unpacked_files_are_evicted() {
         header.set_size(content.len() as u64);
         archive.append_data(&mut header, index.to_string(), content.as_slice()).unwrap();
     }
+
     fixture.fetch(uri(&fixture.source("files.tar", &archive.into_inner().unwrap()))).unwrap();
     let cached = cached_bytes(&fixture);
     assert!(cached <= CACHED_BYTES_MAX, "{cached} bytes are cached");

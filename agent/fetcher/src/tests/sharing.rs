@@ -31,11 +31,13 @@ fn serve_archive(link_target: &str, files: &[(&str, u32)]) -> [Uri; 1] {
         header.set_size(0);
         header
     };
+
     archive.append_link(&mut header(tar::EntryType::Symlink, 0o777), "link", link_target).unwrap();
     for &(path, mode) in files {
         archive.append_data(&mut header(tar::EntryType::Regular, mode), path, &b""[..]).unwrap();
     }
     let archive = archive.into_inner().unwrap();
+
     let server = serve(move |_, stream| respond(stream, "200 OK", "", &archive));
     [uri(&format!("{server}/tool.tar"))]
 }

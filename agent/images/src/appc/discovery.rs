@@ -22,12 +22,14 @@ pub(super) async fn fetch(pull: &Pull, file: String) -> Result<LocalFile, PullEr
     if prefix.starts_with('/') {
         return blocking(move || open(Path::new(&prefix), file)).await;
     }
+
     // Without the slash, an image's name could extend the prefix's host name.
     let url = format!("{}/{file}", prefix.strip_suffix('/').unwrap_or(&prefix));
     let (sender, mut chunks) = mpsc::channel(CHUNKS_AHEAD);
     let store = pull.store.clone();
     let writing = blocking(move || store.unnamed_file(from_fn(|| chunks.blocking_recv())));
     let downloaded = download(&url, pull.config.stall_timeout, sender).await;
+
     let (archive, length) = writing.await?;
     downloaded.map_err(|error| AppcError::Download { file, source: error.into() })?;
     Ok(LocalFile::new(archive, 0..length))
@@ -53,6 +55,7 @@ async fn download(
         .https_only(url.scheme() == "https")
         .referer(false)
         .build()?;
+
     let receive = async {
         let mut response = client.get(url).send().await?.error_for_status()?;
         // Sending fails only if the thread that writes the file has failed. The caller reports that

@@ -40,6 +40,7 @@ pub(super) fn parse(bytes: &[u8]) -> Result<ImageConfig, ManifestError> {
     if manifest.dependencies.is_some_and(|dependencies| !dependencies.is_empty()) {
         return Err(ManifestError::Invalid("it has dependencies, which are not supported"));
     }
+
     let App { exec, environment, working_directory, user, group } =
         manifest.app.unwrap_or_default();
     let variables = environment.into_iter().flatten();

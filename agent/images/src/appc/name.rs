@@ -27,6 +27,7 @@ impl AppcName {
         if !name.split('/').all(is_word) {
             return Err(Rule::AppcWord);
         }
+
         let mut parsed = AppcName { name, version: None, os: None, arch: None, id: None };
         for part in parts {
             let (field, value) = match part.split_once('=') {

@@ -59,6 +59,7 @@ impl LocalFiles {
         if !allowed.any(|directory| resolved.starts_with(directory)) {
             return Err(refused());
         }
+
         let flags = if is_directory { OFlags::DIRECTORY } else { OFlags::empty() };
         // Refuse symbolic links. The resolved path had none, so an attacker must have added any
         // link after the check above.
@@ -90,6 +91,7 @@ impl LocalFiles {
             let file = self.source.try_clone().map_err(LocalError::read(&self.path))?;
             return Ok(LocalFile::new(file, range));
         }
+
         let file = match open(&self.source, name, OFlags::empty(), ResolveFlags::BENEATH) {
             Err(Errno::NOENT) => return Err(missing()),
             Err(Errno::XDEV) => {

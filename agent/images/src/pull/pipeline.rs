@@ -93,6 +93,7 @@ impl<'a> Pipeline<'a> {
             });
             fetched.push((step, receiver));
         }
+
         let mut unpacking = pin!(self.unpack_all(fetched));
         tokio::select! {
             biased;
@@ -117,12 +118,14 @@ impl<'a> Pipeline<'a> {
         else {
             return Ok(input);
         };
+
         let mut meter = self.reporter.meter();
         if let Some(layer) = self.pull.store.layer_from(step.ids.chain_id, *origin) {
             repository.check_access(descriptor).await?;
             meter.advance_to(descriptor.size);
             return Ok(Input::Stored { layer });
         }
+
         repository.download(descriptor, &self.pull.store, blob, &mut meter).await?;
         tracing::debug!(digest = %descriptor.digest, "downloaded an image layer");
         Ok(input)
@@ -135,6 +138,7 @@ impl<'a> Pipeline<'a> {
         let cancellation = CancellationToken::new();
         let _cancel_on_drop = cancellation.clone().drop_guard();
         let allow_devices = self.pull.config.allow_devices;
+
         let mut layers = Vec::new();
         for (step, input) in fetched {
             let job = UnpackJob {
@@ -177,6 +181,7 @@ impl UnpackJob {
                 }
             };
             self.store.add_origin(&layer, origin);
+
             // The layer is unpacked, so delete the downloaded blob now. The kernel then usually
             // never has to write the blob to disk. Drop this reference first, because `discard`
             // keeps blobs that are in use.
@@ -204,6 +209,7 @@ impl UnpackJob {
         };
         let layer_error =
             |error| PullError::Layer { number: lower.len() + 1, source: Arc::new(error) };
+
         if let Some(layer) = store.layer(ids.chain_id) {
             // The layer is already stored, but came from another registry or archive. Read the blob
             // anyway and verify its digests, to prove that this source really has the content.
@@ -212,6 +218,7 @@ impl UnpackJob {
             read_layer(blob, &expected, cancellation, |_| Ok(())).map_err(layer_error)?;
             return Ok(layer);
         }
+
         let lower = store.layer_paths(lower);
         store.create_layer(ids.chain_id, |target| {
             let mut space = SpaceGuard::new(store);

@@ -49,6 +49,7 @@ impl Source {
         let reference = pull.reference.clone();
         let credentials = pull.credentials.clone();
         let reporter = reporter.clone();
+
         match pull.reference.location.clone() {
             Location::Registry { host, repository } => {
                 let open =
@@ -105,6 +106,7 @@ impl Source {
                 (config, Vec::from_iter(layers.into_iter().map(source)))
             }
         };
+
         let (config, ids) = ImageConfig::parse(&document, &platform, sources.len())?;
         let steps = ids.into_iter().zip(sources).map(|(ids, source)| Step { ids, source });
         Ok(PullPlan { config, steps: steps.collect() })

@@ -36,6 +36,7 @@ impl<'a> Attempts<'a> {
             has_reported_retry: false,
         };
         attempts.start_round();
+
         // Skip mirrors that were unreachable earlier in this pull, so that they do not delay every
         // request. Always keep the last endpoint, which is normally the registry itself.
         let last = attempts.untried.pop_back();

@@ -72,6 +72,7 @@ impl Keychain {
                 return Ok(Some(credentials));
             }
         }
+
         match &self.agent_config_path {
             Some(path) => find_in_agent_file(path, host, repository).await,
             None => Ok(None),
@@ -91,6 +92,7 @@ async fn find_in_agent_file(
     };
     let config: DockerConfig = serde_json::from_slice(&bytes)
         .map_err(|error| failed(format!("is invalid at line {}", error.line())))?;
+
     if let Some(name) = config.helper(host)
         && let Some(credentials) = helper::run(name, host).await?
     {
@@ -141,6 +143,7 @@ impl AuthEntry {
         if !self.identitytoken.is_empty() {
             return Ok(Some(Credentials::RefreshToken(self.identitytoken.clone())));
         }
+
         let password = |user: &str, password: &str| Credentials::Password {
             user: user.to_owned(),
             password: password.to_owned(),
@@ -150,6 +153,7 @@ impl AuthEntry {
                 (!self.username.is_empty()).then(|| password(&self.username, &self.password))
             );
         }
+
         let decoded = BASE64_STANDARD.decode(&self.auth).map_err(|_| InvalidEntry)?;
         let pair = str::from_utf8(&decoded).ok().and_then(|pair| pair.split_once(':'));
         pair.map(|(user, secret)| Some(password(user, secret))).ok_or(InvalidEntry)
@@ -175,6 +179,7 @@ mod tests {
             Ok(Some(Credentials::Password { user, .. })) => user,
             _ => String::new(),
         };
+
         assert_eq!(user("docker.io", "library/busybox"), "hub");
         assert_eq!(user("r.example", "team/app"), "app");
         assert_eq!(user("r.example", "team/application"), "team");

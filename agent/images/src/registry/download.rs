@@ -90,11 +90,13 @@ impl Download<'_, '_> {
             }
             file = self.receive(response, file, offset).await?;
         }
+
         let (file, content) = with_file(file, BlobFile::length_and_digest).await?;
         if content == (self.descriptor.size, self.descriptor.digest) {
             self.meter.advance_to(self.descriptor.size);
             return Ok(());
         }
+
         with_file(file, BlobFile::clear).await?;
         // If the download was resumed, the bytes that were already on disk may be corrupt, for
         // example after a power loss. Report a transient failure then, so that the download starts
@@ -137,6 +139,7 @@ impl Download<'_, '_> {
         let writing = with_file(file, move |file| {
             file.append(from_fn(|| chunks.blocking_recv()), SpaceGuard::new(&store))
         });
+
         let receiving = async move {
             while let Some(chunk) = self.endpoint.chunk(&mut response).await? {
                 position += chunk.len() as u64;
@@ -152,6 +155,7 @@ impl Download<'_, '_> {
             }
             Ok(())
         };
+
         let received = receiving.await;
         let (file, ()) = writing.await?;
         received?;

@@ -93,6 +93,7 @@ impl Endpoint {
             }
             response => response?,
         };
+
         // Log in only if the 401 response came from the registry itself, not from a host that it
         // redirected to. Such a host could name its own token service in the response, and so steal
         // the credentials.
@@ -106,6 +107,7 @@ impl Endpoint {
             drop(current);
             response = self.send(&method, path, &headers, &session).await?;
         }
+
         match response.status() {
             status if status.is_success() => Ok(response),
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Err(session.denial()),
@@ -219,6 +221,7 @@ fn with_tls(builder: ClientBuilder, settings: &HostSettings) -> Option<ClientBui
         let config = https_config(&settings.certificates, identity_pem).ok()?;
         return Some(builder.tls_backend_preconfigured(config));
     }
+
     // `https_config` limits the CPU time for verifying a certificate chain. With `skip_verify` no
     // chain is verified, so use reqwest's own TLS settings. These settings need a default crypto
     // provider. The installation fails harmlessly if a provider is already installed.

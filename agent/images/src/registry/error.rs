@@ -121,6 +121,7 @@ impl RegistryFault {
         if error.is_timeout() {
             return RegistryFault::Stalled(stall_timeout);
         }
+
         let mut cause: &(dyn Error + 'static) = error;
         while let Some(inner) = inner_error(cause) {
             cause = inner;
@@ -129,6 +130,7 @@ impl RegistryFault {
             let reason = cause.to_string();
             reason.chars().filter(|c| !c.is_control()).take(REASON_CHARS_MAX).collect()
         };
+
         match cause.downcast_ref() {
             Some(rustls::Error::InvalidMessage(_)) => RegistryFault::PlainHttp,
             // `BadSignature` results if a trusted CA has the same name as the registry's CA.

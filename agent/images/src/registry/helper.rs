@@ -40,17 +40,20 @@ pub(super) async fn run(name: &str, host: &str) -> Result<Option<Credentials>, C
     let program = format!("docker-credential-{name}");
     let failed =
         |what_went_wrong| CredentialsError::Helper { program: program.clone(), what_went_wrong };
+
     let key = if host == DOCKER_HUB { DOCKER_HUB_KEY } else { host };
     let (status, output) = timeout(TIMEOUT, execute(&program, key))
         .await
         .map_err(|_| failed(format!("did not finish within {TIMEOUT:?}")))?
         .map_err(|error| failed(format!("could not be run: {error}")))?;
+
     if output.starts_with(NOT_FOUND) {
         return Ok(None);
     }
     if !status.success() {
         return Err(failed(format!("failed with {status}")));
     }
+
     let Output { username, secret } = serde_json::from_slice(&output)
         .map_err(|_| failed("printed no valid credentials".to_owned()))?;
     Ok(match username.as_str() {
@@ -68,10 +71,12 @@ async fn execute(program: &str, key: &str) -> io::Result<(ExitStatus, Vec<u8>)> 
         .stderr(Stdio::null())
         .kill_on_drop(true)
         .spawn()?;
+
     if let Some(mut stdin) = child.stdin.take() {
         // A helper may answer without reading its input.
         let _ = stdin.write_all(key.as_bytes()).await;
     }
+
     let mut output = Vec::new();
     if let Some(stdout) = child.stdout.take() {
         stdout.take(OUTPUT_BYTES_MAX).read_to_end(&mut output).await?;

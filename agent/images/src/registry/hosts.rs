@@ -102,10 +102,12 @@ pub(super) fn load(config: &ImagesConfig, host: &str) -> Result<Vec<HostSettings
             })?;
             hosts.push(section.resolve(&address, host, &directory)?);
         }
+
         let server = file.server.unwrap_or_else(|| default_server(config, host));
         hosts.push(file.settings.resolve(&server, host, &directory)?);
         Ok(hosts)
     };
+
     load_settings()
         .map_err(|fault: HostsFault| HostsError { host: host.to_owned(), fault: fault.into() })
 }
@@ -127,6 +129,7 @@ fn read_file(hosts_dir: Option<&Path>, host: &str) -> Result<(PathBuf, HostsFile
     // systems that do not allow colons in names.
     let portable_name = host.rsplit_once(':').map(|(name, port)| format!("{name}_{port}_"));
     let names = portable_name.as_deref().into_iter().chain([host, "_default"]);
+
     for directory in names.filter_map(|name| Some(hosts_dir?.join(name))) {
         let path = directory.join("hosts.toml");
         match fs::read_to_string(&path) {
@@ -158,9 +161,11 @@ impl Section {
         };
         let url = url.ok().filter(|url| matches!(url.scheme(), "http" | "https"));
         let mut url = url.ok_or_else(|| HostsFault::Address(address.to_owned()))?;
+
         let path = url.path().trim_end_matches('/');
         let suffix = if self.override_path || path.ends_with("/v2") { "" } else { "/v2" };
         url.set_path(&format!("{path}{suffix}"));
+
         let port = url.port().map(|port| format!(":{port}")).unwrap_or_default();
         let host =
             normalize_registry_host(&format!("{}{port}", url.host_str().unwrap_or_default()));
@@ -168,6 +173,7 @@ impl Section {
         // enough: URL parsing removed a default port such as `:443` from it, but `registry` may
         // include that port.
         let is_registry = address == registry || host == registry;
+
         Ok(HostSettings {
             may_use_http: !has_scheme && is_loopback(&url),
             url,

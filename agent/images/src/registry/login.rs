@@ -60,6 +60,7 @@ impl Endpoint {
             Challenge::find(unauthorized.headers()).ok_or(RegistryFault::LoginRequired)?;
         let credentials = self.keychain.find(self.host(), &self.repository).await;
         let credentials = credentials.map_err(RegistryFault::Credentials)?;
+
         let Challenge::Bearer { realm, service, scope } = challenge else {
             let Some(Credentials::Password { user, password }) = credentials else {
                 return Err(RegistryFault::LoginRequired);
@@ -67,6 +68,7 @@ impl Endpoint {
             let authorization = Some(basic_auth_header(&user, &password)?);
             return Ok(Session { authorization, login_state: LoginState::Authenticated });
         };
+
         let realm = Url::parse(&realm).ok().filter(|realm| is_as_secure(realm, unauthorized.url()));
         let realm = realm.ok_or(RegistryFault::Protocol(
             "its token service has an invalid or insecure address",
@@ -77,6 +79,7 @@ impl Endpoint {
             credentials if self.trusts(service_host) => (credentials, LoginState::Authenticated),
             Some(_) => (None, LoginState::Withheld { service: quote([service_host]) }),
         };
+
         let scope = scope.unwrap_or_else(|| format!("repository:{}:pull", self.repository));
         let response = self.request_token(realm, service, &scope, credentials).await?;
         let mut session = Session { authorization: None, login_state };
@@ -119,6 +122,7 @@ impl Endpoint {
         let mut request_url = realm.clone();
         request_url.query_pairs_mut().extend_pairs(service.map(|service| ("service", service)));
         request_url.query_pairs_mut().append_pair("scope", scope);
+
         let mut secret_headers = HeaderMap::new();
         match credentials {
             None => {}
@@ -141,6 +145,7 @@ impl Endpoint {
                     .await;
             }
         }
+
         self.send_following_redirects(&Method::GET, request_url, &HeaderMap::new(), &secret_headers)
             .await
     }

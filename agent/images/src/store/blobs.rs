@@ -80,6 +80,7 @@ impl BlobFile {
             Ok(())
         });
         appended.map_err(StoreError::io("write", &self.path))?;
+
         self.hasher = Some(hasher);
         Ok(())
     }

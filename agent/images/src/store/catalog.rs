@@ -89,6 +89,7 @@ impl ImageStore {
             synced.map_err(StoreError::io("sync", layers))?;
             tracing::debug!(image = %content.key, "synced the layers of an image to disk");
         }
+
         let mut index = self.index.lock();
         let mut batch = Batch::new();
         let content = index.add_image(content, access, &mut batch);
@@ -136,6 +137,7 @@ impl ImageStore {
                 summaries.push(summary(key.to_string()));
             }
         }
+
         summaries.sort_by(|a, b| a.name.cmp(&b.name));
         summaries
     }
@@ -180,12 +182,14 @@ impl Index {
             last_used_micros: 0,
             successors: 0,
         });
+
         let was_public = entry.is_public;
         match access {
             Access::Public => entry.is_public = true,
             Access::Task(digest) => push_bounded(&mut entry.credentials, digest, CREDENTIALS_MAX),
         }
         entry.mark_used();
+
         if is_new || entry.is_public != was_public {
             entry.record(batch);
         }

@@ -69,6 +69,7 @@ impl ImageStore {
                 removal.remove_image(&key);
             }
         }
+
         removal.finish()?;
         Ok(())
     }

@@ -99,14 +99,18 @@ impl ImageStore {
             if index.filling.insert(key) {
                 break WriteGuard { store: self, key };
             }
+
+            // Another thread is creating this file.
             self.filled.wait_for(&mut index, CANCEL_CHECK);
             drop(index);
             if is_cancelled() {
                 return Err(CacheError::Cancelled);
             }
         };
+
         self.collect(0);
         let file = create()?;
+
         let mut index = self.index.lock();
         self.records.write(index.use_file(key, &file)).map_err(StoreError::from)?;
         drop(index);
@@ -127,9 +131,11 @@ impl ImageStore {
         let partial = TemporaryPath::of(&path);
         let file =
             File::create_new(&partial.path).map_err(StoreError::io("create", &partial.path))?;
+
         fill(&file).map_err(CacheError::Fill)?;
         let synced = file.sync_all().and_then(|()| file.metadata());
         let metadata = synced.map_err(StoreError::io("sync", &partial.path))?;
+
         // The rename needs no sync. If a power loss undoes it, the store finds no file when it is
         // next opened, and deletes the file's record.
         partial.publish(&path)?;

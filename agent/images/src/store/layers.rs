@@ -61,10 +61,12 @@ impl ImageStore {
         let path = self.paths.layer(number);
         let partial = TemporaryPath::of(&path);
         fs::create_dir(&partial.path).map_err(StoreError::io("create", &partial.path))?;
+
         tracing::debug!(number, "unpacking an image layer");
         let size_bytes = unpack(&partial.path)?;
         tracing::debug!(number, size_bytes, "unpacked an image layer");
         partial.publish(&path)?;
+
         let mut index = self.index.lock();
         let entry = index.layers.entry(chain_id).or_insert_with(|| LayerEntry {
             layer: Arc::new(Layer { chain_id, number, size_bytes }),
@@ -74,6 +76,7 @@ impl ImageStore {
         });
         let layer = entry.layer.clone();
         drop(index);
+
         if layer.number != number {
             // Delete this copy: a pull from another source stored the same layer first.
             delete(&path);

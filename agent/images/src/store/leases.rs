@@ -43,6 +43,7 @@ impl ImageStore {
         let (sender, written) = sync_channel(1);
         let progress = self.records.write_or_hold(batch, move |result| _ = sender.send(result));
         drop(index);
+
         let outcome = match progress {
             Ok(Progress::Held) => match written.recv_timeout(WRITE_TIMEOUT) {
                 Ok(result) => result.map_err(StoreError::from),
@@ -72,6 +73,7 @@ impl ImageStore {
         if batch.is_empty() {
             return;
         }
+
         if let Err(error) = self.records.write_derived(batch) {
             let error: &dyn Error = &error;
             tracing::warn!(

@@ -41,12 +41,14 @@ impl ImageStore {
         let parse = |name: &String| Ok(name.parse::<Reference>()?.qualified(config.default_host()));
         let excluded =
             config.excluded_images.iter().map(parse).collect::<Result<_, StoreError>>()?;
+
         let paths = Paths::new(&config.directory);
         for directory in [&paths.layers, &paths.blobs, &paths.files] {
             fs::create_dir_all(directory).map_err(StoreError::io("create", directory))?;
         }
         fs::set_permissions(&paths.root, Permissions::from_mode(ROOT_MODE))
             .map_err(StoreError::io("set the mode of", &paths.root))?;
+
         // Opening the database takes a lock that keeps other processes out of the store, so open it
         // before deleting anything.
         let records = Store::open(&paths.records, &layout())
@@ -65,6 +67,7 @@ impl ImageStore {
             records.write_and_sync(stale)?;
         }
         recovery.sweep()?;
+
         let Recovery { index, layer_numbers, file_numbers, .. } = recovery;
         Ok(ImageStore {
             paths,
@@ -126,6 +129,7 @@ impl Recovery<'_> {
             config_version,
             accounts,
         } = record;
+
         let layer = |chain_id| Some(self.index.layers.get(chain_id)?.layer.clone());
         let layers = layers.iter().map(layer).collect::<Option<_>>()?;
         let key = ImageKey { location, digest };
@@ -189,6 +193,7 @@ impl Recovery<'_> {
                 delete(&path);
             }
         }
+
         for path in list(&self.paths.blobs)? {
             match BlobFile::parse_name(&path) {
                 Some((origin, number)) if !self.index.blobs.contains_key(&origin) => {

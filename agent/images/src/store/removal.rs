@@ -70,6 +70,7 @@ impl Removal<'_> {
         let remove_all = is_short_of_space || blobs.len().max(layers.len()) > LEFTOVER_THRESHOLD;
         let expiry = now_micros().saturating_sub(LEFTOVER_MICROS);
         let is_due = |last_used_micros| remove_all || last_used_micros < expiry;
+
         let blobs = blobs.iter().filter(|(_, entry)| is_due(entry.last_used_micros));
         let blobs = Vec::from_iter(blobs.map(|(origin, _)| *origin));
         let layers = layers.iter().filter(|(_, entry)| is_due(entry.last_used_micros));
@@ -94,6 +95,7 @@ impl Removal<'_> {
         if bytes <= UNUSED_BYTES_MAX {
             return;
         }
+
         let images = self.removable_images(excluded);
         let mut candidates = BinaryHeap::from_iter(
             images.map(|(key, entry)| (entry.content.memory_bytes, key.clone())),
@@ -135,6 +137,7 @@ impl Removal<'_> {
             Age::Recent if recent == Recent::Keep => false,
             Age::Old | Age::Recent => freed_bytes < missing_bytes,
         };
+
         for (age, _, candidate) in self.candidates(excluded, |age| is_crowded || is_due(age, 0)) {
             let is_due = is_due(age, self.removed.bytes);
             match candidate {
@@ -159,6 +162,7 @@ impl Removal<'_> {
         let retention = self.store.retention.at_uptime(self.store.opened_at.elapsed());
         let now = now_micros();
         let since = |micros| Duration::from_micros(now.saturating_sub(micros));
+
         let mut candidates = Vec::new();
         for (key, entry) in self.removable_images(excluded) {
             let age = retention.age_of_image(since(entry.last_used_micros), entry.successors);
@@ -172,6 +176,7 @@ impl Removal<'_> {
                 candidates.push((age, entry.last_used_micros, Candidate::File(*key)));
             }
         }
+
         candidates.sort_by_key(|(age, last_used_micros, _)| (*age, *last_used_micros));
         candidates
     }
@@ -182,6 +187,7 @@ impl Removal<'_> {
         let Some(entry) = self.index.images.remove(key) else { return };
         let layers = Vec::from_iter(entry.content.layers.iter().map(|layer| layer.chain_id));
         drop(entry);
+
         self.batch.add_delete(IMAGES, key.to_string());
         self.batch.add_delete(USES, key.to_string());
         self.removed.images += 1;
@@ -225,6 +231,7 @@ impl Removal<'_> {
         let Removal { store, index, batch, layers, blobs, files, mut removed } = self;
         let written = if batch.is_empty() { Ok(()) } else { store.records.write(batch) };
         drop(index);
+
         removed.bytes += blobs.iter().flat_map(fs::metadata).map(|blob| blob.len()).sum::<u64>();
         let (directories, files): (Vec<_>, Vec<_>) =
             files.into_iter().partition(|path| path.is_dir());
@@ -233,6 +240,7 @@ impl Removal<'_> {
         }
         delete_directories(&store.paths.layers, &layers)?;
         delete_directories(&store.paths.files, &directories)?;
+
         written?;
         Ok(removed)
     }
@@ -246,8 +254,10 @@ fn delete_directories(parent: &Path, directories: &[PathBuf]) -> Result<(), Stor
     if directories.is_empty() {
         return Ok(());
     }
+
     let retired = Vec::from_iter(directories.iter().map(|path| TemporaryPath::retire(path)));
     sync_directory(parent)?;
+
     tracing::debug!(
         ?parent,
         count = directories.len(),

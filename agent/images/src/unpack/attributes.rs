@@ -65,6 +65,7 @@ impl Attributes {
     pub(super) fn apply(&self, file: impl AsFd) -> Result<(), Errno> {
         fchown(&file, Some(Uid::from_raw(self.uid)), Some(Gid::from_raw(self.gid)))?;
         fchmod(&file, Mode::from_raw_mode(self.mode))?;
+
         for (name, value) in self.xattrs.iter().filter(|(name, _)| is_allowed(name)) {
             match fsetxattr(&file, &name[..], value, XattrFlags::empty()) {
                 // Ignore a file system that lacks extended attributes, as Docker does, so that the
@@ -77,6 +78,7 @@ impl Attributes {
                 Err(errno) => return Err(errno),
             }
         }
+
         set_modified(file, self.modified)
     }
 

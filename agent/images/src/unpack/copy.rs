@@ -43,6 +43,7 @@ impl DirectoryCopy<'_> {
                     fs::remove_dir_all(&linked)?;
                 }
                 fs::create_dir(&linked)?;
+
                 let copied = self.copy(&node, destination, &linked);
                 copied.and(fs::remove_dir_all(&linked)).map(|()| true)
             }
@@ -74,6 +75,7 @@ impl DirectoryCopy<'_> {
         // ACLs contain ids, which would name users of the host. File capabilities have no effect on
         // a volume.
         attributes.xattrs.retain(|(name, _)| name.starts_with(b"user."));
+
         let has_links = !metadata.is_dir() && metadata.nlink() > 1;
         let first = has_links.then(|| linked.join(metadata.ino().to_string()));
         if metadata.is_dir() {
@@ -115,6 +117,7 @@ impl DirectoryCopy<'_> {
                 start => start?,
             };
             end = seek(from, SeekFrom::Hole(start))?.min(start + CHUNK_BYTES);
+
             seek(from, SeekFrom::Start(start))?;
             seek(to, SeekFrom::Start(start))?;
             io::copy(&mut from.take(end - start), &mut to)?;
@@ -141,6 +144,7 @@ mod tests {
             fs::write(&file, "").unwrap();
             fs::hard_link(&file, file.with_extension("link")).unwrap();
         }
+
         let directory = DirectoryCopy {
             layers: vec![root.path().to_owned()],
             source: Path::new("/data"),

@@ -81,10 +81,12 @@ impl Root {
             Err(Errno::EXIST) => {}
             created => return Ok((created.and_then(|()| self.directory(&path))?, false)),
         }
+
         match self.directory(&path) {
             Err(Errno::NOTDIR | Errno::LOOP) => {}
             existing => return Ok((existing?, true)),
         }
+
         self.replace(parent, name, create)?;
         let directory = self.directory(&path)?;
         // The replaced file or whiteout was hiding any lower directory of this name. Make the new

@@ -69,6 +69,7 @@ impl<'a> LayerWriter<'a> {
             has_whiteouts: false,
             has_opaque_root: false,
         };
+
         let inherited = inherited_attributes(&MergedView::new(lower.to_vec()), Path::new(""));
         let inherited = inherited.map_err(|source| UnpackError::entry(root, source))?;
         layer.set_root_attributes(&inherited).map_err(|fault| fault.at(root))?;
@@ -100,6 +101,7 @@ impl<'a> LayerWriter<'a> {
         if entry.attributes.uid.max(entry.attributes.gid) == u32::MAX {
             return Err(Fault::Refused("has a uid or gid above the maximum of 4294967294"));
         }
+
         let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
             return match entry.kind {
                 Kind::Directory => self.set_root_attributes(&entry.attributes),
@@ -111,6 +113,7 @@ impl<'a> LayerWriter<'a> {
         if let Some(marker) = Marker::parse(name) {
             return self.delete(parent, marker);
         }
+
         let attributes = &entry.attributes;
         match &entry.kind {
             Kind::HardLink { target } => self.hard_link(parent, name, target),
@@ -174,6 +177,7 @@ impl<'a> LayerWriter<'a> {
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
                 Err(error) => return Err(error.into()),
             }
+
             self.count_entry()?;
             let attributes = inherited_attributes(&self.view, path)?;
             let parent = self.root.enter(path.parent().unwrap_or(path))?;
@@ -211,6 +215,7 @@ impl<'a> LayerWriter<'a> {
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
         let create = || openat(parent, name, flags, Mode::RUSR);
         let file = File::from(self.root.replace(parent, name, create)?);
+
         for extent in extents {
             self.count_bytes(extent.length)?;
             copy_extent(content, &file, *extent, &mut *self.reserve)?;
@@ -219,6 +224,7 @@ impl<'a> LayerWriter<'a> {
         if extents.iter().rfind(|extent| extent.length > 0).map_or(0, |last| last.end()) < size {
             file.set_len(size)?;
         }
+
         if size >= EARLY_WRITEBACK_BYTES {
             // Start writeback early: on this advice Linux begins to write the dirty pages, but
             // keeps them cached. A failure is harmless.
@@ -311,6 +317,7 @@ fn copy_extent(
         if length == 0 {
             return Err(UnpackError::Damaged("it ends in the middle of a file").into());
         }
+
         reserve(length.next_multiple_of(BLOCK_BYTES))?;
         file.write_all_at(&buffer[..length as usize], offset)?;
         content.consume(length as usize);

@@ -51,6 +51,7 @@ impl MergedView {
                 // from the root.
                 _ => self.lookup(path)?,
             };
+
             match &node {
                 Some(link) if link.metadata.is_symlink() => {
                     resolver.follow(&link.link_target()?)?
@@ -59,6 +60,7 @@ impl MergedView {
                 None => return Ok(None),
             }
         }
+
         match node {
             Some(node) if node.path == resolver.current() => Ok(Some(node)),
             _ => self.lookup(resolver.current()),
@@ -120,6 +122,7 @@ impl<'a> Node<'a> {
         if !self.metadata.is_dir() {
             return Ok(None);
         }
+
         let path = self.path.join(name);
         let mut found: Option<Node<'a>> = None;
         for layer in layers {
@@ -128,6 +131,7 @@ impl<'a> Node<'a> {
                 Err(error) if error.kind() == ErrorKind::NotFound => continue,
                 metadata => metadata?,
             };
+
             let is_directory = metadata.is_dir();
             match &mut found {
                 Some(directory) if is_directory => directory.merged.push(layer),

@@ -46,6 +46,7 @@ impl Overrides {
         if let Some(key) = key.strip_prefix(b"GNU.sparse.") {
             return self.sparse.set(key, value);
         }
+
         match key {
             // Ignore a PAX record with an empty value, so that the field of the ordinary tar header
             // applies.

@@ -93,11 +93,13 @@ fn read_inline_map(content: &mut Take<impl BufRead>) -> Result<Vec<u64>, UnpackE
         limited.read_until(b'\n', &mut line).map_err(UnpackError::Read)?;
         parse_decimal(line.strip_suffix(b"\n").ok_or(BAD_MAP)?)
     };
+
     let extent_count = read_number()?;
     if extent_count > EXTENTS_MAX as u64 {
         return Err(BAD_MAP);
     }
     let numbers = (0..2 * extent_count).map(|_| read_number()).collect::<Result<_, _>>()?;
+
     let padding = (start - content.limit()).wrapping_neg() % BLOCK_BYTES;
     skip_to_end(&mut content.take(padding))?;
     Ok(numbers)
@@ -118,6 +120,7 @@ pub(super) fn read_gnu_map(header: &Header, input: &mut impl Read) -> Result<Map
         }
         Ok(())
     };
+
     add(&header.sparse)?;
     let mut is_continued = header.is_extended();
     while is_continued {

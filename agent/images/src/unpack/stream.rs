@@ -43,6 +43,7 @@ pub(crate) fn read_layer<T>(
             .name("decompress".to_owned())
             .spawn_scoped(scope, move || decompress(blob, expected, cancellation, &sender))
             .map_err(UnpackError::Read)?;
+
         let hasher = Hasher::default();
         let mut archive = Archive { chunks, chunk: Vec::new(), position: 0, hasher, cancellation };
         // Read to the end, because the diff ID (the digest of the uncompressed archive) also covers
@@ -51,6 +52,7 @@ pub(crate) fn read_layer<T>(
             consume(&mut archive).and_then(|value| skip_to_end(&mut archive).map(|()| value));
         let diff_id = archive.hasher.digest();
         drop(archive);
+
         // Report an error of the decompression thread first, because `consume` sees that error only
         // as a truncated archive.
         producer.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
@@ -69,6 +71,7 @@ fn decompress(
     let blob = Blob { input: blob, hasher: expected.blob.map(|_| Hasher::default()), cancellation };
     let mut blob = BufReader::with_capacity(CHUNK_BYTES, blob);
     let mut decoder = decoder(&mut blob).map_err(UnpackError::Read)?;
+
     let mut total = 0;
     loop {
         let mut chunk = vec![0; CHUNK_BYTES];
@@ -76,16 +79,19 @@ fn decompress(
         if length == 0 {
             break;
         }
+
         total += length as u64;
         if total > expected.bytes_max {
             return Err(UnpackError::TooLarge { limit_bytes: expected.bytes_max });
         }
+
         chunk.truncate(length);
         if chunks.send(chunk).is_err() {
             // The unpacker has stopped reading because it failed. It reports its own error.
             return Ok(());
         }
     }
+
     drop(decoder);
     match (blob.into_inner().hasher, expected.blob) {
         (Some(hasher), Some(expected)) => check_digest(hasher.digest(), expected),

@@ -137,6 +137,7 @@ impl<R: BufRead> TarReader<R> {
         let path = path.unwrap_or_else(|| header.path_bytes().into_owned());
         let has_slash = path.ends_with(b"/");
         let path = to_path(path);
+
         let link = overrides.link.take().or_else(|| Some(header.link_name_bytes()?.into_owned()));
         let target = || {
             link.map(to_path)
@@ -152,10 +153,12 @@ impl<R: BufRead> TarReader<R> {
                 _ => Err(BAD_NUMBER),
             }
         };
+
         let is_sparse = header.entry_type() == EntryType::GNUSparse || overrides.sparse.is_set();
         if is_sparse && self.refuses_sparse_files {
             return Err(UnpackError::refused(&path, "is a sparse file; pack it without --sparse"));
         }
+
         let kind = match header.entry_type() {
             // The oldest tar format stores a directory as a regular file whose name ends with a
             // slash.
@@ -171,6 +174,7 @@ impl<R: BufRead> TarReader<R> {
             EntryType::Block => device(FileType::BlockDevice)?,
             _ => return Err(UnpackError::refused(&path, "has an unsupported tar entry type")),
         };
+
         let fields = header.as_old();
         // An invalid owner becomes `u32::MAX`. Layers refuse that id, and fetched archives ignore
         // their owners.
@@ -203,6 +207,7 @@ impl<R: BufRead> TarReader<R> {
             self.set_content(stored_bytes);
             std::mem::take(&mut overrides.sparse).into_map(&mut self.content)?
         };
+
         let Some((size, extents)) = map else {
             return Ok(Kind::File {
                 size: stored_bytes,
@@ -219,12 +224,14 @@ impl<R: BufRead> TarReader<R> {
         if input.fill_buf().map_err(UnpackError::Read)?.is_empty() {
             return Ok(None);
         }
+
         let mut header = Header::new_old();
         read_exact(input, header.as_mut_bytes())?;
         let block = header.as_bytes();
         if *block == [0; BLOCK_BYTES as usize] {
             return Ok(None);
         }
+
         // The checksum is computed as if the checksum field contained spaces.
         let sum = |bytes: &[u8]| bytes.iter().map(|byte| u32::from(*byte)).sum::<u32>();
         let checksum = sum(block) - sum(&block[CHECKSUM_FIELD]) + sum(&[b' '; 8]);

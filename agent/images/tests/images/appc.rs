@@ -36,12 +36,15 @@ async fn downloads_image_once_and_keeps_it_across_restart() {
     });
     let mut agent = Agent::with_config(|config| config.appc_prefix = "http://".to_owned());
     let name = format!("appc://{}/team/app,version=1.2", server.host());
+
     for _ in 0..2 {
         assert_eq!(agent.read(&agent.pull(&name).await.unwrap(), "b"), b"one");
         agent.restart();
     }
     assert_eq!(server.count_gets("/moved"), 1);
+
     assert_fails(agent.pull(&format!("{name},arch=other")).await, "404");
+
     agent.images.remove(&agent.image_names()[0].parse().unwrap()).unwrap();
     agent.assert_empty();
 }
@@ -54,7 +57,9 @@ async fn interrupted_and_cancelled_downloads_leave_nothing() {
     });
     let agent =
         Agent::with_config(|config| config.appc_prefix = format!("http://{}", server.host()));
+
     assert_fails(agent.pull("appc://cut").await, "could not download cut-latest-linux-amd64.aci");
+
     tokio::select! {
         result = agent.pull("appc://stalled") => panic!("{result:?}"),
         () = wait_until(|| server.count_gets("/stalled") == 1) => {}
@@ -72,11 +77,13 @@ async fn id_and_digest_pin_the_uncompressed_archive() {
         format!("appc://app,id=sha512-{}", &sum[..128]),
         format!("appc://app@{}", digest(aci("one"))),
     ];
+
     agent.write(APP, aci("two"));
     agent.pull("appc://app").await.unwrap();
     for name in &pinned {
         assert_fails(agent.pull(name).await, "does not match the requested id");
     }
+
     agent.write(APP, run(Command::new("gzip").arg("--stdout").arg(&tar)));
     for name in [&pinned[0], &pinned[1], "appc://app"] {
         assert_eq!(agent.read(&agent.send(always_pull_request(name)).await.unwrap(), "a"), b"one");
@@ -102,6 +109,7 @@ async fn unpacks_only_rootfs_and_only_into_the_layer() {
         file("rootfs/up/inside", ""),
     ];
     agent.write(APP, archive(entries));
+
     let layer = agent.pull("appc://app").await.unwrap().layers()[0].to_string();
     assert_eq!(names(&agent.images.layers_dir().join(&layer)), ["inside", "up"]);
     assert_eq!(agent.list_store_dir("layers"), [layer]);
@@ -123,8 +131,10 @@ async fn refuses_invalid_and_hostile_images() {
         agent.write(APP, archive(entries));
         assert_fails(agent.pull("appc://app").await, expected);
     }
+
     fs::remove_file(agent.path(APP)).unwrap();
     assert_fails(agent.pull("appc://app").await, "check the image's name and labels");
+
     std::os::unix::fs::symlink(agent.write("private", aci("one")), agent.path(APP)).unwrap();
     assert_fails(agent.pull("appc://app").await, "outside the image directory");
     agent.assert_empty();

@@ -38,6 +38,7 @@ async fn prune_keeps_the_layers_and_blobs_of_a_running_pull() {
     agent.pull(&registry.push("base", &TestImage::of_files(&files[..1]))).await.unwrap();
     let source = TestImage::of_files(&files);
     let reference = registry.push("app", &source);
+
     let gate = registry.hold_back(&source.layer_digest(2));
     let (image, ()) = tokio::join!(agent.pull(&reference), async {
         // Prune in the middle of the pull, when it holds each kind of data: layer 1 is shared with
@@ -48,6 +49,7 @@ async fn prune_keeps_the_layers_and_blobs_of_a_running_pull() {
         assert_eq!(agent.images.prune(&[]).unwrap().images, 1);
         gate.call_once(|| ());
     });
+
     let image = image.unwrap();
     for (layer, (path, content)) in files.into_iter().enumerate() {
         assert_eq!(agent.read(&image, path), content);
@@ -131,6 +133,7 @@ async fn start_deletes_unrecorded_data_but_not_layer_zero() {
         agent.write(&format!("store/{path}"), "");
     }
     fs::remove_dir_all(agent.path("store/layers/2")).unwrap();
+
     agent.restart();
     assert_eq!(repositories(&agent), ["kept"]);
     assert_eq!(
@@ -147,13 +150,16 @@ async fn recently_used_images_outlast_the_headroom_and_go_in_the_order_of_their_
     for name in ["b", "c"] {
         agent.load(name, &zero_filled_image(name, 1)).await.unwrap();
     }
+
     // The container ends while the agent is down, which counts as the image's last use.
     for _ in 0..2 {
         agent.restart();
         agent.images.recover(&BTreeSet::new()).unwrap();
     }
+
     agent.images.collect();
     assert_eq!(repositories(&agent), ["a", "b", "c"]);
+
     agent.images.reclaim(1, Recent::Remove);
     assert_eq!(repositories(&agent), ["a", "c"]);
 }
@@ -175,12 +181,14 @@ async fn full_disk_is_not_reached_by_deployments() {
         config.directory = disk.path().join("store");
         config.disk_headroom = ImagesConfig::new("").disk_headroom;
     });
+
     agent.pull(&registry.push("paused", &zero_filled_image("job", 1))).await.unwrap();
     for version in 0..16 {
         let image = zero_filled_image(&format!("v{version}"), 3);
         let name = registry.push("app", &image);
         agent.pull(&format!("{name}@{}", image.digest())).await.unwrap();
     }
+
     rustix::fs::syncfs(fs::File::open(disk.path()).unwrap()).unwrap();
     let space = rustix::fs::statvfs(disk.path()).unwrap();
     assert!(space.f_bavail * 100 / space.f_blocks >= 19, "{:?}", agent.image_names());
@@ -292,6 +300,7 @@ async fn memory_limit_keeps_excluded_images() {
         ])
         .configure(|config| config["config"] = json!({"Env": [padding]}))
     };
+
     // Make the image that is excluded from garbage collection the largest. If the exclusion were
     // ignored, this image would be removed first.
     agent.pull(&registry.push("excluded", &inflated(260_000))).await.unwrap();
@@ -299,6 +308,7 @@ async fn memory_limit_keeps_excluded_images() {
     for number in 0..95 {
         agent.load(&format!("inflated-{number}"), &smaller).await.unwrap();
     }
+
     let names = repositories(&agent);
     assert!(names.len() < 95 && names.contains(&"excluded".to_owned()), "{names:?}");
 }

@@ -82,6 +82,7 @@ impl Generator {
         let name = self.random.pick(&["a", "b", "c", "d", "e", "f", "with space", "ü", &long])?;
         let path = parent.join(name);
         let text = path.to_str()?;
+
         let (kind, entry) = match self.random.below(16) {
             0..=1 => return self.whiteout(),
             2 => return self.opaque(&parent),
@@ -104,6 +105,7 @@ impl Generator {
             }
         };
         self.write(&path, kind);
+
         let ids = [0, 1000, 65534, 3_000_000];
         let entry = entry.owner(self.random.pick(&ids)?, self.random.pick(&ids)?);
         let time = format!("{}.{}", self.random.below(1 << 30), self.random.below(1000));
@@ -234,6 +236,7 @@ async fn both_architectures_of_a_debian_index_equal_the_result_of_umoci() {
     let amd64 = build("busybox-static", "amd64");
     let arm64 = build("base-files", "arm64");
     let index = TestImage::index(&[&arm64, &amd64]);
+
     for (architecture, expected) in [("amd64", &amd64), ("arm64", &arm64)] {
         let agent = Agent::with_config(|config| config.architecture = architecture.to_owned());
         let image = agent.load("index", &index).await.unwrap();

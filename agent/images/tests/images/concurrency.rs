@@ -58,6 +58,7 @@ async fn pull_continues_after_its_first_request_is_cancelled() {
     let registry = Registry::start();
     let reference = registry.push("app", &TestImage::of_files(&[("a", b"1")]));
     let gate = registry.hold_back("/manifests/");
+
     let mut first = agent.pull(&reference).boxed();
     let mut second = agent.pull(&reference).boxed();
     tokio::select! {
@@ -65,6 +66,7 @@ async fn pull_continues_after_its_first_request_is_cancelled() {
         () = wait_until(|| registry.count_gets("/manifests/") == 1) => {}
     }
     assert!((&mut second).now_or_never().is_none());
+
     drop(first);
     gate.call_once(|| ());
     second.await.unwrap();
@@ -82,6 +84,7 @@ async fn stalled_pulls_of_one_role_or_owner_do_not_block_another() {
     registry.filter(|request, response| {
         if request.is_get_of("stalled") { response.deliver(Delivery::Stall(0)) } else { response }
     });
+
     let pull_as = |owner: &str, role: &str, name| {
         agent.send(PullRequest { owner: owner.into(), role: role.into(), ..request(name) })
     };
@@ -97,6 +100,7 @@ async fn stalled_pulls_of_one_role_or_owner_do_not_block_another() {
         };
         tokio::join!(shop, others)
     };
+
     let modest = async {
         wait_until(|| registry.count_gets("stalled") == 4).await;
         // The tenant "greedy" asks for the image first, but cannot start the pull, because it has
@@ -106,6 +110,7 @@ async fn stalled_pulls_of_one_role_or_owner_do_not_block_another() {
             tokio::join!(biased; pull_as("greedy", "*", &wanted), pull_as("modest", "*", &wanted));
         first.and(second).unwrap();
     };
+
     tokio::select! {
         _ = greedy => unreachable!(),
         () = modest => assert_eq!(registry.count_gets("stalled"), 4),
@@ -119,6 +124,7 @@ async fn reports_progress_only_if_the_image_is_not_cached() {
     let source = TestImage::of_files(&[("a", b"1"), ("b", b"2")]);
     let reference = registry.push("app", &source);
     let with_progress = |sender| PullRequest { progress: Some(sender), ..request(&reference) };
+
     let (sender, progress) = watch::channel(Progress::default());
     agent.send(with_progress(sender)).await.unwrap();
     let total_bytes = 2 * source.blobs[&source.layer_digest(0)].len() as u64;

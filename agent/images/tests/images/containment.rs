@@ -140,6 +140,7 @@ proptest! {
         for (position, byte) in changes {
             archive[*position.get(&nonzero_positions)] = byte;
         }
+
         // Correct the header checksums, so that the corrupted headers get past the checksum test
         // and reach the unpacker.
         for block in archive.chunks_exact_mut(512).filter(|block| block[257..].starts_with(b"ustar")) {
@@ -147,6 +148,7 @@ proptest! {
             header.set_cksum();
             block.copy_from_slice(header.as_bytes());
         }
+
         host.assert_contained(&[archive]);
     }
 }

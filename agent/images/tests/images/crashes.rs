@@ -72,6 +72,7 @@ async fn crash_at_every_step(directory: &Path, after_kill: impl Fn()) -> usize {
     let contents = [1, 2].map(|seed| Random(seed).bytes(100_000));
     let files = [("a", &contents[0][..]), ("b", &contents[1][..])];
     let reference = registry.push("app", &TestImage::of_files(&files));
+
     let mut complete_images = 0;
     let mut leases = 0;
     for step in 0.. {
@@ -95,11 +96,13 @@ async fn crash_at_every_step(directory: &Path, after_kill: impl Fn()) -> usize {
         let images = agent.image_names().len();
         assert_eq!(agent.list_store_dir("layers").len(), images * files.len(), "step {step}");
         complete_images += images;
+
         let image = agent.pull(&reference).await.unwrap();
         for (path, content) in files {
             assert!(agent.read(&image, path) == content, "step {step} damaged {path}");
         }
         drop(image);
+
         agent.images.release("container");
         agent.images.prune(&[]).unwrap();
         agent.assert_empty();

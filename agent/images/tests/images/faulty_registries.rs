@@ -67,6 +67,7 @@ impl RegistryFixture {
             }
             _ = progress.wait_for(|progress| progress.downloaded_bytes == 30_000) => {}
         }
+
         wait_until(|| self.registry.connections() == 0).await;
         let length = || fs::metadata(partial_blob(agent)).unwrap().len();
         wait_until(|| length() == 30_000).await;
@@ -195,6 +196,7 @@ async fn refuses_wrong_layers_and_keeps_nothing() {
             change(&mut response.body);
             response
         });
+
         assert_fails(agent.pull(&fixture.reference).await, "does not match its digest or size");
         agent.assert_empty();
     }
@@ -206,6 +208,7 @@ async fn refuses_wrong_manifests_without_quoting_them() {
     let fixture = RegistryFixture::new();
     let pinned = format!("{}@{}", fixture.reference, digest("other"));
     let internal = r#"{"schemaVersion": "internal secret"}"#;
+
     for (reference, status, body, expected) in [
         (&pinned, 200, fixture.image.manifest_bytes(), "does not match its digest"),
         (&fixture.reference, 200, internal.into(), "manifest is invalid at line 1"),

@@ -39,6 +39,7 @@ fn concurrent_callers_share_one_fill() {
         fills.fetch_add(1, Ordering::SeqCst);
         file.write_all(b"content")
     };
+
     thread::scope(|scope| {
         for _ in 0..20 {
             scope.spawn(|| {
@@ -68,6 +69,7 @@ fn waiting_caller_can_cancel_or_take_over_a_failed_fill() {
             })
         });
         started.wait();
+
         let cancelled = agent.images.cached_file("key", &|| true, |_| Err("not called"));
         let other = get(&agent, "other", "other keys do not wait");
         let keep_waiting = || {
@@ -76,6 +78,7 @@ fn waiting_caller_can_cancel_or_take_over_a_failed_fill() {
         };
         let second =
             agent.images.cached_file("key", &keep_waiting, |mut file| file.write_all(b"all"));
+
         assert!(matches!(cancelled, Err(CacheError::Cancelled)));
         assert!(matches!(failing.join().unwrap(), Err(CacheError::Fill("failed"))));
         assert_eq!((read(&second.unwrap()), other.size_bytes()), ("all".to_owned(), 22));

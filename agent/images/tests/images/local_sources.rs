@@ -43,6 +43,7 @@ async fn reads_the_configuration_of_a_layout() {
             "StopSignal": "SIGINT",
         });
     });
+
     let image = agent.load("image", &source).await.unwrap();
     let expected = ImageConfig {
         user: "app".into(),
@@ -62,6 +63,7 @@ async fn reads_the_configuration_of_a_layout() {
             source.digest()
         );
     }
+
     assert_fails(
         agent.pull(&format!("{layout}:v2")).await,
         "no image \"v2\"; choose one of [test]",
@@ -74,6 +76,7 @@ async fn reads_archives_of_skopeo() {
         let agent = Agent::new();
         let archive = format!("{transport}:{}", agent.path("image.tar").display());
         convert(&agent, &sample(), &format!("{archive}:{tag}"));
+
         let image = agent.pull(&format!("{archive}:{tag}")).await.unwrap();
         assert_eq!((image.layers().len(), agent.read(&image, "b")), (3, b"other".to_vec()));
         for reference in [archive.clone(), format!("{archive}@{}", image.digest())] {
@@ -82,6 +85,7 @@ async fn reads_archives_of_skopeo() {
                 image.layers()
             );
         }
+
         assert_fails(agent.pull(&format!("{archive}:other:v2")).await, "contains no image");
     }
 }
@@ -137,6 +141,7 @@ async fn refuses_unusable_images_with_a_reason() {
     let v4 = configured("variant", json!("v4"));
     let mut damaged = sample();
     damaged.blobs.get_mut(&sample().layer_digest(1)).unwrap()[1536] ^= 1;
+
     for (image, expected) in [
         (changed("/layers/1/mediaType", json!(encrypted)), encrypted),
         (changed("/layers/1/size", json!(1)), "has the wrong size"),

@@ -50,6 +50,7 @@ async fn logs_in_at_the_token_service_of_a_real_registry() {
     let tokens = service.count_gets("/token");
     agent.pull(&public).await.unwrap();
     assert_eq!(service.count_gets("/token"), tokens + 1, "a pull needs one token");
+
     assert_fails(agent.pull(&private).await, "denied access to a request without credentials");
     let wrong = docker_config(&registry.host, "alice", "wrong");
     assert_fails(agent.send(with_secret(&private, wrong)).await, "with the given credentials");
@@ -57,6 +58,7 @@ async fn logs_in_at_the_token_service_of_a_real_registry() {
         .send(with_secret(&private, docker_config(&registry.host, "alice", "secret")))
         .await
         .unwrap();
+
     let refresh = json!({"auths": {&registry.host: {"identitytoken": "refresh-secret"}}});
     agent.send(with_secret(&private, refresh.to_string())).await.unwrap();
 }
@@ -89,6 +91,7 @@ async fn sends_no_credentials_to_a_redirect_or_to_a_url_in_the_manifest() {
     image.manifest["layers"][0]["urls"] = json!([format!("http://{}/foreign", storage.host())]);
     storage.push("app", &image);
     let reference = registry.push("app", &image);
+
     let storage_host = storage.host();
     registry.filter(move |request, mut response| {
         if request.is_get_of("/blobs/") {
@@ -97,6 +100,7 @@ async fn sends_no_credentials_to_a_redirect_or_to_a_url_in_the_manifest() {
         }
         only_for_alice(request, response)
     });
+
     agent.write("config.json", docker_config(&registry.host(), "alice", "secret"));
     agent.pull(&reference).await.unwrap();
     assert_eq!(storage.count_gets("/foreign"), 0);
@@ -124,6 +128,7 @@ async fn sends_credentials_to_a_foreign_token_service_only_if_it_is_configured()
         Some("Bearer granted") => response,
         _ => challenge(&realm),
     });
+
     agent.write("config.json", docker_config(&registry.host(), "alice", "secret"));
     assert_fails(agent.pull(&reference).await, "token service 127.0.0.2 in another domain");
     assert_asked_without_credentials(&service);
@@ -171,6 +176,7 @@ async fn runs_the_credential_helpers_of_the_agent_but_not_of_a_task() {
         "get 127.0.0.1:"*) echo '{"Username": "alice", "Secret": "secret"}' ;;
         *) echo 'credentials not found in native keychain'; exit 1 ;;
         esac"#;
+
     let agent = Agent::new();
     if env::var_os(IS_CHILD).is_none() {
         let helper = agent.write("bin/docker-credential-test", HELPER);
@@ -181,12 +187,14 @@ async fn runs_the_credential_helpers_of_the_agent_but_not_of_a_task() {
         assert!(String::from_utf8_lossy(&output).contains("1 passed"));
         return;
     }
+
     let known = Registry::start();
     let unknown = Registry::start_on(FOREIGN);
     let [reference, other] = [&known, &unknown].map(|registry| {
         registry.filter(only_for_alice);
         registry.push("app", &sample())
     });
+
     let store = json!({"credsStore": "test"}).to_string();
     assert_fails(agent.send(with_secret(&reference, &store[..])).await, "without credentials");
 

@@ -39,6 +39,7 @@ async fn falls_back_to_the_registry_and_keeps_its_credentials_from_mirrors() {
     registry.filter(only_for_alice);
     locked.filter(only_for_alice);
     lying.filter(|_, _| Response::new(200, "wrong"));
+
     let hosts = format!(
         "[host.\"http://{}\"]\ncapabilities = [\"pull\"]\n[host.\"http://{}\"]\n[host.\"http://127.0.0.1:1\"]",
         lying.host(),
@@ -89,6 +90,7 @@ async fn rejects_registry_whose_certificates_form_too_many_paths() {
         "key": agent.write("key.pem", key.serialize_pem()),
     });
     let registry = DockerRegistry::start(Value::Null, tls).await;
+
     let reference = format!("{}/app", registry.host);
     let expected = "handshake: the peer's CA certificates form too many paths; the limit is 20; \
                     check the registry's certificate chain";

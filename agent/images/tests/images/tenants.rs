@@ -29,6 +29,7 @@ impl TenantFixture {
                 response
             }
         });
+
         TenantFixture {
             agent: Agent::new(),
             reference: registry.push("private", &private),
@@ -90,6 +91,7 @@ async fn another_role_cannot_use_a_cached_image_with_revoked_credentials() {
         })
     };
     pull_in("bank").await.unwrap();
+
     fixture.registry.filter(|_, _| Response::new(403, ""));
     assert_fails(pull_in("shop").await, "denied access");
     pull_in("bank").await.unwrap();
@@ -116,6 +118,7 @@ async fn claiming_the_digests_of_a_private_layer_does_not_reveal_it() {
         "HEAD" => Response::new(200, ""),
         _ => response,
     });
+
     assert_fails(
         agent.pull(&hostile.push("app", &fixture.without_layer_blobs())).await,
         "has no app/blobs/",
@@ -125,6 +128,7 @@ async fn claiming_the_digests_of_a_private_layer_does_not_reveal_it() {
         "has no public/blobs/",
     );
     assert_fails(agent.load("claim", &fixture.without_layer_blobs()).await, "is missing");
+
     for source in [&hostile, registry] {
         let forgery = source.push("forgery", &fixture.forgery());
         assert_fails(agent.pull(&forgery).await, "does not match its digest");

@@ -127,6 +127,7 @@ fn last_entry_of_a_path_wins() {
         directory("d").xattr("user.old", "1"),
         directory("d").mode(0o700),
     ])]);
+
     assert_eq!(fs::read(stack.in_top_layer("a")).unwrap(), b"second");
     assert_eq!(fs::read(stack.in_top_layer("link")).unwrap(), b"first");
     assert_eq!(
@@ -157,6 +158,7 @@ fn drops_xattrs_that_affect_the_host() {
         let names = names.into_iter().chain(["user.overlay.redirect", "security.selinux"]);
         names.fold(entry, |entry, name| entry.xattr(name, "y"))
     };
+
     let stack =
         Stack::of(&[archive([directory("d"), file("f", ""), symlink("l", "f")].map(hostile))]);
     for path in ["d", "f", "l"] {
@@ -185,12 +187,14 @@ fn unpacks_sparse_files_in_all_formats_of_gnu_tar() {
     }
     sparse.set_len(4 << 20).unwrap();
     fs::write(source.path().join("next"), "next").unwrap();
+
     let posix = |version| ["--format=posix", version];
     let versions = ["--sparse-version=0.0", "--sparse-version=0.1", "--sparse-version=1.0"];
     for format in versions.map(posix).into_iter().chain([["--format=gnu", "--sparse"]]) {
         let mut tar = Command::new("tar");
         tar.current_dir(&source).args(format).args(["--sparse", "-cf", "-", &name, "next"]);
         let stack = Stack::of(&[run(&mut tar)]);
+
         let is_equal = fs::read(stack.in_top_layer(&name)).unwrap()
             == fs::read(source.path().join(&name)).unwrap();
         assert!(is_equal, "{format:?}");
@@ -203,6 +207,7 @@ fn unpacks_sparse_files_in_all_formats_of_gnu_tar() {
 fn refuses_damaged_and_oversized_layers() {
     let limits = UnpackLimits { entries_max: 10, bytes_max: 1 << 20, allow_devices: false };
     let sparse = |map| file("f", "ab").record("GNU.sparse.size", "9").record("GNU.sparse.map", map);
+
     for (layer, expected) in [
         (archive(vec![file("f", ""); 11]), "more than 10 entries"),
         (archive([file(&"d/".repeat(20), "")]), "more than 10 entries"),

@@ -18,6 +18,7 @@ async fn resolves_users_and_groups_through_the_merged_layers() {
     ];
     let agent = Agent::new();
     let image = agent.load("image", &TestImage::new(&layers, Compression::None)).await.unwrap();
+
     for (spec, name, uid, gid, groups, home) in [
         ("app", Some("app"), 1000, 100, &[44, 100][..], "/home/app"),
         ("1000", Some("app"), 1000, 100, &[44, 100], "/home/app"),
@@ -29,6 +30,7 @@ async fn resolves_users_and_groups_through_the_merged_layers() {
         let actual = (user.name.as_deref(), user.uid, user.gid, &user.groups[..], &user.home[..]);
         assert_eq!(actual, (name, uid, gid, groups, home), "{spec}");
     }
+
     for name in ["old", "huge"] {
         assert_eq!(image.resolve_user(name), Err(UserError::Unknown { name: name.into() }));
     }

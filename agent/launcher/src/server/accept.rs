@@ -53,6 +53,7 @@ impl Server {
                     return;
                 }
             };
+
             mezzo_fault_points::hit!("launcher.accept");
             self.admit(socket);
         }
@@ -67,6 +68,7 @@ impl Server {
             self.log_limited(refused);
             return;
         }
+
         let is_connection = |source: &&Source| matches!(source, Source::Connection(_));
         let connections = self.sources.values().filter(is_connection).count();
         if connections >= MAX_CONNECTIONS {
@@ -81,6 +83,7 @@ impl Server {
                 "closed a connection that sent no request: too many connections"
             ));
         }
+
         let token = self.next_token();
         match self.poller.epoll.add(&socket, EpollEvent::new(EpollFlags::EPOLLIN, token)) {
             Ok(()) => {

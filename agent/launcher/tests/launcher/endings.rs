@@ -30,10 +30,12 @@ fn statuses_are_exact_in_event_list_and_file() {
         fixture.shell(id, script).launch();
         fixture.expect_started(id);
         assert_eq!(fixture.expect_exited(id), status, "{id}");
+
         let state = ContainerState::Exited { status, recorded: true };
         assert_eq!(fixture.state(id), Some(state), "{id}");
         let file = File::open(Setup::exit_path(&fixture, id)).expect("exit file");
         assert_eq!(read_exit_file(&file).expect("read"), Some(status), "{id}");
+
         fixture.client().forget(id).expect("forget");
         assert_eq!(fixture.state(id), None);
     }
@@ -84,6 +86,7 @@ fn signals_reach_the_whole_process_group() {
 fn all_processes_have_time_to_end() {
     let fixture = Fixture::new();
     let server = "exec 2>/dev/null; trap 'echo asked; sleep 0.2; echo ended; exit' TERM; echo ready; while :; do sleep 0.01; done";
+
     // Test a server in the shell's process group, and a server in its own session. Each server must
     // get SIGTERM exactly once; a second signal would print "asked" again.
     for (id, script) in [
@@ -93,6 +96,7 @@ fn all_processes_have_time_to_end() {
         let (_, mut output) = fixture.shell(id, &script).launch();
         fixture.expect_started(id);
         assert_eq!(next_line(&mut output), "ready");
+
         fixture.client().signal(id, SIGTERM).expect("signal");
         assert_eq!(next_line(&mut output), "asked");
         assert_eq!(next_line(&mut output), "ended");
@@ -108,6 +112,7 @@ fn processes_that_do_not_end_are_killed_with_the_container() {
     let (_, mut output) = fixture.shell("stubborn", script).launch();
     fixture.expect_started("stubborn");
     assert_eq!(next_line(&mut output), "ready");
+
     fixture.client().signal("stubborn", SIGTERM).expect("signal");
     let exit_file = File::open(Setup::exit_path(&fixture, "stubborn")).expect("exit file");
     let deadline = Instant::now() + WAIT_TIMEOUT;
@@ -115,6 +120,7 @@ fn processes_that_do_not_end_are_killed_with_the_container() {
         assert!(Instant::now() < deadline, "the shell should have ended");
         std::thread::sleep(Duration::from_millis(5));
     }
+
     fixture.client().kill("stubborn").expect("kill");
     assert_eq!(fixture.expect_exited("stubborn"), SIGTERM);
     assert_eq!(next_line(&mut output), "");
@@ -140,12 +146,14 @@ fn output_of_a_killed_container_is_not_lost() {
     let fixture = Fixture::new();
     let log = fixture.path("log");
     let file = File::options().append(true).create(true).open(&log).expect("log file");
+
     // `mezzo-init` copies the command's output from a pipe to the log. The test stops it with
     // SIGSTOP before the script prints "last", so that line is still in the pipe when the container
     // is killed.
     let script = "while [ ! -e go ]; do sleep 0.01; done; echo last; touch written; sleep 1000";
     let pid = fixture.shell("killed", script).launch_to(file.as_fd());
     fixture.expect_started("killed");
+
     let init = PidFd::open(pid).expect("process");
     init.signal(SIGSTOP).expect("signal");
     fs::write(fixture.path("go"), "").expect("file");
@@ -155,6 +163,7 @@ fn output_of_a_killed_container_is_not_lost() {
         std::thread::sleep(Duration::from_millis(5));
     }
     assert_eq!(fs::read_to_string(&log).expect("log"), "");
+
     let last_output = LastOutput::of(pid);
     fixture.client().kill("killed").expect("kill");
     let exited = fixture.next_event();
@@ -170,12 +179,14 @@ fn kill_ends_everything_in_the_pid_namespace() {
     let (_, mut output) = fixture.shell("stubborn", script).launch();
     fixture.expect_started("stubborn");
     assert_eq!(next_line(&mut output), "ready");
+
     fixture.client().kill("stubborn").expect("kill");
     let event = fixture.next_event();
     let container = "stubborn".to_owned();
     assert_eq!(event, Event::Exited { container, status: SIGKILL, recorded: false });
     // End of file on the output proves that all processes of the container have exited.
     assert_eq!(next_line(&mut output), "");
+
     match fixture.client().kill("stubborn") {
         Err(ClientError::Refused { code: RefusalCode::Ended, .. }) => {}
         other => panic!("should be refused as ended: {other:?}"),
@@ -190,11 +201,13 @@ fn orphans_are_reaped_with_and_without_a_pid_namespace() {
     let script = "daemon=$(sh -c 'sleep 1000 >/dev/null 2>&1 & echo $!'); \
                   grep -w PPid /proc/$daemon/status; kill $daemon; \
                   while [ -e /proc/$daemon ]; do :; done; echo gone";
+
     for namespaces in [Namespaces::ALL, Namespaces { pid: false, ..Namespaces::ALL }] {
         let id = if namespaces.pid { "own" } else { "shared" };
         let mut setup = fixture.shell(id, script);
         setup.spec.set_namespaces(namespaces);
         let (pid, mut output) = setup.launch();
+
         let parent = if namespaces.pid { 1 } else { pid };
         assert_eq!(next_line(&mut output), format!("PPid:\t{parent}"), "{id}");
         assert_eq!(next_line(&mut output), "gone", "{id}");
@@ -208,6 +221,7 @@ fn a_command_that_cannot_be_executed_is_a_failed_launch() {
     let fixture = Fixture::new();
     fs::write(fixture.path("plain"), "#!/bin/sh\n").expect("file");
     let plain = fixture.path("plain").to_str().expect("text").to_owned();
+
     for (id, program, errno) in [
         ("lookup", "no-such-program-here", ENOENT),
         ("path", "/no/such/program", ENOENT),
@@ -220,6 +234,7 @@ fn a_command_that_cannot_be_executed_is_a_failed_launch() {
             Event::LaunchFailed { container, failure } if container == id => failure,
             other => panic!("container {id} should have failed: {other:?}"),
         };
+
         assert_eq!((failure.step, failure.errno), (Step::Exec, errno), "{id}");
         assert_eq!(fixture.state(id), Some(ContainerState::Failed(failure)), "{id}");
         let file = File::open(Setup::exit_path(&fixture, id)).expect("exit file");
@@ -259,6 +274,7 @@ fn failure_names_the_launch_step() {
         }
         other => panic!("should have failed: {other:?}"),
     }
+
     let mut setup = fixture.container("directory", &["true"]);
     fs::write(fixture.path("file"), "").expect("file");
     setup.directory = fixture.path("file");

@@ -60,6 +60,7 @@ impl EnteredCommand {
             cgroup_procs: cgroup_procs.to_vec(),
         };
         change(&mut enter);
+
         fixture.client().enter(&enter)?;
         Ok(EnteredCommand { socket: Some(socket) })
     }
@@ -127,6 +128,7 @@ fn runs_in_namespaces_of_container() {
                   grep -E '^(Sig(Blk|Ign)|CapEff)' /proc/self/status | tr -d '\\n\\t'; exit 5";
     let status = EnteredCommand::run(&fixture, pid, script).expect_ended();
     assert_eq!(status, 5 << 8);
+
     let directory = fixture.directory.path().display().to_string();
     let out = output(&fixture);
     let lines: Vec<&str> = out.lines().collect();
@@ -141,6 +143,7 @@ fn runs_in_namespaces_of_container() {
         lines[10].starts_with("SigBlk:0000000000000000SigIgn:0000000000000000CapEff:000"),
         "{out}"
     );
+
     // The command shares every namespace with the container.
     for kind in ["pid", "mnt", "ipc", "uts", "net", "cgroup"] {
         let command = EnteredCommand::run(
@@ -188,6 +191,7 @@ fn runs_as_the_container_was_launched() {
     setup.spec.system_calls = filter_denying(95, 166);
     let (pid, _) = setup.launch();
     fixture.expect_started("d");
+
     let enter = |id: &str| {
         EnteredCommand::try_run(&fixture, pid, |enter| {
             enter.run_as = RunAs::Container(id.to_owned());
@@ -196,15 +200,18 @@ fn runs_as_the_container_was_launched() {
             enter.arguments.push(format!("({script}) >&2").into());
         })
     };
+
     let expected = "65534\n65532 101\nlaunch me\nSeccomp:\t2\n";
     assert_eq!(enter("d").expect("entered").expect_ended(), 0);
     assert_eq!(output(&fixture), expected);
+
     // After an upgrade, the launcher must still know the container's user, restrictions and
     // environment.
     let program = File::open(&fixture.launcher.program).expect("program");
     fixture.client().upgrade(program.as_fd()).expect("upgraded");
     assert_eq!(enter("d").expect("entered").expect_ended(), 0);
     assert_eq!(output(&fixture), expected.repeat(2));
+
     match enter("e").map(drop) {
         Err(ClientError::Refused { code, .. }) => assert_eq!(code, RefusalCode::Unknown),
         other => panic!("{other:?}"),
@@ -221,18 +228,21 @@ fn reports_command_that_cannot_run() {
         Some(CheckReport::Failed(failure)) => assert_eq!(failure.step, Step::Exec),
         other => panic!("{other:?}"),
     }
+
     let missing_directory =
         EnteredCommand::try_run(&fixture, pid, |enter| enter.directory = "/no/such/place".into());
     match missing_directory.expect("entered").next() {
         Some(CheckReport::Failed(failure)) => assert_eq!(failure.step, Step::Directory),
         other => panic!("{other:?}"),
     }
+
     let relative_directory =
         EnteredCommand::try_run(&fixture, pid, |enter| enter.directory = "x".into());
     match relative_directory.map(|_| ()) {
         Err(ClientError::Refused { code, .. }) => assert_eq!(code, RefusalCode::Invalid),
         other => panic!("{other:?}"),
     }
+
     // A process that has exited cannot be entered.
     let pidfd = PidFd::open(pid).expect("the process should be running");
     fixture.client().kill("c").expect("kill");
@@ -282,12 +292,14 @@ fn closing_socket_kills_all_descendants() {
     let pid = container(&fixture);
     let mut command = EnteredCommand::run(&fixture, pid, &format!("{STRAY} echo ready >&2; wait"));
     assert_eq!(command.next(), Some(CheckReport::Started));
+
     let deadline = std::time::Instant::now() + WAIT_TIMEOUT;
     // Wait for seven processes: the shell, its parent `mezzo-check`, and five `sleep` processes.
     while extra_processes(pid).len() < 7 || !output(&fixture).contains("ready") {
         assert!(std::time::Instant::now() < deadline, "{:?}", extra_processes(pid));
         std::thread::yield_now();
     }
+
     command.socket = None;
     wait_for_no_extra_processes(pid);
     kill(Pid::from_raw(pid), None).expect("the container should still be running");
@@ -310,11 +322,13 @@ fn killed_supervisor_closes_socket_and_leaks_nothing() {
     let pid = container(&fixture);
     let launcher = fixture.launcher_pid();
     let before = (crate::fixture::descriptors(launcher), children(launcher));
+
     let command = EnteredCommand::run(&fixture, pid, "kill -KILL $PPID; exec sleep 1000");
     // The script kills its parent, `mezzo-check`, which may or may not have sent `Started` by then.
     let first = command.next();
     assert!(matches!(first, None | Some(CheckReport::Started)), "{first:?}");
     assert!(first.is_none() || command.next().is_none());
+
     let deadline = std::time::Instant::now() + WAIT_TIMEOUT;
     while (crate::fixture::descriptors(launcher), children(launcher)) != before {
         assert!(std::time::Instant::now() < deadline, "{:?}", children(launcher));
@@ -330,6 +344,7 @@ fn output_goes_only_where_the_user_may_write() {
     fs::write(&secret, "untouched").expect("file");
     fs::set_permissions(&secret, fs::Permissions::from_mode(0o600)).expect("mode");
     fs::remove_file(fixture.path("stderr")).expect("remove");
+
     for (description, file_kind) in [("link", 0), ("hard link", 1), ("pipe", 2)] {
         let path = fixture.path("stderr");
         match file_kind {
@@ -344,6 +359,7 @@ fn output_goes_only_where_the_user_may_write() {
         );
         fs::remove_file(&path).expect("remove");
     }
+
     assert_eq!(fs::read_to_string(&secret).expect("read"), "untouched");
 }
 
@@ -373,6 +389,7 @@ fn the_socket_does_not_block() {
 fn control_groups_are_joined() {
     let fixture = Fixture::new();
     let pid = container(&fixture);
+
     let root = ["/sys/fs/cgroup/pids", "/sys/fs/cgroup"]
         .into_iter()
         .map(std::path::PathBuf::from)
@@ -382,11 +399,13 @@ fn control_groups_are_joined() {
     fs::create_dir(&group).expect("create a cgroup: root is needed");
     let procs: OwnedFd =
         File::options().write(true).open(group.join("cgroup.procs")).expect("procs").into();
+
     let mode = nix::sys::stat::Mode::from_bits_truncate(0o666);
     // Set the mode explicitly, because the umask removes write permission.
     let pipe = fixture.path("pipe");
     nix::unistd::mkfifo(&pipe, mode).expect("pipe");
     fs::set_permissions(&pipe, fs::Permissions::from_mode(0o666)).expect("mode");
+
     let pidfd = PidFd::open(pid).expect("the process should be running");
     let command =
         EnteredCommand::try_run_with_pidfd(&fixture, pidfd.as_fd(), &[procs.as_fd()], |enter| {
@@ -396,6 +415,7 @@ fn control_groups_are_joined() {
     assert_eq!(command.next(), Some(CheckReport::Started));
     let members = fs::read_to_string(group.join("cgroup.procs")).expect("members");
     assert!(members.lines().count() >= 1, "{members:?}");
+
     drop(command);
     let deadline = std::time::Instant::now() + WAIT_TIMEOUT;
     while fs::remove_dir(&group).is_err() {
@@ -411,14 +431,17 @@ fn output_of_container_and_entered_command_is_interleaved() {
     fs::set_permissions(fixture.directory.path(), permissions).expect("mode");
     let file = File::create(fixture.path("stderr")).expect("file");
     nix::unistd::fchown(&file, Some(65_534.into()), None).expect("owner");
+
     let (pid, mut out) = fixture.shell("c", "echo up; read line; exec sleep 1000").launch();
     assert_eq!(next_line(&mut out), "up");
     fixture.expect_started("c");
+
     for number in 0..3 {
         let command = EnteredCommand::run(&fixture, pid, &format!("echo {number}"));
         assert_eq!(command.expect_ended(), 0);
     }
     assert_eq!(output(&fixture), "0\n1\n2\n");
+
     kill(Pid::from_raw(pid), Signal::SIGKILL).expect("kill");
     fixture.next_event();
 }

@@ -51,6 +51,7 @@ impl Fixture {
             nix::unistd::geteuid().is_root(),
             "this test starts containers in namespaces and cgroups: run it as root"
         );
+
         let directory = tempfile::tempdir().expect("directory");
         let launcher = Launcher {
             program,
@@ -59,6 +60,7 @@ impl Fixture {
             cgroup_procs: Vec::new(),
             open_files,
         };
+
         let (client, events, spawned) = connect(&launcher);
         assert!(spawned, "a new launcher should be spawned");
         Fixture { directory, launcher, client: Some(client), events }
@@ -155,6 +157,7 @@ impl Drop for Fixture {
                 let _ = client.kill(&container.id);
             }
         }
+
         let deadline = Instant::now() + WAIT_TIMEOUT;
         while client.shutdown().is_err() && Instant::now() < deadline {
             // The launcher refuses to shut down while containers run. Wait for the next event,

@@ -21,12 +21,14 @@ fn many_launches_leave_nothing_behind() {
     fixture.expect_started("first");
     fixture.expect_exited("first");
     let before = descriptors(launcher);
+
     let null = fs::File::options().write(true).open("/dev/null").expect("/dev/null");
     let start = Instant::now();
     for number in 0..LAUNCH_COUNT {
         let script = format!("exit {}", number % 100);
         fixture.shell(&format!("c{number}"), &script).launch_to(std::os::fd::AsFd::as_fd(&null));
     }
+
     let mut started = BTreeSet::new();
     let mut exited = BTreeSet::new();
     while exited.len() < LAUNCH_COUNT {
@@ -44,13 +46,16 @@ fn many_launches_leave_nothing_behind() {
         }
     }
     println!("{LAUNCH_COUNT} containers in {:?}", start.elapsed());
+
     assert_eq!(descriptors(launcher), before, "no descriptor is left");
     assert_eq!(children(launcher), [0; 0], "no zombie is left");
     assert_eq!(fixture.client().list().expect("list").len(), LAUNCH_COUNT + 1);
+
     for id in &exited {
         fixture.client().forget(id).expect("forget");
     }
     assert_eq!(fixture.client().list().expect("list").len(), 1);
+
     let memory = kilobytes(&PathBuf::from(format!("/proc/{launcher}/status")), "VmRSS");
     println!("launcher: {memory} kB resident");
     assert!(memory < 8 * 1024, "the launcher is small: {memory} kB");
@@ -79,6 +84,7 @@ fn init_is_tiny() {
         pids.push(fixture.container(&id, &["sleep", "1000"]).launch().0);
         fixture.expect_started(&id);
     }
+
     let mut resident = 0;
     let mut private = 0;
     let mut proportional = 0;
@@ -91,6 +97,7 @@ fn init_is_tiny() {
     }
     println!("mezzo-init: {resident} kB resident, {private} kB private, {proportional} kB PSS");
     assert!(resident <= 64, "{resident} kB resident");
+
     for number in 0..count {
         fixture.client().signal(&format!("c{number}"), SIGTERM).expect("signal");
     }

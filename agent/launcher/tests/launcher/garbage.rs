@@ -84,6 +84,7 @@ fn wait_until_idle(pid: i32) {
             fs::read_to_string(format!("/proc/{pid}/stat")).expect("the process should exist");
         stat.rsplit_once(") ").and_then(|(_, rest)| rest.chars().next())
     };
+
     // Require 20 consecutive samples in the sleeping state, because a busy process can sleep
     // briefly too.
     let mut idle_samples = 0;
@@ -98,6 +99,7 @@ fn wait_until_idle(pid: i32) {
 /// descriptors equal `before`, and its memory use is within the limits.
 fn check_unharmed(fixture: &Fixture, launcher: i32, before: &[i32]) {
     assert_eq!(fixture.state("c"), Some(ContainerState::Running));
+
     let deadline = Instant::now() + WAIT_TIMEOUT;
     while descriptors(launcher) != before {
         let open_descriptors = descriptors(launcher);
@@ -107,6 +109,7 @@ fn check_unharmed(fixture: &Fixture, launcher: i32, before: &[i32]) {
         );
         std::thread::yield_now();
     }
+
     let status = PathBuf::from(format!("/proc/{launcher}/status"));
     let resident = kilobytes(&status, "VmRSS");
     let peak = kilobytes(&status, "VmHWM");
@@ -130,6 +133,7 @@ fn with_a_container() -> (Fixture, i32, Vec<i32>) {
 fn malformed_packets_affect_only_their_connection() {
     let (fixture, launcher, before) = with_a_container();
     let null = File::open("/dev/null").expect("/dev/null");
+
     // A linear congruential generator: the same bytes in every run.
     let mut state = 42_u64;
     let mut byte = || {
@@ -137,6 +141,7 @@ fn malformed_packets_affect_only_their_connection() {
             state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (state >> 56) as u8
     };
+
     for _ in 0..200 {
         let peer = raw_connection(&fixture.launcher.socket);
         let length = 1 + usize::from(byte());
@@ -147,6 +152,7 @@ fn malformed_packets_affect_only_their_connection() {
         // Expect a refusal or a disconnect, but no hang.
         receive_reply(&peer);
     }
+
     check_unharmed(&fixture, launcher, &before);
     // The log is rate-limited.
     assert!(count_log_lines(&fixture, "closed a connection") < 20);
@@ -157,6 +163,7 @@ fn oversized_or_truncated_packet_closes_connection() {
     let (fixture, launcher, before) = with_a_container();
     let null = File::open("/dev/null").expect("/dev/null");
     let socket = &fixture.launcher.socket;
+
     let valid_packet = packet(&field(4, &field(1, b"someone")));
     let mut cases: Vec<(&str, Vec<u8>, Vec<OwnedFd>)> = vec![
         ("larger than a packet may be", vec![0; 40_000], vec![]),
@@ -165,6 +172,7 @@ fn oversized_or_truncated_packet_closes_connection() {
         ("an announced memfd that does not come", vec![1], vec![]),
         ("a memfd and a body", vec![1, 0], vec![sealed_memfd(c"t", b"x").expect("memfd")]),
     ];
+
     let file = tempfile::tempfile().expect("file");
     file.set_len(100).expect("length");
     let (reader, _writer) = std::io::pipe().expect("pipe");
@@ -172,14 +180,17 @@ fn oversized_or_truncated_packet_closes_connection() {
     for descriptor in [file.into(), reader.into(), directory.into()] {
         cases.push(("a message in what is no sealed memfd", vec![1], vec![descriptor]));
     }
+
     let large = sealed_memfd(c"large", &vec![0; 2 << 20]).expect("memfd");
     cases.push(("a message that is too large", vec![1], vec![large]));
+
     for (description, bytes, files) in cases {
         let peer = raw_connection(socket);
         let files: Vec<_> = files.iter().map(AsFd::as_fd).collect();
         send_packet(peer.as_fd(), &bytes, &files, true).expect("sent");
         assert_eq!(receive_reply(&peer), None, "{description}");
     }
+
     // Send more descriptors than the launcher accepts in one packet, up to the kernel's limit
     // of 253.
     for count in [33, 60, 253] {
@@ -192,6 +203,7 @@ fn oversized_or_truncated_packet_closes_connection() {
         sendmsg::<UnixAddr>(peer.as_raw_fd(), &parts, &control, flags, None).expect("sent");
         assert_eq!(receive_reply(&peer), None, "{count} descriptors");
     }
+
     // A well-formed launch with half a million arguments.
     let launch = [field(1, b"crowd"), [0x1a, 0].repeat(500_000)].concat();
     let message = [vec![0x08, 7], field(14, &launch)].concat();
@@ -202,12 +214,14 @@ fn oversized_or_truncated_packet_closes_connection() {
         let reply = receive_reply(&peer).expect("an answer");
         assert!(String::from_utf8_lossy(&reply).contains("the launch request has"));
     }
+
     // The error message does not quote a huge request in full.
     let peer = raw_connection(socket);
     let reply = round_trip(&peer, &field(4, &field(1, &[b'\n'; 30_000])));
     assert!(reply.len() < 1200, "{} bytes", reply.len());
     assert!(String::from_utf8_lossy(&reply).contains("unknown container"));
     round_trip(&peer, &LIST);
+
     drop(peer);
     check_unharmed(&fixture, launcher, &before);
 }
@@ -217,6 +231,7 @@ fn a_client_that_reads_nothing_is_dropped() {
     let (fixture, launcher, before) = with_a_container();
     let peer = raw_connection(&fixture.launcher.socket);
     let request = packet(&field(4, &field(1, &[b'x'; 900])));
+
     let send_error =
         (0..100_000).find_map(|_| send_packet(peer.as_fd(), &request, &[], true).err());
     let error_kind = send_error.expect("the peer should be disconnected").kind();
@@ -225,6 +240,7 @@ fn a_client_that_reads_nothing_is_dropped() {
         "{error_kind}"
     );
     assert_eq!(count_log_lines(&fixture, "reads too slowly"), 1);
+
     check_unharmed(&fixture, launcher, &before);
 }
 
@@ -232,6 +248,7 @@ fn a_client_that_reads_nothing_is_dropped() {
 fn evicts_connections_without_requests() {
     let (fixture, launcher, before) = with_a_container();
     let socket = &fixture.launcher.socket;
+
     let idle_peers: Vec<OwnedFd> = (0..100).map(|_| raw_connection(socket)).collect();
     let other = LauncherClient::connect(socket, |_| {}).expect("connect");
     assert_eq!(other.list().expect("the new client should be served").len(), 1);
@@ -255,6 +272,7 @@ fn evicts_connections_without_requests() {
     for peer in &busy {
         round_trip(peer, &LIST);
     }
+
     drop(busy);
     check_unharmed(&fixture, launcher, &before);
     assert!(count_log_lines(&fixture, "a connection") < 20);
@@ -267,6 +285,7 @@ fn rejects_other_users() {
     let set_mode = |path: &Path, mode| {
         fs::set_permissions(path, Permissions::from_mode(mode)).expect("mode");
     };
+
     let try_connect = || {
         let script = "import socket, sys
 for _ in range(300):
@@ -284,21 +303,25 @@ for _ in range(300):
         let output = command.output().expect("python3 runs");
         (output.status.success(), String::from_utf8_lossy(&output.stderr).trim().to_owned())
     };
+
     set_mode(fixture.directory.path(), 0o755);
     assert_eq!(
         try_connect(),
         (false, "kept out".to_owned()),
         "the directory's mode should deny access"
     );
+
     set_mode(socket.parent().expect("directory"), 0o755);
     assert_eq!(
         try_connect(),
         (false, "kept out".to_owned()),
         "the socket's mode should deny access"
     );
+
     set_mode(socket, 0o666);
     assert_eq!(try_connect(), (true, String::new()), "another user should not be served");
     assert_eq!(count_log_lines(&fixture, "refused a connection of user Ok(65534)"), 1);
+
     check_unharmed(&fixture, launcher, &before);
 }
 
@@ -306,6 +329,7 @@ for _ in range(300):
 fn without_descriptors_connections_wait_and_are_served_later() {
     let (fixture, launcher, before) = with_a_container();
     let socket = &fixture.launcher.socket;
+
     // Lower the launcher's open file limit so that it can open exactly three more descriptors.
     let last_allowed_fd =
         (0..).filter(|number| !before.contains(number)).nth(2).expect("a free descriptor number");
@@ -314,6 +338,7 @@ fn without_descriptors_connections_wait_and_are_served_later() {
     for peer in &busy {
         round_trip(peer, &HELLO);
     }
+
     let waiting = raw_connection(socket);
     send_packet(waiting.as_fd(), &packet(&HELLO), &[], true).expect("sent");
     for _ in 0..20 {
@@ -321,17 +346,20 @@ fn without_descriptors_connections_wait_and_are_served_later() {
     }
     wait_until_idle(launcher);
     assert_eq!(count_log_lines(&fixture, "cannot accept a connection, will retry"), 1);
+
     // Send a request with a descriptor, which the launcher cannot receive at its open file limit.
     // The launcher closes that connection, and can then accept the waiting connection.
     let closed_peer = busy.pop().expect("a connection");
     send_packet(closed_peer.as_fd(), &packet(&LIST), &[null_file().as_fd()], true).expect("sent");
     assert_eq!(receive_reply(&closed_peer), None);
     receive_reply(&waiting).expect("the waiting client should be served");
+
     limit_files(launcher, last_allowed_fd + 20);
     drop((busy, waiting));
     fixture.shell("d", "exit 3").launch();
     fixture.expect_started("d");
     assert_eq!(fixture.expect_exited("d"), 3 << 8);
+
     check_unharmed(&fixture, launcher, &before);
 }
 
@@ -342,6 +370,7 @@ fn null_file() -> File {
 #[test]
 fn refuses_launch_beyond_open_file_limit() {
     let fixture = Fixture::with_open_files(100);
+
     let mut number = 0;
     let error = loop {
         let (_reader, writer) = std::io::pipe().expect("pipe");
@@ -353,6 +382,7 @@ fn refuses_launch_beyond_open_file_limit() {
         number += 1;
         assert!(number < 100, "the launcher should run out of descriptors");
     };
+
     assert!(number >= 4, "{number}");
     match error {
         ClientError::Refused { code: RefusalCode::Full, message, .. } => {
@@ -360,6 +390,7 @@ fn refuses_launch_beyond_open_file_limit() {
         }
         other => panic!("should be refused as full: {other:?}"),
     }
+
     fixture.client().kill("c0").expect("kill");
     fixture.next_event();
     fixture.shell("next", "exit 0").launch();

@@ -25,6 +25,7 @@ fn namespaces_are_the_containers_own_unless_shared() {
         let mut setup = fixture.shell(id, script);
         setup.spec.set_namespaces(namespaces);
         let (_, mut output) = setup.launch();
+
         for host_namespace in host_namespaces() {
             assert_eq!(
                 next_line(&mut output) == host_namespace,
@@ -32,6 +33,7 @@ fn namespaces_are_the_containers_own_unless_shared() {
                 "{host_namespace}"
             );
         }
+
         fixture.expect_started(id);
         assert_eq!(fixture.expect_exited(id), 0);
     }
@@ -43,15 +45,18 @@ fn process_one_is_init_and_the_host_name_is_set() {
     let before = nix::unistd::gethostname().expect("host name");
     let mut setup = fixture.shell("c", "cat /proc/1/comm; uname -n; echo $$; ls /proc");
     setup.spec.hostname = Some("task-1.mezzo".to_owned());
+
     let (_, mut output) = setup.launch();
     assert_eq!(next_line(&mut output), "mezzo-init");
     assert_eq!(next_line(&mut output), "task-1.mezzo");
     assert_eq!(next_line(&mut output), "2");
+
     let mut names = String::new();
     output.read_to_string(&mut names).expect("output");
     let processes: Vec<i32> = names.lines().filter_map(|name| name.parse().ok()).collect();
     assert_eq!(processes, [1, 2, processes[2]], "process 1, the shell, and ls");
     assert_eq!(nix::unistd::gethostname().expect("host name"), before);
+
     fixture.expect_started("c");
     assert_eq!(fixture.expect_exited("c"), 0);
 }
@@ -64,6 +69,7 @@ fn each_container_has_its_own_session_keyring() {
     // Print the result of keyctl(KEYCTL_GET_KEYRING_ID, KEY_SPEC_SESSION_KEYRING, 0).
     let keyctl = nix::libc::SYS_keyctl;
     let script = format!("import ctypes; print(ctypes.CDLL(None).syscall({keyctl}, 0, -3, 0))");
+
     let [first, second] = ["first", "second"].map(|id| {
         let (_, mut output) = fixture.container(id, &["python3", "-c", &script]).launch();
         let keyring: i32 = next_line(&mut output).parse().expect("the id of a keyring");
@@ -103,6 +109,7 @@ fn user_groups_directory_and_mask_are_as_asked() {
     .expect("mode");
     setup.run_as(65_534, 65_533, vec![65_533, 100]);
     setup.spec.environment.push("A=a b=c".into());
+
     let (_, mut output) = setup.launch();
     assert_eq!(next_line(&mut output), "65534");
     assert_eq!(next_line(&mut output), "65533");
@@ -114,6 +121,7 @@ fn user_groups_directory_and_mask_are_as_asked() {
     assert_eq!(next_line(&mut output), "3");
     assert_eq!(next_line(&mut output), "CapPrm:CapEff:CapAmb:");
     assert_eq!(next_line(&mut output), "denied");
+
     fixture.expect_started("c");
     assert_eq!(fixture.expect_exited("c"), 0);
 }
@@ -126,6 +134,7 @@ fn no_descriptor_signal_or_limit_leaks_in() {
                   ulimit -Sn; echo ready; read line; sleep 1000";
     let (pid, mut output) = fixture.shell("c", script).launch();
     fixture.expect_started("c");
+
     for expected in ["0", "1", "2", "/dev/null"] {
         assert_eq!(next_line(&mut output), expected);
     }
@@ -134,9 +143,11 @@ fn no_descriptor_signal_or_limit_leaks_in() {
         nix::sys::resource::getrlimit(nix::sys::resource::Resource::RLIMIT_NOFILE).expect("limit");
     assert_eq!(next_line(&mut output), hard.min(65_536).to_string());
     assert_eq!(next_line(&mut output), "ready");
+
     // Init holds the two log files, the two output pipes and the signalfd, but not the exit file.
     assert_eq!(descriptors(pid), [1, 2, 3, 6, 8]);
     assert_eq!(fs::read_link(format!("/proc/{pid}/cwd")).expect("cwd"), PathBuf::from("/"));
+
     fixture.client().signal("c", SIGTERM).expect("signal");
     assert_eq!(fixture.expect_exited("c"), SIGTERM);
 }
@@ -190,6 +201,7 @@ fn all_cgroups_are_joined_by_init_and_command() {
         file.expect("cgroup.procs").into()
     };
     setup.cgroup_procs = cgroups.0.iter().map(procs).collect();
+
     let (pid, mut output) = setup.launch();
     assert_eq!(next_line(&mut output), "ready");
     for path in &cgroups.0 {
@@ -198,6 +210,7 @@ fn all_cgroups_are_joined_by_init_and_command() {
         assert!(members.contains(&pid), "{path:?}: {members:?}");
         assert!(members.len() >= 2, "{path:?}: {members:?}");
     }
+
     fixture.expect_started("c");
     fixture.client().kill("c").expect("kill");
     fixture.next_event();
@@ -213,6 +226,7 @@ fn confines_root() {
     fs::write(path("all/other/file"), "x").expect("written");
     fs::write(path("hidden/file"), "x").expect("written");
     fs::write(path("key"), "x").expect("written");
+
     let script = "ls ../../..; ls ../../../all; ls ../../../hidden | wc -l; cat ../../../key; \
                   touch here && ls; touch ../there 2>/dev/null || echo refused; \
                   grep CapEff /proc/self/status | tr -s '\\t' ' '; \
@@ -230,6 +244,7 @@ fn confines_root() {
         sandboxes: path_bytes(path("all")),
         sandbox: path_bytes(path("all/own/run")),
     });
+
     let (_, mut output) = setup.launch();
     let mut text = String::new();
     output.read_to_string(&mut text).expect("output");
@@ -240,6 +255,7 @@ fn confines_root() {
         "{text}"
     );
     assert!(path("all/own/run/here").exists(), "the file should appear in the host's sandbox");
+
     fixture.expect_started("c");
     assert_eq!(fixture.expect_exited("c"), 0);
 }
@@ -264,6 +280,7 @@ fn volumes_are_seen_in_hidden_directories() {
     for directory in ["all/own", "volumes/a/1", "volumes/a/2", "volumes/b/3", "disk", "hidden/x"] {
         fs::create_dir_all(path(directory)).expect("directories");
     }
+
     let script = "cd ../..; find volumes disk hidden | sort | tr '\\n' ' '; echo; \
                   touch volumes/a/1/file disk/file; \
                   touch volumes/a/file 2>/dev/null || echo refused";
@@ -286,10 +303,12 @@ fn volumes_are_seen_in_hidden_directories() {
         sandboxes: path_bytes(path("all")),
         sandbox: path_bytes(path("all/own")),
     });
+
     let (_, mut output) = setup.launch();
     let expected = "disk hidden volumes volumes/a volumes/a/1 volumes/b volumes/b/3";
     assert_eq!(next_line(&mut output), expected);
     assert_eq!(next_line(&mut output), "refused");
+
     fixture.expect_started("c");
     assert_eq!(fixture.expect_exited("c"), 0);
     for file in ["volumes/a/1/file", "disk/file"] {
@@ -306,16 +325,19 @@ fn secrets_are_seen_in_the_container_alone() {
         std::os::unix::fs::PermissionsExt::from_mode(0o755),
     )
     .expect("mode");
+
     let script = "cat .secrets/0 .secrets/1; echo; (echo x >.secrets/0) 2>/dev/null || echo refused; \
                   stat -f -c %T .secrets; read line; sleep 1000";
     let mut setup = fixture.shell("c", script);
     setup.run_as(65_534, 65_534, Vec::new());
     setup.spec.secrets = vec![b"one".to_vec(), b"two".to_vec()];
+
     let (_, mut output) = setup.launch();
     assert_eq!(next_line(&mut output), "onetwo");
     assert_eq!(next_line(&mut output), "refused");
     assert_eq!(next_line(&mut output), "ramfs");
     assert_eq!(fs::read_dir(fixture.path(SECRETS)).expect("directory").count(), 0);
+
     fixture.expect_started("c");
     fixture.client().kill("c").expect("kill");
     fixture.next_event();
@@ -341,11 +363,13 @@ fn system_calls_are_filtered() {
     // Deny umask(2).
     setup.spec.system_calls = filter_denying(95, 166);
     setup.run_as(65_534, 65_534, Vec::new());
+
     let (_, mut output) = setup.launch();
     assert_ne!(next_line(&mut output), "0077");
     assert_eq!(next_line(&mut output), "Seccomp:\t2");
     fixture.expect_started("c");
     assert_eq!(fixture.expect_exited("c"), 0);
+
     let mut setup = fixture.shell("d", "true");
     setup.spec.system_calls = vec![0; 3];
     let (_, _output) = setup.launch();

@@ -13,6 +13,7 @@ use crate::fixture::Fixture;
 fn creating_a_mount_point_needs_search_permission() {
     let fixture = Fixture::new();
     fs::create_dir_all(fixture.path("outer/inner")).expect("directories");
+
     let set_mode = |name: &str, mode: u32| {
         fs::set_permissions(fixture.path(name), Permissions::from_mode(mode)).expect("mode");
     };
@@ -26,6 +27,7 @@ fn creating_a_mount_point_needs_search_permission() {
         });
         setup.launch()
     };
+
     set_mode(".", 0o755);
     set_mode("outer/inner", 0o777);
 

@@ -20,10 +20,13 @@ fn reconnected_agent_sees_missed_changes() {
     let (live_pid, _) = fixture.shell("live", "sleep 1000").launch();
     let start_ticks = start_time(live_pid).expect("start time");
     fixture.expect_started("live");
+
     let (quick_pid, mut output) =
         fixture.shell("quick", "echo ready; read line; sleep 1000").launch();
     fixture.expect_started("quick");
     assert_eq!(next_line(&mut output), "ready");
+
+    // One container ends while no agent is connected.
     let pidfd = PidFd::open(quick_pid).expect("pidfd");
     fixture.client = None;
     pidfd.signal(SIGTERM).expect("signal");
@@ -31,12 +34,14 @@ fn reconnected_agent_sees_missed_changes() {
         pidfd.wait(Some(WAIT_TIMEOUT)).expect("poll"),
         "the launcher should exit without an agent"
     );
+
     assert!(!fixture.reconnect(), "the launcher should not be replaced");
     let list = fixture.client().list().expect("list");
     let states: Vec<_> = list.iter().map(|c| (c.id.as_str(), c.pid, c.state)).collect();
     let exited = ContainerState::Exited { status: SIGTERM, recorded: true };
     assert_eq!(states, [("live", live_pid, ContainerState::Running), ("quick", quick_pid, exited)]);
     assert_eq!(list[0].start_time_ticks, start_ticks);
+
     // After the reconnect, the client receives the launcher's events again.
     fixture.client().signal("live", SIGTERM).expect("signal");
     assert_eq!(fixture.expect_exited("live"), SIGTERM);
@@ -47,6 +52,7 @@ fn next_agent_inherits_sockets_with_their_packets_also_after_an_upgrade() {
     let mut fixture = Fixture::new();
     let socket = UdpSocket::bind("127.0.0.1:0").expect("bind");
     socket.send_to(b"query", socket.local_addr().expect("address")).expect("send");
+
     let store = SocketStore::default();
     let client = Arc::new(fixture.client.take().expect("client"));
     store.attach(&client).expect("attach");
@@ -61,6 +67,7 @@ fn next_agent_inherits_sockets_with_their_packets_also_after_an_upgrade() {
     assert!(store.take_inherited("removed").is_none());
     let [udp, tcp] = store.take_inherited("kept").expect("inherited");
     store.insert("kept", udp.as_fd(), tcp.as_fd()).expect("insert");
+
     fixture.reconnect();
     let client = Arc::new(fixture.client.take().expect("client"));
     let program = File::open(&fixture.launcher.program).expect("open");
@@ -87,9 +94,11 @@ fn broadcasts_events_but_not_replies() {
     let second_client =
         LauncherClient::connect(&fixture.launcher.socket, on_event).expect("connect");
     assert_eq!(second_client.list().expect("list"), []);
+
     fixture.shell("c", "exit 4").launch();
     fixture.expect_started("c");
     assert_eq!(fixture.expect_exited("c"), 4 << 8);
+
     let first_event = events.recv_timeout(WAIT_TIMEOUT).expect("event");
     assert!(matches!(first_event, Event::Started { .. }), "{first_event:?}");
     let second_event = events.recv_timeout(WAIT_TIMEOUT).expect("event");
@@ -97,6 +106,7 @@ fn broadcasts_events_but_not_replies() {
         second_event,
         Event::Exited { container: "c".into(), status: 4 << 8, recorded: true }
     );
+
     drop(second_client);
     assert_eq!(events.recv_timeout(WAIT_TIMEOUT).expect("event"), Event::Disconnected);
     events.recv_timeout(WAIT_TIMEOUT).expect_err("no event should follow the disconnect");
@@ -112,6 +122,7 @@ fn command_survives_launcher_crash_before_start_report() {
         ("is-missing", &["/no/such/program"], 127 << 8),
     ] {
         let mut fixture = Fixture::dying_at("launcher.launch.booked", scripts.path());
+
         let (mut reader, writer) = std::io::pipe().expect("pipe");
         match fixture.container(id, argv).try_launch_to(writer.as_fd()) {
             Err(ClientError::Disconnected) => {}
@@ -121,6 +132,7 @@ fn command_survives_launcher_crash_before_start_report() {
             }
         }
         drop(writer);
+
         // Read the output until end of file, which means that the command has ended. `mezzo-init`
         // writes the exit file shortly afterwards, so poll that file.
         std::io::Read::read_to_end(&mut reader, &mut Vec::new()).expect("output");
@@ -134,6 +146,7 @@ fn command_survives_launcher_crash_before_start_report() {
             std::thread::yield_now();
         };
         assert_eq!(recorded, Some(status), "{id}");
+
         fixture.client = None;
     }
 }
@@ -145,6 +158,7 @@ fn containers_outlive_a_killed_launcher_and_still_leave_their_status() {
         fixture.shell("c", "trap 'exit 9' TERM; echo ready; sleep 1000 & wait").launch();
     fixture.expect_started("c");
     assert_eq!(next_line(&mut output), "ready");
+
     let ticks = start_time(pid).expect("start time");
     let launcher = fixture.launcher_pid();
     PidFd::open(launcher).expect("launcher").signal(SIGKILL).expect("signal");
@@ -153,6 +167,7 @@ fn containers_outlive_a_killed_launcher_and_still_leave_their_status() {
         Err(ClientError::Disconnected) => {}
         other => panic!("expected a disconnect: {other:?}"),
     }
+
     wait_gone(launcher);
     let init =
         PidFd::open_started(pid, ticks).expect("open").expect("the container should be running");
@@ -176,6 +191,7 @@ fn refuses_invalid_requests_with_message() {
     let client = fixture.client();
     fixture.shell("c", "sleep 1000").launch();
     fixture.expect_started("c");
+
     #[track_caller]
     fn check(result: Result<(), ClientError>, expected: RefusalCode, fragment: &str) {
         match result {
@@ -185,12 +201,14 @@ fn refuses_invalid_requests_with_message() {
             other => panic!("should be refused as {expected:?}: {other:?}"),
         }
     }
+
     check(client.forget("nobody"), RefusalCode::Unknown, "\"nobody\"");
     check(client.signal("nobody", SIGTERM), RefusalCode::Unknown, "\"nobody\"");
     check(client.kill("nobody"), RefusalCode::Unknown, "\"nobody\"");
     check(client.signal("c", 99), RefusalCode::Invalid, "signal 99");
     check(client.forget("c"), RefusalCode::Running, "has not ended");
     check(client.shutdown(), RefusalCode::Running, "1 containers are running");
+
     let null = File::open("/dev/null").expect("/dev/null");
     let spec = || fixture.container("c", &["true"]).spec;
     let mut files = mezzo_agent_launcher::LaunchFiles {
@@ -205,6 +223,7 @@ fn refuses_invalid_requests_with_message() {
         pid_namespace: None,
     };
     check(client.launch(spec(), &files).map(drop), RefusalCode::Invalid, "exit status file");
+
     let exit_file = tempfile::tempfile().expect("file");
     exit_file.set_len(16).expect("length");
     files.exit_file = exit_file.as_fd();
@@ -216,6 +235,7 @@ fn sigterm_stops_only_launcher_without_containers() {
     let fixture = Fixture::new();
     fixture.shell("c", "sleep 1000").launch();
     fixture.expect_started("c");
+
     let launcher = PidFd::open(fixture.launcher_pid()).expect("launcher");
     launcher.signal(SIGTERM).expect("signal");
     assert_eq!(
@@ -223,6 +243,7 @@ fn sigterm_stops_only_launcher_without_containers() {
         Some(ContainerState::Running),
         "the launcher should keep running"
     );
+
     fixture.client().kill("c").expect("kill");
     fixture.next_event();
     launcher.signal(SIGTERM).expect("signal");
@@ -237,6 +258,7 @@ fn one_socket_has_one_launcher_in_a_session_of_its_own() {
     let pid = nix::unistd::Pid::from_raw(fixture.launcher_pid());
     assert_eq!(nix::unistd::getsid(Some(pid)).expect("session"), pid);
     assert_ne!(nix::unistd::getpgid(Some(pid)).expect("group"), nix::unistd::getpgrp());
+
     // Move the socket away, so that the running launcher is unreachable but still holds its lock.
     // Starting a second launcher must then fail with a clear message.
     fs::rename(&fixture.launcher.socket, fixture.path("moved.sock")).expect("rename");
@@ -246,6 +268,7 @@ fn one_socket_has_one_launcher_in_a_session_of_its_own() {
         }
         other => panic!("the lock is held: {other:?}"),
     }
+
     let missing = Launcher { program: "/no/such/launcher".into(), ..fixture.launcher.clone() };
     match missing.connect_or_spawn(|_| {}) {
         Err(SpawnError::Run { .. }) => {}

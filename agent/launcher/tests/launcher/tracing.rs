@@ -81,6 +81,7 @@ fn fork_for_check_is_killed_if_task_stops_it() {
     let launcher = fixture.launcher_pid();
     let (pid, _output) = attacker(&fixture, "while :; do kill -STOP -1; done 2>/dev/null").launch();
     fixture.expect_started("c");
+
     // The task's SIGSTOP must reach the launcher's child before that child calls `exec`. That is a
     // race, so keep running check commands until the task wins.
     let deadline = Instant::now() + WAIT_TIMEOUT;
@@ -91,6 +92,7 @@ fn fork_for_check_is_killed_if_task_stops_it() {
         }
         assert!(Instant::now() < deadline, "the task should have stopped a fork");
     };
+
     wait_gone(stopped);
     assert!(fixture.state("c").is_some_and(|state| !state.is_ended()));
 }

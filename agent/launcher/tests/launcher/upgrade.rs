@@ -98,15 +98,18 @@ fn upgrade_preserves_state() {
         .launch();
     fixture.expect_started("live");
     assert_eq!(next_line(&mut output), "ready");
+
     fixture.shell("ended", "exit 3").launch();
     fixture.expect_started("ended");
     assert_eq!(fixture.expect_exited("ended"), 3 << 8);
     fixture.container("failed", &["/no/such/program"]).launch();
     assert!(matches!(fixture.next_event(), Event::LaunchFailed { .. }));
+
     let mut launching = fixture.shell("launching", "exit 5");
     let procs = File::options().write(true).open(frozen.0.join("cgroup.procs")).expect("procs");
     launching.cgroup_procs = vec![procs.into()];
     launching.launch();
+
     let list = fixture.client().list().expect("list");
     assert_eq!(fixture.state("launching"), Some(ContainerState::Launching));
     let open_count = descriptors(pid).len();
@@ -114,6 +117,7 @@ fn upgrade_preserves_state() {
 
     assert_eq!(upgrade(&fixture, &original).expect("the upgrade should succeed"), Upgrade::Current);
     expect_running_binary(pid, &original);
+
     for program in [&next, &original, &next] {
         assert_eq!(upgrade(&fixture, program).expect("upgrade"), Upgrade::Done);
         expect_running_binary(pid, program);
@@ -128,12 +132,14 @@ fn upgrade_preserves_state() {
     frozen.write_freeze_state("0");
     fixture.expect_started("launching");
     assert_eq!(fixture.expect_exited("launching"), 5 << 8);
+
     fixture.client().signal("live", SIGTERM).expect("signal");
     assert_eq!(fixture.expect_exited("live"), 9 << 8);
     assert_eq!(children(pid), [0; 0], "no zombie is left, and {live_pid} is gone");
     for id in ["live", "ended", "failed", "launching"] {
         fixture.client().forget(id).expect("forget");
     }
+
     let (_, mut output) = fixture.shell("new", "ulimit -Sn; ls /proc/self/fd | wc -l").launch();
     let (_, hard) =
         nix::sys::resource::getrlimit(nix::sys::resource::Resource::RLIMIT_NOFILE).expect("limit");
@@ -151,20 +157,24 @@ fn upgrade_preserves_state() {
 fn events_during_upgrades_are_delivered_once() {
     const ROUNDS: usize = 20;
     const PER_ROUND: usize = 10;
+
     let fixture = Fixture::new();
     let programs = [compatible_binary(&fixture, "next"), fixture.launcher.program.clone()];
     let pid = fixture.launcher_pid();
     let null = File::options().write(true).open("/dev/null").expect("/dev/null");
+
     for round in 0..ROUNDS {
         for number in 0..PER_ROUND {
             let code = (round * PER_ROUND + number) % 100;
             let id = format!("c{}", round * PER_ROUND + number);
             fixture.shell(&id, &format!("exit {code}")).launch_to(null.as_fd());
         }
+
         // The containers just launched are now at any stage between the fork and their exit.
         let upgraded = upgrade(&fixture, &programs[round % 2]).expect("upgrade");
         assert_eq!(upgraded, Upgrade::Done);
     }
+
     let mut statuses_by_container: BTreeMap<String, Vec<i32>> = BTreeMap::new();
     while statuses_by_container.values().flatten().filter(|status| **status >= 0).count()
         < ROUNDS * PER_ROUND
@@ -179,6 +189,7 @@ fn events_during_upgrades_are_delivered_once() {
             other => panic!("unexpected: {other:?}"),
         }
     }
+
     for (id, statuses) in statuses_by_container {
         let number: i32 = id[1..].parse().expect("number");
         assert_eq!(statuses, [-1, (number % 100) << 8], "{id}");
@@ -192,6 +203,7 @@ fn upgrade_preserves_connections_and_queued_packets() {
     const LISTS: usize = 400;
     let fixture = Fixture::new();
     let second_client = LauncherClient::connect(&fixture.launcher.socket, |_| {}).expect("connect");
+
     let null = File::options().write(true).open("/dev/null").expect("/dev/null");
     for number in 0..40 {
         let id = format!("{number:02}-{}", "x".repeat(200));
@@ -201,6 +213,7 @@ fn upgrade_preserves_connections_and_queued_packets() {
     }
     let list = fixture.client().list().expect("list");
     assert_eq!(list.len(), 40);
+
     // Send so many concurrent `List` requests that the replies do not fit into the socket's buffer.
     // The replies that the launcher has queued must survive the upgrade.
     let succeeded = std::thread::scope(|scope| {
@@ -224,10 +237,12 @@ fn incompatible_binary_rolls_back() {
     fixture.shell("live", "sleep 1000").launch();
     fixture.expect_started("live");
     let open_descriptors = descriptors(pid);
+
     match upgrade(&fixture, &incompatible) {
         Err(UpgradeError::Format { format: 1, .. }) => {}
         other => panic!("expected a format error: {other:?}"),
     }
+
     // Send the upgrade request directly, without the agent's format check. The new binary must roll
     // back to the old binary.
     for _ in 0..3 {
@@ -244,6 +259,7 @@ fn incompatible_binary_rolls_back() {
         expect_running_binary(pid, &fixture.launcher.program);
         assert_eq!(descriptors(pid).len(), open_descriptors.len(), "no descriptor is left");
     }
+
     assert_eq!(fixture.state("live"), Some(ContainerState::Running));
     fixture.client().signal("live", SIGTERM).expect("signal");
     assert_eq!(fixture.expect_exited("live"), SIGTERM);
@@ -256,16 +272,19 @@ fn unexecutable_binary_changes_nothing() {
     fixture.shell("live", "sleep 1000").launch();
     fixture.expect_started("live");
     let open_descriptors = descriptors(pid);
+
     let text_file = modified_binary(&fixture, "text", "echo nonsense >\"$2\"");
     assert!(matches!(upgrade(&fixture, &text_file), Err(UpgradeError::Run { .. })));
     let missing = Path::new("/no/such/launcher");
     assert!(matches!(upgrade(&fixture, missing), Err(UpgradeError::Compare { .. })));
+
     for program in ["/bin/true", "/bin/false"] {
         match upgrade(&fixture, Path::new(program)) {
             Err(UpgradeError::NoFormats { .. }) => {}
             outcome => panic!("{program} should be refused as unfit: {outcome:?}"),
         }
     }
+
     let program = File::open(&text_file).expect("open");
     match fixture.client().upgrade(program.as_fd()) {
         Err(ClientError::Refused { code: RefusalCode::Failed, errno: ENOEXEC, message }) => {
@@ -273,8 +292,10 @@ fn unexecutable_binary_changes_nothing() {
         }
         other => panic!("a text file should be refused: {other:?}"),
     }
+
     expect_running_binary(pid, &fixture.launcher.program);
     assert_eq!(descriptors(pid), open_descriptors);
+
     let (_, mut output) = fixture.shell("after", "ls /proc/self/fd | wc -l").launch();
     assert_eq!(next_line(&mut output), "4", "descriptors kept for the upgrade should not leak");
     fixture.expect_started("after");
@@ -286,6 +307,7 @@ fn unexecutable_binary_changes_nothing() {
 fn kill_during_upgrade_acts_like_a_crash() {
     let mut fixture = Fixture::new();
     let next = compatible_binary(&fixture, "next");
+
     for round in 0..10 {
         let id = format!("c{round}");
         let (pid, mut output) = fixture
@@ -293,11 +315,13 @@ fn kill_during_upgrade_acts_like_a_crash() {
             .launch();
         fixture.expect_started(&id);
         assert_eq!(next_line(&mut output), "ready");
+
         let process = PidFd::open(pid).expect("the container");
         let launcher_pid = fixture.client().hello().expect("hello").pid;
         let launcher_process = PidFd::open(launcher_pid).expect("the launcher");
         let next = launcher(&fixture, &next);
         let client = fixture.client();
+
         let outcome = std::thread::scope(|scope| {
             let upgrading = scope.spawn(|| next.upgrade(client));
             launcher_process.signal(SIGKILL).expect("kill");
@@ -309,9 +333,11 @@ fn kill_during_upgrade_acts_like_a_crash() {
             Err(UpgradeError::Compare { .. }) => {}
             Err(error) => assert!(error.is_disconnected(), "{error:?}"),
         }
+
         wait_gone(launcher_pid);
         assert!(fixture.reconnect(), "a new launcher is needed");
         assert_eq!(fixture.client().list().expect("list"), []);
+
         process.signal(SIGTERM).expect("signal");
         assert!(process.wait(Some(WAIT_TIMEOUT)).expect("poll"));
         let file = File::open(Setup::exit_path(&fixture, &id)).expect("exit file");

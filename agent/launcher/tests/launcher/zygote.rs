@@ -18,6 +18,7 @@ const CAPABILITIES: u64 = 1 | 1 << 5;
 fn zygote_setup<'a>(fixture: &'a Fixture, id: &str, script: &str, capabilities: u64) -> Setup<'a> {
     let sandbox = fixture.path("sandboxes/own");
     fs::create_dir_all(&sandbox).expect("sandbox");
+
     let mut setup = fixture.shell(id, script);
     setup.spec.confinement = Some(Confinement {
         capabilities,
@@ -26,6 +27,7 @@ fn zygote_setup<'a>(fixture: &'a Fixture, id: &str, script: &str, capabilities: 
         ..Confinement::default()
     });
     setup.directory = sandbox;
+
     // Deny linkat(2), which the setup of a container does not need.
     setup.spec.system_calls = filter_denying(265, 37);
     setup.spec.use_zygote = true;
@@ -65,12 +67,15 @@ fn default_containers_inherit_restrictions_from_zygote() {
     let first = zygote_pid(&fixture);
     launch_and_check(&fixture, "b", CAPABILITIES);
     assert_eq!(zygote_pid(&fixture), first, "the zygote should be reused");
+
     // The restrictions apply only to the zygote, not to the launcher. So the launcher can still
     // start a container with other capabilities ("c") or without a seccomp filter ("d"). For "c",
     // the launcher starts a new zygote.
     launch_and_check(&fixture, "c", 1 << 5);
+
     // A container without `CAP_KILL` cannot use a zygote, because its init needs that capability.
     launch_and_check(&fixture, "without-kill", 1);
+
     let (_, mut output) = fixture.shell("d", "grep -E '^Seccomp:' /proc/self/status").launch();
     assert_eq!(next_line(&mut output), "Seccomp:\t0");
     fixture.expect_started("d");
@@ -109,12 +114,14 @@ fn launch_is_uncertain_if_zygote_is_killed() {
     let scripts = tempfile::tempdir().expect("directory");
     let fixture = Fixture::dying_at("launcher.zygote.made", scripts.path());
     let (reader, writer) = std::io::pipe().expect("pipe");
+
     let result =
         zygote_setup(&fixture, "a", "echo made", CAPABILITIES).try_launch_to(writer.as_fd());
     let error = result.expect_err("the launch should fail when the zygote dies");
     assert!(error.is_uncertain(), "{error}");
     drop(writer);
     assert_eq!(std::io::read_to_string(reader).expect("output"), "made\n");
+
     // The launcher keeps working.
     fixture.shell("b", "exit 3").launch();
     fixture.expect_started("b");
@@ -129,6 +136,7 @@ fn a_zygote_that_hangs_is_killed() {
     launch_and_check(&fixture, "a", CAPABILITIES);
     let first = zygote_pid(&fixture);
     kill(Pid::from_raw(first), Signal::SIGSTOP).expect("stop");
+
     let (reader, writer) = std::io::pipe().expect("pipe");
     let result =
         zygote_setup(&fixture, "b", "echo made", CAPABILITIES).try_launch_to(writer.as_fd());
@@ -136,6 +144,7 @@ fn a_zygote_that_hangs_is_killed() {
     wait_gone(first);
     drop(writer);
     assert_eq!(std::io::read_to_string(reader).expect("output"), "");
+
     launch_and_check(&fixture, "c", CAPABILITIES);
 }
 

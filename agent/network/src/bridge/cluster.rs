@@ -43,12 +43,14 @@ impl Bridge {
     /// Does nothing for the bridge network.
     pub(super) fn reconcile(&self, state: &mut State) -> Result<(), NetworkError> {
         self.adopt_assignment(state)?;
+
         // Tasks on the host's network need the tunnel too. A local network waits for its first
         // container.
         let needs_host = state.settings().is_some_and(|settings| settings.tunnel.is_some());
         if needs_host && state.failed_setup.is_none() {
             self.set_up(state)?;
         }
+
         let State { pool, host, cluster: Some(cluster), .. } = state else { return Ok(()) };
         cluster.follow_roles(pool);
         let subnets = host.as_ref().map(|host| host.subnets);
@@ -57,6 +59,7 @@ impl Bridge {
             report.subnet = subnets.or(pool.subnets()).map(|subnets| subnets.v4);
             report.problem.clone_from(&self.problem.borrow());
         });
+
         let (Some(host), Some(settings)) = (host, &cluster.settings) else { return Ok(()) };
         // The link must never listen on a port that the rules do not protect.
         host.tunnel.close_if_outdated(settings)?;
@@ -90,9 +93,11 @@ impl Bridge {
         else {
             return;
         };
+
         let mtu =
             log_failure(underlay::mtu(address).map_err(failed_to("determine the host's MTU")));
         let routes = log_failure(host_routes());
+
         let state = &mut *self.state.lock();
         if let (Some(cluster), Some(mtu), Some(routes)) = (&state.cluster, mtu, routes)
             && cluster.address == address
@@ -102,6 +107,7 @@ impl Bridge {
                 report.routes = routes;
             });
         }
+
         if let Some(host) = &mut state.host {
             host.tunnel.invalidate();
         }
@@ -126,12 +132,14 @@ impl Bridge {
             cluster.adopt_policy();
             return Ok(());
         }
+
         if cluster.adopt_settings() {
             state.failed_setup = None;
             if let Some(host) = &mut state.host {
                 host.tunnel.invalidate();
             }
         }
+
         if needs_other_addresses { self.remove_host(state) } else { Ok(()) }
     }
 

@@ -51,6 +51,7 @@ impl Element {
         let Some(target) = target else {
             return format!("add element inet {table} {set} {{ {key} }}\n");
         };
+
         let chain = self.chain();
         let family = if target.is_ipv4() { "ip" } else { "ip6" };
         format!(
@@ -64,6 +65,7 @@ impl Element {
         let Some(target) = self.target else {
             return vec![(libc::NFT_MSG_NEWSETELEM, self.encode(None))];
         };
+
         let chain = self.chain();
         let rule = Attributes::new()
             .with_text(RULE_CHAIN, &chain)

@@ -76,6 +76,7 @@ fn suspects(chains: &[Message]) -> Vec<Firewall> {
             lenient.insert(firewall);
         }
     }
+
     if strict.is_empty() && lenient.is_empty() {
         // nftables does not show the chains of iptables-legacy.
         return vec![iptables_user(chains)];
@@ -90,12 +91,14 @@ fn owner_of_forward_chain(chain: &Message, chains: &[Message]) -> Option<Firewal
         libc::NFPROTO_IPV4 => "ip",
         _ => return None,
     };
+
     let table = chain.attributes.text(TABLE_NAME)?;
     let name = chain.attributes.text(CHAIN_NAME)?;
     let hook = chain.attributes.nested(CHAIN_HOOK)?.number(HOOK_NUMBER)?;
     if hook != libc::NF_INET_FORWARD as u32 || table.starts_with(PREFIX) {
         return None;
     }
+
     match (family, table, name) {
         (_, "firewalld", _) => Some(Firewall::Firewalld),
         ("ip", "filter", "FORWARD") => Some(iptables_user(chains)),
@@ -114,6 +117,7 @@ fn iptables_user(chains: &[Message]) -> Firewall {
         read("/proc/thread-self/net/ip_tables_names").lines().any(|table| table == "filter")
             && read("/etc/ufw/ufw.conf").lines().any(|line| line == "ENABLED=yes")
     };
+
     if has_chain("ufw-user-forward") || has_legacy_ufw() {
         Firewall::Ufw
     } else if has_chain("DOCKER-USER") {

@@ -122,6 +122,7 @@ impl TransitFilter {
             Some(table) => nftables.find_stamp(table, &boot_stamp()?)?,
             None => Stamp::Missing,
         };
+
         match (read_if_same_boot(&self.path(family))?, table) {
             (Some(names), _) if stamp != Stamp::Last => script(family, &names).map(Some),
             (None, Some(table)) if stamp == Stamp::Missing => {
@@ -171,6 +172,7 @@ fn script(family: Family, names: &str) -> io::Result<String> {
     let mut script = include_str!("forwarding.nft")
         .replace("$family", family.nft_name)
         .replace("$stamp", &boot_stamp()?);
+
     let add = format!("add element {} {TABLE}", family.nft_name);
     for name in names.lines() {
         if name.contains(['"', '*']) {
@@ -180,6 +182,7 @@ fn script(family: Family, names: &str) -> io::Result<String> {
             );
             continue;
         }
+
         script += &format!("{add} closed_links {{ \"{name}\" }}\n");
         script += &format!("{add} same_links {{ \"{name}\" . \"{name}\" }}\n");
     }

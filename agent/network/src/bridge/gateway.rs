@@ -74,6 +74,7 @@ impl Gateway {
         {
             return Ok(gateway);
         }
+
         // A bridge without ports serves as a dummy link, whose own driver some kernels lack.
         let kind = LinkAttribute::LinkInfo(vec![LinkInfo::Kind(InfoKind::Bridge)]);
         let attributes = [kind, LinkAttribute::Address(owner.0.into())];
@@ -86,6 +87,7 @@ impl Gateway {
                 }
             }
         }
+
         Err(NetworkError::TooManyBridges(SLOTS))
     }
 

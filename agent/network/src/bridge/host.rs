@@ -73,9 +73,11 @@ impl Bridge {
         if self.kind == Kind::Cluster && state.settings().is_none() {
             return Err(NetworkError::NoAssignment);
         }
+
         let pool = &state.pool;
         let links = &mut Links::open().map_err(failed_to("open a netlink socket"))?;
         let gateway = Gateway::claim(links, self.owner, self.kind)?;
+
         let routes = links.routes().map_err(failed_to("list the host's routes"))?;
         let destinations = Vec::from_iter(routes.iter().map(|route| route.destination));
         let subnets = match (pool.subnets(), state.settings()) {
@@ -88,6 +90,7 @@ impl Bridge {
                 "the bridge network keeps its subnets until the agent restarts without containers on that network"
             );
         }
+
         let mtu = veth::mtu(links, &routes).map_err(failed_to("determine the host's MTU"))?;
         gateway
             .configure(links, subnets)
@@ -95,6 +98,7 @@ impl Bridge {
         gateway
             .delete_unleased_links(links, pool)
             .map_err(failed_to("delete the links of ended containers"))?;
+
         let (dns_address, dns) = self
             .serve_dns(subnets)
             .map_err(failed_to("listen for DNS queries of the bridge network"))?;
@@ -102,9 +106,11 @@ impl Bridge {
             state.cluster.as_ref().map(|cluster| Filters::new(cluster, pool, gateway, subnets.v4));
         let mut rules = Rules::install(gateway, dns_address, filters.unwrap_or_default(), pool)?;
         log_failure(rules.protect(pool));
+
         for family in Family::all_of(subnets) {
             self.transit.lock().enable_forwarding(family)?;
         }
+
         let probe = log_failure(Probe::create(gateway, &Lease::for_probe(subnets))).map(Arc::new);
         if let Some(probe) = &probe
             && self.services.has_dns()
@@ -112,6 +118,7 @@ impl Bridge {
             // The first container may need the detour. The monitor reports a failure if it lasts.
             probe.check_dns(|| rules.add_dns_detour()).ok();
         }
+
         let name = self.kind.name();
         tracing::info!(link = gateway.name(), subnet = %subnets.v4, "the {name} network is ready");
         Ok(Host { gateway, subnets, mtu, rules, tunnel: Tunnel::new(gateway), probe, _dns: dns })

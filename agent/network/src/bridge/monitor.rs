@@ -47,8 +47,10 @@ pub(super) fn start(bridge: &Arc<Bridge>) -> io::Result<AbortOnDropHandle<()>> {
             Some(Events::subscribe(NETLINK_ROUTE, &[libc::RTNLGRP_LINK, libc::RTNLGRP_IPV4_ROUTE])?)
         }
     };
+
     let mut nftables = Nftables::open()?;
     bridge.restore_tables(&mut nftables);
+
     let health = Health::new(bridge.problem.borrow().clone());
     let probe_request = bridge.probe_request.clone();
     let bridge = Arc::downgrade(bridge);
@@ -92,6 +94,7 @@ async fn keep_probing(
             health
         };
         health = unblock(probe).await;
+
         sleep(PROBE_PAUSE).await;
         if !health.is_in_doubt() {
             // All arms are cancel-safe.
@@ -125,6 +128,7 @@ impl Events {
             socket.add_membership(*group)?;
         }
         socket.set_non_blocking(true)?;
+
         #[expect(deprecated, reason = "the replacement is unsafe; the socket owns its descriptor")]
         let socket = AsyncFd::with_interest(socket, Interest::READABLE)?;
         Ok(Self(socket))

@@ -77,13 +77,16 @@ fn read_ruleset() -> io::Result<Vec<Change>> {
     let mut nftables = Nftables::open()?;
     let mut content =
         vec![(libc::NFT_MSG_NEWTABLE, Attributes::new().with_number(TABLE_FLAGS, OWNER_FLAG))];
+
     for chain in nftables.list(libc::NFT_MSG_GETCHAIN)? {
         let chain = chain.attributes.only(&[CHAIN_NAME, CHAIN_HOOK, CHAIN_POLICY, CHAIN_TYPE]);
         content.push((libc::NFT_MSG_NEWCHAIN, chain));
     }
+
     for (set, id) in nftables.list(libc::NFT_MSG_GETSET)?.into_iter().zip(1..) {
         let definition = set.attributes.only(&SET_DEFINITION).with_number(SET_ID, id);
         content.push((libc::NFT_MSG_NEWSET, definition));
+
         let names = set.attributes.only(&[TABLE_NAME, SET_NAME]);
         for part in nftables.dump(Message::new(libc::NFT_MSG_GETSETELEM, set.family, names))? {
             if part.attributes.bytes(SET_ELEMENTS).is_some_and(|elements| !elements.is_empty()) {
@@ -92,9 +95,11 @@ fn read_ruleset() -> io::Result<Vec<Change>> {
             }
         }
     }
+
     for rule in nftables.list(libc::NFT_MSG_GETRULE)? {
         let rule = rule.attributes.only(&[RULE_CHAIN, RULE_EXPRESSIONS, RULE_USER_DATA]);
         content.push((libc::NFT_MSG_NEWRULE, rule));
     }
+
     Ok(content)
 }

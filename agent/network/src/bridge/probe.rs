@@ -37,6 +37,7 @@ impl Probe {
         UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))
             .and_then(|socket| socket.connect((address, ECHO_PORT)))
             .map_err(failed_to("create the probe for firewalls, which needs Linux 5.14"))?;
+
         let namespace = Namespace::create().map_err(failed_to("create a network namespace"))?;
         // The returning datagram comes from the namespace's own address.
         let accept_own_address = || {
@@ -47,6 +48,7 @@ impl Probe {
         namespace
             .enter(accept_own_address)
             .map_err(failed_to("configure the probe's namespace"))?;
+
         veth::create(gateway, lease, &namespace, veth::ETHERNET_MTU, Bandwidth::default())?;
         Ok(Self { namespace, address, gateway: lease.subnets.gateway_v4() })
     }
@@ -71,6 +73,7 @@ impl Probe {
         if self.reaches_dns()? {
             return Ok(());
         }
+
         // To a firewall, the responses to detoured queries are not replies.
         if self.is_reachable_from_host() {
             log_failure(add_detour());

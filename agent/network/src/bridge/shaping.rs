@@ -46,12 +46,14 @@ pub(super) fn limit(
     if let Some(rate) = bandwidth.inbound_bytes_per_second {
         links.create(NewQueueDiscipline(token_bucket(veth, rate.get())))?;
     }
+
     if let Some(rate) = bandwidth.outbound_bytes_per_second {
         let ifb =
             links.add(ifb_name, &[LinkAttribute::LinkInfo(vec![LinkInfo::Kind(InfoKind::Ifb)])])?;
         links.create(NewQueueDiscipline(token_bucket(ifb, rate.get())))?;
         sysctl::set_ipv6(ifb_name, false)?;
         links.set_flags(ifb_name, LinkFlags::Up)?;
+
         links.create(NewQueueDiscipline(message(
             veth,
             TcHandle::INGRESS,
@@ -75,12 +77,14 @@ fn bytes_in(ms: u64, bytes_per_second: u64) -> u32 {
 fn token_bucket(link: u32, bytes_per_second: u64) -> TcMessage {
     let burst = burst_bytes(bytes_per_second);
     let limit = burst + bytes_in(QUEUE_MS, bytes_per_second);
+
     // The fields `rate.linklayer`, `rate.rate` and `limit` of `struct tc_tbf_qopt`.
     let mut parameters = vec![0; 36];
     parameters[1] = TC_LINKLAYER_ETHERNET;
     parameters[8..12]
         .copy_from_slice(&u32::try_from(bytes_per_second).unwrap_or(u32::MAX).to_ne_bytes());
     parameters[24..28].copy_from_slice(&limit.to_ne_bytes());
+
     let options = [
         DefaultNla::new(TCA_TBF_PARMS, parameters),
         DefaultNla::new(TCA_TBF_RATE64, bytes_per_second.to_ne_bytes().into()),
@@ -95,6 +99,7 @@ fn redirect(from: u32, to: u32) -> TcMessage {
     mirror.generic.action = TcActionType::Stolen;
     mirror.eaction = TcMirrorActionType::EgressRedir;
     mirror.ifindex = to;
+
     let mut action = TcAction::default();
     action.attributes = vec![
         TcActionAttribute::Kind(TcActionMirror::KIND.to_owned()),
@@ -102,6 +107,7 @@ fn redirect(from: u32, to: u32) -> TcMessage {
             mirror,
         ))]),
     ];
+
     let mut match_all = TcU32Selector::default();
     match_all.flags = TcU32SelectorFlags::Terminal;
     let options = [TcFilterU32Option::Selector(match_all), TcFilterU32Option::Action(vec![action])];

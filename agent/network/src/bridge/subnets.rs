@@ -45,10 +45,12 @@ impl Subnets {
         let default = || find_unused(slot, routes);
         let v4 = config.bridge_subnet.or_else(default).ok_or(NetworkError::NoFreeSubnet)?.trunc();
         let subnets = Self { v4, v6: config.bridge_subnet_v6.map(|subnet| subnet.trunc()) };
+
         let mut routes = routes.to_vec();
         if let Some(cluster) = config.cluster_subnet_v6() {
             routes.retain(|route| !IpNet::V6(cluster).contains(route));
         }
+
         // The smallest subnet holds the gateway and one container. IPv6 must have room for every
         // IPv4 number.
         let host_bits = (v4.max_prefix_len() - v4.prefix_len()).max(2);
@@ -59,6 +61,7 @@ impl Subnets {
             }
             check_unused(subnet, &routes)?;
         }
+
         Ok(subnets)
     }
 

@@ -59,17 +59,21 @@ impl Trial {
         gateway
             .configure(links, subnets)
             .map_err(failed_to("configure the gateway of the bridge network"))?;
+
         let dns = DnsSockets::bind_any(subnets.gateway_v4().into(), DNS_PORTS)
             .and_then(|sockets| Ok((sockets.port()?, sockets)));
         let (dns_port, _sockets) =
             dns.map_err(failed_to("listen for DNS queries of the bridge network"))?;
+
         let mut pool = Pool::default();
         let dns = SocketAddrV4::new(subnets.gateway_v4(), dns_port);
         let mut rules = Rules::install(gateway, dns, Filters::default(), &pool)?;
+
         let lease = pool.allocate(subnets, Vec::new())?;
         let probe = Probe::create(gateway, &lease)?;
         let [link, _] = gateway.link_names(lease.number);
         sysctl::set(&IPV4.setting(&link), "1").map_err(failed_to("enable IP forwarding"))?;
+
         Ok(Self {
             forwarding: setting.and_then(|()| probe.check_forwarding()),
             dns: probe.check_dns(|| rules.add_dns_detour()),

@@ -41,6 +41,7 @@ impl Bridge {
                 result => result.err().map(|fault| fault.to_string()),
             },
         };
+
         if health.record(fault) {
             self.report(health.problem());
         }
@@ -55,6 +56,7 @@ impl Bridge {
             fs::remove_file(&self.problem_file)
         };
         log_failure(stored.map_err(failed_to("record the health of the bridge network")));
+
         self.problem.send_replace(problem.map(str::to_owned));
         if let Some(cluster) = &self.state.lock().cluster {
             cluster.report.send_modify(|report| report.problem = problem.map(str::to_owned));
@@ -82,9 +84,11 @@ impl Bridge {
         {
             self.set_up(state).ok();
         }
+
         if let Err(error) = self.restore_rules(state).and_then(|()| self.reconcile(state)) {
             return Some(chain(&error).to_string());
         }
+
         // A network that is off, or whose master has not spoken yet, has no fault.
         if let Some(cluster) = &state.cluster
             && let Err(error @ (NetworkError::NoSubnet(_) | NetworkError::SubnetChanged)) =
@@ -92,6 +96,7 @@ impl Bridge {
         {
             return Some(error.to_string());
         }
+
         state.failed_setup.as_ref().map(|failure| failure.message.clone())
     }
 
@@ -104,6 +109,7 @@ impl Bridge {
 
         let setting = Result::from_iter(Family::all_of(subnets).map(Family::check));
         let Some(probe) = probe else { return setting };
+
         let add_detour = || match &mut self.state.lock().host {
             Some(host) => host.rules.add_dns_detour(),
             None => Ok(()),

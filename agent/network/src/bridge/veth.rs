@@ -39,6 +39,7 @@ pub(super) fn create(
 ) -> Result<(), NetworkError> {
     let [name, ifb_name] = gateway.link_names(lease.number);
     let links = &mut Links::open().map_err(failed_to("open a netlink socket"))?;
+
     // In a nearly full pool, the links of the previous lease may still exist.
     let action = "delete the links of an ended container";
     for index in existing(links, gateway, lease.number).map_err(failed_to(action))? {
@@ -49,6 +50,7 @@ pub(super) fn create(
         .add(&name, &attributes(lease, namespace, mtu))
         .map_err(failed_to("create a veth pair"))?;
     shaping::limit(links, index, &ifb_name, bandwidth).map_err(failed_to("limit the bandwidth"))?;
+
     configure_host(links, &name, index, lease)
         .map_err(failed_to("route packets to the container"))?;
     namespace
@@ -86,6 +88,7 @@ pub(super) fn mtu(links: &mut Links, routes: &[Route]) -> io::Result<u32> {
 /// slow as a deletion.
 fn attributes(lease: &Lease, namespace: &Namespace, mtu: u32) -> Vec<LinkAttribute> {
     const MAC_PREFIX: &[u8] = &[0x02, 0x6d];
+
     let address = lease.subnets.address_v4(lease.number);
     let mut attributes = vec![
         LinkAttribute::Address([MAC_PREFIX, &address.octets()].concat()),
@@ -95,6 +98,7 @@ fn attributes(lease: &Lease, namespace: &Namespace, mtu: u32) -> Vec<LinkAttribu
         LinkAttribute::NumTxQueues(1),
         LinkAttribute::NumRxQueues(1),
     ];
+
     let mut peer = link_message(CONTAINER_LINK, &attributes);
     peer.attributes.push(LinkAttribute::NetNsFd(namespace.as_fd().as_raw_fd()));
     let peer = LinkInfo::Data(InfoData::Veth(InfoVeth::Peer(peer)));

@@ -90,6 +90,7 @@ impl Definition {
     ) -> Result<Endpoint, NetworkError> {
         let version = self.cni_version.as_deref().unwrap_or(FIRST_VERSION);
         let runtime_config = self.runtime_config(membership, bandwidth)?;
+
         let mut plugins = self.plugins.clone();
         for plugin in &mut plugins {
             let mut supported = runtime_config.clone();
@@ -97,10 +98,12 @@ impl Definition {
             if !supported.is_empty() {
                 plugin.settings.insert("runtimeConfig".into(), supported.into());
             }
+
             plugin.settings.insert("name".into(), json!(self.name));
             plugin.settings.insert("cniVersion".into(), json!(version));
             plugin.add_args(membership);
         }
+
         let supports_check = !self.disable_check && !VERSIONS_WITHOUT_CHECK.contains(&version);
         Ok(Endpoint {
             network: self.name.clone(),

@@ -60,6 +60,7 @@ pub(super) fn kill_all(owner: &Path) {
         if !process.metadata().is_ok_and(|metadata| metadata.uid() == 0) {
             continue;
         }
+
         let environment = fs::read(process.path().join("environ")).unwrap_or_default();
         if environment.split(|byte| *byte == 0).any(|variable| variable == marker) {
             // The process may have ended meanwhile.
@@ -78,6 +79,7 @@ async fn communicate(plugin: &mut Child, input: &str) -> Result<Vec<u8>, PluginE
     };
     let ((), stdout, stderr) =
         futures::future::join3(write, read(plugin.stdout.take()), read(plugin.stderr.take())).await;
+
     let status = plugin.wait().await?;
     if status.success() {
         return Ok(stdout?);

@@ -20,6 +20,7 @@ impl Shared {
         if records.values().any(|record| !record.cni.is_empty()) {
             self.cni.kill_orphaned_plugins();
         }
+
         let (running, mut ended): (Vec<_>, Vec<_>) = records
             .into_iter()
             .partition(|(id, record)| live.contains(id) && record.attachment.is_some());
@@ -27,6 +28,7 @@ impl Shared {
             running.iter().filter_map(|(_, record)| record.lease.clone()),
             ended.iter_mut().filter_map(|(_, record)| record.lease.take()),
         );
+
         let on_cni = running.iter().filter(|(_, record)| !record.cni.is_empty());
         self.cluster.recover(
             &self.namespace_dir,
@@ -36,6 +38,7 @@ impl Shared {
                 Some((id.clone(), record.attachment.as_ref()?.addresses_v4().collect()))
             }),
         );
+
         for (id, record) in running {
             span(&id).in_scope(|| self.resume(id, record));
         }
@@ -53,10 +56,12 @@ impl Shared {
         let host_ports =
             attachment.ports().map(host_ports::reserve).filter_map(log_failure).collect();
         let servers = log_failure(self.serve(&id, &attachment)).unwrap_or_default();
+
         let resources =
             Arc::new(tokio::sync::Mutex::new(Resources { record, host_ports, servers }));
         let container = Container { attachment: attachment.into(), resources: resources.clone() };
         self.containers.lock().insert(id.clone(), Arc::new(container));
+
         let cni = self.cni.clone();
         let check =
             async move { log_failure(cni.check(&id, &resources.lock().await.record.cni).await) };

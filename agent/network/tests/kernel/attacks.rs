@@ -29,6 +29,7 @@ fn cannot_spoof_source_address() {
     let agent = machine.agent(dual_stack());
     let [attacker, neighbour, _victim] = ["a", "b", "c"].map(|id| agent.attach(id, bridge(&[])));
     machine.host.sh("echo 0 | tee /proc/sys/net/ipv4/conf/*/rp_filter");
+
     let attack = |own: &str, forged: &[&str], targets: [&str; 3]| {
         for source in forged {
             attacker.sh(&format!("ip address add {source} dev eth0"));
@@ -41,6 +42,7 @@ fn cannot_spoof_source_address() {
             assert_eq!(receive(&server), own, "at {target}");
         }
     };
+
     attack(
         "10.208.0.2",
         &["10.208.0.4", "10.208.0.99", "192.0.2.9"],
@@ -58,12 +60,14 @@ fn cannot_take_address_or_sniff() {
     let machine = Machine::new();
     let agent = machine.agent(dual_stack());
     let [attacker, client, victim] = ["a", "b", "c"].map(|id| agent.attach(id, bridge(&[])));
+
     let mac = victim.sh("ip -brief link show eth0 | awk '{print $3}'");
     attacker.sh(&format!(
         "ip link set eth0 promisc on arp on; ip address add 10.208.0.4 dev eth0; ip address add fd00:1::4 dev eth0 nodad
          echo 1 | tee /proc/sys/net/ipv4/conf/eth0/arp_notify /proc/sys/net/ipv6/conf/eth0/ndisc_notify
          ip link set eth0 address {mac}"
     ));
+
     let sniffers = [&attacker, &victim].map(sniffer);
     for sender in [&client, &machine.host] {
         for &address in victim.addresses() {
@@ -83,6 +87,7 @@ fn cannot_reach_or_imitate_loopback_of_host() {
     machine.host.sh("echo 1 >/proc/sys/net/ipv4/conf/all/route_localnet");
     let attacker = machine.agent(Config::default()).attach("a", bridge(&[]));
     attacker.sh("echo 1 >/proc/sys/net/ipv4/conf/all/route_localnet; ip address flush lo; ip address add 127.0.0.9/32 dev eth0");
+
     let server = machine.host.udp(ip("::"), 5051);
     let own = attacker.ip();
     let gateway = attacker.gateway();
@@ -99,6 +104,7 @@ fn other_machine_reaches_neither_unmapped_ports_nor_dns() {
     let agent = machine.agent(Config::default());
     let container = agent.attach("a", bridge(&[8000]));
     remote.sh("ip route add default via 192.0.2.1");
+
     let attacker = remote.udp(ip("::"), 0);
     let server = container.udp(ip("::"), 80);
     attacker.send_to(b"direct", (container.ip(), 80)).unwrap();
@@ -107,6 +113,7 @@ fn other_machine_reaches_neither_unmapped_ports_nor_dns() {
     }
     attacker.send_to(b"mapped", "192.0.2.1:8000").unwrap();
     assert_eq!(receive(&server), "mapped");
+
     server.send_to(b"?", (container.gateway(), 1000)).unwrap();
     assert_eq!(receive(&server), "dns");
     attacker.set_nonblocking(true).unwrap();
@@ -134,9 +141,11 @@ fn cannot_use_mapped_or_privileged_port_of_host() {
     let agent = machine.agent(dual_stack());
     let attacker = agent.attach("a", bridge(&[]));
     let victim = agent.attach("b", bridge(&[8000]));
+
     let client = remote.udp(ip("::"), 4000);
     let server = victim.udp(ip("::"), 80);
     let sockets = [8000, 700].map(|port| attacker.udp(ip("::"), port));
+
     for (host, remote) in [("192.0.2.1", "192.0.2.2"), ("2001:db8::1", "2001:db8::2")] {
         for socket in &sockets {
             socket.send_to(b"forged", (ip(remote), 4000)).unwrap();
@@ -157,10 +166,13 @@ fn host_does_not_become_a_router() {
     let container = agent.attach("a", bridge(&[]));
     // This link stands for a CNI network or Docker.
     let later = routed_neighbour(&machine, 3);
+
     container.reach(Tcp, (ip("10.0.2.2"), 80), &inside);
     outside.reach(Tcp, (ip("10.0.3.2"), 80), &later);
+
     agent.detach("a");
     agent.shut_down();
+
     let server = inside.udp(ip("::"), 80);
     for target in ["10.0.2.2", "fd02::2"] {
         outside.udp(ip("::"), 0).send_to(b"routed", (ip(target), 80)).unwrap();
@@ -185,6 +197,7 @@ fn routed_neighbour(machine: &Machine, n: u8) -> Node {
     let host = &machine.host;
     let neighbour = machine.host.run(Node::unshare);
     host.sh(&format!("ip link add lan{n} type veth peer name lan{n} netns {}", neighbour.path()));
+
     for (node, end) in [(host, 1), (&neighbour, 2)] {
         node.sh(&format!(
             "echo 0 >/proc/sys/net/ipv6/conf/lan{n}/accept_dad; ip link set lan{n} up

@@ -42,6 +42,7 @@ fn mapped_port_is_reachable_from_everywhere() {
     let server = agent.attach("a", bridge(&[8000]));
     let neighbour = agent.attach("b", bridge(&[]));
     assert_eq!(server.addresses(), [ip("10.208.0.2"), ip("fd00:1::2")]);
+
     for (client, target, source) in [
         (&remote, "192.0.2.1", "192.0.2.2"),
         (host, "192.0.2.1", "192.0.2.1"),
@@ -58,6 +59,7 @@ fn mapped_port_is_reachable_from_everywhere() {
             assert_eq!(client.reach(protocol, (ip(target), 8000), &server), ip(source));
         }
     }
+
     // A client of `localhost` must fall back to 127.0.0.1 without a delay.
     assert_eq!(host.connect((ip("::1"), 8000)).unwrap_err().kind(), ErrorKind::ConnectionRefused);
     assert!(!host.sh("cat /proc/sys/net/ipv4/conf/*/route_localnet").contains('1'));
@@ -83,9 +85,11 @@ fn masquerades_only_traffic_that_leaves_the_machine() {
     let remote = machine.remote();
     let agent = machine.agent(dual_stack());
     machine.host.sh("ip link set wire mtu 1400; ip route add default via 192.0.2.2");
+
     let client = agent.attach("a", bridge(&[]));
     let neighbour = agent.attach("b", bridge(&[]));
     assert!(client.sh("ip link show eth0").contains("mtu 1400"));
+
     for (target, server, source) in [
         ("192.0.2.2", &remote, "192.0.2.1"),
         ("192.0.2.1", &machine.host, "10.208.0.2"),
@@ -114,6 +118,7 @@ fn udp_client_follows_reused_host_port() {
     let machine = Machine::new();
     let remote = machine.remote();
     let agent = machine.agent(dual_stack());
+
     let client = remote.udp(ip("::"), 0);
     let assert_arrives_at = |server| {
         for target in ["192.0.2.1", "2001:db8::1"] {
@@ -121,6 +126,7 @@ fn udp_client_follows_reused_host_port() {
             assert_eq!(receive(&server), target);
         }
     };
+
     for id in ["a", "b"] {
         assert_arrives_at(agent.attach(id, bridge(&[8000])).udp(ip("::"), 80));
         agent.detach(id);
@@ -159,16 +165,19 @@ fn rejects_invalid_requests_without_changing_the_host() {
     let _remote = machine.remote();
     let agent =
         machine.agent(Config { bridge_subnet: "192.0.0.0/16".parse().ok(), ..Config::default() });
+
     let mut combined = bridge(&[]);
     let mut fixed = bridge(&[]);
     combined.networks.extend(network("blue", &[]).networks);
     fixed.networks[0].addresses.push(ip("10.0.0.5"));
+
     agent.assert_fails("../a", bridge(&[]), "invalid container id");
     agent.assert_fails("a", bridge(&[0]), "invalid port 0");
     agent.assert_fails("b", bridge(&[80; 200]), "400 port mappings, but the limit is 256");
     agent.assert_fails("c", combined, "cannot be combined");
     agent.assert_fails("d", fixed, "fixed addresses");
     agent.assert_fails("e", bridge(&[]), "overlaps the host's route to 192.0.2.0/24");
+
     assert_eq!(machine.host.links(), ["wire"]);
     assert!(agent.is_empty());
 }

@@ -55,10 +55,12 @@ pub fn settings(index: usize, change: impl FnOnce(&mut TunnelSettings)) -> Clust
         mtu: 1500,
         hostname: format!("machine{machine}"),
     });
+
     let Peer { subnet, address, .. } = peers[index];
     let range = "10.192.0.0/12".parse().unwrap();
     let mut tunnel = TunnelSettings { range, subnet, address, port: PORT, peers: peers.into() };
     change(&mut tunnel);
+
     let stable_range = "10.207.0.0/16".parse().unwrap();
     ClusterSettings { stable_range, isolate_roles: false, tunnel: Some(tunnel) }
 }

@@ -60,12 +60,14 @@ fn network_keeps_its_name_and_reaches_cluster_network() {
     let near = machine.agent(config(&machine));
     near.assign(settings(0, |_| {}));
     far.assign(settings(1, |_| {}));
+
     let shadowed = |allowed: &[&str]| {
         let mut request = member("shop", allowed, &[]);
         request.networks[0].name = "blue".to_owned();
         request
     };
     near.assert_fails("a", shadowed(&["shop"]), "'blue' is a CNI network");
+
     let client = near.attach("b", shadowed(&[]));
     assert_eq!(client.ip(), ip("10.77.0.2"));
     let servers = [&near, &far].map(|agent| agent.attach("c", member("shop", &[], &[])));
@@ -124,16 +126,19 @@ fn joins_two_networks_with_fixed_address_and_dns_of_plugin() {
     });
     fs::write(machine.path("red.conf"), old_format.to_string()).unwrap();
     let agent = machine.agent(config(&machine));
+
     let mut request = network("blue", &[]);
     request.networks[0].addresses.push(ip("10.77.0.42"));
     request.networks.extend(network("red", &[]).networks);
     let container = agent.attach("a", request.clone());
+
     for (position, address) in ["10.77.0.42", "10.77.1.2"].map(ip).into_iter().enumerate() {
         assert_eq!(container.attachment.interfaces[position].addresses, [address]);
         machine.host.reach(Tcp, (address, 80), &container);
     }
     assert_eq!(container.attachment.dns.nameservers, [ip("192.0.2.53")]);
     assert_eq!(container.attachment.dns.search, ["red.example"]);
+
     agent.assert_fails("b", request, "10.77.0.42 is not available");
     agent.detach("a");
     assert_no_leaks(&machine, &agent);
@@ -145,6 +150,7 @@ fn restart_checks_live_containers_and_deletes_the_rest() {
     define_blue(&machine, &[]);
     let container = machine.agent(config(&machine)).attach("a", network("blue", &[]));
     container.sh("ip address flush eth0");
+
     let agent = machine.start("agent", config(&machine), &["a"]);
     assert_eq!(agent.networks.attachment("a").unwrap(), container.attachment);
     assert_eq!(container.fetch((container.attachment.dns.nameservers[0], 53)), "dns");
@@ -154,6 +160,7 @@ fn restart_checks_live_containers_and_deletes_the_rest() {
             .lines()
             .any(|line| line.contains("CHECK of CNI plugin") && line.contains("10.77.0.2"))
     });
+
     container.sh("ip address add 10.77.0.2/24 dev eth0");
     drop((agent, container));
     assert_no_leaks(&machine, &machine.agent(config(&machine)));
@@ -180,10 +187,12 @@ fn dying_plugin_leaks_nothing_and_gets_del_again() {
         "ADD) echo out of luck >&2; kill -9 $$;; DEL) echo >>attempts; [ $(wc -l <attempts) = 2 ]";
     define_blue(&machine, &[script_plugin(&machine, cases)]);
     let agent = machine.agent(config(&machine));
+
     let mut request = network("blue", &[]);
     request.networks[0].labels.push(("rack".into(), "7".into()));
     agent.assert_fails("a", request, "out of luck (signal: 9");
     assert_no_leaks(&machine, &agent);
+
     assert_eq!(machine.read("attempts").lines().count(), 2);
     let input: Value = serde_json::from_str(&machine.read("DEL")).unwrap();
     assert_eq!(input["args"]["cni"]["labels"], json!([{"key": "rack", "value": "7"}]));
@@ -200,9 +209,11 @@ fn restart_during_add_kills_plugin_and_leaks_nothing() {
         &[script_plugin(&machine, "ADD) setsid sh -c 'echo $$ >pid; exec sleep 600'")],
     );
     let agent = machine.agent(config(&machine));
+
     let networks = agent.networks.clone();
     agent.runtime.spawn(async move { networks.attach("a", network("blue", &[])).await });
     wait_until("the plugin hangs", || machine.read("pid").ends_with('\n'));
+
     drop(agent);
     let agent = machine.start("agent", config(&machine), &["a"]);
     wait_until_hanging_process_is_killed(&machine);

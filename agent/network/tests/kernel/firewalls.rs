@@ -32,9 +32,11 @@ fn assert_repairable(script: &str, fragment: &str, reload: &str) {
     let agent = machine.agent(Config::default());
     agent.attach("a", bridge(&[]));
     agent.detach("a");
+
     machine.host.sh(script);
     repair(&machine, &agent, fragment);
     machine.host.sh(reload);
+
     let container = agent.attach("b", bridge(&[8000]));
     remote.reach(Tcp, (ip("192.0.2.1"), 8000), &container);
     container.reach(Tcp, (ip("192.0.2.2"), 80), &remote);

@@ -85,6 +85,7 @@ impl Machine {
             .enable_all()
             .build()
             .unwrap();
+
         let store = Store::open(self.path(name), &Layout::new("agent", 1, [FAMILY])).unwrap();
         let pins = self.path(&format!("{name}-pins"));
         let live = live.iter().map(|id| id.to_string()).collect();

@@ -17,6 +17,7 @@ fn each_address_leads_to_its_own_container_also_after_a_restart() {
     host.udp(ip("2001:db8::1"), 0);
     let [local, v4, v6] = [("local", "127.0.0.1"), ("v4", "192.0.2.1"), ("v6", "2001:db8::1")]
         .map(|(id, address)| agent.attach(id, on_address(address, bridge(&[53]))));
+
     let assert_mapped = || {
         for protocol in [Tcp, Udp] {
             host.reach(protocol, (ip("127.0.0.1"), 53), &local);
@@ -36,6 +37,7 @@ fn each_address_leads_to_its_own_container_also_after_a_restart() {
     let agent = machine.start("agent", dual_stack(), &["local", "v4", "v6"]);
     assert_mapped();
     agent.assert_fails("rival", on_address("192.0.2.1", bridge(&[53])), "already in use");
+
     agent.detach("v4");
     let next = agent.attach("next", on_address("192.0.2.1", bridge(&[53])));
     remote.reach(Tcp, (ip("192.0.2.1"), 53), &next);
@@ -49,9 +51,11 @@ fn other_machine_cannot_reach_port_on_loopback() {
     let mut request = on_address("127.0.0.1", bridge(&[8000]));
     request.networks[0].ports.extend(&bridge(&[9000]).networks[0].ports);
     let container = agent.attach("a", request);
+
     remote.sh(
         "echo 1 >/proc/sys/net/ipv4/conf/all/route_localnet; ip route add default via 192.0.2.1",
     );
+
     let client = remote.udp(ip("192.0.2.2"), 0);
     let server = container.udp(container.ip(), 80);
     for target in ["127.0.0.1:8000", "192.0.2.1:8000", "192.0.2.1:9000"] {
@@ -67,6 +71,7 @@ fn refuses_foreign_address_gateway_and_other_ip_version() {
     let agent = machine.agent(Config::default());
     machine.host.sh("echo 1 | tee /proc/sys/net/ipv?/ip_nonlocal_bind");
     let _neighbour = agent.attach("a", bridge(&[]));
+
     for (id, address, reason) in [
         ("foreign", "192.0.2.2", "does not have that address"),
         ("broadcast", "192.0.2.255", "does not have that address"),

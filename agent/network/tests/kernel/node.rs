@@ -99,6 +99,7 @@ impl Node {
                 let client = self.udp(ip("::"), 0);
                 let server = server.udp(ip("::"), 80);
                 client.connect(target).unwrap();
+
                 client.send(b"request").unwrap();
                 let (_, peer) = server.recv_from(&mut []).unwrap();
                 server.send_to(b"reply", peer).unwrap();

@@ -30,6 +30,7 @@ fn restart_keeps_live_containers_and_removes_the_rest() {
     assert_eq!(live.fetch((live.gateway(), 53)), "dns");
     assert_eq!(live.fetch(live.attachment.api.unwrap()), "api of live");
     agent.assert_fails("rival", bridge(&[8000]), "already in use");
+
     let next = agent.attach("next", bridge(&[9000]));
     assert_eq!(next.ip(), ip("10.208.0.3"));
     host.reach(Tcp, (ip("127.0.0.1"), 9000), &next);
@@ -54,6 +55,7 @@ fn restart_restores_transit_filter_of_same_boot() {
         host.sh("nft flush ruleset");
         drop(machine.start("agent", dual_stack(), live));
     };
+
     let original = filter();
     restart(&["a"]);
     assert_eq!(filter(), original);
@@ -104,6 +106,7 @@ fn detach_cleans_up_after_cancelled_attach_and_open_namespace() {
     agent
         .runtime
         .block_on(async { agent.networks.attach("b", with_all_features(9000)).now_or_never() });
+
     agent.detach("b");
     agent.detach("a");
     assert!(agent.is_empty());
@@ -119,9 +122,11 @@ fn agents_share_a_machine() {
         ["first", "second"].map(|name| machine.start(name, Config::default(), &[]));
     let client = first.attach("a", bridge(&[8000]));
     let server = second.attach("a", bridge(&[9000]));
+
     second.assert_fails("b", bridge(&[8000]), "already in use");
     assert_eq!(client.reach(Tcp, (server.ip(), 80), &server), client.ip());
     client.reach(Tcp, (client.gateway(), 9000), &server);
+
     first.detach("a");
     first.shut_down();
     second.shut_down();

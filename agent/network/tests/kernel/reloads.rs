@@ -24,6 +24,7 @@ fn rules_survive_flush_even_if_they_cannot_be_restored() {
     let remote = machine.remote();
     let agent = machine.agent(dual_stack());
     let container = agent.attach("a", bridge(&[8000]));
+
     let routes = [
         (&remote, (ip("192.0.2.1"), 8000), &container),
         (&remote, (ip("2001:db8::1"), 8000), &container),
@@ -31,10 +32,13 @@ fn rules_survive_flush_even_if_they_cannot_be_restored() {
         (&container, (ip("192.0.2.2"), 80), &remote),
     ];
     let streams = routes.map(|(client, target, server)| client.stream_to(target, server));
+
+    // Replace `nft` with `false`, so that the agent cannot load its rules again.
     let nft = machine.path("nft").display().to_string();
     host.sh(&format!(
         "cp $(command -v nft) {nft}; mount --bind /bin/false $(command -v nft); {nft} flush ruleset"
     ));
+
     for (client, server) in &streams {
         transfer(client, server);
     }
@@ -51,10 +55,12 @@ fn saved_ruleset_loads_over_changed_mappings_and_leaves_no_trace() {
     agent.attach("old", bridge(&[8000, 9000]));
     agent.attach("local", on_address("127.0.0.1", bridge(&[7000])));
     let file = save(&machine);
+
     agent.detach("old");
     agent.detach("local");
     let container = agent.attach("new", bridge(&[8000]));
     let expected = ruleset(&machine);
+
     for content in [
         format!("cat {file}"),
         format!("echo flush ruleset; cat {file}"),

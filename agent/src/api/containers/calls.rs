@@ -31,11 +31,13 @@ impl ContainerCall {
         check_size(call)?;
         let kind = call.r#type();
         let call = call.clone();
+
         let missing = || missing_field(&kind.as_str_name().to_lowercase());
         let wait =
             |id, is_deprecated| parse_name(&id).map(|name| Self::Wait { name, is_deprecated });
         let kill = |id, signal| parse_name(&id).map(|name| Self::Kill(name, signal));
         let remove = |id| parse_name(&id).map(Self::Remove);
+
         let parsed = match kind {
             Type::LaunchContainer => {
                 call.launch_container.map(|launch| Ok(Self::Launch(Box::new(launch))))
@@ -142,6 +144,7 @@ impl ContainerApi {
         let signal = Signal::try_from(signal).map_err(|_| {
             HttpError::bad_request(format!("invalid signal {signal}: must be between 1 and 31"))
         })?;
+
         if !entry.record.has_container() {
             entry.launched().await;
         }
@@ -151,6 +154,7 @@ impl ContainerApi {
             None if signal == Signal::SIGKILL => {}
             None => self.nested.containerizer.signal(&target.id, signal as i32),
         }
+
         if signal == Signal::SIGKILL {
             entry.kill();
             entry.ending().await;
@@ -167,12 +171,14 @@ impl ContainerApi {
             Action::RemoveNestedContainers,
             Action::RemoveStandaloneContainers,
         )?;
+
         let entry = launched_entry(&target)?;
         if !entry.has_ended() {
             let message =
                 format!("container '{name}' has not ended; kill it and wait for it first");
             return Err(HttpError::new(StatusCode::CONFLICT, message));
         }
+
         self.nested.remove(entry);
         Ok(())
     }

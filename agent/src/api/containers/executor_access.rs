@@ -50,6 +50,7 @@ async fn answer(mut context: Context, claims: ExecutorClaims, mut request: Reque
         discard(request.into_body()).await;
         return (StatusCode::FORBIDDEN, "the token's executor has ended").into_response();
     };
+
     // The scope replaces the ACLs. The framework's principal serves the limits and the audit log.
     api.scope = Some(container);
     let caller = Caller::new(Principal::non_empty(&owner.principal), Arc::default());

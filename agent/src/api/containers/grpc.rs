@@ -53,11 +53,13 @@ impl Sessions for ContainerApi {
         let Some(Incoming::Start(start)) = receive(&mut requests).await? else {
             return Err(Status::invalid_argument("the first message must be 'start'"));
         };
+
         let caller = Caller::of(&extensions);
         let Session { input, events } =
             self.open(&caller, start).await.map_err(http_error_status)?;
         let started =
             Outgoing::Started(Started { tty: input.as_ref().is_some_and(Input::is_terminal) });
+
         // The input has its own task, so that it flows while the caller is not reading.
         let forwarding = AbortOnDropHandle::new(tokio::spawn(forward(requests, input)));
         let messages = stream::unfold((events, Some(forwarding)), next_message);
@@ -73,6 +75,7 @@ impl ContainerApi {
         let target =
             self.find_task(caller, start.framework_id.map(FrameworkId::from), &task, &kind)?;
         let subject = format!("task '{task}' of framework {}", target.owner.framework);
+
         let (exec, executable) = match kind {
             Kind::Attach(attach) => {
                 let request =
@@ -84,6 +87,7 @@ impl ContainerApi {
             Kind::Download(archive) => helper("download", archive.path)?,
             Kind::Upload(archive) => helper("upload", archive.path)?,
         };
+
         let launch = self.launch_of(&target, exec)?;
         let request = format!("EXEC in {subject}: {}", launch.describe());
         audited(caller, request, self.run(caller, &target, launch, executable)).await
@@ -98,11 +102,13 @@ impl ContainerApi {
     ) -> Result<Target, HttpError> {
         let may_have_ended = matches!(kind, Kind::Attach(Attach { replay: true, .. }));
         let error = |code, problem| HttpError::new(code, format!("task '{task}' {problem}"));
+
         let location = self.files.view.locate(caller, framework.as_ref(), task);
         let location = location.map_err(|_| {
             error(StatusCode::BAD_REQUEST, "exists in several frameworks; set framework_id")
         })?;
         let location = location.ok_or_else(|| unknown_task(caller, task, kind))?;
+
         let stage = *location.stage.borrow();
         match (stage, location.container) {
             (TaskStage::Ended, _) if !may_have_ended => {
@@ -147,10 +153,12 @@ impl ContainerApi {
             let (target, events) = self.launch_session(caller, parent, launch).await?;
             return Ok(Session { input: self.input(&target).await?, events });
         }
+
         let error = match self.exec(parent, launch, executable).await {
             Ok((input, events)) => return Ok(Session { input: Some(input), events }),
             Err(error) => error,
         };
+
         let ExecError::Program { source, .. } = &error else { return Err(error.into()) };
         let code =
             if source.kind() == io::ErrorKind::NotFound { NOT_FOUND } else { NOT_EXECUTABLE };
@@ -168,12 +176,14 @@ impl ContainerApi {
         attach: Attach,
     ) -> Result<Session, HttpError> {
         target.check(caller, Action::AttachContainersOutput)?;
+
         let mut input = None;
         if attach.stdin {
             target.check(caller, Action::AttachContainersInput)?;
             target.check_services(caller)?;
             input = self.input(target).await?;
         }
+
         let events = if attach.no_output {
             self.events(target, stream::empty())
         } else {
@@ -196,6 +206,7 @@ fn unknown_task(caller: &Caller, task: &TaskId, kind: &Kind) -> HttpError {
             format!("task '{task}' is not known to this agent"),
         );
     };
+
     AuditGuard::new(caller, format!("{request} task '{task}'")).log_outcome(&Err::<(), _>(&denied));
     denied.into()
 }
@@ -204,12 +215,14 @@ fn unknown_task(caller: &Caller, task: &TaskId, kind: &Kind) -> HttpError {
 fn helper(verb: &str, argument: String) -> Result<(Exec, Option<Arc<OwnedFd>>), HttpError> {
     const NAME: &str = "mezzo-helper";
     static PROGRAM: OnceLock<Arc<OwnedFd>> = OnceLock::new();
+
     if PROGRAM.get().is_none() {
         let file = mezzo_agent_sys::executable_memfd(c"mezzo-helper", mezzo_agent_helper::PROGRAM);
         let file =
             file.map_err(|error| HttpError::caused_by(StatusCode::SERVICE_UNAVAILABLE, &error))?;
         PROGRAM.get_or_init(|| Arc::new(file));
     }
+
     let arguments = vec![NAME.to_owned(), verb.to_owned(), argument];
     let command = v1::CommandInfo {
         shell: Some(false),

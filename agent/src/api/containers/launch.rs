@@ -110,6 +110,7 @@ impl Launch {
             VolumeSource::Secret(file) => is_reference(&file.secret),
             source => matches!(source, VolumeSource::Named { .. } | VolumeSource::External(_)),
         });
+
         if has_volume
             || variables.flat_map(|variable| &variable.secret).chain(credentials).any(is_reference)
         {
@@ -140,6 +141,7 @@ impl ContainerApi {
             }
             None => self.standalone_owner(caller, &launch)?,
         };
+
         let entry =
             self.begin_launch(launch.record(caller, owner, false), parent.as_ref(), launch, None)?;
         self.finish_launch(&entry).await
@@ -159,6 +161,7 @@ impl ContainerApi {
         let object = parent.owner.object();
         caller.check_on(as_user, Object { name: launch.user().or(object.name), ..object })?;
         parent.check_services(caller)?;
+
         // The container of an ended task exists until it has been destroyed.
         let has_ended = *parent.stage.borrow() == TaskStage::Ended;
         let message = match self.nested.containerizer.container(&parent.id) {
@@ -178,6 +181,7 @@ impl ContainerApi {
             launch.user().unwrap_or(STANDALONE_USER)
         };
         caller.check(Action::LaunchStandaloneContainers, Some(user))?;
+
         if self.scope.is_some() {
             let message = "an executor can launch only nested containers; set container_id.parent";
             return Err(HttpError::new(StatusCode::FORBIDDEN, message));
@@ -187,6 +191,7 @@ impl ContainerApi {
                 "standalone containers are off; start the agent with --allow-standalone-containers";
             return Err(HttpError::new(StatusCode::FORBIDDEN, message));
         }
+
         Ok(Owner {
             framework: STANDALONE_FRAMEWORK.to_owned(),
             executor: launch.name.to_string(),
@@ -211,10 +216,12 @@ impl ContainerApi {
             return Err(AddError::Exists(record.name).into());
         }
         launch.check_framework_data()?;
+
         let agent = self.files.view.agent().and_then(|info| info.id);
         let agent = agent.ok_or_else(|| {
             HttpError::new(StatusCode::SERVICE_UNAVAILABLE, "the agent has not registered yet")
         })?;
+
         let Owner { framework, executor, principal, role, user, .. } = record.owner.clone();
         let principal = Some(principal).filter(|principal| !principal.is_empty());
         let spec = ContainerSpec {

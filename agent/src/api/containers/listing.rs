@@ -33,6 +33,7 @@ pub(in crate::api) async fn list(
     if entries.is_empty() {
         return Ok(Vec::new());
     }
+
     let meter = context.meter.clone();
     run_blocking(move || entries.iter().map(|entry| describe(entry, &meter)).collect()).await
 }

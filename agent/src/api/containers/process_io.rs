@@ -60,10 +60,12 @@ impl ContainerApi {
         let is_recordio = names_recordio(headers, header::ACCEPT);
         let encoding =
             Encoding::accepted_by(headers, if is_recordio { "Message-Accept" } else { "Accept" })?;
+
         let events = match call.r#type() {
             Type::AttachContainerOutput => self.attach_output(caller, call).await?,
             _ => self.start_session(caller, call).await?,
         };
+
         // `ProcessIO` has no message for an error. An error aborts the response instead, which
         // every client notices.
         let records = stream::try_unfold(events, next_message).map_ok(move |message| {
@@ -72,6 +74,7 @@ impl ContainerApi {
                 Encoding::Protobuf => message.encode_to_vec(),
             })
         });
+
         let content_type = if is_recordio { RECORDIO } else { encoding.mime() };
         let headers = [("content-type", content_type), ("message-content-type", encoding.mime())];
         Ok((headers, Body::from_stream(records)).into_response())
@@ -84,6 +87,7 @@ impl ContainerApi {
                 .ok_or_else(|| missing_field("attach_container_output"))?
                 .container_id,
         )?;
+
         let attach = async {
             let target = self.find(&name)?;
             target.check(caller, Action::AttachContainersOutput)?;
@@ -102,6 +106,7 @@ impl ContainerApi {
             container,
             ..Default::default()
         })?;
+
         let request =
             format!("LAUNCH_NESTED_CONTAINER_SESSION {}: {}", launch.name, launch.describe());
         let start = async {
@@ -127,16 +132,19 @@ impl ContainerApi {
             body: body.into_data_stream(),
             decoder: recordio::Decoder::new(MESSAGE_BYTES_MAX),
         };
+
         // The slot also bounds the number of partial records in memory.
         let slot = self.files.open_files.open(&Caller::of(&parts.extensions));
         let _slot =
             slot.map_err(|error| HttpError::caused_by(StatusCode::SERVICE_UNAVAILABLE, &error))?;
+
         let first = timeout(patience, calls.next()).await.unwrap_or(Ok(None))?;
         let id = first
             .and_then(|call| call.container_id)
             .ok_or_else(|| missing_field("attach_container_input.container_id"))?;
         let caller = Caller::of(&parts.extensions);
         let name = parse_name(&id)?;
+
         let attach = async {
             let target = self.find(&name)?;
             target.check(&caller, Action::AttachContainersInput)?;
@@ -145,6 +153,7 @@ impl ContainerApi {
         };
         let (input, target) =
             audited(&caller, format!("ATTACH_CONTAINER_INPUT {name}"), attach).await?;
+
         let ended = async {
             target.ended().await;
             sleep(INPUT_GRACE).await;
@@ -162,6 +171,7 @@ async fn next_message(mut events: Events) -> Result<Option<(ProcessIo, Events)>,
     let Ok(event) = timeout(interval, events.try_next()).await else {
         return Ok(Some((heartbeat(), events)));
     };
+
     let log =
         |error: &FileError| tracing::warn!(%error, "aborting the output stream of a container");
     let (kind, bytes) = match event.inspect_err(log)? {
@@ -169,6 +179,7 @@ async fn next_message(mut events: Events) -> Result<Option<(ProcessIo, Events)>,
         Some(Event::Output(Output::Stderr(bytes))) => (data::Type::Stderr, bytes),
         Some(Event::Ended(_)) | None => return Ok(None),
     };
+
     let data = Some(Data { r#type: Some(kind as i32), data: Some(bytes) });
     let message = ProcessIo { r#type: Some(process_io::Type::Data as i32), data, control: None };
     Ok(Some((message, events)))
@@ -205,6 +216,7 @@ impl InputCalls {
                     .map(Some)
                     .ok_or_else(|| missing_field("attach_container_input"));
             }
+
             let Some(Ok(chunk)) = self.body.next().await else { return Ok(None) };
             self.decoder.push(&chunk);
         }
@@ -217,6 +229,7 @@ impl InputCalls {
                 .process_io
                 .ok_or_else(|| missing_field("attach_container_input.process_io"))?;
             let Some(input) = &input else { continue };
+
             // Input fails only if the command has ended, which the caller learns from the output.
             let _ = match (
                 message.data,
@@ -228,6 +241,7 @@ impl InputCalls {
                 (None, None) => Ok(()),
             };
         }
+
         self.decoder.finish().map_err(|error| HttpError::caused_by(StatusCode::BAD_REQUEST, &error))
     }
 }

@@ -77,6 +77,7 @@ impl ContainerApi {
                 Action::LaunchNestedContainerSessionsAsUser,
             ],
         )?;
+
         let ContainerRequest { terminal, window_size, open_stdin, .. } = launch.request;
         let is_plain = launch.request
             == ContainerRequest { terminal, window_size, open_stdin, ..Default::default() }
@@ -123,13 +124,16 @@ impl ContainerApi {
             guard.entry.start(Some(input));
             return Ok((Target::of(Arc::clone(&guard.entry)), guard.watch(events)));
         }
+
         let container = launch.task.container.get_or_insert_default();
         container.open_stdin = Some(true);
         container.linux_info.get_or_insert_default().share_pid_namespace.get_or_insert(true);
+
         let (output, socket) = containers.containerizer.output_stream(&parent.id).await?;
         let entry = self.begin_launch(record, Some(parent), launch, Some(socket))?;
         let guard = SessionGuard { entry, containers };
         self.finish_launch(&guard.entry).await?;
+
         let target = Target::of(Arc::clone(&guard.entry));
         let events = self.events(&target, packets(output));
         Ok((target, guard.watch(events)))
@@ -141,6 +145,7 @@ impl ContainerApi {
         if let Some(entry) = target.entry.as_ref().filter(|entry| !entry.record.has_container()) {
             return Ok(entry.input());
         }
+
         match self.nested.containerizer.input(&target.id).await {
             Ok(Some(input)) => Ok(Some(input)),
             Ok(None) => {

@@ -32,6 +32,7 @@ pub async fn measure(other: &Path, size: &Size) -> Result<Vec<Measurement>> {
         costs[build].push(turn.cpu_us_per_task);
         rates.push(turn.started_per_second);
     }
+
     let [ours, theirs] = &costs;
     Ok(vec![Measurement {
         name: LIGHT_LOAD_CPU_ROW,

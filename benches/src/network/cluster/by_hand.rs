@@ -52,6 +52,7 @@ fn set_up(machines: &Network, own: usize, peer: usize) -> Result<Host> {
             ip route add 10.79.{peer}.0/24 via 10.79.{peer}.1 dev tunnel onlink"
         ))
     })?;
+
     namespace.shell(&format!(
         "ip link set eth0 up
         ip address add 10.79.{own}.2/24 dev eth0

@@ -15,12 +15,14 @@ pub const NAME: &str = "mesos-containerizer";
 pub fn run() -> Result<()> {
     let launch = variable("MESOS_CONTAINERIZER_LAUNCH_INFO")?;
     let launch: Value = serde_json::from_str(&launch).context("invalid launch information")?;
+
     let mut executor = command(&launch["command"])?;
     executor.current_dir(
         launch["working_directory"]
             .as_str()
             .context("the launch information has no working directory")?,
     );
+
     let variables = launch["environment"]["variables"]
         .as_array()
         .context("the launch information has no environment")?;

@@ -24,6 +24,7 @@ pub fn run() -> Result<()> {
         "subscribe": {},
     }))?;
     let task = events.wait_for("LAUNCH")?["launch"]["task"].take();
+
     let mut update = |state: &str, uuid: &str| {
         agent.post(&json!({
             "type": "UPDATE",

@@ -43,6 +43,7 @@ impl Client {
         count: Option<usize>,
     ) -> Result<Self> {
         let (calls, mut events) = Scheduler::connect(cluster.address(), framework).await?;
+
         let mut wanted = count.unwrap_or(usize::MAX);
         let mut launched = 0;
         let mut running = 0;
@@ -63,6 +64,7 @@ impl Client {
                 }
                 _ => continue,
             };
+
             for offer in offers {
                 let mut capacity = OfferCapacity::of(&offer);
                 let mut tasks =
@@ -71,6 +73,7 @@ impl Client {
                     calls.decline(vec![offer.id], Some(Duration::ZERO)).await?;
                     continue;
                 }
+
                 for task in &mut tasks {
                     launched += 1;
                     task.task_id.value = launched.to_string();
@@ -79,10 +82,12 @@ impl Client {
                 if launched == wanted {
                     calls.suppress(Vec::new()).await?;
                 }
+
                 accepted_at = Instant::now();
                 calls.launch(&offer, tasks).await?;
             }
         }
+
         let launch_time = accepted_at.elapsed();
         events.settle().await?;
         Ok(Client { calls, events, running, launch_time })

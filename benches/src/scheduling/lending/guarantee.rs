@@ -16,6 +16,7 @@ pub async fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<(
         tasks.add(lent_tasks, plain_tasks);
         times.add(reclaim_ms, plain_ms);
     }
+
     let note = "running batch tasks while a guarantee of 75 % is idle, with and without lending";
     report(tasks.ratio("scheduling/lent-tasks", Goal::AtLeast(3.5), "tasks", note)?);
     let note = "time from ACCEPT to TASK_RUNNING, with and without the eviction of a borrower";

@@ -44,6 +44,7 @@ impl Oversubscription {
             let batch =
                 Client::launch(&self.cluster, borrower(), &cpu_loop, Some(self.cpus.len())).await?;
             let (shared_ms, shared_idle) = self.measure().await?;
+
             batch.calls.teardown().await?;
             self.cluster.wait("the loops to end", |cluster| {
                 let metrics = cluster.get(cluster.agent_address(), "/metrics/snapshot").ok()?;
@@ -51,14 +52,17 @@ impl Oversubscription {
                 (metrics["slave/cpus_revocable_used"] == 0.0).then_some(())
             })?;
             let (alone_ms, alone_idle) = self.measure().await?;
+
             latency.add(shared_ms, alone_ms);
             idle.add(shared_idle, alone_idle);
             busy.add(100.0 - shared_idle, 100.0 - alone_idle);
         }
+
         let note = "mean latency of a service that requests all CPUs and uses 20 %, with and without revocable loops";
         report(latency.ratio("scheduling/service-latency", Goal::AtMost(1.5), "ms", note)?);
         let note = "idle CPU time in the same rounds; meaningless on a host with other load";
         report(idle.ratio("scheduling/idle-time", Goal::AtMost(0.4), "%", note)?);
+
         if !sizes.quick {
             draw("lending-utilisation.svg", "CPU utilisation", "%", &busy)?;
             draw("lending-latency.svg", "Mean latency of the service", "ms", &latency)?;
@@ -90,6 +94,7 @@ fn draw(file: &str, title: &str, unit: &str, rounds: &Rounds) -> Result<()> {
 /// CPU.
 pub async fn evictions(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let [first, second, ..] = usable_cpus()?[..] else { bail!("this benchmark needs two CPUs") };
+
     let mut samples = Vec::new();
     let mut mistakes = 0.0;
     for _ in 0..sizes.batches {
@@ -99,14 +104,17 @@ pub async fn evictions(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Re
             .args(["-c", &second.to_string(), "sh", "-c", LOOP])
             .kill_on_drop(true)
             .spawn()?;
+
         let (guilty, innocent) = tokio::try_join!(
             samples_until_eviction(&clusters[0], first, 1.0),
             samples_until_eviction(&clusters[1], second, 0.03),
         )?;
         outsider.kill().await?;
+
         samples.push(guilty.unwrap_or(f64::from(SAMPLES_MAX + 1)));
         mistakes += f64::from(innocent.is_some());
     }
+
     let note = format!(
         "samples until a loop on a service's CPU is evicted, without cpu.idle; median of {samples:?}, where {} means no \
          eviction in time",
@@ -119,6 +127,7 @@ pub async fn evictions(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Re
         Goal::AtMost(SAMPLES_MAX.into()),
         note,
     )?);
+
     let note = format!(
         "rounds of {} in which a loop outside Mezzo gets a small borrower evicted",
         sizes.batches

@@ -25,6 +25,7 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
         let options =
             SimulatorOptions { agents, resources: "cpus:1;mem:64", ..SimulatorOptions::default() };
         let simulators = Simulators::start(cluster.address(), &options, cluster.directory())?;
+
         set_quota(&cluster, "batch", "--preemptible")?;
         let short = task(1.0, "sleep 10");
         let long = task(1.0, "sleep 1000");
@@ -53,11 +54,13 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
             anyhow::Ok((time, baseline))
         }));
     }
+
     let mut times = Rounds::default();
     for round in pending {
         let (time, baseline) = runtime.block_on(round)??;
         times.add(time.as_secs_f64(), baseline.as_secs_f64());
     }
+
     let note = format!(
         "time until a new guarantee runs {SLOTS} tasks among {agents} full agents, with and without preemption"
     );

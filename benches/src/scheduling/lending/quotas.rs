@@ -43,6 +43,7 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
         for _ in 0..sizes.batches {
             times.add(cycle_ms(&mut measured)?, cycle_ms(&mut flat)?);
         }
+
         let note = format!(
             "one allocation cycle over {agents} agents with {features}, and with top-level quotas only"
         );
@@ -59,6 +60,7 @@ fn fixture(setup: Setup, agents: u32) -> Result<Fixture> {
     let preempt_after = is_enabled.then_some(Duration::from_secs(30));
     fixture.allocator =
         HierarchicalAllocator::new(AllocatorConfig { preempt_after, ..AllocatorConfig::default() });
+
     let mut roles = Vec::from_iter((0..BRANCHES).map(|index| format!("r{index}")));
     for level in 1..=3 {
         if level > 1 {
@@ -85,12 +87,14 @@ fn fixture(setup: Setup, agents: u32) -> Result<Fixture> {
             fixture.allocator.set_quota(now, role, quota);
         }
     }
+
     for (index, role) in roles.into_iter().enumerate() {
         let capabilities = Capabilities { revocable: is_enabled, ..Capabilities::default() };
         let options =
             FrameworkOptions { roles: [role].into(), capabilities, ..FrameworkOptions::default() };
         fixture.allocator.add_framework(now, &format!("f{index}").into(), options);
     }
+
     fixture.add_agents(agents as usize, |_| machine.clone());
     let pool = Resources::parse("cpus:24;mem:4096", "*")?.map(|resource| resource.revocable = true);
     if setup == Setup::Nested {

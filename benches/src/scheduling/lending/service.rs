@@ -53,6 +53,7 @@ impl Service {
 pub fn serve(address: &str) -> Result<()> {
     let mut stream = std::net::TcpStream::connect(address)?;
     let count = std::thread::available_parallelism()?.get();
+
     let mut seconds = [0];
     while stream.read(&mut seconds)? > 0 {
         let duration = Duration::from_secs(seconds[0].into());

@@ -75,6 +75,7 @@ fn set(name: &ContextName, mut changes: Context) -> Result<(), Failure> {
             Failure::from_error(format!("could not resolve {}", path.display()), &error)
         })?;
     }
+
     let is_current = ContextsFile::locate()?.update(|stored| {
         let mut context = changes.or(stored.contexts.remove(name).unwrap_or_default());
         if context.master.is_none() {
@@ -85,6 +86,7 @@ fn set(name: &ContextName, mut changes: Context) -> Result<(), Failure> {
         stored.contexts.insert(name.clone(), context);
         Ok(stored.current.as_ref() == Some(name))
     })?;
+
     if !is_current {
         note(&format!("saved; `mezzo context use {name}` makes it the current context"));
     }
@@ -98,6 +100,7 @@ fn remove(name: &ContextName) -> Result<(), Failure> {
         stored.get(name)?;
         stored.contexts.remove(name);
         stored.current.take_if(|current| current == name);
+
         match fs::remove_dir_all(&directory) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(Failure::from_error(
                 format!("could not remove {}", directory.display()),

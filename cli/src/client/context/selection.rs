@@ -21,10 +21,12 @@ pub(crate) fn select(global: &mut Global, matches: &ArgMatches) -> Result<(), Fa
     if rank("master") > rank("context") {
         return Ok(());
     }
+
     let stored = Contexts::read()?;
     let Some(name) = named.or_else(|| stored.current.clone()) else { return Ok(()) };
     let overrides = given(matches, rank("context").max(ValueSource::EnvVariable));
     let context = overrides.or(stored.get(&name)?.clone());
+
     global.identity = context.identity();
     global.master = context.master.ok_or_else(|| no_master(&name))?;
     global.default_role = context.role;

@@ -79,6 +79,7 @@ impl Context {
             base.tls_cert = None;
             base.tls_key = None;
         }
+
         Context {
             master: self.master.or(base.master),
             credential: self.credential.or(base.credential),

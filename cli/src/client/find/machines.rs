@@ -47,6 +47,7 @@ pub(crate) async fn host(
     if is_known(name) {
         return Ok(Some(name.to_owned()));
     }
+
     let agents = master.agents().await?;
     let mut hosts = BTreeSet::from_iter(agent_on(&agents, name)?.map(|info| info.hostname.clone()));
     if hosts.is_empty()
@@ -54,6 +55,7 @@ pub(crate) async fn host(
     {
         hosts.extend(addresses.map(|address| address.ip().to_string()));
     }
+
     hosts.retain(|host| is_known(host));
     only_host(name, hosts)
 }
@@ -82,6 +84,7 @@ mod tests {
             ..AgentInfo::default()
         });
         let all = GetAgents { recovered_agents: infos.into(), ..GetAgents::default() };
+
         let address = |name| agent_on(&all, name).unwrap().map(|info| info.hostname.as_str());
         assert_eq!(address("A1"), Some("10.0.0.1"));
         assert_eq!(address("a2.west"), Some("10.0.0.3"));

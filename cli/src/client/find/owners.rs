@@ -37,10 +37,12 @@ pub(crate) fn check_one_owner(
     {
         return Ok(());
     }
+
     let roles = BTreeSet::from_iter(matching.iter().filter_map(|task| role_of(task)));
     if roles.len() > 1 {
         return Err(several_owners(words, "roles", &matching));
     }
+
     matching.retain(|task| {
         !is_terminal(task.state()) && words.iter().any(|word| matches_whole_word(task, word))
     });
@@ -89,6 +91,7 @@ fn several_owners(words: &[&str], kind: &str, matching: &[&Task]) -> Failure {
         let owner = (role_of(task).unwrap_or("-"), &task.framework_id.value);
         examples.entry(owner).or_insert(task);
     }
+
     let mut message = format!("{:?} matches tasks of several {kind}:", words.join(" or "));
     for ((role, framework), task) in examples.iter().take(LISTED_MAX) {
         let id = &task.task_id.value;
@@ -100,6 +103,7 @@ fn several_owners(words: &[&str], kind: &str, matching: &[&Task]) -> Failure {
     if examples.len() > LISTED_MAX {
         message.push_str("\n  …");
     }
+
     Failure::new(message).hint(
         "give the task's full id and --framework ID; `mezzo ps --all --output json` lists both",
     )

@@ -130,6 +130,7 @@ impl Client {
         let connected = self.connect().await;
         let (Location { address, tls_name }, stream) =
             connected.map_err(|cause| self.lost(&self.location.borrow().address, cause))?;
+
         let mut request = Request::builder()
             .method(method)
             .uri(path)
@@ -140,12 +141,14 @@ impl Client {
             request = request.header(header::AUTHORIZATION, authorization);
         }
         let body = body.map(|body| body.to_string()).unwrap_or_default();
+
         let exchange = async { self.exchange(stream, &tls_name, request.body(body)?).await };
         let response = self.in_time(&address, exchange).await?;
         let status = response.status();
         if status.is_success() {
             return Ok((address, response.into_body()));
         }
+
         let text = self.in_time(&address, read_text(response.into_body())).await?;
         let plain =
             |_| Refusal { message: format!("{status}: {}", text.trim()), ..Refusal::default() };
@@ -258,6 +261,7 @@ impl Events<'_> {
             let complete = rest.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1);
             Ok(String::from_utf8(rest.drain(..complete).collect())?)
         };
+
         let text = client.in_time(address, receive).await?;
         Ok(text
             .lines()

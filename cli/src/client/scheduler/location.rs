@@ -64,6 +64,7 @@ impl Location {
                 Failure::new(message).hint("if you trust this address, pass it with --scheduler")
             );
         }
+
         Ok(Location {
             address,
             tls_name: format!("{}:{}", kind.certificate_name, kind.default_port),

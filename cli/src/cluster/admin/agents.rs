@@ -43,11 +43,13 @@ pub(crate) async fn drain(global: &Global, arguments: DrainArguments) -> Result<
     let master = global.connect().await?;
     let agent_id = find::agent_id(&master, &agent).await?;
     let id = agent_id.value.clone();
+
     let pinned = Pinned::fetch(global, &master, &id).await;
     if dry_run {
         return pinned.print(global.output);
     }
     pinned.warn();
+
     let drain = call::DrainAgent {
         agent_id,
         max_grace_period: max_grace.and_then(|grace| grace.try_into().ok()),
@@ -55,6 +57,7 @@ pub(crate) async fn drain(global: &Global, arguments: DrainArguments) -> Result<
         move_timeout: if graceful { deadline.try_into().ok() } else { None },
     };
     master.invoke(Call { drain_agent: Some(drain), ..call_of(call::Type::DrainAgent) }).await?;
+
     note(&format!("agent {id} is draining; `mezzo agents` shows when it is drained"));
     if graceful {
         note(&format!(

@@ -104,6 +104,7 @@ async fn resolve(
         if find::known_agents(&agents).any(|info| info.hostname == name) {
             continue;
         }
+
         if let [id] = Vec::from_iter(named)[..] {
             *machine = id.clone();
         } else if let Some(info) = find::agent_on(&agents, &name)? {
@@ -123,6 +124,7 @@ async fn schedule(global: &Global, arguments: ScheduleArguments) -> Result<(), F
     if arguments.machines.is_empty() {
         return output::print(global.output, &schedule_rows(&current, now.as_secs_f64()));
     }
+
     let window = (!arguments.remove).then(|| v1::Unavailability {
         start: v1::TimeInfo {
             nanoseconds: nanoseconds(now + arguments.start_in.unwrap_or_default()),
@@ -131,6 +133,7 @@ async fn schedule(global: &Global, arguments: ScheduleArguments) -> Result<(), F
     });
     let machines = resolve(global, &current, arguments.machines).await?;
     let schedule = reschedule(current, machines, window);
+
     let update = Some(call::UpdateMaintenanceSchedule { schedule });
     let base_call = call_of(call::Type::UpdateMaintenanceSchedule);
     invoke(global, Call { update_maintenance_schedule: update, ..base_call }).await?;
@@ -160,6 +163,7 @@ fn reschedule(
 async fn status(global: &Global) -> Result<(), Failure> {
     let response = invoke(global, call_of(call::Type::GetMaintenanceStatus)).await?;
     let status = response.get_maintenance_status.unwrap_or_default().status;
+
     let draining = status.draining_machines.iter().map(|machine| {
         let frameworks_with_status = |wanted| {
             let matching = machine.statuses.iter().filter(move |s| s.status() == wanted);
@@ -178,6 +182,7 @@ async fn status(global: &Global) -> Result<(), Failure> {
         accepted: Vec::new(),
         declined: Vec::new(),
     });
+
     output::print(global.output, &draining.chain(down).collect::<Vec<_>>())
 }
 
@@ -255,6 +260,7 @@ fn parse_machine(text: &str) -> Result<v1::MachineId, String> {
         let part = |text: &str| (!text.is_empty()).then(|| text.to_owned());
         v1::MachineId { hostname: part(hostname), ip: part(ip) }
     };
+
     match text.split_once('/') {
         Some((host, address)) if !host.is_empty() && is_ip(address) => Ok(id(host, address)),
         Some(_) => {
@@ -298,10 +304,12 @@ mod tests {
         let schedule = Schedule {
             windows: vec![Window { machine_ids: both, unavailability: window_at(1_000_000_000) }],
         };
+
         let moved = reschedule(schedule, vec![id("A")], Some(window_at(5_000_000_000)));
         let rows = schedule_rows(&moved, 3.0);
         let cells: Vec<_> = rows.iter().map(|row| row.cells().join(" ")).collect();
         assert_eq!(cells, ["a in 2s ever", "b since 2s ever"]);
+
         let removed = reschedule(moved, vec![id("a"), id("b")], None);
         assert_eq!(removed.windows, []);
     }

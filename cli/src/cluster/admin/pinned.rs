@@ -44,6 +44,7 @@ impl Pinned {
             app_instances(global, &frameworks, agent_id),
             service_nodes(global, &frameworks, agent_id),
         );
+
         let mut pinned = Pinned::default();
         for answer in [instances, nodes] {
             match answer {
@@ -72,6 +73,7 @@ impl Pinned {
                 Failure::new("the list is incomplete").hint("`mezzo status` checks the schedulers")
             );
         }
+
         match self.rows.len() {
             0 => note("dry run: found no instance that cannot move"),
             1 => note("dry run: this instance cannot move, so a drain would take it down"),

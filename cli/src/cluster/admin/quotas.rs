@@ -63,6 +63,7 @@ pub(crate) async fn quota(global: &Global, command: QuotaCommand) -> Result<(), 
         // An empty configuration removes the quota.
         QuotaCommand::Remove { role } => (QuotaConfig { role, ..QuotaConfig::default() }, false),
     };
+
     let update = call::UpdateQuota { force: Some(force), quota_configs: vec![config] };
     let call = Call { update_quota: Some(update), ..call_of(call::Type::UpdateQuota) };
     invoke(global, call).await?;
@@ -135,6 +136,7 @@ fn parse_amounts(text: &str) -> Result<Amounts, String> {
             }
             Err(_) => return Err(malformed()),
         };
+
         if name.trim().is_empty() || !(amount >= 0.0 && amount.is_finite()) {
             return Err(malformed());
         }

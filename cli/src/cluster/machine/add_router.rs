@@ -36,12 +36,14 @@ pub(crate) async fn add_router(arguments: AddRouterArguments) -> Result<(), Fail
     if config.lock.supervisor().is_none() {
         config.acquire_lock()?;
     }
+
     let record = config.record()?.filter(|record| record.node.is_master && record.reset.is_none());
     let mut record = record.ok_or_else(|| {
         Failure::new("`mezzo cluster` has not set up this machine as a master").hint(
             "to add a router here, run the command that `mezzo cluster token create router` prints",
         )
     })?;
+
     let uses_systemd = config.inherited()?.is_none();
     if uses_systemd {
         systemd::check_available(&arguments.config_dir)?;

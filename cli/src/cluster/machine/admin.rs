@@ -55,6 +55,7 @@ pub(super) async fn enroll(config: &ConfigDir, node: &Node, added: Holder) -> Re
 pub(super) async fn print_first_tokens(config: &ConfigDir, ttl: Duration) -> Result<(), Failure> {
     let client = client(config).await?;
     client.put_user(NAME, grant()?).await?;
+
     let mut text = String::new();
     for (purpose, instruction) in [
         (Purpose::Agent, "To add agents, run this as root on each machine"),

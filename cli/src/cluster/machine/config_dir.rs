@@ -114,11 +114,13 @@ impl ConfigDir {
             Failure::from_error(format!("could not use the directory {}", path.display()), error)
                 .hint("run this command as root, or choose another --config-dir")
         };
+
         if let Some(shared) =
             create_and_check(path, create_owner_writable).map_err(|error| failed(&error))?
         {
             warn(&replaceable_message(&shared));
         }
+
         let path = path.canonicalize().map_err(|error| failed(&error))?;
         let lock = Lock::open(&path).map_err(|error| failed(&error))?;
         Ok(Self { path, lock })
@@ -177,6 +179,7 @@ impl ConfigDir {
         // A failed `mezzo cluster add-router` leaves these files, although `node` has no router.
         remove(self.identity(Holder::Router).path())?;
         remove(&self.settings_path(Daemon::Router))?;
+
         remove(&self.router_socket_path())?;
         remove(&self.acls_path())?;
         remove(&self.path.join(INHERITED))?;

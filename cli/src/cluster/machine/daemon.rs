@@ -63,6 +63,7 @@ impl Daemon {
         let identity = config.identity(self.holder());
         let mut shared = Vec::from_iter(identity.identity_flags().flag_values());
         shared.push(("master", identity.master_flag()));
+
         let mut own = vec![
             ("ip", node.ip.to_string()),
             ("hostname", node.hostname.clone()),
@@ -89,6 +90,7 @@ impl Daemon {
             }
             Self::Agent | Self::Services => {}
         }
+
         let prefix = if self == Self::Agent { String::new() } else { format!("{}_", self.name()) };
         variables("", shared).chain(variables(&prefix, own)).collect()
     }

@@ -71,6 +71,7 @@ fn parse_environment_file(text: &str) -> BTreeMap<String, String> {
         let rest = text[start..].trim_start();
         let (name, value) =
             rest.lines().next()?.split_once('=').filter(|(name, _)| name.starts_with("MEZZO_"))?;
+
         // A quoted value may span lines.
         let value = if value.trim().starts_with(['"', '\'']) {
             Shlex::new(rest.split_once('=')?.1).next()?

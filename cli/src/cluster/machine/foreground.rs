@@ -51,6 +51,7 @@ impl Supervisor {
         let failed = move |error: io::Error| {
             Failure::from_error(format!("could not run the {daemon}"), &error)
         };
+
         let program = std::env::current_exe().map_err(failed)?;
         let settings = config.settings(daemon)?;
         let (router, mut command) = if daemon == Daemon::Router {
@@ -60,12 +61,14 @@ impl Supervisor {
         } else {
             (None, Command::new(program))
         };
+
         for variable in CLIENT_VARIABLES {
             command.env_remove(variable);
         }
         command.arg(daemon.command()).envs(settings);
         command.env(SUPERVISOR_VARIABLE, std::process::id().to_string());
         command.stdin(Stdio::null()).stdout(Stdio::piped());
+
         let (ready, is_ready) = oneshot::channel();
         let mut process =
             Process { daemon, command, router, ready: Some(ready), stop: self.stop.subscribe() };
@@ -80,6 +83,7 @@ impl Supervisor {
                     .hint("its log above has the reason; fix it, and repeat this command")),
             }
         });
+
         if is_ready.await.is_err() {
             self.wait().await?;
             return Err(Failure::new(format!("the {daemon} stopped before it was ready")));
@@ -122,6 +126,7 @@ impl Process {
             if is_final || self.ready.is_some() {
                 return Ok(status);
             }
+
             if tokio::time::timeout(delay, self.stop.changed()).await.is_ok() {
                 return Ok(status);
             }
@@ -137,6 +142,7 @@ impl Process {
         let pid = pid_of(&child);
         let stdout = child.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?;
         let mut lines = BufReader::new(stdout).lines();
+
         let status = loop {
             let notification = async { Some(self.router.as_mut()?.sockets.receive().await) };
             // All arms are cancel-safe.
@@ -156,6 +162,7 @@ impl Process {
                 }
             }
         };
+
         if let (Some(router), Some(pid)) = (&mut self.router, pid) {
             router.watch_drain(pid, lines.into_inner().into_inner(), self.stop.clone());
         }

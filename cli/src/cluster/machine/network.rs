@@ -44,6 +44,7 @@ impl NetworkFlags {
             );
             return Ok(Settings::new());
         }
+
         check_routes(self.range(), &routes.read()?)?;
         Ok(self.settings())
     }

@@ -64,6 +64,7 @@ impl NodeFlags {
             ))
             .hint("behind NAT, pass the public address as --hostname"));
         }
+
         let router = self.router_mode(kind, ip, previous)?;
         let hostname = self.hostname.or(previous.map(|node| node.hostname.clone()));
         Ok(Node {
@@ -93,6 +94,7 @@ impl NodeFlags {
                 Failure::new("--no-router contradicts a token for a router").hint("omit the flag")
             );
         }
+
         let is_new = match (kind, previous) {
             (TokenKind::Router, Some(node)) => !node.is_master && !node.is_router(),
             (TokenKind::Router | TokenKind::Master, None) => !self.no_router,
@@ -101,6 +103,7 @@ impl NodeFlags {
         if is_new {
             return Ok(RouterMode::Separate(self.ports.choose(ip)?));
         }
+
         let mode = previous.map_or(RouterMode::Off, |node| node.router);
         self.ports.check_unchanged(mode)?;
         // The first command must keep working after the machine has got a router.

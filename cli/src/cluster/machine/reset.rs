@@ -47,6 +47,7 @@ pub(crate) async fn reset(arguments: ResetArguments) -> Result<(), Failure> {
     if config.lock.supervisor().is_none() {
         config.acquire_lock()?;
     }
+
     let Some(record) = config.record()? else { return nothing_to_reset(&arguments) };
     let has_units = systemd::check_available(&arguments.config_dir).is_ok();
     let mut reset = Reset { arguments, config, record, has_units, tells_masters: true };
@@ -55,6 +56,7 @@ pub(crate) async fn reset(arguments: ResetArguments) -> Result<(), Failure> {
         reset.confirm()?;
         return reset.finish();
     }
+
     reset.describe().await?;
     reset.check().await?;
     reset.stop().await?;
@@ -123,10 +125,12 @@ impl Reset {
         if self.record.reset >= Some(ResetStage::Stopped) {
             return Ok(());
         }
+
         if self.record.node.is_master && self.tells_masters {
             self.tell_masters(LeaveStep::RemoveMaster).await?;
             self.save(ResetStage::MasterRemoved)?;
         }
+
         note("stopping the daemons");
         let stopped = self.config.lock.take_over();
         stopped.map_err(|error| Failure::from_error("could not stop the daemons", &error))?;
@@ -135,6 +139,7 @@ impl Reset {
                 systemd::stop(daemon)?;
             }
         }
+
         self.run_step(Step::EndTasks).await?;
         self.save(ResetStage::Stopped)
     }
@@ -148,6 +153,7 @@ impl Reset {
                 node.hostname
             ));
         }
+
         if node.is_master {
             admin::remove_context(&self.config)?;
         }
@@ -173,6 +179,7 @@ impl Reset {
         if !self.tells_masters {
             return Ok(());
         }
+
         let holder = match (self.record.node.is_master, self.record.node.is_agent) {
             (true, _) => Holder::Master,
             (false, true) => Holder::Agent,
@@ -185,6 +192,7 @@ impl Reset {
             if step == LeaveStep::RemoveMaster {
                 return Err(failure.hint("repeat this command"));
             }
+
             let is_voter = self.record.node.is_master && self.record.reset.is_none();
             let risk = if is_voter { VOTER_RISK } else { CERTIFICATE_RISK };
             if !self.arguments.flags.force {
@@ -219,6 +227,7 @@ impl Reset {
         for name in environment::own_variables().keys() {
             command.env_remove(name);
         }
+
         let generated = self.config.settings(daemon)?;
         let inherited = self.config.inherited()?;
         if inherited.is_none() && self.has_units {
@@ -232,6 +241,7 @@ impl Reset {
             command.envs(variables).envs(generated);
             command.current_dir(if directory.is_dir() { directory } else { "/".into() });
         }
+
         command.env(SUPERVISOR_VARIABLE, std::process::id().to_string());
         Ok(command)
     }

@@ -71,6 +71,7 @@ pub(crate) async fn run(arguments: StepArguments) -> Result<(), Failure> {
     let no_daemon = || Failure::new("the command after -- starts no master, agent or router");
     let Arguments { global, command } =
         Arguments::parse_from(["mezzo".to_owned()].into_iter().chain(daemon));
+
     match command {
         Command::Master(master) => {
             reset_master(step, &master.into_server().ok_or_else(no_daemon)?.work_dir)
@@ -121,6 +122,7 @@ async fn reset_agent(
             note("stopping the tasks");
             init_logging(Some("error,mezzo_agent::offline=warn"))
                 .map_err(|error| Failure::of(&error))?;
+
             let ended = reset.end_tasks(flags.max_grace, flags.force).await;
             ended.map_err(|error| {
                 if flags.force {
@@ -158,6 +160,7 @@ fn describe_agent(work_dir: &Path, reset: &Reset, flags: &ResetFlags) -> Result<
         text.extend(volumes.iter().map(|path| format!("      {}\n", path.display())));
     }
     print_text(&text)?;
+
     for disk in reset.missing_disks() {
         warn(&format!(
             "the disk {} seems not to be mounted; its volumes are neither listed nor deleted",

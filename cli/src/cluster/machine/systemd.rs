@@ -31,6 +31,7 @@ pub(super) fn check_available(config_dir: &Path) -> Result<(), Failure> {
             Failure::new("only root can set up the daemons").hint("repeat the command with sudo")
         );
     }
+
     for daemon in Daemon::ALL {
         if property(daemon, "LoadState")? == "not-found" {
             return Err(Failure::new(format!(
@@ -67,6 +68,7 @@ pub(super) fn start(config: &ConfigDir, daemon: Daemon) -> Result<(), Failure> {
         change_owner(identity.path(), &user)
             .map_err(|error| file_failure("change the owner of", identity.path(), &error))?;
     }
+
     let unit = unit(daemon);
     systemctl(&["enable", &unit])?;
     systemctl(&["restart", &unit]).map_err(|failure| {

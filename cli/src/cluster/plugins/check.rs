@@ -33,6 +33,7 @@ pub(super) async fn check(global: &Global, arguments: CheckArguments) -> Result<
     let sandbox = tempfile::tempdir()
         .map_err(|error| Failure::from_error("could not create a sample sandbox", &error))?;
     let options = CheckOptions { timeout, sandbox: sandbox.path(), synchronize };
+
     let results = mezzo_plugins::check(&socket, options, mezzo_master::validate_policy).await;
     let results = results.map_err(|error| {
         Failure::from_error(format!("could not connect to {}", socket.display()), &error)
@@ -45,6 +46,7 @@ pub(super) async fn check(global: &Global, arguments: CheckArguments) -> Result<
         ))
         .hint("an agent plugin must implement Describe"));
     }
+
     let has_failed = results.iter().any(|result| matches!(result.verdict, Verdict::Failed(_)));
     output::print(global.output, &Vec::from_iter(results.into_iter().map(CheckRow::from)))?;
     if has_failed { Err(Failure::new("the plugin failed the check")) } else { Ok(()) }

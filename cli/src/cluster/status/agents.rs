@@ -42,6 +42,7 @@ fn states(list: &GetAgents, conditions: &Conditions<'_>) -> Finding {
             None => tally.add(state, &info.hostname),
         }
     }
+
     let check = Check("agents");
     let mut remedies = remedies(&tally, conditions);
     if tally.has("active") {
@@ -59,6 +60,7 @@ fn remedies(tally: &Tally, conditions: &Conditions<'_>) -> Vec<String> {
     if MISSING_STATES.iter().any(|state| tally.has(state)) {
         causes.insert(Cause::Daemon);
     }
+
     let remedies = causes.iter().map(|cause| match cause {
         Cause::Machine => "check the power and the network of the silent machines",
         Cause::Daemon => MISSING_REMEDY,

@@ -25,6 +25,7 @@ pub(super) fn masters(list: &ListMastersResponse) -> Finding {
             tally.add(master_state(master), &master.address)
         }
     }
+
     let check = Check("masters");
     if list.masters.len() == 2 && !tally.has("silent") {
         return check.warning(
@@ -80,6 +81,7 @@ pub(super) fn resources(list: &GetAgents, conditions: &Conditions<'_>) -> Findin
         ("mem", "GB memory", 1024.0),
         ("disk", "GB disk", 1024.0),
     ];
+
     let parts = kinds.into_iter().filter_map(|(name, unit, divisor)| {
         let of = |resources: &[Resource]| {
             quantity::scalar(&quantity::split_revocable(resources).0, name)
@@ -97,6 +99,7 @@ pub(super) fn resources(list: &GetAgents, conditions: &Conditions<'_>) -> Findin
         let rounded = |value: f64| amount((value / divisor * 10.0).round() / 10.0);
         (total > 0.0).then(|| format!("{} of {} {unit}", rounded(allocated), rounded(total)))
     });
+
     match Vec::from_iter(parts).join(", ") {
         text if text.is_empty() => Check("allocated").skipped("no resources"),
         text => Check("allocated").ok(text),
@@ -125,11 +128,13 @@ pub(super) fn tasks(
         };
         tally.add(&state, &task.name);
     }
+
     for framework in frameworks.frameworks.iter().filter(|framework| framework.connected) {
         if let Some(waiting) = WaitingTasks::from_labels(&framework.framework_info) {
             tally.add_many("waiting", &framework.framework_info.name, waiting.count);
         }
     }
+
     let check = Check("tasks");
     match conditions.unlisted_tasks() {
         Some(unlisted) => {

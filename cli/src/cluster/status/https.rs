@@ -26,6 +26,7 @@ fn summarize(statuses: &[CertificateStatus]) -> Finding {
         tally.add(&status.state.to_string(), &status.host);
     }
     let message = format!("certificates: {tally}");
+
     let worst = statuses.iter().max_by_key(|status| status.state);
     let Some(CertificateStatus { host, state, problem: Some(problem), .. }) = worst else {
         return CHECK.ok(message);

@@ -24,6 +24,7 @@ pub(super) fn findings(list: &GetAgents, conditions: &Conditions<'_>) -> Vec<Fin
     }
     let mut problems = Vec::from_iter(hosts);
     problems.sort_by_key(|(_, hosts)| Reverse(hosts.len()));
+
     let described = problems.iter().take(PROBLEMS_MAX);
     let mut findings =
         Vec::from_iter(described.map(|((kind, message), hosts)| warning(kind, message, hosts)));

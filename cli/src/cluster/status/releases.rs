@@ -13,6 +13,7 @@ pub(super) fn finding(masters: &ListMastersResponse, agents: &GetAgents) -> Opti
     // A master's release is empty until the master has announced it.
     let masters = masters.masters.iter().filter(|master| !master.release.is_empty());
     let release = &masters.clone().find(|master| master.leads)?.release;
+
     let mut tally = Tally::new(&[DIFFERENT]);
     for master in masters.filter(|master| master.release != *release) {
         tally.add(DIFFERENT, &format!("master {}", master.address));
@@ -50,6 +51,7 @@ mod tests {
         masters.masters[1].release = "0.2.0".to_owned();
         let mut agents = list_with_suspect();
         agents.agents[0].version = "1.11.0".to_owned();
+
         assert_eq!(
             json!(finding(&masters, &agents))["message"],
             "the leader runs 0.3.0; 2 with another or an unknown release (master m:5050, agent a)"

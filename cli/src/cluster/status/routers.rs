@@ -46,10 +46,12 @@ fn summarize(routers: &[RouterStatus], joined: usize) -> Finding {
         // The silent routers have been removed from the cluster.
         routers.retain(|status| status.connected || status.router.embedded);
     }
+
     let connected = routers.iter().filter(|status| status.connected).count();
     let embedded = routers.iter().filter(|status| status.router.embedded).count();
     let expected = routers.len().max(joined + embedded);
     let message = format!("{connected} of {expected} connected");
+
     match routers.iter().find(|status| !status.connected || !status.problems.is_empty()) {
         Some(status) => CHECK.warning(
             message,

@@ -38,6 +38,7 @@ pub(super) async fn apps(global: &Global, frameworks: &GetFrameworks) -> Summary
     if !matches!(apps.finding.level, Level::Ok | Level::Warning) {
         return apps;
     }
+
     // This list also has jobs, and apps without a definition.
     let summarize = |held: &[Held]| summarize_apps(check, &apps.items, held);
     let held = ask(global, frameworks, check, kind, &format!("{PREFIX}/held"), summarize).await;
@@ -55,6 +56,7 @@ fn summarize_apps(check: Check, statuses: &[AppStatus], held: &[Held]) -> Findin
     for held in held {
         tally.add("held", held.id.as_str());
     }
+
     let remedy = "`mezzo app explain APP` gives the reason";
     let unknown = statuses.iter().filter(|status| status.unknown > 0);
     let problems = unknown.map(|status| format!("{}: {}", status.app.id, readiness(status)));
@@ -119,6 +121,7 @@ pub(super) async fn ask<T: DeserializeOwned>(
     if candidates(kind, frameworks).is_empty() {
         return check.skipped(format!("no {kind} is registered")).into();
     }
+
     let request = async {
         match Client::new(global, kind, None).await?.get(path).await {
             Err(RequestError::Refused(StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, _)) => {

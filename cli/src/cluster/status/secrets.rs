@@ -41,6 +41,7 @@ pub(super) fn finding(
             return check.failed(Level::Warning, &Failure::of(&error), "see the leader's log");
         }
     };
+
     match status.key() {
         KeyState::Ready if unreadable > 0 => check.warning(
             format!("new tasks cannot get {unreadable} of the secrets, whose key was lost"),
@@ -67,6 +68,7 @@ pub(super) async fn missing_version(master: &Master, apps: &[AppStatus]) -> Opti
             roles.entry(&app.role).or_default().insert(app.secret_reference(name), &app.id);
         }
     }
+
     for (role, users) in roles {
         let references = Vec::from_iter(users.keys().cloned());
         let Ok(found) = master.find_secrets(role, &references).await else { continue };
@@ -97,6 +99,7 @@ pub(super) async fn missing_version_of_service(
         Ok(client.get("/v1/secrets").await?)
     };
     let services: Vec<ServiceSecrets> = in_time("the service scheduler", request).await.ok()?;
+
     for ServiceSecrets { service, role, pinned, .. } in services {
         let names = Vec::from_iter(pinned.values().cloned());
         let Ok(found) = master.find_secrets(&role, &names).await else { continue };

@@ -47,10 +47,12 @@ impl Owner {
         if app.role != volume.role || app.id.safe_name() != safe_name {
             return None;
         }
+
         app.persistent_volumes().find(|(defined, _)| *defined == name)?;
         if app.is_pod() {
             return Some(Owner::Pod { id: app.id.clone(), volume: name.to_owned() });
         }
+
         // Users know the path in the container, but the flag accepts that path only if it leads to
         // the same name.
         let mount = app.volumes().iter().find(|mount| {

@@ -79,6 +79,7 @@ impl Volume {
         if self.is_mount_disk {
             return CHECK.warning(message, "delete files; a volume on a MOUNT disk cannot grow");
         }
+
         // Without project quotas, a volume can hold much more than its size.
         let needed_mb = self.size_mb.max(self.used_bytes >> 20);
         CHECK.warning(message, owner.growth_advice(needed_mb.saturating_mul(2)))
@@ -106,12 +107,14 @@ impl Usage {
                 pending.insert(index, agent);
             }
         }
+
         let mut answering = pending.clone();
         answering.retain(|_, agent| !conditions.is_suspect(&agent.agent_info));
         let calls = stream::iter(answering)
             .map(async |(index, agent)| (index, volumes_of(master, agent).await));
         let answers = calls.buffer_unordered(AGENTS_AT_ONCE);
         let mut answers = pin!(answers.take_until(tokio::time::sleep(TIMEOUT)));
+
         let mut volumes = Vec::new();
         while let Some((index, answer)) = answers.next().await {
             if let Some(answer) = answer {
@@ -119,6 +122,7 @@ impl Usage {
                 volumes.extend(answer);
             }
         }
+
         let silent_hosts = pending.values().map(|agent| agent.agent_info.hostname.clone());
         Usage { volumes, silent_hosts: silent_hosts.collect() }
     }
@@ -142,6 +146,7 @@ impl Usage {
             let count = self.volumes.len();
             findings.push(CHECK.ok(format!("{count} persistent, none above {WARNING_PERCENT}%")));
         }
+
         if !self.silent_hosts.is_empty() {
             let mut tally = Tally::new(&["silent"]);
             for host in &self.silent_hosts {
@@ -149,6 +154,7 @@ impl Usage {
             }
             findings.push(CHECK.skipped(format!("the usage on some agents is unknown: {tally}")));
         }
+
         if findings.is_empty() {
             findings.push(CHECK.ok("none"));
         }

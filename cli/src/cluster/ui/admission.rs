@@ -136,6 +136,7 @@ mod tests {
         let cookie = Secret("c".to_owned());
         let login = Login { key, cookie, ..Login::new(Session::default()) };
         let admitted = Admission::Admitted(Arc::new(login));
+
         for (query, cookies, is_admitted) in [
             ("key=k", "ui=c", true),
             ("path=a&key=k", "other=ü; ui=planted; ui=c", true),

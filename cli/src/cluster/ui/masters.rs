@@ -141,6 +141,7 @@ impl Masters {
         let request = request.body(String::new())?;
         let candidates = self.detector.candidates().await?;
         let first = self.preferred.load(Ordering::Relaxed);
+
         let mut outcome = Err(UiError::NoMaster);
         for offset in 0..candidates.len() {
             let position = (first + offset) % candidates.len();

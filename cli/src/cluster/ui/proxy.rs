@@ -80,6 +80,7 @@ pub(super) async fn run(global: &Global, masters: Masters, port: u16) -> Result<
     let ticket = Secret::generate();
     print_link(global.output, &format!("http://{host}"), Some(ticket.as_str()))?;
     note("open this link within five minutes; it works once. Ctrl-C stops serving the page");
+
     let proxy = Arc::new(Proxy {
         global: global.clone(),
         masters,
@@ -91,6 +92,7 @@ pub(super) async fn run(global: &Global, masters: Masters, port: u16) -> Result<
         () = accept(listener, &proxy) => {}
         _ = interrupts.next() => {}
     }
+
     // The logout only tidies up: the session's secrets end with this process.
     let _ = timeout(LOGOUT_TIMEOUT, proxy.close()).await;
     Ok(())
@@ -110,6 +112,7 @@ async fn accept(listener: TcpListener, proxy: &Arc<Proxy>) {
 async fn serve(proxy: Arc<Proxy>, stream: TcpStream, slot: Slot) {
     // The option only lowers the latency.
     let _ = stream.set_nodelay(true);
+
     let service = service_fn(move |request: Request<Incoming>| {
         let proxy = Arc::clone(&proxy);
         let slot = Arc::clone(&slot);
@@ -148,6 +151,7 @@ impl Proxy {
                 .forward(route, &request, Request::builder().uri(request.uri().path()))
                 .await;
         }
+
         let login = self.admission.lock().await.login_of(&request, &self.cookie_name);
         let login = login.ok_or(UiError::NotAdmitted)?;
         if route == Route::LogOut {
@@ -209,6 +213,7 @@ impl Proxy {
                 return Err(UiError::TicketInvalid);
             }
         }
+
         // The command may have run for days.
         renew_certificate(&self.global).await;
         let session = self.masters.log_in().await;
@@ -216,6 +221,7 @@ impl Proxy {
             session.inspect_err(|error| warn(&format!("could not log in: {}", chain(error))))?;
         let login = Arc::new(Login::new(session));
         *admission = Admission::Admitted(Arc::clone(&login));
+
         let body = json!({
             "principal": login.session.principal,
             "expires": login.session.expires,

@@ -32,6 +32,7 @@ impl Route {
         if headers.get_all(ORIGIN).iter().any(|origin| origin != own_origin.as_str()) {
             return Err(UiError::OtherSite);
         }
+
         // A page on another port of this machine is `same-site`. Its images and frames have no
         // `Origin`.
         let is_other_site = headers
@@ -51,6 +52,7 @@ impl Route {
         if segments.contains(&"..") {
             return None;
         }
+
         match (method.as_str(), segments.as_slice()) {
             ("POST", ["ui", "api", "session"]) => Some(Self::LogIn),
             ("DELETE", ["ui", "api", "session"]) => Some(Self::LogOut),
@@ -141,6 +143,7 @@ mod tests {
                 assert!(matches!(refused, Err(UiError::OtherSite)), "{line} {header:?}");
             }
         }
+
         let link =
             [("host", OWN), ("sec-fetch-site", "cross-site"), ("sec-fetch-dest", "document")];
         assert!(route("GET /ui/", &link).is_ok());

@@ -35,11 +35,13 @@ pub(super) async fn master(flags: &mezzo_master::Flags) -> Vec<Finding> {
     else {
         return findings;
     };
+
     // Only a leader lists the current members. The flags may name masters that have left since.
     let mut addresses = [&*flags.initial_cluster, &flags.join].concat();
     let own = SocketAddr::new(local_ip(flags.ip), flags.port).to_string();
     addresses.retain(|address| *address != own);
     addresses.insert(0, own);
+
     let list = async { Ok(connect(&identity, &addresses.join(",")).await?.masters().await?) };
     findings.push(match in_time("the leader", list).await {
         Ok(list) => {
@@ -48,6 +50,7 @@ pub(super) async fn master(flags: &mezzo_master::Flags) -> Vec<Finding> {
         }
         Err(failure) => LEADER.failed(Level::Error, &failure, "start a majority of the masters"),
     });
+
     findings.extend(masters::check(&addresses.join(","), &identity).await);
     findings
 }
@@ -55,11 +58,13 @@ pub(super) async fn master(flags: &mezzo_master::Flags) -> Vec<Finding> {
 pub(super) async fn agent(global: &Global, flags: &mezzo_agent::Flags) -> Vec<Finding> {
     let mut findings = host::check(flags);
     findings.push(port(flags.ip, flags.port).await);
+
     let hostname = flags.hostname.clone().unwrap_or_else(|| advertised_ip(flags).to_string());
     let Some(identity) = identity(&global.identity, &[&hostname], &mut findings) else {
         return findings;
     };
     findings.extend(masters::check(&flags.master, &identity).await);
+
     let registration = in_time("the leader", registration(&identity, flags, &hostname)).await;
     findings.push(registration.unwrap_or_else(|failure| {
         REGISTRATION.failed(
@@ -94,6 +99,7 @@ pub(super) async fn router(global: &Global, flags: &mezzo_router_daemon::Flags) 
     if let Some(identity) = identity(&global.identity, &[], &mut findings) {
         findings.extend(masters::check(&global.master, &identity).await);
     }
+
     let admin = SocketAddr::new(local_ip(flags.admin_ip), flags.admin_port);
     findings.push(if becomes_current(admin, ROUTES_PATIENCE).await {
         ROUTES.ok("the app scheduler confirms the routes")
@@ -168,6 +174,7 @@ async fn registration(
         }
         list => list?.agents,
     };
+
     let port = i32::from(flags.port);
     let mut connected = agents.iter().filter(|agent| agent_state(agent) != "disconnected");
     let agent = connected
@@ -178,6 +185,7 @@ async fn registration(
             REGISTRATION.error(message, "start the agent; its log says why it does not register")
         );
     };
+
     Ok(match master.agent_over_relay(agent).await {
         None => return Err(Failure::new("lost the connection to the leader")),
         Some(Err(OperatorError::Lost { message, .. })) => REGISTRATION.error(

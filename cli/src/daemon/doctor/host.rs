@@ -49,6 +49,7 @@ fn cgroups(flags: &Flags) -> Result<Finding, Failure> {
         .map_err(|error| Failure::of(&error))?;
     let mounts = CgroupMounts::probe().map_err(|error| Failure::of(&error))?;
     let needed = mounts.require(&isolators.controllers()).map_err(|error| Failure::of(&error))?;
+
     for hierarchy in &mounts.hierarchies {
         let is_used = hierarchy.version == Version::V2
             || needed.iter().any(|needed| hierarchy.controllers.contains(needed));
@@ -62,6 +63,7 @@ fn cgroups(flags: &Flags) -> Result<Finding, Failure> {
             ));
         }
     }
+
     let version = match mounts.layout() {
         Layout::Unified => "v2",
         Layout::Hybrid => "v1 and v2",
@@ -75,12 +77,14 @@ fn ebpf(flags: &Flags) -> Vec<Finding> {
     if !flags.ebpf.enabled {
         return vec![FEATURES.skipped("disabled with --ebpf=off")];
     }
+
     // Unless it enforces ports, the agent runs tasks without eBPF too.
     let level = if flags.isolation.ports_policy == PortPolicy::Enforce {
         Level::Error
     } else {
         Level::Warning
     };
+
     let mounts = CgroupMounts::probe().ok();
     let Some(tree) = mounts.as_ref().and_then(CgroupMounts::unified) else {
         let failure = Failure::new("eBPF needs a cgroup v2 hierarchy");
@@ -90,6 +94,7 @@ fn ebpf(flags: &Flags) -> Vec<Finding> {
             "mount cgroup2, for example at /sys/fs/cgroup/unified",
         )];
     };
+
     match probe_features(&tree.mount_point) {
         Ok(state) => vec![features(&state), programs(flags, &tree.mount_point, &state)],
         Err(error) => vec![FEATURES.failed(level, &Failure::of(&error), NEWER_KERNEL)],
@@ -106,6 +111,7 @@ fn features(state: &State) -> Finding {
     if missing.is_empty() {
         return FEATURES.ok(format!("the kernel supports all {} features", state.features.len()));
     }
+
     let parts =
         missing.iter().map(|(reason, names)| format!("{} off, because {reason}", names.join(", ")));
     FEATURES.warning(Vec::from_iter(parts).join("; "), NEWER_KERNEL)
@@ -145,6 +151,7 @@ fn disks(flags: &Flags) -> Vec<Finding> {
             return vec![QUOTAS.error(message, "repair the disk, or choose another --work-dir")];
         }
     };
+
     let reserves = file_systems.needed_by_agent().into_iter().map(|file_system| {
         let path = file_system.path.display();
         match flags.disks.disk_reserve.shortage(&file_system.path) {
@@ -162,6 +169,7 @@ fn quotas(flags: &Flags, file_systems: &FileSystems) -> Vec<Finding> {
     if !flags.disks.enforce_container_disk_quota {
         return vec![QUOTAS.skipped("disk limits are not enforced")];
     }
+
     let findings = file_systems.distinct().into_iter().map(|file_system| {
         let path = file_system.path.display();
         match file_system.quotas {
@@ -185,6 +193,7 @@ fn bridge_network() -> Vec<Finding> {
         Ok(trial) => trial,
         Err(error) => return vec![warn(FORWARDING, error)],
     };
+
     let results = [
         (FORWARDING, trial.forwarding, "the host forwards the packets of the bridge network"),
         (BRIDGE_DNS, trial.dns, "tasks on the bridge network can reach the agent's DNS server"),

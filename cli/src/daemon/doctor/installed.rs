@@ -54,6 +54,7 @@ async fn check_in_child(daemon: Daemon, files: &[PathBuf]) -> Result<Vec<Finding
     for file in files {
         variables.extend(environment::read_file(file)?);
     }
+
     let mut command = Command::new("/proc/self/exe");
     command.args(["doctor", "--output=json", "--", daemon.command()]);
     command.args(environment::options(daemon, &variables));
@@ -63,6 +64,7 @@ async fn check_in_child(daemon: Daemon, files: &[PathBuf]) -> Result<Vec<Finding
     {
         command.env_remove(variable);
     }
+
     let output = command.envs(variables).output().await;
     let output = output.map_err(|error| Failure::from_error("could not run the checks", &error))?;
     serde_json::from_slice(&output.stdout)

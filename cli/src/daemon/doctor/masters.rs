@@ -40,6 +40,7 @@ pub(super) async fn check(masters: &str, identity: &Identity) -> Vec<Finding> {
         Ok(addresses) => addresses,
         Err(failure) => return vec![MASTERS.failed(Level::Error, &failure, "correct --master")],
     };
+
     let mut findings = Vec::new();
     let mut skews = Vec::new();
     for result in join_all(addresses.iter().map(|address| probe(address.as_str(), identity))).await
@@ -49,6 +50,7 @@ pub(super) async fn check(masters: &str, identity: &Identity) -> Vec<Finding> {
             Err(finding) => findings.push(finding),
         }
     }
+
     if !skews.is_empty() {
         let reached = Vec::from_iter(skews.iter().map(|skew| skew.master.as_str()));
         findings.push(MASTERS.ok(format!("this machine reaches {}", reached.join(", "))));
@@ -68,6 +70,7 @@ async fn probe(address: &str, identity: &Identity) -> Result<Skew, Finding> {
             "start that master, open its port in the firewalls, or correct its address",
         )
     })?;
+
     let request =
         async { measure_skew(address, identity, stream).await.map_err(|error| failure(&*error)) };
     let remedy = if identity.is_encrypted() {
@@ -102,6 +105,7 @@ async fn measure_skew(
     if response.status() == StatusCode::BAD_REQUEST {
         return Err(ResponseError::Refused.into());
     }
+
     let date = response.headers().get(header::DATE).ok_or(ResponseError::NoDate)?;
     let date = httpdate::parse_http_date(date.to_str()?)?;
     // A slow response must not look like a wrong clock, so every date during the exchange counts as
@@ -118,6 +122,7 @@ fn clock(skews: &[Skew]) -> Finding {
     else {
         return CLOCK.skipped("no master has answered");
     };
+
     let message =
         format!("this machine is {} {direction} the master {master}", age(amount.as_secs_f64()));
     let remedy = "synchronize both clocks, for example with `timedatectl set-ntp true`";

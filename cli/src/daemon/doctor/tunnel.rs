@@ -29,6 +29,7 @@ fn findings(trial: TunnelTrial) -> Vec<Finding> {
     if let Some(problem) = problem {
         findings.push(NETWORK.failed(Level::Error, &Failure::new(problem), "see the agent's log"));
     }
+
     findings.push(if peer_count == 0 {
         TUNNEL.skipped("no other machine has an agent")
     } else if unreachable.is_empty() {
@@ -42,6 +43,7 @@ fn findings(trial: TunnelTrial) -> Vec<Finding> {
             ),
         )
     });
+
     if !losing_large_packets.is_empty() {
         let names = names(&losing_large_packets);
         findings.push(MTU.error(

@@ -104,6 +104,7 @@ pub(super) fn restore(file: &Path, work_dir: &Path, key: &KeyFlags) -> Result<()
         ),
         _ => Failure::of(&error),
     })?;
+
     let key_flag =
         key.secrets_key.as_ref().map(|path| format!(" --secrets-key {}", path.display()));
     let key_flag = key_flag.unwrap_or_default();

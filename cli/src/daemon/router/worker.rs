@@ -68,6 +68,7 @@ pub(super) async fn supervise() -> Result<u8, Failure> {
     let mut interrupt = listen(Signal::SIGINT)?;
     let mut hangup = listen(Signal::SIGHUP)?;
     let mut watchdog = listen(Signal::SIGABRT)?;
+
     let (mut worker, mut socket) = spawn().map_err(failed)?;
     let is_draining = loop {
         // All arms are cancel-safe.
@@ -82,6 +83,7 @@ pub(super) async fn supervise() -> Result<u8, Failure> {
     if is_draining {
         return Ok(0);
     }
+
     // A worker that has closed the socket is exiting, and keeps its own status.
     send(&worker, Signal::SIGKILL);
     let status = worker.wait().await.map_err(failed)?;
@@ -100,6 +102,7 @@ fn spawn() -> io::Result<(Child, UnixStream)> {
     for variable in ["LISTEN_PID", "WATCHDOG_PID", SUPERVISOR_VARIABLE] {
         command.env_remove(variable);
     }
+
     let worker = command.spawn()?;
     // A copy in this process would keep the port of a removed TCP route open.
     drop(super::inherited_sockets());

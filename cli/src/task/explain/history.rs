@@ -40,6 +40,7 @@ pub(super) fn status_rows(task: &Task) -> Vec<StatusRow> {
         let seconds_later = time
             .zip(std::mem::replace(&mut previous_time, time))
             .map(|(now, previous)| now - previous);
+
         StatusRow {
             state: state_name(status.state),
             time,

@@ -86,6 +86,7 @@ impl AgentRow {
         let (total, pool) = &quantity::split_revocable(&agent.total_resources);
         let (allocated, lent) = &quantity::split_revocable(&agent.allocated_resources);
         let (offered, _) = &quantity::split_revocable(&agent.offered_resources);
+
         AgentRow {
             port_blocked: agent.port_blocked(),
             state,
@@ -319,16 +320,19 @@ mod tests {
     fn derives_agent_state() {
         let deactivated = Agent { deactivated: Some(true), ..agent() };
         assert_eq!(AgentRow::registered(&deactivated, 0.0).state, "deactivated");
+
         for (state, name) in [(DrainState::Draining, "draining"), (DrainState::Drained, "drained")]
         {
             let info = v1::DrainInfo { state: state as i32, config: v1::DrainConfig::default() };
             let drained = Agent { drain_info: Some(info), ..deactivated.clone() };
             assert_eq!(AgentRow::registered(&drained, 0.0).state, name);
         }
+
         let disconnected_time = Some(v1::TimeInfo { nanoseconds: 9_000_000_000 });
         let disconnected = Agent { active: false, disconnected_time, ..agent() };
         let row = AgentRow::registered(&disconnected, 10.0);
         assert_eq!((row.state, row.since, row.age_seconds), ("disconnected", Some(9.0), Some(1.0)));
+
         let unreachable = Away { agent_info: agent().agent_info, since: disconnected_time };
         let row = AgentRow::unreachable_or_gone(&unreachable, "unreachable", 10.0);
         assert_eq!((row.state, row.since, row.age_seconds), ("unreachable", Some(9.0), Some(1.0)));

@@ -34,6 +34,7 @@ impl DiskUsage {
         };
         let answers = stream::iter(agents).map(call).buffer_unordered(AGENTS_AT_ONCE);
         let mut answers = pin!(answers.take_until(tokio::time::sleep(TIMEOUT)));
+
         let mut usage = DiskUsage::default();
         while let Some(answer) = answers.next().await {
             let Some((agent_id, containers)) = answer else { continue };

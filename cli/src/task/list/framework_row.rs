@@ -56,6 +56,7 @@ impl FrameworkRow {
             .as_ref()
             .filter(|time| time.nanoseconds > 0)
             .map(|time| time.nanoseconds as f64 / 1e9);
+
         FrameworkRow {
             active_tasks: active_tasks.get(id.as_str()).copied().unwrap_or(0),
             framework_id: id,

@@ -42,6 +42,7 @@ impl TaskNetwork {
         let container =
             task.statuses.iter().rev().find_map(|status| status.container_status.as_ref());
         let infos = container.into_iter().flat_map(|container| &container.network_infos);
+
         let mut network = TaskNetwork::default();
         for info in infos.filter(|info| info.name.is_some()) {
             network.addresses.extend(info.ip_addresses.iter().map(|address| Address {

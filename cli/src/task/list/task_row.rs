@@ -93,6 +93,7 @@ impl TaskRow {
         let mut containers =
             task.statuses.iter().rev().filter_map(|status| status.container_status.as_ref());
         let image = containers.find_map(|container| container.image.as_ref());
+
         TaskRow {
             task_id: task.task_id.value.clone(),
             name: task.name.clone(),
@@ -283,6 +284,7 @@ impl TaskRow {
         if let Some(cause) = self.kill_cause() {
             return cause.to_owned();
         }
+
         match (self.exit_code, self.signal) {
             (Some(code), _) => format!("exit {code}"),
             (None, Some(signal)) => format!("signal {signal}"),
@@ -438,6 +440,7 @@ mod tests {
         let message =
             format!("Failed to launch container: failed to fetch `x`: {}\nmore", "é".repeat(99));
         task.statuses[0].message = Some(message);
+
         let details = TaskRow::new(&task, None, 95.0).details();
         assert!(
             details.starts_with("failed to fetch `x`: é") && details.ends_with("é…"),
@@ -452,16 +455,20 @@ mod tests {
         let mut task = failed_task();
         task.health_check = Some(v1::HealthCheck::default());
         assert_eq!(health(&task), "");
+
         task.statuses.truncate(1);
         assert_eq!(health(&task), "starting");
+
         task.statuses[0].healthy = Some(true);
         let http = Some(v1::check_status_info::Http { status_code: Some(503) });
         task.statuses[0].check_status = Some(v1::CheckStatusInfo { http, ..Default::default() });
         assert_eq!(health(&task), "healthy, HTTP 503");
+
         task.statuses[0].healthy = Some(false);
         let tcp = Some(v1::check_status_info::Tcp { succeeded: Some(false) });
         task.statuses[0].check_status = Some(v1::CheckStatusInfo { tcp, ..Default::default() });
         assert_eq!(health(&task), "unhealthy, not connected");
+
         task.statuses[0].set_state(TaskState::TaskKilled);
         assert_eq!(health(&task), "unhealthy");
     }

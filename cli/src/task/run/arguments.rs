@@ -254,6 +254,7 @@ impl RunArguments {
         if let Some(check) = self.health.check() {
             task = task.health_check(check);
         }
+
         for (name, value) in &self.env {
             task = task.env(name, value);
         }
@@ -267,6 +268,7 @@ impl RunArguments {
             }
             task = task.volume(volume);
         }
+
         for uri in &self.uri {
             task = task.uri(uri);
         }
@@ -417,9 +419,11 @@ mod tests {
             "x",
         ])
         .expect("valid");
+
         let task = &arguments.tasks()[0];
         let demand = Demand { cpus: 0.5, mem_mb: 64.0, disk_mb: 10.0, ports: 2, gpus: 1 };
         assert_eq!(task.demand(), demand);
+
         let expected = Task::command("t", "t")
             .cpus(0.5)
             .mem(64.0)

@@ -156,6 +156,7 @@ impl Batch {
         let placed = Vec::from_iter(
             self.placement.spread(pools, &self.demand, target, reject).take(self.waiting.len()),
         );
+
         let mut launched = vec![Vec::new(); pools.len()];
         for (index, (position, allocation)) in self.waiting.drain(..placed.len()).zip(placed) {
             let entry = &mut self.entries[index];
@@ -207,6 +208,7 @@ impl Batch {
     pub(crate) fn update(&mut self, status: &TaskStatus) -> Option<(usize, Transition)> {
         let index = *self.by_id.get(&status.task_id.value)?;
         let entry = self.entries.get_mut(index).filter(|entry| entry.phase.is_active())?;
+
         let mut transition = entry.phase.update(status);
         // The agent drops a revocable task if the lent resources were taken back after the offer.
         if entry.task.is_revocable() && status.reason() == Reason::ResourcesUnknown {
@@ -218,6 +220,7 @@ impl Batch {
         {
             self.placement.remove(agent);
         }
+
         if transition == Transition::NeverRan {
             entry.agent = None;
             self.waiting.push_back(index);
@@ -247,6 +250,7 @@ impl Batch {
                 .filter(|(_, amount)| !amount.is_zero())
                 .map(|(name, amount)| format!("{name}:{amount}; "))
                 .collect();
+
         let reason = match self.rejections.summary() {
             Some(summary) => format!("offers so far:\n  {summary}"),
             None => "no offers so far: `mezzo agents` shows the free resources".to_owned(),
@@ -286,6 +290,7 @@ fn demand_of(task: &Task, role: &str) -> Demand {
     let ports = task.fixed_ports().map(PortDemand::Fixed).chain(any_ports).collect();
     let accepted =
         if task.is_revocable() { AcceptedResources::Revocable } else { AcceptedResources::Any };
+
     Demand {
         role: role.to_owned(),
         accepted,
@@ -349,6 +354,7 @@ mod tests {
                 .explain_wait()
                 .starts_with("3 tasks are waiting for an offer with cpus:0.5; no offers so far")
         );
+
         place(&mut batch, 1.2);
         assert_eq!(
             batch.explain_wait(),
@@ -393,6 +399,7 @@ mod tests {
         );
         assert!(!batch.has_started());
         assert_eq!(batch.sandbox_agent(0), None);
+
         let running = TaskStatus {
             source: Some(Source::Executor as i32),
             ..status("t.0", TaskState::TaskRunning)
@@ -401,11 +408,13 @@ mod tests {
         assert_eq!(batch.sandbox_agent(0).map(|agent| agent.value).as_deref(), Some("a"));
         assert_eq!(batch.update(&running), Some((0, Transition::None)));
         assert!(batch.has_started() && !batch.is_finished());
+
         assert_eq!(
             batch.update(&status("t.0", TaskState::TaskFinished)),
             Some((0, Transition::Ended))
         );
         assert!(batch.is_finished());
+
         // The agent resends an update whose acknowledgement was lost.
         assert_eq!(batch.update(&status("t.0", TaskState::TaskFinished)), None);
         assert_eq!(batch.ended_tasks().count(), 1);

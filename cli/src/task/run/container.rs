@@ -64,6 +64,7 @@ impl ContainerArguments {
     pub(crate) fn apply(&self, task: Task) -> Task {
         let task = self.volume.iter().chain(&self.file).cloned().fold(task, Task::volume);
         let Some(name) = &self.image else { return task };
+
         let mut image = Image::named(name);
         if self.always_pull {
             image = image.always_pull();
@@ -115,6 +116,7 @@ fn read_file(text: &str) -> Result<Volume, FileFlagError> {
     if file.container.is_some() {
         return Err(FileFlagError::NoPod);
     }
+
     let content = Secret::value(file.content);
     let mut volume = if file.template {
         Volume::template(content, file.path)
@@ -138,6 +140,7 @@ fn parse_volume(text: &str) -> Result<Volume, String> {
     if text.starts_with('/') && !text.contains(':') {
         return Ok(Volume::anonymous(text));
     }
+
     let are_options = |list: &str| list.split(',').all(|option| VOLUME_OPTIONS.contains(&option));
     let (paths, options) =
         text.rsplit_once(':').filter(|(_, list)| are_options(list)).unwrap_or((text, ""));
@@ -147,6 +150,7 @@ fn parse_volume(text: &str) -> Result<Volume, String> {
         .rsplit_once(':')
         .filter(|(source, target)| !source.is_empty() && !target.is_empty())
         .ok_or("use SOURCE:TARGET, for example /srv/data:/data")?;
+
     let volume = match source.strip_prefix("image://") {
         Some(image) => Volume::image(image, target),
         None if source.contains(":/") => {

@@ -32,12 +32,14 @@ impl StatedDemand {
         if demand == self.stated {
             return;
         }
+
         if self.preempt && demand.as_ref().is_some_and(|demand| !demand.preempt()) {
             self.warn_once(
                 "--preempt has no effect, because the master cannot check the constraints; avoid \
                  numeric attributes, or use --agent",
             );
         }
+
         self.stated.clone_from(&demand);
         // After a lost connection, the next subscription states the demand again.
         let answer = calls.demand(&self.role, Vec::from_iter(demand)).await;

@@ -64,6 +64,7 @@ pub(crate) fn failure_message(task_id: &str, status: &TaskStatus) -> Option<Stri
         _ if was_evicted(status) => "had to make room".to_owned(),
         _ => format!("ended as {}", state_name(status.state)),
     };
+
     let mut text = format!("{task_id} {verb}");
     let out_of_memory = out_of_memory_message(status);
     let message = out_of_memory.as_deref().unwrap_or(status.message()).trim();
@@ -145,6 +146,7 @@ mod tests {
             ..Default::default()
         });
         failed.reason = Some(Reason::ContainerLimitationMemory as i32);
+
         assert_eq!(
             failure_message("hog", &failed).as_deref(),
             Some(
@@ -166,6 +168,7 @@ mod tests {
                  rss 1\n  cache 2"
             )
         );
+
         assert_eq!(failure_message("t", &status(TaskState::TaskFinished, Some(0), None)), None);
         let gone = status(TaskState::TaskGone, None, None);
         assert_eq!(failure_message("t", &gone).as_deref(), Some("t ended as TASK_GONE"));

@@ -37,6 +37,7 @@ pub(super) fn submit(calls: &Calls, batch: &Batch) -> Gangs {
     let tasks: Vec<Task> = (0..batch.len()).map(|index| batch.task(index).clone()).collect();
     let (demand, placement) = batch.requirements();
     let problems = batch.problems().clone();
+
     let mut gangs = Gangs::new(calls.clone(), demand.role.clone());
     gangs.submit_with(move |agents| {
         let mut pools = Vec::from_iter(agents.map(OfferPool::new));
@@ -45,6 +46,7 @@ pub(super) fn submit(calls: &Calls, batch: &Batch) -> Gangs {
         let placed = Vec::from_iter(
             placement.clone().spread(&mut pools, &demand, target, |_, _| {}).take(tasks.len()),
         );
+
         let infos = tasks.iter().zip(&placed).map(|(task, (pool, allocation))| {
             task.on(pools[*pool].agent().id.to_proto(), allocation.resources.to_proto())
         });

@@ -60,6 +60,7 @@ impl HealthArguments {
         } else {
             HealthCheck::tcp(self.health_tcp?)
         };
+
         if let Some(delay) = self.health_delay {
             check = check.delay(delay);
         }
@@ -145,6 +146,7 @@ mod tests {
         check(&["--health-http", "/h"], Some(HealthCheck::http(CheckPort::Own(0), "/h")), 1);
         check(&["--health-http", "8080/h"], Some(HealthCheck::http(8080, "/h")), 0);
         check(&["--health-https", "PORT1/"], Some(HealthCheck::https(CheckPort::Own(1), "/")), 2);
+
         let second = Duration::from_secs(1);
         let expected = HealthCheck::tcp(80)
             .delay(Duration::ZERO)

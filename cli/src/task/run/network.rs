@@ -88,6 +88,7 @@ impl NetworkArguments {
             }
             return Ok(());
         }
+
         let master = global.connect().await?;
         if master.cluster_network(GetNetworkRequest::default()).await?.settings.is_some() {
             self.search_domain = search_domain(role);
@@ -115,6 +116,7 @@ impl NetworkArguments {
         if wanted.is_empty() {
             return Ok(());
         }
+
         // Skip the check if listing fails: the user may be allowed to launch tasks but not to list
         // agents.
         let Ok(list) = global.connect().await?.agents().await else { return Ok(()) };
@@ -123,6 +125,7 @@ impl NetworkArguments {
         let missing =
             wanted.into_iter().find(|&port| !agents.iter().any(|agent| has_port(agent, port)));
         let Some((port, example)) = missing.zip(agents.first()) else { return Ok(()) };
+
         let hostname = &example.hostname;
         let ports = quantity::ports(&example.resources);
         let message =
@@ -163,12 +166,14 @@ pub(crate) fn parse_port(text: &str) -> Result<Port, String> {
             format!("'{text}' is not a port; use numbers from 1 to 65535, for example 8000:80")
         })
     };
+
     let (numbers, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
     let port = match protocol {
         "tcp" => Port::tcp,
         "udp" => Port::udp,
         _ => return Err(format!("unknown protocol '{protocol}'; use tcp or udp")),
     };
+
     let Some((host, container)) = numbers.rsplit_once(':') else {
         return Ok(port(number(numbers)?));
     };

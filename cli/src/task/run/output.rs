@@ -52,6 +52,7 @@ impl Output {
             let agent_id = agent_id.clone();
             let end = TaskEnd { has_ended: ended.clone(), answer_timeout: DRAIN_TIMEOUT };
             let gone_sender = gone_sender.clone();
+
             copies.spawn(async move {
                 let copied = copy(&global, &agent_id, request, end).await;
                 // Output that the agent no longer has is only a warning, so that a script does not
@@ -75,6 +76,7 @@ impl Output {
                 is_complete
             });
         }
+
         Output { copies, ended_sender, reader_gone }
     }
 
@@ -93,6 +95,7 @@ impl Output {
     /// a stalled pipeline.
     pub(crate) async fn finish(mut self, is_stopped: bool) -> bool {
         self.ended_sender.send_replace(true);
+
         let mut is_complete = true;
         let limit = if is_stopped { DRAIN_TIMEOUT } else { Duration::MAX };
         let drained = timeout(limit, async {
@@ -100,6 +103,7 @@ impl Output {
                 is_complete &= joined.unwrap_or(false);
             }
         });
+
         if drained.await.is_err() {
             warn(&format!(
                 "the rest of the task's output did not arrive within {} s; `mezzo logs` may show it",

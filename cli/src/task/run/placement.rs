@@ -64,6 +64,7 @@ impl PlacementArguments {
         if global.connect().await?.agents().await.is_ok_and(|list| list.agents.len() <= 1) {
             return Ok(());
         }
+
         for name in names {
             warn(&format!(
                 "each agent has its own volume {name:?}, so a task does not see data that was written on \

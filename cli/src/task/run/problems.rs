@@ -97,6 +97,7 @@ fn container_of(task: &Task) -> ContainerRequest {
             docker.port_mappings.clear();
         }
     }
+
     // The master reports an invalid container at the launch.
     ContainerRequest::parse(container.as_ref()).unwrap_or_default()
 }
@@ -112,6 +113,7 @@ mod tests {
     fn broken_bridge_excludes_only_bridged_tasks() {
         let task = || Task::command("t", "t").shell("x");
         let event = event::AgentConditions { reset: None, conditions: vec![broken_bridge("a")] };
+
         for (task, is_excluded) in [
             (task(), false),
             (task().network("none"), false),

@@ -102,6 +102,7 @@ impl<'r> Runner<'r> {
         if !matches!(outcome, Ok(RunOutcome::Finished)) {
             self.input = Input::default();
         }
+
         match outcome {
             Ok(RunOutcome::Finished) => {
                 let code = self.report().await?;
@@ -132,6 +133,7 @@ impl<'r> Runner<'r> {
             if self.batch.is_finished() {
                 return Ok(RunOutcome::Finished);
             }
+
             let fallback_deadline = Instant::now() + WARNING_INTERVAL;
             // All arms are cancel-safe: no event or signal is lost when another arm completes
             // first.
@@ -210,6 +212,7 @@ impl<'r> Runner<'r> {
                 || problem.is_some()
                 || self.batch.problems().needs_drivers(),
         };
+
         let mut text = match self.gangs {
             Some(_) => format!(
                 "waiting until all {count} instances fit at the same time; `mezzo agents` shows the free resources"
@@ -239,6 +242,7 @@ impl<'r> Runner<'r> {
             "\n  an administrator can see quotas and unused offers with `mezzo explain role '{role}'`"
         ));
         warn(&text);
+
         self.update_labels(waiting.add_labels(self.framework.clone())).await;
         self.has_waiting_labels = true;
     }
@@ -331,6 +335,7 @@ impl<'r> Runner<'r> {
         let excluded = pools.extract_if(.., |pool| !self.batch.admit(pool));
         let mut unused = Vec::from_iter(excluded.map(|pool| pool.id().to_proto()));
         let launched = self.batch.place(&mut pools);
+
         // Update the demand first, because the master makes room again as soon as its offer is
         // used.
         self.state_demand().await;
@@ -341,11 +346,13 @@ impl<'r> Runner<'r> {
                 self.launch(pool, &tasks).await?;
             }
         }
+
         if !unused.is_empty() {
             let refuse_duration = (!self.batch.is_waiting()).then_some(REFUSE_DURATION);
             // Ignore the error: if the connection is lost, the master rescinds the offers anyway.
             let _ = self.calls.decline(unused, refuse_duration).await;
         }
+
         if was_waiting && !self.batch.is_waiting() {
             if std::mem::take(&mut self.has_waiting_labels) {
                 self.update_labels(self.framework.clone()).await;
@@ -375,12 +382,14 @@ impl<'r> Runner<'r> {
         {
             note(progress);
         }
+
         let Some((index, transition)) = self.batch.update(status) else { return };
         if matches!(transition, Transition::NeverRan | Transition::Ended)
             && self.stop_code.is_none()
         {
             self.state_demand().await;
         }
+
         match transition {
             Transition::None => {}
             Transition::Running => self.show_output(index, true),
@@ -418,6 +427,7 @@ impl<'r> Runner<'r> {
         if self.batch.len() > 1 || self.arguments.detach || self.output.is_some() {
             return;
         }
+
         if let Some(agent_id) = self.batch.sandbox_agent(index) {
             let task_id = self.batch.task_id(index);
             let framework_id = self.calls.framework_id().clone();
@@ -460,6 +470,7 @@ impl<'r> Runner<'r> {
             None => true,
         };
         self.input = Input::default();
+
         let mut failures = self
             .batch
             .ended_tasks()
@@ -475,6 +486,7 @@ impl<'r> Runner<'r> {
                 note(&format!("and {omitted} more"));
             }
         }
+
         if self.batch.len() > 1 {
             let statuses = self.batch.ended_tasks().map(|(_, status)| status);
             let summary = Summary::new(self.batch.len(), statuses, elapsed);
@@ -483,6 +495,7 @@ impl<'r> Runner<'r> {
                 Format::Json => print_text(&output::json(&[summary])?)?,
             }
         }
+
         let first_failure =
             self.batch.ended_tasks().map(|(_, status)| exit_code(status)).find(|code| *code != 0);
         let code = self.stop_code.or(first_failure).unwrap_or(0);
@@ -502,11 +515,13 @@ impl<'r> Runner<'r> {
                  tasks end: {error}"
             ));
         }
+
         // Acknowledge the last status update before detaching. The agent sends no further updates
         // for a task until the previous update is acknowledged.
         if let Err(error) = self.events.settle().await {
             warn(&format!("could not acknowledge the last status update: {error}"));
         }
+
         let rows: Vec<DetachedTask> = (0..self.batch.len())
             .map(|index| DetachedTask {
                 task_id: self.batch.task(index).id().to_owned(),
@@ -521,6 +536,7 @@ impl<'r> Runner<'r> {
                 print_text(&ids)?;
             }
         }
+
         let mut code = 0;
         for (task, status) in self.batch.ended_tasks() {
             if let Some(message) = failure_message(task.id(), status) {
@@ -530,6 +546,7 @@ impl<'r> Runner<'r> {
                 code = exit_code(status);
             }
         }
+
         if self.batch.is_finished() {
             self.teardown().await;
         }

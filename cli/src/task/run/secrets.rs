@@ -20,6 +20,7 @@ pub(super) async fn check(global: &Global, arguments: &mut RunArguments) -> Resu
         let failure = Failure::new(format!("only apps and jobs can refer to '{reference}'"));
         return Err(failure.hint("run the command with `mezzo job create`"));
     }
+
     let master = global.connect().await?;
     let role = arguments.role(global).to_owned();
     // The subscription or the launch reports the cause, and the agents' own secrets need no store.
@@ -30,6 +31,7 @@ pub(super) async fn check(global: &Global, arguments: &mut RunArguments) -> Resu
             missing.push(MissingSecret { role: &role, reference }.to_string());
         }
     }
+
     if missing.len() == references.len()
         && arguments.role.is_none()
         && global.default_role.is_none()
@@ -39,6 +41,7 @@ pub(super) async fn check(global: &Global, arguments: &mut RunArguments) -> Resu
         arguments.role = Some(role);
         return Ok(());
     }
+
     if !missing.is_empty() && !found.agents_may_resolve {
         return Err(Failure::new(missing.join("\n")));
     }

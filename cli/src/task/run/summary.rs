@@ -41,6 +41,7 @@ impl Summary {
                 _ => {}
             }
         }
+
         let seconds = elapsed.as_secs_f64();
         Summary {
             tasks,

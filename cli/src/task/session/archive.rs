@@ -63,6 +63,7 @@ pub(crate) async fn download(
     let mut interrupts = Interrupts::listen()?;
     let parent = if to.is_dir() { to } else { to.parent().unwrap_or(to) };
     let staging = TempDir::with_prefix_in(".mezzo-cp-", parent).map_err(unwritable)?;
+
     let kind = Kind::Download(Archive { path: path.to_owned() });
     let directory = staging.path().to_owned();
     // Returning removes the partial download, which the default action of a signal would not do.
@@ -70,6 +71,7 @@ pub(crate) async fn download(
         results = exchange(agent, task, kind, move |pipe| unpack(pipe, &directory)) => results?,
         _ = interrupts.next() => return Err(Failure::new("the copy was interrupted")),
     };
+
     remote?;
     local.and_then(|unpacked| merge(&unpacked, to)).map_err(unwritable)
 }
@@ -112,6 +114,7 @@ async fn exchange<T: Send + 'static, E: Send + 'static>(
         }
         outcome
     });
+
     let (from, to) = tokio::io::split(near);
     let remote = streams::transfer(session, from, to).await;
     Ok((remote, local.await.map_err(|error| Failure::of(&error))?))
@@ -126,6 +129,7 @@ fn unpack(archive: impl Read, directory: &Path) -> io::Result<PathBuf> {
     } else {
         archive.unpack(directory)?;
     }
+
     let path = directory.join(TOP_LEVEL);
     // A link would redirect the next download to the same destination.
     match path.symlink_metadata() {
@@ -224,10 +228,12 @@ mod tests {
                 header.set_entry_type(tar::EntryType::Regular);
                 archive.append_data(&mut header, file, io::empty()).unwrap();
             }
+
             let staging = TempDir::new_in(&home).unwrap();
             let unpacked = unpack(&*archive.into_inner().unwrap(), staging.path())?;
             merge(&unpacked, &home.path().join("copy"))
         };
+
         assert!(download(Some("data"), None).is_err());
         assert!(download(Some("data/link"), Some("data/link/file")).is_err());
         assert!(download(Some("data/link"), None).is_ok());

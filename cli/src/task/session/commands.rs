@@ -104,6 +104,7 @@ async fn run_command(
     if tty && env.iter().all(|(name, _)| name != "TERM") {
         env.push(("TERM".to_owned(), TERM.to_owned()));
     }
+
     let variables = env.into_iter().map(|(name, value)| Variable {
         name,
         value: Some(value),
@@ -118,6 +119,7 @@ async fn run_command(
     };
     let tty_info = tty.then(|| v1::TtyInfo { window_size: Some(window_size()) });
     let exec = Exec { command: Some(command), tty_info, image };
+
     let (input, output) = task.find(global).await?.open(Kind::Exec(exec)).await?;
     if !interactive && !tty {
         input.close().await;

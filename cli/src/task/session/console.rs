@@ -44,6 +44,7 @@ impl Console {
                 Message::Stdout(_) | Message::Stderr(_) => {}
             }
         };
+
         let unusable =
             |error: io::Error| Failure::from_error("could not read standard input", &error);
         let controls_terminal = has_terminal && self != Console::ReadOnly;
@@ -95,6 +96,7 @@ async fn send_until_detached(input: &SessionInput) -> io::Result<()> {
             input.write(&keys[..end]).await;
             break;
         }
+
         // The next key decides what a final Ctrl-P means.
         let decided = keys.len() - usize::from(keys.ends_with(&DETACH_KEYS[..1]));
         input.write(keys.drain(..decided).as_slice()).await;

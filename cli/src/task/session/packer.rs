@@ -132,6 +132,7 @@ mod tests {
             let file = tempfile::NamedTempFile::new().unwrap();
             fs::write(&file, [1; FILE_BYTES]).unwrap();
             file.as_file().set_modified(UNIX_EPOCH).unwrap();
+
             let mut written = 0;
             let archive = Observer(|length: usize| {
                 written += length;

@@ -50,9 +50,11 @@ pub(crate) async fn port_forward(
         let bound = listener.local_addr().map_err(failure)?;
         let task = &target.task_id.value;
         print_text(&format!("forwarding {bound} to port {remote} of {task}\n"))?;
+
         let clients = stream::poll_fn(move |context| listener.poll_accept(context).map(Some));
         listeners.push(clients.map_ok(move |(client, _)| (client, remote)).map_err(failure));
     }
+
     stream::select_all(listeners)
         .try_for_each_concurrent(CONNECTIONS_MAX, |(client, port)| forward(&target, client, port))
         .await

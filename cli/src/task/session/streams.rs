@@ -50,6 +50,7 @@ async fn receive(
             _ => {}
         }
     };
+
     let reason = format!("{}{}", String::from_utf8_lossy(&stderr), exited.message);
     match (exited.code, reason.trim()) {
         (0, warnings) => {

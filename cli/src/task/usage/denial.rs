@@ -111,11 +111,13 @@ impl DenialJson {
                 format!("{call} {protocol}{family}{port}")
             }
         };
+
         let outcome = match (self.enforced, self.call) {
             (true, "listen") => "incoming connections are dropped",
             (true, _) => "refused",
             (false, _) => "allowed because the policy is not enforced",
         };
+
         let value = format!(
             "{} ago: {action} by {} (pid {}): {outcome}",
             age(now - self.timestamp),

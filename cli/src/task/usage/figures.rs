@@ -73,6 +73,7 @@ impl Figures {
         let before = earlier.and_then(|before| before.statistics.as_ref());
         let elapsed = before.map(|before| statistics.timestamp - before.timestamp);
         let elapsed = elapsed.filter(|seconds| *seconds > 0.0);
+
         let cpus = before.zip(elapsed).and_then(|(before, elapsed)| {
             Some(((cpu_seconds(&statistics)? - cpu_seconds(before)?) / elapsed).max(0.0))
         });
@@ -88,6 +89,7 @@ impl Figures {
             let before = earlier.and_then(|before| before.kernel.as_ref());
             Kernel::new(kernel, before.zip(elapsed))
         });
+
         let bits = |bytes: u64| bytes.saturating_mul(8);
         let id = |id: Option<&str>| id.unwrap_or_default().to_owned();
         Figures {
@@ -162,6 +164,7 @@ impl Figures {
             Some(limit) => format!("{} of {}", bytes(used), bytes(limit)),
             None => bytes(used),
         });
+
         let figures = [
             ("task", Some(self.task_id.clone())),
             ("name", Some(self.name.clone())),
@@ -184,6 +187,7 @@ impl Figures {
             ("egress limit", self.egress_limit_bits_per_second.map(bit_rate)),
             ("denied connections", self.denied_connections.map(|count| count.to_string())),
         ];
+
         let line = |(name, value): (&str, Option<String>)| Some(Figure::new(name, value?));
         let mut lines = Vec::from_iter(figures.into_iter().filter_map(line));
         lines.extend(self.disk.lines());
@@ -341,6 +345,7 @@ mod tests {
             };
             TaskStatistics { kernel: Some(kernel), ..measurement("c1", timestamp, 1.0, 1, 0) }
         };
+
         let cells = cells(&with_traffic(12.0, 4096), Some(&with_traffic(10.0, 0)));
         assert_eq!(cells[7..], ["2.0K", "0", "-", "-", "2", "node1"]);
     }
@@ -363,6 +368,7 @@ mod tests {
                 device_denials: Some(123_456),
                 ..KernelStatistics::default()
             };
+
             let mut measured = measurement("c1", timestamp, timestamp, 100, 0);
             let statistics = measured.statistics.as_mut().expect("the fixture has statistics");
             statistics.mem_total_bytes = Some(1023 << 20);
@@ -371,6 +377,7 @@ mod tests {
             let task_id = Some(v1::TaskId { value: "a-long-name.of.the.task-0001".to_owned() });
             TaskStatistics { task_id, kernel: Some(kernel), ..measured }
         };
+
         let agent = AgentRef { agent_id: "S0".to_owned(), hostname: "node1".to_owned() };
         let figures = Figures::new(&sample(12.0, 2046 << 20), Some(&sample(10.0, 0)), &agent);
         let table = crate::output::table(&[figures]);

@@ -62,6 +62,7 @@ impl Poller {
         let mut requests = JoinSet::new();
         let mut connections = std::mem::take(&mut self.connections);
         let is_relayed = agent_filter.is_some() || agents.len() <= RELAYED_AGENTS_MAX;
+
         for agent in agents {
             let hostname = agent.agent_info.hostname.clone();
             let agent_id =
@@ -69,6 +70,7 @@ impl Poller {
             if agent_filter.is_some_and(|wanted| wanted != agent_id && wanted != hostname) {
                 continue;
             }
+
             sample.agents += 1;
             let agent_ref = AgentRef { agent_id, hostname };
             let connection = connections.remove(&agent_ref.agent_id);
@@ -77,6 +79,7 @@ impl Poller {
             {
                 self.record_response(result, &mut before, &mut sample);
             }
+
             let master = master.clone();
             requests.spawn(async move {
                 let result = tokio::time::timeout(
@@ -87,11 +90,13 @@ impl Poller {
                 (agent_ref, result.ok())
             });
         }
+
         while let Some(joined) = requests.join_next().await {
             if let Ok(result) = joined {
                 self.record_response(result, &mut before, &mut sample);
             }
         }
+
         if let (Some(agent), 0) = (agent_filter, sample.agents) {
             return Err(Failure::new(format!("no agent {agent:?} is connected to the master"))
                 .hint("`mezzo agents` lists the agents and their states"));
@@ -103,6 +108,7 @@ impl Poller {
         {
             return Err(Failure::new(error));
         }
+
         self.has_polled = true;
         Ok(sample)
     }
@@ -125,6 +131,7 @@ impl Poller {
                 return;
             }
         };
+
         sample.incomplete_agents += usize::from(!response.features_off.is_empty());
         for task in response.tasks {
             let id = |id: Option<&String>| id.cloned().unwrap_or_default();

@@ -39,6 +39,7 @@ impl Screen {
 fn frame(heading: &str, table: &str, width: usize, height: usize) -> String {
     let lines = Vec::from_iter(std::iter::once(heading).chain([""]).chain(table.lines()));
     let lines_max = height.saturating_sub(1).max(4);
+
     let mut text = HOME.to_owned();
     let shown_count = if lines.len() > lines_max { lines_max - 1 } else { lines.len() };
     for line in &lines[..shown_count] {

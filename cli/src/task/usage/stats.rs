@@ -27,10 +27,12 @@ pub(crate) async fn stats(global: &Global, arguments: &StatsArguments) -> Result
     let lookup = Lookup::new(global, &arguments.task.filter).await?;
     let (task, agent_entry) = lookup.active(&arguments.task.name).await?;
     let agent = lookup.master.agent(&agent_entry).await?;
+
     let task_filter = || Some((task.framework_id.clone(), task.task_id.clone()));
     let before = agent.statistics(task_filter()).await?;
     tokio::time::sleep(arguments.interval).await;
     let current = agent.statistics(task_filter()).await?;
+
     let agent_ref = AgentRef {
         agent_id: task.agent_id.value.clone(),
         hostname: agent_entry.agent_info.hostname,
@@ -42,6 +44,7 @@ pub(crate) async fn stats(global: &Global, arguments: &StatsArguments) -> Result
             task.task_id.value
         )));
     };
+
     match global.output {
         Format::Json => output::print_text(&output::json(&[report])?),
         Format::Table => output::print(Format::Table, &report.lines()),
@@ -127,11 +130,13 @@ mod tests {
         };
         let now = StatisticsResponse { tasks: vec![task], features_off: vec![off] };
         let agent = AgentRef { agent_id: "S0".to_owned(), hostname: "node1".to_owned() };
+
         let report = Report::new(&now, None, &agent).expect("the report should be built");
         let json = serde_json::to_value(&report).expect("json");
         assert_eq!(json["recent_denials"][0]["port"], 53);
         assert_eq!(json["features_off"][0]["name"], "block");
         assert_eq!(json["block_read_bytes"], serde_json::Value::Null);
+
         let lines = report.lines();
         let [.., denied, off] = lines.as_slice() else { panic!("{lines:?}") };
         assert_eq!(

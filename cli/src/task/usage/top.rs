@@ -51,6 +51,7 @@ pub(crate) async fn top(global: &Global, arguments: &TopArguments) -> Result<(),
     let mut screen = Screen::open();
     let mut poller = Poller::default();
     let mut remaining = arguments.count;
+
     loop {
         let mut sample = tokio::select! {
             // Both arms are cancel-safe. An interrupt cancels the poll, which is harmless because
@@ -58,6 +59,7 @@ pub(crate) async fn top(global: &Global, arguments: &TopArguments) -> Result<(),
             sample = poller.poll(&master, arguments.agent.as_deref()) => sample?,
             _ = interrupts.next() => return Ok(()),
         };
+
         if sample.has_rates {
             arguments.sort.apply(&mut sample.tasks);
             match global.output {
@@ -69,6 +71,7 @@ pub(crate) async fn top(global: &Global, arguments: &TopArguments) -> Result<(),
                 return Ok(());
             }
         }
+
         tokio::select! {
             () = tokio::time::sleep(arguments.interval) => {}
             _ = interrupts.next() => return Ok(()),
@@ -104,6 +107,7 @@ fn heading(sample: &Sample) -> String {
         plural(tasks),
         plural(agents)
     );
+
     if !sample.unresponsive.is_empty() {
         text.push_str(&format!("; no answer from {}", sample.unresponsive.join(", ")));
     }

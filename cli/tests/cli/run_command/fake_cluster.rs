@@ -43,6 +43,7 @@ impl FakeCluster {
             server.add_service(agent::operator_server::OperatorServer::new(FakeAgent::default()))
         })
         .await;
+
         let (sender, observations) = mpsc::unbounded_channel();
         let scheduler = FakeScheduler { cpus, observations: sender };
         let operator = FakeOperator { agent_address };
@@ -103,6 +104,7 @@ impl Scheduler for FakeScheduler {
             role: None,
             tasks: HashMap::new(),
         };
+
         tokio::spawn(async move {
             while let Ok(Some(request)) = calls.message().await {
                 let call = request.call.expect("a call");
@@ -150,6 +152,7 @@ impl Subscription {
                 let subscribe = call.subscribe.expect("body");
                 self.role = subscribe.framework_info.roles.first().cloned();
                 self.record(MasterObservation::Subscribed(subscribe.framework_info));
+
                 let subscribed = event::Subscribed {
                     framework_id: v1::FrameworkId { value: "framework-1".to_owned() },
                     ..Default::default()
@@ -195,6 +198,7 @@ impl Subscription {
             allocation_info: Some(v1::resource::AllocationInfo { role: self.role.clone() }),
             ..Default::default()
         };
+
         let offers = Some(event::Offers { offers: vec![offer] });
         self.send_event(event::Type::Offers, Event { offers, ..Default::default() }).await;
     }
@@ -203,6 +207,7 @@ impl Subscription {
         self.record(MasterObservation::Launched(Box::new(task.clone())));
         let arguments = task.command.clone().expect("command").arguments;
         let number = arguments.get(1).map(|number| number.parse().expect("a number"));
+
         self.send_update(&task, TaskState::TaskRunning, None, None).await;
         match arguments[0].as_str() {
             "exit" => {
@@ -260,6 +265,7 @@ impl master::operator_server::Operator for FakeOperator {
         if request.into_inner().r#type() != master::call::Type::GetAgents {
             return Err(Status::unimplemented("only GET_AGENTS here"));
         }
+
         let agent = master::response::get_agents::Agent {
             agent_info: v1::AgentInfo {
                 id: Some(v1::AgentId { value: "agent-1".to_owned() }),
@@ -358,6 +364,7 @@ impl agent::operator_server::Operator for FakeAgent {
         let task = request.task_id.expect("task id").value;
         let content = format!("{} of {task}\n", request.path);
         let offset = usize::try_from(request.offset).expect("offset");
+
         let mut chunks: Vec<Result<agent::FileChunk, Status>> = content.as_bytes()[offset..]
             .chunks(5)
             .enumerate()
@@ -369,6 +376,7 @@ impl agent::operator_server::Operator for FakeAgent {
                 })
             })
             .collect();
+
         if request.path == "stdout" && !self.has_aborted_read.swap(true, Ordering::Relaxed) {
             chunks.truncate(1);
             chunks.push(Err(Status::unavailable("the agent restarts")));

@@ -123,8 +123,10 @@ mod tests {
         let auth_header = AuthHeader::from_token_file(&file).expect("a token");
         let header = || auth_header.header().expect("a token");
         assert_eq!(header(), "Bearer first");
+
         std::fs::write(&file, "second\n").expect("written");
         assert_eq!(header(), "Bearer second");
+
         // Simulate a token file that is briefly empty while it is rewritten. The previous token
         // must stay in use.
         std::fs::write(&file, "").expect("written");

@@ -109,6 +109,7 @@ mod tests {
             format!("{credential:?} {:?}", credential.authorization()),
             "Credential(ops) Sensitive"
         );
+
         for (bad, part) in [
             ("ops hunter2", "expected JSON"),
             (r#"{"principal":"ops","secret":"hunter2","x":1}"#, "expected JSON"),

@@ -41,6 +41,7 @@ pub(crate) async fn dial_with_policy(
         let first = RandomState::new().hash_one(()) as usize % addresses.len();
         addresses.rotate_left(first);
     }
+
     let last = addresses.last().copied();
     let mut last_error =
         io::Error::new(io::ErrorKind::NotFound, "the host name does not resolve to any IP address");
@@ -56,6 +57,7 @@ pub(crate) async fn dial_with_policy(
         } else {
             timeout(ADDRESS_TIMEOUT, connecting).await.unwrap_or_else(|e| Err(e.into()))
         };
+
         let checked = match connected {
             Ok(stream) => check_server(&stream, policy).await.map(|()| stream),
             Err(error) => Err(error),
@@ -72,6 +74,7 @@ async fn check_server(stream: &TcpStream, policy: PlaintextPolicy) -> io::Result
     if policy == PlaintextPolicy::AnyServer {
         return Ok(());
     }
+
     let local = stream.local_addr()?.ip();
     let peer = stream.peer_addr()?.ip();
     if policy == PlaintextPolicy::TrustedLocalOnly && local != peer {
@@ -102,6 +105,7 @@ mod tests {
             dial(&name).await.expect("connects");
             return;
         }
+
         let silent = TcpListener::bind(("::1", port)).await.expect("the other address is free");
         let mut server_hits = 0;
         for _ in 0..64 {

@@ -102,6 +102,7 @@ pub(crate) mod tests {
                 ip route add local 2001:db8:2::/64 dev lo
                 ip -6 route add local default dev lo table 100";
             assert!(Command::new("sh").args(["-ec", extra_setup]).status().unwrap().success());
+
             let is_local = |ip: &str| is_local_address(ip.parse().unwrap()).unwrap();
             // Every address of a subnet on the loopback interface is local.
             for ip in

@@ -55,6 +55,7 @@ pub(crate) async fn check(stream: &TcpStream) -> io::Result<()> {
     if !Path::new("/proc/net/tcp").exists() {
         return Ok(());
     }
+
     let peer = stream.peer_addr()?;
     match SocketAddresses::server_owner(stream, ACCEPT_TIMEOUT).await? {
         SocketOwner::Remote => Ok(()),

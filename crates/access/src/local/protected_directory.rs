@@ -95,6 +95,7 @@ fn check(path: &Path, user: u32) -> Result<Option<PathBuf>, DirectoryError> {
         owner: metadata.uid(),
         user,
     };
+
     let mut shared_path = None;
     let mut paths = vec![std::path::absolute(path)?];
     let mut links = 0;
@@ -106,12 +107,14 @@ fn check(path: &Path, user: u32) -> Result<Option<PathBuf>, DirectoryError> {
             let parent = entry.clone();
             entry.push(component);
             let metadata = fs::symlink_metadata(&entry)?;
+
             // Reject another user's entry in a world-writable directory such as `/tmp`, where any
             // user can claim a name. Elsewhere, as in `/home`, root assigns the names, so such an
             // entry only causes a warning.
             if is_foreign(&metadata) && is_world_writable(&parent) {
                 return Err(owner_error(&entry, &metadata));
             }
+
             if metadata.is_symlink() {
                 links += 1;
                 if links > LINKS_MAX {
@@ -120,6 +123,7 @@ fn check(path: &Path, user: u32) -> Result<Option<PathBuf>, DirectoryError> {
                 paths.push(parent.join(fs::read_link(&entry)?));
                 continue;
             }
+
             // In a sticky directory, users can add entries but cannot replace the entries of other
             // users.
             let mode = if metadata.mode() & STICKY == 0 { metadata.mode() } else { 0 };
@@ -131,6 +135,7 @@ fn check(path: &Path, user: u32) -> Result<Option<PathBuf>, DirectoryError> {
             }
         }
     }
+
     let metadata = fs::metadata(path)?;
     if !metadata.is_dir() {
         return Err(io::Error::from(Errno::ENOTDIR).into());
@@ -143,6 +148,7 @@ fn check(path: &Path, user: u32) -> Result<Option<PathBuf>, DirectoryError> {
     if is_world_writable(path) {
         return Err(DirectoryError::WorldWritable(path.to_owned()));
     }
+
     Ok(shared_path.or_else(|| (metadata.mode() & GROUP_WRITABLE != 0).then(|| path.to_owned())))
 }
 
@@ -179,11 +185,13 @@ mod tests {
         let link = root.path().join("link");
         symlink("writable/link", &link).unwrap();
         symlink(root.path(), writable.join("link")).unwrap();
+
         for path in [&sticky, &writable, &writable.join("work"), &link] {
             let opened = open(path);
             assert!(matches!(opened, Err(DirectoryError::WorldWritable(_))), "{opened:?}");
         }
         assert!(!writable.join("work").exists());
+
         open(&sticky.join("mezzo/work")).unwrap();
         open(&directory(root.path(), "group", 0o775)).unwrap();
     }
@@ -199,10 +207,12 @@ mod tests {
         for path in [&claimed, &home, &link] {
             lchown(path, Some(NOBODY), None).unwrap();
         }
+
         for path in [&home, &claimed.join("work"), &link, &link.join("work")] {
             let opened = open(path);
             assert!(matches!(opened, Err(DirectoryError::Owner { .. })), "{opened:?}");
         }
+
         open(&home.join("work")).unwrap();
         assert!(check(&home.join("work"), 0).unwrap().is_some());
         check(&claimed, NOBODY).unwrap();

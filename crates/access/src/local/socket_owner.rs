@@ -117,6 +117,7 @@ impl SocketAddresses {
         if socket.inode == 0 || socket.is_connecting {
             return Ok(SocketOwner::Unowned);
         }
+
         match kind {
             // The kernel itself accepts the connections of some protocols, such as SMC, so that
             // they seem to belong to root. The listening socket shows the real user. Do not wait
@@ -237,6 +238,7 @@ mod tests {
             client.connect(&listener.local_addr().unwrap().into()).unwrap();
             (client, listener.accept().await.unwrap().0)
         };
+
         // Use an address that no other test uses, so that the port stays free.
         let (attacker, server) = connect("127.0.7.7:0".parse().unwrap()).await;
         let addresses = SocketAddresses::of(&server).unwrap();
@@ -273,6 +275,7 @@ mod tests {
                 attacker.bind(&peer.into()).unwrap();
                 attacker.connect(&local.into()).unwrap();
                 let (_accepted, peer) = listener.accept().unwrap();
+
                 // A reset removes the attacker's socket from the table at once.
                 attacker.set_linger(Some(Duration::ZERO)).unwrap();
                 drop(attacker);

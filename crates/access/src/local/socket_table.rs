@@ -31,10 +31,12 @@ pub(crate) fn find(local: SocketAddr, remote: SocketAddr) -> io::Result<Option<S
     else {
         return find_in(TCP6, local, remote);
     };
+
     let found = find_in(TCP, with_ip(local, local_ip.into()), with_ip(remote, remote_ip.into()))?;
     if found.is_some_and(|socket| socket.inode != 0) {
         return Ok(found);
     }
+
     // Dual-stack sockets are listed in `tcp6`, with IPv4-mapped addresses.
     let mapped = |address, ip: Ipv4Addr| with_ip(address, ip.to_ipv6_mapped().into());
     Ok(find_in(TCP6, mapped(local, local_ip), mapped(remote, remote_ip))?.or(found))
@@ -47,6 +49,7 @@ fn find_in(path: &str, local: SocketAddr, remote: SocketAddr) -> io::Result<Opti
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(error),
     };
+
     let unspecified_ip =
         if local.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let listener_pattern = |address| {
@@ -59,6 +62,7 @@ fn find_in(path: &str, local: SocketAddr, remote: SocketAddr) -> io::Result<Opti
     let exact = listener_pattern(local);
     let wildcard = listener_pattern(SocketAddr::new(unspecified_ip, local.port()));
     let connection_pattern = format!(" {} {} ", format_address(local), format_address(remote));
+
     let mut exact_listener = None;
     let mut wildcard_listener = None;
     // The table lists the listening sockets first.

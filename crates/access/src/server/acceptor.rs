@@ -151,10 +151,12 @@ impl Acceptor {
             if is_allowed {
                 return Ok((Either::Left(wrap(stream)), CertificateIdentity::default()));
             }
+
             // Best effort: send the response only if the socket accepts it without waiting.
             let _ = stream.try_write(plaintext_rejection().as_bytes());
             return Err(io::Error::other("the client does not use TLS"));
         }
+
         let material = self.tls.current();
         let server = material.server.clone().ok_or(io::ErrorKind::NotFound)?;
         let stream = match &self.web {
@@ -165,6 +167,7 @@ impl Acceptor {
                 started.into_stream(config.unwrap_or(server)).await?
             }
         };
+
         let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
         let principal = certificate.and_then(common_name);
         let is_master =
@@ -191,6 +194,7 @@ impl Identity {
         if checks_credentials && let Some(credential) = credential {
             return Some(Principal(credential.principal.into()));
         }
+
         let material = self.tls()?.current();
         let (certificate, _) = material.own_pem.as_ref()?;
         common_name(&CertificateDer::from_pem_slice(certificate).ok()?)

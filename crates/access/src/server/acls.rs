@@ -44,6 +44,7 @@ impl CurrentAcls {
     pub fn with_users(mut self, mut users: watch::Receiver<Arc<Users>>) -> Self {
         let combined = self.snapshot().with_users(Arc::clone(&users.borrow_and_update()));
         let (sender, receiver) = watch::channel(Arc::new(combined));
+
         tokio::spawn(async move {
             loop {
                 tokio::select! {

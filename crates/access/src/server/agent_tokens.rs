@@ -143,6 +143,7 @@ mod tests {
         let own_key = OwnAgentKey::default();
         let token = bearer_header(&key("a", 1).issue("ops"));
         assert_eq!(own_key.principal(&token), None, "not registered yet");
+
         own_key.replace(Some(key("a", 1)));
         assert_eq!(own_key.principal(&token), Some(Principal("ops".into())));
         assert!(!own_key.is_relayed(&token));
@@ -150,6 +151,7 @@ mod tests {
         for other in [key("b", 1), key("a", 2)] {
             assert_eq!(own_key.principal(&bearer_header(&other.issue("ops"))), None, "{other:?}");
         }
+
         own_key.replace(Some(key("a", 2)));
         assert_eq!(own_key.principal(&token), None, "a new registration has a new key");
     }
@@ -170,6 +172,7 @@ mod tests {
                 &encode(&Header::new(Algorithm::HS256), &claims, &encoding_key).expect("a token"),
             )
         };
+
         assert!(key.principal(&sign(get_current_timestamp() + 60)).is_some());
         assert_eq!(key.principal(&sign(get_current_timestamp() - LIFETIME_SECS)), None);
     }

@@ -155,6 +155,7 @@ impl Authenticator {
         let Some(lockout) = request.extensions().get::<Arc<Lockout>>() else {
             return Ok(principal);
         };
+
         let of_token = || self.verifiers.agent_key.issued_at(request.headers().get(AUTHORIZATION)?);
         let issued_at = request.extensions().get::<IssuedAt>().copied().or_else(of_token);
         if !lockout.admit(principal.as_ref(), issued_at) {
@@ -176,6 +177,7 @@ impl Authenticator {
         if realm == Realm::CheckedByHandler {
             return Ok(identity.principal);
         }
+
         let header = headers.get(AUTHORIZATION);
         // Reject bearer tokens on the endpoints that only other masters may call. Masters never
         // send tokens to each other. Accepting tokens would let a user pose as a master, if the
@@ -183,6 +185,7 @@ impl Authenticator {
         if realm == Realm::Peers && header.is_some_and(is_token) {
             return Err(AuthRejection::NotPeer);
         }
+
         let verified = match header {
             Some(header) => self.verifiers.verify(path, header, address).await,
             None => None,
@@ -195,6 +198,7 @@ impl Authenticator {
             Some(Err(AuthFailure::QueueFull)) => return Err(AuthRejection::QueueFull),
             None => identity.principal,
         };
+
         let lacks_certificate = self.requires_master_certificate && identity.master.is_none();
         match (realm, &principal) {
             (Realm::Closed(_) | Realm::Peers, None) => Err(AuthRejection::Unauthenticated(realm)),
@@ -246,6 +250,7 @@ async fn middleware(
     };
     let address =
         request.extensions().get::<SocketAddresses>().map(|addresses| addresses.peer.ip());
+
     match authenticator
         .authenticate(request.uri().path(), request.headers(), identity, address)
         .await
@@ -306,6 +311,7 @@ impl AuthRejection {
              again in a second, or use a token or a certificate";
         const REMOVED: &str =
             "this machine or user was removed from the cluster; join or log in with a new token";
+
         match (self, is_grpc(headers)) {
             (Self::Removed, true) => Status::unauthenticated(REMOVED).into_http(),
             (Self::Removed, false) => {
@@ -411,6 +417,7 @@ mod tests {
         let key = AgentKey::new("S0", &[1; 32]).expect("a key");
         let open = Verifiers::default();
         let listed = Verifiers { credentials: Some(credentials()), ..Verifiers::default() };
+
         for (verifiers, principal, is_accepted) in
             [(&open, "a", true), (&open, "b", true), (&listed, "a", true), (&listed, "b", false)]
         {
@@ -474,6 +481,7 @@ mod tests {
         let no_headers = HeaderMap::new();
         let mut password_headers = HeaderMap::new();
         password_headers.insert(AUTHORIZATION, Credential::new("m", "y").authorization());
+
         for (headers, common_name, master, is_admitted) in [
             (&no_headers, Some("m"), Some(MasterCertificate), true),
             (&password_headers, Some("a"), Some(MasterCertificate), true),
@@ -510,6 +518,7 @@ mod tests {
                 None
             });
             let request = Request::builder().uri("/closed").body(Body::new(body));
+
             let router = authenticator().wrap(Router::new());
             let response = router.oneshot(request.expect("a request")).await.expect("answered");
             assert_eq!(response.status(), StatusCode::UNAUTHORIZED);
@@ -521,13 +530,16 @@ mod tests {
     async fn refusals_are_in_the_callers_protocol() {
         let response = send_request("/closed", "application/json", None).await;
         assert_eq!(response.headers()[WWW_AUTHENTICATE], "Basic realm=\"here\"");
+
         let response = send_request("/closed", "application/grpc", None).await;
         assert_eq!(
             (response.status(), &response.headers()["grpc-status"]),
             (StatusCode::OK, &"16".parse().unwrap())
         );
+
         let response = send_request("/peers", "application/grpc+proto", Some(("a", "x"))).await;
         assert_eq!(response.headers()["grpc-status"], "7");
+
         let queue_full = AuthRejection::QueueFull.into_response_for(&HeaderMap::new());
         assert_eq!(
             (queue_full.status().as_u16(), &queue_full.headers()[RETRY_AFTER]),

@@ -63,12 +63,14 @@ impl Caller {
                 Some(_) => Caller::new(principal, Arc::new(Acls::without_container_api())),
                 None => Caller::with_current(principal, current_acls.clone()),
             };
+
             let path = endpoint(request.uri().path().trim_end_matches('/'));
             let checked = if guarded.contains(&path) {
                 caller.check(Action::GetEndpoints, Some(path))
             } else {
                 Ok(())
             };
+
             request.extensions_mut().insert(caller);
             std::future::ready(checked.map(|()| request).map_err(forbidden))
         };

@@ -109,6 +109,7 @@ impl Credentials {
             principal,
             problem,
         };
+
         let mut secrets = HashMap::new();
         for credential in credentials {
             if let Err(problem) = credential.validate() {
@@ -161,6 +162,7 @@ impl Credentials {
         if stored.is_some_and(|stored| stored.matches_digest(secret)) {
             return Ok(());
         }
+
         let (reply, verdict) = oneshot::channel();
         {
             let mut pool = shared.pool.lock();
@@ -168,6 +170,7 @@ impl Credentials {
             // secret closes the reply channels of the requests that wait for it, so those requests
             // fail with `QueueFull`.
             drop(pool.queue.push(stored.map(|_| &**principal), secret, address, reply));
+
             let processors = available_parallelism().map_or(1, usize::from);
             if pool.threads < (processors / 2).clamp(1, THREADS_MAX) {
                 pool.threads += 1;
@@ -175,6 +178,7 @@ impl Credentials {
                 tokio::task::spawn_blocking(move || shared.check_all());
             }
         }
+
         match verdict.await {
             Ok(true) => Ok(()),
             Ok(false) => Err(AuthFailure::Wrong),
@@ -199,6 +203,7 @@ impl Shared {
             if guess.callers.iter().all(oneshot::Sender::is_closed) {
                 continue;
             }
+
             let stored = principal.and_then(|principal| self.secrets.get(&principal));
             let is_correct = match stored {
                 Some(stored) => stored.check(&guess.secret),
@@ -288,6 +293,7 @@ mod tests {
             r#"{{"credentials":[{{"principal":"a","secret":"plain"}},{{"principal":"b","secret":"{hash}"}}]}}"#
         );
         let credentials = read(&text).expect("valid");
+
         // Run the checks twice: the second pass uses the fast digest that the first successful
         // login stored.
         for _ in 0..2 {
@@ -304,6 +310,7 @@ mod tests {
                 assert_eq!(result.is_ok(), is_correct, "{principal} {secret}");
             }
         }
+
         assert!(credentials.shared.borrow().secrets["b"].digest.get().is_some());
         assert!(!format!("{credentials:?}").contains("plain"));
     }
@@ -315,6 +322,7 @@ mod tests {
         let entry = |principal| format!(r#"{{"principal":"{principal}","secret":"{hash}"}}"#);
         let text = format!(r#"{{"credentials":[{},{}]}}"#, entry("a"), entry("b"));
         let credentials = read(&text).expect("valid");
+
         let [started, checked] = [(); 2].map(|()| Arc::new(AtomicUsize::new(0)));
         let mut guesses = tokio::task::JoinSet::new();
         for number in 0..300 {
@@ -331,11 +339,13 @@ mod tests {
                 checked.fetch_add(usize::from(failure == AuthFailure::Wrong), Ordering::Relaxed);
             });
         }
+
         // Wait until all 300 wrong secrets for principal `a` are submitted, so that the login of
         // principal `b` comes after them.
         while started.load(Ordering::Relaxed) < 300 {
             tokio::task::yield_now().await;
         }
+
         let credential = Credential::new("b", "right");
         assert_eq!(credentials.verify(&credential, None).await, Ok(()));
         let checked = checked.load(Ordering::Relaxed);

@@ -76,8 +76,10 @@ mod tests {
         let verify = |tokens: &ExecutorTokens, text: &str| {
             tokens.verify(&HeaderValue::from_str(text).expect("a header"))
         };
+
         assert_eq!(verify(&tokens, &format!("Bearer {token}")), Some(claims));
         assert_eq!(verify(&ExecutorTokens::new(b"other"), &format!("Bearer {token}")), None);
+
         let (signing_input, _) = token.rsplit_once('.').expect("three parts");
         // An unsigned token (`{"alg":"none"}`) with forged claims.
         let unsigned = "eyJhbGciOiJub25lIn0.eyJmaWQiOiJmIiwiZWlkIjoiZSIsImNpZCI6ImMifQ.";

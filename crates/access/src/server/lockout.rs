@@ -58,6 +58,7 @@ impl Lockout {
         if is_cut_off || self.has_revoked_key(&roster) {
             return false;
         }
+
         let mut admitted = self.admitted.lock();
         admitted.has_requests = true;
         if let Some(user) =

@@ -63,11 +63,13 @@ impl Identity {
     ) -> Result<Option<ValidCertificate>, CertificateFault> {
         let Some(material) = self.tls().map(|tls| tls.current()) else { return Ok(None) };
         let Some((pem, _)) = &material.own_pem else { return Ok(None) };
+
         let malformed = || CertificateFault::Unverified(CertificateError::BadEncoding.into());
         let chain = Vec::from_iter(CertificateDer::pem_slice_iter(pem).map_while(Result::ok));
         let (leaf, intermediates) = chain.split_first().ok_or_else(malformed)?;
         let (_, parsed) = parse_x509_certificate(leaf).map_err(|_| malformed())?;
         let valid = describe(&parsed)?;
+
         for &name in required {
             let name = matching_name(leaf, name).ok_or_else(|| CertificateFault::MissingName {
                 required: name.to_owned(),
@@ -98,6 +100,7 @@ fn describe(certificate: &X509Certificate<'_>) -> Result<ValidCertificate, Certi
     if now > end {
         return Err(CertificateFault::Expired(end));
     }
+
     let until_end =
         |time: ASN1Time| Duration::from_secs(end.timestamp().abs_diff(time.timestamp()));
     let extension = certificate.subject_alternative_name().ok().flatten();

@@ -29,6 +29,7 @@ pub fn may_log_refusal(principal: Option<&str>, bytes: usize) -> bool {
     let previous_usage = limit.advance(Instant::now());
     let suppressed = limit.charge(principal.unwrap_or(SHARED), bytes);
     drop(limit);
+
     for (principal, Usage { suppressed, .. }) in previous_usage {
         if suppressed > 0 {
             tracing::warn!(
@@ -108,6 +109,7 @@ mod tests {
         }
         assert_eq!(logged, 1024);
         assert_eq!(limit.charge("other", 128), 0);
+
         assert!(limit.advance(start + WINDOW / 2).is_empty());
         assert_eq!(limit.advance(start + WINDOW)["greedy"].suppressed, 10_000 - 1024);
         assert_eq!(limit.charge("greedy", 128), 0);

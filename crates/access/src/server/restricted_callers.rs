@@ -40,6 +40,7 @@ pub fn refuse_restricted(router: Router, server: ServerKind) -> Router {
         if !request.headers().contains_key(HEADER) {
             return Ok(request);
         }
+
         let message = format!(
             "the masters' ACLs restrict this principal, but the {server} has no ACLs to check the request against; \
              start the {server} with the masters' --acls"
@@ -85,6 +86,7 @@ mod tests {
                 format!(r#""principals": {{"type": "NONE"}}, "{objects}": {{"type": "ANY"}}"#);
             let acls = format!(r#"{{"{action}": [{{{rule}}}]}}"#);
             let caller = Caller::new(Some(Principal::new("ann")), Arc::new(acls.parse().unwrap()));
+
             for kind in [SchedulerKind::APPS, SchedulerKind::SERVICES] {
                 let mut headers = HeaderMap::new();
                 mark_if_restricted(&mut headers, &caller, &kind.actions());

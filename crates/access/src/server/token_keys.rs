@@ -54,11 +54,13 @@ impl TokenKeys {
         if !ALGORITHMS.contains(&header.alg) || has_critical_extensions(token)? {
             return None;
         }
+
         let mut validation = Validation::new(header.alg);
         validation.set_audience(&[AUDIENCE]);
         let matches_kid = |kid: &Option<String>| header.kid.is_none() || *kid == header.kid;
         let set = self.0.borrow().clone();
         let keys = set.keys.iter().filter(|key| matches_kid(&key.common.key_id) && may_verify(key));
+
         // Try each key. The key's type needs no check here, because the JWT library rejects a key
         // that does not match the token's algorithm.
         let mut claims = keys.filter_map(|key| {
@@ -67,6 +69,7 @@ impl TokenKeys {
         });
         let claims = claims.next()?;
         let sub = claims.get("sub")?.as_str().filter(|sub| !sub.is_empty())?;
+
         let now = (get_current_timestamp() + validation.leeway) as f64;
         // Check `nbf` and `aud` here, because the JWT library ignores them if they have the wrong
         // JSON type.
@@ -118,6 +121,7 @@ mod tests {
         let token =
             encode(&Header::new(Algorithm::HS256), &claims, &encoding_key).expect("a token");
         let header = HeaderValue::from_str(&format!("Bearer {token}")).expect("a header");
+
         for (mut key, is_used) in [
             (json!({ "use": "sig" }), true),
             (json!({ "use": "enc" }), false),
@@ -139,6 +143,7 @@ mod tests {
         let keys = fixed(serde_json::from_str(key).expect("a key set"));
         let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("a time").as_secs();
         let hour = 3600;
+
         for (mut claims, is_good) in [
             (json!({ "exp": now + hour }), true),
             (json!({ "exp": now + hour, "nbf": now - hour }), true),

@@ -72,6 +72,7 @@ impl<C> VerificationQueue<C> {
             network,
             rank: 0,
         };
+
         let queue = self.rotation.iter_mut().find(|queue| queue.principal.as_deref() == principal);
         let Some(PrincipalQueue { waiting, .. }) = queue else {
             let principal = principal.map(str::to_owned);
@@ -83,6 +84,7 @@ impl<C> VerificationQueue<C> {
             duplicate.callers.append(&mut guess.callers);
             return None;
         }
+
         guess.rank = waiting.iter().filter(|other| other.network == network).count();
         let index = waiting.partition_point(|other| other.rank <= guess.rank);
         waiting.insert(index, guess);
@@ -140,6 +142,7 @@ mod tests {
         }
         queue.push(Some("b"), "of b", LOCAL, ());
         queue.push(Some("c"), "of c", LOCAL, ());
+
         assert_eq!(pop_secrets(&mut queue, 4), ["0", "of b", "of c", "1"]);
         assert_eq!(
             pop_secrets(&mut queue, 300).len(),

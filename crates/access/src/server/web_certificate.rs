@@ -66,6 +66,7 @@ impl TlsFiles for Files {
             verify_server_name(&leaf, &ServerName::DnsName(self.host.clone()))
                 .map_err(unusable_error)?;
         }
+
         // A request for a client certificate would open a dialog in some browsers.
         let mut server = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_safe_default_protocol_versions()

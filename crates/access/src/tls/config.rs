@@ -111,6 +111,7 @@ impl Tls {
         let Some(ca) = ca else {
             return if cert_and_key.is_none() { Ok(None) } else { Err(TlsError::Incomplete) };
         };
+
         let master_name = master_name.to_owned();
         let roster = CurrentRoster::default();
         let files = Files { ca: ca.to_owned(), master_name, cert_and_key, roster };
@@ -204,6 +205,7 @@ impl TlsFiles for Files {
             authorities.add(authority).map_err(unusable_error)?;
         }
         let authorities = Arc::new(authorities);
+
         let provider = Arc::new(ring::default_provider());
         let unusable_error = |source| TlsError::Unusable { path: self.ca.clone(), source };
         let server_verifier = BoundedServerVerifier::new(Arc::clone(&authorities), &provider);
@@ -214,6 +216,7 @@ impl TlsFiles for Files {
             .dangerous()
             .with_custom_certificate_verifier(server_verifier.clone());
         let anonymous_client = Arc::new(client.clone().with_no_client_auth());
+
         let Some((cert, key)) = &self.cert_and_key else {
             let client = Arc::clone(&anonymous_client);
             return Ok(TlsMaterial {
@@ -224,6 +227,7 @@ impl TlsFiles for Files {
                 server: None,
             });
         };
+
         let cert_pem = read(cert)?;
         let key_pem = read_key(key)?;
         let chain = certificates(&cert_pem, cert)?;
@@ -232,6 +236,7 @@ impl TlsFiles for Files {
         let client = client
             .with_client_auth_cert(chain.clone(), private_key.clone_key())
             .map_err(unusable_error)?;
+
         // Make client certificates optional, because a client can also authenticate with a
         // credential or a token.
         let verifier = BoundedClientVerifier::optional(authorities, Arc::clone(&provider))
@@ -247,6 +252,7 @@ impl TlsFiles for Files {
         // which may have expired.
         server.session_storage = Arc::new(NoServerSessionStorage {});
         server.send_tls13_tickets = 0;
+
         Ok(TlsMaterial {
             server_verifier,
             own_pem: Some((cert_pem, key_pem)),

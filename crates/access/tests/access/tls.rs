@@ -45,6 +45,7 @@ impl Authority {
         params.distinguished_name.push(DnType::CommonName, principal);
         params.not_after = rcgen::date_time_ymd(expiry_year, 1, 1);
         let certificate = params.signed_by(&key, &self.issuer).expect("signs");
+
         let cert = self.path(principal);
         let key_path = self.path(&format!("{principal}-key"));
         std::fs::write(&key_path, key.serialize_pem()).expect("written");
@@ -83,6 +84,7 @@ async fn handshake_as(
 ) -> Result<CertificateIdentity, String> {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("binds");
     let address = listener.local_addr().expect("known").to_string();
+
     let serving = async {
         let (stream, _) = listener.accept().await.expect("a client");
         let (mut stream, client_identity) =
@@ -94,6 +96,7 @@ async fn handshake_as(
         stream.shutdown().await.map_err(|error| error.to_string())?;
         Ok::<_, String>(client_identity)
     };
+
     let calling = async {
         let stream = TcpStream::connect(&address).await.expect("connects");
         let secured =
@@ -102,6 +105,7 @@ async fn handshake_as(
         secured?.read_to_string(&mut received).await.map_err(|error| error.to_string())?;
         Ok::<_, String>(received)
     };
+
     let (served, received) = tokio::join!(serving, calling);
     assert_eq!(received?, "hello");
     served
@@ -168,6 +172,7 @@ async fn mutual_authentication_succeeds_or_reports_reason() {
     let server = identity(&ca.certify("master", "127.0.0.1", 4000));
     assert_eq!(server.principal(true), Some(Principal("master".into())));
     let server = Acceptor::new(&server).expect("the identity should have a certificate");
+
     let agent = identity(&ca.certify("agent", "127.0.0.1", 4000));
     assert_eq!(handshake(&server, &agent).await, Ok(Some(Principal("agent".into()))));
     assert_eq!(handshake(&server, &identity(&ca.anonymous())).await, Ok(None));
@@ -175,14 +180,17 @@ async fn mutual_authentication_succeeds_or_reports_reason() {
     let untrusting_client = identity(&other_ca.anonymous());
     let error = handshake(&server, &untrusting_client).await.expect_err("another authority");
     assert!(error.contains("UnknownIssuer"), "{error}");
+
     let wrong_name =
         Acceptor::new(&identity(&ca.certify("far", "m9.test", 4000))).expect("a server");
     let error = handshake(&wrong_name, &agent).await.expect_err("another name");
     assert!(error.contains("not valid for name") && error.contains("m9.test"), "{error}");
+
     let expired =
         Acceptor::new(&identity(&ca.certify("old", "127.0.0.1", 2001))).expect("a server");
     let error = handshake(&expired, &agent).await.expect_err("too old");
     assert!(error.contains("expired"), "{error}");
+
     // The server rejects the client certificate. In TLS 1.3 the client learns this after the
     // handshake.
     let mut forged = other_ca.certify("agent", "127.0.0.1", 4000);
@@ -244,6 +252,7 @@ async fn plaintext_client_gets_http_error() {
     let mut client =
         TcpStream::connect(listener.local_addr().expect("known")).await.expect("connects");
     client.write_all(b"GET / HTTP/1.1\r\n\r\n").await.expect("the request should be sent");
+
     let (stream, _) = listener.accept().await.expect("a client");
     server
         .expect("a server")
@@ -251,6 +260,7 @@ async fn plaintext_client_gets_http_error() {
         .await
         .map(drop)
         .expect_err("not encrypted");
+
     let mut response = vec![0; 4096];
     let length = client.read(&mut response).await.expect("an answer");
     let response = String::from_utf8_lossy(&response[..length]).into_owned();
@@ -270,6 +280,7 @@ fn errors_name_the_invalid_file() {
             .expect_err("the invalid file should be rejected")
             .to_string()
     };
+
     let key = flags.tls_key.clone().expect("named");
     assert!(read(&key, &flags).contains("no private key in"));
     let certificate = flags.tls_cert.clone().expect("named");

@@ -62,8 +62,10 @@ fn issuers() -> Issuers {
         u8::from_str_radix(std::str::from_utf8(pair).expect("digits"), 16).expect("hexadecimal")
     };
     let modulus: Vec<u8> = digits.chunks(2).map(byte).collect();
+
     let pair = rcgen::KeyPair::generate().expect("P-256");
     let point = pair.public_key_raw();
+
     let set = json!({ "keys": [
         { "kty": "oct", "k": BASE64.encode(SECRET) },
         { "kty": "RSA", "n": BASE64.encode(modulus), "e": "AQAB" },
@@ -72,6 +74,7 @@ fn issuers() -> Issuers {
     let file = directory.path().join("keys.json");
     std::fs::write(&file, set.to_string()).expect("written");
     let keys = TokenKeys::read(&file).expect("valid");
+
     Issuers {
         keys,
         rsa,
@@ -89,6 +92,7 @@ fn accepts_only_valid_tokens_signed_by_known_key() {
     };
     let claims = json!({ "sub": "ops", "exp": in_an_hour() });
     let ops = Some("ops".to_owned());
+
     assert_eq!(verify(&hs256(&claims)), ops);
     let text = unsigned("RS256", &claims);
     let signature =
@@ -106,6 +110,7 @@ fn accepts_only_valid_tokens_signed_by_known_key() {
     ] {
         assert_eq!(verify(&hs256(&claims)), None, "{case}");
     }
+
     let header = json!({ "alg": "HS256", "crit": ["device"], "device": "phone" }).to_string();
     let with_extension = format!("{}.{}", BASE64.encode(header), BASE64.encode(claims.to_string()));
     assert_eq!(
@@ -113,11 +118,13 @@ fn accepts_only_valid_tokens_signed_by_known_key() {
         None,
         "a token with an unknown critical extension should be rejected"
     );
+
     let good = hs256(&claims);
     let (signing_input, _) = good.rsplit_once('.').expect("three parts");
     assert_eq!(verify(signing_input), None);
     assert_eq!(verify(&format!("{signing_input}.{}", BASE64.encode([0; 32]))), None);
     assert_eq!(verify(&format!("{}.", unsigned("none", &claims))), None);
+
     // Algorithm confusion: the public RSA key is used as an HMAC secret.
     let public_key = openssl(&["rsa", "-in", &rsa.display().to_string(), "-pubout"], b"");
     let forged =

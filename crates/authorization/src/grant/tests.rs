@@ -68,11 +68,13 @@ fn developer_sees_shared_schedulers_but_no_frameworks_of_other_roles() {
 fn other_sets_have_only_their_actions() {
     let acls = with_users(CLUSTER_ACLS);
     let task = Object::new("nobody", "shop");
+
     assert_eq!(allowed(&acls, "ops", task), Action::ALL);
     assert_eq!(allowed(&acls, "agent/a", task), [Action::RegisterAgents]);
     assert_eq!(allowed(&acls, "master", task), [Action::ManageMasters]);
     assert_eq!(allowed(&acls, "stranger", task), []);
     assert!(!allowed(&acls, "marathon", task).into_iter().any(Action::is_container_api));
+
     assert!(acls.allow_all(Some("eve"), Action::ViewTasks));
     for name in allowed(&acls, "eve", task).into_iter().map(Action::name) {
         assert!(name.starts_with("view_") || name.starts_with("get_"), "{name}");

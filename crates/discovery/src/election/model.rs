@@ -91,6 +91,7 @@ impl World {
             next_read_step: 0,
             last_read: None,
         };
+
         World {
             nodes: (0..size).map(node).collect(),
             misses_leader_loss: random.next_u64().is_multiple_of(3),
@@ -144,11 +145,13 @@ impl World {
             self.nodes[node_index].last_heartbeat = None;
             return;
         }
+
         // A leader with a majority commits an entry with probability 1/4. Nodes that it cannot
         // reach fall behind.
         if reachable.len() >= self.majority() && self.random_below(4) == 0 {
             self.nodes[node_index].log = (term, self.nodes[node_index].log.1 + 1);
         }
+
         let log = self.nodes[node_index].log;
         for other in reachable.into_iter().filter(|other| *other != node_index) {
             let node = &mut self.nodes[other];
@@ -187,6 +190,7 @@ impl World {
             self.nodes[node_index].campaign_deadline = self.step + wait_steps;
             return;
         }
+
         let term = 1 + reachable.iter().map(|other| self.nodes[*other].term).max().unwrap_or(0);
         let mut votes = 0;
         for voter in voters {
@@ -200,6 +204,7 @@ impl World {
         if votes < self.majority() {
             return;
         }
+
         assert!(
             self.leaders
                 .iter()
@@ -207,6 +212,7 @@ impl World {
             "two leaders in term {term}"
         );
         self.leaders.push((term, node_index));
+
         let step = self.step;
         let node = &mut self.nodes[node_index];
         node.is_leading = true;
@@ -244,6 +250,7 @@ impl World {
             self.nodes[node_index].election.handle(now, Input::Candidates(None));
             return;
         }
+
         let owner = |index: usize| {
             if index == node_index { ZnodeOwner::CurrentSession } else { ZnodeOwner::Other }
         };
@@ -254,6 +261,7 @@ impl World {
                 name: name(*number),
                 owner: owner(*index),
             }));
+
         match self.nodes[node_index].announcement.step(now, DesiredState::Listed, &nodes) {
             Step::Create => {
                 self.order.push((self.next_number, node_index));
@@ -264,6 +272,7 @@ impl World {
             }
             Step::Wait { .. } => {}
         }
+
         let sequence_numbers = Vec::from_iter(self.order.iter().map(|(number, _)| *number));
         if self.nodes[node_index].last_read.as_ref() != Some(&sequence_numbers) {
             let candidate = |(_, index): &(u32, usize)| Candidate {
@@ -283,17 +292,20 @@ impl World {
                 (0..world.nodes.len()).filter(|node_index| world.nodes[*node_index].is_up),
             )
         };
+
         for node_index in running_nodes(self) {
             if self.nodes[node_index].is_leading {
                 self.lead(node_index);
             }
         }
+
         for node_index in running_nodes(self) {
             if self.nodes[node_index].next_read_step <= self.step {
                 self.read_znodes(node_index);
             }
             let view = self.view(node_index);
             self.report_view(node_index, view);
+
             let now = self.now();
             if self.nodes[node_index].election.poll_timeout().is_some_and(|due| now.reached(due)) {
                 self.nodes[node_index].election.handle_timeout(now);
@@ -352,6 +364,7 @@ impl World {
             let removed = self.random_below(healthy.len() as u64) as usize;
             healthy.remove(removed);
         }
+
         self.zookeeper_is_up = true;
         self.partitions.clear();
         for node_index in 0..self.nodes.len() {
@@ -378,6 +391,7 @@ impl World {
             }
             self.advance();
         }
+
         let healthy = self.heal();
         let mut led_since = None;
         for _ in 0..HEALED_STEPS {
@@ -393,6 +407,7 @@ impl World {
                 _ => None,
             };
         }
+
         match led_since {
             Some((since, _)) if self.step - since >= STABLE_STEPS => Ok(()),
             leadership => Err(format!(
@@ -446,6 +461,7 @@ fn same_seed_gives_same_run() {
         }
         (world.leaders, world.order)
     };
+
     assert_eq!(trace(3), trace(3));
     assert_ne!(trace(3), trace(4));
 }

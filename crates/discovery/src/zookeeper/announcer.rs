@@ -97,6 +97,7 @@ impl Announcer {
             started_at: Instant::now(),
             backoff: Backoff::new(session::PAUSES, settings.seed),
         };
+
         let task = tokio::spawn(announcer_task.run());
         Announcer { requests, status, task }
     }
@@ -190,6 +191,7 @@ impl AnnouncerTask {
                 }
                 Err(error) => self.report_error(SessionError::classify(&error, &self.url)),
             }
+
             if self.pause().await.is_err() {
                 return;
             }
@@ -201,6 +203,7 @@ impl AnnouncerTask {
         let mut steps = 0;
         self.announcement.begin_session();
         self.must_protect = self.url.user().is_some();
+
         loop {
             match self.reconcile_znode(client, &mut steps).await {
                 Ok(()) => {}
@@ -216,6 +219,7 @@ impl AnnouncerTask {
                     if has_ended {
                         return Ok(());
                     }
+
                     if is_disconnected {
                         tokio::select! {
                             () = session::reconnected_or_ended(client) => {}
@@ -239,6 +243,7 @@ impl AnnouncerTask {
             self.announcement.step_back();
         }
         self.handled_requests = requests;
+
         let Some((nodes, addresses, changed)) = self.read_znodes(client, requests.desired).await?
         else {
             // The parent znode of the masters' znodes does not exist, and this master currently
@@ -249,6 +254,7 @@ impl AnnouncerTask {
                 Err(_) => Err(StepError::HandleGone),
             };
         };
+
         if self.must_protect {
             protection::protect(client, &self.url).await.map_err(StepError::ZooKeeper)?;
             self.must_protect = false;
@@ -256,6 +262,7 @@ impl AnnouncerTask {
             return Ok(());
         }
         self.publish(AnnouncerStatus { order: Some(candidates(&nodes, addresses)), problem: None });
+
         let now = Now { mono_ns: self.mono_ns(), unix_ns: 0 };
         let step = self.announcement.step(now, requests.desired, &nodes);
         if matches!(step, Step::Wait { .. }) {
@@ -267,6 +274,7 @@ impl AnnouncerTask {
                 self.pause().await.map_err(|HandleGone| StepError::HandleGone)?;
             }
         }
+
         match step {
             Step::Create => {
                 let acl = protection::acl(&self.url);
@@ -324,6 +332,7 @@ impl AnnouncerTask {
             }
             Err(error) => return Err(StepError::ZooKeeper(error)),
         };
+
         let mut nodes = Vec::new();
         let mut addresses = Vec::new();
         for name in NodeName::parse_sorted(&names) {
@@ -337,6 +346,7 @@ impl AnnouncerTask {
                 self.remove_stray(client, name).await.map_err(StepError::ZooKeeper)?;
                 continue;
             };
+
             let address = name.decode_content(&content).as_ref().and_then(announcement::address);
             let owner = if stat.ephemeral_owner == client.session_id().0 {
                 ZnodeOwner::CurrentSession
@@ -348,6 +358,7 @@ impl AnnouncerTask {
             nodes.push(Node { name, owner });
             addresses.push(address);
         }
+
         Ok(Some((nodes, addresses, changed)))
     }
 

@@ -50,9 +50,11 @@ impl Contender {
         // Wait two session timeouts before warning that there is no leader: a dead leader's znode
         // stays first until its session times out.
         let warn_after = settings.session_timeout.saturating_mul(2);
+
         let announcer = Announcer::start(url, info, settings);
         announcer.follow();
         let status = announcer.status();
+
         let (raft, reports) = watch::channel(RaftReport::default());
         // This channel tells the master that it is its turn to campaign. One unread signal is
         // enough, so the capacity is 1 and further signals are dropped.
@@ -109,6 +111,7 @@ async fn run_election(
     let mut seen_lost_campaigns = 0;
     let mut blocker: Option<Candidate> = None;
     let mut warn_at = None;
+
     loop {
         let due = election.poll_timeout().map(|ns| started_at + Duration::from_nanos(ns));
         let inputs = tokio::select! {
@@ -135,6 +138,7 @@ async fn run_election(
                 Vec::new()
             }
         };
+
         let is_leaderless = reports.borrow().view == RaftView::Leaderless;
         let first = status.borrow().order.as_ref().and_then(|order| order.first().cloned());
         let first = first.filter(|first| is_leaderless && !first.is_ours);
@@ -142,12 +146,14 @@ async fn run_election(
             warn_at = first.as_ref().and_then(|_| Instant::now().checked_add(warn_after));
             blocker = first;
         }
+
         let mono_ns = u64::try_from(started_at.elapsed().as_nanos()).unwrap_or(u64::MAX);
         let now = Now { mono_ns, unix_ns: 0 };
         for input in inputs {
             election.handle(now, input);
         }
         election.handle_timeout(now);
+
         while let Some(effect) = election.poll_effect() {
             match effect {
                 Effect::Campaign => {
@@ -168,6 +174,7 @@ async fn run_election(
             }
         }
     }
+
     announcer.close().await;
 }
 

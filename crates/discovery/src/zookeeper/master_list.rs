@@ -102,6 +102,7 @@ impl Watcher {
                 problem = self.session(&mut backoff) => problem,
             };
             self.report_problem(problem);
+
             tokio::select! {
                 () = closed(&self.sender) => return,
                 () = tokio::time::sleep(backoff.next_delay()) => {}
@@ -115,6 +116,7 @@ impl Watcher {
             Ok(client) => client,
             Err(error) => return SessionError::classify(&error, &self.url).message().to_owned(),
         };
+
         loop {
             match self.read_and_watch(&client).await {
                 Ok(()) => backoff.reset(),
@@ -148,12 +150,14 @@ impl Watcher {
             }
             Err(error) => return Err(error),
         };
+
         let mut masters = Vec::new();
         let mut unverified = None;
         for node in NodeName::parse_sorted(&names) {
             if masters.len() == MAX_NODES {
                 break;
             }
+
             let path = format!("{}/{}", self.url.path(), node.as_str());
             let znode = session::read_ephemeral(client, &path).await?;
             let announced = znode.and_then(|(content, stat)| {
@@ -163,12 +167,14 @@ impl Watcher {
                 tracing::debug!(path, "ignoring a znode that announces no master");
                 continue;
             };
+
             if self.accepts(client, &address, &path, &stat).await? {
                 masters.push(address);
             } else if unverified.is_none() {
                 unverified = Some(address);
             }
         }
+
         self.publish_masters(masters, unverified);
         changed.changed().await;
         Ok(())
@@ -204,6 +210,7 @@ impl Watcher {
             if updated.masters.is_empty() {
                 updated.masters.clone_from(&master_list.masters);
             }
+
             if let Some(master) = &unverified
                 && !master_list.has_unverified
             {
@@ -219,6 +226,7 @@ impl Watcher {
             if master_list.problem.is_some() {
                 tracing::info!(zookeeper = %self.url, "ZooKeeper is available again");
             }
+
             std::mem::replace(master_list, updated.clone()) != updated
         });
     }

@@ -70,6 +70,7 @@ async fn restrict(client: &Client, url: &ZooKeeperUrl) -> Result<(), Error> {
         }
         Err(error) => return Err(error),
     }
+
     // Delete the existing znodes, because anyone may have created them. Masters that know the
     // password recreate theirs.
     let names = client.list_children(url.path()).await?;

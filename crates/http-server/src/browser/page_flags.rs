@@ -82,10 +82,12 @@ fn names_in(hostname: &str, hosts: &str, resolv_conf: &str) -> Vec<String> {
     if hostname.is_empty() {
         return Vec::new();
     }
+
     let searches = resolv_conf.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
     let searches = searches.filter(|line| matches!(line.first(), Some(&("search" | "domain"))));
     let domains = searches.flat_map(|line| line.into_iter().skip(1));
     let in_domains = domains.map(|domain| format!("{hostname}.{}", domain.trim_end_matches('.')));
+
     let names = [hostname].into_iter().chain(aliases).map(str::to_owned);
     names.chain(in_domains).collect()
 }

@@ -91,10 +91,12 @@ impl PageRules {
             let name = unknown.host().chars().take(NAME_CHARACTERS_MAX).collect();
             return Err(PageError::UnknownHost(name));
         }
+
         let is_jsonp = query_value(request.uri().query(), "jsonp").is_some();
         if is_jsonp && !self.allows_jsonp {
             return Err(PageError::Jsonp);
         }
+
         let is_trusted_origin = match (headers.get("sec-fetch-site"), headers.get(header::ORIGIN)) {
             // `none` means that the user entered the URL, or that the browser prefetches it. The
             // user may also have opened an attacker's link from an email and been redirected, so
@@ -119,6 +121,7 @@ impl PageRules {
                 !(is_browser(headers) && (changes_log_level(request) || is_disguised()))
             }
         };
+
         // A WebSocket starts with a GET, but then carries requests with side effects.
         let is_read = request.method() == Method::GET
             && !changes_log_level(request)
@@ -129,6 +132,7 @@ impl PageRules {
             |name: &str, value: &str| headers.get(name).is_some_and(|found| found == value);
         let is_link =
             has_header("sec-fetch-mode", "navigate") && has_header("sec-fetch-dest", "document");
+
         // Any site may read with JSONP, because that is the purpose of `--jsonp`.
         if is_trusted_origin || (is_read && (is_link || is_jsonp)) {
             Ok(())
@@ -275,6 +279,7 @@ mod tests {
         ] {
             assert_eq!(decide(request, false, false), expected, "{request}");
         }
+
         assert_eq!(decide("GET /state\nHost: other.example.org", false, true), Ok(()));
         let several = decide("GET /state\nHost: a\nHost: a", false, true);
         assert_eq!(several, Err(PageError::SeveralHosts));
@@ -307,6 +312,7 @@ mod tests {
                 assert_eq!(decide(&request, false, true), expected, "{request}");
             }
         }
+
         let link = "Sec-Fetch-Site: cross-site\nSec-Fetch-Mode: navigate\nSec-Fetch-Dest: document";
         for (request, is_answered) in
             [("GET /state", true), ("GET /logging/toggle?level=1", false), ("POST /quota", false)]
@@ -314,6 +320,7 @@ mod tests {
             let result = decide(&format!("{request}\n{host}\n{link}"), false, false);
             assert_eq!(result.is_ok(), is_answered, "{request}");
         }
+
         // A web page tries to change the log level by loading the URL as an image. The browser
         // sends neither `Origin` nor `Sec-Fetch-Site`, so only `User-Agent` distinguishes the
         // request from curl's.
@@ -323,6 +330,7 @@ mod tests {
         assert_eq!(decide(&format!("{toggle}curl/8.0"), false, false), Ok(()));
         let prefetch = format!("{image}\nSec-Fetch-Site: none\nSec-Purpose: prefetch");
         assert_eq!(decide(&prefetch, false, false), Err(PageError::OtherSite));
+
         let port_left_out = "POST /quota\nHost: m1.example.org\nOrigin: https://m1.example.org:443";
         assert_eq!(decide(port_left_out, false, true), Ok(()));
         assert_eq!(decide("POST /quota\nOrigin: http://a", false, true), Err(PageError::OtherSite));

@@ -101,9 +101,11 @@ pub(crate) async fn share_threads<F: Future + Unpin>(
         // never used or returned, and other connections would wait for that permit.
         needs_permit |= !priority.is_raised() && BURSTS.is_full(Instant::now());
         let permit = if needs_permit { ready!(permits.poll_acquire(context)) } else { None };
+
         let began = Instant::now();
         let polled = Pin::new(&mut serving).poll(context);
         let ended = Instant::now();
+
         let was_long = ended - began >= LONG_POLL;
         needs_permit = was_long && !priority.is_raised();
         if needs_permit && permit.is_none() {
@@ -119,6 +121,7 @@ pub(crate) async fn share_threads<F: Future + Unpin>(
         polled
     })
     .await;
+
     if held_permit.is_some() {
         // The last poll was long too, so the other ready tasks must also run before this permit is
         // returned.
@@ -138,6 +141,7 @@ mod tests {
     fn busy_connections_delay_other_tasks_by_few_polls() {
         const POLLS: usize = 20;
         static BUSY_POLLS: AtomicUsize = AtomicUsize::new(0);
+
         let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
         let polls = runtime.block_on(async {
             for _ in 0..100 {
@@ -150,6 +154,7 @@ mod tests {
                 });
                 tokio::spawn(share_threads(busy, Priority::default()));
             }
+
             // This task starts only after every connection was polled once. Those first polls may
             // not be throttled, so they must not be counted.
             let other = tokio::spawn(async {
@@ -165,6 +170,7 @@ mod tests {
             });
             other.await.expect("ends")
         });
+
         let threads = available_parallelism().map_or(1, usize::from);
         assert!(polls <= POLLS * (threads + 1), "{polls} turns of busy connections");
     }
@@ -175,6 +181,7 @@ mod tests {
     fn connections_that_become_busy_together_delay_other_tasks_by_few_polls() {
         const CONNECTIONS: usize = 1000;
         static BUSY_POLLS: AtomicUsize = AtomicUsize::new(0);
+
         let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
         let polls = runtime.block_on(async {
             let handshake = |_: &mut std::task::Context<'_>| {
@@ -185,6 +192,7 @@ mod tests {
             };
             let spawn = |_| tokio::spawn(share_threads(poll_fn(handshake), Priority::default()));
             let connections = Vec::from_iter((0..CONNECTIONS).map(spawn));
+
             let polls = tokio::spawn(async { BUSY_POLLS.load(Ordering::Relaxed) }).await;
             for connection in connections {
                 connection.await.expect("every connection should get its turn");

@@ -119,6 +119,7 @@ impl Connection {
         let mut read_deadline = Deadline::default();
         let now = Instant::now();
         read_deadline.start(now + limits.head);
+
         Connection {
             stream,
             limits,
@@ -198,6 +199,7 @@ impl AsyncRead for Connection {
             }
             this.read_deadline.start(Instant::now() + this.limits.idle);
         }
+
         ready!(this.permit.poll_may_read(context));
         let before = buffer.filled().len();
         let result = if ready!(this.pacer.poll_held(context, buffer)) {
@@ -205,6 +207,7 @@ impl AsyncRead for Connection {
         } else {
             Pin::new(&mut this.stream).poll_read(context, buffer)
         };
+
         let received = buffer.filled().get(before..).unwrap_or_default();
         if received.is_empty() {
             if result.is_pending() {
@@ -216,6 +219,7 @@ impl AsyncRead for Connection {
             }
             return result;
         }
+
         let read_state = &mut this.read_state;
         let prefix_bytes = received.len().min(HTTP2_PREFIX.len() - read_state.prefix_length);
         read_state.prefix[read_state.prefix_length..][..prefix_bytes]
@@ -224,10 +228,12 @@ impl AsyncRead for Connection {
         if this.may_be_http2() {
             this.pacer.limit(buffer, before);
         }
+
         let received = &buffer.filled()[before..];
         let read_state = &mut this.read_state;
         let is_first_read = read_state.head_bytes == 0;
         read_state.head_bytes = read_state.head_bytes.saturating_add(received.len());
+
         if this.may_be_http2() && this.control_frames.received(Instant::now(), received) {
             this.permit.limiter().count_timed_out();
             return Poll::Ready(Err(io::Error::other(
@@ -238,6 +244,7 @@ impl AsyncRead for Connection {
             this.request_frames.received(received)?;
             this.count_hpack(received.len());
         }
+
         // Start the header timeout when the next HTTP/1.1 request begins to arrive. On HTTP/2, new
         // bytes need not belong to a request: they may acknowledge a ping, for example.
         let starts_request = is_first_read && this.permit.requests() > 0 && !this.is_http2();
@@ -271,6 +278,7 @@ impl Connection {
             self.write_deadline.stop();
             return result;
         }
+
         if !self.write_deadline.is_running {
             self.write_deadline.start(Instant::now() + self.limits.peer);
         }
@@ -339,6 +347,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let peer = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let (stream, _) = listener.accept().await.unwrap();
+
         let limiter = ConnectionLimiter::new(8, false);
         let limits = Limits { peer: Duration::from_millis(100), ..Limits::new(8) };
         let memory = UnreadResponses::new(limits.unread).connection();
@@ -347,6 +356,7 @@ mod tests {
         let unread_data = UnreadData::new(Arc::clone(&memory));
         let mut connection =
             Connection::new(Either::Left(stream), limits, permit, memory, unread_data);
+
         // This test does not set `TCP_USER_TIMEOUT`, so the error must come from the write timeout
         // of `Connection` and not from the kernel.
         let error = loop {

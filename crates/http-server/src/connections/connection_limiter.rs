@@ -107,6 +107,7 @@ impl ConnectionLimiter {
             self.report_limit();
             return None;
         }
+
         self.shared.open.fetch_add(1, Ordering::Relaxed);
         Some(ConnectionPermit::new(self.clone()))
     }
@@ -234,6 +235,7 @@ mod tests {
     fn evicts_longest_idle_connection() {
         let limiter = ConnectionLimiter::new(3, false);
         let [a, b, c] = [(); 3].map(|()| limiter.admit().expect("room"));
+
         // `a` is busy, and `b` became idle after `c`.
         let busy = a.begin_request();
         drop(b.begin_request());
@@ -241,12 +243,15 @@ mod tests {
         assert_eq!([&a, &b, &c].map(|permit| is_evicted(permit)), [false, false, true]);
         drop(c);
         assert_eq!((limiter.open(), limiter.evicted(), limiter.refused()), (3, 1, 0));
+
         let others = [b.begin_request(), d.begin_request()];
         assert!(limiter.admit().is_none(), "no connection is idle, so none can be evicted");
         assert_eq!((limiter.open(), limiter.evicted(), limiter.refused()), (3, 1, 1));
+
         drop(busy);
         let e = limiter.admit().expect("admitted by evicting a");
         assert!(is_evicted(&a));
+
         drop((others, a, b, d, e));
         assert_eq!(limiter.open(), 0);
         assert!(limiter.with_eviction_queue(|eviction_queue| eviction_queue.is_empty()));
@@ -278,8 +283,10 @@ mod tests {
             ConnectionPrincipal::record(&extensions, "guest");
             permit.begin_request()
         });
+
         let newcomers = [(); 4].map(|()| limiter.admit().expect("admitted by eviction"));
         assert!(!newcomers.iter().any(|newcomer| is_evicted(newcomer)));
+
         let _fifth = limiter.admit().expect("admitted by evicting the oldest newcomer");
         assert!(is_evicted(&newcomers[0]));
     }
@@ -293,21 +300,25 @@ mod tests {
             extensions.insert(permit.principal());
             ConnectionPrincipal::record(&extensions, "ann");
         };
+
         let requests = [&idle, &anonymous, &streaming].map(ConnectionPermit::begin_request);
         authenticate(&idle);
         authenticate(&streaming);
         let [request, anonymous_request, stream] = requests;
         drop(request);
+
         let newcomer =
             limiter.admit().expect("admitted by evicting the unauthenticated connection");
         let all = [&idle, &anonymous, &streaming, &newcomer];
         assert_eq!(all.map(|permit| is_evicted(permit)), [false, true, false, false]);
         assert!(anonymous.is_evictable() && !streaming.is_evictable());
+
         drop((anonymous_request, anonymous));
         authenticate(&newcomer);
         let busy = newcomer.begin_request();
         let last = limiter.admit().expect("admitted by evicting the idle connection");
         assert!(is_evicted(&idle) && idle.is_evictable());
+
         drop((stream, busy, idle, streaming, newcomer, last));
         assert_eq!(limiter.open(), 0);
         assert!(limiter.with_eviction_queue(|eviction_queue| eviction_queue.is_empty()));

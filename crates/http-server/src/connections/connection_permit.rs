@@ -65,6 +65,7 @@ impl ConnectionPermit {
             is_one_way: false,
             holders: 0,
         });
+
         let close = Arc::new(Notify::new());
         let share_key = if limiter.needs_authentication() {
             Some(limiter.with_shares(|shares| shares.add(&principal, &close)))

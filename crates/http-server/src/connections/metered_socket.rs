@@ -46,11 +46,13 @@ impl MeteredSocket {
             self.gauge.set(0);
             return;
         }
+
         let requests = self.permit.requests();
         if requests != self.requests && !self.permit.is_busy() {
             self.requests = requests;
             self.received = 0;
         }
+
         self.received = self.received.saturating_add(new_bytes);
         self.gauge.set(self.received - self.received % STEP);
     }
@@ -122,10 +124,12 @@ mod tests {
         let address = listener.local_addr().expect("known");
         let mut peer = TcpStream::connect(address).await.expect("connects");
         let (stream, _) = listener.accept().await.expect("accepts");
+
         let unread = UnreadResponses::new(10 * STEP);
         let permit = ConnectionLimiter::new(8, true).admit().expect("room");
         let mut socket = MeteredSocket::new(stream, permit, unread.connection());
         let _closing = unread.connection().count(15 * STEP);
+
         let mut half = vec![0; STEP / 2];
         peer.write_all(&vec![1; STEP]).await.expect("sends");
         socket.read_exact(&mut half).await.expect("a small request should still be read");

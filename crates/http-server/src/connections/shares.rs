@@ -50,6 +50,7 @@ impl Shares {
             self.by_principal.entry(principal.clone()).or_default().insert(*key, Arc::clone(close));
             false
         });
+
         let largest = self.by_principal.values_mut().max_by_key(|connections| connections.len())?;
         if largest.len() <= protected {
             return None;

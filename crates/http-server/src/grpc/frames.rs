@@ -120,10 +120,12 @@ impl<B> Frames<B> {
         if let Some(partial) = &mut self.partial {
             partial.received(bytes.len()).map_err(abort_status)?;
         }
+
         while !bytes.is_empty() {
             if self.is_complete() {
                 return Err(Status::invalid_argument("this gRPC method takes only one message"));
             }
+
             let new_partial = || PartialBody::new(self.limits.body, self.budget.clone());
             let partial = self.partial.get_or_insert_with(new_partial);
             let progress = &mut self.progress;
@@ -136,12 +138,14 @@ impl<B> Frames<B> {
                 if progress.filled < PREFIX_BYTES {
                     break;
                 }
+
                 let [_, length @ ..] = progress.header;
                 let length = u32::from_be_bytes(length);
                 progress.remaining = u64::from(length);
                 let size = usize::try_from(length).unwrap_or(usize::MAX);
                 partial.reserve(size)?;
             }
+
             let progress = &mut self.progress;
             let count = bytes.len().min(usize::try_from(progress.remaining).unwrap_or(usize::MAX));
             bytes = &bytes[count..];
@@ -156,6 +160,7 @@ impl<B> Frames<B> {
                 }
             }
         }
+
         self.small_message.set(self.partial.as_ref().map_or(0, PartialBody::uncounted));
         Ok(())
     }
@@ -187,6 +192,7 @@ where
         // Release the memory of the previous message: the reader is polling again, so it has
         // consumed that message.
         this.last_charge.release();
+
         while !this.has_ended {
             let frame = match Pin::new(&mut this.body).poll_frame(context) {
                 Poll::Ready(Some(Ok(frame))) => frame,
@@ -202,12 +208,14 @@ where
                     return Poll::Ready(Some(Err(abort_status(reason).into())));
                 }
             };
+
             let messages_before = this.progress.messages;
             if let Some(data) = frame.data_ref()
                 && let Err(status) = this.track(data)
             {
                 return Poll::Ready(Some(Err(status.into())));
             }
+
             // This frame completed one message and began the next, for which memory is already
             // reserved. The handler may not poll again for a long time, so call `poll_aborted` now
             // to let other requests reclaim that memory. Ignore the result: if the memory is
@@ -217,6 +225,7 @@ where
             {
                 let _ = partial.poll_aborted(context);
             }
+
             if !this.is_complete() {
                 return Poll::Ready(Some(Ok(frame)));
             }
@@ -225,6 +234,7 @@ where
             // trailers.
             this.held_frame.get_or_insert(frame);
         }
+
         let Some(held_frame) = this.held_frame.take() else { return Poll::Ready(None) };
         // The body has ended, so pass on the held-back frame. Another request may have reclaimed
         // the message's memory during the wait. In that case `track(&[])` fails; otherwise it stops
@@ -261,6 +271,7 @@ mod tests {
         let parts = futures::stream::iter(parts);
         let stream =
             if then_wait { parts.chain(futures::stream::pending()).boxed() } else { parts.boxed() };
+
         let limits = Limits { body: Duration::from_millis(30), ..Limits::new(8) };
         let gauge = Arc::new(MemoryGauge::new(UnreadResponses::new(limits.unread).connection(), 0));
         Frames::new(
@@ -299,6 +310,7 @@ mod tests {
             message(500_000),
         ]
         .concat();
+
         for size in [1, 5, 1000, all.len()] {
             let pieces = all.chunks(size).map(<[u8]>::to_vec).collect();
             let mut frames = frames(pieces, false);
@@ -334,6 +346,7 @@ mod tests {
             frames.partial = Some(PartialBody::new(frames.limits.body, frames.budget.clone()));
             frames.frame().await.expect("a frame").expect("passes");
             assert!(futures::poll!(frames.frame()).is_pending());
+
             let mut other = Charge::default();
             other.grow(&frames.budget, 900_000).await.expect("room");
             match futures::poll!(frames.frame()) {
@@ -361,11 +374,14 @@ mod tests {
             body.is_single = takes_one_message("/mezzo.v1.master.Operator/Invoke");
             body
         };
+
         let passed = single(vec![message(3), vec![]], false).collect().await.expect("passes");
         assert_eq!(passed.to_bytes(), message(3));
+
         let mut unfinished = single(vec![message(3)], true);
         let error = unfinished.frame().await.expect("an error").expect_err("times out");
         assert!(error.to_string().contains("took too long"), "{error}");
+
         let twice = single(vec![message(3), message(3)], false);
         assert_eq!(error_code(twice).await, Some(tonic::Code::InvalidArgument));
     }

@@ -98,6 +98,7 @@ impl Messages {
             let available = self.received.len().min(wanted - self.buffer.len());
             self.buffer.extend_from_slice(&self.received[..available]);
             self.received.advance(available);
+
             if self.buffer.len() < wanted {
                 // `received` is empty now, but still references the connection's read buffer.
                 // Replace it, so that the buffer can be freed during the wait for the next frame.
@@ -125,6 +126,7 @@ impl Messages {
                 "compressed gRPC messages are not supported; turn compression off",
             ));
         }
+
         let length = prefix.get_u32() as usize;
         let limit = self.limit_bytes;
         if length > limit {

@@ -78,12 +78,14 @@ impl<M: Message + 'static> HttpBody for Outgoing<M> {
                 this.status = Some(status);
             }
         }
+
         if !batch.is_empty() {
             return Poll::Ready(Some(Ok(Frame::data(batch.into()))));
         }
         if this.messages.is_some() {
             return Poll::Pending;
         }
+
         Poll::Ready(this.status.take().map(|status| {
             let mut trailers = HeaderMap::new();
             // Ignore an error about an invalid message or metadata. `add_header` adds the status

@@ -172,12 +172,14 @@ mod tests {
         let call = [frame(HEADERS, 50), frame(WINDOW_UPDATE, 4), frame(DATA, 8)].concat();
         let call = [call, frame(WINDOW_UPDATE, 4)].concat();
         assert!(!frames.received(now, &call.repeat(5000)));
+
         // Simulate 5000 response messages of 16 bytes. A gRPC client answers each with two window
         // updates, which must not exceed the rate limit.
         for _ in 0..5000 {
             frames.record_sent(16);
             assert!(!frames.received(now, &frame(WINDOW_UPDATE, 4).repeat(2)));
         }
+
         let reset = [frame(HEADERS, 50), frame(RST_STREAM, 4)].concat();
         assert!(frames.received(now, &reset.repeat(3 * BURST as usize)));
     }

@@ -53,6 +53,7 @@ impl FrameScanner {
     pub(crate) fn next(&mut self, bytes: &mut &[u8]) -> Option<FrameHeader> {
         let skipped = self.skip.min(bytes.len());
         self.skip -= skipped;
+
         let count = (HEAD_BYTES - self.filled).min(bytes.len() - skipped);
         self.head[self.filled..][..count].copy_from_slice(&bytes[skipped..][..count]);
         self.filled += count;
@@ -60,6 +61,7 @@ impl FrameScanner {
         if self.filled < HEAD_BYTES {
             return None;
         }
+
         let [high, middle, low, kind, flags, stream @ ..] = self.head;
         self.filled = 0;
         self.skip = u32::from_be_bytes([0, high, middle, low]) as usize;

@@ -46,6 +46,7 @@ impl RequestFrames {
             matches!(frame.kind, HEADERS | CONTINUATION)
                 && (frame.flags & END_HEADERS == 0 || self.scanner.is_within_payload())
         }));
+
         if has_trailers {
             return Err(io::Error::other("the peer sent HTTP/2 request trailers"));
         }

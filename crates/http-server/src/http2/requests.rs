@@ -63,6 +63,7 @@ impl<S: Fn() -> bool> Requests<S> {
     fn poll(&mut self, context: &mut Context<'_>, starts_left: &mut usize) {
         loop {
             while let Poll::Ready(Some(())) = self.running.poll_next_unpin(context) {}
+
             // Limit the concurrent requests of an unauthenticated connection. Check this in every
             // iteration, because the request that was just started may have authenticated the
             // connection.
@@ -75,6 +76,7 @@ impl<S: Fn() -> bool> Requests<S> {
                 }
                 return;
             }
+
             let Some(request) = self.queue.with_locked(VecDeque::pop_front) else { return };
             self.running.push(request);
             *starts_left -= 1;
@@ -103,11 +105,13 @@ pub(crate) async fn with_requests<F: Future + Unpin>(
     let mut connection_output = None;
     let wakeups = Arc::new(Wakeups::default());
     let waker = Waker::from(Arc::clone(&wakeups));
+
     poll_fn(move |task| {
         let context = &mut Context::from_waker(&waker);
         let mut starts_left = STARTS_PER_POLL;
         // Poll the requests first, so that the connection sends their output in this poll.
         wakeups.absorb(task.waker(), || requests.poll(context, &mut starts_left));
+
         let was_unauthenticated = (requests.is_unauthenticated)();
         if let Some(connection) = &mut serving
             && let Poll::Ready(output) = Pin::new(connection).poll(context)
@@ -117,12 +121,14 @@ pub(crate) async fn with_requests<F: Future + Unpin>(
             serving = None;
             connection_output = Some(output);
         }
+
         requests.poll(context, &mut starts_left);
         if was_unauthenticated && !(requests.is_unauthenticated)() {
             // The peer has just authenticated. Poll the connection again, because it may have
             // paused reading while the peer was unauthenticated.
             context.waker().wake_by_ref();
         }
+
         let is_done = (requests.is_unauthenticated)() || requests.is_empty();
         match connection_output.take_if(|_| is_done) {
             Some(output) => Poll::Ready(output),
@@ -176,6 +182,7 @@ mod tests {
                 let (serving, queue) = connection(1000, &started);
                 tokio::spawn(with_requests(serving, queue, || false));
             }
+
             let mut max_started = 0;
             let mut before = 0;
             let other = tokio::spawn(poll_fn(move |context| {
@@ -186,6 +193,7 @@ mod tests {
                 if count == CONNECTIONS * 1000 { Poll::Ready(max_started) } else { Poll::Pending }
             }));
             let max_started = other.await.expect("all requests begin");
+
             // Each connection may start `STARTS_PER_POLL` requests between two polls of the other
             // task. Allow twice that, because the runtime may run newly spawned tasks first.
             assert!(
@@ -207,6 +215,7 @@ mod tests {
             context.waker().wake_by_ref();
             Poll::Pending
         }));
+
         let mut serving = std::pin::pin!(with_requests(std::future::ready(()), queue, || false));
         let mut polls = 0;
         poll_fn(|context| {
@@ -238,6 +247,7 @@ mod tests {
             });
         }
         assert!(serving.as_mut().poll(&mut context).is_pending());
+
         drop((serving, queue));
         assert_eq!(Arc::strong_count(&tracker), 1);
     }
@@ -256,6 +266,7 @@ mod tests {
                 processed.fetch_add(1, Ordering::Relaxed);
             });
         }
+
         let serving = std::future::ready("the peer hung up");
         assert_eq!(with_requests(serving, queue, || false).await, "the peer hung up");
         assert_eq!(processed.load(Ordering::Relaxed), 3 * STARTS_PER_POLL);
@@ -291,7 +302,9 @@ mod tests {
             }
             started.load(Ordering::Relaxed)
         };
+
         assert_eq!(poll_many_times(), UNAUTHENTICATED_REQUESTS);
+
         is_unauthenticated.store(false, Ordering::Relaxed);
         assert_eq!(poll_many_times(), 100);
     }

@@ -80,6 +80,7 @@ mod tests {
         let frames = (0..100).flat_map(|stream| [0, 0, 1, HEADERS, 0, 0, 0, 0, stream, 0x82]);
         let sent =
             Vec::from_iter(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".iter().copied().chain(frames));
+
         for size in [7, 100, sent.len()] {
             let mut pacer = StreamPacer { held: sent.clone(), ..StreamPacer::default() };
             let mut delivered = Vec::new();
@@ -94,6 +95,7 @@ mod tests {
                 }
                 delivered.extend_from_slice(buffer.filled());
             }
+
             assert_eq!(
                 (&delivered, pauses),
                 (&sent, 100 / STREAMS_PER_TURN),

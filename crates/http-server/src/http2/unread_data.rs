@@ -134,6 +134,7 @@ impl UnreadData {
         if backlog.unread_frames == 0 || !is_lagging() {
             *backlog = Backlog { peak_frames: backlog.peak_frames, ..Backlog::default() };
         }
+
         change(&mut backlog);
         let frames = if is_lagging() { backlog.unread_frames } else { 0 };
         backlog.peak_frames = backlog.peak_frames.max(frames);
@@ -178,6 +179,7 @@ impl Reader {
         if before != ReaderState::Dropped {
             *state = next(before);
         }
+
         match (is_lagging(before), is_lagging(*state)) {
             (false, true) => _ = count.fetch_add(1, Ordering::Relaxed),
             (true, false) => _ = count.fetch_sub(1, Ordering::Relaxed),
@@ -210,10 +212,12 @@ impl Body for TrackedBody {
     ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
         let Self { body, reader } = &mut *self;
         let Some(reader) = reader else { return Pin::new(body).poll_frame(context) };
+
         reader.handler_waker.register(context.waker());
         reader.change_state(|_| ReaderState::Polling);
         let waker = Waker::from(Arc::clone(reader));
         let polled = Pin::new(body).poll_frame(&mut Context::from_waker(&waker));
+
         let data = match &polled {
             Poll::Ready(Some(Ok(frame))) => frame.data_ref(),
             _ => None,

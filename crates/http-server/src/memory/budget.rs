@@ -131,11 +131,14 @@ mod tests {
         let first = budget.charge(700_000).expect("room");
         let error = budget.charge(700_000).expect_err("the charge should exceed the budget");
         assert!(error.to_string().contains("1048576 bytes"), "{error}");
+
         let mut small_charge = budget.charge(FREE_BYTES).expect("free");
         small_charge.grow(&budget, FREE_BYTES + 1).await.expect("a small charge fits");
         small_charge.grow(&budget, 1_000_000).await.expect_err("a large charge should not fit");
+
         drop(first);
         small_charge.grow(&budget, 500_000).await.expect("room");
+
         drop(small_charge);
         budget.charge(1024 * 1024).expect("the whole budget is free");
         budget.charge(usize::MAX).expect_err("the charge should exceed the whole budget");

@@ -64,11 +64,13 @@ impl Leases {
             unsent_bytes: AtomicUsize::new(bytes),
             started_at: Instant::now(),
         });
+
         let mut active = self.active.lock();
         active.retain(|lease| lease.strong_count() > 0);
         revoke_slow(&active, self.limit_bytes, SLOW_AFTER);
         active.push(Arc::downgrade(&lease));
         drop(active);
+
         Body::new(LeaseGuard { lease, _list_memory: list_memory })
     }
 }
@@ -84,6 +86,7 @@ fn revoke_slow(active: &[Weak<Lease>], limit_bytes: usize, slow_after: Duration)
         .collect();
     let mut held_bytes: usize =
         slow.iter().map(|lease| lease.unsent_bytes.load(Ordering::Relaxed)).sum();
+
     for lease in slow {
         if held_bytes <= limit_bytes {
             return;
@@ -113,6 +116,7 @@ impl HttpBody for LeaseGuard {
         let Some(parts) = parts.as_mut() else {
             return Poll::Ready(Some(Err(LeaseRevoked.into())));
         };
+
         let next = loop {
             match parts.pop_front() {
                 Some(part) if part.is_empty() => {}
@@ -176,6 +180,7 @@ mod tests {
         let mut first = leases.body(parts(5), &extensions);
         first.frame().await.unwrap().unwrap();
         let second = leases.body(parts(4), &extensions);
+
         {
             let active = leases.active.lock();
             revoke_slow(&active, 7000, SLOW_AFTER);
@@ -183,6 +188,7 @@ mod tests {
             assert!(active[0].upgrade().unwrap().parts.lock().is_some());
             revoke_slow(&active, 7000, Duration::ZERO);
         }
+
         let error = first.frame().await.unwrap().unwrap_err();
         assert!(error.to_string().contains("aborted to free memory"), "{error}");
         assert_eq!(second.collect().await.unwrap().to_bytes().len(), 4000);

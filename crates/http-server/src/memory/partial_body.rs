@@ -70,6 +70,7 @@ impl PartialBody {
             }
             _ => {}
         }
+
         let due = self.part_started_at + self.timeout;
         let deadline = self.deadline.get_or_insert_with(|| Box::pin(sleep_until(due)));
         deadline.as_mut().poll(context).map(|()| AbortReason::Slow)
@@ -82,6 +83,7 @@ impl PartialBody {
         if let Some(loan) = self.loan.take() {
             self.charge = loan.recover().ok_or(AbortReason::Evicted)?;
         }
+
         self.part_received += bytes;
         if self.part_received >= PART {
             self.part_received = 0;

@@ -27,6 +27,7 @@ pub(crate) fn request_bytes(request: &Request<impl Body>) -> usize {
     let headers = request.headers().iter();
     let headers =
         headers.map(|(name, value)| HEADER_ENTRY_BYTES + name.as_str().len() + value.len());
+
     let body = if is_grpc_path(uri.path()) {
         0
     } else {

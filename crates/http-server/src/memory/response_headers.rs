@@ -35,6 +35,7 @@ pub(crate) fn limit_headers(headers: &mut HeaderMap, memory: &Arc<ConnectionMemo
             _ => value.as_bytes().to_vec(),
         };
         let counted = CountedValue { _memory: memory.count(bytes.len()), bytes };
+
         // The conversion cannot fail, because the bytes come from a valid header value.
         if let Ok(counted) = HeaderValue::from_maybe_shared(Bytes::from_owner(counted)) {
             *value = counted;
@@ -99,6 +100,7 @@ mod tests {
             drop(limited());
         }
         assert!(memory.over_limit().now_or_never().is_none());
+
         let _unsent = Vec::from_iter((0..20).map(|_| limited()));
         assert!(memory.over_limit().now_or_never().is_some());
     }

@@ -50,6 +50,7 @@ impl ResponseSlots {
             let _slot = self.0.acquire().await;
             return handler(request).await;
         }
+
         let slots = PollSemaphore::new(self.0);
         let slot = Arc::new(Slot::new());
         let weak_slot = Arc::downgrade(&slot);
@@ -62,6 +63,7 @@ impl ResponseSlots {
             slots,
             slot: weak_slot,
         };
+
         let response = handler(request.map(|body| Body::new(gate(body)))).await;
         drop(slot);
         response
@@ -110,6 +112,7 @@ impl HttpBody for SlotGatedBody {
                 }
             }
         }
+
         if let Some(slot) = self.slot.upgrade()
             && slot.get().is_none()
         {
@@ -142,6 +145,7 @@ mod tests {
         let slots = ResponseSlots::new();
         let slot_count = u32::try_from(RESPONSE_SLOTS).unwrap();
         let permits = Arc::clone(&slots.0).acquire_many_owned(slot_count).await.unwrap();
+
         let request = Request::post("/mezzo.v1.agent.Operator/Invoke");
         let request = request.body(Body::from("message")).unwrap();
         let read = |request: Request<Body>| async move {
@@ -150,6 +154,7 @@ mod tests {
         };
         let mut response = std::pin::pin!(slots.run(request, read));
         assert!(futures::poll!(response.as_mut()).is_pending());
+
         drop(permits);
         assert_eq!(response.await, "message");
     }

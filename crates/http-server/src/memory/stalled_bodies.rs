@@ -54,6 +54,7 @@ impl Loans {
         let mut table = self.table.lock();
         let stalled =
             table.charges.iter().take_while(|((since, _), _)| now - *since >= STALL_TIMEOUT);
+
         let mut freed_bytes = 0;
         let mut keys = Vec::new();
         for (key, (charge, _)) in stalled {
@@ -66,11 +67,13 @@ impl Loans {
         if freed_bytes < bytes {
             return false;
         }
+
         let removed = keys.iter().filter_map(|key| table.charges.remove(key));
         let readers = Vec::from_iter(removed.map(|(_, reader)| reader));
         // Unlock the table before waking the readers. Waking can drop a reader, and dropping its
         // `Loan` locks the table.
         drop(table);
+
         if freed_bytes > 0 {
             let bodies = readers.len();
             tracing::warn!(

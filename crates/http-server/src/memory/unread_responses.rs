@@ -167,6 +167,7 @@ impl UnreadResponses {
             return;
         }
         self.shared.next_scan_bytes.store(self.shared.scan_threshold(), Ordering::Relaxed);
+
         let held = |backlog: &Arc<Backlog>| backlog.bytes.load(Ordering::Relaxed);
         let is_open = |backlog: &&Arc<Backlog>| !backlog.is_closing.load(Ordering::Relaxed);
         let mut open = Vec::from_iter(connections.all.values().filter(is_open));
@@ -174,6 +175,7 @@ impl UnreadResponses {
         // if its keys change.
         open.sort_by_cached_key(|backlog| held(backlog));
         open.pop_if(|largest| largest.is_single_response());
+
         let mut total = 0;
         let mut by_principal = BTreeMap::<_, Vec<_>>::new();
         for backlog in open {
@@ -186,11 +188,14 @@ impl UnreadResponses {
             let allowance = if backlog.principal.is_recorded() { STREAM_BYTES } else { 0 };
             group.push((backlog, bytes, bytes.saturating_sub(allowance)));
         }
+
         let mut groups = Vec::from_iter(by_principal.into_values());
         let group_totals = groups
             .iter()
             .map(|group| group.iter().map(|(.., ranked_bytes)| ranked_bytes).sum::<usize>());
         let mut largest_groups = BinaryHeap::from_iter(group_totals.zip(0_usize..));
+
+        // Close the largest connection of the principal that holds the most, until the rest fits.
         let mut closed = 0;
         while total > self.shared.limit {
             let Some((sum, group)) = largest_groups.pop() else { break };
@@ -428,16 +433,19 @@ mod tests {
             !is_closed(&single) && !is_closed(&light),
             "a single response may exceed the limit"
         );
+
         let many = [(); 60].map(|()| unread.connection());
         let small = many.each_ref().map(|connection| connection.track_chunk(bytes(10_000), true));
         assert!(
             !is_closed(&single) && many.iter().any(|connection| is_closed(connection)),
             "many responses together may not exceed the limit"
         );
+
         drop((large, small, many));
         let piece = || greedy.track_chunk(bytes(5000), true);
         let pieces = Vec::from_iter((0..60).map(|_| piece()));
         assert!(is_closed(&greedy) && !is_closed(&light) && !is_closed(&single));
+
         let responders = [(); 4].map(|()| unread.connection());
         let large =
             responders.each_ref().map(|connection| connection.track_chunk(bytes(FREE_BYTES), true));
@@ -445,6 +453,7 @@ mod tests {
             responders.iter().any(|connection| is_closed(connection)),
             "many responses together may not exceed the limit"
         );
+
         drop((pieces, large, kept, responders));
         assert_eq!(unread.shared.total.load(Ordering::Relaxed), 0);
         drop((light, greedy, single));
@@ -462,10 +471,13 @@ mod tests {
             extensions.insert(ResponseMemory(Arc::clone(connection)));
             ResponseMemory::count(&extensions, FREE_BYTES / 8)
         };
+
         let large = single.track_chunk(bytes(2 * FREE_BYTES), true);
         assert!(!is_closed(&single), "a single response may exceed the limit");
+
         let lists = Vec::from_iter((0..10).map(|_| count_response(&greedy)));
         assert!(is_closed(&greedy) && !is_closed(&single));
+
         drop((large, lists));
         assert_eq!(unread.shared.total.load(Ordering::Relaxed), 0);
     }
@@ -506,10 +518,12 @@ mod tests {
             drop(Vec::from_iter((0..streams).map(|_| connection.count_stream(0))));
             connection
         };
+
         let light = burst(FREE_TABLE_ENTRIES);
         let flood = [1000; 20].map(burst);
         assert!(flood.iter().filter(|connection| is_closed(connection)).count() >= 10);
         assert!(!is_closed(&light));
+
         drop(flood);
         assert_eq!(unread.shared.total.load(Ordering::Relaxed), 0);
     }

@@ -25,6 +25,7 @@ async fn start_server() -> (SocketAddr, mpsc::Receiver<KeepOpen>) {
         tokio::task::yield_now().await;
         sender.send(KeepOpen::new(&extensions)).await.unwrap();
     });
+
     let limits =
         Limits { is_one_way: |_, _| true, idle: Duration::from_millis(500), ..Limits::new(100) };
     let limiter = ConnectionLimiter::new(100, false);
@@ -50,13 +51,16 @@ async fn guard_suspends_idle_timeout() {
         stream.write_all(REQUEST).unwrap();
         timeout(TEST_TIMEOUT, handled.recv()).await.expect("the connection should be open")
     };
+
     let kept = TcpStream::connect(address).unwrap();
     let _guard = send(&kept).await;
+
     let mut other = TcpStream::connect(address).unwrap();
     drop(send(&other).await);
     other.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
     let closed =
         tokio::task::spawn_blocking(move || std::io::copy(&mut other, &mut std::io::sink()));
     closed.await.unwrap().expect("the idle connection should be closed");
+
     send(&kept).await;
 }

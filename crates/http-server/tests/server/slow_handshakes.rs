@@ -31,6 +31,7 @@ async fn stalled_handshake_times_out() {
     };
     let acceptor = Acceptor::new(&Identity::read(&flags).unwrap());
     assert!(acceptor.is_some());
+
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let router = Router::new().route("/", get(|| async { "here" }));
@@ -39,6 +40,7 @@ async fn stalled_handshake_times_out() {
     let budget = Budget::new(1 << 20);
     let pages = PageRules::default();
     tokio::spawn(serve(listener, router, limits, limiter.clone(), budget, acceptor, pages));
+
     for sent in [PARTIAL_HANDSHAKE, b""] {
         let mut stream = TcpStream::connect(address).await.unwrap();
         stream.write_all(sent).await.unwrap();

@@ -39,6 +39,7 @@ impl Server {
     async fn start(peer_timeout: Duration) -> Server {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
+
         let produced = Arc::new(AtomicUsize::new(0));
         let count = Arc::clone(&produced);
         let endless = move || async move {
@@ -55,6 +56,7 @@ impl Server {
         let upload = |body: Bytes| async move { format!("{} bytes arrived", body.len()) };
         let router = router.route("/upload", post(upload));
         let router = router.route("/mezzo.v1.Test/Upload", post(upload));
+
         let limiter = ConnectionLimiter::new(32, false);
         let limits = Limits {
             peer: peer_timeout,
@@ -100,12 +102,14 @@ async fn disconnects_non_reading_peer_after_bounded_output() {
     let request = b"GET /endless HTTP/1.1\r\nHost: x\r\n\r\n";
     let non_readers = [server.send(request).await, server.send(request).await];
     server.assert_serves_others().await;
+
     server.wait_until_all_closed().await;
     let produced = server.produced();
     assert!(
         (CHUNK_BYTES..2 * BUFFERED_BYTES_MAX).contains(&produced),
         "{produced} bytes were produced"
     );
+
     server.assert_serves_others().await;
     assert_eq!(server.produced(), produced, "nothing is produced for disconnected peers");
     drop(non_readers);
@@ -134,6 +138,7 @@ async fn a_peer_with_many_unread_answers_loses_its_connection() {
         let requests = (0..count).flat_map(|number| http2_get(2 * number + 1, "/short"));
         [CLOSED_WINDOW, &requests.collect::<Vec<u8>>()].concat()
     };
+
     let mut modest = server.send(&encode_requests(10)).await;
     let mut greedy = server.send(&encode_requests(500)).await;
     let read = async {
@@ -142,6 +147,7 @@ async fn a_peer_with_many_unread_answers_loses_its_connection() {
     };
     timeout(TEST_TIMEOUT, read).await.expect("the connection is closed");
     server.assert_serves_others().await;
+
     // The connection with few unread responses is still open and answers a ping.
     modest.write_all(b"\0\0\x08\x06\0\0\0\0\0unread!!").await.unwrap();
     let mut received = Vec::new();
@@ -161,6 +167,7 @@ async fn peers_with_large_incomplete_requests_lose_their_connections() {
     for _ in 0..24 {
         greedy.push(server.send(head.as_bytes()).await);
     }
+
     let mut buffers = [[0; 8]; 24];
     let mut reads: FuturesUnordered<_> =
         greedy.iter_mut().zip(&mut buffers).map(|(stream, buffer)| stream.read(buffer)).collect();
@@ -168,6 +175,7 @@ async fn peers_with_large_incomplete_requests_lose_their_connections() {
         let result = timeout(TEST_TIMEOUT, reads.next()).await.expect("the connection is closed");
         assert!(matches!(result, Some(Ok(0) | Err(_))), "{result:?}");
     }
+
     modest.write_all(b"Connection: close\r\n\r\n").await.unwrap();
     let mut response = String::new();
     timeout(TEST_TIMEOUT, modest.read_to_string(&mut response)).await.unwrap().unwrap();
@@ -204,10 +212,12 @@ async fn stalled_uploads_do_not_block_other_requests() {
         request[2] += 4;
         request
     };
+
     let mut requests = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0".to_vec();
     requests.extend((0..80).flat_map(|number| upload(2 * number + 1)));
     requests.extend(upload(201));
     requests.extend([&b"\0\0\x05\0\x01"[..], &201_u32.to_be_bytes(), b"whole"].concat());
+
     let mut stream = server.send(&requests).await;
     let mut received = Vec::new();
     while !received.windows(15).any(|window| window == b"5 bytes arrived") {
@@ -225,6 +235,7 @@ async fn an_http2_stream_without_a_window_costs_one_buffer() {
     let mut request = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0".to_vec();
     request.extend(http2_get(1, "/endless"));
     let mut peer = server.send(&request).await;
+
     // Read as many bytes as HTTP/2's default flow control window allows the server to send. The
     // count includes frame headers, so the loop ends slightly before the window is used up.
     let mut received = 0;
@@ -234,6 +245,7 @@ async fn an_http2_stream_without_a_window_costs_one_buffer() {
         assert!(length > 0, "closed after {received} bytes");
         received += length;
     }
+
     server.assert_serves_others().await;
     assert!(
         server.produced() <= 65_535 + 3 * CHUNK_BYTES,
@@ -241,6 +253,7 @@ async fn an_http2_stream_without_a_window_costs_one_buffer() {
         server.produced()
     );
     assert_eq!(server.limiter.open(), 1);
+
     drop(peer);
     server.wait_until_all_closed().await;
 }
@@ -261,6 +274,7 @@ async fn serves_grpc_methods_only_for_post_with_grpc_content_type() {
             "{target} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\
              Content-Type: {content_type}\r\nContent-Length: 5\r\n\r\n\0\x01\0\0\0"
         );
+
         let mut client = server.send(request.as_bytes()).await;
         let mut response = String::new();
         timeout(TEST_TIMEOUT, client.read_to_string(&mut response)).await.unwrap().unwrap();

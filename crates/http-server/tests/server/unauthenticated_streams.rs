@@ -31,6 +31,7 @@ async fn open_stream(
     });
     let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n{authorization}\r\n");
     stream.write_all(request.as_bytes()).await.unwrap();
+
     let mut response = Vec::new();
     while !String::from_utf8_lossy(&response).contains("begun") {
         let length = timeout(TEST_TIMEOUT, stream.read_buf(&mut response)).await.unwrap().unwrap();
@@ -82,6 +83,7 @@ async fn limits_memory_of_unauthenticated_peers() {
         let _ = peer.write_all(&unfinished).await;
         anonymous_peers.push(peer);
     }
+
     let closed = async {
         while limiter.open() > UNAUTHENTICATED_PEERS / 2 {
             tokio::time::sleep(Duration::from_millis(5)).await;
@@ -112,6 +114,7 @@ async fn counts_earlier_requests_of_idle_unauthenticated_peers() {
         let headers = b"\x82\x86\x44\x06/watch\x01\x09localhost";
         let request = [&[0, 0, headers.len() as u8, 1, 5], &id.to_be_bytes()[..], headers].concat();
         let _ = peer.write_all(&[filler, request].concat()).await;
+
         let mut received = Vec::new();
         while !String::from_utf8_lossy(&received).contains("begun") {
             if !matches!(
@@ -144,6 +147,7 @@ async fn unauthenticated_streams_do_not_lock_out_authenticated_callers() {
     for _ in 0..3 * CONNECTIONS {
         anonymous_peers.push(open_stream(address, "/watch", None).await);
     }
+
     let later = open_stream(address, "/events", Some(&ops)).await;
     assert_eq!(limiter.refused(), 0);
     let result = timeout(TEST_TIMEOUT, anonymous_peers[0].read(&mut [0; 64]))
@@ -200,10 +204,12 @@ async fn send_burst(
     if !authorization.is_empty() {
         block.extend(literal(&[15, 8], authorization));
     }
+
     let mut bytes = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0".to_vec();
     for id in (1_u32..).step_by(2).take(requests) {
         bytes.extend([&[0, 0, block.len() as u8, 1, 5], &id.to_be_bytes()[..], &block].concat());
     }
+
     let mut stream = TcpStream::connect(address).await.unwrap();
     stream.write_all(&bytes).await.unwrap();
     let mut received = Vec::new();

@@ -51,6 +51,7 @@ async fn start_server(memory_limit: usize) -> SocketAddr {
         .route("/stalled", any(stall))
         .route(CONNECT, post(upload))
         .route("/mezzo.v1.Open/Connect", post(open_stream));
+
     let long_timeout = 10 * TEST_TIMEOUT;
     let limits = Limits {
         unread: memory_limit,
@@ -246,11 +247,13 @@ async fn closes_idle_connections_with_large_stream_tables() {
     const BURST: usize = 500;
     // One burst fits in this limit, but the tables that all bursts leave behind do not.
     let address = start_server(4 * MEMORY_LIMIT).await;
+
     // Open all streams before any response can complete: set the initial window of streams to 0,
     // and raise it later.
     let window = |size: u32| [&b"\0\0\x06\x04\0\0\0\0\0\0\x04"[..], &size.to_be_bytes()].concat();
     let requests = Vec::from_iter((0..BURST).flat_map(get_root));
     let burst = [PREFACE, &window(0), &requests, &window(65_535)].concat();
+
     let mut peers = Vec::new();
     for number in 0..CONNECTIONS {
         let mut peer = send(address, &burst).await;
@@ -258,6 +261,7 @@ async fn closes_idle_connections_with_large_stream_tables() {
         assert!(is_answered || number > 0, "a single burst should be answered");
         peers.push(peer);
     }
+
     let wait_for_close = async |peer: &mut TcpStream| peer.read_to_end(&mut Vec::new()).await.ok();
     let mut closes = FuturesUnordered::from_iter(peers.iter_mut().map(wait_for_close));
     timeout(TEST_TIMEOUT, closes.next()).await.expect("the server should close a connection");

@@ -16,6 +16,7 @@ pub fn amounts(resources: &Resources) -> BTreeMap<String, Amount> {
     for (name, quantity) in resources.quantities().iter() {
         amounts.entry(name.to_string()).or_default().scalar = quantity.to_f64();
     }
+
     for resource in resources.iter() {
         let amount = amounts.entry(resource.name.to_string()).or_default();
         match &resource.value {

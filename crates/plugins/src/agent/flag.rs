@@ -76,8 +76,10 @@ impl FromStr for PluginFlag {
         if [authorizer::NAME, resolver::NAME].contains(&name) {
             return Err(FlagError::ReservedName(name.to_owned()));
         }
+
         let socket = socket_flag(address)?;
         path_flag(address).map_err(FlagError::SharedDirectory)?;
+
         let mut timeout = TIMEOUT_DEFAULT;
         let mut on_failure = OnFailure::Fail;
         for option in parts {
@@ -88,6 +90,7 @@ impl FromStr for PluginFlag {
                 _ => return Err(FlagError::Option(option.to_owned())),
             }
         }
+
         Ok(PluginFlag { name: name.to_owned(), socket, timeout, on_failure })
     }
 }

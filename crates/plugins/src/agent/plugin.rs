@@ -124,6 +124,7 @@ impl Plugin {
         if !self.implements(call) {
             return Ok(T::default());
         }
+
         let guard = FailureGuard(&self.link);
         let error = match self.measure(method(call), self.send(call, container), validate).await {
             Ok(value) => {
@@ -132,6 +133,7 @@ impl Plugin {
             }
             Err(error) => PluginError::Call { plugin: self.flag.name.clone(), error },
         };
+
         let ignored = self.flag.on_failure == OnFailure::Ignore;
         tracing::warn!(%error, ignored, "a call to a plugin failed");
         if !ignored {
@@ -178,6 +180,7 @@ impl Plugin {
                 validate(response).map_err(|problem| CallError::Invalid { method, problem })
             }
         };
+
         self.health.observe(started.elapsed());
         self.health.count(&result);
         result

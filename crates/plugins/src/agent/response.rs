@@ -20,6 +20,7 @@ pub(crate) fn hooks(response: PrepareResponse) -> Result<PrepareResponse, Invali
     if !response.rejection.is_empty() {
         return Ok(response);
     }
+
     for (name, value) in &response.environment {
         let require = |is_valid, rule| InvalidResponse::unless(is_valid, "variable", name, rule);
         let is_name = name.starts_with(|c: char| !c.is_ascii_digit())
@@ -28,6 +29,7 @@ pub(crate) fn hooks(response: PrepareResponse) -> Result<PrepareResponse, Invali
         require(!name.starts_with("MESOS_"), "must not begin with MESOS_")?;
         require(!value.contains('\0'), "must not hold a zero byte")?;
     }
+
     let mut bytes = 0;
     for (key, value) in &response.labels {
         let is_key = !key.is_empty() && !key.contains(char::is_control);
@@ -84,6 +86,7 @@ fn resolve_mount(mount: Mount, container: &Container) -> Result<Mount, InvalidRe
     let host_path = resolve_on_host(&mount.host_path, container)?;
     let require =
         |is_valid, rule| InvalidResponse::unless(is_valid, "path", &mount.container_path, rule);
+
     let has_image = !container.image.is_empty();
     let covers_sandbox = if has_image {
         target.parent().is_none()
@@ -91,12 +94,14 @@ fn resolve_mount(mount: Mount, container: &Container) -> Result<Mount, InvalidRe
         Path::new(&container.sandbox).starts_with(&target)
     };
     require(!covers_sandbox, "must not cover the sandbox")?;
+
     if !has_image && !target.starts_with(&container.sandbox) {
         let is_directory = target.symlink_metadata().ok().map(|found| found.is_dir());
         let rule = "must exist on the host with the type of its source, or be in the sandbox, \
                     because the container has no image";
         require(is_directory == Some(Path::new(&host_path).is_dir()), rule)?;
     }
+
     Ok(Mount { host_path, container_path: target.display().to_string(), ..mount })
 }
 
@@ -177,6 +182,7 @@ mod tests {
         let link = format!("{sandbox}/link");
         std::os::unix::fs::symlink("/etc", &link).unwrap();
         let container = Container { sandbox, ..Container::default() };
+
         for (source, target, expected) in [
             ("etc", "/usr", "must be absolute"),
             ("/etc", "/usr/../usr", "without '..'"),
@@ -190,6 +196,7 @@ mod tests {
             let error = resolve_mount(mount, &container).expect_err(expected).to_string();
             assert!(error.contains(expected), "{error}");
         }
+
         let directory = wire::Device { path: "/etc".to_owned(), read_only: false };
         resolve_device(directory, &container).unwrap_err();
     }

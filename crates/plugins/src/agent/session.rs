@@ -28,6 +28,7 @@ async fn serve(plugin: &Plugin, table: &Table) -> Result<Infallible, CallError> 
     plugin.set_calls(&description);
     synchronize(plugin, table, &connection).await?;
     plugin.health.set_up();
+
     let synchronize_after_failures = async {
         let mut link = plugin.link.subscribe();
         loop {
@@ -36,6 +37,7 @@ async fn serve(plugin: &Plugin, table: &Table) -> Result<Infallible, CallError> 
             synchronize(plugin, table, &connection).await?;
         }
     };
+
     // No branch is resumed after it is cancelled.
     tokio::select! {
         _ = closed => Err(CallError::Closed),
@@ -56,6 +58,7 @@ async fn synchronize(
         let response = unary(connection.clone(), "Synchronize", request);
         plugin.measure("Synchronize", response, Ok::<SynchronizeResponse, _>).await?;
     }
+
     plugin.link.send_modify(|link| {
         link.connection = Some(connection.clone());
         link.synchronized = failures;
@@ -92,6 +95,7 @@ async fn receive_limitations(
             .map(|limitation| table.limit(&sent.container_id, limitation))
             .map_err(|problem| CallError::Invalid { method, problem });
         plugin.health.count(&result);
+
         // A flood of messages must not stall the sessions of the other plugins.
         tokio::task::yield_now().await;
     }

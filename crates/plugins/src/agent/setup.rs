@@ -62,10 +62,12 @@ impl AgentPlugins {
         if let Some(duplicate) = flags.iter().find(|flag| !names.insert(&flag.name)) {
             return Err(SetupError::DuplicatePlugin(duplicate.name.clone()));
         }
+
         let store = Store::new(directory);
         if !flags.is_empty() {
             store.create().map_err(|error| SetupError::Directory(directory.to_owned(), error))?;
         }
+
         let plugin =
             |flag: &PluginFlag| Plugin::new(flag.clone(), monitor.add(&flag.name, &flag.socket));
         Ok(AgentPlugins { plugins: flags.iter().map(plugin).collect(), store, ..Self::default() })
@@ -100,12 +102,14 @@ impl AgentPlugins {
         let attributes = info.attributes.iter().map(|attribute| attribute.name.as_str());
         let resources = info.resources.iter().map(|resource| resource.name.as_str());
         let mut taken = BTreeSet::from_iter(names(attributes, resources.chain(BUILT_IN_RESOURCES)));
+
         for (plugin, described) in self.descriptions() {
             for (kind, name) in names(described.attributes.keys(), described.resources.keys()) {
                 if !taken.insert((kind, name.clone())) {
                     return Err(SetupError::Duplicate { plugin: plugin.to_owned(), kind, name });
                 }
             }
+
             let invalid = |problem| SetupError::Invalid(plugin.to_owned(), problem);
             let resources = description::resources(&described.resources, default_role);
             info.resources.extend(resources.map_err(invalid)?.to_proto());

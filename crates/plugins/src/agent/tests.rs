@@ -86,11 +86,13 @@ impl Fixture {
         let (sender, calls) = mpsc::unbounded_channel();
         let service = AgentPluginServer::new(Puppet(sender));
         tokio::spawn(tonic::transport::Server::builder().serve_with_incoming(service, incoming));
+
         let flag = format!("p=unix://{},timeout=60s", socket.display()).parse().unwrap();
         let mut plugins =
             AgentPlugins::new(&[flag], directory.path(), &Monitor::default()).unwrap();
         plugins.describe(true).await;
         plugins.recover(vec![container("a", "fpgas:1")]);
+
         let mut fixture = Fixture { plugins: Arc::new(plugins), calls, _directory: directory };
         tokio::spawn(Arc::clone(&fixture.plugins).run());
         fixture.answer("Synchronize a").await;
@@ -169,6 +171,7 @@ async fn call_beyond_the_limit_waits_for_a_slot() {
     for _ in 0..CALLS_MAX {
         answers.push(fixture.receive("Prepare b").await);
     }
+
     // `Synchronize` needs no slot, so it overtakes the last call.
     fixture.plugins.plugins[0].link.send_modify(|link| link.failures += 1);
     fixture.answer("Synchronize ab").await;
@@ -200,6 +203,7 @@ async fn running_container_cannot_gain_resources_without_a_call() {
     let directory = TempDir::new().unwrap();
     let flag = "p=unix:///run/p/s".parse().unwrap();
     let mut plugins = AgentPlugins::new(&[flag], directory.path(), &Monitor::default()).unwrap();
+
     let fpga: Resources = "fpgas:1".parse().unwrap();
     let description = wire::DescribeResponse {
         calls: vec![Call::Prepare.into()],
@@ -210,6 +214,7 @@ async fn running_container_cannot_gain_resources_without_a_call() {
     plugins.plugins[0].set_calls(&description);
     plugins.plugins[0].description = Some(description);
     plugins.recover(vec![container("a", "fpgas:1"), container("b", "cpus:1")]);
+
     plugins.update("a", &fpga).await.unwrap();
     for _ in 0..2 {
         assert!(matches!(plugins.update("b", &fpga).await, Err(PluginError::LateResources(_))));

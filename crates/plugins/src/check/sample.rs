@@ -24,6 +24,7 @@ pub(super) fn container(description: &DescribeResponse) -> Container {
     let custom = description.resources.iter().map(|(name, total)| (name.clone(), one(total)));
     let standard =
         RESOURCES.map(|(name, scalar)| (name.to_owned(), Amount { scalar, ..Amount::default() }));
+
     Container {
         id: format!("{NAME}-{}", std::process::id()),
         kind: Kind::Task.into(),

@@ -72,6 +72,7 @@ impl Dialler {
         let mut retry_delay = RETRY_MAX;
         let mut flap_delay = RETRY_INITIAL;
         let mut logged_reason = String::new();
+
         loop {
             let started_at = Instant::now();
             match self.connect_and_send().await {
@@ -80,6 +81,7 @@ impl Dialler {
                     was_up = true;
                     logged_reason.clear();
                     self.inbox.unreachable(self.node_id);
+
                     // Reconnect immediately: if the new connection is refused, the peer's process
                     // is gone, and the log learns that early. Wait first only if the broken
                     // connection was short-lived.
@@ -146,6 +148,7 @@ impl Dialler {
             Ok(Err(error)) => return classify_connect_error(&error),
             Ok(Ok(channel)) => channel,
         };
+
         let (sender, receiver) = mpsc::channel(SEND_BUFFER_MESSAGES);
         let has_sent_group = self.inbox.group().is_some();
         let first = hello_message(&self.inbox, self.node_id);
@@ -156,6 +159,7 @@ impl Dialler {
             let peer_hello = responses.message().await?;
             Ok::<_, Status>((responses, peer_hello))
         };
+
         let (responses, peer_hello) = match tokio::time::timeout(HANDSHAKE_TIMEOUT, opening).await {
             Err(_) | Ok(Ok((_, None))) => return DialOutcome::Unresponsive,
             Ok(Err(status)) => return status.into(),
@@ -164,6 +168,7 @@ impl Dialler {
         if let Err(reason) = receive_hello(&self.inbox, &peer_hello) {
             return DialOutcome::Refused(reason.to_string());
         }
+
         self.send_queued(has_sent_group, peer_hello, responses, sender).await
     }
 
@@ -180,6 +185,7 @@ impl Dialler {
         let group_known = inbox.founded();
         tokio::pin!(group_known);
         let mut next = None;
+
         loop {
             tokio::select! {
                 // Cancel-safe. The peer repeats its handshake message (`Hello`) when it learns its

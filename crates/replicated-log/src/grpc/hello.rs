@@ -94,6 +94,7 @@ impl LocalIdentity {
         if to != own_id || from == own_id {
             return Err(HandshakeError::Misdirected { from, to, own_id });
         }
+
         let group = optional_array(&hello.group)
             .map_err(|bytes| HandshakeError::GroupLength { from, bytes })?;
         let founding = optional_array(&hello.founding)
@@ -123,10 +124,12 @@ pub(super) fn receive_hello(inbox: &Inbox, hello: &Hello) -> Result<(), Handshak
     LocalIdentity::from_inbox(inbox).check(hello)?;
     let from = hello.from;
     let Some(group) = inbox.group() else { return Ok(()) };
+
     // Log indexes are comparable only within one group.
     if hello.absent_at > 0 && hello.group[..] == group.0[..] {
         inbox.absent_at(hello.absent_at);
     }
+
     if !hello.group.is_empty() {
         inbox.record_member(from, &hello.life);
     } else if inbox.is_known_member(from) && !inbox.is_known_incarnation(from, &hello.life) {
@@ -176,6 +179,7 @@ mod tests {
         assert!(refusal(&hello(&[7; 16], &[]), Some(8), None).contains("another cluster's data"));
         assert!(refusal(&hello(&[7; 15], &[]), Some(7), None).contains("15 bytes"));
         assert!(refusal(&hello(&[], &[7; 31]), Some(7), None).contains("31 bytes"));
+
         let other = Hello { protocol: 1, ..hello(&[], &[]) };
         assert!(refusal(&other, None, None).contains("the same release"));
         for (from, to) in [(1, 3), (2, 2)] {
@@ -194,6 +198,7 @@ mod tests {
             assert_eq!(refusal(&hello(&[], &[1; 32]), group, None), "");
         }
         assert!(refusal(&hello(&[7; 16], &[1; 32]), None, Some(2)).contains("different lists"));
+
         // Once both nodes have the same group id, the hashes of their initial members are no longer
         // compared. A hash can include the members' addresses, so the hashes may differ after an
         // address change.

@@ -69,6 +69,7 @@ impl Incarnations {
         if life.is_empty() {
             return Ok(StreamPermit { incarnation, current: None });
         }
+
         let mut nodes = self.nodes.lock();
         if nodes.len() >= NODES_MAX {
             nodes.retain(|_, peer| peer.current.receiver_count() > 0);
@@ -76,6 +77,7 @@ impl Incarnations {
         if nodes.len() >= NODES_MAX && !nodes.contains_key(from) {
             return Ok(StreamPermit { incarnation, current: None });
         }
+
         let peer = nodes.entry(*from).or_insert_with(|| PeerIncarnation {
             current: watch::Sender::new(life.clone()),
             previous: Bytes::new(),
@@ -91,6 +93,7 @@ impl Incarnations {
             peer.previous = current;
             peer.current.send_replace(incarnation.clone());
         }
+
         Ok(StreamPermit { incarnation, current: Some(peer.current.subscribe()) })
     }
 }
@@ -114,12 +117,15 @@ mod tests {
             .expect("the copy should be admitted as a possible restart");
         first.replaced().await;
         drop(first);
+
         let first =
             incarnations.admit(&hello(2, 1)).expect("the original process should reconnect");
         copy.replaced().await;
         drop(copy);
+
         let error = incarnations.admit(&hello(2, 2)).expect_err("a copy");
         assert!(matches!(error, HandshakeError::Duplicate { from: 2 }), "{error}");
+
         // While the copy of node 2 is rejected, node 3 can still connect. The copy is accepted once
         // the original process of node 2 has disconnected.
         incarnations.admit(&hello(3, 2)).expect("another node should be admitted");

@@ -116,9 +116,11 @@ impl Peers {
                 .tcp_nodelay(true);
             connect(endpoint)
         });
+
         if node_id == self.shared.inbox.node_id() {
             return;
         }
+
         let (queue, messages) = mpsc::channel(QUEUED_MESSAGES_MAX);
         let queued_bytes = Arc::new(AtomicUsize::new(0));
         let dialler = Dialler {
@@ -129,6 +131,7 @@ impl Peers {
             queued_bytes: Arc::clone(&queued_bytes),
         };
         let dialler_task = self.shared.runtime.spawn(dialler.run());
+
         self.shared.peers.lock().insert(
             node_id,
             Peer { connector, queue, queued_bytes, dialler_task, snapshot_task: None },
@@ -169,6 +172,7 @@ impl Transport for Peers {
         let mut peers = self.shared.peers.lock();
         let peer = peers.get_mut(&to)?;
         let connecting = (peer.connector)();
+
         let (frames, receiver) = mpsc::channel(QUEUED_FRAMES_MAX);
         let (outcome_sender, outcome) = oneshot::channel();
         let inbox = self.shared.inbox.clone();
@@ -177,6 +181,7 @@ impl Transport for Peers {
             // longer needs the transfer's outcome.
             let _ = outcome_sender.send(send_state(connecting, &inbox, to, receiver).await);
         });
+
         // Abort the previous snapshot transfer to this peer. Within a term raft requests one
         // transfer at a time, so a transfer that still runs belongs to an earlier term.
         if let Some(previous_task) = peer.snapshot_task.replace(snapshot_task) {
@@ -196,6 +201,7 @@ async fn send_state(
     let transfer = async {
         let connecting = tokio::time::timeout(HANDSHAKE_TIMEOUT, connecting);
         let Ok(Ok(channel)) = connecting.await else { return Err(StateError::Ended) };
+
         let mut client = ReplicatedLogClient::new(channel);
         let first = StateFrame { part: Some(state_frame::Part::Hello(hello(inbox, to))) };
         let stream = tokio_stream::once(first).chain(ReceiverStream::new(frames));
@@ -204,6 +210,7 @@ async fn send_state(
             Err(status) => Err(StateError::Refused { reason: status.message().to_owned() }),
         }
     };
+
     tokio::select! {
         // Cancel-safe: this `select!` is not in a loop, and cancelling `transfer` just aborts the
         // transfer.

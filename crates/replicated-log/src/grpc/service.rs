@@ -62,10 +62,12 @@ impl Service {
                 "the first message on the stream must be the handshake message (Hello)",
             )
         })?;
+
         if !self.inbox.is_running() {
             return Err(Status::aborted(LOG_ENDED));
         }
         check(&self.inbox, &peer_hello)?;
+
         self.inbox.record_metadata(peer_hello.from, peer_hello.about.clone());
         let own_hello = hello(&self.inbox, peer_hello.from);
         Ok((peer_hello, own_hello))
@@ -97,6 +99,7 @@ async fn forward_messages(
     let mut membership = inbox.membership.subscribe();
     // This send cannot fail for lack of space: the channel is empty.
     let _ = responses.try_send(Ok(own_hello));
+
     let ended = inbox.ended();
     let group_known = inbox.founded();
     tokio::pin!(ended, group_known);
@@ -130,6 +133,7 @@ async fn forward_messages(
             // processes share the id. Cancel-safe.
             () = permit.replaced() => return Ok(()),
         };
+
         match next {
             Some(Ok(Message { part: Some(message::Part::Raft(message)) })) => {
                 if !inbox.message_from(peer_hello.from, message.into()) {
@@ -171,6 +175,7 @@ impl ReplicatedLog for Service {
             .incarnations
             .admit(&peer_hello)
             .map_err(|reason| refuse_connection(peer_hello.from, reason))?;
+
         let (responses, receiver) = mpsc::channel(RESPONSE_CAPACITY);
         let inbox = self.inbox.clone();
         tokio::spawn(async move {
@@ -195,6 +200,7 @@ impl ReplicatedLog for Service {
             _ => None,
         });
         handshake.await?;
+
         let mut snapshot = None;
         loop {
             // Use a timeout, so that a hung sender cannot block snapshot transfers from other
@@ -207,6 +213,7 @@ impl ReplicatedLog for Service {
                 })??;
             let Some(next) = next else { break };
             let Some(state_frame::Part::Frame(frame)) = next.part else { break };
+
             let inbox = self.inbox.clone();
             // Use a blocking thread, because frames are written to a file.
             let added = tokio::task::spawn_blocking(move || match snapshot {
@@ -217,11 +224,13 @@ impl ReplicatedLog for Service {
                 .await
                 .map_err(|error| Status::internal(error.to_string()))?
                 .map_err(|error| refuse_snapshot(&error))?;
+
             if is_complete {
                 return Ok(Response::new(StateTaken {}));
             }
             snapshot = Some(state_inbox);
         }
+
         Err(Status::invalid_argument("the stream ended before the snapshot was complete"))
     }
 
@@ -277,13 +286,16 @@ mod tests {
             let store = Store::open(dir.path(), &layout).expect("opens");
             // A thread that closes RocksDB while the process exits would abort it.
             std::mem::forget(store.clone());
+
             let state = StateFamilies { families: vec![STATE], applied: (STATE, b"applied") };
             let config = Config { founders: vec![1, 2], state: Some(state), ..Config::new(1) };
             let (log, events) = Log::start(store, &config, 0).expect("starts");
+
             let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("binds");
             let address = format!("http://{}", listener.local_addr().expect("known"));
             let server = Server::builder().add_service(service(log.inbox()));
             tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
+
             let endpoint = Endpoint::from_shared(address).expect("an address");
             let channel = endpoint.connect().await.expect("connects");
             Self { _dir: dir, log, _events: events, client: ReplicatedLogClient::new(channel) }
@@ -331,6 +343,7 @@ mod tests {
         {
             assert_eq!(responses.message().await.expect("a welcome").expect("one").group, "");
         }
+
         fixture.set_group(7);
         for responses in [&mut new_node_responses, &mut same_group_responses] {
             let second_hello = responses.message().await.expect("a greeting").expect("one");
@@ -339,6 +352,7 @@ mod tests {
         let status = other_group_responses.message().await.expect_err("refused");
         assert_eq!(status.code(), Code::FailedPrecondition);
         assert!(status.message().contains("another cluster's data"), "{status}");
+
         // Let the calling node send a second handshake, with a group id that differs from this
         // node's group id. This node must then reject the stream.
         let second_handshake =
@@ -360,6 +374,7 @@ mod tests {
             .await
             .expect("a peer without a group id should be admitted");
         fixture.open_stream(hello_with_group(&[7; 16])).await.expect("a member");
+
         // Wait until the store has the record of node 2: the store may delay an unsynced write
         // while the disk is busy.
         while !fixture.log.inbox().is_known_member(2) {
@@ -367,6 +382,7 @@ mod tests {
         }
         let status = fixture.open_stream(hello_with_group(&[])).await.expect_err("refused");
         assert!(status.message().contains("has lost its log"), "{status}");
+
         // A member's process may send one `Hello` before it learns its group id and another `Hello`
         // afterwards. The first message can arrive last, and must still be accepted.
         let incarnation = Bytes::from_static(&[1; 16]);
@@ -379,6 +395,7 @@ mod tests {
             .open_stream(with_incarnation(&[], &incarnation))
             .await
             .expect("the same process should be admitted");
+
         let other_incarnation = Bytes::from_static(&[2; 16]);
         fixture
             .open_stream(with_incarnation(&[], &other_incarnation))
@@ -395,6 +412,7 @@ mod tests {
             about: Bytes::copy_from_slice(metadata),
             ..hello_with_group(&[])
         };
+
         for (metadata, expected) in [(&b"v1"[..], &b"v1"[..]), (b"v2", b"v2"), (&[0; 1025], b"v2")]
         {
             let _stream = fixture
@@ -406,6 +424,7 @@ mod tests {
                 Some(expected)
             );
         }
+
         for node_id in 3..100 {
             fixture.log.inbox().record_metadata(node_id, Bytes::new());
         }

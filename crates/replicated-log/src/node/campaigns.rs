@@ -50,11 +50,13 @@ impl Node {
         if self.is_leader() {
             return;
         }
+
         self.raw.raft.leader_id = raft::INVALID_ID;
         let ignored = self.ignored_pre_vote.take();
         let delay =
             ignored.as_ref().map_or(0, |_| self.config.election_ticks / CAMPAIGN_DELAY_DIVISOR);
         self.election.schedule_early_campaign(ticks + delay);
+
         if let Some(request) = ignored {
             let from = request.from;
             // Pass the saved pre-vote request to raft again, now that this node has no leader. If
@@ -114,6 +116,7 @@ impl Node {
         if self.is_leader() || !self.raw.raft.promotable() {
             return Ok(());
         }
+
         let has_leader = self.raw.raft.leader_id != raft::INVALID_ID;
         if self.election.tick(self.raw.raft.election_elapsed, has_leader) {
             self.raw.raft.election_elapsed = 0;
@@ -137,9 +140,11 @@ impl Node {
             }
             return Some(raft.heartbeat_timeout().saturating_sub(raft.heartbeat_elapsed()).max(1));
         }
+
         if raft.promotable() {
             return Some(self.election.ticks_until_campaign(raft.election_elapsed));
         }
+
         // A learner never campaigns, but it still needs ticks until the leader's lease expires. The
         // lease lasts one election timeout from the leader's last message, and raft ignores vote
         // requests during that time. The learner must be able to vote afterwards, because it may

@@ -30,6 +30,7 @@ impl Node {
                 let reason = DropReason::Overwritten;
                 emit(Effect::Event(LogEvent::Dropped { token, reason }));
             });
+
             // Once a leader has committed an entry of its own term, all earlier entries are
             // committed too, so the application can be told that this node leads.
             if self.is_leader() && entry.term == self.raw.raft.term && self.leading.is_none() {
@@ -37,6 +38,7 @@ impl Node {
                 self.reported_leader = None;
                 emit(Effect::Event(LogEvent::Leader { term: entry.term }));
             }
+
             self.delivered = entry.index;
             if entry.entry_type() != EntryType::EntryNormal {
                 self.change_members(&entry, token.take(), emit)?;
@@ -52,6 +54,7 @@ impl Node {
             {
                 self.raw.mut_store().set_group(group).map_err(LogError::Write)?;
             }
+
             // A token that is still unused here belongs to a membership change that this node
             // proposed. Raft replaced that change with an empty entry because another change was
             // pending, so report the change as dropped.
@@ -72,6 +75,7 @@ impl Node {
         {
             return;
         }
+
         let group = self.config.group_if_founded;
         // Raft rejects proposals during a leadership transfer. Record the proposal in
         // `group_proposed_term` only if raft accepts it, so that a later call tries again after a

@@ -45,6 +45,7 @@ impl Node {
         if self.raw.raft.has_pending_conf() {
             return Some(DropReason::ChangeUnderWay);
         }
+
         let members = self.raw.store().members();
         match change {
             MembershipChange::AddLearner(_) if self.config().state.is_none() => {
@@ -113,6 +114,7 @@ impl Node {
         if entry.index <= self.raw.store().conf_index() {
             return Ok(());
         }
+
         let undecodable = |error: prost_raft::DecodeError| LogError::Raft {
             reason: format!("entry {} is not a valid membership change: {error}", entry.index),
         };
@@ -124,9 +126,11 @@ impl Node {
             self.raw.apply_conf_change(&change)
         };
         let members = sorted(result.map_err(raft_failed)?);
+
         step("members.changing");
         self.raw.mut_store().set_members(members, entry.index).map_err(LogError::Write)?;
         step("members.changed");
+
         // Step down if this change has removed the leader itself. A leader never proposes its own
         // removal, but it can commit a removal that a previous leader proposed.
         let is_removed = !is_member(self.raw.store().members(), self.config().node_id);
@@ -134,6 +138,7 @@ impl Node {
             let term = self.raw.raft.term;
             self.raw.raft.become_follower(term, raft::INVALID_ID);
         }
+
         self.notify_members(token, emit);
         Ok(())
     }

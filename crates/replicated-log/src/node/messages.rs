@@ -21,6 +21,7 @@ impl Node {
     ) -> Result<(), MessageError> {
         envelope::check(sender, message)?;
         let message = Message::decode(message).map_err(MessageError::Undecodable)?;
+
         let node_id = self.config.node_id;
         if message.to != node_id {
             return Err(MessageError::Misdirected { to: message.to, node_id });
@@ -29,6 +30,7 @@ impl Node {
         if let Some(sender) = sender.filter(|sender| *sender != from) {
             return Err(MessageError::Misattributed { from, sender });
         }
+
         let unexpected = |reason| MessageError::Unexpected { kind: message.msg_type, from, reason };
         // Reject term 0, because raft would treat the message as a local request from this node and
         // skip its term checks. Local requests (proposals, reads and leadership transfers) must
@@ -39,6 +41,7 @@ impl Node {
         if from == raft::INVALID_ID || from == node_id {
             return Err(unexpected("its sender id is 0 or the id of this node"));
         }
+
         match MessageType::from_i32(message.msg_type) {
             // A joining node does not know the group's members yet, so it asks for a snapshot
             // instead of accepting entries. If the append comes from a deposed leader (an earlier
@@ -66,10 +69,12 @@ impl Node {
             _ => return Err(unexpected("this message type is not accepted from the network")),
         }
         validate(&message, &self.raw.raft)?;
+
         if deliberate_bug!(LogVotesTwice) && message.msg_type == MessageType::MsgRequestVote as i32
         {
             self.raw.raft.vote = raft::INVALID_ID;
         }
+
         self.save_ignored_pre_vote(&message);
         let answers_heartbeat = message.msg_type == MessageType::MsgHeartbeatResponse as i32
             && message.term == self.raw.raft.term;
@@ -78,6 +83,7 @@ impl Node {
         if answers_heartbeat {
             self.end_probe_of_complete_learner(from);
         }
+
         match result {
             Err(raft::Error::StepPeerNotFound) => Err(MessageError::NotMember { from }),
             // Ignore all other errors from raft: they need no action, so the message counts as
@@ -135,6 +141,7 @@ fn validate(message: &Message, raft: &raft::Raft<LogStorage>) -> Result<(), Mess
     if message.term > raft.term.saturating_add(TERMS_AHEAD_MAX) {
         return invalid("the message's term is implausibly far ahead of this node's term");
     }
+
     match MessageType::from_i32(message.msg_type) {
         Some(MessageType::MsgAppend) => {
             let mut previous = (message.index, message.log_term);
@@ -148,6 +155,7 @@ fn validate(message: &Message, raft: &raft::Raft<LogStorage>) -> Result<(), Mess
                 }
                 previous = (entry.index, entry.term);
             }
+
             if message.log_term == 0 && message.index > 0 {
                 return invalid(
                     "the message gives the invalid term 0 for the entry before its entries",

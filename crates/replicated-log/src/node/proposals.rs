@@ -30,6 +30,7 @@ impl Node {
         if proposals.is_empty() {
             return;
         }
+
         let mut tokens = Vec::with_capacity(proposals.len());
         let mut message = Message { from: self.config.node_id, ..Message::default() };
         message.set_msg_type(MessageType::MsgPropose);
@@ -37,6 +38,7 @@ impl Node {
             tokens.push(token);
             message.entries.push(Entry { data: payload, ..Entry::default() });
         }
+
         // Check that this node is the leader before passing the proposals to raft. On a follower,
         // raft would forward them to the leader, and this node could not track their outcome.
         let mut refusal = self.proposal_refusal();
@@ -52,6 +54,7 @@ impl Node {
             }
             return;
         }
+
         let last = self.raw.raft.raft_log.last_index();
         let first = last + 1 - tokens.len() as u64;
         for (index, token) in (first..).zip(tokens) {

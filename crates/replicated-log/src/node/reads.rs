@@ -148,14 +148,17 @@ mod tests {
         assert!(reads.add(1) && reads.add(2));
         let first = reads.begin_request().expect("two reads should be pending");
         assert_eq!(reads.begin_request(), None);
+
         assert!(reads.add(3));
         let second = reads.begin_request().expect("one read should be pending");
         assert_ne!(first, second);
+
         reads.confirm(&first, 5);
         reads.confirm(&first, 6);
         reads.confirm(b"another's", 7);
         assert_eq!(reads.pop_ready(4), None);
         assert_eq!(reads.pop_ready(5), Some((5, vec![1, 2])));
+
         assert!(reads.add(4));
         assert_eq!(reads.abandon(), [3, 4]);
         reads.confirm(&second, 9);

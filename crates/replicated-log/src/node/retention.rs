@@ -21,6 +21,7 @@ impl Node {
     /// lagging followers can catch up without a snapshot.
     pub fn applied(&mut self, index: u64) -> Result<(), WriteError> {
         self.applied = self.applied.max(index.min(self.raw.raft.raft_log.applied));
+
         let storage = self.raw.store();
         let bytes = storage.bytes();
         let mut retain_bytes = self.config.retain_bytes;
@@ -31,6 +32,7 @@ impl Node {
         if bytes <= retain_bytes {
             return Ok(());
         }
+
         let mut index = self.applied;
         if !is_alone {
             index = index.min(storage.compaction_index(retain_bytes / 2));

@@ -18,6 +18,7 @@ impl Node {
         // Process all pending work first, because the raft `Ready` that carries the snapshot must
         // not contain entries.
         self.drive(emit)?;
+
         let header = spool.header().clone();
         let Recipient { to, from, term } = header.recipient;
         let snapshot = raft::eraftpb::Snapshot {
@@ -27,6 +28,7 @@ impl Node {
         let mut message = Message { to, from, term, ..Message::default() };
         message.set_msg_type(MessageType::MsgSnapshot);
         message.snapshot = Some(snapshot);
+
         let is_valid = term > 0
             && from != raft::INVALID_ID
             && from != to
@@ -37,6 +39,7 @@ impl Node {
             let _ = self.raw.step(message);
             self.after_step(from);
         }
+
         let outcome = self.drive(emit);
         // Drop the received snapshot in case raft did not install it. This frees the snapshot's
         // temporary file.
@@ -69,16 +72,19 @@ impl Node {
                 metadata.index
             ),
         })?;
+
         step("state.restoring");
         let (hold, wait_for_release) = StateHold::new();
         emit(Effect::Event(LogEvent::Restoring { hold }));
         wait_for_release().map_err(|()| LogError::StateHeld)?;
+
         let store = self.raw.store().store().clone();
         // Flush the writes that the application has left in the store's buffer. Installing the
         // snapshot deletes the old state by key range, and that deletion must include these writes.
         store.write_and_sync(mezzo_store::Batch::new()).map_err(LogError::Write)?;
         step("state.released");
         step("state.synced");
+
         let batch = spool.read(&store).map_err(|error| LogError::Restore(error.into()))?;
         let conf_index = spool.header().conf_index;
         let group = spool.header().group;
@@ -91,6 +97,7 @@ impl Node {
         step("state.installed");
         drop(spool);
         step("state.let.go");
+
         self.delivered = index;
         self.applied = index;
         for token in self.pending.remove_up_to(index) {

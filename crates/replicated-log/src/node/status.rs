@@ -19,6 +19,7 @@ impl Node {
             StateRole::Follower => Role::Follower,
             StateRole::Candidate | StateRole::PreCandidate => Role::Candidate,
         };
+
         Status {
             role,
             term: raft.term,
@@ -46,6 +47,7 @@ impl Node {
         if !self.is_leader() {
             return Vec::new();
         }
+
         let members = self.raw.store().members();
         let peer = |(node_id, progress): (&u64, &raft::Progress)| Peer {
             node_id: *node_id,

@@ -40,6 +40,7 @@ fn child() {
     // Keep the log small, so that kills also interrupt compactions.
     let config = Config { retain_bytes: 2000, ..Config::new(1) };
     let (log, mut events) = Log::start(store.clone(), &config, applied).expect("starts");
+
     let pid = std::process::id();
     let propose = |number: u64| {
         log.propose(number, format!("p {pid} {number}").into_bytes())
@@ -77,6 +78,7 @@ fn delivered_entries_survive_kill_9() {
             .stdout(Stdio::piped())
             .spawn()
             .expect("starts");
+
         let lines = BufReader::new(child.stdout.take().expect("piped")).lines();
         let payloads = lines
             .filter_map(|line| Some(line.expect("text").split_once(OUTPUT_PREFIX)?.1.to_owned()));
@@ -105,6 +107,7 @@ fn delivered_entries_survive_kill_9() {
             other => panic!("{other:?}"),
         }
     }
+
     assert!(delivered.len() >= 4 + 6 * 150);
     for payload in &delivered {
         assert!(
@@ -113,6 +116,7 @@ fn delivered_entries_survive_kill_9() {
             delivered.len()
         );
     }
+
     // A thread that closes RocksDB while the process exits would abort it, so wait until the log
     // has stopped.
     drop(log);

@@ -77,9 +77,11 @@ fn silent_leader_is_replaced_and_steps_down() {
     for (id, dir) in &dirs {
         logs.insert(*id, start(*id, dir, &network));
     }
+
     let first_leader = leader(&logs, 0);
     network.silent.store(first_leader, Ordering::SeqCst);
     let second_leader = leader(&logs, first_leader);
+
     let (log, events) = logs.get_mut(&second_leader).expect("leads");
     log.propose(7, b"x".to_vec()).expect("runs");
     loop {
@@ -89,6 +91,7 @@ fn silent_leader_is_replaced_and_steps_down() {
             _ => {}
         }
     }
+
     // The old leader steps down by itself, because it has no majority.
     let (_, events) = logs.get_mut(&first_leader).expect("runs");
     let mut was_leader = false;
@@ -100,6 +103,7 @@ fn silent_leader_is_replaced_and_steps_down() {
             _ => {}
         }
     }
+
     // A thread that closes RocksDB while the process exits would abort it, so wait until the logs
     // have stopped.
     for (log, mut events) in logs.into_values() {

@@ -59,17 +59,21 @@ fn retry_delay_doubles_up_to_ten_minutes_and_resets_per_update() {
     streams.push(START, "a", update(1)).unwrap();
     streams.push(START, "a", update(2)).unwrap();
     assert_eq!(sent(&mut streams), [1]);
+
     let mut now = START;
     for seconds in [10, 20, 40, 80, 160, 320, 600, 600] {
         let due = streams.poll_timeout().unwrap();
         assert_eq!(due, now.plus(Duration::from_secs(seconds)));
+
         let early = Now { mono_ns: due - 1, ..now };
         streams.handle_timeout(early);
         assert_eq!(sent(&mut streams), [] as [u32; 0]);
+
         now = Now { mono_ns: due, ..now };
         streams.handle_timeout(now);
         assert_eq!(sent(&mut streams), [1]);
     }
+
     streams.acknowledge(now, &"a", uuid(1)).unwrap();
     assert_eq!(sent(&mut streams), [2]);
     assert_eq!(streams.poll_timeout(), Some(now.plus(Duration::from_secs(10))));
@@ -97,11 +101,13 @@ fn sends_nothing_while_disconnected_and_resends_on_reconnect() {
     let mut streams = connected();
     streams.push(START, "a", update(1)).unwrap();
     assert_eq!(sent(&mut streams), [1]);
+
     streams.disconnected();
     assert_eq!(streams.poll_timeout(), None);
     streams.push(START, "b", update(2)).unwrap();
     streams.handle_timeout(START.advanced(Duration::from_secs(3600)));
     assert_eq!(sent(&mut streams), [] as [u32; 0]);
+
     let later = START.advanced(Duration::from_secs(1));
     streams.connected(later);
     assert_eq!(sent(&mut streams), [1, 2]);
@@ -144,6 +150,7 @@ fn rejects_unmatched_acknowledgements() {
         streams.acknowledge(START, &"a", uuid(2)),
         Err(InvalidAcknowledgement::WrongUuid { in_flight, acknowledged })
     );
+
     streams.acknowledge(START, &"a", uuid(1)).unwrap();
     streams.acknowledge(START, &"a", uuid(2)).unwrap();
     assert_eq!(

@@ -74,6 +74,7 @@ impl World {
                 self.to_receiver.push_back((stream, update));
             }
         }
+
         while let Some((key, update)) = self.to_receiver.pop_front() {
             let bodies = self.received.entry(key).or_default();
             let expected = bodies.len() as u32;
@@ -85,6 +86,7 @@ impl World {
                 self.to_sender.push_back((key, update.uuid));
             }
         }
+
         while let Some((key, uuid)) = self.to_sender.pop_front() {
             match self.streams.acknowledge(self.now, &key, uuid) {
                 Ok(AcknowledgeOutcome::Duplicate) => continue,
@@ -99,6 +101,7 @@ impl World {
                 ),
             }
         }
+
         self.streams.check_invariants().unwrap();
     }
 
@@ -127,6 +130,7 @@ impl World {
                 break;
             }
         }
+
         for (key, next) in &self.next {
             let received = self.received.get(key).map_or(0, Vec::len) as u32;
             match next {

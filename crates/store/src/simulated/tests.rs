@@ -62,6 +62,7 @@ proptest! {
         let dir = TempDir::new().expect("a directory");
         let disk = Disk::new(dir.path());
         let mut stores = [simulated(&disk), real(dir.path())];
+
         for (mode, batch) in batches {
             let before = stores.each_ref().map(Store::snapshot);
             for store in &stores {
@@ -72,18 +73,21 @@ proptest! {
                 }
                 .expect("writes");
             }
+
             let read = |view: &Snapshot<'_>| {
                 let records: Result<Vec<Record>, _> = view.scan("one", &from).collect();
                 (records.expect("reads"), view.get("two", &to).expect("reads"))
             };
             prop_assert_eq!(read(&before[0]), read(&before[1]));
             drop(before);
+
             let read = |store: &Store| {
                 let range: Result<Vec<Record>, _> = store.range("one", &from, &to).collect();
                 let last = store.last_key("two").expect("reads");
                 (range.expect("reads"), last, store.get("one", &from).expect("reads"), all_records(store))
             };
             prop_assert_eq!(read(&stores[0]), read(&stores[1]));
+
             if mode == 5 {
                 // A store has to be closed before it is opened again.
                 drop(stores);
@@ -122,6 +126,7 @@ fn power_loss_drops_newest_batches_in_both_engines() {
         store.write_derived(numbered_batch(number)).expect("writes");
     }
     let unsynced = log_length(dir.path()) - synced;
+
     // Truncate the log in steps of 16 bytes. Each batch is larger than one step, so every possible
     // number of surviving batches is tested.
     let cuts = (0..unsynced).step_by(16).chain([unsynced]);
@@ -161,21 +166,26 @@ fn opening_makes_recovered_data_durable() {
 fn crashes_before_during_or_after_write() {
     let disk = Disk::new("/nowhere");
     let batch = Batch::new().put("one", "k", "v");
+
     // Each case: the steps before the crash, whether the batch is then written, and whether it is
     // synced.
     for (steps, written, synced) in [(0, false, false), (1, true, false), (2, true, true)] {
         let store = simulated(&disk);
         store.write_and_sync(Batch::new().delete("one", "k")).expect("writes");
+
         disk.die_after(Some(steps));
         let outcome = catch_unwind(AssertUnwindSafe(|| store.write_and_sync(batch.clone())));
         assert!(outcome.expect_err("the disk should crash").is::<SimulatedCrash>());
         assert_eq!(store.get("one", "k").expect("reads").is_some(), written, "{steps}");
+
         disk.lose_power(0);
         assert_eq!(store.get("one", "k").expect("reads").is_some(), synced, "{steps}");
     }
+
     disk.fail();
     let store = simulated(&disk);
     store.write_derived(batch.clone()).expect("the reopened store should accept writes");
+
     disk.fail();
     assert!(store.write_derived(batch).is_err());
     disk.set_full(true);

@@ -123,6 +123,7 @@ fn accepts_unordered_chain_with_duplicates_roots_and_cross_signatures() {
         b.signed_by(&a),
     ];
     chain.extend_from_within(..);
+
     assert_eq!(verify(&root, &e.leaf(), &chain), Ok(()));
     assert_eq!(verify(&old_root, &d.leaf(), &chain), Ok(()));
     let error = verify(&Authority::new("other"), &d.leaf(), &chain).unwrap_err().to_string();

@@ -24,6 +24,7 @@ pub enum AllowFrom {
 impl AllowFrom {
     pub(super) fn parse(info: &v1::NetworkInfo) -> Result<Self, ContainerError> {
         let Some(allowed) = &info.allow_from else { return Ok(Self::Default) };
+
         let invalid = |rule: &str| ContainerError::new("the list of allowed roles", rule);
         if !is_cluster_network(info.name()) {
             return Err(invalid(
@@ -36,6 +37,7 @@ impl AllowFrom {
         for role in &allowed.roles {
             validate_role(role).map_err(|error| invalid(&error.to_string()))?;
         }
+
         match (allowed.all(), allowed.roles.as_slice()) {
             (true, []) => Ok(Self::All),
             (false, roles @ [_, ..]) => Ok(Self::Roles(roles.iter().cloned().collect())),

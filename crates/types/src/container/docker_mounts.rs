@@ -20,6 +20,7 @@ pub(super) fn parse_volume(
         [source, target, options] => (source, target, options),
         _ => return Err(invalid("use TARGET, SOURCE:TARGET or SOURCE:TARGET:OPTIONS")),
     };
+
     let mut read_only = false;
     let mut copy = true;
     for option in options.split(',') {
@@ -32,6 +33,7 @@ pub(super) fn parse_volume(
             _ => return Err(invalid("use the options ro, rw, nocopy, z, Z, rprivate or rslave")),
         }
     }
+
     let source = if source.starts_with('/') {
         VolumeSource::path(source)
     } else {
@@ -68,6 +70,7 @@ pub(super) fn parse_tmpfs(
             _ => read_tmpfs_value(&mut tmpfs, option).ok_or_else(|| invalid(rule))?,
         }
     }
+
     VolumeRequest::new(target, VolumeSource::Tmpfs(tmpfs), read_only)
 }
 
@@ -111,6 +114,7 @@ pub(super) fn parse_mount(
     let mut copy = true;
     let mut driver = "";
     let mut options = BTreeMap::new();
+
     let bad_field = || invalid("a field is invalid; docs/tasks/images.md lists the fields");
     for field in text.split(',') {
         let (name, value) = field.split_once('=').unwrap_or((field, ""));
@@ -134,6 +138,7 @@ pub(super) fn parse_mount(
             _ => return Err(bad_field()),
         }
     }
+
     if (!is_local_driver(driver) || !options.is_empty()) && (kind != "volume" || source.is_empty())
     {
         return Err(invalid("volume-driver and volume-opt need type=volume and a source"));

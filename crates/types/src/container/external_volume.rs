@@ -58,6 +58,7 @@ impl VolumeSource {
             let driver = driver.to_owned();
             return Ok(Self::External(ExternalVolumeRequest { driver, name, options }));
         }
+
         if !options.is_empty() {
             let rule = "the driver 'local' supports no options other than nocopy";
             return Err(ContainerError::with_value("the volume", &name, rule));

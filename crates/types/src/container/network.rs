@@ -109,6 +109,7 @@ impl NetworkMode {
             infos.map(NetworkRequest::parse).collect::<Result<_, _>>()?
         };
         let mode = NetworkMode::of_networks(networks)?;
+
         let has_policy = mode.networks().iter().any(|it| it.allow_from != AllowFrom::Default);
         if !has_policy && info.network_infos.iter().any(|it| it.allow_from.is_some()) {
             let rule = "the container does not use that entry of network_infos; name the network \
@@ -148,6 +149,7 @@ impl NetworkMode {
             };
             return Err(ContainerError::with_value("the network", name, rule));
         }
+
         Ok(if networks.is_empty() { NetworkMode::Host } else { NetworkMode::Attached(networks) })
     }
 
@@ -160,6 +162,7 @@ impl NetworkMode {
             let rule = format!("a container can map at most {MAPPINGS_MAX} ports");
             return Err(ContainerError::new("port_mappings", rule));
         }
+
         let mut sorted = Vec::from_iter(self.port_mappings());
         sorted.sort_unstable_by_key(|it| (it.host_port, it.protocol, it.host_ip));
         for (mapping, next) in sorted.iter().zip(sorted.iter().skip(1)) {
@@ -178,6 +181,7 @@ impl NetworkMode {
     fn check_bandwidth(&self, limits: v1::BandwidthLimits) -> Result<(), ContainerError> {
         let rates = [limits.ingress_bits_per_second, limits.egress_bits_per_second];
         let Some(lowest) = rates.into_iter().flatten().min() else { return Ok(()) };
+
         let rule = if self.networks().is_empty() {
             "on the networks 'host' and 'none' a container has no interface of its own to limit; \
              use the network 'bridge'"
@@ -198,6 +202,7 @@ impl NetworkRequest {
             MARATHON_BRIDGE => BRIDGE_NETWORK,
             name => name,
         };
+
         // The rule of the CNI specification.
         if !name.starts_with(|c: char| c.is_ascii_alphanumeric()) || !is_plain_name(name) {
             let rule = format!(
@@ -215,12 +220,14 @@ impl NetworkRequest {
             let rule = "the network chooses the address; remove ip_address";
             return Err(ContainerError::with_value("the requested address", address, rule));
         }
+
         let labels = info.labels.as_ref().map_or(&[][..], |labels| &labels.labels);
         let bytes = |label: &v1::Label| size_of_val(label) + label.key.len() + label.value().len();
         if labels.iter().map(bytes).sum::<usize>() > LABELS_BYTES_MAX {
             let rule = format!("they can have at most {LABELS_BYTES_MAX} bytes");
             return Err(ContainerError::new("the labels of a network", rule));
         }
+
         let mappings = info.port_mappings.iter().map(|mapping| {
             PortMapping::parse(mapping.host_port, mapping.container_port, mapping.protocol())
         });
@@ -247,6 +254,7 @@ impl NetworkRequest {
                 return Err(ContainerError::new("container.docker.network USER", rule));
             }
         };
+
         if !docker.port_mappings.is_empty() {
             let mappings = docker.port_mappings.iter().map(|mapping| {
                 PortMapping::parse(mapping.host_port, mapping.container_port, mapping.protocol())

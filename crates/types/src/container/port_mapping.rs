@@ -47,6 +47,7 @@ impl PortMapping {
                 ContainerError::new(format!("{field} {number}"), "it must be between 1 and 65535")
             })
         };
+
         let (protocol, host_ip) = match protocol.split_once('@') {
             Some((protocol, address)) => (protocol, parse_host_ip(address)?),
             None => (protocol, None),
@@ -59,6 +60,7 @@ impl PortMapping {
                 return Err(ContainerError::with_value(field, protocol, "use tcp or udp"));
             }
         };
+
         Ok(PortMapping {
             host_ip,
             host_port: port("host_port", host)?,

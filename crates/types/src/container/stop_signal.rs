@@ -36,6 +36,7 @@ fn number_of(name: &str) -> Option<u8> {
                 .find_map(|(known, number)| (known == name).then_some(number));
         }
     };
+
     let offset = if offset.is_empty() { 0 } else { offset.parse().ok()? };
     base.checked_add_signed(offset).filter(|number| *number >= RTMIN)
 }

@@ -72,6 +72,7 @@ fn docker_parameters_become_settings() {
         ("tmpfs", "/tmp:rw,size=1m"),
         ("device", "/dev/fuse:rwm"),
     ]);
+
     assert_eq!(request.overrides.environment, [("A".to_owned(), "b=c".to_owned())]);
     assert_eq!(request.overrides.user.as_deref(), Some("1:2"));
     assert_eq!(request.shm_bytes, Some(2 << 30));
@@ -83,6 +84,7 @@ fn docker_parameters_become_settings() {
     assert!(request.host_pid_namespace && request.read_only_root);
     assert_eq!(request.network, NetworkMode::None);
     assert_eq!(request.seccomp, SeccompRequest::Unconfined);
+
     let volume = |target, source, read_only| VolumeRequest::new(target, source, read_only).unwrap();
     let volumes = [
         volume("/data", VolumeSource::Named { name: "data".into(), copy: true }, true),
@@ -205,8 +207,10 @@ fn refuses_allowed_roles_that_would_not_apply() {
         info.network_infos[0].allow_from = Some(v1::network_info::AllowFrom { roles, all });
         info
     };
+
     let valid = allowing("dcos", &["shop"], None);
     assert!(ContainerRequest::parse(Some(&valid)).unwrap().network.joins_cluster());
+
     let mut overridden = docker_info(&[("net", "cluster")]);
     overridden.network_infos = valid.network_infos;
     for (info, fragment) in [
@@ -248,9 +252,11 @@ fn capabilities_follow_docker_and_mesos() {
         linux_info: Some(linux.clone()),
         ..mesos_info()
     };
+
     let request = ContainerRequest::parse(Some(&info(&linux))).unwrap();
     assert_eq!(request.capabilities.bounding_set(u64::MAX), kill);
     assert!(request.is_root_equivalent());
+
     linux.bounding_capabilities = capability_info(Capability::Chown);
     assert_refused(&info(&linux), "must also be in bounding_capabilities");
 }
@@ -272,6 +278,7 @@ fn real_time_priority_is_root_equivalent() {
 fn absolute_container_path_needs_an_image() {
     let mut info = v1::ContainerInfo { volumes: vec![volume("/etc", "own")], ..mesos_info() };
     assert_refused(&info, "needs an image");
+
     let docker = v1::image::Docker { name: "nginx".into(), ..Default::default() };
     let image = v1::Image {
         r#type: v1::image::Type::Docker as i32,
@@ -305,6 +312,7 @@ proptest! {
         let Ok(request) = ContainerRequest::parse(Some(&docker_info(&[(&key, &value)]))) else {
             return Ok(());
         };
+
         let VolumeRequest { target, source, .. } = &request.volumes[0];
         let source = match source {
             VolumeSource::HostPath(path) if path == "/" => target,

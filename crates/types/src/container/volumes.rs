@@ -151,6 +151,7 @@ impl VolumeSource {
         let missing = |field| {
             invalid(&format!("source.{field} is missing, but this source.type requires it"))
         };
+
         match source.r#type() {
             Type::Secret | Type::Template => {
                 if source.file_mode() > FileRequest::MODE_MAX {
@@ -171,6 +172,7 @@ impl VolumeSource {
                         "mount propagation BIDIRECTIONAL is not supported; use HOST_TO_CONTAINER",
                     ));
                 }
+
                 match Self::path(&host.path)? {
                     Self::SandboxPath(_) => Err(invalid("source.host_path.path must be absolute")),
                     path => Ok(path),
@@ -251,12 +253,14 @@ pub(super) fn normalized(field: &str, path: &str) -> Result<String, ContainerErr
     if path.len() > PATH_BYTES_MAX {
         return Err(invalid(&format!("has more than {PATH_BYTES_MAX} bytes")));
     }
+
     let parts = Vec::from_iter(path.split('/').filter(|part| !matches!(*part, "" | ".")));
     if parts.is_empty() {
         return Err(invalid(
             "must not be empty, the root directory or the sandbox directory itself",
         ));
     }
+
     let relative = parts.join("/");
     validate_container_path(&relative).map_err(|error| invalid(&error.to_string()))?;
     Ok(if path.starts_with('/') { format!("/{relative}") } else { relative })

@@ -34,6 +34,7 @@ fn both_reservation_formats_mean_the_same() {
     for (fields, printed) in old {
         assert_eq!(read(&scalar("cpus", "1", fields)).as_deref(), Ok(printed));
     }
+
     let new = [
         (r#","reservations":[{"type":"STATIC","role":"web"}]"#, "cpus(web):1"),
         (
@@ -67,6 +68,7 @@ fn older_format_cannot_express_refined_reservation() {
     assert_eq!(old.role.as_deref(), Some("web"));
     assert_eq!(old.reservation.unwrap().principal.as_deref(), Some("alice"));
     assert!(old.reservations.is_empty());
+
     let refined = Resource::from_proto(&message(&scalar(
         "cpus",
         "1",
@@ -186,6 +188,7 @@ fn each_rule_has_its_error_message() {
         ),
         (scalar("disk", "1", r#","shared":{}"#), "only persistent volumes can be shared"),
     ];
+
     for (text, expected) in cases {
         assert_eq!(error_text(&text), expected, "for {text}");
     }
@@ -225,6 +228,7 @@ fn rejects_copies_of_a_volume_that_differ() {
         message(&scalar("disk", "64", &fields))
     };
     let after_first = |second| Resources::from_proto(&[volume("alice", "data"), second]);
+
     assert_eq!(after_first(volume("alice", "data")).unwrap().to_proto().len(), 2);
     for second in [volume("bob", "data"), volume("alice", "other")] {
         assert_eq!(after_first(second).unwrap_err().fault, ResourceFault::ConflictingCopy);

@@ -16,6 +16,7 @@ type Fault = OperationFault;
 pub(super) fn read(operation: &v1::offer::Operation) -> Result<ResourceOperation, Fault> {
     let kind = operation.r#type.and_then(|number| Type::try_from(number).ok());
     let kind = kind.filter(|kind| *kind != Type::Unknown).ok_or(Fault::NoType)?;
+
     let no_body = |field| Fault::NoBody { kind: kind.as_str_name(), field };
     match kind {
         Type::Reserve => parse_reserve(operation.reserve.as_ref().ok_or(no_body("reserve"))?),
@@ -61,10 +62,12 @@ fn parse_reserve(body: &v1::offer::operation::Reserve) -> Result<ResourceOperati
             return Err(Fault::ReservesVolume(resource.to_string()));
         }
     }
+
     if body.source.is_empty() {
         let source = resources.pop_reservation();
         return Ok(ResourceOperation::Reserve { source, resources });
     }
+
     let source = parse_resources("reserve.source", &body.source)?;
     check_same_reservations("reserve.source", &source)?;
     check_same_reservations(field, &resources)?;
@@ -74,6 +77,7 @@ fn parse_reserve(body: &v1::offer::operation::Reserve) -> Result<ResourceOperati
     if static_reservation(&source) != static_reservation(&resources) {
         return Err(Fault::ChangesStaticReservation);
     }
+
     let unreserved = |resources: &Resources| {
         resources.map(|resource| resource.reservations = Default::default())
     };
@@ -83,6 +87,7 @@ fn parse_reserve(body: &v1::offer::operation::Reserve) -> Result<ResourceOperati
             target_resources: unreserved(&resources).to_string(),
         });
     }
+
     Ok(ResourceOperation::Reserve { source, resources })
 }
 
@@ -110,12 +115,14 @@ fn parse_grow(body: &v1::offer::operation::GrowVolume) -> Result<ResourceOperati
             fault => fault,
         },
     )?;
+
     if volume.shared {
         return Err(Fault::Shared("grow_volume.volume"));
     }
     if is_on_disk_kind(&volume, DiskKind::Mount) {
         return Err(Fault::GrowsMount);
     }
+
     let Some(addition) = addition.iter().next().cloned() else {
         return Err(Fault::NotPositive { field, amount });
     };
@@ -137,6 +144,7 @@ fn parse_shrink(body: &v1::offer::operation::ShrinkVolume) -> Result<ResourceOpe
     let Some(subtract) = subtract else {
         return Err(Fault::NotPositive { field: "shrink_volume.subtract", amount });
     };
+
     if volume.shared {
         return Err(Fault::Shared("shrink_volume.volume"));
     }
@@ -166,6 +174,7 @@ fn parse_volumes(field: &'static str, messages: &[v1::Resource]) -> Result<Resou
         let Some(id) = volume.persistence_id() else {
             return Err(Fault::NoVolume { field, resource: resource() });
         };
+
         let disk = volume.disk.as_deref();
         let Some(mount) = disk.and_then(|disk| disk.volume.as_ref()) else {
             return Err(Fault::NoMount { field, resource: resource() });
@@ -185,11 +194,13 @@ fn parse_volumes(field: &'static str, messages: &[v1::Resource]) -> Result<Resou
             let path = mount.container_path.clone();
             return Err(Fault::ContainerPath { field, resource: resource(), path, rule });
         }
+
         let source = disk.and_then(|disk| disk.source.as_ref());
         if let Some(kind @ (DiskKind::Block | DiskKind::Raw)) = source.map(|source| source.kind) {
             let kind = if kind == DiskKind::Raw { "RAW" } else { "BLOCK" };
             return Err(Fault::DiskKind { field, resource: resource(), kind });
         }
+
         let role = volume.reservation_role().unwrap_or_default();
         if copies > 1 || !ids.insert((role.to_owned(), id.to_owned())) {
             let id = id.to_owned();
@@ -205,6 +216,7 @@ fn parse_resources(field: &'static str, messages: &[v1::Resource]) -> Result<Res
     if messages.len() > RESOURCES_MAX {
         return Err(Fault::TooMany { field, count: messages.len() });
     }
+
     let resources =
         Resources::from_proto(messages).map_err(|error| Fault::Resource { field, error })?;
     let mut providers = BTreeSet::new();
@@ -221,6 +233,7 @@ fn parse_resources(field: &'static str, messages: &[v1::Resource]) -> Result<Res
             return Err(Fault::MountWithoutVolume { field, resource: resource.to_string() });
         }
     }
+
     if providers.len() > 1 {
         return Err(Fault::SeveralProviders(field));
     }

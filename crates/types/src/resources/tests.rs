@@ -46,21 +46,25 @@ fn disk_of(kind: DiskKind, root: &str, id: Option<&str>) -> Resource {
 fn merges_only_fungible_resources() {
     assert_eq!(parse("cpus:1;mem:2") + parse("cpus:0.5"), parse("cpus:1.5;mem:2"));
     assert_eq!((parse("cpus:1") + parse("cpus(web):1")).to_string(), "cpus:1; cpus(web):1");
+
     let allocated = parse("cpus:1").allocate("web");
     assert_eq!(
         (parse("cpus:1") + allocated.clone()).to_string(),
         "cpus:1; cpus(allocated to web):1"
     );
     assert_eq!(allocated.unallocated(), parse("cpus:1"));
+
     let mut revocable = Resource::new("cpus", scalar(1000));
     revocable.revocable = true;
     assert_eq!(
         (parse("cpus:1") + revocable.clone().into()).to_string(),
         "cpus:1; cpus{revocable}:1"
     );
+
     let mut provided = Resource::new("cpus", scalar(1000));
     provided.provider_id = Some("p".into());
     assert_eq!((parse("cpus:1") + provided.into()).iter().count(), 2);
+
     // Resources with the same name but different value types stay separate.
     assert_eq!((parse("slots:1") + parse("slots:[1-2]")).to_string(), "slots:1; slots:[1-2]");
 }
@@ -78,6 +82,7 @@ fn reservations_differ_by_kind_principal_and_labels() {
         reserved_with(|level| level.principal = Some("alice".into())),
         reserved_with(|level| level.labels = Labels::new([("k".into(), None)])),
     ];
+
     assert_eq!(all.iter().sum::<Resources>().iter().count(), 4);
     assert_eq!(
         reserved_with(|_| ()) + reserved_with(|_| ()),
@@ -152,6 +157,7 @@ fn a_volume_is_the_same_however_it_is_mounted() {
         source: None,
     };
     mounted.disk = Some(Arc::new(disk));
+
     assert_eq!(mounted, volume("a", false));
     assert!(Resources::from(mounted).contains(&volume("a", false).into()));
 }
@@ -166,6 +172,7 @@ fn shared_volume_counts_each_use_but_its_space_once() {
     assert!(
         three.contains(&(one.clone() + one.clone())) && !one.contains(&(one.clone() + one.clone()))
     );
+
     let two = three.checked_sub(&one).unwrap();
     assert_eq!(two.copies(&volume("a", true)), 2);
     assert_ne!(two, one);
@@ -234,6 +241,7 @@ fn some_resources(port: std::ops::Range<u64>) -> impl Strategy<Value = Resources
                 4 => return volume(["a", "b", "c"][reservation_index], revocable),
                 _ => disk_of(DiskKind::Mount, "/m", None),
             };
+
             if reservation_index > 0 {
                 resource.reservations =
                     Reservations::static_for(["", "a", "a/b"][reservation_index]);
@@ -291,6 +299,7 @@ proptest! {
             }
             None => prop_assert!(!a.contains(&b)),
         }
+
         if a.contains(&b) && b.contains(&a) {
             prop_assert_eq!(&a, &b);
         }

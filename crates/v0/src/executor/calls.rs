@@ -50,6 +50,7 @@ fn reregister(fields: Reader<'_>) -> Result<Writer, DecodeError> {
         fields.required(2, "framework_id")?,
         fields.required(1, "executor_id")?,
     );
+
     let tasks = fields.all(3);
     let updates = fields.all(4);
     let mut unacknowledged = Writer::default().all(1, tasks);

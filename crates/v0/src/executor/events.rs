@@ -39,6 +39,7 @@ impl Translator {
             Event::Launch(task) => return Some(self.run_task(&task)),
             Event::Other(event) => event,
         };
+
         let ids = Writer::default().message(1, &self.agent).message(2, &self.framework);
         Some(match event.r#type() {
             event::Type::Subscribed => self.registered(event.subscribed?)?,
@@ -66,6 +67,7 @@ impl Translator {
         self.framework = framework_info.id.clone()?;
         self.executor = executor_info.executor_id.clone();
         self.framework_info = framework_info;
+
         Some(if self.is_return {
             Writer::default()
                 .message(1, &self.agent)

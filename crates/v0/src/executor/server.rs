@@ -124,10 +124,12 @@ impl<A: Agent> Executors<A> {
         if !is_local_address(peer).unwrap_or(false) {
             return Err(Error::ForeignAddress(peer));
         }
+
         // Authenticate first, so that a sender without a token cannot use the memory budget.
         let from = Driver { upid: from, claims: self.authenticate(&receiver)? };
         let Config { limits, budget, message_bytes_max, .. } = &self.config;
         let body = read_body(&head.headers, body, *message_bytes_max, limits, budget).await?;
+
         let is_return = name == REREGISTER;
         let budget = budget.clone();
         let DecodedCall { call, charge: _charge } =
@@ -137,6 +139,7 @@ impl<A: Agent> Executors<A> {
         {
             return Err(Error::Token);
         }
+
         match call.r#type() {
             call::Type::Subscribe => self.subscribe(head, call, from, is_return).await,
             _ => self.agent.call(call, &from).await,
@@ -164,17 +167,20 @@ impl<A: Agent> Executors<A> {
         if !self.agent.runs(&call.framework_id.value, &call.executor_id.value) {
             return Err(Error::UnknownExecutor);
         }
+
         let key = (call.framework_id.value.clone(), call.executor_id.value.clone());
         let permit = self.links.take(key.clone())?;
         // Connect first, so that an unreachable executor runs into its registration timeout.
         let link = self.open(&from).await?;
         let events = self.agent.subscribe(call, &from).await?;
+
         // The native driver takes the end of its own connection for the end of the agent.
         ConnectionPrincipal::record(&head.extensions, &key.0);
         let connection = KeepOpen::new(&head.extensions);
         tokio::spawn(async move {
             forward(events, link, Translator::new(is_return)).await;
             tokio::time::sleep(RECONNECT_PAUSE).await;
+
             // The agent also ends the subscription of an executor that reads too slowly, and
             // expects it to return.
             let is_replaced = self.links.usage(&key) > 1;
@@ -195,6 +201,7 @@ impl<A: Agent> Executors<A> {
             }
             TcpSocket::new_v4()
         });
+
         // A driver that is asked to reconnect addresses all later messages to the sender of that
         // request.
         let id = match (&self.config.tokens, &to.claims) {

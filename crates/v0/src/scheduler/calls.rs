@@ -74,6 +74,7 @@ fn subscribe(fields: Reader<'_>, budget: &Budget) -> Result<Message, Error> {
     let force = old.varint(2);
     let suppressed_roles = old.all(3);
     let constraints = old.all(4);
+
     let call = Writer::default()
         .all(FRAMEWORK_ID, fields.all(FRAMEWORK_ID))
         .int32(TYPE, Type::Subscribe as i32)
@@ -122,6 +123,7 @@ pub(super) fn fallback(accept: &call::Accept) -> Vec<Call> {
         task_id: task.task_id.clone(),
         agent_id: Some(task.agent_id.clone()),
     }));
+
     let mut calls = vec![decline(accept.offer_ids.clone(), accept.filters)];
     if !tasks.is_empty() {
         calls.push(Call {

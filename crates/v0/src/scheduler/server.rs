@@ -99,6 +99,7 @@ impl<M: Master> Schedulers<M> {
         if envelope.receiver != Upid::MASTER {
             return Err(Error::Receiver(envelope.receiver));
         }
+
         let session = self.sessions.lock().get(&envelope.from).cloned();
         let principal = match &session {
             Some(session) if session.route.address.ip() == envelope.peer => {
@@ -110,6 +111,7 @@ impl<M: Master> Schedulers<M> {
         if let Some(principal) = &principal {
             ConnectionPrincipal::record(&head.extensions, principal);
         }
+
         let is_admitted = principal.is_some() || !self.config.requires_authentication;
         // An unauthenticated sender must not use the shared memory budget.
         let (limit, budget) = if is_admitted {
@@ -118,6 +120,7 @@ impl<M: Master> Schedulers<M> {
             (FREE_BYTES, Budget::new(0))
         };
         let body = read_body(&head.headers, body, limit, &self.config.limits, &budget).await?;
+
         let name = envelope.name.clone();
         match (body.parse(move |body| parse(&name, &body, &budget)).await?, session) {
             (Message::Subscribe { .. }, _) if !is_admitted => {
@@ -155,9 +158,11 @@ impl<M: Master> Schedulers<M> {
         if let Some(session) = sessions.get(&route.to) {
             return session.repeat(envelope.peer, subscribe);
         }
+
         let permit = self.links.take(principal.clone())?;
         let (session, repetitions) = Session::new(Arc::clone(&self.master), route, principal);
         sessions.insert(envelope.from.clone(), Arc::clone(&session));
+
         let this = Arc::clone(self);
         tokio::spawn(async move {
             match this.open(session.route.clone()).await {
@@ -203,6 +208,7 @@ impl<M: Master> Schedulers<M> {
             Some(known) => Some(self.throttle.run(|| challenge.verify(response, known)).await),
             None => None,
         };
+
         let verdict = match verified {
             Some(Ok(principal)) => {
                 self.logins.lock().insert(envelope.peer, challenge.scheduler, principal);

@@ -153,8 +153,10 @@ impl<M: Master> Session<M> {
         if state == Some(FrameworkState::Connected) {
             return Err(Error::FailedOver);
         }
+
         let mut subscription = self.subscribe(first).await?;
         link.send(&events::registered(&subscription.subscribed, state.is_some())).await?;
+
         let master = self.route.from.to_string();
         loop {
             // Both arms are cancel-safe.
@@ -165,6 +167,7 @@ impl<M: Master> Session<M> {
                     continue;
                 }
             };
+
             let message = match event {
                 Some(Some(event)) => {
                     events::translate(*event, &subscription.subscribed.framework_id, &master)
@@ -178,6 +181,7 @@ impl<M: Master> Session<M> {
                 break;
             }
         }
+
         drop(repetitions);
         self.activity.wait_until_idle().await;
         Ok(())
@@ -197,6 +201,7 @@ impl<M: Master> Session<M> {
                 ));
             }
         };
+
         *self.ids.lock() = Some((stream, subscribed.framework_id.clone()));
         Ok(Subscription {
             subscribed,
@@ -221,6 +226,7 @@ impl<M: Master> Session<M> {
         if current.since.elapsed() < RETRY_WINDOW {
             return Ok(());
         }
+
         let offers = self.master.offers(framework);
         // End the old subscription last. A framework without a failover timeout is removed once it
         // has no subscription.
@@ -228,6 +234,7 @@ impl<M: Master> Session<M> {
             Err(Error::Unavailable(_)) => return Ok(()),
             result => result?,
         };
+
         link.send(&events::registered(&current.subscribed, true)).await?;
         for offer in &offers {
             link.send(&events::rescind(offer)).await?;

@@ -76,6 +76,7 @@ impl Acme {
     pub fn enable(&mut self, account: Account, journal: &mut Journal) {
         let is_new = self.account.as_ref().is_none_or(|old| old.credentials != account.credentials);
         self.generation += u64::from(is_new);
+
         for (name, host) in &mut self.hosts {
             if host.order.is_none() && host.error.is_none() {
                 continue;
@@ -86,6 +87,7 @@ impl Acme {
             host.reset_delay();
             journal.put(&Record::Host(name.clone(), host.clone()));
         }
+
         self.account = Some(account);
         self.set_enabled(true, journal);
     }

@@ -45,6 +45,7 @@ impl Certificates {
     pub fn restore(&mut self, key: String, value: &[u8]) {
         self.reviews = None;
         self.journal.unreadable.remove(&key);
+
         match serde_json::from_slice(value) {
             Ok(Record::Account { account, is_enabled }) => {
                 self.acme.account = Some(account);
@@ -159,10 +160,12 @@ impl Certificates {
         if self.reviews.is_some_and(|(last, next)| (last..next).contains(&now)) {
             return Vec::new();
         }
+
         self.handovers.update(now, &self.demand, &self.acme, &mut self.journal);
         let latest = now.plus(REVIEW_INTERVAL);
         let due = if self.suspension.is_none() { self.review(now) } else { None };
         self.reviews = Some((now, due.map_or(latest, |due| due.min(latest))));
+
         let set = self.choose_all(now);
         if set == self.published {
             return Vec::new();

@@ -113,6 +113,7 @@ impl Copies {
         for id in self.copies.keys().filter(|id| is_used(id)) {
             shares.take(&id.top_level_role(), 1);
         }
+
         for id in ids.iter().filter(|id| !is_used(id)) {
             if id.role.len() > ROLE_BYTES_MAX {
                 return Err(CopyError::LongRole);

@@ -36,6 +36,7 @@ impl Demand {
                 need.secret = Some(SecretId::new(role, reference));
             }
         }
+
         let old = self.by_app.remove(app).unwrap_or_default();
         for host in old.keys() {
             let Some(apps) = self.by_host.get_mut(host) else { continue };
@@ -47,6 +48,7 @@ impl Demand {
         for (host, need) in &needs {
             self.by_host.entry(host.clone()).or_default().insert(app.clone(), need.clone());
         }
+
         let has_changed = needs != old;
         if !needs.is_empty() {
             self.by_app.insert(app.clone(), needs);

@@ -38,6 +38,7 @@ impl Handovers {
         for (host, _) in self.active.extract_if(.., |host, handover| !is_needed(host, handover)) {
             journal.delete(handover_key(&host));
         }
+
         for (host, handover) in std::mem::take(&mut self.candidates) {
             if is_needed(&host, &handover) {
                 if self.active.len() < STORED_HANDOVERS_MAX {
@@ -46,6 +47,7 @@ impl Handovers {
                 self.active.insert(host, handover);
             }
         }
+
         for (host, need) in demand.hosts() {
             if let Some(secret) = need.secret.clone() {
                 self.candidates

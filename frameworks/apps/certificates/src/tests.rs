@@ -71,6 +71,7 @@ impl Leader {
             self.core.set_routes(&app.parse().unwrap(), app.split('/').nth(1).unwrap(), routes);
         }
         self.core.handle_timeout(self.now);
+
         while !self.core.unstored().is_empty() {
             assert!(self.core.poll_job().is_none(), "a job must wait for the write");
             for (key, value) in self.core.unstored() {
@@ -81,6 +82,7 @@ impl Leader {
             }
             self.core.mark_stored();
         }
+
         std::iter::from_fn(|| self.core.poll_job()).collect()
     }
 
@@ -140,6 +142,7 @@ fn reads_records_of_first_release() {
     let time = r#""2026-12-31T00:00:00.000Z""#;
     let certificate =
         format!(r#"{{"pem":"p","names":["a"],"not_before":{time},"not_after":{time}}}"#);
+
     let mut core = Certificates::default();
     for record in [
         r#"{"pace":TIME}"#,

@@ -126,6 +126,7 @@ impl Autoscaler {
     pub fn describe(&self, now: Now, settings: &Autoscale, count: u32, routed: u32) -> String {
         let loads = Vec::from_iter(self.loads(now, settings, routed));
         let mut phrases = Vec::from_iter(loads.iter().map(Load::to_string));
+
         let proposal = loads.iter().map(|load| load.proposal(count)).max().unwrap_or(count);
         if proposal > settings.max {
             phrases.push(format!("the load needs more than the maximum of {}", settings.max));
@@ -135,6 +136,7 @@ impl Autoscaler {
             let wait = settings.scale_down_delay().saturating_sub(now.since(*time_ns));
             phrases.push(format!("scales down in {} s", wait.as_secs()));
         }
+
         match settings.idle_time() {
             Some(time) if self.concurrency.back().is_none_or(|open| *open > 0.0) => {
                 phrases.push(format!("sleeps {} s after the last request", time.as_secs_f64()))
@@ -149,6 +151,7 @@ impl Autoscaler {
             None if loads.is_empty() => phrases.push("the bounds leave no choice".to_owned()),
             None => {}
         }
+
         phrases.join("; ")
     }
 

@@ -129,6 +129,7 @@ impl Catalog {
             domains: Domains::restore(snapshot),
             routes: Routes::new(snapshot, config),
         };
+
         catalog.add_missing_group(PathId::root(), time);
         for group in snapshot.read::<Group>(Table::Groups) {
             catalog.groups.insert(group.id.clone(), group);
@@ -137,6 +138,7 @@ impl Catalog {
             catalog.set_app(&id, version, app.map(Arc::new));
             Ok(())
         });
+
         // An unreadable group gets the default settings, and its apps are held.
         for id in BTreeSet::from_iter(catalog.apps.keys().flat_map(PathId::ancestors)) {
             catalog.add_missing_group(id, time);
@@ -158,6 +160,7 @@ impl Catalog {
         in_use: impl Fn(&PathId) -> BTreeSet<Timestamp>,
     ) {
         self.commit_routes(plan, cx);
+
         let mut changed_groups = BTreeSet::new();
         for (id, transition) in &plan.groups {
             changed_groups.extend(id.ancestors().chain([id.clone()]));
@@ -170,6 +173,7 @@ impl Catalog {
                 cx.store.delete(Table::Groups, id);
             }
         }
+
         for (id, transition) in &plan.apps {
             changed_groups.extend(id.ancestors());
             cx.changed_endpoints.insert(id.clone());
@@ -177,6 +181,7 @@ impl Catalog {
             for vip in transition.old.iter().flat_map(|old| old.vips()) {
                 cx.changed_endpoints.extend(self.claims.apps_with_vip(&vip.host).cloned());
             }
+
             let record = (id, plan.version, transition.new.as_deref());
             cx.store.put(Table::Versions, version_name(id, plan.version), &record);
             let history = self.set_app(id, plan.version, transition.new.clone());
@@ -186,6 +191,7 @@ impl Catalog {
             }
         }
         self.retry_labels(plan, cx);
+
         for id in changed_groups {
             let Some(group) = self.groups.get_mut(&id) else { continue };
             group.versions.push(plan.version);
@@ -202,6 +208,7 @@ impl Catalog {
         // apps.
         let is_short = cx.store.bytes() > cx.config.stored_bytes_max / 4;
         let excess = self.removed.len().saturating_sub(if is_short { 0 } else { REMOVED_APPS_MAX });
+
         let oldest = self.removed.iter().take(excess).filter(|(_, id)| !is_in_use(id));
         for (removed_at, id) in Vec::from_iter(oldest.cloned()) {
             for version in self.histories.remove(&id).iter().flat_map(History::times) {
@@ -220,6 +227,7 @@ impl Catalog {
         } else if let Some(removed_at) = history.times().next_back() {
             self.removed.remove(&(removed_at, id.clone()));
         }
+
         history.insert(version, app.as_deref());
         if let Some(app) = app {
             self.claims.add(&app);

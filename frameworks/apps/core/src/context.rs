@@ -228,6 +228,7 @@ impl Context {
         if let Some(batch) = self.store.poll_batch() {
             return Some(Effect::Persist(batch));
         }
+
         if let Some(app) = self.changed_endpoints.pop_first() {
             self.ended_endpoints.remove(&app);
             return Some(Effect::EndpointsChanged(app));
@@ -235,17 +236,20 @@ impl Context {
         if let Some(app) = self.ended_endpoints.pop_first() {
             return Some(Effect::EndpointsEnded(app));
         }
+
         if self.subscribed && std::mem::take(&mut self.needs_inventory) {
             return Some(Effect::TakeInventory);
         }
         if std::mem::take(&mut self.needs_quotas) && self.subscribed {
             return Some(Effect::ReadQuotas);
         }
+
         // The master may preempt again as soon as an offer is used, so a demand must end before its
         // launch.
         if let Some(demands) = self.roles.poll_demands(self.now) {
             return Some(demands);
         }
+
         if self.effects.is_empty() && self.subscribed {
             self.queue_due_calls();
         }

@@ -57,10 +57,12 @@ impl Deployment {
         if let Some(current) = plan.steps.first_mut() {
             current.retain(|action| self.pending.contains(&action.app));
         }
+
         for step in &mut plan.steps {
             step.retain(|action| !excluded(&action.app));
         }
         plan.steps.retain(|step| !step.is_empty());
+
         let unfinished = BTreeSet::from_iter(plan.steps.iter().flatten().map(|action| &action.app));
         plan.apps.retain(|id, _| unfinished.contains(id));
         plan
@@ -92,6 +94,7 @@ impl Deployments {
         let max = cx.config.deployments_max;
         let mut deployments =
             Deployments { counts: Budget::shared(max, max), ..Deployments::default() };
+
         let steps = BTreeMap::from_iter(snapshot.read::<(DeploymentId, usize)>(Table::Steps));
         for record in snapshot.read::<PlanRecord>(Table::Plans) {
             let plan = Arc::new(record.restore(versions));
@@ -190,6 +193,7 @@ impl Deployments {
             }
             cx.emit(Event::StepSucceeded(plan.clone(), step));
         }
+
         self.end(id, DeploymentState::Succeeded, cx);
         cx.emit(Event::DeploymentSucceeded(plan));
         None
@@ -205,10 +209,12 @@ impl Deployments {
         self.counts.release(&tenant::of_plan(&deployment.plan), 1);
         cx.store.delete(Table::Plans, id);
         cx.store.delete(Table::Steps, id);
+
         let apps = Vec::from_iter(deployment.plan.apps.keys().cloned());
         for app in &apps {
             self.locks.remove(app);
         }
+
         if self.ended.len() == ENDED_MAX {
             self.ended.pop_front();
         }

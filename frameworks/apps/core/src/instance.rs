@@ -267,6 +267,7 @@ impl Instance {
         } else {
             is_healthy && (self.app.readiness_checks.is_empty() || task.ready)
         };
+
         match task.state {
             state if has_ended(state) => Phase::Idle,
             _ if task.stopping => Phase::Stopping,
@@ -360,6 +361,7 @@ impl InstanceRecord {
                 root: None,
             }));
         }
+
         Ok(Instance {
             app,
             disks,

@@ -41,12 +41,14 @@ impl Offer {
     pub fn receive(message: v1::Offer, framework: FrameworkId, cx: &mut Context) -> Offer {
         let mut pool = OfferPool::new(&message);
         cx.ports.resume(&mut pool, cx.now);
+
         let owners = pool.owners(&framework);
         let mut owners = Vec::from_iter(owners.iter().filter_map(|owner| InstanceId::parse(owner)));
         cx.releases.observe(cx.now, &pool, &owners, &mut cx.store, &mut cx.roles);
         let released = Vec::from_iter(
             owners.extract_if(.., |id| cx.releases.contains(id)).take(RESERVATIONS_MAX),
         );
+
         let mut offer = Offer {
             message: Arc::new(message),
             pool,

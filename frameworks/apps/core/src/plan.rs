@@ -180,6 +180,7 @@ impl PlanRecord {
                 None if reverts.is_some() => Some(version),
                 named => named.copied(),
             };
+
             // A version that could not read this plan may have changed the app since.
             if let [Ok(old), Ok(new), Ok(stable)] = apps
                 && new.as_ref().map(|app| app.version) == cache.current(&id)
@@ -187,6 +188,7 @@ impl PlanRecord {
                 plan.apps.insert(id, Transition { old, new, stable, restores });
             }
         }
+
         for step in &mut plan.steps {
             step.retain(|action| plan.apps.contains_key(&action.app));
         }

@@ -72,11 +72,13 @@ impl OfferStatistics {
         self.processed += 1;
         self.unused += 1;
         self.last_unused_at = Some(time);
+
         let reasons = Vec::from_iter(mismatches.iter().map(Mismatch::marathon_reason));
         if let Some(reason) = reasons.first() {
             *self.declined.entry(reason).or_default() += 1;
         }
         self.rejections.record(agent, mismatches);
+
         self.last_unused.retain(|unused| unused.offer.agent_id != offer.agent_id);
         if self.last_unused.len() == UNUSED_OFFERS_MAX {
             self.last_unused.pop_front();
@@ -130,6 +132,7 @@ impl Queue {
         if self.entries.get(id).is_none_or(|(old, _)| new.differs_from(old)) {
             cx.ensure_timer(Timer::Quotas, FIRST_CHECK_DELAY);
         }
+
         if let Some((old, _)) = self.entries.get_mut(id)
             && (old.app.version, old.is_delayed) == (new.app.version, new.is_delayed)
         {
@@ -139,6 +142,7 @@ impl Queue {
             *old = new;
             return;
         }
+
         let offers = match self.remove(id, &mut cx.roles) {
             Some((old, offers)) if old.app.version == new.app.version => offers,
             _ => OfferStatistics { since: cx.time(), ..OfferStatistics::default() },

@@ -49,6 +49,7 @@ impl Releases {
         {
             self.remove(&evicted, store, roles);
         }
+
         let release = Release {
             instance: kept.instance,
             role: kept.role,
@@ -86,6 +87,7 @@ impl Releases {
                 self.by_agent.entry(agent.clone()).or_default().insert(owner.clone());
             }
         }
+
         for id in self.by_agent.get(agent).cloned().unwrap_or_default() {
             if let Some(release) = self.by_instance.get_mut(&id)
                 && release.role == offer.role()

@@ -82,6 +82,7 @@ impl Roles {
     pub fn flush(&mut self, now: Now, default_role: &str, effects: &mut VecDeque<Effect>) {
         let (revived, mut suppressed): (Vec<_>, _) =
             take(&mut self.changed).into_iter().partition(|role| self.waiting.contains_key(role));
+
         if self.subscribed.is_empty() || revived.iter().any(|role| !self.subscribed.contains(role))
         {
             // Dropping the idle roles keeps the list short. Tasks keep running when their role is
@@ -92,6 +93,7 @@ impl Roles {
             self.demands.restate();
             effects.extend(std::iter::from_fn(|| self.poll_demands(now)));
         }
+
         suppressed.retain(|role| self.subscribed.contains(role));
         if !suppressed.is_empty() {
             effects.push_back(Effect::Call(calls::suppress(suppressed)));

@@ -86,9 +86,11 @@ impl Scheduler {
         cx.kept.restore(&mut snapshot);
         cx.holds.restore(&mut snapshot);
         let ids = snapshot.read::<[String; 2]>(Table::Framework).pop();
+
         let mut catalog = Catalog::restore(&mut snapshot, &cx.config, now.into());
         catalog.restore_routes(&mut snapshot, &mut cx.store);
         cx.changed_endpoints.extend(catalog.apps(&PathId::root()).map(|app| app.id.clone()));
+
         let mut versions = VersionCache::new(&catalog);
         let mut scheduler = Scheduler {
             framework_ids: ids.map(|ids| ids.map(FrameworkId::from)),
@@ -101,10 +103,12 @@ impl Scheduler {
             unreadable: Vec::new(),
             cx,
         };
+
         scheduler.hold_unreadable(snapshot.unreadable)?;
         if from_backup {
             scheduler.hold_all();
         }
+
         for deployment in scheduler.deployments.iter() {
             scheduler.workloads.begin_step(deployment, &scheduler.catalog, &mut scheduler.cx);
         }
@@ -146,6 +150,7 @@ impl Scheduler {
             Input::AgentRemoved(agent) => self.agent_removed(&agent),
             Input::AgentConditions(event) => self.apply_conditions(&event),
         }
+
         self.settle();
     }
 
@@ -192,9 +197,11 @@ impl Scheduler {
             while let Some(timer) = self.cx.pop_due_timer() {
                 self.fire(timer);
             }
+
             let Some(id) = self.workloads.pop_changed(&mut self.cx) else { return };
             let is_held = self.review_hold(&id);
             self.review_measurements(&id);
+
             let cx = &mut self.cx;
             let (progress, need) = match self.workloads.get_mut(&id) {
                 // Without launches, an update must not stop the instances that it cannot replace.
@@ -202,10 +209,12 @@ impl Scheduler {
                 Some(workload) => (workload.converge(cx), workload.need(cx.now)),
                 None => (Progress::Complete, None),
             };
+
             cx.writers.set_awaited(&id, self.workloads.get(&id).and_then(Workload::awaited_writer));
             self.queue.set(&id, need, cx);
             self.stale_demands.insert(id.clone());
             self.workloads.release_dependents(&id, &self.deployments, &self.catalog, cx);
+
             match progress {
                 // The progress is that of the app's old definition.
                 _ if self.workloads.awaited_job(&id).is_some() => {}
@@ -242,9 +251,11 @@ impl Scheduler {
                 let is_urgent = cx.holds.is_recovering(cx.time())
                     || cx.holds.iter().any(|(_, hold)| hold.has_unlisted_stray());
                 cx.needs_inventory = is_urgent || cx.holds.iter().next().is_some();
+
                 let interval = if is_urgent { RECOVERY_INTERVAL } else { RECONCILIATION_INTERVAL };
                 let is_early = cx.holds.has_just_begun(cx.time());
                 cx.set_timer(timer, Some(if is_early { EARLY_INTERVAL } else { interval }));
+
                 // Demands also depend on the free storage, a recovery and the age of failed starts.
                 self.review_demands();
             }
@@ -270,6 +281,7 @@ impl Scheduler {
             self.agent_seen(&(&message.agent_id).into());
         }
         self.settle();
+
         let Scheduler { catalog, workloads, queue, cx, .. } = self;
         let Some([first_id, _]) = &self.framework_ids else { return };
         let mut by_role: BTreeMap<String, Vec<Offer>> = BTreeMap::new();
@@ -277,6 +289,7 @@ impl Scheduler {
             let offer = Offer::receive(message, first_id.clone(), cx);
             by_role.entry(offer.role().to_owned()).or_default().push(offer);
         }
+
         for (role, mut offers) in by_role {
             queue.for_each_due(&role, |need, statistics| {
                 let group = need.app.id.top_level_group().and_then(|id| catalog.group(&id));
@@ -297,6 +310,7 @@ impl Scheduler {
         {
             self.agent_seen(&agent.into());
         }
+
         let cx = &mut self.cx;
         let task = TaskId::from(&status.task_id);
         let state = status.state();
@@ -312,10 +326,12 @@ impl Scheduler {
         {
             cx.shorten_timer(Timer::Reconciliation, RETURN_DELAY);
         }
+
         let is_known = match &id {
             Some(id) => self.workloads.change(&id.app, |workload| workload.update(id, &status, cx)),
             None => None,
         };
+
         if let Some(key) = status.agent_id.as_ref().map(|agent| (task.clone(), agent.into())) {
             // These states can follow a lost launch. The master then does not know the task, and
             // will not report by itself that the agent has returned or left.
@@ -327,6 +343,7 @@ impl Scheduler {
                 cx.reconciliation.remove(&key);
             }
         }
+
         if has_ended(state) || matches!(state, TaskState::TaskKilling | TaskState::TaskUnreachable)
         {
             cx.kills.answered(&task);
@@ -340,6 +357,7 @@ impl Scheduler {
                 None => self.cx.kills.request(task),
             }
         }
+
         if let Some(call) = calls::acknowledge(status) {
             self.cx.call(call);
         }

@@ -156,6 +156,7 @@ impl Store {
             protected: BTreeSet::new(),
             writes: VecDeque::new(),
         };
+
         let (staged, mut records): (BTreeMap<_, _>, _) =
             records.into_iter().partition(|(key, _)| key.starts_with(STAGED));
         let is_committed = records.remove(COMMITTED).is_some();
@@ -227,10 +228,12 @@ impl Store {
         if self.protected.contains(key) {
             return;
         }
+
         let tenant = self.tenant_of(key);
         if value.is_empty() {
             self.tenants.remove(key);
         }
+
         let mut parts = value.chunks(self.batch_bytes_max / 2);
         for number in 0.. {
             let key = if number == 0 { key.to_owned() } else { format!("{key}#{number:06}") };
@@ -239,6 +242,7 @@ impl Store {
             if old_size.is_none() && part.is_none() {
                 return;
             }
+
             self.shares.release(&tenant, old_size.map_or(0, |size| stored_bytes(&key, size)));
             if let Some(part) = part {
                 self.shares.take(&tenant, stored_bytes(&key, part.len()));
@@ -257,6 +261,7 @@ impl Store {
             }
             self.stage(changes);
         }
+
         let mut bytes = 0;
         let fitting = self.writes.iter().take_while(|write| {
             bytes += size(write);

@@ -175,16 +175,19 @@ impl Workload {
         if !is_new && app.version == self.app().version {
             return;
         }
+
         self.end_rebalance(None, cx);
         self.record.rebalance = None;
         self.carry_count_over(app, is_new, cx);
         if restores.is_some() || !app.same_configuration(self.app()) {
             self.record.restores = restores;
         }
+
         // The failures of a version that ran nowhere say nothing about the agents.
         if !self.instances.iter().any(|instance| self.serves(instance)) {
             self.failed_starts = FailedStarts::default();
         }
+
         let has_canaries = app.mezzo.canary > Some(0);
         if !self.instances.target().matches(app) {
             let has_old_instances = self.is_update(app) && self.app().instances > 0;
@@ -193,6 +196,7 @@ impl Workload {
         } else if !has_canaries && self.record.pause == Some(Pause::Canaries) {
             self.record.pause = None;
         }
+
         self.resize = resize::Attempt::of(app);
         self.quota.shortage = None;
         self.record.failures.reset();
@@ -202,6 +206,7 @@ impl Workload {
                 self.start_deploy_run(app, is_new, cx);
             }
         }
+
         self.aim_at(app.clone(), cx);
         self.leave_excluded_agents(cx);
         self.save(cx);
@@ -312,6 +317,7 @@ impl Workload {
             let is_complete = self.instances.iter().all(Instance::may_stop_later);
             return if is_complete { Progress::Complete } else { Progress::Ongoing };
         }
+
         if self.awaits_promotion() && self.app().mezzo.promote == Some(Promote::Auto) {
             self.set_pause(None, cx);
         }
@@ -320,6 +326,7 @@ impl Workload {
         {
             self.aim_at(self.app().clone(), cx);
         }
+
         self.advance_rebalance(cx);
         if self.kind() != Kind::Job {
             let mut capacity = self.capacity();
@@ -329,9 +336,11 @@ impl Workload {
             let order = self.stop_order();
             rollout::converge(&mut self.instances, capacity, order, cx);
         }
+
         self.awaited_writer = self.find_awaited_writer(cx);
         self.update_stable(cx);
         self.forget_past_limits(cx.now);
+
         let is_complete = match self.kind() {
             Kind::Job => !self.lacks_deploy_run(),
             _ => self.capacity().is_reached(&self.instances) || self.is_within_bounds(),
@@ -345,6 +354,7 @@ impl Workload {
             self.watch(false, cx);
             return Progress::Complete;
         }
+
         if let Some(watch) = self.watch.as_mut().filter(|watch| done > watch.best) {
             watch.best = done;
             self.restart_deadline(cx);
@@ -432,6 +442,7 @@ impl Workload {
             self.is_update(&app) || self.instances.iter().any(|instance| instance.is_foreign);
         let min_healthy_time =
             if replaces_instances { wanted } else { wanted.min(FIRST_HEALTHY_TIME_MAX) };
+
         let fallback = if self.record.pause.is_some() {
             Some(self.stable.as_ref().unwrap_or(&app).clone())
         } else if self.resize.is_some() {
@@ -439,6 +450,7 @@ impl Workload {
         } else {
             None
         };
+
         let count = self.autoscaled_count().unwrap_or(app.instances);
         self.instances.set_target(Target::new(app, count, fallback), min_healthy_time);
         self.set_schedule_timer(cx);

@@ -37,6 +37,7 @@ impl Workloads {
             workloads.by_app.insert(workload.id().clone(), Box::new(workload));
             Ok(())
         });
+
         snapshot.load(Table::Instances, |record: InstanceRecord| {
             let instance = record.restore(versions)?;
             // A version that could not read this record may have found its volumes.

@@ -63,6 +63,7 @@ impl Writers {
                 if access.min(*other_access) != VolumeAccess::SoleWriter {
                     break;
                 }
+
                 let writer = || Writer { instance: instance.clone(), volume: volume.clone() };
                 if instance.app != app.id {
                     return Some(writer());

@@ -47,6 +47,7 @@ impl PathId {
         if path.len() > BYTES_MAX {
             return Err(PathIdError::TooLong);
         }
+
         let mut segments = if path.starts_with('/') { vec![] } else { self.segments().collect() };
         for segment in path.split('/') {
             match segment {
@@ -56,6 +57,7 @@ impl PathId {
                 _ => return Err(PathIdError::Segment(segment.to_owned())),
             }
         }
+
         let id = format!("/{}", segments.join("/"));
         if id.len() > BYTES_MAX || segments.len() > SEGMENTS_MAX {
             Err(PathIdError::TooLong)

@@ -97,6 +97,7 @@ impl FromStr for Route {
         let (url, query) = text.split_once('?').unwrap_or((text, "portIndex=0"));
         let port_index = query.strip_prefix("portIndex=").and_then(|index| index.parse().ok());
         let port_index = port_index.ok_or_else(|| RouteUrlError::Query(query.to_owned()))?;
+
         let (scheme, address) = url.split_once("://").unwrap_or(("http", url));
         let protocol = match scheme.to_ascii_lowercase().as_str() {
             "http" => RouteProtocol::Http,
@@ -109,10 +110,12 @@ impl FromStr for Route {
             }
             _ => return Err(RouteUrlError::Scheme(scheme.to_owned())),
         };
+
         let (host, path) = address.split_at(address.find('/').unwrap_or(address.len()));
         if host.contains(':') {
             return Err(RouteUrlError::Port(host.to_owned()));
         }
+
         let path = path.trim_end_matches('/').to_owned();
         Ok(Route {
             host: host.to_ascii_lowercase(),

@@ -55,6 +55,7 @@ impl Operation {
             Stop,
         };
         let hook = Action::Hook;
+
         match self {
             Operation::Deploy | Operation::Add | Operation::Start => {
                 [vec![Commit], start(node.is_initialized(), node.mode)].concat()
@@ -100,10 +101,12 @@ fn start(is_initialized: bool, mode: Mode) -> Vec<Action> {
     if !is_initialized {
         actions.extend([Action::Reserve, Action::Hook(Hook::Init), Action::MarkInitialized]);
     }
+
     actions.extend([Action::Hook(Hook::BeforeStart), Action::Start]);
     if mode != Mode::Restart {
         actions.push(Action::Hook(Hook::Join));
     }
+
     actions.extend([Action::AwaitReady, Action::Hook(Hook::AfterStart)]);
     if mode == Mode::Replace {
         actions.push(Action::DeleteRetiredVolumes);

@@ -58,12 +58,14 @@ impl Definition {
             }
         }
         self.parameters = complete(declared, &self.parameters)?;
+
         for kind in self.package.spec.nodes.values() {
             let count = self.parameters.get(&kind.count).and_then(Value::as_f64).unwrap_or(0.0);
             if count < 0.0 {
                 return Err(Error::Parameter(kind.count.clone(), ValueError::Below(count, 0.0)));
             }
         }
+
         validate_role(&self.role())
             .map_err(|error| Error::Parameter("role".to_owned(), error.into()))
     }
@@ -72,6 +74,7 @@ impl Definition {
     pub fn accept_settings(&self, settings: &Values) -> Result<Values, Error> {
         let spec = &self.package.spec;
         let settings = accept_all(&spec.parameters, settings)?;
+
         let is_shared = |name: &&String| {
             let parameter = &spec.parameters[*name];
             parameter.is_fixed()
@@ -139,6 +142,7 @@ impl Definition {
                 nodes.iter().filter(|node| node.kind == kind).map(|node| self.view(node)),
             )
         };
+
         let uses = self.package.parameters_of(ParameterType::Service).map(|(name, parameter)| {
             let service = self.text(name, None);
             let endpoints =
@@ -146,6 +150,7 @@ impl Definition {
             let fields = [("name", Some(service.to_owned()))].into_iter().chain(endpoints);
             (name, (!service.is_empty()).then(|| Value::from_iter(fields)))
         });
+
         context! {
             service => context! { name => self.name.clone(), id => self.id.to_string(), domain => self.domain() },
             parameters => Serde(&self.parameters),

@@ -50,6 +50,7 @@ impl Draft {
         if cx.unmanaged.has(name) && !cx.services.contains_key(name) {
             return Err(Error::Unmanaged(name.to_owned()));
         }
+
         let mut drafter = Drafter { cx, is_local, root: name, random, dependencies: Vec::new() };
         let mut service = match command {
             Command::Create(_) => drafter.blank(name)?,
@@ -59,6 +60,7 @@ impl Draft {
                 .cloned()
                 .ok_or_else(|| Error::UnknownService(name.to_owned()))?,
         };
+
         let is_rollback = matches!(command, Command::Rollback);
         let redefines = matches!(
             command,
@@ -68,6 +70,7 @@ impl Draft {
                 | Command::AddNodes(_)
                 | Command::Nodes { action: NodeAction::Update, .. }
         );
+
         match command {
             Command::Delete { data, force } => {
                 check_unused(cx, name, data, deleted)?;
@@ -105,6 +108,7 @@ impl Draft {
                 service.act_on_plans(action, plan.as_deref(), force)?
             }
         }
+
         let draft = Draft { service, dependencies: drafter.dependencies };
         if redefines {
             draft.check_sizes(cx)?;
@@ -137,6 +141,7 @@ impl Drafter<'_> {
             service.revive()?;
             return Ok(service);
         }
+
         if self.cx.unreadable.contains_key(name) || self.cx.unmanaged.has(name) {
             return Err(Error::Exists(name.to_owned()));
         }
@@ -146,6 +151,7 @@ impl Drafter<'_> {
         {
             return Err(Error::Name(name.to_owned()));
         }
+
         let id = ServiceId((self.random)());
         Ok(Service::new(Definition { name: name.to_owned(), id, ..Definition::default() }))
     }
@@ -154,6 +160,7 @@ impl Drafter<'_> {
         let before = service.definition().clone();
         let package = self.package(&before.package, changes.package)?;
         service.definition_mut().package = Arc::clone(&package);
+
         let profiles = &package.spec.profiles;
         let mut values = match &changes.profile {
             Some(name) => profiles
@@ -166,17 +173,20 @@ impl Drafter<'_> {
         let stored = &service.definition().parameters;
         values.retain(|name, _| !stored.contains_key(name));
         values.extend(changes.parameters.clone());
+
         values.extend(service.inheritance(&changes.parameters, &self.cx.services)?);
         self.generate_passwords(service.definition_mut(), &changes.generate, &mut values)?;
         let new_passwords = Values::from_iter(values.extract_if(.., |name, _| {
             package.can_change(name) && before.parameters.contains_key(name)
         }));
+
         if changes.profile.as_deref() == Some("dev") {
             if self.is_local {
                 values.entry("insecure".to_owned()).or_insert(true.into());
             }
             self.create_dependencies(service.definition(), &mut values)?;
         }
+
         service.configure(&values)?;
         check_counts(&before, service.definition(), &changes.parameters)?;
         self.check_uses(service.definition(), 0)?;
@@ -198,6 +208,7 @@ impl Drafter<'_> {
                 return Err(Error::Parameter(name.clone(), ValueError::SetAndGenerated));
             }
         }
+
         for (name, parameter) in definition.package.parameters_of(ParameterType::Password) {
             let dropped = definition.dropped_passwords.remove(name);
             let is_missing =
@@ -218,6 +229,7 @@ impl Drafter<'_> {
             }
             service.check_no_retirement()?;
         }
+
         let before = service.definition().clone();
         let (package, mut parameters) = service.begin_rollback()?;
         let mut dropped = Values::new();
@@ -228,6 +240,7 @@ impl Drafter<'_> {
         }
         check_successor(&before.package, &package, &dropped)?;
         service.definition_mut().dropped_passwords.extend(dropped);
+
         // A dropped link stays dropped, because an unrelated service may have the joined service's
         // name by now.
         for (name, parameter) in package.parameters_of(ParameterType::Service) {
@@ -235,6 +248,7 @@ impl Drafter<'_> {
                 parameters.remove(name);
             }
         }
+
         service.definition_mut().package = package;
         service.configure(&parameters)?;
         check_counts(&before, service.definition(), &Values::new())?;
@@ -257,6 +271,7 @@ impl Drafter<'_> {
                 .cloned()
                 .ok_or_else(|| Error::unknown("package", &name, built_in.keys()))?,
         })?;
+
         if !is_new {
             check_successor(current, &package, &Values::new())?;
         }
@@ -277,6 +292,7 @@ impl Drafter<'_> {
         let role = values.get("role").or(definition.parameters.get("role")).or_else(default);
         let role = role.map(text_of).unwrap_or_default();
         inherited.insert("role".to_owned(), role.clone().into());
+
         for (key, parameter) in definition.package.parameters_of(ParameterType::Service) {
             let name = format!("{}-{}", self.root, parameter.package);
             let is_named = values.contains_key(key)
@@ -284,6 +300,7 @@ impl Drafter<'_> {
             if parameter.default.is_some() || is_named {
                 continue;
             }
+
             // Another team may have taken the name. Its service would get this service's data, and
             // could supply its software.
             if self.find(&name).is_some_and(|found| found.definition().text("role", None) != role) {

@@ -91,6 +91,7 @@ pub(crate) fn servers(
     setup: &Setup,
 ) -> Result<Vec<Blueprint>, SizeError> {
     check_size("the server and its sidecars", group_bytes(kind, setup), LAUNCH_BYTES_MAX)?;
+
     let grace_period = Some(duration(kind.grace.map_or(GRACE, |grace| grace.0)));
     let kill_policy = Some(v1::KillPolicy { grace_period });
     let check = v1::CheckInfo {
@@ -102,11 +103,13 @@ pub(crate) fn servers(
         interval_seconds: Some(CHECK_INTERVAL_SECONDS),
         ..Default::default()
     };
+
     let command = runner("server", &kind.run);
     let info =
         v1::TaskInfo { check: Some(check), kill_policy, ..task(node.name.clone(), command, setup) };
     let server =
         Blueprint { role: TaskRole::Server, demand: demand(sizes.cpus, sizes.mem_mb), info };
+
     let sidecars = kind.sidecars.iter().map(|(name, sidecar)| Blueprint {
         role: TaskRole::Sidecar,
         demand: demand(helper_cpus(sizes), sizes.sidecar_mem_mb[name]),
@@ -115,6 +118,7 @@ pub(crate) fn servers(
             ..task(format!("{}.{name}", node.name), runner("sidecar", &sidecar.run), setup)
         },
     });
+
     let group = Vec::from_iter([server].into_iter().chain(sidecars));
     for task in &group {
         check_task(&task.info)?;
@@ -191,10 +195,12 @@ fn task(name: String, command: v1::CommandInfo, setup: &Setup) -> v1::TaskInfo {
         value: None,
     });
     let environment = Some(v1::Environment { variables: variables.collect() });
+
     let mut volumes =
         vec![pod_directory(DATA), pod_directory("pod"), file(".runner", secret(RUNNER))];
     volumes.extend(setup.files.iter().map(|(path, text)| file(path, secret(text))));
     volumes.extend(setup.secrets.iter().map(|(path, name)| file(path, stored_secret(name))));
+
     let image = setup.software.image.clone().map(|name| v1::Image {
         r#type: v1::image::Type::Docker as i32,
         docker: Some(v1::image::Docker { name, ..Default::default() }),
@@ -207,6 +213,7 @@ fn task(name: String, command: v1::CommandInfo, setup: &Setup) -> v1::TaskInfo {
         linux_info: Some(v1::LinuxInfo { share_cgroups: Some(false), ..Default::default() }),
         ..Default::default()
     };
+
     v1::TaskInfo {
         name,
         command: Some(v1::CommandInfo { environment, shared_uris: downloads(setup), ..command }),

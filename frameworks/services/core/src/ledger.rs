@@ -65,6 +65,7 @@ impl Ledger {
             self.role_bytes.release(&tenant, role_bytes(&old.role));
             self.stored_bytes.release(&tenant, old.stored_bytes());
         }
+
         if let Some(new) = service.map(Service::footprint) {
             let tenant = new.tenant();
             self.services.take(&tenant, 1);
@@ -109,6 +110,7 @@ impl Ledger {
             stored_bytes +=
                 new.stored_bytes().saturating_sub(old.map_or(0, Footprint::stored_bytes));
         }
+
         let role = top_level_role(&service.role()).to_owned();
         for (what, shares, amount) in [
             ("services", &self.services, services),

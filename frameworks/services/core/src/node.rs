@@ -291,6 +291,7 @@ impl Node {
                 pod.is_broken = true;
             }
         }
+
         self.applied.number = number;
         self.applied.fingerprint = self.fingerprint;
         self.applied.volume_mb = self.layout.volume_mb;

@@ -70,6 +70,7 @@ impl TryFrom<Files> for Package {
             files.values().map(String::len).sum(),
             BYTES_MAX,
         )?;
+
         let manifest = files
             .get(MANIFEST)
             .ok_or_else(|| PackageError::new(MANIFEST, 1, "the file is missing"))?;
@@ -86,10 +87,12 @@ impl TryFrom<Files> for Package {
             .or_default()
             .entry("placement".to_owned())
             .or_insert("".into());
+
         let templates = compile(&files)?;
         let json = serde_json::json!(files).to_string();
         let hash = stable_hash(json.as_bytes());
         let package = Package { files, hash, stored_bytes: json.len(), spec, types, templates };
+
         if let Some(name) = redefined {
             return Err(package
                 .error(&["parameters", &name], "every package already has this parameter")
@@ -286,6 +289,7 @@ fn compile(files: &Files) -> Result<Environment<'static>, PackageError> {
         ValueKind::Bool => Ok(write!(out, "{}", value.is_true())?),
         _ => escape_formatter(out, state, value),
     });
+
     for (name, text) in files.iter().filter(|(name, _)| name.ends_with(".j2")) {
         complexity::template(text).map_err(|error| PackageError::new(name, 1, describe(&error)))?;
         templates

@@ -140,6 +140,7 @@ pub(crate) fn read_service(
     } else {
         parse_service(records, &key, name)
     };
+
     service.map_err(|error| {
         let record: Value = read(records, &key).unwrap_or_default();
         let parameters = record["definition"]["parameters"].as_object().cloned();
@@ -173,6 +174,7 @@ fn parse_service(records: &Records, key: &str, name: &str) -> Result<Service, Re
         };
     }
     service.definition_mut().package = current;
+
     if service.name() != name || !service.fits_package() {
         let source = serde::de::Error::custom("the record does not match its key or its package");
         return Err(RestoreError::Format { key: key.to_owned(), source });

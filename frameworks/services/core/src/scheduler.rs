@@ -65,6 +65,7 @@ impl Scheduler {
             effects: [].into(),
             wake_at_ns: u64::MAX.into(),
         };
+
         let mut stored = BTreeMap::new();
         for name in records.keys().filter_map(|key| key.strip_prefix(SERVICE_PREFIX)) {
             match read_service(records, &cx.config.undecryptable_keys, name) {
@@ -84,6 +85,7 @@ impl Scheduler {
                 }
             }
         }
+
         Ok(Scheduler {
             changed: cx.services.keys().cloned().collect(),
             deletions: Batch::new(),
@@ -289,6 +291,7 @@ impl Scheduler {
                 });
             }
         }
+
         self.accept_drains();
     }
 
@@ -301,6 +304,7 @@ impl Scheduler {
         for (name, _) in Vec::from_iter(due) {
             self.settle(&name);
         }
+
         if self.services().any(Service::is_held) {
             self.watch.extend(now);
         }
@@ -323,6 +327,7 @@ impl Scheduler {
         if !self.deletions.is_empty() {
             return Some(Effect::Persist(std::mem::take(&mut self.deletions)));
         }
+
         while let Some(name) = self.changed.pop_first() {
             self.cx.ledger.update(&name, self.cx.services.get(&name));
             let old = self.stored.remove(&name).unwrap_or_default();
@@ -336,12 +341,14 @@ impl Scheduler {
                 return Some(Effect::Persist(batch));
             }
         }
+
         if self.is_subscribed
             && self.queued_role_updates == 0
             && let Some(call) = self.cx.demands.poll_call(self.cx.now)
         {
             return Some(Effect::Call(call));
         }
+
         let effect = self.cx.effects.pop_front()?;
         if matches!(effect, Effect::Roles { .. }) {
             self.queued_role_updates -= 1;
@@ -360,11 +367,13 @@ impl Scheduler {
         let was_deployed = service.is_deployed();
         let result = change(&mut service, &mut self.cx);
         service.settle(&mut self.cx);
+
         self.deadlines.remove(&name);
         if let Some(deadline) = self.cx.take_deadline() {
             self.deadlines.insert(name.clone(), deadline);
         }
         self.changed.insert(name.clone());
+
         if service.is_gone() {
             self.cx.demands.remove(&name);
             self.cx.ledger.update(&name, None);
@@ -398,11 +407,13 @@ impl Scheduler {
             self.cx.effects.push_front(Effect::Persist(vec![record]));
             self.cx.framework_ids = Some([first, id]);
         }
+
         // The master repeats its inverse offers and the agents' conditions in each subscription.
         self.cx.drains.clear();
         self.cx.conditions = AgentConditions::default();
         self.update_roles();
         self.cx.call(calls::reconcile(&[]));
+
         for service in self.cx.services.values_mut() {
             service.subscribed();
         }
@@ -435,6 +446,7 @@ impl Scheduler {
                 None => self.cx.call(calls::answer(pool.id().to_proto(), Vec::new(), REFUSAL)),
             }
         }
+
         for (name, pools) in by_service {
             self.change(&name, |service, cx| service.use_offers(pools, cx));
         }
@@ -454,6 +466,7 @@ impl Scheduler {
             Some(service.unknown_task_updated(&status))
         });
         let is_wanted = is_wanted.flatten();
+
         // The master answers a kill in these states with the same state.
         let is_beyond_kill = is_terminal(status.state())
             || matches!(status.state(), TaskState::TaskUnknown | TaskState::TaskUnreachable);
@@ -465,6 +478,7 @@ impl Scheduler {
         } else if is_wanted != Some(true) && !is_beyond_kill {
             self.cx.call(calls::kill(&(&status.task_id).into()));
         }
+
         self.cx.effects.extend(calls::acknowledge(status).map(Effect::Call));
     }
 

@@ -215,6 +215,7 @@ impl Service {
     fn act(&mut self, cx: &mut Context) {
         self.sweep();
         self.stop_for_shutdowns(cx);
+
         if !self.is_deleted() && !self.is_frozen(cx) {
             self.settle_releases(&cx.services);
             self.trigger_plans(cx);
@@ -226,6 +227,7 @@ impl Service {
             self.settle_releases(&cx.services);
             self.sweep();
         }
+
         self.kill_unwanted_tasks(cx);
     }
 
@@ -314,6 +316,7 @@ impl Service {
         {
             self.delete_node(&name);
         }
+
         let is_unused = |node: &&Node| {
             node.replacement.is_some() && !self.has_open_step(&node.name, Operation::Replace)
         };
@@ -324,6 +327,7 @@ impl Service {
                 self.doomed.extend(node.replacement.take());
             }
         }
+
         self.doomed.retain(|volume| !volume.is_lost);
     }
 }

@@ -64,6 +64,7 @@ impl Unmanaged {
         if count == 0 {
             return None;
         }
+
         let reason = format!(
             "the masters' backup lacks this service; its {count} tasks run until `mezzo service delete {name}` kills them"
         );

@@ -23,6 +23,7 @@ pub(super) async fn answer(leader: &Handle<State>, caller: Caller, name: String)
         Ok::<_, ApiError>((status, framework))
     });
     let (mut status, framework) = reading.await??;
+
     // The masters' ACLs may deny the question; the core's reasons are then all there is.
     if let Some(framework) = framework
         && let Ok(answer) = leader.master.explain(Subject::Role(status.role.clone())).await

@@ -32,6 +32,7 @@ pub(super) fn answer(state: &State, caller: &Caller, uri: &Uri) -> Reply {
             .ok_or_else(|| Error::UnknownService(name.to_owned()))
     };
     let status = |name: &str| visible_status(state, caller, name);
+
     match segments(uri)[..] {
         ["v1", "packages"] => {
             let packages = packages::built_in().into_values().flat_map(Package::try_from);
@@ -58,6 +59,7 @@ pub(super) fn answer(state: &State, caller: &Caller, uri: &Uri) -> Reply {
                 AuditGuard::new(caller, format!("GET {uri}")).log_outcome(&permission);
                 permission?;
             }
+
             let mut endpoints = core.endpoints(service, with_secrets)?;
             endpoints.warnings.extend(state.references.warning(name));
             json(&endpoints)

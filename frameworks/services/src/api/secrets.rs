@@ -56,6 +56,7 @@ impl NewSecrets {
         let names = Vec::from_iter(self.by_parameter.values().map(SecretName::to_string));
         let lookup = timeout(LOOKUP_TIMEOUT, master.find_secrets(&self.role, &names));
         let found = lookup.await.map_err(|_| SecretError::Timeout)??;
+
         for ((parameter, mut secret), version) in self.by_parameter.into_iter().zip(found.versions)
         {
             if version != 0 {

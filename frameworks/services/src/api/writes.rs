@@ -54,11 +54,13 @@ pub(super) async fn answer(
     };
     // Spend no memory on the body of a caller that may not change the service.
     caller.acls().check_in_any_role(caller.name(), Action::ManageServices, Some(name))?;
+
     check_query(&head.uri)?;
     let name = name.to_owned();
     let is_dry_run = flag(&head.uri, "dry_run")?;
     let after =
         if is_dry_run { query_values(head.uri.query(), "after").collect() } else { Vec::new() };
+
     let budget = daemon.replica.budget.clone();
     let body =
         read_body(&head.headers, body, BODY_BYTES_MAX, &daemon.replica.limits, &budget).await?;
@@ -69,9 +71,11 @@ pub(super) async fn answer(
     });
     let (_memory, command) = parsing.await.map_err(BodyError::from)?;
     let mut command = command?;
+
     if let Command::Adopt { executors, .. } = &mut command {
         *executors = leader.master.executors().await?.executors;
     }
+
     let caller = caller.refreshed();
     let mut submission =
         Submission { caller, name, command, is_dry_run, after, has_pinned_secrets: false };
@@ -130,6 +134,7 @@ fn apply(state: &mut State, submission: Submission) -> Result<Outcome, ApiError>
     let Submission { ref caller, ref name, command, is_dry_run, after, has_pinned_secrets } =
         submission;
     let State { core, daemon, clock, encryption, .. } = state;
+
     check_command(core, caller, name, &command)?;
     if !core.is_subscribed() {
         return Err(DispatchError::NoMaster.into());
@@ -137,6 +142,7 @@ fn apply(state: &mut State, submission: Submission) -> Result<Outcome, ApiError>
     if let Some(problem) = encryption.key_problem() {
         return Err(ApiError::WrongKey(problem.to_owned()));
     }
+
     let is_abandoned = match command {
         Command::Delete { data: false, .. } => core.is_unmanaged(name),
         // With a working key, a record is undecryptable only after `mezzo secret reset-key`.
@@ -155,6 +161,7 @@ fn apply(state: &mut State, submission: Submission) -> Result<Outcome, ApiError>
         }
         return json(&status).map(Outcome::Answered);
     }
+
     // An uploaded package could reveal an inherited password in the error of a template, so this
     // precedes the draft.
     if let Command::Create(changes) | Command::Update(changes) = &command
@@ -164,6 +171,7 @@ fn apply(state: &mut State, submission: Submission) -> Result<Outcome, ApiError>
             check_join(core, caller, &joined)?;
         }
     }
+
     let is_deletion = matches!(command, Command::Delete { .. });
     let draft = core.draft_after(&after, name, command, &mut || Uuid::new_v4().as_u128())?;
     if is_deletion {
@@ -171,6 +179,7 @@ fn apply(state: &mut State, submission: Submission) -> Result<Outcome, ApiError>
     } else {
         check_draft(daemon, core, caller, &draft)?;
     }
+
     if !has_pinned_secrets
         && let Some(secrets) = NewSecrets::of(&draft.service, core.service(name).ok())
     {
@@ -179,6 +188,7 @@ fn apply(state: &mut State, submission: Submission) -> Result<Outcome, ApiError>
     if is_dry_run {
         return json(&core.preview(&draft)).map(Outcome::Answered);
     }
+
     let status = core.status(&draft.service);
     core.commit(clock.now(), draft);
     json(&status).map(Outcome::Answered)
@@ -196,6 +206,7 @@ fn check_command(
         Err(_) => caller.acls().check_in_any_role(caller.name(), action, Some(name)),
     };
     require(Action::ManageServices)?;
+
     match command {
         // The scheduler itself evaluates a package's templates, and cannot limit their memory.
         Command::Create(Changes { package, .. }) | Command::Update(Changes { package, .. })
@@ -237,12 +248,14 @@ fn check_draft(
         .principal
         .clone()
         .map(|principal| Caller::new(Some(principal), replica.acls.snapshot()));
+
     for service in draft.dependencies.iter().chain([&draft.service]) {
         check(caller, Action::ManageServices, service)?;
         // A dependency may revive a deleted service, with its data.
         if let Ok(old) = core.service(service.name()) {
             check(caller, Action::ManageServices, old)?;
         }
+
         for name in service.uses() {
             let mut known = draft.dependencies.iter().chain(core.services());
             match known.find(|used| used.name() == name) {
@@ -253,6 +266,7 @@ fn check_draft(
         for name in service.joins() {
             check_join(core, caller, &name)?;
         }
+
         let resizes =
             core.service(service.name()).is_ok_and(|old| service.enlarges_volumes_of(old));
         for launcher in scheduler.iter().chain([caller]) {

@@ -38,6 +38,7 @@ fn describe(demand: &scheduler::Demand) -> String {
         Some(Predicate::TextNotMatches(text)) => format!("!~{}", text.regex),
         _ => "exists".to_owned(),
     };
+
     let mut groups = Vec::new();
     for group in demand.constraints.iter().flat_map(|constraints| &constraints.groups) {
         groups.push(Vec::from_iter(group.attribute_constraints.iter().map(word)).join(" "));
@@ -92,6 +93,7 @@ fn states_ports_volumes_and_accepted_roles() {
 
     demand.volumes[0].disk = DiskType::Mount;
     assert!(!message(&demand).unwrap().preempt());
+
     demand.volumes.clear();
     demand.accepted = AcceptedResources::Reserved;
     assert_eq!(message(&demand).unwrap().accepted_roles, ["eng/db", "eng"]);
@@ -114,11 +116,14 @@ fn sends_list_only_if_master_lacks_it() {
     set(&mut demands, 1, 4);
     set(&mut demands, 2, 4);
     assert_eq!(poll(&mut demands, START), Some(vec![4]));
+
     set(&mut demands, 1, 4);
     demands.remove(&2);
     assert_eq!(poll(&mut demands, START), None);
+
     demands.restate();
     assert_eq!(poll(&mut demands, START), Some(vec![4]));
+
     demands.remove(&1);
     assert_eq!(poll(&mut demands, START), Some(vec![]));
     assert_eq!(demands.poll_timeout(), None);

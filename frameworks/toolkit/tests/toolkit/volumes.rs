@@ -80,6 +80,7 @@ fn reserves_growth_beside_running_task_and_applies_it_after_the_task() {
     let task = first.reserve(&demand(), &owner("a")).unwrap();
     let volumes = task.resources.iter().filter_map(|disk| OwnedVolume::of(disk, &"f".into()));
     let volumes = Vec::from_iter(volumes.map(|(_, volume)| volume));
+
     let extra = |size_mb| {
         let mut larger = Demand { cpus: Scalar::from_units(2), ..demand() };
         larger.ports.push(PortDemand::Fixed(31005));
@@ -87,6 +88,7 @@ fn reserves_growth_beside_running_task_and_applies_it_after_the_task() {
         (larger.beyond(&demand(), &task.ports, &volumes), larger)
     };
     assert!(demand().beyond(&demand(), &task.ports, &volumes).is_empty());
+
     let free = first.remaining().clone();
     let mismatches = pool(&free).reserve_more(&extra(91).0, &owner("a")).unwrap_err();
     assert_eq!(
@@ -104,6 +106,7 @@ fn reserves_growth_beside_running_task_and_applies_it_after_the_task() {
     let mut third = pool(&agent);
     assert_eq!(third.take_grown(&larger, &owner("a")), Ok(None));
     assert_eq!(third.take_grown(&larger, &owner("a")), Err(vec![Mismatch::Reservation]));
+
     let agent = apply(agent, &third.into_operations());
     for demand in [larger, demand()] {
         let mut fourth = pool(&agent);
@@ -129,6 +132,7 @@ fn takes_smallest_suitable_mount_disk_entirely() {
         agent +=
             resources(&format!("disk:{size_mb}")).map(|disk| disk.disk = Some(Arc::clone(&info)));
     }
+
     let mut demand = demand();
     demand.volumes[0].disk = DiskType::Mount;
     demand.volumes[0].constraints.push("path:LIKE:/ssd.".parse().unwrap());

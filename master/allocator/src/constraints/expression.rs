@@ -115,6 +115,7 @@ fn unicode_work(text: &str) -> usize {
     if text.is_ascii() && !may_set_flag(text, 'u') {
         return 0;
     }
+
     let is_class = |pair: &&[u8]| {
         matches!(pair, [b'[', _] | [b'\\', b'p' | b'P' | b'w' | b'W' | b'd' | b'D' | b's' | b'S'])
             // A set operator, as in `[a-z&&b-y]`, has character classes as operands, so count it as
@@ -161,6 +162,7 @@ fn build(text: &str) -> Result<(sparse::DFA<Vec<u8>>, usize), ConstraintError> {
             },
             None => too_large(),
         })?;
+
     let config = dense::Config::new()
         .start_kind(StartKind::Anchored)
         .dfa_size_limit(Some(EXPRESSION_BYTES))

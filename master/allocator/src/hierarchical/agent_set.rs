@@ -52,6 +52,7 @@ impl AgentSet {
         if self.is_empty() {
             return None;
         }
+
         let (begin, bit) = word_and_bit(from);
         // In the first word, skip the bits below `from`.
         let mut mask = !(bit - 1);
@@ -107,6 +108,7 @@ mod tests {
                 prop_assert_eq!(set.len(), expected.len() as u64);
                 prop_assert!(set.iter().eq(expected.iter().copied()));
             }
+
             let mut both = AgentSet::default();
             both.insert(AgentIndex::from(500));
             both.insert_all(&set);

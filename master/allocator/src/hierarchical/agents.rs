@@ -71,6 +71,7 @@ impl Agents {
         if let Some(cached) = self.cached_totals.iter().find(|cached| cached.resources == total) {
             return cached.clone();
         }
+
         if self.cached_totals.len() == TOTALS_CACHED_MAX {
             self.cached_totals.remove(0);
         }
@@ -313,6 +314,7 @@ impl Agent {
             self.allocated += new;
             return;
         }
+
         self.allocated = Resources::default();
         self.has_overlaps = false;
         for (_, held) in &self.held {
@@ -383,6 +385,7 @@ impl Agent {
         let held = index.map(|index| self.held[index].1.clone()).unwrap_or_default();
         let converted = held.convert(steps)?;
         let total = self.total().convert(steps)?;
+
         match index {
             Some(index) if converted.is_empty() => {
                 self.held.remove(index);
@@ -393,6 +396,7 @@ impl Agent {
         if index.is_some() {
             self.replace_allocated(&held, &converted);
         }
+
         // Remove the shared volumes that the conversion destroyed from `offered_shared`.
         self.offered_shared = self.offered_shared.filter(|volume| total.contains_resource(volume));
         self.set_total(Arc::new(FreeResources::new(total)));

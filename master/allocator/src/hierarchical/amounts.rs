@@ -59,6 +59,7 @@ impl Amounts {
             self.common[ordinal] = self.common[ordinal].wrapping_add(delta);
             return;
         }
+
         match self.find(name) {
             Ok(index) => {
                 let sum = &mut self.others[index].1;
@@ -209,6 +210,7 @@ impl Cluster {
                 largest = fraction;
             }
         };
+
         for (amount, divisor) in held.common.iter().zip(self.divisors) {
             compare(*amount, divisor);
         }
@@ -272,14 +274,18 @@ mod tests {
     fn proportional_growth_needs_no_rescale() {
         let mut cluster = Cluster::new(BTreeSet::new());
         assert!(!cluster.rescale(), "an empty cluster needs no rescale");
+
         cluster.grow(&amounts(4, 64));
         assert!(cluster.rescale());
+
         cluster.grow(&amounts(8, 128));
         assert!(!cluster.rescale());
         assert_eq!(cluster.share(&amounts(2, 0), Weight::ONE), 0.5, "the share is unchanged");
         assert_eq!(cluster.dominant(&amounts(6, 1)), Some((ResourceName::CPUS, 0.5)));
+
         cluster.grow(&amounts(0, 64));
         assert!(cluster.rescale());
+
         cluster.shrink(&amounts(12, 256));
         assert!(cluster.rescale());
         assert_eq!(cluster.share(&amounts(2, 0), Weight::ONE), 0.0, "the cluster is empty");
@@ -294,9 +300,11 @@ mod tests {
         total.change(&"slots".into(), 10);
         cluster.grow(&total);
         cluster.rescale();
+
         let mut held = amounts(9, 10);
         held.change(&"licences".into(), 10);
         assert_eq!(cluster.share(&held, Weight::ONE), 0.1);
+
         held.change(&"slots".into(), 5);
         assert_eq!(cluster.share(&held, Weight::from_f64(2.0).unwrap()), 0.25);
         assert_eq!(cluster.dominant(&held), Some(("slots".into(), 0.5)));

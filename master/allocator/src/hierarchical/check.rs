@@ -13,6 +13,7 @@ impl HierarchicalAllocator {
         if let Some(fault) = &self.fault {
             return Err(fault.clone());
         }
+
         let mut total = Amounts::default();
         let mut free = Amounts::default();
         let mut held = BTreeMap::<NodeId, (Amounts, u32)>::new();
@@ -28,12 +29,14 @@ impl HierarchicalAllocator {
                 *agents += 1;
             }
         }
+
         require(*self.tree.cluster.total() == total, "total-is-the-sum", || {
             format!(
                 "the resources of all agents sum to {total:?}, but the role tree records {:?}",
                 self.tree.cluster.total()
             )
         })?;
+
         for client in self.tree.clients() {
             let (sum, agents) = held.remove(&client).unwrap_or_default();
             let client_info = self.tree.client_of(client);
@@ -58,6 +61,7 @@ impl HierarchicalAllocator {
         require(held.is_empty(), "holders-are-known", || {
             format!("clients that are not in the role tree hold resources: {held:?}")
         })?;
+
         self.quotas.check(&self.tree, |role| self.consumed(role), &free)?;
         self.tree.check()
     }
@@ -70,6 +74,7 @@ fn check_agent(agent: &Agent) -> Result<(), Violation> {
     let free = agent.free().resources.non_shared();
     // Revocable resources may be borrowed beyond a pool that has shrunk.
     let used_non_shared = used.non_shared().without(&used.revocable().without(&total));
+
     // Normally, free plus allocated resources equal the total. If the agent's total has shrunk, the
     // allocations can exceed it. Then check only that the free resources are part of the total.
     let is_consistent = if total.contains(&used_non_shared) {
@@ -85,6 +90,7 @@ fn check_agent(agent: &Agent) -> Result<(), Violation> {
             agent.total()
         )
     })?;
+
     // A shared volume may have any number of users, but is in one offer at a time.
     let offerable = agent.free().resources.shared() + agent.offered_shared().clone();
     require(agent.total().shared().contains(&offerable), "no-double-offer", || {

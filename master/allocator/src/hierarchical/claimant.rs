@@ -196,6 +196,7 @@ impl<'a> Claimant<'a> {
         if !self.fits(trial) {
             return false;
         }
+
         let resources = self.allowance(trial);
         let amounts = Amounts::from(&resources);
         let eligible = EligibleResources {

@@ -22,6 +22,7 @@ impl HierarchicalAllocator {
             resources.filter_map(|resource| resource.allocation_role.clone()).next()
         });
         let Some(role) = role else { return Ok(()) };
+
         let unallocated = Vec::from_iter(steps.iter().map(Conversion::unallocated));
         let client = self.tree.find(framework, &role);
         match (client, self.agents.get_mut(number)) {
@@ -30,6 +31,7 @@ impl HierarchicalAllocator {
                 Resources::new().convert(&unallocated)?;
             }
         }
+
         let quota_role = self.tree.quota_role(&role);
         for step in &unallocated {
             self.quotas.discharge(quota_role, &open_amounts(&step.consumed));

@@ -21,6 +21,7 @@ impl HierarchicalAllocator {
             return;
         }
         let Some(client) = self.tree.find(framework, role) else { return };
+
         self.replace_demands(client, demands, true);
         for (number, id) in self.hold_back.holds_of(client) {
             if let (Some(agent), Some(wait)) = (self.agents.get(number), self.demands.get(id))
@@ -29,6 +30,7 @@ impl HierarchicalAllocator {
                 self.release_agents(id);
             }
         }
+
         self.start_demands(now, client);
         self.schedule(now);
     }
@@ -39,6 +41,7 @@ impl HierarchicalAllocator {
         let Some(info) = self.tree.client_of(client) else { return };
         let Some(preferences) = &info.preferences else { return };
         let top_role = info.top;
+
         if !self.demands.is_stated(client) {
             let mut demands = Vec::new();
             if preferences.has_own_minimum {

@@ -114,6 +114,7 @@ impl Demands {
         } else {
             self.stated.remove(&client);
         }
+
         let mut ended = self.ids(client);
         // Match the unchanged demands first, so that a similar new demand does not take over their
         // history.
@@ -127,10 +128,12 @@ impl Demands {
                 found.is_none()
             });
         }
+
         for id in &ended {
             self.stop(*id);
             self.waits.remove(id);
         }
+
         for demand in demands {
             self.last_serial += 1;
             let wait = Wait {
@@ -226,10 +229,12 @@ impl Demands {
         if !is_used && !rest_fits {
             return;
         }
+
         self.offer_searches.set_due(id, now.mono_ns);
         if let Some(since) = &mut wait.waiting_since {
             *since = now.mono_ns;
         }
+
         let was_target = wait.target.take_if(|target| *target == agent.id).is_some();
         wait.declined.retain(|(other, _)| *other != agent.id);
         if !is_used {
@@ -239,6 +244,7 @@ impl Demands {
             wait.declined.push_back((agent.id.clone(), now.mono_ns));
             return;
         }
+
         wait.failure = None;
         if was_target {
             wait.delay = self.preempt_after.unwrap_or_default();

@@ -85,6 +85,7 @@ impl Claim<'_> {
     pub(super) fn shortage(&self, agent: &Agent, available: &Resources) -> Shortage {
         let demand = self.claimant.demand;
         let reserved = available.filter(|resource| !resource.reservations.is_empty());
+
         let mut needed = Amounts::default();
         let mut scarce = Vec::new();
         for (name, amount) in demand.quantities.iter() {
@@ -113,6 +114,7 @@ impl Claim<'_> {
         for name in &shortage.scarce {
             scarce.change(name, amounts.get(name));
         }
+
         let is_guaranteed = |name| self.guarantee(quota_role, name).is_some();
         let by_guarantee = if shortage.scarce.iter().any(is_guaranteed) {
             let names = shortage.scarce.iter().cloned();
@@ -124,6 +126,7 @@ impl Claim<'_> {
         let by_guarantee = by_guarantee.and_then(|protected| {
             self.check_unguaranteed(shortage, quota_role).map(|()| protected)
         });
+
         match (by_guarantee, self.by_weight(rival)) {
             (Ok(protected), _) => Ok((Entitlement::Guarantee, protected)),
             (Err(_), Some(weight)) if shortage.scarce.is_empty() => Ok((weight, amounts.clone())),
@@ -168,6 +171,7 @@ impl Claim<'_> {
             .filter_map(|name| Some(part_of_agent(&name, self.guarantee(rival, &name)?.total)))
             .reduce(f64::max)
             .ok_or(PreemptionState::NotEntitled)?;
+
         for name in &shortage.scarce {
             if self.guarantee(rival, name).is_none()
                 && part_of_agent(name, shortage.needed.get(name)) > guaranteed_part

@@ -96,12 +96,14 @@ impl Allocator for HierarchicalAllocator {
             self.quotas.reserve(agent_state.total(), &self.tree);
         }
         self.reindex(number);
+
         for ((framework, role), resources) in used {
             if is_on(Bug::AllocatorForgetsUse) {
                 continue;
             }
             self.hold(&framework, &role, number, &resources.unallocated());
         }
+
         self.update_free(number);
         self.enqueue_agent(now, number);
         self.recheck_quotas(now);
@@ -113,10 +115,12 @@ impl Allocator for HierarchicalAllocator {
         let Some(agent_state) = self.agents.get_mut(number) else { return };
         let before = agent_state.total().clone();
         agent_state.set_total(total.clone());
+
         self.tree.cluster.shrink(&Amounts::from(&before));
         self.tree.cluster.grow(&total.amounts);
         self.quotas.unreserve(&before, &self.tree);
         self.quotas.reserve(&total.resources, &self.tree);
+
         self.reindex(number);
         self.enqueue_agent(now, number);
         self.recheck_quotas(now);
@@ -144,6 +148,7 @@ impl Allocator for HierarchicalAllocator {
         if std::mem::replace(&mut state.has_condition, has_condition) == has_condition {
             return;
         }
+
         let needs_pass = if has_condition {
             self.end_holds_for_condition(number)
         } else {
@@ -169,6 +174,7 @@ impl Allocator for HierarchicalAllocator {
                 }
             }
         }
+
         // The removed agent's resources no longer count against any quota, so other agents may now
         // be offered. This method is not given the current time, so pass time zero. That schedules
         // the next allocation pass as early as possible.
@@ -224,6 +230,7 @@ impl Allocator for HierarchicalAllocator {
                 self.tree.unpin(node);
             }
         }
+
         self.work_queue.add_all();
         self.schedule(now);
     }
@@ -283,6 +290,7 @@ impl Allocator for HierarchicalAllocator {
         if is_on(Bug::AllocatorKeepsFilters) {
             until = until.map(|_| u64::MAX);
         }
+
         for (role, part) in self.offer_cache.by_role(resources) {
             if self.release(framework, &role, number, &part, until).is_none() {
                 self.fault.get_or_insert_with(|| Violation {
@@ -294,6 +302,7 @@ impl Allocator for HierarchicalAllocator {
                 });
             }
         }
+
         self.enqueue_agent(now, number);
         self.recheck_quotas(now);
     }

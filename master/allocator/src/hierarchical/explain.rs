@@ -29,12 +29,14 @@ impl HierarchicalAllocator {
             Some(number) => vec![(number, self.agents.get(number)?)],
             None => self.agents.iter().collect(),
         };
+
         let mut clients = self.clients_covered_by(subject);
         if clients.is_empty() && agent.is_none() {
             return None;
         }
         let positions = self.allocation_order();
         clients.sort_by_key(|client| positions.get(client).copied().unwrap_or(u64::MAX));
+
         // Limit the number of frameworks to explain, so that at most `CHECKS_MAX` (agent,
         // framework) pairs are checked. An agent with many reservations or port ranges is slow to
         // scan, so it counts as several agents.
@@ -42,6 +44,7 @@ impl HierarchicalAllocator {
         let checks: usize = scanned.map(|resources| 1 + resources / RESOURCES_PER_CHECK).sum();
         let max_clients = (CHECKS_MAX / checks.max(1)).max(1);
         let omitted = clients.len().saturating_sub(max_clients) as u64;
+
         let mut explanation =
             Explanation { omitted, policy: self.policy_period, ..Explanation::default() };
         for client in clients.into_iter().take(max_clients) {
@@ -54,6 +57,7 @@ impl HierarchicalAllocator {
             let before = positions.get(&client).copied().unwrap_or_default();
             explanation.claims.push(self.explain_claim(client, client_info, before, &agents));
         }
+
         explanation.free = match agent {
             Some(_) => agents.iter().map(|(_, agent)| agent.free().resources.clone()).sum(),
             None => Resources::new(),
@@ -125,6 +129,7 @@ impl HierarchicalAllocator {
             if !agent.active || agent.free().resources.is_empty() {
                 continue;
             }
+
             let hold = self.hold_on(*number);
             let eligible = self.eligible(agent, client, preferences, hold);
             let cache = &mut FilterCache::default();
@@ -132,6 +137,7 @@ impl HierarchicalAllocator {
             if obstacle.is_some() && hold.is_some_and(|hold| hold.id.client != id) {
                 obstacle = Some(Obstacle::HeldBack);
             }
+
             let has_same_obstacle = |group: &&mut AgentGroup| match (&group.obstacle, &obstacle) {
                 (Some(left), Some(right)) => left.is_same_variant(right),
                 (left, right) => left == right,
@@ -144,6 +150,7 @@ impl HierarchicalAllocator {
                 None => groups.push(AgentGroup { obstacle, agents: 1, example: agent.id.clone() }),
             }
         }
+
         groups.sort_by_key(|group| std::cmp::Reverse(group.agents));
         groups
     }

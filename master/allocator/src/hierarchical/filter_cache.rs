@@ -45,11 +45,13 @@ impl FilterCache {
         if declined.bytes() < BYTES_MIN {
             return declined.resources().contains(offer);
         }
+
         let Some(first) = offer.iter().next() else { return true };
         let address = std::ptr::from_ref(first).addr();
         if self.by_offer.len() >= OFFERS_MAX && !self.by_offer.contains_key(&address) {
             self.by_offer.clear();
         }
+
         let (_, results) =
             self.by_offer.entry(address).or_insert_with(|| (offer.clone(), BTreeMap::new()));
         *results.entry(declined.address()).or_insert_with(|| {
@@ -78,11 +80,14 @@ mod tests {
         let shorter = DeclinedResources::new(list(100), &usage, std::iter::once(&first));
         let mut cache = FilterCache::default();
         let offer = list(150);
+
         assert!(cache.contains(&first, &offer));
         let checks = cache.checks;
         assert!(checks > 0);
+
         assert!(cache.contains(&second, &offer));
         assert_eq!(cache.checks, checks);
+
         assert!(!cache.contains(&shorter, &offer));
         assert!(!cache.contains(&second, &list(201)));
     }

@@ -94,6 +94,7 @@ impl HierarchicalAllocator {
         let cache = &mut FilterCache::default();
         let fits = demand.fits(eligible.resources(agent))
             && self.obstacle(number, agent, id.client, preferences, &eligible, cache).is_none();
+
         if eligible.by_limit {
             let quota_role = client.quota_role;
             self.quotas.mark_limited(quota_role);
@@ -101,6 +102,7 @@ impl HierarchicalAllocator {
         if eligible.by_headroom {
             self.quotas.withhold(number, &agent.free().open);
         }
+
         if !fits {
             return None;
         }
@@ -121,6 +123,7 @@ impl HierarchicalAllocator {
         if eligible.by_headroom || self.config.hold_back_after.is_none() {
             return;
         }
+
         for (id, wait) in self.demands.of(client) {
             if starving.checks >= STARVATION_CHECKS_MAX {
                 return;
@@ -128,6 +131,7 @@ impl HierarchicalAllocator {
             if !wait.demand.may_preempt() {
                 continue;
             }
+
             let scan_checks = scan_length(agent.total()) / RESOURCES_PER_CHECK;
             starving.checks += wait.demand.work() * (1 + scan_checks);
             if !wait.demand.fits(eligible.resources(agent))

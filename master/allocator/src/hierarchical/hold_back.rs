@@ -59,6 +59,7 @@ impl HoldBack {
     ) -> bool {
         let Some(limit) = self.limit else { return false };
         let since = *self.waiting.entry(demand).or_insert(now.mono_ns);
+
         // Hold the agent back if the demand has waited long enough, not too many agents are held
         // back, the agent is not in its cooldown, and no agent is held back for this framework yet.
         // The last test scans `held_back` and is slow, so it comes last.

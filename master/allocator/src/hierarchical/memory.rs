@@ -23,6 +23,7 @@ pub(super) fn resource_bytes(resource: &Resource) -> usize {
         Value::Set(items) => items.len() * TEXT_BYTES,
     };
     let mut bytes = size_of::<Resource>() + value;
+
     for reservation in resource.reservations.iter() {
         bytes += size_of_val(reservation) + reservation.role.len();
         bytes += reservation.principal.as_deref().map_or(0, str::len);
@@ -30,6 +31,7 @@ pub(super) fn resource_bytes(resource: &Resource) -> usize {
             bytes += TEXT_BYTES + key.len() + value.map_or(0, str::len);
         }
     }
+
     if let Some(disk) = &resource.disk {
         bytes += OVERHEAD_BYTES;
         if let Some(persistence) = &disk.persistence {

@@ -35,10 +35,12 @@ impl OfferCache {
         {
             return allocated.clone();
         }
+
         let allocated = unallocated.allocate(role.clone());
         if has_uncompared_fields(unallocated) || list_bytes(unallocated) > LIST_BYTES_MAX {
             return allocated;
         }
+
         if self.last.len() >= ROLES_MAX {
             self.last.clear();
         }
@@ -56,6 +58,7 @@ impl OfferCache {
         {
             return smallvec![(role.clone(), unallocated.clone())];
         }
+
         let part_for_role = |role: Option<&str>| {
             resources.filter(|resource| resource.allocation_role.as_deref() == role).unallocated()
         };
@@ -88,6 +91,7 @@ mod tests {
         let offer = offer_cache.allocated(&"eng".into(), &unallocated);
         assert_eq!(offer, unallocated.allocate("eng"));
         assert_eq!(*offer_cache.by_role(&offer), [("eng".into(), unallocated.clone())]);
+
         // `by_role` splits resources that have different allocation roles, and puts resources
         // without a role under `*`.
         let one_cpu = Resources::parse("cpus:1", "*").unwrap();

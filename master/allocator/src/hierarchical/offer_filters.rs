@@ -55,6 +55,7 @@ impl OfferFilters {
         if self.by_agent.len() <= agent.index() {
             self.by_agent.resize_with(agent.index() + 1, Vec::new);
         }
+
         self.change(agent, |filters| {
             let range = client_range(filters, client);
             if filters[range.clone()].iter().any(|filter| {
@@ -62,6 +63,8 @@ impl OfferFilters {
             }) {
                 return;
             }
+
+            // Drop the filters that the new filter covers.
             let first = range.start;
             let mut end = range.end;
             for index in range.rev() {
@@ -72,17 +75,20 @@ impl OfferFilters {
                     end -= 1;
                 }
             }
+
             if end - first >= FILTERS_PER_PAIR_MAX
                 && let Some(soonest) = (first..end).min_by_key(|index| filters[*index].until)
             {
                 filters.remove(soonest);
                 end -= 1;
             }
+
             let neighbours = filters[end.saturating_sub(NEIGHBOURS)..].iter().take(2 * NEIGHBOURS);
             let declined =
                 DeclinedResources::new(declined, usage, neighbours.map(|other| &other.declined));
             filters.insert(end, OfferFilter { client, declined, until });
         });
+
         self.agents_by_client.entry(client).or_default().insert(agent);
     }
 
@@ -168,6 +174,7 @@ impl OfferFilters {
         {
             return;
         }
+
         if let Some(agents) = self.agents_by_client.get_mut(&client) {
             agents.remove(agent);
             if agents.is_empty() {
@@ -182,12 +189,14 @@ impl OfferFilters {
         let earliest_expiry =
             |filters: &[OfferFilter]| filters.iter().map(|filter| filter.until).min();
         let before = earliest_expiry(filters);
+
         change(filters);
         // Shrink the vector after many filters were removed, because the memory budget for decline
         // filters does not count unused capacity.
         if filters.capacity() > 4 * (filters.len() + FILTERS_PER_PAIR_MAX) {
             filters.shrink_to(2 * filters.len());
         }
+
         let after = earliest_expiry(filters);
         if before != after {
             if let Some(before) = before {

@@ -34,6 +34,7 @@ impl HierarchicalAllocator {
                 {
                     continue;
                 }
+
                 let position = *positions.entry(offer.framework).or_insert(holders.len());
                 if let Some(holder) = holders.get_mut(position) {
                     holder.offers += 1;

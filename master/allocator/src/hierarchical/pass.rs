@@ -48,9 +48,11 @@ impl HierarchicalAllocator {
             self.work_queue.add(agent);
             self.schedule(now);
         }
+
         if self.due.is_none_or(|due| due > now.mono_ns) {
             return Vec::new();
         }
+
         self.tree.refresh();
         // A pass without clients must not delay the next pass, because a REVIVE often follows the
         // end of a task.
@@ -58,6 +60,7 @@ impl HierarchicalAllocator {
             self.last_pass = Some(now.mono_ns);
         }
         self.apply_quota_changes();
+
         let mut offers = Vec::with_capacity(self.work_queue.changed_count().min(OFFERS_MAX));
         let mut checks = 0;
         while offers.len() < OFFERS_MAX && checks < CHECKS_MAX {
@@ -65,6 +68,7 @@ impl HierarchicalAllocator {
             self.offer_agent(now, item, &mut offers, &mut checks);
         }
         self.quotas.reset_recheck_limit();
+
         self.due = None;
         // If agents are left in the work queue, the next allocation pass is due immediately. Test
         // this before calling `recheck_quotas`: the agents that it adds to the queue should wait
@@ -80,6 +84,7 @@ impl HierarchicalAllocator {
     pub(super) fn partial_pass(&mut self, now: Now, agents: &[&AgentId]) -> Vec<Allocation> {
         self.tree.refresh();
         self.apply_quota_changes();
+
         let mut offers = Vec::new();
         let mut checks = 0;
         for agent in agents {
@@ -90,6 +95,7 @@ impl HierarchicalAllocator {
                 self.offer_agent(now, item, &mut offers, &mut checks);
             }
         }
+
         self.recheck_quotas(now);
         offers
     }
@@ -105,18 +111,21 @@ impl HierarchicalAllocator {
             Item::AllClients(number) => (number, vec![]),
             Item::Subtrees(number, clients) => (number, clients),
         };
+
         while let Some(pick) = self.pick(now, number, &mut subtrees, checks) {
             let client = pick.client;
             if let Some(offer) = self.grant(number, pick) {
                 self.end_starvation(now, client, number, &offer.resources);
                 offers.push(offer);
             }
+
             // The offer reduced the agent's free resources. Recompute whether enough is left for
             // another offer.
             self.reindex(number);
             if self.quotas.has_priority_changes() {
                 self.apply_quota_changes();
             }
+
             // One agent can yield many offers, for example one per role that has a reservation on
             // it. If this pass has reached `CHECKS_MAX`, requeue the agent, so that the next pass
             // makes the rest.
@@ -143,12 +152,14 @@ impl HierarchicalAllocator {
         if let Some(pick) = self.pick_for_demand(number) {
             return Some(pick);
         }
+
         self.tree.sort(subtrees);
         let agent = self.agents.get(number)?;
         let hold = self.hold_on(number);
         if hold.is_some() && agent.free().is_plain {
             return None;
         }
+
         let mut withheld = false;
         let mut limited_roles = SmallVec::<[NodeId; 4]>::new();
         let mut free_scans =
@@ -158,11 +169,13 @@ impl HierarchicalAllocator {
         let scan_checks =
             if free.is_plain { 0 } else { scan_length(&free.resources) / RESOURCES_PER_CHECK };
         let mut starving = Starving::default();
+
         let mut try_client = |id: NodeId, client| {
             *checks += 1;
             if self.can_stop_search(agent, client) {
                 return ControlFlow::Break(None);
             }
+
             let Some(preferences) = &client.preferences else { return ControlFlow::Continue(()) };
             *checks += preferences.extra_work();
             let eligible = free_scans.get(client, preferences.capabilities, || {
@@ -176,6 +189,7 @@ impl HierarchicalAllocator {
             if hold.is_none() {
                 self.find_starving(now, agent, id, eligible, &mut starving);
             }
+
             match self.obstacle(number, agent, id, preferences, eligible, &mut filter_cache) {
                 None => {
                     let part = eligible.part.as_ref().map(|(resources, _)| resources.clone());
@@ -185,6 +199,7 @@ impl HierarchicalAllocator {
             }
             ControlFlow::Continue(())
         };
+
         let start_nodes = if subtrees.is_empty() { &[ROOT][..] } else { &*subtrees };
         let mut found = None;
         for node in start_nodes {
@@ -194,6 +209,7 @@ impl HierarchicalAllocator {
             }
         }
         *checks += filter_cache.checks + starving.checks;
+
         if withheld {
             self.quotas.withhold(number, &agent.free().open);
         }
@@ -235,6 +251,7 @@ impl HierarchicalAllocator {
     ) -> EligibleResources {
         let free = &agent.free().resources;
         let mut eligible = EligibleResources { part: None, by_limit: false, by_headroom: false };
+
         let mut part = None;
         if !agent.free().is_plain && !is_on(Bug::AllocatorIgnoresReservations) {
             part = Some(free.filter(|resource| preferences.can_use(&client.role, resource)));
@@ -248,6 +265,7 @@ impl HierarchicalAllocator {
             eligible.by_headroom = allowance.by_headroom;
             part = Some(allowance.resources);
         }
+
         if let Some(part) = part.filter(|part| part != free) {
             let amounts = Amounts::from(&part);
             eligible.part = Some((part, amounts));
@@ -269,6 +287,7 @@ impl HierarchicalAllocator {
         if let Some(obstacle) = self.capability_obstacle(agent, preferences) {
             return Some(obstacle);
         }
+
         let (resources, amounts) = match &eligible.part {
             Some((resources, amounts)) => (resources, amounts),
             None => (&agent.free().resources, &agent.free().amounts),
@@ -280,6 +299,7 @@ impl HierarchicalAllocator {
                 _ => Obstacle::BelowMinimum,
             });
         }
+
         if !preferences.allows(agent) {
             return Some(Obstacle::Constraints);
         }
@@ -288,6 +308,7 @@ impl HierarchicalAllocator {
         {
             return Some(Obstacle::Policy);
         }
+
         let until_ns = self.offer_filters.blocks(client, number, resources, filter_cache)?;
         Some(Obstacle::Refused { until_ns })
     }
@@ -317,6 +338,7 @@ impl HierarchicalAllocator {
         let framework = client_info.framework.clone();
         let role = client_info.role.clone();
         let quota_role = client_info.quota_role;
+
         let resources;
         let free = agent.free();
         if part.is_none()
@@ -335,6 +357,7 @@ impl HierarchicalAllocator {
             self.tree.charge_offer(client, &added, is_first);
             self.quotas.charge(quota_role, &open_amounts(&part));
         }
+
         let allocation = Allocation { framework, role, agent: agent.id.clone(), resources };
         trace::offered(&allocation);
         Some(allocation)

@@ -29,12 +29,14 @@ impl HierarchicalAllocator {
     fn replace_policy(&mut self, now: Now, policy: Policy) {
         let new = Arc::new(policy);
         let old = std::mem::replace(&mut self.tree.policy, Arc::clone(&new));
+
         for role in changed_keys(&old.role_weights, &new.role_weights) {
             self.tree.reweigh_role(role);
         }
         for framework in changed_keys(&old.framework_weights, &new.framework_weights) {
             self.tree.reweigh_framework(&framework.into());
         }
+
         for role in changed_keys(&old.role_constraints, &new.role_constraints) {
             let clients = self.tree.clients_in(role);
             let infos = clients.iter().filter_map(|client| self.tree.client_of(*client));

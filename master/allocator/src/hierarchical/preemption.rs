@@ -54,6 +54,7 @@ impl HierarchicalAllocator {
             }
             return None;
         }
+
         let (due, id, cursor) = self.demands.victim_searches.next()?;
         if !now.reached(due) || self.awaits_pass(now) {
             return None;
@@ -62,6 +63,7 @@ impl HierarchicalAllocator {
             self.demands.stop(id);
             return None;
         };
+
         let step = self.search_victims(now, &claimant, AgentIndex::from(cursor as u32), occupancy);
         let checks = claimant.checks();
         let wait = self.demands.get_mut(id)?;
@@ -111,6 +113,7 @@ impl HierarchicalAllocator {
         if claimant.has_offer(now, occupancy) {
             return Step::Offered;
         }
+
         let (agents, rest) = self.agents_to_search(claimant, first);
         let mut plans = Vec::new();
         let mut reason = PreemptionState::NoVictims;
@@ -120,6 +123,7 @@ impl HierarchicalAllocator {
                 Err(failure) => reason = reason.max(failure),
             }
         }
+
         let best = plans.into_iter().min_by_key(|(_, preemption)| claim.cost(preemption));
         let Some((number, preemption)) = best else {
             return Step::Failed { reason, rest };
@@ -150,6 +154,7 @@ impl HierarchicalAllocator {
     pub(super) fn preemption_state(&self, client: NodeId) -> Option<PreemptionState> {
         self.config.preempt_after?;
         self.tree.client_of(client)?.preferences.as_ref()?;
+
         let mut best = PreemptionState::NoDemand;
         for (id, wait) in self.demands.of(client).filter(|(_, wait)| wait.demand.may_preempt()) {
             let claimant = Claimant::new(self, id)?;

@@ -180,6 +180,7 @@ impl Quotas {
     pub(super) fn remove(&mut self, role: NodeId) -> Vec<NodeId> {
         self.replace(role, None, Amounts::default());
         self.withheld.mark_all_for_recheck();
+
         let mut unused = Vec::new();
         let mut next = Some(role);
         while let Some(role) = next
@@ -210,6 +211,7 @@ impl Quotas {
         if self.by_role.is_empty() {
             return;
         }
+
         // The amount by which the unmet guarantee of the previous level grew; may be negative.
         let mut growth = Amounts::default();
         let mut next = Some(role);
@@ -220,6 +222,7 @@ impl Quotas {
                 change(&mut role_quota.consumed);
             }
             role_quota.unmet_below.add(&growth);
+
             let unmet = std::mem::take(&mut role_quota.unmet);
             let quota_priority = role_quota.quota_priority;
             role_quota.recount(&self.minimum);
@@ -227,6 +230,7 @@ impl Quotas {
             if quota_priority != role_quota.quota_priority {
                 self.priority_changes.push(role);
             }
+
             growth.clone_from(&role_quota.unmet);
             growth.subtract(&unmet);
             next = role_quota.parent;
@@ -263,6 +267,7 @@ impl Quotas {
             }
             next = role_quota.parent;
         }
+
         self.change(role, |consumed| consumed.subtract(released));
     }
 
@@ -401,6 +406,7 @@ impl Quotas {
                 allowance.resources.insert(resource.clone());
                 continue;
             };
+
             let name = &resource.name;
             let already_taken = taken.get(name);
             let amount = amount.thousandths();
@@ -410,6 +416,7 @@ impl Quotas {
             let allowed = by_limit.unwrap_or(amount).min(by_headroom.unwrap_or(amount)).min(amount);
             allowance.by_limit |= by_limit.is_some_and(|left| left < amount);
             allowance.by_headroom |= by_headroom.is_some_and(|spare| spare < amount);
+
             let allowed =
                 if allowed < amount && is_indivisible(resource) { 0 } else { allowed.max(0) };
             if allowed > 0 {
@@ -522,6 +529,7 @@ impl Quotas {
                 )
             })?;
         }
+
         let recorded =
             self.by_role.iter().map(|(node, role_quota)| (Some(*node), &role_quota.unmet_below));
         for (parent, recorded) in recorded.chain([(None, &self.unmet)]) {
@@ -532,6 +540,7 @@ impl Quotas {
                 )
             })?;
         }
+
         require(self.free == *free, "headroom-is-the-sum", || {
             format!("the free resources sum to {free:?}, but the running total is {:?}", self.free)
         })

@@ -28,6 +28,7 @@ impl HierarchicalAllocator {
                 .map(|request| (request.agent.clone(), Conflict::Unavailable))
                 .collect());
         };
+
         let preferences = Preferences::new(&state.options, role, &self.minimum, &self.tree.policy);
         let holders = requests.iter().flat_map(|request| &request.offers).map(|offer| offer.role);
         let quotas =
@@ -43,6 +44,7 @@ impl HierarchicalAllocator {
             quotas,
             rescinded: Vec::new(),
         };
+
         // The caller's final share must be known before the caller is compared with any holder.
         let obtained =
             Vec::from_iter(requests.iter().map(|request| trial.take_own_offers(request)));
@@ -63,6 +65,7 @@ impl HierarchicalAllocator {
     ) -> Option<Resources> {
         let agent = self.agents.get(*self.agent_numbers.get(agent)?)?;
         let options = &self.frameworks.get(framework)?.options;
+
         let mut unusable = None::<Resources>;
         for role in &options.roles {
             let preferences = Preferences::new(options, role, &self.minimum, &self.tree.policy);
@@ -70,6 +73,7 @@ impl HierarchicalAllocator {
             {
                 continue;
             }
+
             let rest = unusable
                 .as_ref()
                 .unwrap_or(resources)
@@ -107,6 +111,7 @@ impl Trial<'_> {
                 obtained += &offer.resources.non_shared();
             }
         }
+
         self.order.charge(self.client, &Amounts::from(&wanted));
         self.order.discharge(self.client, &Amounts::from(&obtained));
         obtained
@@ -122,6 +127,7 @@ impl Trial<'_> {
         obtained += self.check_agent(request)?;
         let wanted = request.resources.non_shared();
         let quota_role = self.allocator.tree.quota_role(self.role);
+
         let mut offers = request.offers.iter();
         let mut was_outranked = false;
         loop {
@@ -133,6 +139,7 @@ impl Trial<'_> {
                 self.quotas.change_free(&open, &Amounts::default());
                 return Ok(());
             }
+
             let helps = |offer: &&OutstandingOffer<'_>| {
                 !self.is_own(offer) && !common(&missing, &offer.resources).is_empty()
             };
@@ -158,6 +165,7 @@ impl Trial<'_> {
             .get(number)
             .filter(|agent| agent.active)
             .ok_or(Conflict::Unavailable)?;
+
         if let Some(obstacle) = allocator.capability_obstacle(agent, &self.preferences) {
             return Err(Conflict::Obstacle(obstacle));
         }
@@ -172,6 +180,7 @@ impl Trial<'_> {
         {
             return Err(Conflict::Obstacle(Obstacle::HeldBack));
         }
+
         let free = &agent.free().resources;
         let unused: Resources =
             request.offers.iter().map(|offer| &offer.resources).chain([free]).sum();
@@ -191,6 +200,7 @@ impl Trial<'_> {
         let Some(holder) = self.allocator.tree.find(offer.framework, offer.role) else {
             return false;
         };
+
         let taken = Amounts::from(&common(missing, &offer.resources));
         self.order.discharge(holder, &taken);
         let precedes = self.order.precedes(self.client, holder, &self.quotas);

@@ -179,11 +179,13 @@ impl RoleTree {
         if let Some(existing) = self.find(framework, role) {
             return existing;
         }
+
         let role_node = self.get_or_insert_role(role);
         let own_node = self
             .child(role_node, OWN)
             .unwrap_or_else(|| self.insert(Kind::Own, Some(role_node), OWN.into(), Weight::ONE));
         let Kind::Role { path } = &self.nodes[role_node.index()].kind else { return role_node };
+
         let role_path = path.clone();
         let client = Client {
             framework: framework.clone(),
@@ -397,6 +399,7 @@ impl RoleTree {
             order: Siblings::default(),
             stored_rank: None,
         });
+
         if let Some(parent) = parent {
             self.nodes[parent.index()].children.insert(name, id);
         }
@@ -425,6 +428,7 @@ impl RoleTree {
             key_of(children.range::<str, _>((Bound::Unbounded, Bound::Excluded(name))).next_back());
         let after =
             key_of(children.range::<str, _>((Bound::Excluded(name), Bound::Unbounded)).next());
+
         let low = before.unwrap_or(0);
         let high = after.unwrap_or(u64::MAX);
         let half = (high - low) / 2;
@@ -451,6 +455,7 @@ impl RoleTree {
             let mut neighbours = Vec::from_iter(before.by_ref().take(reach).map(|(_, id)| *id));
             neighbours.reverse();
             neighbours.extend(after.by_ref().take(reach).map(|(_, id)| *id));
+
             let first = before.next().map_or(0, |(_, id)| self.nodes[id.index()].name_key);
             let last = after.next().map_or(u64::MAX, |(_, id)| self.nodes[id.index()].name_key);
             let count = neighbours.len() as u64;
@@ -472,6 +477,7 @@ impl RoleTree {
             .filter(|child| self.nodes[child.index()].stored_rank.is_some())
             .copied();
         let live = Vec::from_iter(live);
+
         // Take all these nodes out of the parent's sorted list before putting any back. Sort keys
         // must be unique, and a node's new key may equal another node's old key.
         for child in &live {
@@ -528,6 +534,7 @@ mod tests {
             for number in names {
                 tree.get_or_insert_role(&format!("m{number:06}"));
             }
+
             let keys =
                 tree.nodes[0].children.values().map(|child| tree.nodes[child.index()].name_key);
             assert!(keys.is_sorted_by(|previous, next| previous < next));

@@ -95,9 +95,11 @@ impl<'a, T> ScanCache<'a, T> {
                 self.owners = Some(total.iter().filter_map(Resource::reservation_role).collect());
             }
         }
+
         let Some(owners) = &self.owners else {
             return &self.last.get_or_insert_with(|| (&client.role, capabilities, scan())).2;
         };
+
         let Capabilities { revocable, shared, reservation_refinement, .. } = capabilities;
         let class = Class {
             owner: role_and_ancestors(&client.role).find(|role| owners.contains(role)),

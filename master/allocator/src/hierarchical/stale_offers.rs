@@ -54,6 +54,7 @@ impl HierarchicalAllocator {
             self.demands.stop(id);
             return None;
         };
+
         let Step { found, rest } = self.search_offers(now, &claimant, cursor, occupancy);
         let checks = claimant.checks();
         let searches = &mut self.demands.offer_searches;
@@ -62,6 +63,7 @@ impl HierarchicalAllocator {
             searches.failed(now, id, rest, RETRY_INTERVAL);
             return None;
         };
+
         // The answer to the new offer brings the next step forward.
         searches.succeeded(id, now.plus(RETRY_INTERVAL));
         self.hold_back.begin_handover(agent, id);
@@ -104,6 +106,7 @@ impl HierarchicalAllocator {
                 rest: None,
             };
         }
+
         let mut stale = occupancy.offers_from(first).take_while(|offer| self.is_stale(now, offer));
         for offer in stale.by_ref().take(AGENTS_PER_STEP) {
             if *offer.framework != claimant.client.framework
@@ -128,6 +131,7 @@ impl HierarchicalAllocator {
         if !claimant.could_use(now, agent) {
             return None;
         }
+
         let hold = self.hold_on(number).filter(|hold| hold.id != claimant.id);
         let mut offers = Vec::new();
         for offer in occupancy.offers_of(&agent.id).filter(|offer| self.is_stale(now, offer)) {
@@ -135,6 +139,7 @@ impl HierarchicalAllocator {
             freed.usable = unheld(&freed.usable, hold);
             offers.push((offer, freed));
         }
+
         let mut trial = claimant.trial(agent, offers.iter().map(|(_, freed)| freed.quota_role));
         trial.usable = unheld(&trial.usable, hold);
         for (_, freed) in &offers {
@@ -143,6 +148,7 @@ impl HierarchicalAllocator {
         if !claimant.fits(&trial) {
             return None;
         }
+
         claimant.spare(&mut trial, &mut offers);
         let has_other_holder =
             offers.iter().any(|(offer, _)| *offer.framework != claimant.client.framework);

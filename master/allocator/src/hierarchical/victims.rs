@@ -50,6 +50,7 @@ impl Claim<'_> {
         if declined_at.is_some_and(|time| now.since(time) < DECLINE_PERIOD) {
             return Err(PreemptionState::Declined);
         }
+
         let mut offers = Vec::new();
         for offer in occupancy.offers_of(&agent.id).filter(|offer| self.may_rescind(now, offer)) {
             offers.push((offer.id, claimant.freed(offer.role, offer.resources)));
@@ -61,16 +62,19 @@ impl Claim<'_> {
         for (_, freed) in &offers {
             trial.add(freed);
         }
+
         let mut victims = self.choose(agent, &mut trial, candidates)?;
         claimant.spare(&mut trial, &mut victims);
         let has_ports = claimant.demand.port_count > 0 || !claimant.demand.ports.is_empty();
         if has_ports && claimant.count_needed_for_ports(&mut trial, &victims) > PORT_VICTIMS_MAX {
             return Err(PreemptionState::TooManyPorts);
         }
+
         claimant.spare(&mut trial, &mut offers);
         if !claimant.gets_offer(number, agent, &trial) {
             return Err(PreemptionState::NoVictims);
         }
+
         Ok(Preemption {
             role: claimant.client.role.clone(),
             demand: claimant.demand.quantities.clone(),
@@ -103,6 +107,7 @@ impl Claim<'_> {
                 candidates.push((occupant, freed));
             }
         }
+
         // The sort is stable, so the newest container of a weight stays first.
         candidates.sort_by_cached_key(|(occupant, _)| self.priority(&occupant.role));
         candidates
@@ -122,6 +127,7 @@ impl Claim<'_> {
         if claimant.fits(trial) {
             return Ok(victims);
         }
+
         let shortage = self.shortage(agent, &claimant.allowance(trial));
         for (occupant, freed) in candidates {
             let (entitlement, protected) =

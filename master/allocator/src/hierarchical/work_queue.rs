@@ -119,6 +119,7 @@ impl WorkQueue {
         if candidate_count == self.changed.len() {
             return;
         }
+
         if let Some((_, left)) = self.rounds.iter_mut().find(|(other, _)| *other == node) {
             *left = candidate_count;
         } else if self.rounds.len() < ROUNDS_MAX {
@@ -138,9 +139,11 @@ impl WorkQueue {
             self.next_changed = if self.changed.is_empty() { first } else { agent.successor() };
             return Some(Item::AllClients(agent));
         }
+
         if let Some((agent, clients)) = self.per_client.pop_first() {
             return Some(Item::Subtrees(agent, clients));
         }
+
         if self.rounds.is_empty() {
             return None;
         }
@@ -196,6 +199,7 @@ mod tests {
         let first_node = NodeId::from(1);
         let second_node = NodeId::from(2);
         assert!(work_queue.is_empty(), "becoming a candidate does not queue an agent");
+
         work_queue.start_round(first_node);
         work_queue.add_for_client(agent(1), second_node);
         work_queue.add_for_client(agent(2), second_node);
@@ -204,6 +208,7 @@ mod tests {
         assert_eq!(work_queue.next(), Some(Item::AllClients(agent(2))));
         assert_eq!(work_queue.next(), Some(Item::Subtrees(agent(1), vec![second_node])));
         assert_eq!(work_queue.next(), Some(Item::Subtrees(agent(0), vec![first_node])));
+
         // A second round (scan of all agents) joins the running round at its current agent, and
         // wraps around to visit the agents that it missed.
         work_queue.start_round(second_node);

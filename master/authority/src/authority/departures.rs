@@ -46,6 +46,7 @@ impl Authority {
                 self.leader.remove_masters(&member.machine).await?;
             }
         }
+
         if step == LeaveStep::RemoveMachine {
             self.mark_agents_gone(&member.machine).await?;
             let records = self.store.lock().await?;

@@ -29,6 +29,7 @@ impl Records {
     ) -> Result<Vec<Change>> {
         let machine = machine.normalized()?;
         let own = self.own_member(&machine.name, keys)?;
+
         // Check a repeated join too: a signing request can be replayed, and a master's response
         // contains the CA's key.
         let token = self.token(secret)?;
@@ -41,6 +42,7 @@ impl Records {
         if kind == TokenKind::User || !is_admitted {
             return Err(AuthorityError::TokenKind(kind));
         }
+
         let used = token.redeem(now, &Vec::from_iter(keys.values().copied()));
         let mut member = Member::new(machine, keys.clone(), now);
         if let Some(own) = own {
@@ -53,6 +55,7 @@ impl Records {
                 return Ok(used.into_iter().flatten().collect());
             }
         }
+
         let used = used?;
         self.check_names_free(&member.machine, own)?;
         below(MACHINES_MAX, "machines", self.machines.len())?;
@@ -72,12 +75,14 @@ impl Records {
         else {
             return Err(AuthorityError::TokenKind(token.info.purpose.kind()));
         };
+
         let used = token.redeem(now, &[key]);
         if self.user(name).is_ok_and(|user| user.keys.contains(&key)) {
             // The caller is already logged in. Use up a fresh token anyway, because its owner takes
             // it for used.
             return Ok(used.into_iter().flatten().collect());
         }
+
         let used = used?;
         let mut user = self.user(name)?.clone();
         self.check_not_revoked(key)?;
@@ -85,6 +90,7 @@ impl Records {
             return Err(AuthorityError::KeyOfOtherUser);
         }
         below(LOGINS_MAX, "logins of one user", user.keys.len())?;
+
         user.keys.insert(key);
         Ok(used.into_iter().chain([Change::User(name.clone(), Some(user))]).collect())
     }
@@ -125,6 +131,7 @@ impl Records {
                 own.ok_or_else(|| AuthorityError::KeyTaken(subject.name.clone()))?;
             }
         }
+
         // A caller with a different key for the same daemon counts as another machine.
         let replaces_key = |own: &Member| {
             keys.iter().any(|(holder, key)| own.keys.get(holder).is_some_and(|old| old != key))

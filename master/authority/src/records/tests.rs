@@ -81,6 +81,7 @@ fn agent_token_cannot_take_names_of_machines_or_daemons() {
     let mut cluster = Cluster::new();
     let token = cluster.token(Purpose::Agent);
     cluster.join(&token, ["a1", "10.0.0.1"], &[(Holder::Agent, 1)]).unwrap();
+
     let mut join = |names| cluster.join(&token, names, &[(Holder::Agent, 2)]);
     for names in
         [["a1", "b"], ["A1.", "b"], ["b", "a1"], ["b", "::ffff:10.0.0.1"], ["10.0.0.1", "b"]]
@@ -90,6 +91,7 @@ fn agent_token_cannot_take_names_of_machines_or_daemons() {
     for host in ["master.mezzo", "Marathon.MEZZO.", "*.example.org", "leader.mesos", "%", ""] {
         assert!(matches!(join(["b", host]), Err(Name(_))), "{host}");
     }
+
     join(["b", "10.0.0.2"]).unwrap();
     assert!(cluster.records.check_agent_host(Some("agent/b"), "10.0.0.2").is_ok());
     assert!(cluster.records.check_agent_host(Some("agent/b"), "A1").is_err());
@@ -102,6 +104,7 @@ fn tokens_admit_only_their_kind() {
     let agent = cluster.token(Purpose::Agent);
     let user = cluster.add_user("ann").unwrap();
     cluster.join(&agent, ["a", "a"], &[(Agent, 1)]).unwrap();
+
     for holder in [Master, AppScheduler, ServiceScheduler, Admin, Holder::Router, Holder::User] {
         for token in [&agent, &user] {
             let mut join = |name, keys: &[_]| cluster.join(token, [name; 2], keys).unwrap_err();
@@ -163,6 +166,7 @@ fn used_token_works_again_only_for_same_key() {
     let master = cluster.token(Purpose::Master);
     let user = cluster.add_user("ann").unwrap();
     cluster.join(&master, ["m", "mistyped"], &[(Holder::Master, 1)]).unwrap();
+
     for _before_and_after_expiry in 0..2 {
         cluster.join(&master, ["m", "m"], &[(Holder::Master, 1)]).unwrap();
         cluster.log_in(&user, 2).unwrap();
@@ -173,6 +177,7 @@ fn used_token_works_again_only_for_same_key() {
         assert!(matches!(cluster.log_in(&user, 3), Err(TokenUsed)));
         cluster.now += DAY;
     }
+
     assert!(matches!(
         cluster.join(&master, ["m", "new"], &[(Holder::Master, 1)]),
         Err(TokenExpired)
@@ -229,6 +234,7 @@ fn restore_does_not_undo_removals() {
         cluster.log_in(&user, 2).unwrap();
         cluster
     });
+
     current.remove_machine("a");
     current.remove_user("ann");
     let roster = current.records.roster();

@@ -82,6 +82,7 @@ impl Records {
         if let Purpose::User(name) = &purpose {
             self.user(name)?;
         }
+
         let is_full = self.tokens.len() >= TOKENS_MAX;
         let obsolete = self.tokens.iter().filter(|(_, token)| {
             if is_full {
@@ -92,6 +93,7 @@ impl Records {
         });
         let mut changes = Vec::from_iter(obsolete.map(|(id, _)| Change::Token(id.clone(), None)));
         below(TOKENS_MAX, "valid tokens", self.tokens.len() - changes.len())?;
+
         let info = TokenInfo { id: secret.id(), purpose, expires: now.as_secs() + ttl_secs };
         let token =
             TokenRecord { info: info.clone(), digest: secret.digest(), state: TokenState::Valid };

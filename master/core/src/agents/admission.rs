@@ -15,6 +15,7 @@ impl Master {
         claimed_id: Option<&AgentId>,
     ) -> Result<(), Refusal> {
         let Some(id) = claimed_id else { return self.check_disk_space() };
+
         let own_cluster = self.ids.cluster_id();
         // Agent ids have the form `<cluster>-S<number>`.
         let (cluster, _) = id.as_str().rsplit_once("-S").unwrap_or((id.as_str(), ""));
@@ -25,6 +26,7 @@ impl Master {
                  let it join this cluster as a new agent, which kills its tasks and leaves its volumes unused"
             ));
         }
+
         if !self.agents.contains(id) && self.ids.is_forged_agent(now, id) {
             return Err(invalid!(
                 "agent '{id}' has an id that this cluster never issued: start the agent \
@@ -45,6 +47,7 @@ impl Master {
     ) -> Result<(), Refusal> {
         let Some(agent) = claimed_id.and_then(|id| self.agents.get(id)) else { return Ok(()) };
         let (Some(owner), Some(caller)) = (agent.principal(), principal) else { return Ok(()) };
+
         // Allow a new principal for a drained, disconnected agent, which has no tasks or secrets to
         // protect.
         let is_drained = agent.deactivated

@@ -118,10 +118,12 @@ impl Conditions {
         if condition == old {
             return;
         }
+
         self.suspect_count += usize::from(condition.suspicion.is_some());
         self.suspect_count -= usize::from(old.suspicion.is_some());
         self.problem_count += usize::from(!condition.problems.is_empty());
         self.problem_count -= usize::from(!old.problems.is_empty());
+
         for stream in self.subscribers.union(&self.watchers) {
             send(output, *stream, false, vec![condition.to_proto(agent)]);
         }
@@ -177,10 +179,12 @@ impl Master {
         if self.agents.get(id).is_none_or(|agent| agent.is_unreachable()) {
             return;
         }
+
         let is_withheld = condition.withholds_offers();
         if condition.suspicion.is_some() && self.conditions.get(id).suspicion.is_none() {
             self.statistics.suspicions += 1;
         }
+
         self.conditions.set(id, condition, &mut self.output);
         self.allocator.set_condition(now, id, is_withheld);
         self.availability.condition_changed(id, &self.frameworks);
@@ -197,6 +201,7 @@ impl Master {
             self.conditions.subscribers.remove(&stream);
             return;
         }
+
         if self.conditions.subscribers.insert(stream) {
             self.conditions.send_all(stream, &mut self.output);
             let abnormal = self.conditions.abnormal.iter();

@@ -50,6 +50,7 @@ impl Master {
         let agent = self.take_agent(now, id)?;
         self.statistics.removals += 1;
         self.statistics.removals_gone += 1;
+
         let info = identifying_info(&agent.info);
         let record = AgentRecord {
             info: Some(info.clone()),
@@ -59,6 +60,7 @@ impl Master {
             ..AgentRecord::default()
         };
         let position = self.output.persist(CommandKind::PutAgent(PutAgent { agent: Some(record) }));
+
         let message = format!("An operator marked agent '{id}' as gone");
         self.end_tasks(now, &agent, position, &message, |partition_aware| {
             let state = lost_or(partition_aware, TaskState::TaskGoneByOperator);
@@ -68,6 +70,7 @@ impl Master {
         });
         self.end_operations(&agent, Some((OperationState::OperationGoneByOperator, &message)));
         self.prune_unclaimed_frameworks(now);
+
         self.send_agent_lost(id, position);
         self.remember_gone(info, now.unix_ns);
         if let Some(link) = link {
@@ -174,6 +177,7 @@ impl Master {
             let Some(framework) = self.frameworks.get_mut(framework_id) else { continue };
             let (state, reason) = final_state(framework.partition_aware());
             let Some(mut task) = framework.task_mut(id) else { continue };
+
             // No resources need to be released, because the agent was already removed from the
             // allocator with all its allocations.
             task.holds_resources = false;
@@ -181,15 +185,18 @@ impl Master {
             if !task.terminal_status_sent() {
                 self.statistics.task_ended(framework_id, &status);
             }
+
             task.last_status = Some(Arc::new(status.clone()));
             self.set_task_state(now, framework_id, id, status.state());
             self.view_task(framework_id, id);
             statuses.push((framework_id, status));
         }
+
         let forget_position = self.forget_tasks(agent.tasks());
         for (framework, status) in statuses {
             self.send_status(framework, status, removal_position.max(forget_position));
         }
+
         self.conditions.forget(agent.id(), &mut self.output);
         self.manage_all_unattended(now, agent.tasks());
     }

@@ -57,6 +57,7 @@ impl Master {
         if agent.is_unreachable() || agent.boot_id != register.boot_id {
             return false;
         }
+
         let last_received = last_launch(register);
         let mut tasks = agent.tasks().iter().map(|(owner, id)| self.frameworks.task(owner, id));
         // The digest is a hash of the agent's task ids, and frameworks can reuse task ids. If a
@@ -65,6 +66,7 @@ impl Master {
         let all_launches_arrived = tasks.all(|task| {
             task.is_some_and(|task| task.holds_resources && task.launch <= last_received)
         });
+
         // The master must already know every executor that the agent reports. The registry does not
         // record executors, so a new leader needs the full report to learn their resources and
         // roles.
@@ -77,6 +79,7 @@ impl Master {
         let Some(mut owners) = executors.by_ref().collect::<Option<BTreeSet<FrameworkId>>>() else {
             return false;
         };
+
         owners.extend(agent.tasks().iter().map(|(owner, _)| owner.clone()));
         let frameworks = owners.iter().filter_map(|id| Some(self.frameworks.get(id)?.info()));
         let digest =
@@ -102,6 +105,7 @@ impl Master {
             let Some(id) = self.descriptions.queued.pop_first() else { return };
             let Some(agent) = self.agents.get(&id) else { continue };
             let Some(link) = agent.link() else { continue };
+
             let share = COMPLETED_MAX.div_ceil(self.agents.initially_recovered().max(1));
             let completed_max = if agent.owes_completed_tasks {
                 share.min(COMPLETED_PER_AGENT_MAX) as u32
@@ -123,6 +127,7 @@ impl Master {
         if !self.descriptions.requested.remove(id) {
             return;
         }
+
         if let Some(agent) = self.agents.get_mut(id)
             && std::mem::take(&mut agent.owes_completed_tasks)
         {
@@ -131,6 +136,7 @@ impl Master {
                 self.output.view(change);
             }
         }
+
         for reported in list.tasks {
             let Ok(info) = v1::TaskInfo::decode(reported.task_info.as_ref()) else { continue };
             let owner = FrameworkId::from(reported.framework_id.as_str());
@@ -139,6 +145,7 @@ impl Master {
             if recorded.is_none_or(|task| task.agent != *id || task.described) {
                 continue;
             }
+
             let Some(info) = self.storable_task(&owner, info) else { continue };
             let Some(mut task) = self.frameworks.describe_task(&owner, &task_id, &info) else {
                 continue;
@@ -148,6 +155,7 @@ impl Master {
             if let Some(latest) = &reported.latest {
                 self.set_task_state(now, &owner, &task_id, latest.state());
             }
+
             let key = (owner, task_id);
             if let Some(change) =
                 described_view(&mut self.frameworks, &key, &info, &reported.acknowledged)

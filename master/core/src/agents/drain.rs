@@ -70,6 +70,7 @@ impl Master {
                  before draining the agent"
             ));
         }
+
         if agent.drain.is_some() && agent.move_deadline_unix_ns().is_none() {
             // It is too late to wait: the agent may already be killing its tasks.
             config.move_timeout = None;
@@ -118,9 +119,11 @@ impl Master {
                  the drain with `mezzo drain {id} --max-grace 10s`"
             ));
         }
+
         let was_drained = agent.drain.is_some() && !is_waiting;
         let position = self.set_drain_state(now, id, false, None);
         self.rescind_inverse_offers_of_drain(id);
+
         let Some(agent) = self.agents.get(id) else { return Ok(position) };
         let link = agent.link();
         let to_be_removed = agent.awaits_removal();
@@ -147,6 +150,7 @@ impl Master {
     ) -> Position {
         let Some(agent) = self.agents.set_deactivated(id, deactivated) else { return Position(0) };
         agent.drain = drain;
+
         let (state, since_unix_ns) = match agent.unreachable_since_unix_ns() {
             Some(since) => (agent_record::State::Unreachable, since),
             None => (agent_record::State::Admitted, agent.registered_unix_ns),
@@ -157,6 +161,7 @@ impl Master {
             // committed.
             agent.depend_on(position);
         }
+
         if deactivated {
             self.allocator.deactivate_agent(id);
             self.rescind_offers_of_agent(now, id);
@@ -192,6 +197,7 @@ impl Master {
                 continue;
             }
             let Some((mut info, since)) = agent.drain else { continue };
+
             if let Some(deadline) = agent.move_deadline_unix_ns() {
                 if now.unix_ns < deadline && self.has_movable_task(&id, agent) {
                     let due_ns = now.plus(Duration::from_nanos(deadline.abs_diff(now.unix_ns)));
@@ -206,6 +212,7 @@ impl Master {
                 }
                 continue;
             }
+
             if !self.is_idle(agent) {
                 continue;
             }
@@ -214,6 +221,7 @@ impl Master {
                 self.remove_and_ban(now, &id);
                 continue;
             }
+
             info.state = DrainState::Drained as i32;
             self.set_drain_state(now, &id, true, Some((info, since)));
         }

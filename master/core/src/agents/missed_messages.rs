@@ -38,6 +38,7 @@ impl Master {
             // the framework back after its tasks were killed.
             self.output.send_agent(link, message, self.output.last_position());
         }
+
         // Send at most one `UpdateFramework` per framework, even if the agent lists a framework
         // many times, because each message copies the `FrameworkInfo`.
         let mut seen_ids = BTreeSet::new();
@@ -50,6 +51,7 @@ impl Master {
             let Some(framework) = framework.filter(|framework| framework.info() != info) else {
                 continue;
             };
+
             let framework_info = Some(framework.info().clone());
             let after = framework.admitted_position();
             let update = master_to_agent::Message::UpdateFramework(Box::new(UpdateFramework {
@@ -57,6 +59,7 @@ impl Master {
             }));
             self.output.send_agent(link, update, after);
         }
+
         let mut kills: Vec<KillTask> = match self.agents.get(id) {
             Some(_) if is_on(Bug::MasterForgetsKills) => Vec::new(),
             Some(agent) => agent.tasks().iter().filter_map(|key| self.pending_kill(key)).collect(),

@@ -34,6 +34,7 @@ impl Agent {
         if borrowing.is_empty() {
             return Vec::new();
         }
+
         let tasks =
             self.tasks().iter().filter_map(|(framework, id)| frameworks.task(framework, id));
         let tasks = tasks.filter(|task| task.holds_resources).map(|task| &task.resources);
@@ -42,6 +43,7 @@ impl Agent {
         for used in tasks.chain(executors).chain(self.ending_resources()) {
             left.subtract_all(&used.revocable().quantities());
         }
+
         let mut beyond = Vec::new();
         for (id, borrowed) in borrowing {
             match borrowed.quantities() {

@@ -32,6 +32,7 @@ impl Master {
         let unreachable = self.entries_to_prune(now, self.agents.unreachable());
         let gone = self.entries_to_prune(now, self.agents.gone());
         let has_more = unreachable.len() == PASS_MAX || gone.len() == PASS_MAX;
+
         for (_, id) in unreachable {
             self.forget_agent(now, &id);
         }
@@ -41,6 +42,7 @@ impl Master {
             self.output.view(ViewChange::AgentRemoved(id));
         }
         self.prune_unclaimed_frameworks(now);
+
         if has_more {
             self.timers.set(now.plus(NEXT_PASS_DELAY), Timer::RegistryGc);
         } else {

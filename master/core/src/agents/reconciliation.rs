@@ -66,14 +66,17 @@ impl Master {
                 }
                 continue;
             }
+
             added.extend(self.adopt_task(now, id, &key, info, task, context));
             seen.insert(key);
         }
+
         let missing: BTreeSet<(FrameworkId, TaskId)> = match self.agents.get(id) {
             Some(agent) => agent.tasks().difference(&seen).cloned().collect(),
             None => BTreeSet::new(),
         };
         self.end_missing_tasks(now, &missing, context);
+
         if !added.is_empty() {
             let command = PlaceTasks { placements: added };
             reconciliation.position = self.output.persist(CommandKind::PlaceTasks(command));
@@ -100,6 +103,7 @@ impl Master {
             ..v1::TaskStatus::default()
         });
         let state = latest.state();
+
         let framework = self.frameworks.get(framework_id)?;
         let role = reported_role(&info.resources, framework.roles())
             .or_else(|| framework.roles().first().cloned())
@@ -110,6 +114,7 @@ impl Master {
         // If this leader has followed the task, its own history is more complete than the agent's.
         let is_known = framework.tasks().get(id).is_some_and(|task| task.described);
         let acknowledged = if is_known { &[][..] } else { &reported.acknowledged };
+
         if let Some(mut task) = self.frameworks.describe_task(framework_id, id, &info) {
             task.executor = executor;
             // The master ignores a task's updates if its launch has a higher sequence number than
@@ -120,12 +125,15 @@ impl Master {
             task.holds_resources = !mezzo_types::is_terminal(state);
             task.state = state;
             task.count(&mut self.statistics);
+
             self.send_reregistered_status(now, agent, key, &latest, context);
             if let Some(view) = described_view(&mut self.frameworks, key, &info, acknowledged) {
                 self.output.view(view);
             }
             return None;
         }
+
+        // The master has no record of the task, so the agent's report becomes that record.
         let resources = reported_resources(&info.resources, &context.reportable, &role);
         let launch = LaunchPosition::default();
         let mut task = Task::new(key.clone(), agent.clone(), role, resources, launch);
@@ -135,6 +143,7 @@ impl Master {
         task.state = state;
         task.holds_resources = !mezzo_types::is_terminal(state);
         task.count(&mut self.statistics);
+
         self.frameworks.insert_task(task);
         self.agents.insert_task(agent, key.clone());
         self.send_reregistered_status(now, agent, key, &latest, context);
@@ -157,6 +166,7 @@ impl Master {
         if !context.tasks_considered_lost || mezzo_types::is_terminal(latest.state()) {
             return;
         }
+
         let reason = Some(Reason::AgentReregistered);
         let message = "Agent reregistered";
         let status = v1::TaskStatus {
@@ -180,12 +190,14 @@ impl Master {
         if is_on(Bug::MasterIgnoresLostLaunch) {
             return;
         }
+
         let mut statuses = Vec::new();
         for (framework, id) in missing {
             if let Some(status) = self.end_missing_task(now, framework, id, context) {
                 statuses.push((framework, status));
             }
         }
+
         let position = self.forget_tasks(missing);
         for (framework, status) in statuses {
             self.send_status(framework, status, position);
@@ -208,6 +220,7 @@ impl Master {
         let partition_aware = framework.partition_aware();
         let mut task = framework.task_mut(id)?;
         task.holds_resources = false;
+
         // A launch whose sequence number is above the last one that the agent received
         // (`context.last_launch`) never arrived, which means TASK_DROPPED. But check for a reboot
         // first: the agent does not sync that number to disk, so after a reboot it may be too low,
@@ -221,6 +234,7 @@ impl Master {
             let message = "the agent registered again and no longer knows the task";
             (TaskState::TaskGone, Reason::AgentRestarted, message)
         };
+
         let status =
             task.final_status(now, lost_or(partition_aware, precise_state), reason, message);
         if !task.terminal_status_sent() {

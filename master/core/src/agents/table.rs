@@ -176,6 +176,7 @@ impl Agents {
     pub(crate) fn remove(&mut self, id: &AgentId) -> Option<Agent> {
         let agent = self.by_id.swap_remove(id)?;
         self.budgets.remove(&agent);
+
         if let Some(link) = agent.link {
             self.by_link.swap_remove(&link);
             self.deactivated_links.remove(&link);
@@ -376,6 +377,7 @@ impl Agents {
                 ));
             }
         }
+
         if self.by_link != expected.by_link || self.deactivated_links != expected.deactivated_links
         {
             return violation(
@@ -399,6 +401,7 @@ impl Agents {
                     .to_owned(),
             );
         }
+
         let is_disconnected = |a: &Agent| a.link.is_none() && a.unreachable_since_unix_ns.is_none();
         if let Some(id) =
             self.recovered.iter().find(|id| !self.get(id).is_some_and(is_disconnected))
@@ -408,6 +411,7 @@ impl Agents {
                  unreachable or unknown"
             ));
         }
+
         let gone = self.gone.iter().map(|(id, since)| (*since, id.clone()));
         if self.gone_by_age != gone.collect() {
             return violation(

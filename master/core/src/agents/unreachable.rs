@@ -39,6 +39,7 @@ impl Master {
         if missing.is_empty() {
             return;
         }
+
         let missing_percent =
             100.0 * missing.len() as f64 / self.agents.initially_recovered().max(1) as f64;
         let limit = self.config.recovery_agent_removal_limit_percent;
@@ -53,6 +54,7 @@ impl Master {
             ));
             return;
         }
+
         for id in missing {
             self.statistics.recovery_removals += 1;
             self.schedule_removal(now, &id);
@@ -84,6 +86,7 @@ impl Master {
         if self.removal_rate.due_ns.is_some_and(|due| now.reached(due)) {
             self.removal_rate.due_ns = None;
         }
+
         while self.agents.has_removals() {
             let next_allowed = self.removal_rate.next_allowed_ns;
             if !now.reached(next_allowed) {
@@ -93,6 +96,7 @@ impl Master {
                 }
                 return;
             }
+
             let Some(id) = self.agents.next_removal() else { return };
             if let Some(limit) = self.config.agent_removal_rate_limit {
                 self.removal_rate.next_allowed_ns = now.plus(limit.interval());
@@ -110,19 +114,23 @@ impl Master {
             self.output.close_link(link, Position(0));
         }
         self.forget_ending(id);
+
         let Some(agent) = self.agents.mark_unreachable(now, id) else { return };
         self.output.log_unreachable(id.clone(), agent.info().hostname.clone());
         if let Some(due) = agent.reregister_due_ns.take() {
             self.timers.cancel(due, Timer::Reregister(id.clone()));
         }
         let tasks: Vec<(FrameworkId, TaskId)> = agent.tasks().iter().cloned().collect();
+
         self.statistics.unreachable_completed += 1;
         self.statistics.removals += 1;
         self.statistics.removals_unhealthy += 1;
+
         let position = self.persist_agent(now, id, agent_record::State::Unreachable);
         for (framework, task) in tasks {
             self.task_unreachable(now, &framework, &task, position);
         }
+
         self.conditions.forget(id, &mut self.output);
         self.operations_unreachable(id, position);
         self.allocator.remove_agent(id);
@@ -142,6 +150,7 @@ impl Master {
         let Some(framework) = self.frameworks.get_mut(framework_id) else { return };
         let partition_aware = framework.partition_aware();
         let Some(mut task) = framework.task_mut(id) else { return };
+
         // Do not release the task's resources here: the caller removes the whole agent from the
         // allocator.
         task.holds_resources = false;
@@ -150,6 +159,7 @@ impl Master {
         if mezzo_types::is_terminal(task.state) {
             return;
         }
+
         let is_new_to_view = task.counted_state.is_none();
         task.unreachable_since_unix_ns = Some(now.unix_ns);
         task.count(&mut self.statistics);
@@ -157,6 +167,7 @@ impl Master {
         if state == TaskState::TaskLost {
             self.statistics.task_reached(state);
         }
+
         let mut status = from_master(
             now,
             id,
@@ -167,6 +178,7 @@ impl Master {
         );
         self.statistics.task_ended(framework_id, &status);
         status.unreachable_time = partition_aware.then(|| time_info(now.unix_ns));
+
         let added = is_new_to_view.then(|| ViewChange::Task(task.to_view(None)));
         let delta = ViewChange::TaskDelta(task.to_delta(Some(Arc::new(status.clone()))));
         for change in added.into_iter().chain([delta]) {

@@ -52,6 +52,7 @@ mod tests {
             driver("nfs", true),
             driver(&"x".repeat(999), true),
         ]);
+
         assert_eq!(drivers.of_role("shop"), ["ebs", "nfs"]);
         assert_eq!(drivers.of_role("blog"), ["nfs"]);
     }

@@ -47,6 +47,7 @@ impl Master {
             self.remove_framework(now, &id.clone());
             return;
         }
+
         let due = now.plus(timeout);
         framework.failover_due_ns = Some(due);
         self.frameworks.track_disconnected(now, id);

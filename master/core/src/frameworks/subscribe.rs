@@ -57,6 +57,7 @@ impl Master {
             self.send_error(stream, "Expecting 'subscribe' to be present".to_owned());
             return;
         };
+
         // An empty id counts as unset, as in Mesos.
         subscribe.framework_info.id.take_if(|id| id.value.is_empty());
         self.keep_immutable_fields(&mut subscribe.framework_info);
@@ -64,6 +65,7 @@ impl Master {
             self.send_error(stream, refusal.message);
             return;
         }
+
         let constraints = match self.check_subscription(now, &subscribe, principal.as_deref()) {
             Ok(constraints) => constraints,
             Err(refusal) => {
@@ -82,6 +84,7 @@ impl Master {
             self.output.close_stream(stream);
             return;
         }
+
         let watches_conditions = subscribe.watch_agent_conditions();
         match &info.id {
             None => {
@@ -102,6 +105,7 @@ impl Master {
                 self.connect(now, &id, stream, generation, Position(0));
             }
         }
+
         if watches_conditions {
             self.conditions.watch(stream, &mut self.output);
         }
@@ -157,6 +161,7 @@ impl Master {
         )?;
         let constraints = subscribe.offer_constraints.as_ref();
         let constraints = validation::offer_constraints("subscribe", constraints, &roles_of(info))?;
+
         may_subscribe(&self.acls, info.principal.as_deref(), &roles_of(info))?;
         // The ACLs may hide the owner from the caller, so these errors do not name the owner. Check
         // ownership before the budget, because a known framework counts against its owner's budget.
@@ -172,9 +177,11 @@ impl Master {
             }
             validation::framework_update(old.info(), info, principal.is_some())?;
         }
+
         let bytes = FrameworkBytes::new(info, &constraints);
         self.frameworks.check_budget(existing, principal, bytes)?;
         self.availability.check_room(info)?;
+
         let Some(id) = &info.id else { return Ok(constraints) };
         let id = FrameworkId::from(id);
         if self.ids.is_forged_framework(now, &id) {
@@ -209,6 +216,7 @@ impl Master {
         let admitted_position = self.persist_framework(since_unix_ns, &info, principal.as_deref());
         let mut framework = Framework::new(id, info, principal.map(Principal::new), &constraints);
         framework.admitted_position = admitted_position;
+
         let mut options =
             allocator_options(framework.info(), &subscribe.suppressed_roles, constraints);
         if since_unix_ns == NEVER_SUBSCRIBED {
@@ -237,6 +245,7 @@ impl Master {
             ConstraintsOfRoles::default(),
             NEVER_SUBSCRIBED,
         );
+
         self.allocator.deactivate_framework(id);
         self.start_failover(now, id, min_timeout);
         self.view_framework(id);
@@ -291,6 +300,7 @@ impl Master {
         let bytes = FrameworkBytes::new(&info, &constraints);
         let offer_constraints = Arc::clone(&constraints.original);
         self.allocator.update_framework(now, id, allocator_options(&info, suppressed, constraints));
+
         let changes = self.frameworks.replace_info(id, &info, offer_constraints, bytes);
         let (Some(changes), Some(framework)) = (changes, self.frameworks.get(id)) else {
             return Position(0);
@@ -305,11 +315,13 @@ impl Master {
             }
             return admitted_position;
         }
+
         let principal = framework.principal().cloned();
         let position = self.persist_framework(now.unix_ns, &info, principal.as_deref());
         if let Some(framework) = self.frameworks.get_mut(id) {
             framework.admitted_position = position;
         }
+
         self.send_info_to_agents(id, &info, position);
         self.rescind_offers_of_left_roles(now, id);
         self.sync_condition_events(now, id);
@@ -364,6 +376,7 @@ impl Master {
             self.statistics.count_messages_of(principal);
         }
         self.statistics.framework_subscribed(id);
+
         framework.heartbeat_due_ns = due;
         framework.recovered = false;
         framework.generation = generation;
@@ -371,6 +384,7 @@ impl Master {
             NEVER_SUBSCRIBED => framework.registered_unix_ns = now.unix_ns,
             _ => framework.reregistered_unix_ns = Some(now.unix_ns),
         }
+
         let failover_due = framework.failover_due_ns.take();
         let mut after = after.max(framework.admitted_position);
         if is_on(Bug::MasterSubscribesEarly) {
@@ -384,10 +398,12 @@ impl Master {
             .filter(|task| !task.only_agent_has_update)
             .filter_map(|task| task.unacknowledged().map(|update| (**update).clone()))
             .collect();
+
         if let Some(due) = failover_due {
             self.timers.cancel(due, Timer::Failover(id.clone()));
         }
         self.timers.set(due, Timer::Heartbeat(stream));
+
         let subscribed = event::Subscribed {
             framework_id: id.into(),
             heartbeat_interval_seconds: Some(self.config.heartbeat_interval.as_secs_f64()),
@@ -400,11 +416,13 @@ impl Master {
             ..Event::default()
         };
         self.send_event(stream, event, after);
+
         self.sync_condition_events(now, id);
         for status in unacknowledged {
             self.send_status(id, status, Position(0));
         }
         self.resend_operations(id);
+
         self.allocator.activate_framework(now, id);
         self.availability.framework_changed(id, &self.frameworks);
         self.view_framework(id);
@@ -445,6 +463,7 @@ fn min_allocatable(info: &v1::FrameworkInfo) -> BTreeMap<String, Vec<Quantities>
         });
         amounts.collect::<Quantities>()
     };
+
     let by_role = info.offer_filters.iter().filter_map(|(role, filters)| {
         let min = filters.min_allocatable_resources.as_ref()?;
         Some((role.clone(), min.quantities.iter().map(|q| quantities(&q.quantities)).collect()))

@@ -101,6 +101,7 @@ impl Throttle {
             });
             throttle.limits.len() - 1
         };
+
         let by_principal = rates.by_principal.iter();
         let by_principal = by_principal.map(|(name, rate)| (name.clone(), rate.map(&mut add)));
         throttle.by_principal = by_principal.collect();
@@ -137,12 +138,14 @@ impl Master {
                 return;
             }
         };
+
         self.statistics.call_received(&id, &call);
         let principal = self.principal_of(&id);
         let counts = principal.as_deref().and_then(|p| self.statistics.messages.get(p));
         if let Some(counts) = counts {
             counts.count_received();
         }
+
         let mut throttled = ThrottledCall { request, stream, call, task_infos, bytes: 0 };
         let Some(index) = self.throttle.limit_index(principal.as_deref()) else {
             self.process_call(now, throttled);
@@ -154,6 +157,8 @@ impl Master {
             self.process_call(now, throttled);
             return;
         }
+
+        // The call must wait. It is dropped if the queue is full.
         let capacity = limit.capacity();
         let per_second = limit.rate.per_second;
         let task_bytes: usize = throttled.task_infos.iter().map(Bytes::len).sum();
@@ -177,6 +182,7 @@ impl Master {
             self.drop_call(&id, request, message);
             return;
         }
+
         if limit.waiting.is_empty() {
             self.timers.set(limit.next_allowed_ns, Timer::Throttle(index));
         }
@@ -194,6 +200,7 @@ impl Master {
                 }
                 return;
             }
+
             let Some(throttled) = limit.waiting.pop_front() else { return };
             limit.waiting_bytes -= throttled.bytes;
             limit.next_allowed_ns = limit.next_allowed_ns.saturating_add(limit.interval_ns());

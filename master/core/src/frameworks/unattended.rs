@@ -24,6 +24,7 @@ impl Master {
         else {
             return;
         };
+
         let acknowledgements = framework.tasks().unacknowledged().filter_map(|task| {
             Some(call::Acknowledge {
                 agent_id: (&task.agent).into(),
@@ -34,6 +35,7 @@ impl Master {
         for acknowledge in Vec::from_iter(acknowledgements) {
             self.acknowledge(id, &acknowledge);
         }
+
         let is_finished = |framework: &Framework| {
             framework.tasks().is_empty() && framework.executors().is_empty()
         };

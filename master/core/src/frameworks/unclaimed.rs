@@ -42,10 +42,12 @@ impl Master {
         if let Some(due) = framework.failover_due_ns {
             self.timers.cancel(due, Timer::Failover(id.clone()));
         }
+
         let remove = RemoveFramework { framework_id: id.to_string() };
         self.output.persist(CommandKind::RemoveFramework(remove));
         let operations: Vec<_> = framework.operations.iter().copied().collect();
         self.release_operations(&id, &operations);
+
         self.allocator.remove_framework(&id);
         self.statistics.forget_framework(&id);
         self.output.view(ViewChange::FrameworkCompleted { id, unix_ns: now.unix_ns });

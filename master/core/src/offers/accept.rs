@@ -53,6 +53,7 @@ impl Master {
             self.decline(now, framework, &accept.offer_ids, accept.filters.as_ref());
             return;
         }
+
         let refuse = refuse_duration(accept.filters.as_ref());
         let checked = self.check_offers(framework, &accept.offer_ids);
         let ids: BTreeSet<_> = accept
@@ -74,6 +75,7 @@ impl Master {
             self.refuse_operations(now, framework, &accept.operations, reason, &refusal.message);
             return;
         }
+
         if let Err(refusal) = self.check_disk_space() {
             // The master's disk is full, so all operations fail. Apply the decline filter, to avoid
             // a busy loop of offers and failed launches.
@@ -85,11 +87,13 @@ impl Master {
             self.refuse_operations(now, framework, &accept.operations, reason, &refusal.message);
             return;
         }
+
         let Some(first) = offers.first() else { return };
         self.statistics.offers_accepted += offers.len() as u64;
         if let Some(counts) = self.statistics.framework(framework) {
             counts.offers_accepted.add(offers.len() as u64);
         }
+
         let mut remaining = Resources::default();
         for offer in &offers {
             remaining += &offer.resources;
@@ -100,6 +104,7 @@ impl Master {
         let mut transaction = AcceptTransaction::new(framework.clone(), agent, role, remaining);
         self.apply_operations(now, &mut transaction, accept.operations, task_infos);
         let rest = self.commit_transaction(transaction);
+
         let answer = OfferAnswer {
             agent: &rest.agent,
             offered: &offered,
@@ -107,6 +112,7 @@ impl Master {
             refuse_for: refuse,
         };
         self.allocator.offer_answered(now, framework, &answer);
+
         // The decline filter does not apply to resources that the operations created, such as a new
         // reservation, because they were never offered.
         if !rest.created.is_empty() {
@@ -130,11 +136,13 @@ impl Master {
         let role = commit::check_shape(framework, &call)?;
         let checker = self.launch_checker(framework, &role);
         let plans = commit::plan(&checker, &self.unused_resources(), call.agents, task_infos)?;
+
         let demands = Vec::from_iter(plans.iter().map(|plan| (&plan.agent, &plan.demand)));
         let conflicts = self.allocate_directly(now, id, &role, &demands).err().unwrap_or_default();
         let Some(framework) = self.frameworks.get(id) else { return Ok(()) };
         let conflicts = commit::describe_conflicts(conflicts, framework, &self.unused_resources());
         self.availability.record_commit(id, plans.iter().map(|plan| &plan.agent), &conflicts);
+
         let after = if conflicts.is_empty() {
             self.statistics.commits_placed += 1;
             self.place_commit(id, &role, plans)
@@ -142,6 +150,7 @@ impl Master {
             self.statistics.commits_conflicted += 1;
             Position(0)
         };
+
         if let Some(stream) = self.frameworks.stream_of(id) {
             let event = Event {
                 r#type: Some(event::Type::CommitResult as i32),
@@ -180,6 +189,7 @@ impl Master {
             placements.extend(transaction.placements);
             messages.push((transaction.agent, transaction.messages));
         }
+
         let position = self.output.persist(CommandKind::PlaceTasks(PlaceTasks { placements }));
         for (agent, messages) in messages {
             self.send_to_agent(&agent, messages, position);

@@ -96,6 +96,7 @@ impl Subscriber {
         let mut update = event::Availability { reset, ..event::Availability::default() };
         let mut bytes = 0;
         let mut after = Position(0);
+
         for _ in 0..agents_max {
             let Some(id) = self.queue.pop_front() else { break };
             self.queued.remove(&id);
@@ -105,6 +106,7 @@ impl Subscriber {
                 update.removed.push((&id).into());
                 continue;
             };
+
             let entry = event::availability::Agent {
                 // The total would reveal the reservations of other roles.
                 agent_info: v1::AgentInfo { resources: Vec::new(), ..agent.info().clone() },
@@ -117,6 +119,7 @@ impl Subscriber {
                 break;
             }
         }
+
         let r#type = Some(event::Type::Availability as i32);
         (Event { r#type, availability: Some(update), ..Event::default() }, after)
     }
@@ -211,6 +214,7 @@ impl Availability {
         if self.next_round_ns.is_some() || !(has_subscribers || self.is_tracking) {
             return;
         }
+
         let mut changed = allocator.take_changed_agents(has_subscribers);
         if !std::mem::replace(&mut self.is_tracking, has_subscribers) {
             changed.extend(agents.iter().map(|agent| agent.id().clone()));
@@ -221,9 +225,11 @@ impl Availability {
         if changed.is_empty() && !self.subscribers.values().any(Subscriber::is_behind) {
             return;
         }
+
         self.next_round_ns = Some(now.plus(INTERVAL));
         let unused = UnusedResources { agents, offers, allocator };
         changed.retain(|id| self.refresh(id, &unused));
+
         let work_max = ROUND_WORK_MAX / self.subscribers.len();
         for (id, subscriber) in &mut self.subscribers {
             if subscriber.needs_reset {
@@ -231,6 +237,7 @@ impl Availability {
             } else {
                 subscriber.enqueue(&changed);
             }
+
             if subscriber.is_behind()
                 && let Some(framework) = frameworks.get(id)
                 && let Some(stream) = framework.stream()

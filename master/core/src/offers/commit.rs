@@ -49,6 +49,7 @@ pub(super) fn check_shape(framework: &Framework, commit: &call::Commit) -> Resul
         ));
     }
     validation::id::check("commit.id", &commit.id)?;
+
     let tasks = operations(&commit.agents).flat_map(tasks_of).count();
     let is_invalid = |operation: &&v1::offer::Operation| {
         !is_launch(operation) || operation.id.is_some() || tasks_of(operation).next().is_none()
@@ -61,6 +62,7 @@ pub(super) fn check_shape(framework: &Framework, commit: &call::Commit) -> Resul
             "the commit has {tasks} tasks: it must have between 1 and {TASKS_MAX}"
         ));
     }
+
     let mut seen = BTreeSet::new();
     for call::commit::Agent { agent_id, operations } in &commit.agents {
         validation::id::check("commit.agents.agent_id", &agent_id.value)?;
@@ -71,6 +73,7 @@ pub(super) fn check_shape(framework: &Framework, commit: &call::Commit) -> Resul
             ));
         }
     }
+
     let roles = framework.roles();
     let role = match &commit.role {
         Some(role) => roles.get(role),
@@ -116,6 +119,7 @@ pub(super) fn plan(
              smaller commits"
         ));
     }
+
     let mut encoded = EncodedTasks::new(task_infos, operations(&agents));
     let mut earlier = EarlierLaunches::default();
     let mut plans = Vec::new();
@@ -128,11 +132,13 @@ pub(super) fn plan(
             }
             launches.extend(taken);
         }
+
         let agent = AgentId::from(&agent_id);
         let usable = unused.usable(checker.framework.id(), &agent).allocate(checker.role);
         let plan = plan_agent(checker, agent, &usable, launches, &mut earlier);
         plans.push(plan.map_err(refuse_launch)?);
     }
+
     check_totals(checker, &plans)?;
     Ok(plans)
 }
@@ -162,6 +168,7 @@ fn plan_agent(
             }
             checked => (checked?, None),
         };
+
         if has_fitted {
             for resources in required.tasks.iter().chain(&required.executor) {
                 plan.demand += resources;
@@ -174,6 +181,7 @@ fn plan_agent(
                 return Err(error);
             }
         }
+
         let valid = ValidLaunch { launch, required };
         checker.assume_recorded(&valid, &plan.agent, earlier);
         plan.launches.push(valid);
@@ -191,6 +199,7 @@ fn check_totals(checker: &LaunchChecker<'_>, plans: &[AgentPlan]) -> Result<(), 
         .frameworks
         .check_task_budget(checker.framework.id(), checker.role, tasks, executors)
         .map_err(refuse_launch)?;
+
     let placement_bytes = |resources: &Resources| {
         PLACEMENT_OVERHEAD_BYTES + checker.role.len() + encoded_bytes(&resources.to_proto())
     };
@@ -226,6 +235,7 @@ pub(super) fn describe_conflicts(
             Conflict::Obstacle(Obstacle::HeldBack) => Reason::HeldBack,
             Conflict::Obstacle(_) => Reason::Excluded,
         };
+
         let usable = if bytes < EVENT_BYTES {
             unused.usable(framework.id(), &agent)
         } else {
@@ -233,6 +243,7 @@ pub(super) fn describe_conflicts(
         };
         let unused = resources_for_framework(framework.info(), &usable);
         bytes += encoded_bytes(&unused);
+
         commit_result::Conflict {
             agent_id: (&agent).into(),
             reason: Some(reason as i32),

@@ -141,10 +141,12 @@ impl Master {
                 };
             let url = agent_url(agent);
             let admitted = agent.admitted_position();
+
             let mut holders: BTreeSet<FrameworkId> =
                 agent.tasks().iter().map(|(framework, _)| framework.clone()).collect();
             let offers = agent.offers().iter().filter_map(|offer| self.offers.get(offer));
             holders.extend(offers.map(|offer| offer.framework.clone()));
+
             for framework in holders {
                 let connected =
                     self.frameworks.get(&framework).is_some_and(|f| f.stream().is_some());
@@ -156,6 +158,7 @@ impl Master {
                 if !connected || !is_due {
                     continue;
                 }
+
                 let offer = self.offers.next_id(&self.config.master_info.id);
                 let inverse = v1::InverseOffer {
                     id: (&offer).into(),
@@ -166,6 +169,7 @@ impl Master {
                     draining: machine.is_none().then_some(true),
                     ..v1::InverseOffer::default()
                 };
+
                 let machine = machine.clone();
                 let state =
                     self.inverse_offers.states.entry(key.clone()).or_insert(InverseOfferState {
@@ -177,11 +181,13 @@ impl Master {
                 state.outstanding = Some(offer.clone());
                 self.inverse_offers.by_id.insert(offer, key);
                 self.output.view(ViewChange::InverseOffer(inverse.clone()));
+
                 let (after, inverse_offers) = events.entry(framework).or_default();
                 *after = admitted.max(*after);
                 inverse_offers.push(inverse);
             }
         }
+
         for (framework, (after, inverse_offers)) in events {
             let Some(stream) = self.frameworks.stream_of(&framework) else {
                 continue;
@@ -217,6 +223,7 @@ impl Master {
             };
             self.inverse_offers.by_id.remove(&id);
             self.output.view(ViewChange::InverseOfferRemoved((&id).into()));
+
             let Some(state) = self.inverse_offers.states.get_mut(&key) else { continue };
             use inverse_offer_status::Status;
             let status = if accepted { Status::Accept } else { Status::Decline };
@@ -227,10 +234,12 @@ impl Master {
                 framework_id: framework.into(),
                 timestamp: v1::TimeInfo { nanoseconds: now.unix_ns },
             });
+
             answered = true;
             self.agents.work_ended(&key.0);
             self.timers.set(until, Timer::InverseOffer(key.0, key.1));
         }
+
         if answered {
             self.view_maintenance();
         }
@@ -284,6 +293,7 @@ impl Master {
             let Some(state) = self.inverse_offers.states.remove(&key) else { continue };
             self.timers
                 .cancel(state.refused_until_ns, Timer::InverseOffer(id.clone(), key.1.clone()));
+
             let Some(offer) = state.outstanding else { continue };
             self.inverse_offers.by_id.remove(&offer);
             self.output.view(ViewChange::InverseOfferRemoved((&offer).into()));
@@ -313,6 +323,7 @@ impl Master {
                 state.outstanding = None;
             }
         }
+
         let is_for_framework =
             |(_, (_, framework)): &(&OfferId, &(AgentId, FrameworkId))| framework == id;
         let offers = self.inverse_offers.by_id.iter().filter(is_for_framework);

@@ -59,6 +59,7 @@ impl<'a> EncodedTasks<'a> {
             let encoded = self.0.by_ref().take(tasks.len()).cloned().collect();
             Launch { tasks, encoded, group_executor: Some(Box::new(group.executor)) }
         });
+
         match operation.r#type() {
             Type::Launch => singles,
             Type::LaunchGroup => Vec::from_iter(group),

@@ -176,12 +176,14 @@ impl Offers {
             list.excess_bytes += offer.excess_bytes;
         }
         self.budgets.take(&offer.principal, offer.excess_bytes);
+
         let amounts = offer.quota_amounts();
         if let Some(sum) = self.by_role.get_mut(&offer.role) {
             sum.add_all(&amounts);
         } else {
             self.by_role.insert(offer.role.clone(), amounts);
         }
+
         self.by_serial.insert(offer.serial, id.clone());
         self.by_id.insert(id, offer);
     }
@@ -195,12 +197,14 @@ impl Offers {
         let offer = self.by_id.swap_remove(id)?;
         self.budgets.release(&offer.principal, offer.excess_bytes);
         self.by_serial.remove(&offer.serial);
+
         if let Some(sum) = self.by_role.get_mut(&offer.role) {
             sum.subtract_all(&offer.quota_amounts());
             if sum.is_empty() {
                 self.by_role.remove(&offer.role);
             }
         }
+
         if let Some(framework) = frameworks.get_mut(&offer.framework) {
             framework.offers_mut().forget(&offer);
         }

@@ -23,6 +23,7 @@ impl Master {
             if !self.agents.contains(&operation.agent) {
                 continue;
             }
+
             let uuid = operation.uuid;
             let agent = operation.agent.clone();
             self.insert_operation(operation);
@@ -48,6 +49,7 @@ impl Master {
             .iter()
             .filter_map(|o| Some((Uuid16::from_slice(&o.operation_uuid)?, o.latest.as_ref())))
             .collect();
+
         let expected: Vec<Uuid16> = agent.operations().iter().copied().collect();
         let mut dropped = Vec::new();
         for uuid in expected {
@@ -77,6 +79,7 @@ impl Master {
                 }
             }
         }
+
         self.send_final_statuses(&dropped, |_| None)
     }
 
@@ -98,6 +101,7 @@ impl Master {
                 ));
             }
         }
+
         let position = self.forget_operations(uuids);
         for (framework, status) in statuses {
             self.send_operation_status(&framework, status, position);
@@ -118,6 +122,7 @@ impl Master {
                 Some((operation.framework.clone()?, status))
             })
             .collect();
+
         for (framework, status) in statuses {
             self.send_operation_status(&framework, status, after);
         }
@@ -140,6 +145,7 @@ impl Master {
                 self.statistics.operations.count_new(operation.info.r#type(), state);
             }
         }
+
         match final_state {
             Some((state, message)) => self.send_final_statuses(&uuids, |operation| {
                 (!operation.ended()).then(|| operation.status(state, message))

@@ -105,6 +105,7 @@ mod tests {
             let operation = Operation::begin(*uuid, None, agent, info, Vec::new(), order);
             backlog.add(Some("alice"), &operation);
         }
+
         let refused = backlog.check(Some("alice"), Type::Reserve).expect_err("at the limit");
         assert!(refused.message.contains("3000 operations"), "{refused}");
         backlog.check(Some("bob"), Type::Reserve).expect("another principal");

@@ -45,6 +45,7 @@ impl Operation {
         let outcome = placement.outcome.and_then(|state| OperationState::try_from(state).ok());
         let agent = AgentId::from(placement.agent_id.as_str());
         let framework = placement.framework_id.as_str();
+
         Some(Self {
             uuid: Uuid16::from_slice(&placement.operation_uuid)?,
             framework: (!framework.is_empty()).then(|| FrameworkId::from(framework)),

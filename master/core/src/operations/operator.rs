@@ -47,6 +47,7 @@ impl Master {
             let name = operation.r#type().as_str_name();
             invalid!("Invalid {name} operation on agent '{id}': {error}")
         })?;
+
         let agent = self.agents.get(id).filter(|a| !a.is_unreachable());
         let empty = Resources::default();
         let total = agent.map_or(&empty, |agent| agent.total());
@@ -57,6 +58,7 @@ impl Master {
                 "No agent found with specified ID: '{id}' is not registered; `mezzo agents` lists them"
             ));
         };
+
         let name = operation.kind().as_str_name();
         let context = validation::operation::Context {
             caller: validation::operation::Caller::Operator,
@@ -67,28 +69,33 @@ impl Master {
         validation::operation::check(&operation, &context).map_err(|refusal| {
             refusal.context(format_args!("Invalid {name} operation on agent '{id}'"))
         })?;
+
         self.check_disk_space()?;
         let Some(link) = agent.link() else {
             return Err(conflict!(
                 "agent '{id}' is disconnected: try again after the agent has reconnected"
             ));
         };
+
         let steps = operation.conversions();
         let not_applied = |refusal: Refusal| {
             refusal.context(format_args!("{name} cannot be applied to agent '{id}'"))
         };
         agent.total_after(&steps).map_err(not_applied)?;
         agent.operations().backlog.check(principal, operation.kind()).map_err(not_applied)?;
+
         let acls = Arc::clone(&self.acls);
         let rescindable = |role: &str| may_rescind(&acls, principal, &operation, role);
         self.check_quotas(principal, &operation, &rescindable)?;
         self.convert_or_rescind(now, id, &steps, &rescindable).map_err(not_applied)?;
         self.rescind_for_reservation(now, principal, &operation, &rescindable);
+
         let Some((placement, message)) =
             self.begin_operation(None, principal, id, None, &operation)
         else {
             return Err(conflict!("cannot apply the operation: agent '{id}' has been removed"));
         };
+
         let operations = vec![placement];
         let position =
             self.output.persist(CommandKind::PutOperations(PutOperations { operations }));
@@ -130,6 +137,7 @@ impl Master {
         else {
             return Ok(Vec::new());
         };
+
         let mut offers = Vec::new();
         let mut protected = Resources::default();
         for offer_id in agent.offers().iter() {
@@ -142,10 +150,13 @@ impl Master {
                 offers.push(offer_id.clone());
             }
         }
+
         let steps = Vec::from_iter(steps.iter().map(Conversion::unallocated));
         if obtainable.convert(&steps).is_ok() {
             return Ok(offers);
         }
+
+        // Tell resources that are in use from resources in offers that may not be rescinded.
         (obtainable + protected).convert(&steps).map_err(|error| in_use(&error))?;
         Err(conflict!(
             "the resources are offered to a role whose offers the caller may not rescind: try again \

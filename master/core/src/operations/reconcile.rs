@@ -24,6 +24,7 @@ impl Master {
         let Some(framework) = self.frameworks.get(framework_id) else { return };
         let find_operation =
             |id: &str| framework.operations().get(id).and_then(|uuid| self.operations.get(uuid));
+
         let answers: Vec<v1::OperationStatus> = if call.operations.is_empty() {
             framework
                 .operations()
@@ -47,6 +48,7 @@ impl Master {
             }
             answers
         };
+
         for status in answers {
             self.send_operation_status(framework_id, status, Position(0));
         }
@@ -97,6 +99,7 @@ impl Master {
                 ),
             },
         };
+
         v1::OperationStatus {
             operation_id: Some(requested.operation_id.clone()),
             state: state as i32,

@@ -56,6 +56,7 @@ impl Resizes {
 
         self.previous.entry(operation.uuid).or_insert_with(|| task.resources.clone());
         task.is_resizing = true;
+
         let target = resized(&task, size);
         let growth = target.without(&task.resources);
         task.resources =
@@ -81,6 +82,7 @@ impl Resizes {
         let Some(resize) = &operation.info.resize else { return released };
         let status = operation.latest();
         let has_finished = status.state() == OperationState::OperationFinished;
+
         if let Some(previous) = self.previous.remove(&operation.uuid)
             && let Some((mut task, size)) = task_of(operation, frameworks)
         {
@@ -96,9 +98,11 @@ impl Resizes {
             }
             output.view(view_of(&task));
         }
+
         let record = OperationPlacement { outcome: Some(status.state), ..operation.placement() };
         let position = output
             .persist(CommandKind::EndResize(EndResize { operation: Some(record), placement }));
+
         if let Some(request) = self.requests.remove(&operation.uuid) {
             let result = if has_finished {
                 Ok(Answer::Resized(resize.size.clone()))

@@ -159,6 +159,7 @@ impl Operations {
                 bytes,
             );
         }
+
         if let (Some(framework), Some(id)) = (&operation.framework, operation.id()) {
             frameworks.change_operations(framework, |list| {
                 let replaced =
@@ -167,6 +168,7 @@ impl Operations {
                 list.bytes = list.bytes.saturating_sub(freed) + bytes;
             });
         }
+
         self.by_uuid.insert(uuid, operation);
     }
 
@@ -181,6 +183,7 @@ impl Operations {
         if let Some(agent) = agents.get_mut(&operation.agent) {
             agent.operations_mut().remove(&operation, bytes);
         }
+
         if let (Some(framework), Some(id)) = (&operation.framework, operation.id()) {
             frameworks.change_operations(framework, |list| {
                 if list.get(id) == Some(uuid) {

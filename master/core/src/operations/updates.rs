@@ -28,6 +28,7 @@ impl Master {
             return;
         };
         self.statistics.operation_updates_valid += 1;
+
         let status = operation.reported_status(&status);
         let framework = operation.framework.clone();
         let feedback = self.wants_feedback(operation);
@@ -49,6 +50,7 @@ impl Master {
             self.send_operation_status(framework, status, after);
             return;
         }
+
         let after = if terminal { self.forget_operations(&[uuid]) } else { Position(0) };
         let status_uuid = status.uuid.map(|uuid| uuid.value);
         self.acknowledge_to_agent(agent, framework.as_ref(), uuid, status_uuid, after);
@@ -79,6 +81,7 @@ impl Master {
             return;
         };
         self.statistics.operation_acknowledgements_valid += 1;
+
         let uuid = operation.uuid;
         let agent = operation.agent.clone();
         let acknowledged = operation.unacknowledged.take();

@@ -60,6 +60,7 @@ impl Master {
             self.output.reply(request, Err(refusal));
             return;
         }
+
         let mut answer = Answer::Done;
         let outcome = match command {
             OperatorCommand::UpdateWeights(weights) => self.update_weights(now, weights),
@@ -86,6 +87,7 @@ impl Master {
                 Err(refusal) => Err(refusal),
             },
         };
+
         match outcome {
             Ok(committed) => self.output.reply_after(request, Ok(answer), committed),
             Err(refusal) => self.output.reply(request, Err(refusal)),

@@ -49,6 +49,7 @@ impl Maintenance {
         if self.machines.is_empty() {
             return None;
         }
+
         let hostname = info.hostname.to_lowercase();
         let names = [
             (hostname.as_str(), ip),
@@ -109,6 +110,7 @@ impl Master {
                 machines.insert(key, Machine { down, unavailability: window.unavailability });
             }
         }
+
         let mut current = self.maintenance.machines.iter();
         if let Some((key, _)) = current.find(|(key, m)| m.down && !machines.contains_key(*key)) {
             return Err(invalid!(
@@ -116,6 +118,7 @@ impl Master {
                  first with `mezzo maintenance stop` (STOP_MAINTENANCE)"
             ));
         }
+
         let before = std::mem::replace(&mut self.maintenance, Maintenance { schedule, machines });
         let position = self.put_maintenance();
         self.schedule_changed(now, &before);
@@ -132,12 +135,14 @@ impl Master {
                 "machine '{key}' is not in DRAINING mode and cannot be brought down: it is down already"
             ));
         }
+
         for key in &keys {
             if let Some(machine) = self.maintenance.machines.get_mut(key) {
                 machine.down = true;
             }
         }
         let mut position = self.put_maintenance();
+
         let down = |agent: &&Agent| self.maintenance.is_down(agent.info(), agent.ip());
         // Skip unreachable agents. They are removed when they try to reregister.
         let reachable = self.agents.iter().filter(|a| !a.is_unreachable());
@@ -146,6 +151,7 @@ impl Master {
             self.remove_for_maintenance(now, &agent);
             position = self.output.last_position();
         }
+
         self.view_maintenance();
         Ok(position)
     }
@@ -160,6 +166,7 @@ impl Master {
                  its maintenance, remove it from the schedule"
             ));
         }
+
         for key in &keys {
             self.maintenance.machines.remove(key);
         }
@@ -168,6 +175,7 @@ impl Master {
             window.machine_ids.retain(|id| !keys.contains(&MachineKey::from(id)));
         }
         self.maintenance.schedule.windows.retain(|window| !window.machine_ids.is_empty());
+
         let position = self.put_maintenance();
         self.view_maintenance();
         Ok(position)
@@ -198,6 +206,7 @@ impl Master {
             .filter(|agent| before.unavailability(agent) != self.maintenance.unavailability(agent))
             .map(|agent| agent.id().clone())
             .collect();
+
         for agent in changed {
             self.report_maintenance(&agent);
             self.rescind_offers_of_agent(now, &agent);
@@ -234,6 +243,7 @@ impl Master {
         if !self.maintenance.is_down(info, ip) {
             return false;
         }
+
         let Some(id) = known_id else {
             // A new agent has no tasks to kill, so it is not told to shut down. It keeps retrying
             // until the maintenance is over.
@@ -242,6 +252,7 @@ impl Master {
             self.refuse_link_after(link, message, false, self.output.last_position());
             return true;
         };
+
         self.remove_for_maintenance(now, id);
         self.refuse_link_after(link, &machine_down_message(id), true, self.output.last_position());
         true
@@ -263,6 +274,7 @@ impl Master {
             let statuses = answers.remove(key).unwrap_or_default();
             status.draining_machines.push(DrainingMachine { id: key.to_proto(), statuses });
         }
+
         let schedule = self.maintenance.schedule.clone();
         self.output.view(ViewChange::Maintenance { schedule, status });
     }

@@ -49,6 +49,7 @@ impl Master {
     /// also forgotten its votes, and could vote twice under its old id.
     pub(crate) fn add_master(&mut self, record: MasterRecord) -> Result<(u64, Position), Refusal> {
         self.check_joining_master(record.format)?;
+
         let MasterRecord { address, release, format, .. } = record;
         let replaced: Vec<u64> = self
             .masters
@@ -63,10 +64,12 @@ impl Master {
                  master leave`"
             ));
         }
+
         for node_id in replaced {
             self.masters.by_node.remove(&node_id);
             self.output.persist(CommandKind::RemoveMaster(RemoveMaster { node_id }));
         }
+
         let highest = self.masters.by_node.keys().next_back().copied().unwrap_or_default();
         let node_id = self.next_master_id(highest);
         let record = MasterRecord { node_id, address, release, format };
@@ -86,6 +89,7 @@ impl Master {
                 "cannot remove the only master; stop its process to shut down the cluster"
             ));
         }
+
         self.masters.by_node.remove(&node_id);
         self.output.persist(CommandKind::RemoveMaster(RemoveMaster { node_id }));
         // The removed master may have been the only master that did not support a newer registry

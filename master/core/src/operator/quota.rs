@@ -98,12 +98,14 @@ impl Master {
             // Store no default value, so that equal quotas have equal records.
             quota.preemptible.take_if(|preemptible| !*preemptible);
         }
+
         // If the call lists a role several times, keep only its last quota. Applying the earlier
         // quotas would be wasted work, and each costs a scan of all tasks and offers.
         let mut seen = BTreeSet::new();
         quotas.reverse();
         quotas.retain(|quota| seen.insert(quota.role.clone()));
         quotas.reverse();
+
         self.check_quota_work(quotas.len())?;
         self.quotas.check_size_limits(&quotas)?;
         self.check_quota_hierarchy(&quotas)?;
@@ -115,6 +117,7 @@ impl Master {
             // UPDATE_QUOTA.
             self.check_capacity(&quotas).map_err(|error| invalid!("quota_configs: {error}"))?;
         }
+
         Ok(self.put_quotas(now, quotas))
     }
 
@@ -127,11 +130,13 @@ impl Master {
                 quota.role
             ));
         }
+
         self.quotas.check_size_limits(std::slice::from_ref(&quota))?;
         self.check_quota_hierarchy(std::slice::from_ref(&quota))?;
         if !request.force.unwrap_or(false) {
             self.check_capacity(std::slice::from_ref(&quota))?;
         }
+
         Ok(self.put_quotas(now, vec![quota]))
     }
 
@@ -165,10 +170,12 @@ impl Master {
             })
             .sum();
         let scanned = on_agents + self.frameworks.iter().count() + self.offers.iter().count();
+
         let limit = (WORK_MAX / scanned.max(1)).max(1);
         if roles <= limit {
             return Ok(());
         }
+
         Err(too_large!(
             "quota_configs names {roles} roles: in a cluster of this size, one call may name at most \
              {limit}; use several calls"
@@ -181,6 +188,7 @@ impl Master {
         if quota.limits.is_empty() {
             return Ok(());
         }
+
         let consumed = self.quota_consumption(&quota.role);
         for (name, limit) in &allocator_quota(quota).limits {
             let consumed = consumed.get(name);
@@ -212,6 +220,7 @@ impl Master {
                 consumed.add_all(&executor.resources.unreserved().non_revocable().quantities());
             }
         }
+
         for framework in self.frameworks.iter() {
             let holding = framework.tasks().iter().filter(|task| task.holds_resources);
             for task in holding.filter(|task| is_same_or_subrole(&task.role, role)) {
@@ -230,6 +239,7 @@ impl Master {
         for agent in self.agents.iter().filter(|a| !a.is_unreachable()) {
             capacity.add_all(&agent.total().non_revocable().quantities());
         }
+
         for (name, amount) in guaranteed.iter() {
             if amount > capacity.get(name) {
                 return Err(conflict!(
@@ -260,6 +270,7 @@ impl Master {
                 self.charge_recovered_agent(&id);
             }
         }
+
         for quota in quotas {
             self.allocator.set_quota(now, &quota.role, allocator_quota(&quota));
             if is_no_quota(&quota) {
@@ -268,6 +279,7 @@ impl Master {
                 self.quotas.by_role.insert(quota.role.clone(), quota);
             }
         }
+
         self.output.view(ViewChange::Quotas(self.quotas.by_role.clone()));
     }
 
@@ -290,6 +302,7 @@ impl Master {
                 others.push((id.clone(), unreserved));
             }
         }
+
         let mut allocated = self.quota_consumption(&quota.role);
         allocated.add_all(&offered_to_role);
         if limits.iter().any(|(name, limit)| allocated.get(name) > *limit) {
@@ -297,6 +310,7 @@ impl Master {
                 self.rescind_offer(now, &offer);
             }
         }
+
         // Offers to related roles go first, because they also take up the room below the ancestors'
         // limits.
         let is_related = |offer: &crate::offers::Offer| {

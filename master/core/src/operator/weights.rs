@@ -56,6 +56,7 @@ impl Master {
             changed.insert(weight.role.as_deref().unwrap_or_default(), !is_default_weight(weight));
         }
         self.weights.check_size_limit(&changed)?;
+
         let position =
             self.output.persist(CommandKind::PutWeights(PutWeights { weights: weights.clone() }));
         for weight in &weights {
@@ -67,6 +68,7 @@ impl Master {
             }
             self.allocator.set_weight(now, role, weight.weight);
         }
+
         let affects_frameworks = self
             .frameworks
             .iter()
@@ -97,6 +99,7 @@ fn validate_weights(weights: Vec<WeightInfo>) -> Result<Vec<WeightInfo>, Refusal
         let role = weight.role.as_deref().unwrap_or_default().trim().to_owned();
         mezzo_types::validate_role(&role)
             .map_err(|error| invalid!("weight_infos: role '{role}' is invalid: {error}"))?;
+
         let value = weight.weight;
         if !(value > 0.0 && value.is_finite()) {
             return Err(invalid!(

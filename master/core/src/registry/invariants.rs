@@ -53,6 +53,7 @@ impl Registry {
                 );
             }
         };
+
         for (id, agent) in &self.agents {
             let record_id = agent.info.as_ref().and_then(|info| info.id.as_ref());
             check("agent", id.as_ref(), record_id.map(|id| id.value.as_str()));
@@ -71,6 +72,7 @@ impl Registry {
         for (node_id, master) in &self.masters {
             check("master", &node_id.to_string(), Some(&master.node_id.to_string()));
         }
+
         for (uuid, operation) in &self.operations {
             if *uuid != operation.operation_uuid || uuid.len() != 16 {
                 findings.add(
@@ -91,6 +93,7 @@ impl Registry {
             let agent = self.agents.get(id);
             agent.is_some_and(|agent| agent.state() != agent_record::State::Gone)
         };
+
         for ((framework, task), placement) in &self.placements {
             let owner = self.frameworks.get(framework);
             if owner.is_none_or(|f| f.state() == framework_record::State::Completed) {
@@ -112,6 +115,7 @@ impl Registry {
                 );
             }
         }
+
         for operation in self.operations.values() {
             if !has_agent(&operation.agent_id) {
                 let agent = &operation.agent_id;
@@ -135,6 +139,7 @@ impl Registry {
             );
             return;
         }
+
         let number = |id: &str, separator: &str| {
             id.strip_prefix(cluster)?.strip_prefix(separator)?.parse::<u64>().ok()
         };
@@ -149,12 +154,14 @@ impl Registry {
                 );
             }
         };
+
         for id in self.agents.keys().map(AgentId::as_ref) {
             check("agent", id, number(id, "-S"), counters.next_agent);
         }
         for id in self.frameworks.keys().map(FrameworkId::as_ref) {
             check("framework", id, number(id, "-"), counters.next_framework);
         }
+
         // Despite its name, `next_master` holds the last number issued. The agent and framework
         // counters hold the next number to issue.
         for node_id in self.masters.keys().filter(|node_id| **node_id > counters.next_master) {
@@ -179,6 +186,7 @@ impl Registry {
                 );
             }
         }
+
         if self.masters.contains_key(&0) {
             findings.add(
                 "masters-differ",
@@ -206,6 +214,7 @@ impl Registry {
                 );
             }
         }
+
         for role in self.quotas.values().filter(|quota| is_no_quota(quota)).map(|q| &q.role) {
             findings.add(
                 "roles",
@@ -236,14 +245,17 @@ mod tests {
             },
             ..Registry::default()
         };
+
         let id = v1::AgentId { value: "c-S3".to_owned() };
         let info = v1::AgentInfo { id: Some(id), ..v1::AgentInfo::default() };
         let agent = AgentRecord { info: Some(info), ..AgentRecord::default() };
         registry.agents.insert("c-S3".into(), agent);
+
         let id = v1::FrameworkId { value: "c-0001".to_owned() };
         let info = v1::FrameworkInfo { id: Some(id), ..v1::FrameworkInfo::default() };
         let framework = FrameworkRecord { info: Some(info), ..FrameworkRecord::default() };
         registry.frameworks.insert("c-0001".into(), framework);
+
         let placement = Placement {
             framework_id: "c-0001".to_owned(),
             task_id: "t".to_owned(),
@@ -251,12 +263,14 @@ mod tests {
             ..Placement::default()
         };
         registry.placements.insert(("c-0001".into(), "t".into()), placement);
+
         let operation = OperationPlacement {
             operation_uuid: vec![7; 16].into(),
             agent_id: "c-S3".to_owned(),
             ..OperationPlacement::default()
         };
         registry.operations.insert(operation.operation_uuid.clone(), operation);
+
         for node_id in [1, 3] {
             let master = MasterRecord {
                 node_id,
@@ -272,6 +286,7 @@ mod tests {
     #[test]
     fn reports_each_kind_of_violation() {
         assert_eq!(valid_registry().check_invariants(), Ok(()));
+
         let check = |corrupt: &dyn Fn(&mut Registry), expected: &str| {
             let mut registry = valid_registry();
             corrupt(&mut registry);
@@ -279,6 +294,7 @@ mod tests {
             assert!(found.iter().any(|found| found.to_string().contains(expected)), "{found:?}");
             assert_eq!(registry.check_invariants().err().as_ref(), found.first());
         };
+
         let remove_agent = |registry: &mut Registry| {
             registry.agents.remove("c-S3").expect("the entry should exist")
         };
@@ -292,16 +308,19 @@ mod tests {
             "agent 'c-S2' contains a different id, 'c-S3'",
         );
         check(&|r| r.frameworks.clear(), "belongs to framework 'c-0001', which does not exist");
+
         check(&|r| r.counters.next_agent = 3, "agent id 'c-S3' could be issued twice");
         check(&|r| r.counters.next_framework = 1, "framework id 'c-0001' could be issued twice");
         check(&|r| r.counters.next_master = 2, "master number 3 could be issued twice");
         check(&|r| r.counters.cluster_id.clear(), "no cluster id");
+
         let share_address = |r: &mut Registry| {
             for master in r.masters.values_mut() {
                 master.address = "m:1".to_owned();
             }
         };
         check(&share_address, "the same address, m:1");
+
         check(&|r| r.weights = [("eng".to_owned(), 1.0)].into(), "the stored weight 1");
         check(&|r| r.weights = [("eng".to_owned(), f64::NAN)].into(), "the stored weight NaN");
         let add_empty_quota = |r: &mut Registry| {

@@ -43,6 +43,7 @@ pub(crate) fn call(call: &Call) -> Result<(), Refusal> {
     let operations = call.reconcile_operations.as_ref().map_or(0, |call| call.operations.len());
     let revived = call.revive.as_ref().map_or(0, |call| call.roles.len());
     let suppressed = call.suppress.as_ref().map_or(0, |call| call.roles.len());
+
     for (field, count, limit) in [
         ("revive.roles", revived, LISTED_ROLES_MAX),
         ("suppress.roles", suppressed, LISTED_ROLES_MAX),
@@ -58,12 +59,14 @@ pub(crate) fn call(call: &Call) -> Result<(), Refusal> {
             ));
         }
     }
+
     let data = call.message.as_ref().map_or(0, |message| message.data.len());
     if data > EXECUTOR_MESSAGE_BYTES_MAX {
         return Err(too_large!(
             "message.data has {data} bytes: it may have at most {EXECUTOR_MESSAGE_BYTES_MAX}"
         ));
     }
+
     let committed =
         call.commit.iter().flat_map(|commit| &commit.agents).flat_map(|agent| &agent.operations);
     check_parsing_cost(accept_operations.chain(committed))
@@ -125,6 +128,7 @@ pub(crate) fn check_parsing_cost<'a>(
             .chain(executors.map(|executor| &executor.resources[..]));
         steps += lists.map(parsing_steps).sum::<usize>();
     }
+
     if steps <= VALUES_MAX {
         return Ok(());
     }

@@ -29,6 +29,7 @@ fn log_bytes(command: &OperatorCommand) -> usize {
     fn total<M: Message>(messages: &[M]) -> usize {
         messages.iter().map(|message| message.encoded_len() + FRAME).sum()
     }
+
     match command {
         OperatorCommand::UpdateWeights(weights) => total(weights),
         OperatorCommand::UpdateQuotas { quotas, .. } => total(quotas),

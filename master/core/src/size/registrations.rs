@@ -43,6 +43,7 @@ fn used_ranges(register: &Register, is_known: impl Fn(&str, &str) -> bool) -> us
         let ranges = resources.iter().filter_map(|resource| resource.ranges.as_ref());
         ranges.map(|ranges| ranges.range.len()).sum()
     };
+
     let tasks = register.tasks.iter().chain(&register.ending_tasks).filter_map(|task| {
         let info = v1::TaskInfo::decode(task.task_info.as_ref()).ok()?;
         (!is_known(&task.framework_id, &info.task_id.value)).then_some(info)
@@ -67,6 +68,7 @@ pub(crate) fn reported_tasks<'a>(
             true
         });
     }
+
     if total <= REPORTED_TASKS_BYTES_MAX {
         return Ok(());
     }
@@ -89,6 +91,7 @@ pub(crate) fn registration(
              {REPORTED_MAX}; kill some of the tasks"
         ));
     }
+
     let ranges = used_ranges(register, is_known);
     if ranges > USED_RANGES_MAX {
         return Err(too_large!(
@@ -97,6 +100,7 @@ pub(crate) fn registration(
         ));
     }
     check_agent_resources(&register.total_resources, Message::encoded_len)?;
+
     // The master writes a reported `FrameworkInfo` to the log if the registry has lost that
     // framework, so it must fit into a log entry. The usual, lower limit does not apply, because
     // the framework may have subscribed before that limit existed.
@@ -107,6 +111,7 @@ pub(crate) fn registration(
              {REPORTED_FRAMEWORK_BYTES_MAX}; stop the tasks of that framework on the agent"
         ));
     }
+
     let info = register.agent_info.as_ref();
     let domain = info.and_then(|info| info.domain.as_ref()?.fault_domain.as_ref());
     for (field, text) in [
@@ -124,9 +129,11 @@ pub(crate) fn registration(
             ));
         }
     }
+
     let attributes = info.map_or(&[][..], |info| &info.attributes);
     check_attribute_sizes(attributes)
         .map_err(|error| too_large!("{error}; shorten the agent's --attributes"))?;
+
     let info = info.map_or(0, Message::encoded_len);
     let texts = [&register.version, &register.release, &register.boot_id, &register.ip];
     let bytes = info + texts.into_iter().map(String::len).sum::<usize>();

@@ -68,6 +68,7 @@ pub(crate) fn check_converted_resources(
              {RANGES_MAX} are allowed; use consecutive ports"
         ));
     }
+
     let check = |resources: &Resources, measure: Measure| {
         let messages = resources.to_proto();
         check_agent_resources(&messages, measure)?;
@@ -94,6 +95,7 @@ pub(super) fn check_agent_resources(
             resources.len()
         ));
     }
+
     let bytes: usize = resources.iter().map(measure).sum();
     if bytes <= AGENT_RESOURCES_BYTES_MAX {
         return Ok(());
@@ -114,6 +116,7 @@ fn check_role_resources(resources: &[v1::Resource], measure: Measure) -> Result<
         *count += 1;
         *bytes += measure(resource);
     }
+
     for (role, (count, bytes)) in by_role {
         if count > ROLE_RESOURCES_MAX {
             return Err(too_large!(

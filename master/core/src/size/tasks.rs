@@ -49,11 +49,13 @@ pub(crate) fn task(task: &v1::TaskInfo, bytes: usize) -> Result<(), Refusal> {
              command.uris"
         ));
     }
+
     name("command.user", user_of(task))?;
     check_resource_count("task", id, &task.resources)?;
     if let Some(executor) = &task.executor {
         check_resource_count("executor", &executor.executor_id.value, &executor.resources)?;
     }
+
     if bytes <= TASK_DESCRIPTION_BYTES_MAX {
         return Ok(());
     }
@@ -75,6 +77,7 @@ pub(crate) fn executor(executor: &v1::ExecutorInfo) -> Result<(), Refusal> {
         "executor.command.user",
         executor.command.as_ref().and_then(|command| command.user.as_deref()),
     )?;
+
     let bytes = executor.encoded_len();
     if bytes <= EXECUTOR_BYTES_MAX {
         return Ok(());

@@ -79,6 +79,7 @@ impl Master {
         if !register.reports_ended_frameworks {
             return;
         }
+
         let was_removed = |framework: &str| self.frameworks.completed().contains(framework);
         let tasks = register.tasks.iter().chain(&register.ending_tasks);
         let tasks = tasks.filter(|task| was_removed(&task.framework_id));
@@ -86,11 +87,13 @@ impl Master {
             let mut info = live_task_info(task)?;
             Some((&task.framework_id, std::mem::take(&mut info.resources), Some(info)))
         });
+
         let executors = register.executors.iter();
         let executors = executors.filter(|executor| was_removed(&executor.framework_id));
         let executors = executors.filter_map(|executor| {
             Some((&executor.framework_id, executor.executor_info.as_ref()?.resources.clone(), None))
         });
+
         let Some(agent) = self.agents.get(id) else { return };
         let mut ending: BTreeMap<FrameworkId, Resources> = BTreeMap::new();
         let mut holders = BTreeSet::new();
@@ -99,6 +102,7 @@ impl Master {
             if holders.len() == HOLDERS_MAX && !holders.contains(&holder) {
                 continue;
             }
+
             let framework = FrameworkId::from(framework.as_str());
             let resources = reported_resources(&resources, agent.total(), &holder.1);
             if let Some(info) = info.filter(has_valid_id) {
@@ -112,6 +116,7 @@ impl Master {
             *ending.entry(framework).or_default() += resources;
             holders.insert(holder);
         }
+
         if let Some(agent) = self.agents.get_mut(id) {
             agent.replace_ending(ending);
         }

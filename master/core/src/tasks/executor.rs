@@ -136,6 +136,8 @@ impl Master {
             let executor_id = &executor.executor_info.as_ref()?.executor_id;
             Some((FrameworkId::from(executor.framework_id.as_str()), ExecutorId::from(executor_id)))
         };
+
+        // A recorded executor that the agent does not report is lost.
         let reported_keys: BTreeSet<ExecutorKey> = reported.iter().filter_map(key).collect();
         let recorded = self.agents.get(id).map(|agent| agent.executors());
         let missing: Vec<ExecutorKey> = recorded
@@ -148,6 +150,8 @@ impl Master {
             self.take_executor(id, &key);
             self.send_executor_lost(id, &key, None);
         }
+
+        // Adopt the reported executors that have no record.
         let mut roles_of_tasks = None;
         for executor in reported {
             let (Some(key), Some(info)) = (key(executor), executor.executor_info.clone()) else {
@@ -158,6 +162,7 @@ impl Master {
             if is_known || !self.frameworks.has_room_for_report(&key.0, memory_of(&info)) {
                 continue;
             }
+
             let roles_of_tasks = roles_of_tasks.get_or_insert_with(|| self.roles_of_tasks(id));
             let role = self.role_of_executor(&key, &info, roles_of_tasks);
             let resources = reported_resources(&info.resources, reportable, &role);
@@ -228,6 +233,7 @@ impl Master {
             return;
         };
         self.statistics.messages_to_executors_valid += 1;
+
         let message = ExecutorMessage {
             framework_id: framework.to_string(),
             executor_id: message.executor_id.value,
@@ -249,6 +255,7 @@ impl Master {
         let executor = (framework, ExecutorId::from(message.executor_id.as_str()));
         let runs_executor =
             self.agents.get(agent).is_some_and(|agent| agent.executors().contains_key(&executor));
+
         // Drop the message unless the framework is connected and this agent runs the executor.
         let stream = match stream {
             Some(stream) if runs_executor => stream,
@@ -258,6 +265,7 @@ impl Master {
             }
         };
         self.statistics.messages_of_executors_valid += 1;
+
         let forwarded = event::Message {
             agent_id: agent.into(),
             executor_id: v1::ExecutorId { value: message.executor_id },
@@ -279,6 +287,7 @@ impl Master {
         let executor = (framework.clone(), ExecutorId::from(&call.executor_id));
         let agent = agent.filter(|agent| agent.executors().contains_key(&executor));
         let Some(link) = agent.and_then(|agent| agent.link()) else { return };
+
         let shutdown = ShutdownExecutor {
             framework_id: framework.to_string(),
             executor_id: call.executor_id.value.clone(),
@@ -303,6 +312,7 @@ impl Master {
                 }
             }
         }
+
         for agent in self.agents.iter() {
             for (framework, executor) in agent.executors().keys() {
                 let key = (agent.id().clone(), executor.clone());

@@ -37,6 +37,7 @@ pub(crate) fn described_view(
     let mut statuses = storable_statuses(acknowledged, id, &task.agent);
     // Only a status update can tell the framework that the task has ended.
     statuses.retain(|status| !is_terminal(status.state()));
+
     if let Some(newer) = &task.last_status {
         push_status(&mut statuses, (**newer).clone());
     } else if let Some(last) = statuses.last_mut() {
@@ -46,6 +47,7 @@ pub(crate) fn described_view(
         }
         frameworks.task_mut(framework, id)?.last_status = Some(Arc::new(last.clone()));
     }
+
     let view = frameworks.task(framework, id)?.to_view(Some(info));
     Some(ViewChange::Task(v1::Task { statuses, ..view }))
 }
@@ -64,6 +66,7 @@ pub(crate) fn completed_views(
             .or_default()
             .push(task);
     }
+
     by_framework.into_iter().map(|((framework, user), tasks)| ViewChange::CompletedTasks {
         framework: framework.into(),
         user,
@@ -80,9 +83,11 @@ fn completed_view(agent: &Agent, reported: &CompletedTask) -> Option<v1::Task> {
     }
     validation::id::check("id", &info.task_id.value).ok()?;
     size::task(info, info.encoded_len()).ok()?;
+
     let id = TaskId::from(&info.task_id);
     let statuses = storable_statuses(&reported.statuses, &id, agent.id());
     let last = statuses.last().filter(|last| is_terminal(last.state()))?;
+
     let role = reported_role(&info.resources, &BTreeSet::new()).unwrap_or_else(|| "*".to_owned());
     let resources = reported_resources(&info.resources, agent.total(), &role);
     let key = (reported.framework_id.as_str().into(), id);

@@ -36,6 +36,7 @@ impl Master {
             || suspicion.is_some_and(|suspicion| suspicion.affects_dns);
         let is_doubted = is_silent
             && self.frameworks.get(framework)?.has_capability(Capability::AgentConditions);
+
         Some(TaskLocation {
             state: task.visible_state(),
             doubted_state: is_doubted.then_some(task.state),

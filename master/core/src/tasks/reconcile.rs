@@ -32,6 +32,7 @@ impl Master {
             }
             return;
         }
+
         let known_tasks: BTreeSet<TaskId> = match self.frameworks.get(id) {
             Some(framework) => framework.tasks().iter().map(|task| task.id.clone()).collect(),
             None => return,
@@ -53,6 +54,7 @@ impl Master {
         if self.send_latest_state(now, id, &task) {
             return;
         }
+
         let Some(framework) = self.frameworks.get(id) else { return };
         let partition_aware = framework.partition_aware();
         let agent = requested.agent_id.as_ref().map(AgentId::from);
@@ -85,6 +87,7 @@ impl Master {
                 ),
             },
         };
+
         let state = lost_or(partition_aware, state);
         let reason = Some(Reason::Reconciliation);
         let message = format!("Reconciliation: {message}");
@@ -94,6 +97,7 @@ impl Master {
         {
             status.unreachable_time = Some(time_info(since));
         }
+
         // The task may be unknown because it was just removed, so wait until all log entries are
         // committed. Otherwise the next leader could still have the task and report a different
         // terminal state.

@@ -35,6 +35,7 @@ pub(crate) fn reported_resources(
     if list.len() > RESOURCES_MAX || !size::is_cheap_to_parse(list) {
         return Resources::new();
     }
+
     let exists = |resource: &Resource| match resource.value {
         // The total does not include the agent's pool.
         Value::Scalar(_)
@@ -57,6 +58,7 @@ pub(crate) fn reported_resources(
         Value::Ranges(_) => total.iter().any(|agent_resource| agent_resource.is_alike(resource)),
         Value::Set(_) => total.contains_resource(resource),
     };
+
     Resources::from_proto(list).unwrap_or_default().unallocated().filter(exists).allocate(role)
 }
 
@@ -87,6 +89,7 @@ impl Master {
     ) -> Option<v1::TaskInfo> {
         let is_invalid = |id: &str| validation::id::check("id", id).is_err();
         info.executor.take_if(|executor| is_invalid(&executor.executor_id.value));
+
         let framework = self.frameworks.get(framework_id)?;
         let fits_budget = self.frameworks.has_room_for_report(framework_id, size::of_task(&info));
         if !framework.tasks().contains(&info.task_id.value) {
@@ -95,6 +98,7 @@ impl Master {
         if fits_budget {
             return Some(info);
         }
+
         let executor = info.executor.as_ref().map(|executor| v1::ExecutorInfo {
             executor_id: executor.executor_id.clone(),
             ..v1::ExecutorInfo::default()

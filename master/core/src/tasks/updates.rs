@@ -39,6 +39,7 @@ impl Master {
             self.statistics.updates_invalid += 1;
             return;
         };
+
         let id = TaskId::from(&status.task_id);
         let task = self.frameworks.task_mut(&framework, &id);
         let Some(mut task) = task.filter(|task| task.agent == *agent) else {
@@ -46,6 +47,7 @@ impl Master {
             self.acknowledge_unexpected(link, &framework, &id, status.uuid);
             return;
         };
+
         // If the agent sent the update before it received this task's launch, the update is about
         // an earlier task with the same id. Applying it could end the new task on the master only:
         // the task would keep running on the agent while its resources are offered again.
@@ -54,17 +56,20 @@ impl Master {
             return;
         }
         self.statistics.updates_valid += 1;
+
         // Even a truncated status keeps its ids and its UUID, so their lengths must be limited.
         status.uuid.take_if(|uuid| uuid.len() > size::STATUS_ID_BYTES_MAX);
         status.executor_id.take_if(|id| id.value.len() > size::STATUS_ID_BYTES_MAX);
         if status.agent_id.as_ref().is_some_and(|id| id.value.len() > size::STATUS_ID_BYTES_MAX) {
             status.agent_id = Some(agent.into());
         }
+
         if task.waits_for(&status) || task.has_acknowledged(&status) {
             self.handle_repeated_update(now, link, &framework, status, latest);
             self.manage_unattended(now, &framework);
             return;
         }
+
         // The framework receives the full status. The master stores a truncated copy if it is
         // large.
         let bytes = status_bytes(&status);
@@ -77,6 +82,7 @@ impl Master {
             let Some(charged) = self.frameworks.task_mut(&framework, &id) else { return };
             task = charged;
         }
+
         let is_complete = truncated.is_none();
         let stored = Arc::new(truncated.unwrap_or_else(|| status.clone()));
         if status.uuid.is_some() {
@@ -90,6 +96,7 @@ impl Master {
             }
             task.last_status = Some(stored);
         }
+
         if is_on(Bug::MasterAcknowledgesOnForward) {
             self.acknowledge_unexpected(link, &framework, &id, status.uuid.clone());
         }
@@ -114,12 +121,14 @@ impl Master {
         let id = TaskId::from(&status.task_id);
         let task = self.frameworks.task(framework, &id);
         let Some(task) = task else { return };
+
         let is_unacknowledged = task.waits_for(&status);
         let state_changed = task.state != latest;
         if state_changed {
             self.set_task_state(now, framework, &id, latest);
             self.view_task(framework, &id);
         }
+
         if is_unacknowledged {
             self.send_status(framework, status, Position(0));
         } else {
@@ -142,11 +151,13 @@ impl Master {
         if mezzo_types::is_terminal(task.state) {
             return;
         }
+
         task.state = state;
         // Add the task to the API view (the copy of the state that serves reads) first if it is not
         // there yet.
         let first_view = task.counted_state.is_none().then(|| ViewChange::Task(task.to_view(None)));
         task.count_as(&mut self.statistics, Some(state));
+
         if mezzo_types::is_terminal(state) {
             self.agents.work_ended(&task.agent);
             if std::mem::take(&mut task.holds_resources) {
@@ -193,12 +204,14 @@ impl Master {
             return;
         };
         self.statistics.acknowledgements_valid += 1;
+
         let ended = mezzo_types::is_terminal(acknowledged.state());
         let link = self.agents.get(&agent_id).and_then(|agent| agent.link());
         let mut after = if ended { self.forget_task(framework, &id) } else { Position(0) };
         if is_on(Bug::MasterAcknowledgesEarly) {
             after = Position(0);
         }
+
         let Some(link) = link else { return };
         let message = Acknowledge {
             framework_id: framework.to_string(),
@@ -226,6 +239,7 @@ impl Master {
             self.output.view(ViewChange::TaskCompleted(framework.clone(), id.clone()));
             tasks.push(TaskKey { framework_id: framework.to_string(), task_id: id.to_string() });
         }
+
         if tasks.is_empty() {
             return Position(0);
         }

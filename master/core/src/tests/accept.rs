@@ -30,16 +30,19 @@ fn launch_waits_for_commit_of_placement() {
     let (mut cluster, stream, id, link, offer) = start(true);
     let agent = offer.agent_id.value.clone();
     let log_len = cluster.log.len();
+
     cluster.launch(stream, &id, &[&offer], vec![task("t", &agent, "cpus:1;mem:64")]);
     let command = cluster.log.get(log_len).and_then(|c| c.command.clone());
     let Some(CommandKind::PlaceTasks(place_tasks)) = command else {
         panic!("no placement: {command:?}")
     };
     assert_eq!(place_tasks.placements[0].task_id, "t");
+
     let sent = cluster.to_agents.remove(&link).expect("a message for the agent");
     let (ToAgent::RunTask(run), after) = &sent[0] else { panic!("not RunTask: {sent:?}") };
     assert_eq!(after.0, log_len as u64 + 1, "the launch waits until its placement is committed");
     assert_eq!(run.framework_info.as_ref().and_then(|f| f.id.clone()), Some(id));
+
     // The unused resources are offered again once the decline filter of the ACCEPT has expired.
     assert!(cluster.take_statuses(stream).is_empty());
     cluster.advance(std::time::Duration::from_secs(6));
@@ -64,9 +67,11 @@ fn task_without_role_inherits_role_of_offer() {
     let (link, agent) = cluster.agent("cpus:4;mem:1024");
     cluster.advance(std::time::Duration::from_secs(1));
     let offer = cluster.take_offers(stream).remove(0);
+
     let task = task("t", &agent, "cpus:1;mem:64");
     assert!(task.resources.iter().all(|resource| resource.allocation_info.is_none()));
     cluster.take_messages(link);
+
     cluster.launch(stream, &id, &[&offer], vec![task]);
     let [ToAgent::RunTask(run)] = &cluster.take_messages(link)[..] else { panic!("no task") };
     assert_eq!(run.role, "ann");
@@ -76,6 +81,7 @@ fn task_without_role_inherits_role_of_offer() {
 fn infers_missing_health_check_type() {
     use mezzo_proto::v1::health_check::Type;
     use prost::Message;
+
     let (mut cluster, stream, id, link, offer) = start(true);
     let check = v1::HealthCheck {
         command: Some(v1::CommandInfo { value: Some("true".to_owned()), ..Default::default() }),
@@ -86,6 +92,7 @@ fn infers_missing_health_check_type() {
         ..task("t", &offer.agent_id.value, "cpus:1;mem:64")
     };
     cluster.take_messages(link);
+
     cluster.launch(stream, &id, &[&offer], vec![task]);
     let messages = cluster.take_messages(link);
     let [ToAgent::RunTask(run)] = messages.as_slice() else { panic!("{messages:?}") };
@@ -110,6 +117,7 @@ fn check(
     let (offers, task) = make_invalid(&mut cluster, &offer);
     cluster.take_events(stream);
     cluster.take_messages(link);
+
     cluster.launch(stream, &id, &offers.iter().collect::<Vec<_>>(), vec![task]);
     let statuses = cluster.take_statuses(stream);
     let [status] = statuses.as_slice() else { panic!("expected one status: {statuses:?}") };
@@ -136,6 +144,7 @@ fn invalid_tasks_get_state_reason_and_message() {
             message,
         );
     };
+
     invalid(
         |t| t.task_id.value = "a/b".to_owned(),
         "task_id 'a/b' contains '/': an id may not contain '/', '\\' or control characters",
@@ -222,12 +231,14 @@ fn invalid_offers_drop_task() {
         "offer_ids names 'm-O99', which is no longer valid: it was used, declined or rescinded, or was never \
          offered to this framework",
     );
+
     check(
         |_, offer| (vec![offer.clone(), offer.clone()], valid_task(offer)),
         TaskState::TaskDropped,
         Reason::InvalidOffers,
         "offer_ids names 'm-O0' twice: each offer may appear once",
     );
+
     check(
         |cluster, offer| {
             cluster.agent(AGENT);
@@ -265,6 +276,7 @@ fn invalid_offer_gives_task_lost_without_partition_awareness() {
 fn task_id_is_reusable_after_terminal_acknowledgement() {
     let (mut cluster, stream, id, link, offer) = start(true);
     let agent = offer.agent_id.value.clone();
+
     cluster.launch(
         stream,
         &id,
@@ -279,10 +291,12 @@ fn task_id_is_reusable_after_terminal_acknowledgement() {
         "task_id 't' is in use: the framework already has a task with this id; the id is free \
          again once that task has ended and its terminal status is acknowledged"
     );
+
     cluster.update(link, &id, "t", TaskState::TaskFinished, 1);
     cluster.acknowledge(stream, &id, &agent, "t", 1);
     cluster.take_events(stream);
     cluster.take_messages(link);
+
     cluster.advance(std::time::Duration::from_secs(6));
     let offers = cluster.take_offers(stream);
     cluster.launch(stream, &id, &[&offers[0]], vec![task("t", &agent, "cpus:1")]);
@@ -295,6 +309,7 @@ fn tasks_of_one_accept_cannot_exceed_offers() {
     let (mut cluster, stream, id, link, offer) = start(true);
     let agent = offer.agent_id.value.clone();
     let tasks = (0..5).map(|n| task(&format!("t{n}"), &agent, "cpus:1")).collect();
+
     cluster.launch(stream, &id, &[&offer], tasks);
     assert_eq!(cluster.take_messages(link).len(), 4);
     let statuses = cluster.take_statuses(stream);

@@ -43,6 +43,7 @@ fn full_disk_limits_what_subscriptions_write() {
         let stream = cluster.subscribe(info);
         cluster.take_events(stream).iter().any(|event| event.subscribed.is_some())
     };
+
     set_disk_shortage(&mut cluster, Some(SHORTAGE));
     let mut admitted = 0;
     for number in 0..10 {
@@ -51,9 +52,11 @@ fn full_disk_limits_what_subscriptions_write() {
         }
     }
     assert_eq!(admitted, 4);
+
     let invented = Some(v1::FrameworkId { value: "invented".to_owned() });
     assert!(!is_admitted(&mut cluster, v1::FrameworkInfo { id: invented, ..info_with_name(0) }));
     assert!(is_admitted(&mut cluster, info_with_name(3)), "an unchanged framework writes nothing");
+
     set_disk_shortage(&mut cluster, None);
     assert!(is_admitted(&mut cluster, info_with_name(9)));
 }
@@ -67,6 +70,7 @@ fn full_disk_rejects_launches_but_handles_running_tasks() {
         cluster.take_messages(link);
         cluster.advance(PAST_DECLINE_FILTER);
         let offer = cluster.take_offers(stream).remove(0);
+
         set_disk_shortage(&mut cluster, Some(SHORTAGE));
         let log_len = cluster.log.len();
         cluster.launch(stream, &id, &[&offer], vec![task("u", &agent, "cpus:1")]);
@@ -106,6 +110,7 @@ fn register_refused(cluster: &mut Cluster, id: Option<&str>, highest_term: u64) 
         ..v1::AgentInfo::default()
     };
     let register = Register { agent_info: Some(agent_info), highest_term, ..Register::default() };
+
     let log_len = cluster.log.len();
     cluster.send_from_agent(link, ToMaster::Register(Box::new(register)));
     let messages = cluster.take_messages(link);
@@ -120,12 +125,15 @@ fn full_disk_rejects_new_agents_but_admits_known_agents() {
     let mut cluster = Cluster::new();
     let (link, known_id) = cluster.agent(RESOURCES);
     cluster.input(Input::LinkClosed { link });
+
     set_disk_shortage(&mut cluster, Some(SHORTAGE));
     let expected = Refused { message: SHORTAGE.to_owned(), shutdown: false };
     assert_eq!(register_refused(&mut cluster, None, 0), expected);
+
     let last = LaunchPosition::default();
     let (_, returned_id) = cluster.register(Some(&known_id), RESOURCES, last, vec![], "boot-1");
     assert_eq!(returned_id, known_id);
+
     set_disk_shortage(&mut cluster, None);
     let (_, new_id) = cluster.agent(RESOURCES);
     assert_ne!(new_id, known_id);
@@ -142,10 +150,12 @@ fn full_disk_rejects_framework_updates() {
         let kind = call::Type::UpdateFramework;
         cluster.call(stream, &id, kind, |call| call.update_framework = Some(Box::new(update)))
     };
+
     set_disk_shortage(&mut cluster, Some(SHORTAGE));
     let log_len = cluster.log.len();
     assert_eq!(update(&mut cluster), Err(Refusal::unavailable(SHORTAGE)));
     assert_eq!(cluster.log.len(), log_len, "nothing is persisted");
+
     set_disk_shortage(&mut cluster, None);
     update(&mut cluster).expect("accepted");
 }
@@ -184,8 +194,10 @@ fn rejects_agent_with_unexpected_or_missing_fault_domain() {
             other => format!("{other:?}"),
         }
     };
+
     let message = register(&mut Cluster::new(), domain("eu/a"));
     assert!(message.starts_with("the agent is in the domain 'eu/a', but the masters"), "{message}");
+
     let mut strict = Cluster::with(|config| {
         config.require_agent_domain = true;
         config.master_info.domain = domain("eu/b");
@@ -195,6 +207,7 @@ fn rejects_agent_with_unexpected_or_missing_fault_domain() {
         message,
         "the masters require agents to have a fault domain: start the agent with --domain"
     );
+
     let admitted = register(&mut strict, domain("us/a"));
     assert!(admitted.starts_with("Registered"), "{admitted}");
 }

@@ -52,6 +52,7 @@ pub(super) fn register(
     let link = LinkId(link);
     let principal = Some(principal.into());
     cluster.input(Input::AgentMessage { link, peer: None, principal, message });
+
     match cluster.take_messages(link).remove(0) {
         ToAgent::Registered(registered) => Ok(registered.agent_id),
         ToAgent::Refused(refused) => Err(refused.message),
@@ -85,6 +86,7 @@ fn forgets_idle_agents_of_a_principal_that_registers_too_many() {
     let idle: Vec<_> = (0..5 * AGENTS_IN_BUDGET as u64)
         .map(|link| register_and_disconnect(&mut cluster, 100 + link, "bob"))
         .collect();
+
     let is_registered =
         |cluster: &Cluster, id: &String| cluster.registry.agents.contains_key(id.as_str());
     assert_eq!(
@@ -93,6 +95,7 @@ fn forgets_idle_agents_of_a_principal_that_registers_too_many() {
         "bob's agents fill his budget, and ann's agent is kept"
     );
     assert!(is_registered(&cluster, &other) && is_registered(&cluster, &busy));
+
     let (forgotten, kept) = idle.split_at(idle.len() - (AGENTS_IN_BUDGET - 1));
     assert!(!forgotten.iter().any(|id| is_registered(&cluster, id)));
     assert!(kept.iter().all(|id| is_registered(&cluster, id)), "the most recent agents are kept");
@@ -136,6 +139,7 @@ fn limits_how_fast_a_principal_registers_new_agents() {
     let refused = register(&mut cluster, 2000, "bob", None).expect_err("too fast");
     assert!(refused.contains("too fast"), "{refused}");
     register(&mut cluster, 2001, "ann", None).expect("another principal");
+
     cluster.advance(Duration::from_secs(1));
     register(&mut cluster, 2002, "bob", None).expect("admitted later");
 }
@@ -145,6 +149,7 @@ fn keeps_only_the_identity_of_unreachable_agents() {
     let mut cluster = cluster();
     let id = register_and_disconnect(&mut cluster, 1, "bob");
     cluster.advance(Duration::from_secs(601));
+
     for _ in 0..2 {
         let record = &cluster.registry.agents[id.as_str()];
         assert!(record.encoded_len() < 100, "{record:?}");
@@ -152,6 +157,7 @@ fn keeps_only_the_identity_of_unreachable_agents() {
         assert_eq!(record.info.as_ref().expect("info").hostname, "host");
         cluster = cluster.fail_over();
     }
+
     // The agent sends its full AgentInfo again when it reregisters.
     assert_eq!(register(&mut cluster, 2, "bob", Some(&id)), Ok(id.clone()));
     let info = cluster.registry.agents[id.as_str()].info.as_ref().expect("info");
@@ -199,6 +205,7 @@ fn limits_decoded_size_of_reported_tasks() {
         let task_info = info.encode_to_vec().repeat(mebibytes).into();
         mezzo_proto::internal::v1::AgentTask { task_info, ..Default::default() }
     };
+
     let mut tasks = vec![reported_task(1), reported_task(300)];
     assert_eq!(crate::size::reported_tasks([&mut tasks]), Ok(()));
     assert_eq!(tasks.len(), 1);
@@ -218,6 +225,7 @@ fn limits_the_resource_names_of_a_principal() {
         cluster.input(Input::AgentMessage { link, peer: None, principal, message });
         matches!(cluster.take_messages(link).remove(0), ToAgent::Registered(_))
     };
+
     assert!(join(1, "bob", 0..500) && join(2, "bob", 500..1000));
     assert!(!join(3, "bob", 1000..1001));
     assert!(join(4, "bob", 400..600), "known names are admitted");

@@ -45,6 +45,7 @@ fn ignores_invalid_roles_of_reported_tasks_and_executors() {
     info.resources[0].allocation_info = Some(v1::resource::AllocationInfo { role });
     let tasks = vec![agent_task(&id.value, &info)];
     let executors = vec![executor(&id.value, "e", info.resources)];
+
     report(&mut cluster, 0, Register { tasks, executors, ..Register::default() });
     let roles = cluster.registry.placements.values().map(|placement| placement.role.as_str());
     assert_eq!(Vec::from_iter(roles), ["*"]);
@@ -65,6 +66,7 @@ fn ignores_reported_frameworks_with_invalid_ids_or_roles() {
         });
         register.tasks.push(agent_task(id, &task("t", "c-S0", "cpus:1")));
     }
+
     report(&mut cluster, 0, register);
     assert_eq!(Vec::from_iter(cluster.registry.frameworks.keys().map(|id| id.as_str())), ["valid"]);
 }
@@ -88,6 +90,7 @@ fn limits_memory_of_reported_tasks_and_executors() {
     let mut cluster = Cluster::new();
     *cluster.master.frameworks.budget_bytes_max() = 1 << 20;
     let (_, id) = cluster.framework(framework_info(true));
+
     let tasks = |name_bytes: usize| {
         let named_task = |number: u32| v1::TaskInfo {
             name: "n".repeat(name_bytes),
@@ -99,6 +102,7 @@ fn limits_memory_of_reported_tasks_and_executors() {
         let framework = cluster.master.frameworks.get(&id.value).expect("known");
         framework.tasks().iter().map(|task| task.bytes()).sum()
     };
+
     // The first agent reports 50 small tasks, and then reports them again with 100 KB names. A
     // second agent then reports new tasks with 200 KB names. The stored size must stay bounded each
     // time.
@@ -111,6 +115,7 @@ fn limits_memory_of_reported_tasks_and_executors() {
             stored_bytes(&cluster)
         );
     }
+
     let mut large = executor(&id.value, "e", Vec::new());
     large.executor_info.get_or_insert_default().name = Some("n".repeat(3 << 20));
     report(&mut cluster, 2, Register { executors: vec![large], ..Register::default() });
@@ -211,6 +216,7 @@ fn removes_all_missing_tasks_with_one_command() {
 fn limits_port_ranges_across_registrations() {
     let mut cluster = Cluster::new();
     let (_, id) = cluster.framework(framework_info(true));
+
     let mut tasks = Vec::new();
     for number in 0..4 {
         let ports = (0..3000).map(|n| format!("{0}-{0}", 1 + 6000 * number + 2 * n));
@@ -218,6 +224,7 @@ fn limits_port_ranges_across_registrations() {
         tasks.push(agent_task(&id.value, &task(&format!("t{number}"), "c-S0", &resources_text)));
         report(&mut cluster, 0, Register { tasks: tasks.clone(), ..Register::default() });
     }
+
     let resource_counts =
         cluster.registry.placements.values().map(|placement| placement.resources.len());
     assert_eq!(Vec::from_iter(resource_counts), [2, 2, 1, 1]);

@@ -53,6 +53,7 @@ fn new_leader_defers_reconciliation_until_agent_returns() {
     let stream =
         cluster.subscribe(v1::FrameworkInfo { id: Some(id.clone()), ..framework_info(true) });
     cluster.take_events(stream);
+
     let task = call::reconcile::Task {
         task_id: v1::TaskId { value: "t".to_owned() },
         agent_id: Some(v1::AgentId { value: agent.clone() }),
@@ -63,10 +64,12 @@ fn new_leader_defers_reconciliation_until_agent_returns() {
         result.expect("accepted");
         assert_eq!(cluster.take_statuses(stream), []);
     }
+
     let last = LaunchPosition { term: 1, sequence: 1 };
     let tasks = vec![reported_task(&id, &agent, TaskState::TaskRunning)];
     cluster.register(Some(&agent), RESOURCES, last, tasks, "boot-1");
     cluster.take_events(stream);
+
     let call = call::Reconcile { tasks: vec![task] };
     let result = cluster.call(stream, &id, call::Type::Reconcile, |c| c.reconcile = Some(call));
     result.expect("accepted");
@@ -81,12 +84,14 @@ fn agent_disconnection_rescinds_offers() {
     let (stream, _) = cluster.framework(framework_info(true));
     cluster.advance(Duration::from_secs(1));
     let offer = cluster.take_offers(stream).remove(0);
+
     cluster.input(Input::LinkClosed { link });
     let events = cluster.take_events(stream);
     let rescinded = events[0].rescind.as_ref().expect("RESCIND");
     assert_eq!(rescinded.offer_id, offer.id);
     cluster.advance(Duration::from_secs(10));
     assert!(cluster.take_events(stream).iter().all(|e| e.offers.is_none()));
+
     let last = LaunchPosition::default();
     let (_, returned_id) = cluster.register(Some(&agent), RESOURCES, last, vec![], "boot-1");
     assert_eq!(returned_id, agent);
@@ -139,10 +144,12 @@ fn a_silent_agent_becomes_unreachable_and_returns_with_its_tasks() {
     let (mut cluster, stream, id, link, agent) = with_task(true);
     cluster.update(link, &id, "t", TaskState::TaskRunning, 1);
     cluster.take_events(stream);
+
     // The status update above counts as a sign of life for the first ping interval. The agent then
     // misses five pings, and is marked unreachable.
     cluster.advance(Duration::from_secs(88));
     assert!(cluster.take_statuses(stream).is_empty());
+
     cluster.advance(Duration::from_secs(1));
     let events = cluster.take_events(stream);
     let lost = events.iter().find_map(|e| e.update.as_ref()).expect("UPDATE");
@@ -151,6 +158,7 @@ fn a_silent_agent_becomes_unreachable_and_returns_with_its_tasks() {
     assert!(lost.status.unreachable_time.is_some());
     assert!(events.iter().any(|e| e.r#type == Some(event::Type::Failure as i32)));
     assert_eq!(cluster.closed_links, [link]);
+
     let last = LaunchPosition { term: 1, sequence: 1 };
     let tasks = vec![reported_task(&id, &agent, TaskState::TaskRunning)];
     cluster.register(Some(&agent), RESOURCES, last, tasks, "boot-1");
@@ -200,24 +208,29 @@ fn a_new_master_takes_over_tasks_and_frameworks() {
     let (mut cluster, stream, id, link, agent) = with_task(true);
     cluster.update(link, &id, "t", TaskState::TaskRunning, 1);
     cluster.take_events(stream);
+
     let mut cluster = cluster.fail_over();
     let info = v1::FrameworkInfo { id: Some(id.clone()), ..framework_info(true) };
     let (stream, _) = cluster.framework(info);
     cluster.advance(Duration::from_secs(1));
     assert!(cluster.take_events(stream).is_empty(), "no agent is back yet");
+
     let task_counts = |cluster: &Cluster| {
         let tasks_now = cluster.master.statistics().tasks_now;
         (tasks_now.iter().sum::<i64>(), tasks_now[TaskState::TaskRunning as usize])
     };
     assert_eq!(task_counts(&cluster), (0, 0), "the task's state is not known yet");
+
     let last = LaunchPosition { term: 1, sequence: 1 };
     let tasks = vec![reported_task(&id, &agent, TaskState::TaskRunning)];
     let (link, _) = cluster.register(Some(&agent), RESOURCES, last, tasks, "boot-1");
     assert_eq!(task_counts(&cluster), (1, 1));
+
     cluster.advance(Duration::from_secs(1));
     let offer = cluster.take_offers(stream).remove(0);
     let free = mezzo_types::Resources::from_proto(&offer.resources).expect("valid");
     assert_eq!(free.cpus().to_f64(), 3.0, "the task's share is not offered");
+
     cluster.update(link, &id, "t", TaskState::TaskFinished, 2);
     assert_eq!(cluster.take_statuses(stream)[0].state(), TaskState::TaskFinished);
 }
@@ -232,6 +245,7 @@ fn resends_kill_after_agent_reconnects() {
     };
     let kind = mezzo_proto::v1::scheduler::call::Type::Kill;
     cluster.call(stream, &id, kind, |c| c.kill = Some(kill)).expect("accepted");
+
     let last = LaunchPosition { term: 1, sequence: 1 };
     let tasks = vec![reported_task(&id, &agent, TaskState::TaskRunning)];
     let (link, _) = cluster.register(Some(&agent), RESOURCES, last, tasks, "boot-1");

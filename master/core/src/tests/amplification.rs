@@ -90,6 +90,7 @@ fn roles_are_limited_in_depth_and_charged_by_level() {
         let stream = cluster.subscribe(info);
         cluster.take_events(stream).remove(0).error.map(|error| error.message)
     };
+
     assert_eq!(error_of(1, 16), None);
     assert_eq!(error_of(100, 1), None);
     assert!(error_of(1, 17).expect("too deep").contains("17 levels"));

@@ -74,6 +74,7 @@ fn framework_without_roles_needs_permission_for_some_role() {
         call.update_framework = Some(Box::new(update));
     });
     assert_eq!(updated.unwrap_err().kind, RefusalKind::Denied);
+
     for info in [info, renamed] {
         let stream = cluster.subscribe_as(Some("ann"), info);
         let refused = cluster.take_events(stream).remove(0).error.expect("ERROR").message;
@@ -89,6 +90,7 @@ fn privileged_container_needs_permission_for_root() {
     let (stream, id) = framework(&mut cluster, "ann");
     cluster.advance(Duration::from_secs(1));
     let offer = cluster.take_offers(stream).remove(0);
+
     let docker_task = |id, privileged| {
         let docker = v1::container_info::DockerInfo {
             image: "app".into(),
@@ -100,6 +102,7 @@ fn privileged_container_needs_permission_for_root() {
             v1::ContainerInfo { r#type: kind, docker: Some(docker), ..Default::default() };
         v1::TaskInfo { container: Some(container), ..task(id, &agent, "cpus:1;mem:64") }
     };
+
     cluster.launch(
         stream,
         &id,
@@ -118,10 +121,12 @@ fn rejects_task_with_unauthorized_user() {
     let (stream, id) = framework(&mut cluster, "ann");
     cluster.advance(Duration::from_secs(1));
     let offer = cluster.take_offers(stream).remove(0);
+
     let mut as_root = task("t1", &agent, "cpus:1;mem:64");
     as_root.command.as_mut().expect("a command").user = Some("root".to_owned());
     let as_nobody = task("t2", &agent, "cpus:1;mem:64");
     cluster.launch(stream, &id, &[&offer], vec![as_root, as_nobody]);
+
     let refused = cluster.take_statuses(stream);
     assert_eq!(refused.len(), 1, "{refused:?}");
     assert_eq!(
@@ -130,6 +135,7 @@ fn rejects_task_with_unauthorized_user() {
     );
     assert!(refused[0].message().contains("may not run_tasks with users 'root'"));
     assert_eq!(cluster.registry.placements.len(), 1, "the authorized task is launched");
+
     let audited = cluster
         .decisions
         .iter()
@@ -145,6 +151,7 @@ fn rejects_group_executor_with_unauthorized_user() {
         principal: Some("ann".to_owned()),
         ..framework_info(true)
     };
+
     for (user, executor_user, is_allowed) in
         [("nobody", None, true), ("nobody", Some("root"), false), ("root", None, false)]
     {
@@ -155,6 +162,7 @@ fn rejects_group_executor_with_unauthorized_user() {
         let id = first.subscribed.expect("SUBSCRIBED").framework_id;
         cluster.advance(Duration::from_secs(1));
         let offer = cluster.take_offers(stream).remove(0);
+
         let mut task = task("t", &agent, "cpus:1;mem:64");
         task.command.as_mut().expect("a command").user = Some("nobody".to_owned());
         let command = v1::CommandInfo {
@@ -178,6 +186,7 @@ fn rejects_group_executor_with_unauthorized_user() {
             launch_group: Some(Box::new(group)),
             ..v1::offer::Operation::default()
         };
+
         let accepted = cluster.call(stream, &id, call::Type::Accept, |call| {
             call.accept = Some(call::Accept {
                 offer_ids: vec![offer.id.clone()],
@@ -203,6 +212,7 @@ fn authorizes_each_task_of_a_pod_by_its_own_container() {
         let (stream, id) = framework(&mut cluster, "ann");
         cluster.advance(Duration::from_secs(1));
         let offer_ids = vec![cluster.take_offers(stream).remove(0).id];
+
         let mut task = task("t", &agent, "cpus:1;mem:64");
         task.command.as_mut().expect("a command").user = Some(user.to_owned());
         let docker = v1::container_info::DockerInfo {
@@ -222,6 +232,7 @@ fn authorizes_each_task_of_a_pod_by_its_own_container() {
             launch_group: Some(Box::new(group)),
             ..v1::offer::Operation::default()
         }];
+
         let accept = call::Accept { offer_ids, operations, filters: None };
         cluster
             .call(stream, &id, call::Type::Accept, |call| call.accept = Some(accept))
@@ -243,6 +254,7 @@ fn kill_and_teardown_require_teardown_permission() {
     cluster.advance(Duration::from_secs(1));
     let offer = cluster.take_offers(stream).remove(0);
     cluster.launch(stream, &id, &[&offer], vec![task("t", &agent, "cpus:1;mem:64")]);
+
     let forbidden = |answer| matches!(answer, Err(Refusal { kind: RefusalKind::Denied, .. }));
     for (index, (principal, is_forbidden)) in
         [(None, true), (Some("ann"), true), (Some("ops"), false)].into_iter().enumerate()
@@ -258,6 +270,7 @@ fn kill_and_teardown_require_teardown_permission() {
             policy: None,
         });
         cluster.input(Input::Teardown { request: teardown, principal, framework: (&id).into() });
+
         for request in [kill, teardown] {
             let answer = cluster.replies.remove(&request).expect("answered");
             assert_eq!(forbidden(answer), is_forbidden);
@@ -272,6 +285,7 @@ fn kill_without_framework_id_does_not_reveal_forbidden_task() {
     let (stream, id) = framework(&mut cluster, "ann");
     cluster.advance(Duration::from_secs(1));
     let offer = cluster.take_offers(stream).remove(0);
+
     let kill = |cluster: &mut Cluster, request, principal: &str| {
         cluster.input(Input::KillTask {
             request,
@@ -282,11 +296,13 @@ fn kill_without_framework_id_does_not_reveal_forbidden_task() {
         });
         cluster.replies.remove(&request).expect("answered").map(drop)
     };
+
     let before_launch = kill(&mut cluster, RequestId(0), "bob");
     assert!(
         matches!(before_launch, Err(Refusal { kind: RefusalKind::NotFound, .. })),
         "{before_launch:?}"
     );
+
     cluster.launch(stream, &id, &[&offer], vec![task("t", &agent, "cpus:1;mem:64")]);
     assert_eq!(kill(&mut cluster, RequestId(1), "bob"), before_launch);
     assert_eq!(kill(&mut cluster, RequestId(2), "ops"), Ok(()));
@@ -300,6 +316,7 @@ fn kill_with_framework_id_does_not_reveal_hidden_task() {
     cluster.advance(Duration::from_secs(1));
     let offer = cluster.take_offers(stream).remove(0);
     cluster.launch(stream, &id, &[&offer], vec![task("t", &agent, "cpus:1;mem:64")]);
+
     let acls = r#"{"permissive": false,
         "view_frameworks": [{"principals": {"values": ["viewer"]}, "users": {"type": "ANY"}}]}"#;
     cluster.input(Input::Acls(acls.parse::<Acls>().expect("valid").into()));
@@ -313,6 +330,7 @@ fn kill_with_framework_id_does_not_reveal_hidden_task() {
         });
         cluster.replies.remove(&RequestId(0)).expect("answered").map(drop).expect_err("denied")
     };
+
     assert_eq!(kill("viewer", &id.value, "t"), kill("viewer", &id.value, "unknown"));
     assert_eq!(kill("bob", &id.value, "t"), kill("bob", &id.value, "unknown"));
     assert_eq!(kill("bob", &id.value, "t"), kill("bob", "unknown", "t"));
@@ -325,6 +343,7 @@ fn denied_teardown_names_owner_only_to_viewer() {
     let acls = r#"{"permissive": false,
         "view_frameworks": [{"principals": {"values": ["viewer"]}, "users": {"type": "ANY"}}]}"#;
     cluster.input(Input::Acls(acls.parse::<Acls>().expect("valid").into()));
+
     for (principal, names_owner) in [("viewer", true), ("bob", false)] {
         let request = RequestId(0);
         let principal = Some(principal.to_owned());
@@ -360,6 +379,7 @@ fn authorizes_reserve_by_role_and_unreserve_by_reserver() {
         }
         ResourceOperation::from_proto(&operation).expect("valid")
     };
+
     use v1::offer::operation::Type::{Reserve, Unreserve};
     for (kind, role, reserver, is_allowed) in [
         (Reserve, "web", "ann", true),
@@ -391,6 +411,7 @@ fn volume(role: &str, creator: &str) -> Resources {
         volume: Some(mount),
         ..Default::default()
     };
+
     let mut volumes = Resources::parse("disk:9", role).expect("resources").to_proto();
     volumes[0].disk = Some(Box::new(disk));
     Resources::from_proto(&volumes).expect("valid")
@@ -406,6 +427,7 @@ fn volume_of_parent_role_needs_permission_for_that_role() {
                                 {"principals": {"values": ["ann"]}, "roles": {"values": ["web"]}}],
         "create_volumes": [{"principals": {"type": "ANY"}, "roles": {"type": "ANY"}}],
         "run_tasks": [{"principals": {"type": "ANY"}, "users": {"type": "ANY"}}]}"#;
+
     for (principal, is_allowed) in [("ann", true), ("bob", true), ("eve", false)] {
         let mut cluster = cluster();
         cluster.input(Input::Acls(acls.parse::<Acls>().expect("valid").into()));
@@ -421,6 +443,7 @@ fn volume_of_parent_role_needs_permission_for_that_role() {
                 ..Default::default()
             }),
         });
+
         #[expect(deprecated, reason = "the field of frameworks with one role")]
         let info = v1::FrameworkInfo { role: Some("web/test".to_owned()), ..framework_info(true) };
         let stream = cluster.subscribe_as(Some(principal), info);
@@ -477,6 +500,7 @@ fn measures_a_task_group_before_authorizing_its_tasks() {
     let (stream, id) = framework(&mut cluster, "ann");
     cluster.advance(Duration::from_secs(1));
     let offer = cluster.take_offers(stream).remove(0);
+
     let mut forbidden = task("t", &agent, "cpus:1");
     forbidden.command.as_mut().expect("a command").user = Some("bob".to_owned());
     let group = v1::offer::operation::LaunchGroup {
@@ -488,6 +512,7 @@ fn measures_a_task_group_before_authorizing_its_tasks() {
         launch_group: Some(Box::new(group)),
         ..Default::default()
     };
+
     cluster.accept(stream, &id, &[&offer], vec![operation]);
     assert_eq!(cluster.take_statuses(stream)[0].reason(), Reason::TaskGroupInvalid);
 }
@@ -503,6 +528,7 @@ fn changing_the_labels_of_a_reservation_needs_permission_to_unreserve_it() {
         };
         Resources::parse("cpus:1", "*").expect("resources").push_reservation(&reservation)
     };
+
     for (reserver, is_allowed) in [("ann", true), ("bob", false)] {
         let source = labelled(reserver, "old");
         let resources = labelled(reserver, "new");
@@ -547,6 +573,7 @@ fn refinement_does_not_hide_reservation_for_parent_role() {
             ResourceOperation::Reserve { source: resources.pop_reservation(), resources };
         may_apply_operation(&acls, Some("ann"), &operation, &Resources::default())
     };
+
     let refined = reserved(&for_db("mem:1"), "db/test");
     check(refined.clone()).expect("ann may reserve for db/test");
     check(refined + for_db("cpus:1")).expect_err("ann may not reserve for db");

@@ -29,6 +29,7 @@ fn calls_are_refused_in_mesos_order() {
         cluster.input(input);
         cluster.replies.remove(&request).expect("answered").expect_err("refused")
     };
+
     assert_eq!(
         refusal(Some(stream), None),
         Refusal::invalid(
@@ -39,12 +40,15 @@ fn calls_are_refused_in_mesos_order() {
         refusal(Some(stream), Some("nobody")),
         Refusal::invalid("Framework cannot be found: no framework has the id 'nobody'")
     );
+
     let missing = refusal(None, Some(&id.value));
     assert_eq!(missing.kind, RefusalKind::Invalid);
     assert!(missing.message.contains("Mesos-Stream-Id"), "{missing}");
+
     let wrong = refusal(Some(StreamId(0)), Some(&id.value));
     assert_eq!(wrong.kind, RefusalKind::Invalid);
     assert!(wrong.message.contains("didn't match"), "{wrong}");
+
     cluster.input(Input::StreamClosed { stream });
     let mut revive_refusal = |stream| {
         let result = cluster.call(stream, &id, call::Type::Revive, |_| {});
@@ -60,12 +64,14 @@ fn ignores_revive_and_suppress_for_unsubscribed_role() {
     let mut cluster = Cluster::new();
     let (stream, id) = cluster.framework(framework_info(true));
     let roles = || vec!["*".to_owned(), "web".to_owned()];
+
     let suppress = call::Suppress { roles: roles() };
     let result = cluster.call(stream, &id, call::Type::Suppress, |c| c.suppress = Some(suppress));
     assert_eq!(result, Ok(Answer::Accepted));
     cluster.agent("cpus:1;mem:32");
     cluster.advance(Duration::from_secs(1));
     assert_eq!(cluster.take_offers(stream).len(), 1, "the whole call is dropped, role * included");
+
     let suppress = call::Suppress { roles: vec!["*".to_owned()] };
     cluster
         .call(stream, &id, call::Type::Suppress, |c| c.suppress = Some(suppress))
@@ -88,6 +94,7 @@ fn resubscription_keeps_immutable_fields_and_update_rejects_changes() {
         checkpoint: Some(checkpoint),
         ..framework_info(true)
     };
+
     let update = call::UpdateFramework { framework_info: changed(true), ..Default::default() };
     let refused = cluster.call(stream, &id, call::Type::UpdateFramework, |c| {
         c.update_framework = Some(Box::new(update))
@@ -95,8 +102,10 @@ fn resubscription_keeps_immutable_fields_and_update_rejects_changes() {
     let refused = refused.unwrap_err();
     assert_eq!(refused.kind, RefusalKind::Invalid);
     assert!(refused.message.contains("framework_info.user"), "{refused}");
+
     let (stream, same_id) = cluster.framework(changed(false));
     assert_eq!(same_id, id, "the framework should be accepted, or it would lose its tasks");
+
     let kept = v1::FrameworkInfo { id: Some(id.clone()), ..framework_info(true) };
     let update = call::UpdateFramework { framework_info: kept, ..Default::default() };
     let result = cluster.call(stream, &id, call::Type::UpdateFramework, |c| {
@@ -115,10 +124,12 @@ fn offers_to_a_role_that_the_framework_leaves_are_rescinded() {
         let roles = roles.iter().map(|role| (*role).to_owned()).collect();
         v1::FrameworkInfo { capabilities: vec![multi], roles, ..framework_info(true) }
     };
+
     let (stream, id) = cluster.framework(info(&["left", "stays"]));
     cluster.agent("cpus:1;mem:32");
     cluster.advance(Duration::from_secs(1));
     let offer = cluster.take_offers(stream).remove(0);
+
     let role = |offer: &v1::Offer| {
         offer.allocation_info.as_ref().and_then(|a| a.role.clone()).expect("a role")
     };
@@ -132,11 +143,13 @@ fn offers_to_a_role_that_the_framework_leaves_are_rescinded() {
             c.update_framework = Some(Box::new(update))
         })
         .expect("done");
+
     cluster.advance(Duration::from_secs(1));
     let events = cluster.take_events(stream);
     let rescinded: Vec<_> = events.iter().filter_map(|e| e.rescind.as_ref()).collect();
     assert_eq!(rescinded.len(), 1);
     assert_eq!(rescinded[0].offer_id, offer.id);
+
     let offers: Vec<_> =
         events.iter().filter_map(|e| e.offers.as_ref()).flat_map(|o| &o.offers).collect();
     assert_eq!(offers.into_iter().map(role).collect::<Vec<_>>(), [kept_role]);
@@ -151,6 +164,7 @@ fn a_kill_that_names_another_agent_is_dropped() {
     let offer = cluster.take_offers(stream).remove(0);
     cluster.launch(stream, &id, &[&offer], vec![task("t", &agent, "cpus:1")]);
     cluster.take_messages(link);
+
     for (agent_id, kills) in [("another", 0), (agent.as_str(), 1)] {
         let kill = call::Kill {
             task_id: v1::TaskId { value: "t".to_owned() },
@@ -188,6 +202,7 @@ fn subscribed_waits_for_commit_and_framework_ids_increase() {
 fn resubscription_replaces_previous_stream() {
     let mut cluster = Cluster::new();
     let (old, id) = cluster.framework(framework_info(true));
+
     let info = v1::FrameworkInfo { id: Some(id.clone()), ..framework_info(true) };
     let (new, same_id) = cluster.framework(info);
     assert_eq!(id, same_id);
@@ -195,6 +210,7 @@ fn resubscription_replaces_previous_stream() {
     let last = events.last().and_then(|e| e.error.clone()).expect("ERROR on the old stream");
     assert_eq!(last.message, "Framework failed over");
     assert_eq!(cluster.closed_streams, [old]);
+
     // The end of the old connection must not end the new subscription.
     cluster.input(Input::StreamClosed { stream: old });
     assert_eq!(cluster.call(new, &id, call::Type::Revive, |_| {}), Ok(Answer::Accepted));
@@ -205,14 +221,17 @@ fn a_framework_may_come_back_within_its_failover_timeout_only() {
     let mut cluster = Cluster::new();
     let (stream, id) = cluster.framework(framework_info(true));
     let resubscription = v1::FrameworkInfo { id: Some(id.clone()), ..framework_info(true) };
+
     cluster.input(Input::StreamClosed { stream });
     cluster.advance(Duration::from_secs(59));
     let (stream, _) = cluster.framework(resubscription.clone());
+
     cluster.input(Input::StreamClosed { stream });
     cluster.advance(Duration::from_secs(61));
     let stream = cluster.subscribe(resubscription.clone());
     let error = cluster.take_events(stream)[0].error.clone().expect("ERROR");
     assert!(error.message.starts_with("Framework has been removed"), "{}", error.message);
+
     // The next leader also rejects the removed framework.
     let mut cluster = cluster.fail_over();
     let stream = cluster.subscribe(resubscription);
@@ -226,6 +245,7 @@ fn declined_resources_come_back_when_the_filter_ends() {
     let (stream, id) = cluster.framework(framework_info(true));
     cluster.advance(SECOND);
     let offer = cluster.take_offers(stream).remove(0);
+
     let decline = call::Decline {
         offer_ids: vec![offer.id],
         filters: Some(v1::Filters { refuse_seconds: Some(3.0) }),
@@ -233,6 +253,7 @@ fn declined_resources_come_back_when_the_filter_ends() {
     cluster
         .call(stream, &id, call::Type::Decline, |c| c.decline = Some(decline))
         .expect("accepted");
+
     cluster.advance(Duration::from_millis(2900));
     assert!(cluster.take_events(stream).is_empty());
     cluster.advance(Duration::from_millis(200));
@@ -243,13 +264,16 @@ fn declined_resources_come_back_when_the_filter_ends() {
 fn suppress_stops_offers_and_revive_forgets_filters() {
     let mut cluster = Cluster::new();
     let (stream, id) = cluster.framework(framework_info(true));
+
     cluster.call(stream, &id, call::Type::Suppress, |_| {}).expect("accepted");
     cluster.agent("cpus:4;mem:1024");
     cluster.advance(SECOND);
     assert!(cluster.take_events(stream).is_empty());
+
     cluster.call(stream, &id, call::Type::Revive, |_| {}).expect("accepted");
     cluster.advance(SECOND);
     let offer = cluster.take_offers(stream).remove(0);
+
     let decline = call::Decline {
         offer_ids: vec![offer.id],
         filters: Some(v1::Filters { refuse_seconds: Some(3600.0) }),
@@ -280,6 +304,7 @@ fn kill_follows_launch_and_reconciles_unknown_tasks() {
     cluster.advance(SECOND);
     let offer = cluster.take_offers(stream).remove(0);
     cluster.launch(stream, &id, &[&offer], vec![task("t", &agent, "cpus:1")]);
+
     let kill = |task: &str, agent: Option<&str>| call::Kill {
         task_id: v1::TaskId { value: task.to_owned() },
         agent_id: agent.map(|value| v1::AgentId { value: value.to_owned() }),
@@ -293,6 +318,7 @@ fn kill_follows_launch_and_reconciles_unknown_tasks() {
         matches!(messages.as_slice(), [ToAgent::RunTask(_), ToAgent::KillTask(_)]),
         "{messages:?}"
     );
+
     let mut kill_unknown_task = |agent: Option<&str>| {
         cluster
             .call(stream, &id, call::Type::Kill, |c| c.kill = Some(kill("no", agent)))
@@ -315,6 +341,7 @@ fn teardown_removes_tasks_and_closes_stream() {
     let offer = cluster.take_offers(stream).remove(0);
     cluster.launch(stream, &id, &[&offer], vec![task("t", &agent, "cpus:1")]);
     cluster.take_messages(link);
+
     let answer = cluster.call(stream, &id, call::Type::Teardown, |_| {});
     assert_eq!(answer, Ok(Answer::Accepted));
     let messages = cluster.take_messages(link);
@@ -335,6 +362,7 @@ fn frameworks_with_long_roles_can_come_back() {
         ..framework_info(true)
     };
     let (_, id) = cluster.framework(info.clone());
+
     let long = "r".repeat(2000);
     let info = v1::FrameworkInfo { id: Some(id.clone()), roles: vec![long.clone()], ..info };
     let can_subscribe = |cluster: &mut Cluster| {
@@ -342,6 +370,7 @@ fn frameworks_with_long_roles_can_come_back() {
         cluster.take_events(stream)[0].subscribed.is_some()
     };
     assert!(!can_subscribe(&mut cluster), "the role is new");
+
     let framework = cluster.master.frameworks.get_mut(id.value.as_str()).expect("known");
     framework.set_roles([long].into());
     assert!(can_subscribe(&mut cluster));

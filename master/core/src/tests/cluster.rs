@@ -94,6 +94,7 @@ fn state_dump(master: &Master) -> String {
     for framework in BTreeMap::from_iter(frameworks).into_values() {
         dump += &format!("{framework:?}\n");
     }
+
     let agents: BTreeMap<_, _> = master.agents.iter().map(|agent| (agent.id(), agent)).collect();
     for agent in agents.into_values() {
         dump += &format!(
@@ -107,10 +108,12 @@ fn state_dump(master: &Master) -> String {
         dump += &format!("{:?} {:?} ", agent.unreachable_since_unix_ns(), agent.operations());
         dump += &format!("{:?} {:?} {:?}\n", agent.tasks(), agent.is_deactivated(), agent.drain());
     }
+
     dump += &format!("{:?}\n{:?}\n", master.frameworks.completed(), master.agents.recovered());
     dump += &format!("{:?}\n{:?}\n", master.agents.unreachable(), master.agents.gone());
     dump += &format!("{:?}\n{:?}\n{:?}\n", master.weights, master.quotas, master.operations);
     dump += &format!("{:?}\n{:?}\n{:?}", master.masters, master.ids, master.statistics());
+
     // Include each role's quota consumption in the comparison. Even a new leader knows the
     // consumption, because the tasks and reservations of agents that have not reregistered yet
     // count towards the quota.
@@ -152,6 +155,7 @@ impl Cluster {
     ) -> Self {
         let mut standby = Standby::new(config.clone(), allocator());
         standby.load(now, &registry);
+
         let mut cluster = Self {
             master,
             now,
@@ -250,6 +254,7 @@ impl Cluster {
                 Effect::Halt(reason) => self.halted = Some(reason),
             }
         }
+
         if let Err(violation) = self.master.check_invariants() {
             panic!("{violation}");
         }
@@ -261,6 +266,7 @@ impl Cluster {
         if let Err(violation) = self.registry.check_invariants() {
             panic!("a registry invariant is violated: {violation}");
         }
+
         let in_registry: Vec<_> = self.registry.placements.keys().cloned().collect();
         let frameworks = self.master.frameworks.iter();
         let mut in_master: Vec<_> = frameworks
@@ -268,11 +274,13 @@ impl Cluster {
             .collect();
         in_master.sort();
         assert_eq!(in_registry, in_master, "the ledger has the tasks that the master knows");
+
         let in_registry: Vec<_> =
             self.registry.operations.keys().map(|uuid| uuid.to_vec()).collect();
         let in_master: Vec<_> =
             self.master.operations.iter().map(|o| o.uuid.as_bytes().to_vec()).collect();
         assert_eq!(in_registry, in_master, "the log has the operations that the master knows");
+
         for (id, record) in &self.registry.agents {
             let agent = self.master.agents.get(id);
             let unreachable = agent.is_some_and(|a| a.is_unreachable());
@@ -428,11 +436,13 @@ impl Cluster {
         });
         register.reports_ended_frameworks = true;
         register.supports_preemption = true;
+
         self.send_from_agent(link, ToMaster::Register(Box::new(register)));
         let messages = self.take_messages(link);
         let Some(ToAgent::Registered(registered)) = messages.first() else {
             panic!("not registered: {messages:?}");
         };
+
         // Keep the messages after `Registered`, such as resent kills, for the test to inspect.
         let id = registered.agent_id.clone();
         let rest = messages.into_iter().skip(1).map(|m| (m, Position(0))).collect();

@@ -52,10 +52,12 @@ impl Fixture {
             };
             call::commit::Agent { agent_id, operations: vec![operation] }
         });
+
         let commit = call::Commit { id: "c".to_owned(), role: None, agents: agents.collect() };
         self.cluster.call(self.stream, &self.id, call::Type::Commit, |call| {
             call.commit = Some(Box::new(commit))
         })?;
+
         let result =
             self.cluster.take_events(self.stream).into_iter().find_map(|event| event.commit_result);
         Ok(result
@@ -97,21 +99,26 @@ fn failed_commit_changes_nothing() {
     let (classic, _) = fixture.cluster.framework(in_role("classic"));
     fixture.cluster.advance(ROUND);
     fixture.cluster.take_events(classic);
+
     assert_eq!(
         fixture.commit(&[("a", 0, 1), ("b", 1, 5)]),
         Ok(vec![Reason::InsufficientResources])
     );
     assert_eq!(fixture.commit(&[("a", 0, 1), ("b", 9, 1)]), Ok(vec![Reason::AgentUnavailable]));
+
     for second in [("a", 1, 1), ("b/c", 1, 1), ("b", 0, 1), ("b", 1, 0)] {
         let refused = fixture.commit(&[("a", 0, 1), second]).unwrap_err();
         assert_eq!(refused.kind, RefusalKind::Invalid, "{second:?}");
     }
+
     let refused = fixture.commit(&[("a", 0, 1); 1001]).unwrap_err();
     assert_eq!(refused.kind, RefusalKind::Invalid);
     assert!(refused.message.contains("1001 tasks"), "{refused}");
+
     let acls: mezzo_authorization::Acls = r#"{"run_tasks": [{"principals": {"type": "ANY"}, "users": {"type": "NONE"}}]}"#.parse().unwrap();
     fixture.cluster.input(Input::Acls(acls.into()));
     assert_eq!(fixture.commit(&[("a", 0, 1)]).unwrap_err().kind, RefusalKind::Denied);
+
     assert!(fixture.cluster.registry.placements.is_empty());
     assert_eq!(fixture.cluster.take_events(classic), []);
 }
@@ -121,6 +128,7 @@ fn greedy_framework_takes_only_its_share_of_hoarded_offers() {
     let mut fixture = Fixture::new(10);
     let (classic, _) = fixture.cluster.framework(in_role("classic"));
     fixture.cluster.advance(ROUND);
+
     for agent in 0..10 {
         let expected = if agent >= 5 { vec![Reason::FairShare] } else { Vec::new() };
         assert_eq!(
@@ -129,6 +137,7 @@ fn greedy_framework_takes_only_its_share_of_hoarded_offers() {
             "agent {agent}"
         );
     }
+
     assert_eq!(
         fixture.cluster.take_events(classic).iter().filter(|event| event.rescind.is_some()).count(),
         5

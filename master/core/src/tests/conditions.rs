@@ -164,12 +164,14 @@ fn new_leader_knows_source_address_and_blocked_port() {
     };
     let register =
         Register { agent_info: Some(info), ip: "203.0.113.9".to_owned(), ..Register::default() };
+
     cluster.input(Input::AgentMessage {
         link: LinkId(1),
         peer: Some([192, 0, 2, 1].into()),
         principal: None,
         message: Box::new(AgentToMaster { message: Some(ToMaster::Register(Box::new(register))) }),
     });
+
     let agent = cluster.master.agent_on(LinkId(1)).expect("registered").clone();
     let record = &cluster.registry.agents[&agent];
     let info = record.info.as_ref().expect("a record should have the agent's info");

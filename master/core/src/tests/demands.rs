@@ -123,6 +123,7 @@ impl World {
                 self.submit(batch, resources, pinned);
             }
         }
+
         self.run(2.0);
         assert!(self.schedulers[batch].waiting.is_empty());
         batch
@@ -166,6 +167,7 @@ impl World {
         while !self.cluster.now.reached(end) {
             self.cluster.advance(STEP);
             self.end_a_victim();
+
             for index in 0..self.schedulers.len() {
                 if self.schedulers[index].is_frozen {
                     continue;
@@ -189,6 +191,7 @@ impl World {
                 }
             }
         }
+
         if let Some((link, framework, id)) = self.ending.pop() {
             self.cluster.update(link, &framework, &id, v1::TaskState::TaskGone, 1);
         }
@@ -201,6 +204,7 @@ impl World {
         let id = scheduler.id.clone();
         let agent = &offer.agent_id.value;
         let offer_ids = vec![offer.id.clone()];
+
         let offered = Resources::from_proto(&offer.resources).unwrap().unallocated();
         let found = scheduler.waiting.iter().position(|(resources, demand)| {
             offered.contains(&parse(resources))
@@ -217,6 +221,7 @@ impl World {
                 .unwrap();
             return;
         };
+
         let (resources, _) = scheduler.waiting.remove(position);
         let name = format!("{}.{}", scheduler.role, scheduler.launched.len());
         scheduler.launched.push(agent.clone());

@@ -44,6 +44,7 @@ fn marking_agent_gone_bans_id_and_ends_tasks() {
         let (mut cluster, stream, id, link, agent) = with_task(partition_aware);
         cluster.update(link, &id, "t", TaskState::TaskRunning, 1);
         cluster.take_events(stream);
+
         assert_eq!(mark_gone(&mut cluster, &agent), Ok(Answer::Done));
         let events = cluster.take_events(stream);
         let status = events.iter().find_map(|e| e.update.as_ref()).expect("UPDATE");
@@ -54,11 +55,13 @@ fn marking_agent_gone_bans_id_and_ends_tasks() {
         };
         assert_eq!((status.status.state(), status.status.reason()), (state, reason));
         assert!(events.iter().any(|e| e.r#type == Some(event::Type::Failure as i32)));
+
         let messages = cluster.take_messages(link);
         let Some(ToAgent::Refused(refused)) = messages.last() else { panic!("{messages:?}") };
         assert!(refused.shutdown);
         assert!(cluster.registry.placements.is_empty());
         assert_eq!(mark_gone(&mut cluster, &agent), Ok(Answer::Done), "again");
+
         let mut cluster = cluster.fail_over();
         let (message, shutdown) = refusal(&mut cluster, &agent);
         assert!(shutdown);
@@ -97,6 +100,7 @@ fn unregistering_agent_marks_tasks_lost() {
         let (mut cluster, stream, id, link, agent) = with_task(partition_aware);
         cluster.update(link, &id, "t", TaskState::TaskRunning, 1);
         cluster.take_events(stream);
+
         cluster.send_from_agent(link, ToMaster::Unregister(Unregister {}));
         let status = cluster.take_statuses(stream).remove(0);
         assert_eq!((status.state(), status.reason()), (TaskState::TaskLost, Reason::AgentRemoved));
@@ -125,11 +129,13 @@ fn prunes_unreachable_and_gone_agents_by_age() {
     let (_, gone) = cluster.agent(RESOURCES);
     mark_gone(&mut cluster, &gone).expect("known");
     cluster.input(Input::LinkClosed { link });
+
     let day = Duration::from_secs(24 * 60 * 60);
     cluster.advance(13 * day);
     assert_eq!(cluster.registry.agents.len(), 2);
     cluster.advance(2 * day);
     assert!(cluster.registry.agents.is_empty());
+
     // Once an agent is pruned from the registry, its id may register again.
     let last = LaunchPosition::default();
     for id in [unreachable, gone] {
@@ -145,11 +151,13 @@ fn prunes_oldest_agents_beyond_count_limit() {
         cluster.advance(Duration::from_millis(1));
         mark_gone(&mut cluster, id).expect("known");
     }
+
     let unreachable: Vec<_> = (0..3).map(|_| cluster.agent(RESOURCES)).collect();
     for (link, _) in &unreachable {
         cluster.advance(Duration::from_millis(1));
         cluster.input(Input::LinkClosed { link: *link });
     }
+
     cluster.advance(Duration::from_secs(15 * 60));
     let remaining: Vec<_> = cluster.registry.agents.keys().map(ToString::to_string).collect();
     assert_eq!(
@@ -169,6 +177,7 @@ fn a_forgotten_agent_returns_with_its_tasks() {
     cluster.take_events(stream);
     assert!(cluster.registry.agents.is_empty());
     assert!(cluster.registry.placements.is_empty());
+
     let tasks = vec![reported_task(&id, &agent, TaskState::TaskRunning)];
     let (link, _) = cluster.register(Some(&agent), RESOURCES, LAST_LAUNCH, tasks.clone(), "boot-1");
     // The agent's resources are offered right after it registers, so the events below include an
@@ -178,6 +187,7 @@ fn a_forgotten_agent_returns_with_its_tasks() {
     let status = &events.iter().find_map(|e| e.update.as_ref()).expect("UPDATE").status;
     assert_eq!(status.reason(), Reason::AgentReregistered);
     assert_eq!(cluster.registry.placements.len(), 1);
+
     // The next launch must get a higher sequence number than the last launch that the agent
     // reported, because an agent ignores numbers that it has already seen.
     let offer = events.into_iter().find_map(|e| e.offers).expect("OFFERS").offers.remove(0);
@@ -191,6 +201,7 @@ fn a_forgotten_agent_returns_with_its_tasks() {
     other.master.ids.counters().next_agent = 1;
     other.master.ids.counters().next_framework = 1;
     other.registry.counters = other.master.ids.counters().clone();
+
     let info = v1::FrameworkInfo { id: Some(id.clone()), ..framework_info(true) };
     let agent_info = v1::AgentInfo {
         hostname: "host".to_owned(),
@@ -204,8 +215,10 @@ fn a_forgotten_agent_returns_with_its_tasks() {
         frameworks: vec![info.clone()],
         ..Register::default()
     };
+
     other.send_from_agent(LinkId(5), ToMaster::Register(Box::new(register)));
     assert_eq!(other.registry.placements.len(), 1);
+
     let (stream, _) = other.framework(info);
     other.advance(Duration::from_secs(1));
     let offer = other.take_offers(stream).remove(0);
@@ -221,10 +234,12 @@ fn kills_older_task_with_duplicate_id() {
     cluster.input(Input::LinkClosed { link });
     cluster.advance(Duration::from_secs(16 * 24 * 60 * 60));
     cluster.take_events(stream);
+
     let (_, other) = cluster.agent(RESOURCES);
     cluster.advance(Duration::from_secs(1));
     let offer = cluster.take_offers(stream).remove(0);
     cluster.launch(stream, &id, &[&offer], vec![task("t", &other, "cpus:1")]);
+
     let tasks = vec![reported_task(&id, &agent, TaskState::TaskRunning)];
     let (link, _) = cluster.register(Some(&agent), RESOURCES, LAST_LAUNCH, tasks, "boot-1");
     let messages = cluster.take_messages(link);
@@ -240,6 +255,7 @@ fn offers_added_resources_after_reregistration() {
     cluster.advance(Duration::from_secs(10));
     let offer = cluster.take_events(stream).into_iter().find_map(|e| e.offers);
     let offer = offer.expect("the rest of the agent is offered").offers.remove(0);
+
     // The agent restarts before the master notices that the old connection closed.
     let tasks = vec![reported_task(&id, &agent, TaskState::TaskRunning)];
     cluster.register(Some(&agent), "cpus:8;mem:1024;slots:2", LAST_LAUNCH, tasks, "boot-1");
@@ -248,10 +264,12 @@ fn offers_added_resources_after_reregistration() {
     let rescinded = events.iter().find_map(|e| e.rescind.as_ref()).expect("RESCIND");
     assert_eq!(rescinded.offer_id, offer.id);
     assert!(events.iter().all(|e| e.update.is_none()), "the running task gets no status update");
+
     let offer = events.into_iter().find_map(|e| e.offers).expect("OFFERS").offers.remove(0);
     let free = mezzo_types::Resources::from_proto(&offer.resources).expect("valid");
     assert_eq!(free.cpus().to_f64(), 7.0);
     assert!(free.scalar("slots").is_some());
+
     let record = &cluster.registry.agents[agent.as_str()];
     let total = &record.info.as_ref().expect("info").resources;
     let total = mezzo_types::Resources::from_proto(total).expect("valid");

@@ -23,6 +23,7 @@ fn digest_registration(id: &v1::FrameworkId, agent: &str, tasks: &[&str]) -> Reg
     let owner = FrameworkId::from(id);
     let tasks: Vec<TaskId> = tasks.iter().map(|task| TaskId::from(*task)).collect();
     let digest = TaskDigest::new([&info], tasks.iter().map(|task| (&owner, task)));
+
     Register {
         agent_info: Some(v1::AgentInfo {
             hostname: "host".to_owned(),
@@ -50,6 +51,7 @@ fn new_leader_offers_agent_before_receiving_task_list() {
     let mut cluster = cluster.fail_over();
     let (stream, _) =
         cluster.framework(v1::FrameworkInfo { id: Some(id.clone()), ..framework_info(true) });
+
     cluster.send_from_agent(
         LINK,
         ToMaster::Register(Box::new(digest_registration(&id, &agent, &["t"]))),
@@ -59,6 +61,7 @@ fn new_leader_offers_agent_before_receiving_task_list() {
         matches!(&messages[..], [ToAgent::Registered(_), ToAgent::ListTasks(_)]),
         "{messages:?}"
     );
+
     cluster.advance(Duration::from_secs(1));
     let offer = cluster.take_offers(stream).remove(0);
     let free = mezzo_types::Resources::from_proto(&offer.resources).expect("valid");
@@ -72,6 +75,7 @@ fn new_leader_offers_agent_before_receiving_task_list() {
     );
     assert_eq!(reconcile(&mut cluster, stream, &id), [TaskState::TaskRunning]);
     assert_eq!(cluster.master.statistics().tasks_now[TaskState::TaskRunning as usize], 1);
+
     // The master ignores a task list that it has not requested.
     cluster.update(LINK, &id, "t", TaskState::TaskFinished, 1);
     cluster.send_from_agent(LINK, ToMaster::TaskList(TaskList { tasks, completed: vec![] }));
@@ -90,6 +94,7 @@ fn terminal_tasks_in_list_release_resources() {
         LINK,
         ToMaster::Register(Box::new(digest_registration(&id, &agent, &["t"]))),
     );
+
     let tasks = vec![reported_task(&id, &agent, TaskState::TaskFinished)];
     cluster.send_from_agent(LINK, ToMaster::TaskList(TaskList { tasks, completed: vec![] }));
     cluster.advance(Duration::from_secs(1));
@@ -99,6 +104,7 @@ fn terminal_tasks_in_list_release_resources() {
         resources.expect("valid").cpus().to_f64()
     });
     assert_eq!(free.sum::<f64>(), 4.0);
+
     cluster.update(LINK, &id, "t", TaskState::TaskFinished, 1);
     assert_eq!(cluster.take_statuses(stream)[0].state(), TaskState::TaskFinished);
 }
@@ -119,6 +125,7 @@ fn digest_mismatch_requests_task_list() {
         Register { last_launch: Some(LaunchPosition::default()), ..good.clone() },
         unknown,
     ];
+
     for (register, link) in others.into_iter().zip(100..) {
         let link = LinkId(link);
         let before = cluster.log.len();
@@ -127,6 +134,7 @@ fn digest_mismatch_requests_task_list() {
         assert!(matches!(&messages[..], [ToAgent::ListTasks(_)]), "{messages:?}");
         assert_eq!(cluster.log.len(), before, "nothing is persisted for a wrong digest");
     }
+
     cluster.send_from_agent(LINK, ToMaster::Register(Box::new(good)));
     let messages = cluster.take_messages(LINK);
     assert!(
@@ -141,6 +149,7 @@ fn new_leader_takes_only_valid_history_under_the_agents_own_id() {
     let mut cluster = cluster.fail_over();
     let (stream, _) =
         cluster.framework(v1::FrameworkInfo { id: Some(id.clone()), ..framework_info(true) });
+
     let status = |state: TaskState| v1::TaskStatus {
         state: state as i32,
         healthy: Some(true),
@@ -154,6 +163,7 @@ fn new_leader_takes_only_valid_history_under_the_agents_own_id() {
         statuses: vec![status(state)],
         ..CompletedTask::default()
     };
+
     let acknowledged = vec![status(TaskState::TaskRunning)];
     let list = TaskList {
         tasks: vec![AgentTask {
@@ -166,12 +176,14 @@ fn new_leader_takes_only_valid_history_under_the_agents_own_id() {
             completed("../invalid", TaskState::TaskFailed),
         ],
     };
+
     for link in [LINK, LinkId(78)] {
         let register =
             Register { lists_completed_tasks: true, ..digest_registration(&id, &agent, &["t"]) };
         cluster.send_from_agent(link, ToMaster::Register(Box::new(register)));
         cluster.send_from_agent(link, ToMaster::TaskList(list.clone()));
     }
+
     let [task] = &cluster.completed_tasks[..] else { panic!("one task should be accepted once") };
     assert_eq!(task.agent_id.value, agent);
     assert_eq!(task.statuses[0].agent_id.as_ref(), Some(&task.agent_id));

@@ -30,6 +30,7 @@ fn keeps_a_limited_number_of_disconnected_frameworks_per_principal() {
     let mut cluster = Cluster::new();
     let (link, agent) = cluster.agent("cpus:4;mem:1024");
     let ann_framework = subscribe_and_disconnect(&mut cluster, "ann");
+
     // Bob's first framework has a task, which must keep running.
     let info = v1::FrameworkInfo { failover_timeout: Some(YEAR_SECS), ..framework_info(true) };
     let stream = cluster.subscribe_as(Some("bob"), info);
@@ -50,6 +51,7 @@ fn keeps_a_limited_number_of_disconnected_frameworks_per_principal() {
         cluster.master.frameworks.contains(id.value.as_str())
     };
     assert!(is_known(&cluster, &idle), "frameworks within the limit should be kept");
+
     subscribe_and_disconnect(&mut cluster, "bob");
     assert!(!is_known(&cluster, &idle), "the idle framework that disconnected first is removed");
     for kept in [&busy, &next, &ann_framework] {
@@ -73,6 +75,7 @@ fn keeps_a_limited_number_of_disconnected_frameworks_per_principal() {
     subscribe_and_disconnect(&mut cluster, "bob");
     assert!(is_known(&cluster, &next));
     assert_eq!(cluster.master.frameworks.iter().count(), DISCONNECTED_MAX + 2);
+
     disconnect(&mut cluster, resubscribed);
     assert_eq!(cluster.master.frameworks.iter().count(), DISCONNECTED_MAX + 1);
 }
@@ -84,6 +87,7 @@ fn new_leader_does_not_evict_recovered_frameworks() {
         subscribe_and_disconnect(&mut cluster, "ann");
     }
     let last = subscribe_and_disconnect(&mut cluster, "ann");
+
     let mut cluster = cluster.fail_over();
     let recovered = cluster.master.frameworks.iter().count();
     subscribe_and_disconnect(&mut cluster, "ann");

@@ -86,6 +86,7 @@ fn shutdown_and_acknowledgement_wait_for_commit_of_framework_removal() {
         latest: Some(latest.clone()),
         acknowledged: Vec::new(),
     };
+
     let reregistration = agent_message(LinkId(9), register(Some(&agent), vec![reported]));
     let shutdown_after =
         effects(&mut cluster, reregistration).into_iter().find_map(|effect| match effect {
@@ -102,6 +103,7 @@ fn shutdown_and_acknowledgement_wait_for_commit_of_framework_removal() {
         status: Some(latest),
         last_launch: None,
     };
+
     let update = agent_message(LinkId(9), ToMaster::StatusUpdate(Box::new(update)));
     let acknowledge_after =
         effects(&mut cluster, update).into_iter().find_map(|effect| match effect {
@@ -146,6 +148,7 @@ fn ended_tasks_in_registry_may_exceed_agent_total() {
     let mut cluster = Cluster::new();
     let (stream, id) = cluster.framework(framework_info(true));
     let (link, agent) = cluster.agent("cpus:8;mem:1024");
+
     for name in ["first", "second"] {
         let offers = cluster.take_offers(stream);
         cluster.launch(stream, &id, &[&offers[0]], vec![task(name, &agent, "cpus:8")]);
@@ -156,5 +159,6 @@ fn ended_tasks_in_registry_may_exceed_agent_total() {
             cluster.events.get_mut(&stream).expect("events").retain(|event| event.offers.is_some());
         }
     }
+
     assert_eq!(cluster.fail_over().master.check_invariants(), Ok(()));
 }

@@ -54,6 +54,7 @@ fn orphan_tasks_are_removed_with_their_agent() {
         cluster.call(stream, &id, call::Type::Teardown, |_| {}).expect("the call succeeds");
         cluster.input(Input::LinkClosed { link });
         assert_eq!(cluster.orphan_tasks.len(), 1);
+
         if is_gone {
             cluster.input(Input::MarkAgentGone { request: RequestId(0), agent: agent.into() });
         } else {
@@ -70,6 +71,7 @@ fn an_agent_that_returns_with_tasks_of_a_removed_framework_keeps_their_resources
     let RunningTask { mut cluster, link, agent, stream, id } = running_task();
     cluster.input(Input::LinkClosed { link });
     cluster.call(stream, &id, call::Type::Teardown, |_| {}).expect("the call succeeds");
+
     for _ in 0..2 {
         let leftover = AgentTask {
             framework_id: id.value.clone(),
@@ -88,9 +90,11 @@ fn an_agent_that_returns_with_tasks_of_a_removed_framework_keeps_their_resources
         assert!(matches!(messages.as_slice(), [ToAgent::ShutdownFramework(_)]), "{messages:?}");
         assert_eq!(offered_cpus(&mut cluster), 3.0);
         assert_eq!(orphans(&cluster), [("t", v1::TaskState::TaskKilling)]);
+
         report_end(&mut cluster, link, &id);
         assert_eq!(offered_cpus(&mut cluster), 4.0);
         assert!(cluster.orphan_tasks.is_empty());
+
         cluster = cluster.fail_over();
     }
 }

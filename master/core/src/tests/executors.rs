@@ -101,6 +101,7 @@ impl World {
             }],
             ..call::Accept::default()
         };
+
         let kind = call::Type::Accept;
         let result = self.cluster.call(self.stream, &self.id, kind, |c| c.accept = Some(accept));
         assert_eq!(result, Ok(Answer::Accepted));
@@ -128,10 +129,12 @@ fn executor_resources_are_charged_once_and_released_on_exit() {
     let [ToAgent::RunTask(run)] = sent.as_slice() else { panic!("not one RunTask: {sent:?}") };
     assert!(run.launch_executor, "the executor is new");
     assert_eq!(world.free_resources(), world.parse_resources("cpus:2.5;mem:860;disk:90"));
+
     let second = world.task("u", "cpus:1;mem:100");
     let sent = world.launch(second);
     let [ToAgent::RunTask(run)] = sent.as_slice() else { panic!("not one RunTask: {sent:?}") };
     assert!(!run.launch_executor, "the executor already exists");
+
     // Offers list the executor.
     let offer = world.offer();
     assert_eq!(offer.executor_ids, [v1::ExecutorId { value: "e".to_owned() }]);
@@ -140,6 +143,7 @@ fn executor_resources_are_charged_once_and_released_on_exit() {
     let stream = world.stream;
     let id = world.id.clone();
     world.cluster.call(stream, &id, kind, |c| c.decline = Some(decline)).expect("ok");
+
     world.cluster.update(world.link, &id, "t", TaskState::TaskFinished, 1);
     world.cluster.update(world.link, &id, "u", TaskState::TaskFinished, 2);
     world.cluster.take_events(world.stream);
@@ -148,6 +152,7 @@ fn executor_resources_are_charged_once_and_released_on_exit() {
         world.parse_resources("cpus:3.5;mem:960;disk:90"),
         "the executor idles"
     );
+
     world.exit_executor();
     let events = world.cluster.take_events(world.stream);
     let failure = events.iter().find_map(|event| event.failure.clone()).expect("FAILURE");
@@ -155,6 +160,7 @@ fn executor_resources_are_charged_once_and_released_on_exit() {
     assert_eq!(failure.agent_id.map(|id| id.value), Some(world.agent.clone()));
     assert_eq!(failure.status, Some(256));
     assert_eq!(world.free_resources(), world.parse_resources("cpus:4;mem:1024;disk:100"));
+
     // The exit is reported only once.
     world.exit_executor();
     assert!(world.cluster.take_events(world.stream).is_empty());
@@ -165,6 +171,7 @@ fn executor_resources_must_fit_offer() {
     let mut world = World::new();
     let too_large = world.task("t", "cpus:4;mem:100");
     world.launch(too_large);
+
     let statuses = world.cluster.take_statuses(world.stream);
     let [status] = statuses.as_slice() else { panic!("one status: {statuses:?}") };
     assert_eq!((status.state(), status.reason()), (TaskState::TaskError, Reason::TaskInvalid));
@@ -191,6 +198,7 @@ fn rejects_invalid_executors_with_specific_errors() {
         assert_eq!(status.reason(), Reason::TaskInvalid);
         assert!(status.message().contains(expected), "{}", status.message());
     };
+
     check(|e| e.executor_id.value = "..".to_owned(), "executor_id is '..'");
     check(
         |e| e.r#type = Some(Type::Default as i32),
@@ -219,11 +227,13 @@ fn tasks_of_one_executor_require_equal_executor_info() {
     let mut world = World::new();
     let first = world.task("t", "cpus:1");
     world.launch(first);
+
     let mut other = world.task("u", "cpus:1");
     other.executor.as_mut().expect("set").name = Some("another".to_owned());
     assert!(world.launch(other).is_empty());
     let statuses = world.cluster.take_statuses(world.stream);
     assert!(statuses[0].message().contains("with a different ExecutorInfo"), "{statuses:?}");
+
     // An `ExecutorInfo` still counts as the same if it differs only in setting `framework_id` or in
     // the order of its resources.
     let mut same = world.task("v", "cpus:1");
@@ -239,6 +249,7 @@ fn task_group_launches_atomically() {
     let executor_info = executor("cpus:0.5;mem:64;disk:10");
     let tasks =
         vec![world.group_task("a", "cpus:1;mem:10"), world.group_task("b", "cpus:1;mem:10")];
+
     world.launch_group(executor_info.clone(), tasks);
     let sent = world.take_sent();
     let [ToAgent::RunTaskGroup(group)] = sent.as_slice() else { panic!("not one group: {sent:?}") };
@@ -278,6 +289,7 @@ fn rejects_invalid_task_groups_with_specific_errors() {
             statuses.first().map(|status| status.message().to_owned()).unwrap_or_default();
         assert!(message.contains(expected), "{message}");
     };
+
     check(|e, _| e.r#type = None, "has no 'type'");
     check(|e, _| e.r#type = Some(Type::Default as i32), "set type to CUSTOM");
     check(|e, _| e.resources = resources("cpus:0.001;mem:64;disk:1"), "at least 0.01");
@@ -295,6 +307,7 @@ fn task_group_preserves_unknown_fields() {
     let member = world.group_task("a", "cpus:1");
     let mut raw = member.encode_to_vec();
     raw.extend([0xa0, 0x38, 0x07]);
+
     let accept = call::Accept {
         offer_ids: vec![offer.id],
         operations: vec![v1::offer::Operation {
@@ -313,12 +326,14 @@ fn task_group_preserves_unknown_fields() {
         accept: Some(accept),
         ..Default::default()
     };
+
     world.cluster.input(crate::Input::Call {
         request: crate::RequestId(77),
         stream: Some(world.stream),
         call: Box::new(call),
         task_infos: vec![raw.clone().into()],
     });
+
     let sent = world.take_sent();
     let [ToAgent::RunTaskGroup(group)] = sent.as_slice() else { panic!("no group: {sent:?}") };
     assert!(group.task_infos[0].starts_with(&raw));
@@ -337,6 +352,7 @@ fn launch_sends_raw_bytes_of_validated_task() {
         ["stray", "also-stray", "honest"].map(|id| world.group_task(id, "cpus:1"));
     let command = v1::CommandInfo { value: Some("true".to_owned()), ..Default::default() };
     let honest = v1::TaskInfo { command: Some(command), ..honest };
+
     let group = |task: &v1::TaskInfo| v1::offer::operation::LaunchGroup {
         executor: executor("cpus:0.5;mem:64;disk:10"),
         task_group: v1::TaskGroupInfo { tasks: vec![task.clone()] },
@@ -347,6 +363,7 @@ fn launch_sends_raw_bytes_of_validated_task() {
         r#type: Some(kind as i32),
         ..v1::offer::Operation::default()
     };
+
     let operations = vec![
         v1::offer::Operation {
             launch: Some(launch(&stray)),
@@ -372,12 +389,14 @@ fn launch_sends_raw_bytes_of_validated_task() {
         }),
         ..Default::default()
     };
+
     let task_infos = mezzo_proto::raw::task_infos(&call.encode_to_vec().into()).expect("a call");
     assert_eq!(task_infos.len(), 3);
     let call = Box::new(call);
     let request = crate::RequestId(77);
     let stream = Some(world.stream);
     world.cluster.input(crate::Input::Call { request, stream, call, task_infos });
+
     let sent = world.take_sent();
     let [ToAgent::RunTask(run)] = sent.as_slice() else { panic!("not one task: {sent:?}") };
     let launched = v1::TaskInfo::decode(run.task_info.clone()).expect("a task");
@@ -389,6 +408,7 @@ fn forwards_executor_messages_and_shutdown() {
     let mut world = World::new();
     let first = world.task("t", "cpus:1");
     world.launch(first);
+
     let agent_id = v1::AgentId { value: world.agent.clone() };
     let executor_id = v1::ExecutorId { value: "e".to_owned() };
     let message = call::Message {
@@ -401,10 +421,12 @@ fn forwards_executor_messages_and_shutdown() {
     let kind = call::Type::Message;
     let result = world.cluster.call(stream, &id, kind, |c| c.message = Some(message));
     assert_eq!(result, Ok(Answer::Accepted));
+
     let kind = call::Type::Shutdown;
     let shutdown = call::Shutdown { executor_id: executor_id.clone(), agent_id };
     let result = world.cluster.call(stream, &id, kind, |c| c.shutdown = Some(shutdown));
     assert_eq!(result, Ok(Answer::Accepted));
+
     let messages = world.take_sent();
     let [ToAgent::ExecutorMessage(message), ToAgent::ShutdownExecutor(shutdown)] =
         messages.as_slice()
@@ -413,6 +435,7 @@ fn forwards_executor_messages_and_shutdown() {
     };
     assert_eq!((&*message.executor_id, &message.data[..]), ("e", &b"hi"[..]));
     assert_eq!((&shutdown.framework_id, &*shutdown.executor_id), (&id.value, "e"));
+
     let reply = ExecutorMessage {
         framework_id: id.value.clone(),
         executor_id: "e".to_owned(),
@@ -425,6 +448,7 @@ fn forwards_executor_messages_and_shutdown() {
         [],
         "a message from an unknown executor should be dropped"
     );
+
     world.cluster.send_from_agent(world.link, ToMaster::ExecutorMessage(reply));
     let events = world.cluster.take_events(stream);
     let forwarded = events.iter().find(|event| event.r#type() == event::Type::Message);
@@ -440,6 +464,7 @@ fn does_not_forward_calls_that_could_overflow_the_agents_queue() {
     let stream = world.stream;
     let id = world.id.clone();
     let agent_id = v1::AgentId { value: world.agent.clone() };
+
     let message = call::Message {
         agent_id: agent_id.clone(),
         executor_id: v1::ExecutorId { value: "e".to_owned() },
@@ -466,6 +491,7 @@ fn reregistration_reconciles_executors() {
     let position = run.position.expect("set");
     let mut info = executor("cpus:0.5;mem:64;disk:10");
     info.framework_id = Some(world.id.clone());
+
     let register = |world: &mut World, executors: Vec<AgentExecutor>| {
         world.cluster.advance(Duration::from_secs(1));
         let link = LinkId(1_000_000_000 + world.cluster.now.mono_ns);
@@ -494,12 +520,14 @@ fn reregistration_reconciles_executors() {
         );
         world.link = link;
     };
+
     // A new leader learns of the executor from the agent.
     world.cluster = world.cluster.fail_over();
     let running = AgentExecutor { framework_id: world.id.value.clone(), executor_info: Some(info) };
     register(&mut world, vec![running]);
     let framework = v1::FrameworkInfo { id: Some(world.id.clone()), ..framework_info(true) };
     world.stream = world.cluster.subscribe(framework);
+
     let offers = |world: &mut World| {
         world.cluster.advance(Duration::from_secs(6));
         let events = world.cluster.take_events(world.stream);
@@ -510,12 +538,14 @@ fn reregistration_reconciles_executors() {
     let remaining = Resources::from_proto(&offered[0].resources).expect("valid").unallocated();
     assert_eq!(remaining, world.parse_resources("cpus:2.5;mem:860;disk:90"));
     assert_eq!(offered[0].executor_ids.len(), 1);
+
     // The executor exited while the agent was disconnected.
     register(&mut world, vec![]);
     world.cluster.advance(Duration::from_secs(6));
     let events = world.cluster.take_events(world.stream);
     let failure = events.iter().find_map(|event| event.failure.clone()).expect("FAILURE");
     assert!(failure.executor_id.is_some() && failure.status.is_none());
+
     let offered = events.iter().filter_map(|event| event.offers.clone());
     let offered: Vec<_> = offered.flat_map(|offers| offers.offers).collect();
     let remaining = Resources::from_proto(&offered[0].resources).expect("valid").unallocated();
@@ -530,6 +560,7 @@ fn a_removed_framework_leaves_no_executor_behind() {
     world.cluster.update(world.link, &world.id, "t", TaskState::TaskFinished, 1);
     world.cluster.acknowledge(world.stream, &world.id, &world.agent, "t", 1);
     world.take_sent();
+
     let stream = world.stream;
     let id = world.id.clone();
     world.cluster.call(stream, &id, call::Type::Teardown, |_| {}).expect("ok");
@@ -538,6 +569,7 @@ fn a_removed_framework_leaves_no_executor_behind() {
         matches!(messages.as_slice(), [ToAgent::ShutdownFramework(_)]),
         "the agent must shut down the idle executor: {messages:?}"
     );
+
     world.exit_executor();
     let ended = FrameworkEnded { framework_id: id.value.clone() };
     world.cluster.send_from_agent(world.link, ToMaster::FrameworkEnded(ended));
@@ -568,6 +600,7 @@ fn rejects_invalid_pods_with_specific_errors() {
         let r#type = v1::container_info::Type::Mesos as i32;
         Some(v1::ContainerInfo { r#type, network_infos: vec![network], ..Default::default() })
     }
+
     let check = |edit: fn(&mut v1::ExecutorInfo, &mut v1::TaskInfo), expected: &str| {
         let mut world = World::new();
         let mut pod = pod();
@@ -578,6 +611,7 @@ fn rejects_invalid_pods_with_specific_errors() {
         assert_eq!(status.reason(), Reason::TaskGroupInvalid);
         assert!(status.message().contains(expected), "{status:?}");
     };
+
     check(|_, task| task.command = None, "each task of a pod must have a command");
     check(|_, task| task.container = on_bridge(), "uses the network of its pod");
     check(|pod, _| pod.container = on_bridge(), "a mapped port must be allocated");

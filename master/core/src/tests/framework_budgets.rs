@@ -39,6 +39,7 @@ fn refuses_frameworks_beyond_the_budget_of_their_principal() {
     let mut cluster = Cluster::new();
     *cluster.master.frameworks.budget_bytes_max() = 1 << 20;
     let info = v1::FrameworkInfo { labels: labels(60_000), ..framework_info(true) };
+
     let mut ids = Vec::new();
     let refused = loop {
         match subscribe(&mut cluster, "bob", info.clone()) {
@@ -55,6 +56,7 @@ fn refuses_frameworks_beyond_the_budget_of_their_principal() {
     *cluster.master.frameworks.budget_bytes_max() = 1 << 20;
     let known_info = v1::FrameworkInfo { id: Some(ids[0].clone()), ..info.clone() };
     assert_eq!(subscribe(&mut cluster, "bob", known_info.clone()), Ok(ids[0].clone()));
+
     let stream = cluster.subscribe_as(Some("bob"), known_info.clone());
     *cluster.master.frameworks.budget_bytes_max() = 1000;
     let framework_info = v1::FrameworkInfo { labels: labels(61_000), ..known_info };
@@ -71,6 +73,7 @@ fn refuses_tasks_beyond_the_budget_of_their_principal() {
     *cluster.master.frameworks.budget_bytes_max() = 1 << 20;
     let (link, agent) = cluster.agent("cpus:4;mem:1024");
     let (stream, id) = cluster.framework(framework_info(true));
+
     let launch = |cluster: &mut Cluster, names: &[&str]| {
         cluster.advance(Duration::from_secs(6));
         let events = cluster.take_events(stream);
@@ -83,6 +86,7 @@ fn refuses_tasks_beyond_the_budget_of_their_principal() {
         cluster.launch(stream, &id, &offers, names.iter().map(large).collect());
         cluster.take_statuses(stream)
     };
+
     let statuses = launch(&mut cluster, &["a", "b", "c", "d", "e", "f", "g"]);
     let refused: Vec<_> = statuses.iter().map(|status| status.task_id.value.as_str()).collect();
     assert_eq!(refused, ["f", "g"], "the first five tasks use up the budget");
@@ -102,6 +106,7 @@ fn role_leaves_a_share_of_the_budget_for_the_other_roles_of_its_framework() {
     let mut cluster = Cluster::new();
     *cluster.master.frameworks.budget_bytes_max() = 1 << 20;
     let (_, agent) = cluster.agent("cpus:4;mem:1024");
+
     let mut info = framework_info(true);
     let multi_role = v1::framework_info::capability::Type::MultiRole;
     info.capabilities.push(v1::framework_info::Capability { r#type: Some(multi_role as i32) });
@@ -113,12 +118,14 @@ fn role_leaves_a_share_of_the_budget_for_the_other_roles_of_its_framework() {
     };
     let stream = cluster.subscribe_with(None, subscribe);
     let id = cluster.take_events(stream).remove(0).subscribed.expect("SUBSCRIBED").framework_id;
+
     let mut refusals = |role: &str, names: &[&str]| {
         let revive = call::Revive { roles: vec![role.to_owned()] };
         cluster.call(stream, &id, call::Type::Revive, |call| call.revive = Some(revive)).unwrap();
         cluster.advance(Duration::from_secs(2));
         let offers = cluster.take_offers(stream);
         cluster.call(stream, &id, call::Type::Suppress, |_| {}).unwrap();
+
         let large = |name: &&str| v1::TaskInfo {
             labels: labels(150_000),
             ..task(name, &agent, "cpus:0.01")
@@ -127,6 +134,7 @@ fn role_leaves_a_share_of_the_budget_for_the_other_roles_of_its_framework() {
         let statuses = cluster.take_statuses(stream);
         Vec::from_iter(statuses.iter().map(|status| status.message().to_owned()))
     };
+
     assert!(!refusals("shop", &["a", "b", "c", "d", "e", "f", "g"]).is_empty());
     let refused = refusals("shop/more", &["h"]);
     assert!(refused[0].contains("in role 'shop'"), "{refused:?}");
@@ -164,10 +172,12 @@ fn refuses_agents_whose_unknown_frameworks_exceed_budget() {
             tasks: (0..frameworks).map(task).collect(),
             ..Register::default()
         };
+
         cluster.send_from_agent(LinkId(number), ToMaster::Register(Box::new(register)));
         let answer = cluster.take_messages(LinkId(number)).remove(0);
         matches!(answer, ToAgent::Registered(_))
     };
+
     let admitted = (0..100).take_while(|number| register(*number, 1)).count();
     assert!((10..16).contains(&admitted), "{admitted} agents with 77 KB each were admitted");
     assert!(register(200, 0), "an agent without such frameworks");
@@ -216,6 +226,7 @@ fn refuses_roles_beyond_the_allocation_work_of_their_principal() {
         capabilities: vec![Capability { r#type: Some(capability::Type::MultiRole as i32) }],
         ..framework_info(true)
     };
+
     let ids = [(); 5].map(|()| subscribe(&mut cluster, "bob", info.clone()).expect("admitted"));
     let refused = subscribe(&mut cluster, "bob", framework_info(true)).expect_err("too many roles");
     assert!(refused.contains("would need 50001 checks per agent"), "{refused}");

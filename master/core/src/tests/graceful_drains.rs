@@ -77,6 +77,7 @@ fn new_leader_asks_again_and_keeps_deadline() {
     let RunningTask { mut cluster, stream, id, agent, .. } = waiting_drain();
     let deadline = inverse_offer(&mut cluster, stream).unavailability;
     cluster.advance(TIMEOUT / 2);
+
     let mut cluster = cluster.fail_over();
     let tasks = vec![reported_task(&id, &agent, TaskState::TaskRunning)];
     let last = LaunchPosition { term: 1, sequence: 1 };
@@ -84,6 +85,7 @@ fn new_leader_asks_again_and_keeps_deadline() {
     let stream = cluster.subscribe(v1::FrameworkInfo { id: Some(id), ..framework_info(true) });
     assert_eq!(inverse_offer(&mut cluster, stream).unavailability, deadline);
     assert!(!got_drain(&mut cluster, link));
+
     cluster.advance(TIMEOUT / 2);
     assert!(got_drain(&mut cluster, link));
 }

@@ -19,6 +19,7 @@ fn large_offers_are_split_and_limited_per_framework() {
     }
     let (_, ordinary) = cluster.agent("cpus:1");
     let (stream, framework) = cluster.framework(framework_info(true));
+
     let next_offers = |cluster: &mut Cluster| {
         cluster.advance(Duration::from_secs(6));
         let events = cluster.take_events(stream);
@@ -27,6 +28,7 @@ fn large_offers_are_split_and_limited_per_framework() {
         let offers = events.into_iter().filter_map(|event| event.offers);
         Vec::from_iter(offers.flat_map(|event| event.offers))
     };
+
     let first = next_offers(&mut cluster);
     let bytes: usize = first.iter().map(Message::encoded_len).sum();
     assert!(bytes < EXCESS_BYTES_MAX + (1 << 20) && bytes > EXCESS_BYTES_MAX / 2, "{bytes}");
@@ -55,6 +57,7 @@ fn large_offers_are_limited_per_principal() {
     for link in 0..20 {
         register(&mut cluster, 100 + link, "agents", None).expect("admitted");
     }
+
     let subscribe = |cluster: &mut Cluster, principal: &str| {
         let stream = cluster.subscribe_as(Some(principal), framework_info(true));
         cluster.advance(Duration::from_secs(6));
@@ -62,8 +65,10 @@ fn large_offers_are_limited_per_principal() {
         let offers = events.filter_map(|event| event.offers).flat_map(|event| event.offers);
         (stream, Vec::from_iter(offers))
     };
+
     let (stream, first) = subscribe(&mut cluster, "alice");
     assert!((1..10).contains(&first.len()), "{} offers", first.len());
+
     let (waiting, second) = subscribe(&mut cluster, "alice");
     assert_eq!(second.len(), 0, "the principal has reached its limit");
     assert_eq!(subscribe(&mut cluster, "bob").1.len(), first.len());

@@ -134,6 +134,7 @@ impl Fixture {
 
     fn reconcile(&mut self, operations: &[(&str, Option<&str>)]) -> Vec<v1::OperationStatus> {
         self.take_events();
+
         let operations = operations
             .iter()
             .map(|(id, agent)| call::reconcile_operations::Operation {
@@ -142,6 +143,7 @@ impl Fixture {
                 resource_provider_id: None,
             })
             .collect();
+
         let kind = call::Type::ReconcileOperations;
         let result = self.cluster.call(self.stream, &self.id, kind, |call| {
             call.reconcile_operations = Some(call::ReconcileOperations { operations });
@@ -255,6 +257,7 @@ fn operation_results_are_usable_in_same_accept() {
         create(volume("v", 100)),
         launch(task_using("t", &fixture.agent.clone(), resources)),
     ]);
+
     let committed = &fixture.cluster.log[log_len..];
     let kinds: Vec<_> = committed.iter().map(|c| c.command.clone()).collect();
     let [Some(CommandKind::PlaceTasks(tasks)), Some(CommandKind::PutOperations(operations))] =
@@ -262,6 +265,7 @@ fn operation_results_are_usable_in_same_accept() {
     else {
         panic!("{kinds:?}")
     };
+
     let sent = fixture.cluster.to_agents.remove(&fixture.link).expect("messages");
     let mut positions: Vec<u64> = Vec::new();
     for (message, after) in &sent {
@@ -280,6 +284,7 @@ fn operation_results_are_usable_in_same_accept() {
     assert_eq!(positions, [1, 2, 3], "operations and launches share one sequence");
     assert_eq!(tasks.placements[0].launch_sequence, 3);
     assert_eq!(operations.operations[1].launch_sequence, 2);
+
     let remaining = fixture.next_offer();
     assert_eq!(remaining.to_string(), "cpus:3; disk:800; disk(dynamic web):100; mem:1024");
     assert!(fixture.take_statuses().is_empty(), "an operation without an id gets no status");
@@ -303,12 +308,14 @@ fn resized_volumes_are_unusable_in_same_accept() {
     let mut fixture = Fixture::new();
     fixture.accept(vec![reserve("disk:300"), create(volume("v", 100))]);
     fixture.next_offer();
+
     let agent = fixture.agent.clone();
     fixture.accept(vec![
         grow(volume("v", 100), 50),
         with_id(destroy(volume("v", 150)), "early"),
         launch(task_using("t", &agent, vec![volume("v", 150)])),
     ]);
+
     let events = fixture.take_events();
     let refused = events.iter().find_map(|e| e.update_operation_status.clone()).expect("an event");
     assert_eq!(refused.status.state(), OperationState::OperationError);
@@ -317,6 +324,7 @@ fn resized_volumes_are_unusable_in_same_accept() {
         (task_status.state(), task_status.reason()),
         (TaskState::TaskError, Reason::TaskInvalid)
     );
+
     let offer = fixture.next_offer();
     assert_eq!(
         offer.to_string(),
@@ -332,6 +340,7 @@ fn invalid_operations_with_id_get_specific_errors() {
         reservations[0].role = Some(role);
         operation
     };
+
     let cases = [
         (reserve("cpus:5"), "the operation needs cpus:5, but only cpus:4 is available"),
         (for_role("r".repeat(2000)), "role of 2000 bytes is too long"),
@@ -345,6 +354,7 @@ fn invalid_operations_with_id_get_specific_errors() {
         (operation_of_type(v1::offer::operation::Type::DestroyDisk), "needs a resource provider"),
         (operation_of_type(v1::offer::operation::Type::Reserve), "it has no 'reserve'"),
     ];
+
     for (operation, expected) in cases {
         let mut fixture = Fixture::new();
         fixture.accept(vec![with_id(operation.clone(), "op")]);
@@ -361,6 +371,7 @@ fn invalid_operations_with_id_get_specific_errors() {
 fn audits_each_operation_with_its_outcome() {
     let mut fixture = Fixture::new();
     fixture.accept(vec![reserve("cpus:1"), destroy(volume("v", 10))]);
+
     let audited = fixture
         .cluster
         .decisions
@@ -387,16 +398,19 @@ fn rejects_destroying_used_volume_and_duplicate_ids() {
         with_id(reserve("cpus:1"), "twice"),
         with_id(reserve("cpus:1"), "twice"),
     ]);
+
     let statuses: Vec<_> =
         fixture.take_statuses().into_iter().map(|s| s.message.unwrap_or_default()).collect();
     assert_eq!(statuses.len(), 3, "{statuses:?}");
     assert!(statuses[0].contains("a task uses the persistent volume"), "{}", statuses[0]);
     assert!(statuses[1].contains("the persistence id 'v' is in use"), "{}", statuses[1]);
     assert!(statuses[2].contains("operation id 'twice' is in use"), "{}", statuses[2]);
+
     // A shared volume in use is still offered, as a single copy.
     let offer = fixture.next_offer();
     assert!(offer.to_string().contains("[volume v]<shared>:100"), "{offer}");
     assert!(!offer.to_string().contains("x2"), "{offer}");
+
     for task in ["t", "u"] {
         fixture.cluster.update(fixture.link, &fixture.id.clone(), task, TaskState::TaskFinished, 1);
     }
@@ -415,6 +429,7 @@ fn operation_status_is_resent_until_acknowledged() {
     fixture.accept(vec![with_id(reserve("cpus:1"), "op")]);
     let sent = fixture.take_sent();
     assert_eq!(sent[0].info.as_ref().and_then(|i| i.id.clone()).expect("an id").value, "op");
+
     fixture.finish(&sent[0], 7);
     let statuses = fixture.take_statuses();
     assert_eq!(statuses[0].state(), OperationState::OperationFinished);
@@ -423,13 +438,16 @@ fn operation_status_is_resent_until_acknowledged() {
         fixture.cluster.take_messages(fixture.link).is_empty(),
         "the agent gets no acknowledgement before the framework sends it"
     );
+
     // The status is resent when the framework resubscribes.
     let info = v1::FrameworkInfo { id: Some(fixture.id.clone()), ..capable_framework() };
     fixture.stream = fixture.cluster.subscribe(info);
     let statuses = fixture.take_statuses();
     assert_eq!(statuses.len(), 1, "{statuses:?}");
+
     fixture.acknowledge("op", 8);
     assert_eq!(fixture.cluster.registry.operations.len(), 1, "a wrong uuid acknowledges nothing");
+
     fixture.acknowledge("op", 7);
     assert!(fixture.cluster.registry.operations.is_empty());
     let messages = fixture.cluster.to_agents.remove(&fixture.link).expect("a message");
@@ -442,6 +460,7 @@ fn operation_status_is_resent_until_acknowledged() {
         fixture.cluster.log.len() as u64,
         "the acknowledgement waits until the operation's removal is committed"
     );
+
     // The acknowledgement was lost, so the agent resends the status.
     fixture.finish(&sent[0], 7);
     assert!(fixture.take_statuses().is_empty());
@@ -455,11 +474,13 @@ fn master_acknowledges_operations_without_id() {
     fixture.accept(vec![reserve("cpus:1")]);
     let sent = fixture.take_sent();
     assert_eq!(fixture.cluster.registry.operations.len(), 1);
+
     fixture.finish(&sent[0], 7);
     assert!(fixture.take_statuses().is_empty());
     assert!(fixture.cluster.registry.operations.is_empty());
     let messages = fixture.cluster.take_messages(fixture.link);
     assert!(matches!(messages.as_slice(), [ToAgent::AcknowledgeOperation(_)]), "{messages:?}");
+
     let record = fixture.cluster.registry.agents.values().next().expect("one agent");
     let total = Resources::from_proto(&record.total_resources).expect("valid");
     assert_eq!(total.to_string(), "cpus:3; cpus(dynamic web):1; disk:1000; mem:1024");
@@ -475,10 +496,12 @@ fn failed_operation_rolls_back_agent_total() {
         launch(task_using("t", &agent, reserved("cpus:1"))),
     ]);
     let sent = fixture.take_sent();
+
     let failed = OperationState::OperationFailed;
     fixture.cluster.operation_update(fixture.link, &sent[0].operation_uuid, failed, 1);
     let statuses = fixture.take_statuses();
     assert_eq!(statuses[0].state(), failed);
+
     let dropped = OperationState::OperationDropped;
     fixture.cluster.operation_update(fixture.link, &sent[1].operation_uuid, dropped, 2);
     // The task was launched on a reservation that failed. The resources that the task holds are
@@ -496,6 +519,7 @@ fn reconciliation_reports_operation_states() {
     let states = |statuses: Vec<v1::OperationStatus>| -> Vec<String> {
         statuses.iter().map(|s| s.state().as_str_name().replace("OPERATION_", "")).collect()
     };
+
     assert_eq!(
         states(fixture.reconcile(&[])),
         ["PENDING"],
@@ -504,12 +528,15 @@ fn reconciliation_reports_operation_states() {
     let requested =
         [("op", None), ("no", Some(agent.as_str())), ("no", None), ("no", Some("c-S99"))];
     assert_eq!(states(fixture.reconcile(&requested)), ["PENDING", "UNKNOWN", "UNKNOWN", "UNKNOWN"]);
+
     let sent = fixture.take_sent();
     fixture.finish(&sent[0], 1);
     assert_eq!(states(fixture.reconcile(&[("op", None)])), ["FINISHED"]);
+
     let mut fixture = fixture.fail_over();
     assert_eq!(states(fixture.reconcile(&[("op", None)])), ["RECOVERING"]);
     assert_eq!(states(fixture.reconcile(&[("no", Some(&agent))])), ["RECOVERING"]);
+
     fixture.cluster.advance(Duration::from_secs(601));
     assert_eq!(states(fixture.reconcile(&[("op", None)])), ["UNREACHABLE"]);
     assert_eq!(states(fixture.reconcile(&[("no", Some(&agent))])), ["UNREACHABLE"]);
@@ -525,6 +552,7 @@ fn an_operation_that_never_arrived_is_dropped_once() {
         with_id(reserve("cpus:1"), "stopped"),
     ]);
     let sent = fixture.take_sent();
+
     let mut fixture = fixture.fail_over();
     let finished = v1::OperationStatus {
         state: OperationState::OperationFinished as i32,
@@ -538,6 +566,7 @@ fn an_operation_that_never_arrived_is_dropped_once() {
     let mut total = super::cluster::resources("cpus:3;mem:1024;disk:1000");
     total.extend(reserved("cpus:1"));
     let last = LaunchPosition { term: 1, sequence: 1 };
+
     let (link, _) = fixture.cluster.register_with(
         Some(&agent),
         AGENT,
@@ -548,6 +577,7 @@ fn an_operation_that_never_arrived_is_dropped_once() {
         total,
     );
     fixture.link = link;
+
     let statuses = fixture.take_statuses();
     let dropped: Vec<_> = statuses
         .iter()
@@ -560,8 +590,10 @@ fn an_operation_that_never_arrived_is_dropped_once() {
         1,
         "dropped operations are removed from the registry"
     );
+
     let offer = fixture.next_offer();
     assert_eq!(offer.to_string(), "cpus:3; cpus(dynamic web):1; disk:1000; mem:1024");
+
     fixture.finish(&sent[0], 1);
     assert_eq!(fixture.take_statuses().len(), 1);
     fixture.acknowledge("arrived", 1);
@@ -579,6 +611,7 @@ fn rejects_agent_total_with_changed_quantities() {
         total_resources: super::cluster::resources("cpus:5"),
         ..Default::default()
     };
+
     cluster.send_from_agent(
         link,
         mezzo_proto::internal::v1::agent_to_master::Message::Register(Box::new(register)),
@@ -622,10 +655,12 @@ fn master_acknowledges_operations_of_removed_framework() {
     fixture.accept(vec![with_id(reserve("cpus:1"), "told"), with_id(reserve("cpus:1"), "flying")]);
     let sent = fixture.take_sent();
     fixture.finish(&sent[0], 1);
+
     let result = fixture.cluster.call(fixture.stream, &fixture.id, call::Type::Teardown, |_| {});
     assert_eq!(result, Ok(Answer::Accepted));
     let messages = fixture.cluster.take_messages(fixture.link);
     assert!(messages.iter().any(|m| matches!(m, ToAgent::AcknowledgeOperation(_))), "{messages:?}");
+
     fixture.finish(&sent[1], 2);
     assert!(fixture.cluster.registry.operations.is_empty());
     let messages = fixture.cluster.take_messages(fixture.link);
@@ -636,6 +671,7 @@ fn master_acknowledges_operations_of_removed_framework() {
 fn operator_operation_rescinds_needed_offers() {
     let mut fixture = Fixture::new();
     let agent = fixture.agent.clone();
+
     let result = fixture.cluster.operate(&agent, reserve("cpus:1"));
     assert_eq!(result, Ok(Answer::Accepted));
     let events = fixture.take_events();
@@ -643,8 +679,10 @@ fn operator_operation_rescinds_needed_offers() {
     let sent = fixture.take_sent();
     assert_eq!((sent.len(), sent[0].framework_id.as_str()), (1, ""));
     assert_eq!(fixture.cluster.registry.operations.len(), 1, "committed");
+
     let offered = fixture.next_offer();
     assert_eq!(offered.to_string(), "cpus:3; cpus(dynamic web):1; disk:1000; mem:1024");
+
     fixture.finish(&sent[0], 1);
     assert!(
         fixture.cluster.registry.operations.is_empty(),
@@ -659,23 +697,28 @@ fn invalid_operator_operations_get_specific_errors() {
     let refused = |fixture: &mut Fixture, agent: &str, operation| {
         fixture.cluster.operate(agent, operation).expect_err("must be refused")
     };
+
     let unknown = refused(&mut fixture, "c-S9", reserve("cpus:1"));
     assert!(unknown.to_string().starts_with("No agent found with specified ID"), "{unknown}");
     assert_eq!(unknown.http_code(), 400);
+
     let invalid =
         refused(&mut fixture, &agent, operation_of_type(v1::offer::operation::Type::Reserve));
     assert_eq!(invalid.kind, RefusalKind::Invalid);
     assert!(invalid.message.contains("Invalid RESERVE operation"), "{invalid}");
+
     let too_much = refused(&mut fixture, &agent, reserve("cpus:5"));
     assert_eq!(too_much.http_code(), 409, "{too_much}");
     let events = fixture.take_events();
     assert!(events.is_empty(), "an impossible operation rescinds no offer: {events:?}");
+
     let tasks = vec![task("t", &agent, "cpus:3")];
     let offer = fixture.offer.clone();
     fixture.cluster.launch(fixture.stream, &fixture.id.clone(), &[&offer], tasks);
     let in_use = refused(&mut fixture, &agent, reserve("cpus:2"));
     assert_eq!(in_use.http_code(), 409);
     assert!(in_use.to_string().contains("in use by tasks or executors"), "{in_use}");
+
     let mut allocated = reserve("cpus:1");
     if let Some(reserve) = &mut allocated.reserve {
         reserve.resources[0].allocation_info =
@@ -712,6 +755,7 @@ fn limits_operations_per_accept_on_agent_with_many_volumes() {
     let agent = fixture.agent.clone();
     fixture.cluster.register_with(Some(&agent), AGENT, last, vec![], "boot-1", vec![], total);
     fixture.next_offer();
+
     let mut reserve_repeatedly = |times| {
         let accept = call::Accept {
             offer_ids: vec![fixture.offer.id.clone()],
@@ -722,6 +766,7 @@ fn limits_operations_per_accept_on_agent_with_many_volumes() {
         let id = fixture.id.clone();
         fixture.cluster.call(stream, &id, call::Type::Accept, |call| call.accept = Some(accept))
     };
+
     let refused = reserve_repeatedly(40).unwrap_err();
     assert_eq!(refused.kind, RefusalKind::TooLarge);
     assert!(refused.message.contains("use several calls"), "{refused}");

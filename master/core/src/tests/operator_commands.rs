@@ -110,11 +110,13 @@ fn command_reply_waits_for_commit() {
         OperatorCommand::Reactivate(agent.as_str().into()),
         OperatorCommand::Drain { agent: agent.as_str().into(), config: v1::DrainConfig::default() },
     ];
+
     let mut log_len = cluster.log.len() as u64;
     for operator_command in commands {
         let text = format!("{operator_command:?}");
         let input = Input::Command { request: RequestId(1), command: Box::new(operator_command) };
         cluster.master.handle(cluster.now, input);
+
         let effects: Vec<Effect> = std::iter::from_fn(|| cluster.master.poll_effect()).collect();
         let mut reply_position = None;
         for effect in effects {
@@ -141,6 +143,7 @@ fn weights_must_be_positive_and_rescind_affected_offers() {
     let (stream, _) = cluster.framework(in_role("eng/web"));
     cluster.agent("cpus:8;mem:1024");
     cluster.take_events(stream);
+
     assert_refused(
         &mut cluster,
         OperatorCommand::UpdateWeights(vec![weight("eng", 0.0)]),
@@ -156,8 +159,10 @@ fn weights_must_be_positive_and_rescind_affected_offers() {
         OperatorCommand::UpdateWeights(vec![weight("a//b", 1.0)]),
         "invalid",
     );
+
     assert_done(&mut cluster, OperatorCommand::UpdateWeights(vec![weight("ops", 3.0)]));
     assert_eq!(take_event_types(&mut cluster, stream), [""; 0], "no framework has that role");
+
     assert_done(
         &mut cluster,
         OperatorCommand::UpdateWeights(vec![weight(" eng ", 2.0), weight("ops", 1.0)]),
@@ -165,6 +170,7 @@ fn weights_must_be_positive_and_rescind_affected_offers() {
     assert_eq!(take_event_types(&mut cluster, stream), ["RESCIND"]);
     cluster.advance(Duration::from_secs(1));
     assert_eq!(take_event_types(&mut cluster, stream), ["OFFERS"]);
+
     let cluster = cluster.fail_over();
     assert_eq!(*cluster.master.weights.by_role(), [("eng".to_owned(), 2.0)].into());
 }
@@ -177,11 +183,13 @@ fn quota_limit_applies_across_failover() {
     let (link, agent) = cluster.agent("cpus:8;mem:1024");
     let offers = cluster.take_offers(stream);
     assert_eq!(cpus(&offers), 3.0);
+
     cluster.launch(stream, &id, &[&offers[0]], vec![task("t", &agent, "cpus:2;mem:32")]);
     cluster.take_messages(link);
     cluster.advance(Duration::from_secs(6));
     let rest = cluster.take_offers(stream);
     assert_eq!(cpus(&rest), 1.0, "{rest:?}");
+
     cluster.launch(stream, &id, &[&rest[0]], vec![task("ended", &agent, "cpus:1;mem:32")]);
     cluster.update(link, &id, "ended", TaskState::TaskFinished, 1);
     cluster.acknowledge(stream, &id, &agent, "ended", 1);
@@ -203,11 +211,13 @@ fn changing_quota_limit_updates_offers() {
     let (stream, _) = cluster.framework(in_role("eng"));
     cluster.agent("cpus:8;mem:1024");
     assert_eq!(cpus(&cluster.take_offers(stream)), 8.0);
+
     assert_done(&mut cluster, quotas(vec![quota("eng", NONE, 2.0)]));
     cluster.advance(Duration::from_secs(1));
     let events = cluster.take_events(stream);
     assert!(events[0].rescind.is_some(), "{events:?}");
     assert_eq!(cpus(&offers_of(&events)), 2.0);
+
     assert_done(&mut cluster, OperatorCommand::RemoveQuota { role: "eng".into() });
     cluster.advance(Duration::from_secs(1));
     assert_eq!(
@@ -224,6 +234,7 @@ fn guaranteed_resources_are_kept_free() {
     let (other, _) = cluster.framework(in_role("ops"));
     let (link, _) = cluster.agent("cpus:8;mem:1024");
     assert_eq!(cpus(&cluster.take_offers(other)), 8.0);
+
     assert_done(&mut cluster, quotas(vec![quota("eng", 6.0, NONE)]));
     cluster.advance(Duration::from_secs(1));
     let events = cluster.take_events(other);
@@ -233,6 +244,7 @@ fn guaranteed_resources_are_kept_free() {
         2.0,
         "the remaining CPUs are kept free for the guarantee"
     );
+
     let stream = cluster.subscribe(in_role("eng"));
     cluster.advance(Duration::from_secs(1));
     assert_eq!(cpus(&take_new_offers(&mut cluster, stream)), 6.0);
@@ -246,6 +258,7 @@ fn quotas_are_checked_against_consumption_and_capacity() {
     let (_, agent) = cluster.agent("cpus:8;mem:1024");
     let offers = cluster.take_offers(stream);
     cluster.launch(stream, &id, &[&offers[0]], vec![task("t", &agent, "cpus:2;mem:32")]);
+
     assert_refused(
         &mut cluster,
         quotas(vec![quota("eng/web", NONE, 1.0)]),
@@ -253,9 +266,11 @@ fn quotas_are_checked_against_consumption_and_capacity() {
     );
     assert_refused(&mut cluster, quotas(vec![quota("eng", 2.0, 1.0)]), "may not exceed its limit");
     assert_refused(&mut cluster, quotas(vec![quota("eng", NONE, 1.0)]), "consumes cpus:2 already");
+
     let two_quotas = vec![quota("ops", 5.0, NONE), quota("eng", 4.0, NONE)];
     assert_refused(&mut cluster, quotas(two_quotas.clone()), "add up to cpus:9");
     assert_eq!(cluster.master.quotas.by_role().len(), 0, "a rejected call sets no quota");
+
     assert_done(&mut cluster, OperatorCommand::UpdateQuotas { quotas: two_quotas, force: true });
     assert_done(
         &mut cluster,
@@ -307,15 +322,18 @@ fn supports_deprecated_quota_calls() {
             }],
         })
     };
+
     assert_refused(&mut cluster, request("eng", 9.0, false), "add up to cpus:9");
     let result = run_command(&mut cluster, request("eng", 9.0, false));
     assert!(
         matches!(result, Err(Refusal { kind: RefusalKind::Conflict, .. })),
         "409, as with Mesos: {result:?}"
     );
+
     assert_done(&mut cluster, request("eng", 9.0, true));
     assert_eq!(cluster.master.quotas.by_role()["eng"], quota("eng", 9.0, 9.0));
     assert_refused(&mut cluster, request("eng", 1.0, true), "has a quota already");
+
     assert_done(&mut cluster, OperatorCommand::RemoveQuota { role: "eng".into() });
     assert_refused(
         &mut cluster,
@@ -346,6 +364,7 @@ fn a_drained_agent_ends_its_tasks_and_is_offered_again_when_reactivated() {
     cluster.launch(stream, &id, &[&offers[0]], vec![task("t", &agent, "cpus:2;mem:32")]);
     cluster.advance(Duration::from_secs(6));
     assert_eq!(take_event_types(&mut cluster, stream), ["OFFERS"]);
+
     cluster.take_messages(link);
     assert_done(&mut cluster, drain(&agent, false));
     assert_eq!(take_event_types(&mut cluster, stream), ["RESCIND"]);
@@ -356,16 +375,19 @@ fn a_drained_agent_ends_its_tasks_and_is_offered_again_when_reactivated() {
     for text in ["still in the DRAINING state", "--max-grace"] {
         assert_refused(&mut cluster, OperatorCommand::Reactivate(agent.as_str().into()), text);
     }
+
     cluster.update(link, &id, "t", TaskState::TaskKilled, 1);
     assert_eq!(drain_state(&cluster, &agent), Some(DrainState::Drained));
     cluster.acknowledge(stream, &id, &agent, "t", 1);
     cluster.advance(Duration::from_secs(60));
     assert!(!take_event_types(&mut cluster, stream).contains(&"OFFERS"));
+
     cluster.take_messages(link);
     assert_done(&mut cluster, OperatorCommand::Reactivate(agent.as_str().into()));
     assert!(matches!(cluster.take_messages(link).as_slice(), [ToAgent::Drain(d)] if d.ended));
     cluster.advance(Duration::from_secs(1));
     assert_eq!(take_event_types(&mut cluster, stream), ["OFFERS"]);
+
     assert_refused(
         &mut cluster,
         OperatorCommand::Reactivate(agent.as_str().into()),
@@ -384,11 +406,14 @@ fn a_drain_ends_without_the_acknowledgement_of_final_updates() {
     let offers = cluster.take_offers(stream);
     let tasks = ["t", "u"].map(|id| task(id, &agent, "cpus:2;mem:32"));
     cluster.launch(stream, &id, &[&offers[0]], tasks.to_vec());
+
     assert_done(&mut cluster, drain(&agent, false));
     cluster.update(link, &id, "t", TaskState::TaskKilled, 1);
     assert_eq!(drain_state(&cluster, &agent), Some(DrainState::Draining), "one task still runs");
+
     cluster.update(link, &id, "u", TaskState::TaskKilled, 2);
     assert_eq!(drain_state(&cluster, &agent), Some(DrainState::Drained));
+
     assert_done(&mut cluster, OperatorCommand::Reactivate(agent.as_str().into()));
     let framework = cluster.master.frameworks.get(&id.value).expect("known");
     let unacknowledged = framework.tasks().unacknowledged().count();
@@ -402,16 +427,19 @@ fn drain_continues_after_failover() {
     let (_, agent) = cluster.agent("cpus:8;mem:1024");
     let offers = cluster.take_offers(stream);
     cluster.launch(stream, &id, &[&offers[0]], vec![task("t", &agent, "cpus:2;mem:32")]);
+
     let config = v1::DrainConfig {
         max_grace_period: Some(v1::DurationInfo { nanoseconds: 7 }),
         mark_gone: Some(false),
         move_timeout: None,
     };
     assert_done(&mut cluster, OperatorCommand::Drain { agent: agent.as_str().into(), config });
+
     let mut cluster = cluster.fail_over();
     assert_eq!(drain_state(&cluster, &agent), Some(DrainState::Draining));
     let info = v1::FrameworkInfo { id: Some(id), ..framework_info(true) };
     let (stream, _) = cluster.framework(info);
+
     // The agent reregisters without tasks: it lost them during the master failover.
     let last = LaunchPosition { term: 1, sequence: 1 };
     let (link, _) = cluster.register(Some(&agent), "cpus:8;mem:1024", last, vec![], "boot-1");
@@ -436,6 +464,7 @@ fn drain_with_mark_gone_removes_agent_when_drained() {
     let (link, agent) = cluster.agent("cpus:8;mem:1024");
     let offers = cluster.take_offers(stream);
     cluster.launch(stream, &id, &[&offers[0]], vec![task("t", &agent, "cpus:2;mem:32")]);
+
     assert_done(&mut cluster, drain(&agent, true));
     cluster.take_messages(link);
     cluster.update(link, &id, "t", TaskState::TaskGoneByOperator, 1);
@@ -474,9 +503,11 @@ fn deactivation_survives_reregistration_and_failover() {
     let (stream, id) = cluster.framework(framework_info(true));
     let (link, agent) = cluster.agent("cpus:8;mem:1024");
     cluster.take_events(stream);
+
     assert_done(&mut cluster, OperatorCommand::Deactivate(agent.as_str().into()));
     assert_eq!(take_event_types(&mut cluster, stream), ["RESCIND"]);
     assert!(cluster.take_messages(link).is_empty(), "deactivation sends no message to the agent");
+
     let reregister = |cluster: &mut Cluster| {
         let last = LaunchPosition::default();
         cluster.register(Some(&agent), "cpus:8;mem:1024", last, vec![], "boot-1").0
@@ -484,11 +515,13 @@ fn deactivation_survives_reregistration_and_failover() {
     reregister(&mut cluster);
     cluster.advance(Duration::from_secs(20));
     assert!(!take_event_types(&mut cluster, stream).contains(&"OFFERS"));
+
     let mut cluster = cluster.fail_over();
     let (stream, _) = cluster.framework(v1::FrameworkInfo { id: Some(id), ..framework_info(true) });
     reregister(&mut cluster);
     cluster.advance(Duration::from_secs(20));
     assert!(!take_event_types(&mut cluster, stream).contains(&"OFFERS"));
+
     assert_done(&mut cluster, OperatorCommand::Reactivate(agent.as_str().into()));
     cluster.advance(Duration::from_secs(1));
     assert_eq!(take_event_types(&mut cluster, stream), ["OFFERS"]);
@@ -516,17 +549,20 @@ fn scheduled_maintenance_sends_inverse_offers() {
     // The agent's hostname is "host"; the schedule below must match it regardless of case.
     let (_, agent) = cluster.agent("cpus:8;mem:1024");
     cluster.take_events(stream);
+
     assert_done(&mut cluster, schedule(&["HOST"], 100));
     assert_eq!(
         take_event_types(&mut cluster, stream),
         ["RESCIND"],
         "the offer had no unavailability"
     );
+
     cluster.advance(Duration::from_secs(1));
     let events = cluster.take_events(stream);
     let offer =
         events[0].offers.clone().expect("the first event should have offers").offers.remove(0);
     assert_eq!(offer.unavailability.map(|u| u.start.nanoseconds), Some(100));
+
     let inverse_offer = events[1]
         .inverse_offers
         .clone()
@@ -549,6 +585,7 @@ fn scheduled_maintenance_sends_inverse_offers() {
     let answers = cluster.master.inverse_offers.answers_for(&(&machine("host")).into());
     assert_eq!(answers.len(), 1);
     assert_eq!(answers[0].framework_id, id);
+
     // The framework still holds an offer of the agent, so it gets another inverse offer, but only
     // after its 30 s filter has expired.
     cluster.advance(Duration::from_secs(29));
@@ -561,10 +598,12 @@ fn scheduled_maintenance_sends_inverse_offers() {
     let types = take_event_types(&mut cluster, stream);
     assert_eq!(types, ["RESCIND", "RESCIND_INVERSE_OFFER", "OFFERS", "INVERSE_OFFERS"]);
     assert!(cluster.master.inverse_offers.answers_for(&(&machine("host")).into()).is_empty());
+
     cluster.advance(Duration::from_secs(1));
     cluster.take_events(stream);
     assert_done(&mut cluster, schedule(&["host"], 200));
     assert_eq!(take_event_types(&mut cluster, stream), [""; 0], "the same plan changes nothing");
+
     // A new leader sends inverse offers again.
     let mut cluster = cluster.fail_over();
     let (stream, _) = cluster.framework(v1::FrameworkInfo { id: Some(id), ..framework_info(true) });
@@ -581,13 +620,16 @@ fn a_machine_that_is_down_loses_its_agents_until_it_is_up() {
     let offers = cluster.take_offers(stream);
     cluster.launch(stream, &id, &[&offers[0]], vec![task("t", &agent, "cpus:2;mem:32")]);
     cluster.take_messages(link);
+
     let start = |name| OperatorCommand::StartMaintenance(vec![machine(name)]);
     let stop = |name| OperatorCommand::StopMaintenance(vec![machine(name)]);
     assert_refused(&mut cluster, OperatorCommand::StartMaintenance(vec![]), "is empty");
     assert_refused(&mut cluster, start("host"), "not part of a maintenance schedule");
+
     assert_done(&mut cluster, schedule(&["host", "other"], 100));
     assert_refused(&mut cluster, stop("host"), "not in DOWN mode");
     assert_refused(&mut cluster, drain(&agent, false), "maintenance schedule");
+
     cluster.take_events(stream);
     assert_done(&mut cluster, start("Host"));
     let lost = cluster.take_statuses(stream);
@@ -613,12 +655,14 @@ fn a_machine_that_is_down_loses_its_agents_until_it_is_up() {
     cluster.send_from_agent(new_link, message);
     let messages = cluster.take_messages(new_link);
     assert!(matches!(messages.as_slice(), [ToAgent::Refused(r)] if !r.shutdown), "{messages:?}");
+
     assert_done(&mut cluster, stop("host"));
     assert_eq!(
         cluster.registry.maintenance.machines.len(),
         1,
         "the other machine stays in the schedule"
     );
+
     cluster.agent("cpus:8;mem:1024");
     assert_done(&mut cluster, schedule(&[], 0));
     assert_eq!(cluster.registry.maintenance.machines.len(), 0);
@@ -636,6 +680,7 @@ fn an_agent_that_comes_back_to_a_machine_that_is_down_is_removed() {
         cluster.master.agents.contains(agent.as_str()),
         "the agent is unreachable, not removed"
     );
+
     let new_link = crate::LinkId(98);
     let info = v1::AgentInfo {
         hostname: "host".into(),
@@ -647,6 +692,7 @@ fn an_agent_that_comes_back_to_a_machine_that_is_down_is_removed() {
         ..mezzo_proto::internal::v1::Register::default()
     };
     let message = mezzo_proto::internal::v1::agent_to_master::Message::Register(Box::new(register));
+
     cluster.send_from_agent(new_link, message);
     let messages = cluster.take_messages(new_link);
     assert!(matches!(messages.as_slice(), [ToAgent::Refused(r)] if r.shutdown), "{messages:?}");
@@ -659,17 +705,21 @@ fn rescinds_offer_after_timeout() {
     let (stream, id) = cluster.framework(framework_info(true));
     cluster.agent("cpus:8;mem:1024");
     let offers = cluster.take_offers(stream);
+
     cluster.advance(Duration::from_secs(29));
     assert!(!take_event_types(&mut cluster, stream).contains(&"RESCIND"));
+
     cluster.advance(Duration::from_secs(2));
     let events = cluster.take_events(stream);
     let rescinded = events.iter().find_map(|e| e.rescind.as_ref()).expect("a rescind");
     assert_eq!(rescinded.offer_id, offers[0].id);
+
     cluster.advance(Duration::from_secs(6));
     assert!(
         take_event_types(&mut cluster, stream).contains(&"OFFERS"),
         "the resources are offered again"
     );
+
     let decline = call::Decline { offer_ids: vec![offers[0].id.clone()], filters: None };
     let late = cluster.call(stream, &id, call::Type::Decline, |c| c.decline = Some(decline));
     assert_eq!(late, Ok(Answer::Accepted));
@@ -699,6 +749,7 @@ fn forwards_framework_updates_to_agents() {
     cluster.launch(stream, &id, &[&offers[0]], vec![task("t", &agent, "cpus:2;mem:32")]);
     let (idle, _) = cluster.agent("cpus:8;mem:1024");
     cluster.take_messages(link);
+
     let info = v1::FrameworkInfo {
         id: Some(id.clone()),
         name: "renamed".to_owned(),
@@ -709,11 +760,13 @@ fn forwards_framework_updates_to_agents() {
         c.update_framework = Some(Box::new(update))
     });
     assert_eq!(result, Ok(Answer::Done));
+
     let sent = cluster.to_agents.remove(&link).expect("a message");
     let [(ToAgent::UpdateFramework(message), after)] = sent.as_slice() else { panic!("{sent:?}") };
     assert_eq!(message.framework_info.as_ref(), Some(&info));
     assert_eq!(*after, Position(cluster.log.len() as u64));
     assert!(cluster.take_messages(idle).is_empty(), "the agent has no tasks of the framework");
+
     // A reregistering agent gets `UpdateFramework` only if the `FrameworkInfo` that it reports is
     // outdated.
     cluster.input(Input::LinkClosed { link });
@@ -743,6 +796,7 @@ fn resubscription_cancels_the_timer_of_an_inverse_offer_filter() {
     let (_, agent) = cluster.agent("cpus:8;mem:1024");
     assert_done(&mut cluster, schedule(&["host"], 100));
     cluster.advance(Duration::from_secs(1));
+
     let inverse_offers =
         cluster.take_events(stream).into_iter().find_map(|event| event.inverse_offers);
     let answer = call::AcceptInverseOffers {
@@ -753,9 +807,11 @@ fn resubscription_cancels_the_timer_of_an_inverse_offer_filter() {
     };
     let accept = |c: &mut v1::scheduler::Call| c.accept_inverse_offers = Some(answer);
     cluster.call(stream, &id, call::Type::AcceptInverseOffers, accept).expect("accepted");
+
     let due = cluster.now.plus(Duration::from_secs(3600));
     let timer = crate::timers::Timer::InverseOffer(agent.into(), (&id).into());
     assert!(cluster.master.timers.has(due, timer.clone()));
+
     cluster.subscribe(v1::FrameworkInfo { id: Some(id), ..framework_info(true) });
     assert!(!cluster.master.timers.has(due, timer));
 }
@@ -781,11 +837,13 @@ fn limits_the_number_of_weights() {
     let mut cluster = Cluster::new();
     let weights = (0..10_000).map(|number| weight(&format!("r{number}"), 2.0)).collect();
     assert_done(&mut cluster, OperatorCommand::UpdateWeights(weights));
+
     assert_refused(
         &mut cluster,
         OperatorCommand::UpdateWeights(vec![weight("web", 2.0)]),
         "10001 roles",
     );
+
     assert_done(
         &mut cluster,
         OperatorCommand::UpdateWeights(vec![weight("web", 2.0), weight("r0", 1.0)]),

@@ -49,6 +49,7 @@ impl Fixture {
             cluster.launch(stream, &batch, &[&offer], tasks.collect());
             links.push(link);
         }
+
         let quotas = vec![batch_quota, quota("web", web_guarantee, NONE)];
         assert_done(&mut cluster, OperatorCommand::UpdateQuotas { quotas, force: true });
         Fixture { cluster, links, batch, victims: Vec::new() }
@@ -119,6 +120,7 @@ fn evicts_newest_tasks_only_if_allowed_and_useful() {
         ("no demand", preemptible(NONE), 4.0, in_role("web"), &[]),
         ("no offer would result", preemptible(NONE), 5.0, demanding(5.0), &[]),
     ];
+
     for (case, batch_quota, guarantee, info, expected) in cases {
         let mut fixture = Fixture::new(1, batch_quota, guarantee);
         let web = fixture.cluster.framework(info);
@@ -156,6 +158,7 @@ fn unused_offer_doubles_the_wait() {
         &[&offer],
         vec![task("small", &offer.agent_id.value, "cpus:0.5")],
     );
+
     let web = (stream, id);
     fixture.run(&web, PREEMPT_AFTER * 3 / 2);
     assert_eq!(fixture.victims.len(), 1);
@@ -182,6 +185,7 @@ fn spares_task_with_persistent_volume() {
     let (link, agent) = cluster.agent("cpus:2;disk(batch):1");
     cluster.advance(STEP);
     let offer = cluster.take_offers(stream).remove(0);
+
     let disk = offer.resources.iter().find(|resource| resource.name == "disk").unwrap();
     let volume = v1::Resource { disk: super::operations::volume("v", 1).disk, ..disk.clone() };
     let mut database = task("database", &agent, "cpus:1");
@@ -198,6 +202,7 @@ fn spares_task_with_persistent_volume() {
         }),
         ..Operation::default()
     };
+
     cluster.accept(stream, &batch, &[&offer], vec![create, launch]);
     let quotas = vec![preemptible(NONE), quota("web", 2.0, NONE)];
     assert_done(&mut cluster, OperatorCommand::UpdateQuotas { quotas, force: true });
@@ -231,6 +236,7 @@ fn overcommitted_agent_has_no_victims() {
     let last_launch = LaunchPosition { term: 1, sequence: 4 };
     let (link, _) = fixture.cluster.register(Some(&agent), "cpus:2", last_launch, tasks, "boot-1");
     fixture.links = vec![link];
+
     let web = fixture.cluster.framework(demanding(1.0));
     assert_eq!(fixture.run(&web, PREEMPT_AFTER * 2), 0);
     assert!(fixture.victims.is_empty(), "{:?}", fixture.victims);

@@ -84,12 +84,14 @@ fn agents_receive_authenticated_principal() {
     let stream = cluster.subscribe_as(Some("ann"), framework_info(true));
     let first = cluster.take_subscription_result(stream);
     let id = first.subscribed.expect("SUBSCRIBED").framework_id;
+
     let framework_info = v1::FrameworkInfo { id: Some(id.clone()), ..framework_info(true) };
     let update = call::UpdateFramework { framework_info, ..Default::default() };
     let updated = cluster.call(stream, &id, call::Type::UpdateFramework, |call| {
         call.update_framework = Some(Box::new(update));
     });
     updated.expect("an update without a principal is accepted");
+
     let (link, agent) = cluster.agent("cpus:4;mem:1024");
     cluster.advance(Duration::from_secs(1));
     let offer = cluster.take_offers(stream).remove(0);
@@ -104,6 +106,7 @@ fn agents_receive_authenticated_principal() {
         command: None,
         ..task("executor", &agent, "cpus:1;mem:64")
     };
+
     cluster.take_messages(link);
     cluster.launch(stream, &id, &[&offer], vec![command_task, executor_task]);
     let principals = cluster.take_messages(link).into_iter().map(|message| match message {
@@ -129,6 +132,7 @@ fn register(
     let message = AgentToMaster { message: Some(ToMaster::Register(Box::new(register))) };
     let link = LinkId(1_000_000 + link);
     let principal = principal.map(Into::into);
+
     cluster.input(Input::AgentMessage { link, peer: None, principal, message: Box::new(message) });
     match cluster.take_messages(link).remove(0) {
         ToAgent::Registered(registered) => Ok(registered.agent_id),
@@ -149,12 +153,14 @@ fn framework_ids_are_never_reissued() {
         let number = number.parse::<u64>().expect("a number") + offset;
         v1::FrameworkId { value: format!("{prefix}-{number:04}") }
     };
+
     assert_eq!(subscribe(&mut cluster, Some("bob"), info_with_id(&id_after(1))), Ok(id_after(1)));
     for next in [2, 3] {
         let (_, id) = cluster.framework(framework_info(true));
         assert_eq!(id, id_after(next));
         cluster = cluster.fail_over();
     }
+
     let far_ahead = subscribe(&mut cluster, Some("bob"), info_with_id(&id_after(u64::MAX / 2)));
     assert!(far_ahead.expect_err("the id was never issued").contains("never issued"));
 }
@@ -168,10 +174,12 @@ fn agent_ids_are_never_reissued() {
     assert_eq!(register(&mut cluster, 0, None, None), Ok("c-S0".to_owned()));
     assert_eq!(register(&mut cluster, 1, None, Some("c-S1")), Ok("c-S1".to_owned()));
     assert_eq!(register(&mut cluster, 2, None, Some("c-S7")), Ok("c-S7".to_owned()));
+
     for (link, next) in [(3, "c-S8"), (4, "c-S9")] {
         assert_eq!(register(&mut cluster, link, None, None), Ok(next.to_owned()));
         cluster = cluster.fail_over();
     }
+
     for invented in [format!("c-S{}", u64::MAX / 2), "c-S007".to_owned(), "c-Sx".to_owned()] {
         let refused =
             register(&mut cluster, 5, None, Some(&invented)).expect_err("the id was never issued");
@@ -186,6 +194,7 @@ fn agent_ids_are_never_reissued() {
 fn rejects_agent_reregistration_by_other_principal() {
     let mut cluster = Cluster::new();
     let id = register(&mut cluster, 0, Some("agent-1"), None).expect("new");
+
     for failovers in 0..2 {
         let link = 10 * failovers;
         let refused = register(&mut cluster, link + 1, Some("agent-2"), Some(&id));
@@ -199,12 +208,14 @@ fn rejects_agent_reregistration_by_other_principal() {
         );
         cluster = cluster.fail_over();
     }
+
     // Another principal may take over an agent, but only after an operator has deactivated the
     // agent and it has disconnected.
     assert_eq!(register(&mut cluster, 50, Some("agent-1"), Some(&id)), Ok(id.clone()));
     run_command(&mut cluster, OperatorCommand::Deactivate(id.as_str().into())).expect("accepted");
     register(&mut cluster, 51, Some("agent-2"), Some(&id))
         .expect_err("a connected agent cannot change its principal");
+
     cluster.input(Input::LinkClosed { link: LinkId(1_000_050) });
     assert_eq!(register(&mut cluster, 52, Some("agent-2"), Some(&id)), Ok(id.clone()));
     register(&mut cluster, 53, Some("agent-2"), Some(&id))
@@ -230,6 +241,7 @@ fn ignores_frameworks_and_tasks_reported_by_new_agent() {
         tasks: vec![task],
         ..Register::default()
     };
+
     cluster.send_from_agent(LinkId(1_000_000), ToMaster::Register(Box::new(register)));
     let messages = cluster.take_messages(LinkId(1_000_000));
     assert!(matches!(messages.first(), Some(ToAgent::Registered(_))), "{messages:?}");
@@ -242,6 +254,7 @@ fn ignores_frameworks_and_tasks_reported_by_new_agent() {
 fn rejects_registration_with_too_many_port_ranges() {
     let mut cluster = Cluster::new();
     let (_, agent) = cluster.agent("cpus:4;mem:1024");
+
     let task = |number: u32| AgentTask {
         framework_id: "unknown".to_owned(),
         task_info: task(&number.to_string(), &agent, &format!("ports:[{0}-{0}]", 2 * number))
@@ -260,6 +273,7 @@ fn rejects_registration_with_too_many_port_ranges() {
     let message = AgentToMaster { message: Some(ToMaster::Register(Box::new(register))) };
     let link = LinkId(1000);
     let message = Box::new(message);
+
     cluster.input(Input::AgentMessage { link, peer: None, principal: None, message });
     let answer = cluster.take_messages(link).remove(0);
     assert!(
@@ -289,12 +303,14 @@ fn rejects_registration_with_too_many_unknown_roles() {
             frameworks: (0..frameworks).map(framework).collect(),
             ..Register::default()
         };
+
         let link = LinkId(1000 + frameworks as u64);
         let message = AgentToMaster { message: Some(ToMaster::Register(Box::new(register))) };
         let message = Box::new(message);
         cluster.input(Input::AgentMessage { link, peer: None, principal: None, message });
         cluster.take_messages(link).remove(0)
     };
+
     let refused = register(21);
     assert!(
         matches!(&refused, ToAgent::Refused(refused) if refused.message.contains("21000 roles"))

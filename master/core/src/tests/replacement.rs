@@ -44,6 +44,7 @@ fn is_replaced(facts: &[Fact]) -> bool {
         boot_id: boot_id.to_owned(),
         ..Register::default()
     };
+
     let ip = if has(Loopback) { "127.0.0.1" } else { "10.0.0.1" };
     let mut cluster = Cluster::new();
     register(&mut cluster, 1, 1, "ann", agent(ip, 5051, "first"));
@@ -53,6 +54,7 @@ fn is_replaced(facts: &[Fact]) -> bool {
     } else if !has(StillConnected) {
         cluster.input(Input::LinkClosed { link: LinkId(1) });
     }
+
     let mut new = agent(
         if has(OtherIp) { "10.0.0.2" } else { ip },
         if has(OtherPort) { 5052 } else { 5051 },
@@ -63,6 +65,7 @@ fn is_replaced(facts: &[Fact]) -> bool {
     }
     let host = if has(OtherPeer) { 2 } else { 1 };
     register(&mut cluster, 2, host, if has(OtherPrincipal) { "bob" } else { "ann" }, new);
+
     if has(AnswersLater) {
         cluster.send_from_agent(LinkId(1), agent_to_master::Message::Pong(Pong::default()));
     }
@@ -72,6 +75,7 @@ fn is_replaced(facts: &[Fact]) -> bool {
     if has(TimesOutLater) {
         cluster.advance(Duration::from_secs(200));
     }
+
     !cluster.registry.agents.contains_key(&old)
 }
 

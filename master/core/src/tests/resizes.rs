@@ -24,6 +24,7 @@ fn resize(fixture: &mut RunningTask, text: &str) -> Result<Bytes, Refusal> {
         task: "t".into(),
         size,
     });
+
     assert_eq!(fixture.cluster.replies.remove(&REQUEST).transpose()?, None);
     match fixture.cluster.take_messages(fixture.link).pop() {
         Some(ToAgent::ApplyOperation(apply)) => Ok(apply.operation_uuid),
@@ -57,6 +58,7 @@ fn task_holds_the_larger_amounts_until_the_outcome_even_after_failover() {
         let mut fixture = running_task();
         let uuid = resize(&mut fixture, "cpus:0.5;mem:64").unwrap();
         assert_refused(&mut fixture, "cpus:2", "is pending");
+
         if let Some(state) = outcome {
             fixture.cluster.operation_update(fixture.link, &uuid, state, 2);
             assert_eq!(fixture.cluster.replies[&REQUEST].is_ok(), state == OperationFinished);
@@ -73,6 +75,7 @@ fn growth_rescinds_offers_and_is_freed_with_the_task() {
     let uuid = resize(&mut fixture, "cpus:4").unwrap();
     let RunningTask { mut cluster, stream, id, link, .. } = fixture;
     assert!(cluster.take_events(stream).iter().any(|event| event.rescind.is_some()));
+
     cluster.update(link, &id, "t", v1::TaskState::TaskFailed, 2);
     cluster.operation_update(link, &uuid, OperationFailed, 3);
     cluster.advance(Duration::from_secs(1));

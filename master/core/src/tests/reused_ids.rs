@@ -62,10 +62,12 @@ fn accepts_update_from_agent_that_lost_its_launch_position() {
         latest: None,
         acknowledged: Vec::new(),
     };
+
     let lost_position = LaunchPosition::default();
     let (link, _) =
         cluster.register(Some(&agent), "cpus:4;mem:1024", lost_position, vec![reported], "boot-1");
     assert!(holds_resources(&cluster, &id));
+
     cluster.send_from_agent(link, finished(&id, lost_position));
     assert!(!holds_resources(&cluster, &id));
 }

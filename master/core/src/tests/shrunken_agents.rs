@@ -27,6 +27,7 @@ fn check_return(meanwhile: fn(Cluster) -> Cluster) {
         let mut cluster = meanwhile(cluster);
         let (stream, _) =
             cluster.framework(v1::FrameworkInfo { id: Some(id.clone()), ..framework_info(true) });
+
         let tasks = vec![reported_task(&id, &agent, TaskState::TaskRunning)];
         let last_launch = LaunchPosition { term: 1, sequence: 1 };
         let (link, _) = cluster.register(Some(&agent), total, last_launch, tasks, "boot-1");

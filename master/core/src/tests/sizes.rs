@@ -31,6 +31,7 @@ fn refuses_a_framework_info_that_is_too_large() {
         v1::FrameworkInfo { labels: Some(label(HUGE)), ..framework_info(true) },
         v1::FrameworkInfo { webui_url: Some("w".repeat(65_536)), ..framework_info(true) },
     ];
+
     let log_len = cluster.log.len();
     for info in large {
         let refused_stream = cluster.subscribe(info.clone());
@@ -46,6 +47,7 @@ fn refuses_a_framework_info_that_is_too_large() {
         assert_eq!(refused.unwrap_err().kind, RefusalKind::TooLarge);
     }
     assert_eq!(cluster.log.len(), log_len, "nothing is written to the log");
+
     cluster.subscribe(v1::FrameworkInfo { labels: Some(label(60_000)), ..framework_info(true) });
     assert!(cluster.log.len() > log_len, "60 KB of labels should be accepted");
 }
@@ -66,6 +68,7 @@ fn refuses_oversized_operator_commands() {
         OperatorCommand::UpdateQuotas { quotas: vec![quota], force: true },
         OperatorCommand::RemoveQuota { role: "q".repeat(HUGE) },
     ];
+
     let log_len = cluster.log.len();
     for large in commands {
         let refused = run_command(&mut cluster, large);
@@ -84,6 +87,7 @@ fn refuses_oversized_operator_commands() {
     };
     let window = Window { machine_ids: (0..30_000).map(machine).collect(), unavailability };
     let schedule = OperatorCommand::UpdateSchedule(Schedule { windows: vec![window] });
+
     run_command(&mut cluster, schedule).expect("accepted");
     let command_bytes = cluster.log.last().expect("a command").encoded_len();
     assert!(
@@ -123,6 +127,7 @@ fn refuses_tasks_that_are_too_large() {
     let mut cluster = Cluster::new();
     let (_, agent) = cluster.agent("cpus:4;mem:1024");
     let (stream, id) = cluster.framework(framework_info(true));
+
     let launch = |cluster: &mut Cluster, tasks: Vec<v1::TaskInfo>| {
         cluster.advance(Duration::from_secs(6));
         let events = cluster.take_events(stream);
@@ -136,6 +141,7 @@ fn refuses_tasks_that_are_too_large() {
         value: Some("c".repeat(bytes)),
         ..v1::CommandInfo::default()
     };
+
     for (large, expected) in [
         (
             v1::TaskInfo { labels: Some(label(33_000_000)), ..small() },
@@ -154,6 +160,7 @@ fn refuses_tasks_that_are_too_large() {
         assert!(statuses[0].message().contains(expected), "{}", statuses[0].message());
         assert_eq!(cluster.log.len(), log_len, "nothing is written to the log");
     }
+
     // Each task is within its limit, but ten tasks of 3 MB exceed the limit for one ACCEPT.
     let large_tasks = (0..10).map(|n| v1::TaskInfo {
         command: Some(command(3_000_000)),
@@ -182,12 +189,15 @@ fn refuses_reservations_that_make_the_record_of_an_agent_too_large() {
             ..v1::offer::Operation::default()
         }
     };
+
     let refused = cluster.operate(&agent, reserve(0, HUGE)).expect_err("too large");
     assert!(refused.to_string().contains("the agent's resources"), "{refused}");
+
     // The size limit applies to the sum of the agent's reservations, so only four reservations of
     // 500 KB fit.
     let accepted = (1..10).take_while(|n| cluster.operate(&agent, reserve(*n, 500_000)).is_ok());
     assert_eq!(accepted.count(), 4);
+
     // A single role cannot use up the agent's whole limit.
     let (_, agent) = cluster.agent("cpus:4;mem:1024");
     let refused = cluster.operate(&agent, reserve(0, 600_000)).expect_err("too large for a role");
@@ -200,11 +210,13 @@ fn refuses_reservations_that_make_the_record_of_an_agent_too_large() {
 fn refuses_calls_that_are_too_much_work() {
     let mut cluster = Cluster::new();
     let (stream, id) = cluster.framework(framework_info(true));
+
     let tasks = vec![call::reconcile::Task::default(); 100_001];
     let refused = cluster.call(stream, &id, call::Type::Reconcile, |call| {
         call.reconcile = Some(call::Reconcile { tasks });
     });
     assert_eq!(refused.unwrap_err().kind, RefusalKind::TooLarge);
+
     let roles = vec!["*".to_owned(); 10_001];
     crate::validation::roles_subset("suppressed_roles", &roles, &["*".to_owned()].into())
         .expect_err("the list should be too long");
@@ -212,6 +224,7 @@ fn refuses_calls_that_are_too_much_work() {
         call.revive = Some(call::Revive { roles });
     });
     assert_eq!(refused.unwrap_err().kind, RefusalKind::TooLarge);
+
     let operations = vec![v1::offer::Operation::default(); 10_001];
     let refused = cluster.call(stream, &id, call::Type::Accept, |call| {
         call.accept = Some(call::Accept { operations, ..call::Accept::default() });
@@ -241,8 +254,10 @@ fn refuses_too_many_reservations() {
             ..v1::offer::Operation::default()
         }
     };
+
     let refused = cluster.operate(&agent, reserve(0..1001)).expect_err("too many at a time");
     assert!(refused.to_string().contains("names 1001 resources"), "{refused}");
+
     assert!(cluster.operate(&agent, reserve(0..1000)).is_ok());
     let refused = cluster.operate(&agent, reserve(1000..2000)).expect_err("too many together");
     assert!(refused.to_string().contains("would have 2002 reservations"), "{refused}");
@@ -258,6 +273,7 @@ fn refuses_agents_with_long_or_many_attributes() {
         text: Some(v1::value::Text { value: "r".repeat(bytes) }),
         ..v1::Attribute::default()
     };
+
     let mut cluster = Cluster::new();
     let mut register = |hostname: String, attributes: Vec<v1::Attribute>| {
         let agent_info = Some(v1::AgentInfo { hostname, attributes, ..v1::AgentInfo::default() });
@@ -271,6 +287,7 @@ fn refuses_agents_with_long_or_many_attributes() {
         }
     };
     let host = || "host".to_owned();
+
     assert!(register(host(), vec![text(120_000)]).contains("attribute 1 has 120000 bytes"));
     assert!(register(host(), vec![text(1); 257]).contains("has 257 attributes"));
     assert!(register("h".repeat(120_000), vec![]).contains("hostname has 120000 bytes"));
@@ -286,10 +303,12 @@ fn refuses_tasks_that_leave_too_many_ranges_of_ports() {
         let ports = (0..900).map(|index| format!("{0}-{0}", first + 2 * index)).collect::<Vec<_>>();
         format!("cpus:0.1;ports:[{}]", ports.join(","))
     };
+
     cluster.advance(Duration::from_secs(1));
     let offers = cluster.take_offers(stream);
     let tasks = (0..7).map(|n| task(&format!("t{n}"), &agent, &scattered(10_000 + n * 2000)));
     cluster.launch(stream, &id, &[&offers[0]], tasks.collect());
+
     let statuses = cluster.take_statuses(stream);
     assert_eq!(statuses.len(), 5, "two of the seven tasks fit");
     for status in &statuses {
@@ -319,11 +338,13 @@ fn errors_stay_short_with_large_reservation_labels() {
         ..v1::offer::Operation::default()
     };
     cluster.operate(&agent, reserve).expect("reserved");
+
     #[expect(deprecated, reason = "the role of frameworks with one role")]
     let info = v1::FrameworkInfo { role: Some("web".to_owned()), ..framework_info(true) };
     let (stream, id) = cluster.framework(info);
     cluster.advance(Duration::from_secs(1));
     let offers = cluster.take_offers(stream);
+
     cluster.launch(stream, &id, &[&offers[0]], vec![task("t", &agent, "cpus:999")]);
     let status = cluster.take_statuses(stream).remove(0);
     assert_eq!(status.state(), TaskState::TaskError);
@@ -345,6 +366,7 @@ fn refuses_executors_that_leave_too_many_ranges_of_ports() {
     let (stream, id) = cluster.framework(framework_info(true));
     cluster.advance(Duration::from_secs(1));
     let offers = cluster.take_offers(stream);
+
     let mut info = task("t", &agent, "cpus:1");
     info.executor = Some(v1::ExecutorInfo {
         executor_id: v1::ExecutorId { value: "e".to_owned() },
@@ -352,6 +374,7 @@ fn refuses_executors_that_leave_too_many_ranges_of_ports() {
         resources: scattered_ports(),
         ..v1::ExecutorInfo::default()
     });
+
     cluster.launch(stream, &id, &[&offers[0]], vec![info]);
     let status = cluster.take_statuses(stream).remove(0);
     assert!(status.message().contains("executor 'e' would split"), "{}", status.message());
@@ -372,6 +395,7 @@ fn refuses_reservations_that_leave_too_many_ranges_of_ports() {
         reserve: Some(v1::offer::operation::Reserve { source: Vec::new(), resources: reserved }),
         ..v1::offer::Operation::default()
     };
+
     let refused = cluster.operate(&agent, reserve).expect_err("too many ranges");
     assert!(refused.to_string().contains("would split the agent's ports"), "{refused}");
 }

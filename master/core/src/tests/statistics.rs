@@ -32,6 +32,7 @@ fn calls_are_counted_by_kind_and_by_framework() {
     cluster.advance(Duration::from_millis(10));
     let framework_id = FrameworkId::from(&id);
     let offers = cluster.take_offers(stream);
+
     cluster.launch(stream, &id, &[&offers[0]], Vec::new());
     cluster.accept(stream, &id, &[], Vec::new());
     for kind in [call::Type::Revive, call::Type::Suppress, call::Type::Suppress] {
@@ -58,6 +59,7 @@ fn calls_are_counted_by_kind_and_by_framework() {
     let stream = cluster.subscribe(info);
     let statistics = cluster.master.statistics();
     assert_eq!(statistics.resubscribes, 1);
+
     cluster.call(stream, &id, call::Type::Teardown, |_| {}).expect("the call succeeds");
     let listed_max = super::cluster::config().completed_frameworks;
     for _ in 0..listed_max {
@@ -86,6 +88,7 @@ fn messages_of_agents_are_counted_by_kind() {
     }
     cluster.update(link, &v1::FrameworkId::default(), "t", TaskState::TaskRunning, 1);
     cluster.send_from_agent(link, ToMaster::Unregister(Unregister {}));
+
     let expected = AgentMessages {
         register: 1,
         reregister: 1,
@@ -106,15 +109,18 @@ fn terminal_status_is_counted_once_with_its_reason() {
     cluster.advance(Duration::from_millis(10));
     let framework_id = FrameworkId::from(&id);
     let offers = cluster.take_offers(stream);
+
     let tasks = ["lost", "done", "wrong"].map(|name| task(name, &agent, "cpus:0.5;mem:8"));
     let [lost, done, mut wrong] = tasks;
     wrong.command = None;
     cluster.launch(stream, &id, &[&offers[0]], vec![lost, done, wrong]);
+
     for _ in 0..2 {
         // The agent sends the same update twice, and it must be counted once. It has no reason, so
         // it appears only in the counters by task state.
         cluster.update(link, &id, "done", TaskState::TaskFinished, 1);
     }
+
     // Unregistering the agent removes both tasks. Only one counts as lost, because the end of task
     // `done` was already counted.
     cluster.send_from_agent(link, ToMaster::Unregister(Unregister {}));
@@ -124,6 +130,7 @@ fn terminal_status_is_counted_once_with_its_reason() {
     assert_eq!(ending_count(&statistics, TaskState::TaskLost, Reason::AgentRemoved), 1);
     assert_eq!(statistics.endings.len(), 2);
     assert_eq!((statistics.launches, statistics.launches_empty), (1, 0));
+
     let counts = statistics.frameworks.get(&framework_id).expect("the framework has counters");
     for state in [TaskState::TaskFinished, TaskState::TaskLost, TaskState::TaskError] {
         assert_eq!(get(counts.endings(), state as i32), 1, "{state:?}");
@@ -151,6 +158,7 @@ fn operations_are_counted_by_state() {
         reserve: Some(Reserve { resources: reserved, ..Reserve::default() }),
         ..v1::offer::Operation::default()
     };
+
     let operation_counts = |cluster: &Cluster| {
         let counts = cluster.master.statistics().operations.by_state(OperationType::Reserve);
         let count_in = |state: OperationState| counts[state as usize];
@@ -160,8 +168,10 @@ fn operations_are_counted_by_state() {
             count_in(OperationState::OperationGoneByOperator),
         )
     };
+
     cluster.operate(&agent, reserve.clone()).expect("the operation is accepted");
     assert_eq!(operation_counts(&cluster), (1, 0, 0));
+
     let uuid = cluster.take_messages(link).into_iter().find_map(|message| match message {
         ToAgent::ApplyOperation(apply) => Some(apply.operation_uuid),
         _ => None,
@@ -178,6 +188,7 @@ fn operations_are_counted_by_state() {
         (0, 1, 0),
         "a finished operation stays counted after its removal"
     );
+
     cluster.operate(&agent, reserve).expect("the operation is accepted");
     cluster.advance(Duration::from_secs(1));
     let request = crate::RequestId(1000);

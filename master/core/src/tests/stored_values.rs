@@ -20,6 +20,7 @@ fn stored_bytes(budget: usize, status: &v1::TaskStatus) -> usize {
     let offer = cluster.take_offers(stream).remove(0);
     let tasks: Vec<_> = (0..20).map(|n| task(&format!("t{n}"), &agent, "cpus:0.1")).collect();
     cluster.launch(stream, &id, &[&offer], tasks.clone());
+
     for task in tasks {
         let status = v1::TaskStatus { task_id: task.task_id, ..status.clone() };
         let update = StatusUpdate {
@@ -31,6 +32,7 @@ fn stored_bytes(budget: usize, status: &v1::TaskStatus) -> usize {
         cluster.send_from_agent(link, ToMaster::StatusUpdate(Box::new(update)));
         assert_eq!(cluster.take_statuses(stream), [status], "the framework gets the full update");
     }
+
     let tasks = cluster.master.frameworks.get(&id.value).expect("known").tasks();
     tasks.iter().filter_map(|task| task.last_status.as_deref()).map(memory_of).sum()
 }
@@ -70,6 +72,7 @@ fn compares_tasks_with_the_normalized_executor() {
     let (stream, id) = cluster.framework(framework_info(true));
     let (_, agent) = cluster.agent("cpus:8;mem:1024;ports:[1-50000]");
     let offer = cluster.take_offers(stream).remove(0);
+
     let padded = |name: &str, step: u64| {
         let mut task = task(name, &agent, "cpus:0.1");
         let mut resources = resources("ports:[1-1]");
@@ -85,6 +88,7 @@ fn compares_tasks_with_the_normalized_executor() {
         });
         task
     };
+
     cluster.launch(stream, &id, &[&offer], vec![padded("large", 1), padded("tiny", 50_000)]);
     assert_eq!(cluster.take_statuses(stream), []);
     let executors = cluster.master.agents.iter().flat_map(|agent| agent.executors().values());
@@ -104,6 +108,7 @@ fn limits_copies_of_a_changed_framework_info() {
         let agent = &offer.agent_id.value;
         cluster.launch(stream, &id, &[&offer], vec![task(agent, agent, "cpus:1;mem:64")]);
     }
+
     let mut error_of = |count| {
         let labels = Some(v1::Labels { labels: vec![v1::Label::default(); count] });
         let info = v1::FrameworkInfo { id: Some(id.clone()), labels, ..framework_info(true) };
@@ -126,6 +131,7 @@ fn rejects_long_users_and_principals() {
         let error = cluster.take_events(stream).remove(0).error;
         assert!(error.expect("too long").message.contains("has 2000 bytes"));
     }
+
     let (stream, id) = cluster.framework(framework_info(true));
     let (_, agent) = cluster.agent("cpus:8;mem:1024");
     let offer = cluster.take_offers(stream).remove(0);
@@ -153,6 +159,7 @@ fn limits_ids_of_stored_statuses() {
         status: Some(status),
         last_launch: None,
     };
+
     cluster.send_from_agent(link, ToMaster::StatusUpdate(Box::new(update)));
     let task =
         cluster.master.frameworks.get(&id.value).and_then(|framework| framework.tasks().get("t"));

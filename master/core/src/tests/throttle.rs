@@ -67,17 +67,20 @@ fn calls_are_carried_out_at_the_rate_and_in_order() {
         send(&mut cluster, &slow, request);
     }
     assert_eq!(answered(&cluster, 0..5), [0], "the first call is not queued");
+
     cluster.advance(ms(99));
     assert_eq!(answered(&cluster, 0..5), [0]);
     cluster.advance(ms(1));
     assert_eq!(answered(&cluster, 0..5), [0, 1]);
     cluster.advance(ms(200));
     assert_eq!(answered(&cluster, 0..5), [0, 1, 2, 3]);
+
     // A new call queues behind the waiting calls.
     send(&mut cluster, &slow, 5);
     cluster.advance(ms(200));
     assert_eq!(answered(&cluster, 0..6), [0, 1, 2, 3, 4, 5]);
     assert!(cluster.replies.values().all(|reply| *reply == Ok(Answer::Accepted)));
+
     // An idle period does not allow a burst of calls afterwards.
     cluster.advance(Duration::from_secs(60));
     for request in 10..13 {
@@ -108,6 +111,7 @@ fn rate_limit_is_shared_within_principal_only() {
     let free = framework(&mut cluster, Some("free"));
     let unknown = framework(&mut cluster, Some("unknown"));
     let nobody = framework(&mut cluster, None);
+
     send(&mut cluster, &pair[0], 0);
     send(&mut cluster, &pair[1], 1);
     for (request, caller) in [&free, &free, &unknown, &unknown, &nobody, &nobody].iter().enumerate()
@@ -116,6 +120,7 @@ fn rate_limit_is_shared_within_principal_only() {
     }
     assert_eq!(answered(&cluster, 0..2), [0]);
     assert_eq!(answered(&cluster, 10..16).len(), 6);
+
     cluster.advance(ms(1000));
     assert_eq!(answered(&cluster, 0..2), [0, 1]);
 }
@@ -146,11 +151,13 @@ fn calls_beyond_the_capacity_are_dropped_with_an_error_event() {
          'slow' are already queued for their rate limit of 2.5 per second; send fewer calls";
     let dropped = Some(&Err(Refusal::unavailable(message)));
     assert_eq!(cluster.replies.get(&RequestId(3)), dropped);
+
     let events = cluster.take_events(slow.0);
     let [error] = &events[..] else { panic!("one event: {events:?}") };
     assert_eq!(error.r#type(), event::Type::Error);
     assert_eq!(error.error.as_ref().map(|error| error.message.as_str()), Some(message));
     assert!(cluster.closed_streams.is_empty(), "the stream stays open for the queued calls");
+
     cluster.advance(ms(800));
     assert_eq!(answered(&cluster, 0..4), [0, 1, 2, 3]);
     assert_eq!(cluster.replies.get(&RequestId(2)), Some(&Ok(Answer::Accepted)));
@@ -173,6 +180,7 @@ fn memory_of_queued_calls_is_limited() {
         panic!("the call should be dropped");
     };
     assert!(reason.starts_with("Call REVIVE dropped: more than 64 MiB of calls"), "{reason}");
+
     cluster.advance(ms(1000));
     send_with(&mut cluster, &slow, 5, 20 << 20);
     assert_eq!(answered(&cluster, 0..6), [0, 1, 4], "the queue should have room again");
@@ -234,6 +242,7 @@ fn calls_are_counted_per_principal_while_it_has_frameworks() {
     assert_eq!(counts(&cluster, "slow"), Some((3, 1)), "one call was dropped and one is queued");
     cluster.advance(Duration::from_secs(1));
     assert_eq!(counts(&cluster, "slow"), Some((3, 2)));
+
     for (index, (_, id)) in [&slow, &other].into_iter().enumerate() {
         assert!(counts(&cluster, "slow").is_some());
         let framework = id.value.as_str().into();

@@ -33,8 +33,10 @@ fn master_acknowledges_updates_of_unattended_framework() {
         0,
         "the scheduler is still there"
     );
+
     cluster.input(Input::StreamClosed { stream });
     assert_eq!(count_acknowledgements(cluster.take_messages(link)), 1);
+
     cluster.update(link, &id, "t", TaskState::TaskFinished, 2);
     assert_eq!(count_acknowledgements(cluster.take_messages(link)), 1);
     assert!(

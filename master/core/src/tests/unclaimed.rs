@@ -41,11 +41,14 @@ fn forgets_unclaimed_frameworks_with_their_last_agent() {
         if fails_over {
             cluster = cluster.fail_over();
         }
+
         mark_gone(&mut cluster, 0);
         assert_eq!(stored_frameworks(&cluster), ["shared"]);
+
         mark_gone(&mut cluster, 1);
         assert!(stored_frameworks(&cluster).is_empty());
         assert_eq!(cluster.master.frameworks.count(), (0, 0));
+
         let (_, id) = cluster.framework(info("shared"));
         assert_eq!(id.value, "shared", "the id should not be banned");
         cluster.fail_over();

@@ -85,6 +85,7 @@ fn unreachable_task_state_depends_on_partition_awareness() {
         fixture.cluster.advance(secs(599));
         assert!(fixture.cluster.take_statuses(fixture.stream).is_empty());
         assert_eq!(fixture.state(), agent_record::State::Admitted);
+
         fixture.cluster.advance(secs(1));
         let expected =
             if partition_aware { TaskState::TaskUnreachable } else { TaskState::TaskLost };
@@ -100,9 +101,11 @@ fn unreachable_task_state_depends_on_partition_awareness() {
             1,
             "the unreachable task stays in the registry"
         );
+
         let status = fixture.reconcile();
         assert_eq!((status.state(), status.reason()), (expected, Reason::Reconciliation));
         assert_eq!(status.unreachable_time.is_some(), partition_aware);
+
         let statistics = fixture.cluster.master.statistics();
         assert_eq!(statistics.tasks_now[TaskState::TaskUnreachable as usize], 1);
         assert_eq!(
@@ -111,6 +114,7 @@ fn unreachable_task_state_depends_on_partition_awareness() {
         );
         assert_eq!((statistics.agents_unreachable, statistics.agents_disconnected), (1, 0));
         assert_eq!((statistics.removals, statistics.removals_unhealthy), (1, 1));
+
         // The task is reported as running again, whether or not the framework is PARTITION_AWARE.
         let status = fixture.reregister(TaskState::TaskRunning).remove(0);
         assert_eq!(status.state(), TaskState::TaskRunning);
@@ -167,6 +171,7 @@ fn unreachable_agent_is_not_offered() {
     let (other, _) = fixture.cluster.framework(framework_info(true));
     fixture.cluster.advance(secs(60));
     assert!(fixture.cluster.take_events(other).iter().all(|event| event.offers.is_none()));
+
     // The agent's resources are offered again as soon as it reregisters. Collect the offers to both
     // frameworks, and ignore other events.
     let tasks = vec![reported_task(&fixture.id, &fixture.agent, TaskState::TaskRunning)];
@@ -189,11 +194,13 @@ fn only_agent_reports_task_that_ended_while_unreachable() {
     fixture.cluster.advance(secs(600));
     fixture.cluster.take_events(fixture.stream);
     assert!(fixture.reregister(TaskState::TaskFinished).is_empty());
+
     let link = fixture.link;
     let id = fixture.id.clone();
     fixture.cluster.update(link, &id, "t", TaskState::TaskFinished, 2);
     let statuses = fixture.cluster.take_statuses(fixture.stream);
     assert_eq!(statuses[0].state(), TaskState::TaskFinished);
+
     let agent = fixture.agent.clone();
     fixture.cluster.acknowledge(fixture.stream, &id, &agent, "t", 2);
     assert!(fixture.cluster.registry.placements.is_empty());
@@ -218,6 +225,7 @@ fn kill_of_unreachable_task_is_sent_on_reregistration() {
     fixture.break_link();
     fixture.cluster.advance(secs(600));
     fixture.cluster.take_events(fixture.stream);
+
     let kill = call::Kill { task_id: v1::TaskId { value: "t".into() }, ..Default::default() };
     let kind = call::Type::Kill;
     fixture
@@ -226,6 +234,7 @@ fn kill_of_unreachable_task_is_sent_on_reregistration() {
         .expect("accepted");
     let statuses = fixture.cluster.take_statuses(fixture.stream);
     assert_eq!(statuses[0].state(), TaskState::TaskUnreachable);
+
     fixture.reregister(TaskState::TaskRunning);
     let messages = fixture.cluster.take_messages(fixture.link);
     assert!(matches!(messages.as_slice(), [ToAgent::KillTask(_)]), "{messages:?}");
@@ -242,14 +251,17 @@ fn rate_limit_paces_marking_agents_unreachable() {
     for (link, _) in &agents {
         cluster.input(Input::LinkClosed { link: *link });
     }
+
     cluster.advance(secs(600));
     let unreachable = |cluster: &Cluster| cluster.master.statistics().agents_unreachable;
     assert_eq!(unreachable(&cluster), 1, "the first agent is marked unreachable immediately");
     assert_eq!(cluster.master.statistics().unreachable_scheduled, 3);
+
     cluster.advance(secs(599));
     assert_eq!(unreachable(&cluster), 1);
     cluster.advance(secs(1));
     assert_eq!(unreachable(&cluster), 2);
+
     // The third agent reregisters before its turn to be marked unreachable.
     let (_, third) = &agents[2];
     cluster.register(Some(third), RESOURCES, LaunchPosition::default(), vec![], "boot-1");
@@ -264,6 +276,7 @@ fn late_pong_cancels_queued_removal() {
     let mut fixture = fixture(true, limit_removal_rate);
     let (first, _) = fixture.cluster.agent(RESOURCES);
     fixture.cluster.input(Input::LinkClosed { link: first });
+
     // The agent on the connection `first` is marked unreachable at 600 s, which uses up the rate
     // limit for marking agents unreachable. The fixture's agent answers pings until then and falls
     // silent afterwards, so the rate limit delays marking it unreachable.
@@ -272,14 +285,17 @@ fn late_pong_cancels_queued_removal() {
         fixture.pong();
     }
     fixture.cluster.take_events(fixture.stream);
+
     fixture.cluster.advance(secs(100));
     assert_eq!(fixture.cluster.master.statistics().unreachable_scheduled, 2);
     assert!(fixture.cluster.take_statuses(fixture.stream).is_empty());
     assert!(fixture.cluster.closed_links.is_empty(), "pings continue");
+
     let (stream, _) = fixture.cluster.framework(framework_info(true));
     fixture.cluster.advance(secs(10));
     let events = fixture.cluster.take_events(stream);
     assert!(events.iter().all(|event| event.offers.is_none()), "a queued agent is not offered");
+
     fixture.pong();
     fixture.cluster.advance(secs(1));
     let offered = [stream, fixture.stream]
@@ -299,12 +315,14 @@ fn agents_get_reregister_timeout_after_failover() {
     let mut cluster = fixture.cluster.fail_over();
     let info = v1::FrameworkInfo { id: Some(id.clone()), ..framework_info(true) };
     let (stream, _) = cluster.framework(info);
+
     cluster.advance(secs(599));
     assert!(cluster.take_statuses(stream).is_empty());
     cluster.advance(secs(1));
     assert_eq!(cluster.take_statuses(stream)[0].state(), TaskState::TaskUnreachable);
     assert_eq!(cluster.master.statistics().recovery_removals, 1);
     assert_eq!(cluster.halted, None);
+
     // The next leader learns from the log that the agent is unreachable.
     let mut cluster = cluster.fail_over();
     let info = v1::FrameworkInfo { id: Some(id.clone()), ..framework_info(true) };
@@ -314,6 +332,7 @@ fn agents_get_reregister_timeout_after_failover() {
         .call(stream, &id, kind, |c| c.reconcile = Some(call::Reconcile::default()))
         .expect("accepted");
     assert_eq!(cluster.take_statuses(stream)[0].state(), TaskState::TaskUnreachable);
+
     let tasks = vec![reported_task(&id, &agent, TaskState::TaskRunning)];
     cluster.register(Some(&agent), RESOURCES, LAST_LAUNCH, tasks, "boot-1");
     let statuses = cluster.take_statuses(stream);
@@ -331,10 +350,12 @@ fn frameworks_get_at_least_reregister_timeout_after_failover() {
         fixture.reregister(TaskState::TaskRunning);
         fixture.cluster.take_messages(fixture.link);
         assert_eq!(fixture.cluster.registry.placements.len(), 1, "the task keeps running");
+
         fixture.cluster.advance(secs(1));
         let messages = fixture.cluster.take_messages(fixture.link);
         assert!(matches!(messages.as_slice(), [ToAgent::ShutdownFramework(_)]), "{messages:?}");
         assert!(fixture.cluster.registry.placements.is_empty());
+
         let info = v1::FrameworkInfo { id: Some(fixture.id.clone()), ..framework_info(true) };
         let stream = fixture.cluster.subscribe(info);
         let error = fixture.cluster.take_events(stream)[0].error.clone().expect("ERROR");
@@ -350,10 +371,12 @@ fn halts_when_recovery_removal_limit_is_exceeded() {
         let mut cluster = cluster.fail_over();
         let last = LaunchPosition::default();
         let (link, _) = cluster.register(Some(&agents[0]), RESOURCES, last, vec![], "boot-1");
+
         for _ in 0..40 {
             cluster.advance(secs(15));
             cluster.send_from_agent(link, ToMaster::Pong(Pong {}));
         }
+
         assert_eq!(cluster.halted.is_some(), halts);
         let marked = cluster.master.statistics().agents_unreachable;
         assert_eq!(marked, if halts { 0 } else { 3 });

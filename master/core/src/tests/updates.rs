@@ -20,12 +20,14 @@ fn an_update_is_forwarded_and_its_acknowledgement_goes_back() {
     let statuses = cluster.take_statuses(stream);
     assert_eq!(statuses[0].state(), TaskState::TaskRunning);
     assert_eq!(statuses[0].uuid.as_deref(), Some([1u8; 16].as_slice()));
+
     cluster.acknowledge(stream, &id, &agent, "t", 9);
     assert!(
         cluster.take_messages(link).is_empty(),
         "an acknowledgement with a wrong uuid is not forwarded"
     );
     assert_eq!(cluster.master.statistics().acknowledgements_invalid, 1);
+
     cluster.acknowledge(stream, &id, &agent, "t", 1);
     let messages = cluster.take_messages(link);
     assert!(matches!(messages.as_slice(), [ToAgent::Acknowledge(_)]), "{messages:?}");
@@ -35,6 +37,7 @@ fn an_update_is_forwarded_and_its_acknowledgement_goes_back() {
 fn repeated_update_is_forwarded_only_until_acknowledged() {
     let RunningTask { mut cluster, stream, id, link, agent } = running_task();
     cluster.take_statuses(stream);
+
     cluster.update(link, &id, "t", TaskState::TaskRunning, 1);
     let statuses = cluster.take_statuses(stream);
     assert_eq!(
@@ -43,6 +46,7 @@ fn repeated_update_is_forwarded_only_until_acknowledged() {
         "the update is forwarded again, because the framework may have missed it"
     );
     assert!(cluster.take_messages(link).is_empty());
+
     cluster.acknowledge(stream, &id, &agent, "t", 1);
     cluster.take_messages(link);
     // The agent resent the update before the acknowledgement reached it.
@@ -75,12 +79,14 @@ fn terminal_update_needs_own_acknowledgement_after_older_update() {
 fn terminal_acknowledgement_waits_for_removal_from_ledger() {
     let RunningTask { mut cluster, stream, id, link, agent } = running_task();
     cluster.acknowledge(stream, &id, &agent, "t", 1);
+
     cluster.update(link, &id, "t", TaskState::TaskFinished, 2);
     assert_eq!(
         cluster.registry.placements.len(),
         1,
         "the task stays in the registry until its update is acknowledged"
     );
+
     cluster.take_messages(link);
     cluster.acknowledge(stream, &id, &agent, "t", 2);
     assert!(cluster.registry.placements.is_empty());
@@ -98,6 +104,7 @@ fn resources_are_free_when_the_end_is_reported_not_when_it_is_acknowledged() {
     let RunningTask { mut cluster, stream, id, link, .. } = running_task();
     cluster.advance(Duration::from_secs(6));
     cluster.take_events(stream);
+
     cluster.update(link, &id, "t", TaskState::TaskFailed, 2);
     cluster.advance(Duration::from_secs(1));
     let offers = cluster
@@ -150,6 +157,7 @@ fn acknowledges_updates_of_unknown_tasks() {
 fn reconciliation_follows_mesos_rules() {
     let RunningTask { mut cluster, stream, id, link, agent } = running_task();
     cluster.take_events(stream);
+
     let reconcile = |cluster: &mut Cluster, task: &str, agent: Option<&str>| {
         let requested = call::reconcile::Task {
             task_id: v1::TaskId { value: task.to_owned() },
@@ -166,20 +174,24 @@ fn reconciliation_follows_mesos_rules() {
         assert_eq!(status.uuid, None);
         Some(status.state())
     };
+
     assert_eq!(reconcile(&mut cluster, "t", None), Some(TaskState::TaskRunning));
     assert_eq!(reconcile(&mut cluster, "no", Some(&agent)), Some(TaskState::TaskGone));
     assert_eq!(reconcile(&mut cluster, "no", Some("never")), Some(TaskState::TaskUnknown));
     assert_eq!(reconcile(&mut cluster, "no", None), Some(TaskState::TaskUnknown));
+
     // While the agent is disconnected, the master still knows which tasks it has, so reconciliation
     // gives the same answers.
     cluster.input(Input::LinkClosed { link });
     cluster.take_events(stream);
     assert_eq!(reconcile(&mut cluster, "no", Some(&agent)), Some(TaskState::TaskGone));
     assert_eq!(reconcile(&mut cluster, "no", None), Some(TaskState::TaskUnknown));
+
     cluster.advance(Duration::from_secs(601));
     cluster.take_events(stream);
     assert_eq!(reconcile(&mut cluster, "no", Some(&agent)), Some(TaskState::TaskUnreachable));
     assert_eq!(reconcile(&mut cluster, "t", None), Some(TaskState::TaskUnreachable));
+
     let request = RequestId(1);
     cluster.input(Input::MarkAgentGone { request, agent: agent.as_str().into() });
     cluster.take_events(stream);
@@ -193,6 +205,7 @@ fn defers_reconciliation_while_recovered_agents_are_awaited() {
     let mut cluster = cluster.fail_over();
     let info = v1::FrameworkInfo { id: Some(id.clone()), ..framework_info(true) };
     let (stream, _) = cluster.framework(info);
+
     for agent in [None, Some(agent.clone()), Some("never".to_owned())] {
         let requested = call::reconcile::Task {
             task_id: v1::TaskId { value: "no".to_owned() },
@@ -226,6 +239,7 @@ fn a_large_update_reaches_the_framework_but_is_not_kept() {
         latest_state: TaskState::TaskRunning as i32,
         last_launch: None,
     };
+
     cluster.send_from_agent(link, ToMaster::StatusUpdate(Box::new(update.clone())));
     assert_eq!(cluster.take_statuses(stream)[0].message(), message);
     let framework = cluster.master.frameworks.get(&id.value).expect("known");

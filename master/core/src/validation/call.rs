@@ -19,6 +19,7 @@ fn check_fields(call: &Call) -> Result<(), Refusal> {
         return Err(Refusal::missing("type"));
     };
     let Ok(kind) = Type::try_from(number) else { return Ok(()) };
+
     let body = match kind {
         Type::Subscribe => Some(("subscribe", call.subscribe.is_some())),
         Type::Accept => Some(("accept", call.accept.is_some())),
@@ -51,6 +52,7 @@ fn check_fields(call: &Call) -> Result<(), Refusal> {
     if let Some((name, false)) = body {
         return Err(Refusal::missing(name));
     }
+
     if let (Type::Subscribe, Some(subscribe)) = (kind, &call.subscribe) {
         // An empty id counts as unset, as in Mesos.
         if id_value(subscribe.framework_info.id.as_ref()) != id_value(call.framework_id.as_ref()) {
@@ -72,6 +74,7 @@ fn check_fields(call: &Call) -> Result<(), Refusal> {
             id_value(update.framework_info.id.as_ref()),
         ));
     }
+
     if let (Type::Acknowledge, Some(acknowledge)) = (kind, &call.acknowledge) {
         check_uuid("acknowledge.uuid", &acknowledge.uuid)?;
     }
@@ -135,6 +138,7 @@ mod tests {
         ] {
             assert_eq!(error(call_of_type(kind)), format!("Expecting '{name}' to be present"));
         }
+
         for kind in [Type::Teardown, Type::Revive, Type::Suppress] {
             assert_eq!(scheduler_call(&call_of_type(kind)), Ok(()));
         }
@@ -144,6 +148,7 @@ mod tests {
     fn requires_consistent_framework_id() {
         let call = Call { framework_id: None, ..call_of_type(Type::Revive) };
         assert_eq!(error(call), "Expecting 'framework_id' to be present");
+
         let subscribe = |inner: Option<FrameworkId>, outer: Option<FrameworkId>| Call {
             subscribe: Some(Box::new(call::Subscribe {
                 framework_info: FrameworkInfo { id: inner, ..FrameworkInfo::default() },
@@ -159,6 +164,7 @@ mod tests {
             "an empty id counts as unset"
         );
         assert_eq!(scheduler_call(&subscribe(Some(id("f")), Some(id("f")))), Ok(()));
+
         for (inner, outer) in
             [(Some(id("f")), None), (None, Some(id("f"))), (Some(id("f")), Some(id("g")))]
         {
@@ -175,6 +181,7 @@ mod tests {
             })),
             ..call_of_type(Type::UpdateFramework)
         };
+
         assert_eq!(scheduler_call(&update(Some(id("f")))), Ok(()));
         assert!(error(update(None)).contains("'framework_id' is 'f' but"));
         assert!(

@@ -39,6 +39,7 @@ fn validate_lifecycle(lifecycle: &v1::task_info::Lifecycle) -> Result<(), Refusa
             "lifecycle.health_checks has {count} entries: it may have at most {FURTHER_HEALTH_CHECKS_MAX}"
         ));
     }
+
     for (index, check) in lifecycle.health_checks.iter().enumerate() {
         validate_health_check(&format!("lifecycle.health_checks[{index}]"), check)?;
     }
@@ -77,6 +78,7 @@ fn validate_health_check(field: &str, check: &v1::HealthCheck) -> Result<(), Ref
         },
         Type::Unknown => return Err(unknown_type_error(field)),
     }
+
     for (name, value) in [
         ("delay_seconds", check.delay_seconds),
         ("startup_delay_seconds", check.startup_delay_seconds),
@@ -110,6 +112,7 @@ fn validate_check(check: &v1::CheckInfo) -> Result<(), Refusal> {
         },
         Type::Unknown => return Err(unknown_type_error(field)),
     }
+
     for (name, value) in [
         ("delay_seconds", check.delay_seconds),
         ("interval_seconds", check.interval_seconds),
@@ -181,9 +184,11 @@ fn check_command(field: &str, command: &v1::CommandInfo) -> Result<(), Refusal> 
             "{field} contains a zero byte, which is not allowed in a command line"
         ));
     }
+
     let Some(environment) = &command.environment else { return Ok(()) };
     let environment_field = format!("{field}.environment");
     super::environment::check(&environment_field, environment)?;
+
     // Also reject variables that the agent could not set.
     for variable in &environment.variables {
         let name = &variable.name;
@@ -291,6 +296,7 @@ mod tests {
         assert_eq!(unknown, format!("health_check.type is UNKNOWN: {hint}"));
         let out_of_range = health_check_error(Tcp, |c| c.r#type = Some(77));
         assert_eq!(out_of_range, format!("health_check.type is 77, which does not exist: {hint}"));
+
         for (error, body) in [
             (
                 health_check_error(Command, |c| c.command = None),
@@ -304,6 +310,7 @@ mod tests {
         ] {
             assert!(error.contains(body), "{error}");
         }
+
         let error = check_error(check_info::Type::Tcp, |c| c.r#type = None);
         assert_eq!(error, format!("check has no 'type': {hint}"));
     }
@@ -314,6 +321,7 @@ mod tests {
             let make_invalid = |c: &mut v1::HealthCheck| change(c.http.as_mut().expect("http"));
             health_check_error(health_check::Type::Http, make_invalid)
         }
+
         assert_eq!(
             http(|h| h.scheme = Some("ftp".into())),
             "health_check.http.scheme is 'ftp', but it must be 'http' or 'https'"
@@ -325,10 +333,12 @@ mod tests {
         let error = http(|h| h.port = 65_536);
         assert_eq!(error, "health_check.http.port is 65536, but it must be between 1 and 65535");
         assert!(http(|h| h.port = 0).contains("port is 0"));
+
         let error = check_error(check_info::Type::Http, |c| {
             c.http = Some(check_info::Http { port: 80, path: Some("x".into()) });
         });
         assert_eq!(error, "check.http.path is 'x', but it must start with '/'");
+
         for scheme in ["http", "https"] {
             let mut check = health_of(health_check::Type::Http);
             check.http.as_mut().expect("http").scheme = Some(scheme.into());
@@ -343,6 +353,7 @@ mod tests {
             health_check_error(Tcp, |c| c.delay_seconds = Some(-1.0)),
             "health_check.delay_seconds is -1, but it must be a non-negative number of seconds"
         );
+
         for (error, name) in [
             (
                 health_check_error(Tcp, |c| c.grace_period_seconds = Some(-0.5)),
@@ -386,6 +397,7 @@ mod tests {
                 |c: &mut v1::HealthCheck| change(c.command.as_mut().expect("command"));
             health_check_error(health_check::Type::Command, make_invalid)
         }
+
         fn variable(change: impl FnOnce(&mut v1::environment::Variable)) -> String {
             let mut variable = v1::environment::Variable {
                 name: "A".into(),
@@ -395,6 +407,7 @@ mod tests {
             change(&mut variable);
             command(|c| c.environment = Some(v1::Environment { variables: vec![variable] }))
         }
+
         assert_eq!(
             command(|c| c.value = None),
             "health_check.command has no 'value': set it to the shell command to run"
@@ -405,6 +418,7 @@ mod tests {
         });
         assert!(error.ends_with("set it to the path of the program"), "{error}");
         assert!(command(|c| c.value = Some("a\0".into())).contains("a zero byte"));
+
         let error = variable(|v| v.value = None);
         let start = "health_check.command.environment variable 'A' has no 'value'";
         assert!(error.starts_with(start), "{error}");
@@ -417,6 +431,7 @@ mod tests {
         assert!(variable(secret).contains("type SECRET, which"));
         assert!(variable(|v| v.r#type = Some(VariableType::Unknown as i32)).contains("UNKNOWN"));
         assert!(variable(|v| v.value = Some("\0".into())).contains("zero byte"));
+
         let error = check_error(check_info::Type::Command, |c| {
             c.command.as_mut().expect("command").command.value = None;
         });

@@ -31,6 +31,7 @@ pub(super) fn check(
     };
     allowed.map_err(|error| invalid!("{subject}: {error}"))?;
     check_command(subject, command, request.image.is_some())?;
+
     for volume in &request.volumes {
         if let VolumeSource::Secret(file) = &volume.source {
             check_secret(&format!("{subject}: the volume '{}'", volume.target), &file.secret)?;
@@ -39,6 +40,7 @@ pub(super) fn check(
     for secret in request.images().filter_map(|image| image.credentials.as_ref()) {
         check_secret(&format!("{subject}: the image's pull secret"), secret)?;
     }
+
     check_user(subject, command, &request, context)?;
     Ok(request.network)
 }

@@ -59,6 +59,7 @@ fn demand(
     ] {
         check_count(&field, list, count, "entries", max)?;
     }
+
     let mut quantities = quantities(&field, message)?;
     let port_count = quantities.get(&ResourceName::PORTS);
     let ports = ports(&field, &message.ports)?;
@@ -68,6 +69,7 @@ fn demand(
         ));
     }
     quantities.subtract(&ResourceName::PORTS, port_count);
+
     let maintenance_margin = match message.maintenance_margin_seconds {
         Some(value) if value.is_nan() || value < 0.0 => {
             return Err(invalid!(
@@ -77,6 +79,7 @@ fn demand(
         Some(value) => Some(Duration::try_from_secs_f64(value).unwrap_or(Duration::MAX)),
         None => None,
     };
+
     Ok(Demand {
         quantities,
         port_count: port_count.to_f64().ceil() as u64,

@@ -57,6 +57,7 @@ pub(super) fn check_secret(secret_owner: &str, secret: &v1::Secret) -> Result<()
             (("value", secret.value.is_some()), ("reference", secret.reference.is_some()))
         }
     };
+
     let kind = secret.r#type().as_str_name();
     if !required.1 {
         let required_field = required.0;
@@ -99,6 +100,7 @@ mod tests {
             variable_of_type(Type::Secret, None, Some(secret(secret::Type::Value, Some(b"x"))));
         let environment = v1::Environment { variables: vec![plain, secret_variable] };
         assert_eq!(check("command.environment", &environment), Ok(()));
+
         let wrong = [
             (variable_of_type(Type::Unknown, Some("1"), None), "has type UNKNOWN"),
             (variable_of_type(Type::Value, None, None), "has no 'value'"),

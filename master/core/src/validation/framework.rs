@@ -26,6 +26,7 @@ pub(crate) fn framework_info(
             crate::size::name("framework_info.principal", info.principal.as_deref())?;
         }
     }
+
     if let Some(id) = &info.id {
         super::id::check("framework_info.id", &id.value)?;
     }
@@ -34,6 +35,7 @@ pub(crate) fn framework_info(
     // Do not reject `root` here. That check is made per task, because tasks with an image may
     // always run as root.
     check_user_name("framework_info.user", &info.user)?;
+
     if let Some(timeout) = info.failover_timeout
         && !(timeout.is_finite() && (0.0..=MAX_FAILOVER_TIMEOUT_SECS).contains(&timeout))
     {
@@ -55,6 +57,7 @@ fn check_copies_size(info: &v1::FrameworkInfo, existing: &Framework) -> Result<(
     if info == existing.info() {
         return Ok(());
     }
+
     let bytes = memory_of(info);
     let agents = existing.agents().len();
     if bytes * agents <= COPIES_BYTES_MAX {
@@ -82,6 +85,7 @@ fn check_roles(info: &v1::FrameworkInfo, existing: Option<&Framework>) -> Result
             info.roles.len()
         ));
     }
+
     #[expect(deprecated, reason = "Mesos clients without MULTI_ROLE use the old field")]
     let old_role = info.role.as_deref();
     if has_capability(info, Capability::MultiRole) {
@@ -106,6 +110,7 @@ fn check_roles(info: &v1::FrameworkInfo, existing: Option<&Framework>) -> Result
             info.roles.join(", ")
         ));
     }
+
     // Validate only the roles that the framework does not have yet. A stored role may exceed the
     // current limits, and its framework must still be able to resubscribe.
     let is_new = |role: &String| existing.is_none_or(|existing| !existing.roles().contains(role));
@@ -138,6 +143,7 @@ pub(crate) fn roles_subset(
     if count > limit {
         return Err(invalid!("{field} has {count} entries: it may have at most {limit}"));
     }
+
     match listed.iter().find(|role| !roles.contains(*role)) {
         None => Ok(()),
         Some(role) => Err(invalid!(
@@ -170,6 +176,7 @@ pub(crate) fn framework_update(
             new.checkpoint.unwrap_or(false)
         ));
     }
+
     let gains_principal = is_authenticated && old.principal.is_none();
     if old.principal != new.principal && !gains_principal {
         // Omit the old principal, because the caller of SUBSCRIBE may lack the permission to view
@@ -216,12 +223,15 @@ mod tests {
         check(&info(), Ok(()));
         check(&multi_role_info(&["a", "b/c"]), Ok(()));
         check(&multi_role_info(&["a", "a"]), Err("names 'a' twice"));
+
         let many = Vec::from_iter((0..=ROLES_MAX).map(|n| n.to_string()));
         let many = Vec::from_iter(many.iter().map(String::as_str));
         check(&multi_role_info(&many[1..]), Ok(()));
         check(&multi_role_info(&many), Err("names 1001 roles: a framework may have at most 1000"));
+
         check(&multi_role_info(&["/a"]), Err("role '/a' is invalid"));
         check(&FrameworkInfo { roles: vec!["a".into()], ..info() }, Err("lacks the capability"));
+
         #[expect(deprecated, reason = "the old field is what is tested")]
         let both = FrameworkInfo { role: Some("a".into()), ..multi_role_info(&["b"]) };
         check(&both, Err("list the roles in 'roles'"));

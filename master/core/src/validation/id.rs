@@ -36,6 +36,7 @@ mod tests {
     fn rejects_invalid_ids_with_specific_errors() {
         assert_eq!(check("task_id", "web.1"), Ok(()));
         assert_eq!(check("task_id", &"x".repeat(255)), Ok(()));
+
         let cases = [
             ("", "task_id is empty: an id must have at least one character"),
             ("..", "task_id is '..': '.' and '..' are not allowed as an id"),
@@ -51,6 +52,7 @@ mod tests {
         for (value, message) in cases {
             assert_eq!(check("task_id", value), Err(Refusal::invalid(message)));
         }
+
         let long = "x".repeat(256);
         assert_eq!(
             check("task_id", &long),

@@ -29,6 +29,7 @@ pub(crate) fn check(
                 "the task has a limit for '{name}' but requests no '{name}': add '{name}' to 'resources'"
             ));
         }
+
         if limit.value == f64::INFINITY {
             continue;
         }
@@ -69,6 +70,7 @@ mod tests {
         check(&[], Ok(()));
         check(&[("cpus", 0.5)], Ok(()));
         check(&[("cpus", f64::INFINITY)], Ok(()));
+
         check(
             &[("cpus", 0.4)],
             Err("the task has a 'cpus' limit of 0.4, which is below its request of 0.5"),

@@ -64,6 +64,7 @@ pub(crate) fn schedule(schedule: Schedule) -> Result<Schedule, Refusal> {
                 "unavailability.duration of a window is {duration} ns: it must not be negative"
             ));
         }
+
         for id in &mut window.machine_ids {
             *id = check_machine(id, &mut seen)?.to_proto();
         }
@@ -119,6 +120,7 @@ mod tests {
             },
         };
         let check = |windows| schedule(Schedule { windows });
+
         assert!(
             check(vec![window(vec![], 0)]).is_err_and(|e| e.message.contains("no machine_ids"))
         );
@@ -128,6 +130,7 @@ mod tests {
         );
         let twice = vec![window(vec![id("a", "")], 0), window(vec![id("A", "")], 0)];
         assert!(check(twice).is_err_and(|e| e.message.contains("twice")));
+
         let clean = check(vec![window(vec![id("A", "")], 0)]).expect("valid");
         assert_eq!(clean.windows[0].machine_ids[0].hostname.as_deref(), Some("a"));
         assert_eq!(clean.windows[0].machine_ids[0].ip, None);

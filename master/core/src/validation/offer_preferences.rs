@@ -65,12 +65,14 @@ pub(crate) fn offer_constraints(
             "{call_field}.offer_constraints has {count} constraints: it may have at most {CONSTRAINTS_MAX}"
         ));
     }
+
     let bytes = constraints.map_or(0, Message::encoded_len);
     if bytes > CONSTRAINTS_BYTES_MAX {
         return Err(invalid!(
             "{call_field}.offer_constraints has {bytes} bytes: it may have at most {CONSTRAINTS_BYTES_MAX}"
         ));
     }
+
     let mut memory = ExpressionMemory::default();
     let mut by_role = BTreeMap::new();
     for (role, role_constraints) in constraints.iter().flat_map(|all| &all.role_constraints) {
@@ -84,6 +86,7 @@ pub(crate) fn offer_constraints(
         let constraints = self::role_constraints(&field, role_constraints, &mut memory)?;
         by_role.insert(role.clone(), Arc::new(constraints));
     }
+
     let original = Arc::new(constraints.cloned().unwrap_or_default());
     Ok(ConstraintsOfRoles { by_role, original })
 }
@@ -104,6 +107,7 @@ pub(super) fn role_constraints(
              one constraint"
         ));
     }
+
     Constraints::from_proto(constraints, memory).map_err(|(group, index, error)| {
         invalid!("{field}.groups[{group}].attribute_constraints[{index}].{error}")
     })

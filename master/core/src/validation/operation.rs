@@ -84,6 +84,7 @@ fn check_reserve(resource: &Resource, context: &Context<'_>) -> Result<(), Refus
     let role = resource.reservation_role().unwrap_or_default();
     mezzo_types::validate_role(role)
         .map_err(|error| invalid!("reserve.resources is invalid: {error}"))?;
+
     if let Caller::Framework(framework, offered_role) = &context.caller {
         if role != *offered_role {
             return Err(invalid!(
@@ -100,6 +101,7 @@ fn check_reserve(resource: &Resource, context: &Context<'_>) -> Result<(), Refus
             ));
         }
     }
+
     let claimed = resource.reservations.last().and_then(|top| top.principal.as_deref());
     check_principal(resource, "reservations[].principal", claimed, context)
 }
@@ -151,6 +153,7 @@ fn check_create(volumes: &Resources, context: &Context<'_>) -> Result<(), Refusa
         Some((role, volume.persistence_id()?.to_owned()))
     };
     let taken: BTreeSet<_> = context.total.iter().filter_map(key).collect();
+
     for volume in volumes.iter() {
         let id = volume.persistence_id().unwrap_or_default();
         let role = volume.reservation_role().unwrap_or_default();
@@ -174,6 +177,7 @@ fn check_create(volumes: &Resources, context: &Context<'_>) -> Result<(), Refusa
                 "the volume {volume} is shared, but the framework has no SHARED_RESOURCES capability"
             ));
         }
+
         let persistence = volume.disk.as_deref().and_then(|disk| disk.persistence.as_ref());
         let claimed = persistence.and_then(|persistence| persistence.principal.as_deref());
         check_principal(volume, "disk.persistence.principal", claimed, context)?;
@@ -225,8 +229,10 @@ mod tests {
             let resources = cpu(&[("eng", parent_principal), ("eng/web", "ann")]);
             check(&ResourceOperation::Reserve { source: cpu(source), resources }, &context)
         };
+
         assert_eq!(refine(&[], "ann"), Ok(()));
         assert_eq!(refine(&[("eng", "ops")], "ops"), Ok(()));
+
         let error = refine(&[], "ops").expect_err("ann may not reserve as ops");
         assert!(
             error.message.contains("principal 'ops' but the caller's principal is 'ann'"),

@@ -14,6 +14,7 @@ pub(super) fn check(executor: &v1::ExecutorInfo) -> Result<NetworkMode, Refusal>
             "executor '{id}' has type DEFAULT and a 'command': remove the command to run a pod, or set type to CUSTOM"
         ));
     }
+
     let request = ContainerRequest::parse(executor.container.as_ref())
         .map_err(|error| invalid!("pod '{id}': {error}"))?;
     let setting = if request.image.is_some() {

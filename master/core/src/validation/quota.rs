@@ -22,6 +22,7 @@ pub(crate) fn quota_config(quota: &QuotaConfig) -> Result<(), Refusal> {
             check_amount(&format!("quota_configs: {part} of role '{role}'"), name, scalar.value)?;
         }
     }
+
     for (name, guarantee) in &quota.guarantees {
         let limit = quota.limits.get(name);
         if let Some(limit) = limit.filter(|limit| guarantee.value > limit.value) {
@@ -47,6 +48,7 @@ pub(crate) fn quota_request(request: &QuotaRequest) -> Result<QuotaConfig, Refus
         ));
     }
     check_count("quota_request.guarantee", request.guarantee.len())?;
+
     let mut quota = QuotaConfig { role: role.clone(), ..QuotaConfig::default() };
     for resource in &request.guarantee {
         let name = &resource.name;
@@ -66,6 +68,7 @@ pub(crate) fn quota_request(request: &QuotaRequest) -> Result<QuotaConfig, Refus
             ));
         };
         check_amount("quota_request.guarantee", name, scalar.value)?;
+
         if quota.guarantees.insert(name.clone(), scalar).is_some() {
             return Err(invalid!("{field} is named twice: each resource may appear once"));
         }
@@ -156,8 +159,10 @@ mod tests {
             guarantee,
             ..QuotaRequest::default()
         };
+
         let quota = quota_request(&request(vec![cpus(2.0)])).expect("valid");
         assert_eq!(quota.guarantees, quota.limits);
+
         assert!(quota_request(&request(vec![])).is_err_and(|e| e.message.contains("is empty")));
         let twice = request(vec![cpus(2.0), cpus(1.0)]);
         assert!(quota_request(&twice).is_err_and(|e| e.message.contains("named twice")));

@@ -63,6 +63,7 @@ fn with_command(
     }
     check_durations(task)?;
     super::check::of_task(task).map_err(|error| invalid!("task '{id}' is invalid: {error}"))?;
+
     let wanted = task_resources(task, context)?;
     network.check_host_ports(&wanted.ports()).map_err(|error| invalid!("task '{id}': {error}"))?;
     super::limits::check(&task.limits, &wanted)
@@ -88,6 +89,7 @@ pub(super) fn for_executor(
             "request the maximum that the task needs in 'resources'",
         ));
     }
+
     check_durations(task)?;
     super::check::of_task(task)
         .map_err(|error| invalid!("task '{}' is invalid: {error}", task.task_id.value))?;
@@ -145,6 +147,7 @@ fn check_durations(task: &v1::TaskInfo) -> Result<(), Refusal> {
             grace.nanoseconds
         ));
     }
+
     if let Some(time) = &task.max_completion_time
         && time.nanoseconds < 0
     {
@@ -174,9 +177,11 @@ pub(super) fn parse_allocated_resources(
             ));
         }
     }
+
     for resource in resources {
         check_volume(subject, resource)?;
     }
+
     let wanted = Resources::from_proto(resources)
         .map_err(|error| invalid!("{subject} has invalid resources: {error}"))?;
     Ok(wanted.unallocated().allocate(role))
@@ -187,6 +192,7 @@ fn task_resources(task: &v1::TaskInfo, context: &Context<'_>) -> Result<Resource
     if task.resources.is_empty() {
         return Err(invalid!("task '{id}' asks for no resources: it must ask for at least one"));
     }
+
     let wanted = parse_allocated_resources(&format!("task '{id}'"), &task.resources, context.role)?;
     if wanted.is_empty() {
         return Err(invalid!("task '{id}' asks for no resources: all its amounts are zero"));
@@ -198,6 +204,7 @@ fn task_resources(task: &v1::TaskInfo, context: &Context<'_>) -> Result<Resource
         ));
     }
     check_uniform_revocability(&format!("task '{id}'"), &wanted)?;
+
     if !context.remaining.contains(&wanted) {
         return Err(invalid!(
             "task '{id}' asks for {} but its offers have {} left",
@@ -221,6 +228,7 @@ pub(super) fn check_range_count(
     if requested == 0 || before + requested <= RANGES_MAX {
         return Ok(());
     }
+
     let after = count_ranges(&remaining.without(wanted));
     if after <= before.max(RANGES_MAX) {
         return Ok(());

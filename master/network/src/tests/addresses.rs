@@ -121,6 +121,8 @@ fn framework_has_only_the_names_of_its_zone() {
         let result = world.publish_as("eve", "x", [name]);
         assert!(matches!(result, Err(StateError::ClusterName { .. })), "{result:?}");
     }
+
+    // The framework loses the address while it has another name.
     world.publish_as("eve", "x", [own.clone()]).unwrap();
     for (name, has_address) in [("other", false), (APPS, false), ("eve", true)] {
         world.observe(&framework("eve", name));
@@ -149,12 +151,15 @@ fn literal_address_needs_an_allowed_range_and_stays_with_its_first_owner() {
     world.publish("web", [vip(VIP, "t1", 1)]);
     assert!(world.entry(VIP).is_none());
     assert!(world.details().names[0].problem.contains("--vip-ranges"));
+
     world.update(r#"{"vip_ranges":{"ranges":["198.51.100.0/24"]}}"#).unwrap();
     world.publish_as("eve", "web", [vip(VIP, "t2", 2)]).unwrap();
     world.fail_over();
     assert_eq!(world.backends(VIP), ["80>10.0.0.2:1"]);
+
     world.publish("web", []);
     assert_eq!(world.backends(VIP), ["80>10.0.4.2:2"]);
+
     world.update(r#"{"vip_ranges":{}}"#).unwrap();
     assert!(world.entry(VIP).is_none());
 }
@@ -178,6 +183,7 @@ fn mesos_name_lists_only_addresses_that_the_asking_agent_reaches() {
     let world = &mut database();
     let overlap = WatchRequest { problem: "overlap".to_owned(), ..WatchRequest::default() };
     world.join_with("broken", Agent::on(3), overlap);
+
     let answers = ["a", "b", "broken", "old"].map(|agent| {
         let request = LookupRequest {
             framework: APPS.to_owned(),

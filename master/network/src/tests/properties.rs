@@ -67,6 +67,7 @@ proptest! {
         let mut first_addresses = BTreeMap::new();
         for step in steps.into_iter().chain([Step::FailOver]) {
             apply(world, step);
+
             let machines = world.details().machines;
             let subnets = Vec::from_iter(machines.iter().filter_map(|it| it.subnet.parse::<Ipv4Net>().ok()));
             prop_assert_eq!(subnets.len(), world.heard.peers.len());
@@ -74,6 +75,7 @@ proptest! {
             for (_, address) in world.heard.roles.keys() {
                 prop_assert!(subnets.iter().any(|subnet| subnet.contains(&Ipv4Addr::from(*address))));
             }
+
             for entry in world.heard.addresses.values() {
                 let first = first_addresses.entry(entry.names.clone()).or_insert(entry.address);
                 prop_assert_eq!(*first, entry.address);

@@ -29,12 +29,16 @@ fn exhausted_range_serves_a_waiting_agent_only_after_a_removal() {
 fn machine_keeps_its_subnet_with_a_new_address_or_agent_id() {
     let world = &mut World::new();
     let subnet = world.join("first", 1);
+
     world.fail_over();
     assert_eq!(world.join("second", 1), subnet);
+
     world.set_agent("first", None);
     assert_eq!(world.join("second", 9), subnet);
     let addresses = world.heard.peers.values().map(|peer| text(peer.address));
     assert_eq!(Vec::from_iter(addresses), ["192.0.2.9"]);
+
+    // A released subnet goes back to its former machine.
     world.set_agent("second", None);
     assert!(world.heard.peers.is_empty());
     assert_ne!(world.join("stranger", 2), subnet);
@@ -103,6 +107,7 @@ fn refused_settings_change_nothing() {
     let world = &mut World::with(None);
     let routes = vec!["10.200.0.0/16".to_owned()];
     world.join_with("a", Agent::on(1), WatchRequest { routes, ..holding("") });
+
     for (request, message) in [
         ("{}", "is off"),
         (r#"{"enable":true}"#, "route to 10.200.0.0/16 on m1"),
@@ -115,6 +120,7 @@ fn refused_settings_change_nothing() {
         assert!(error.contains(message), "{error}");
     }
     assert!(world.log.is_empty());
+
     world.update(r#"{"enable":true,"force":true}"#).unwrap();
     world.update(r#"{"isolate_roles":true}"#).expect("the range should not be checked again");
     assert_eq!(world.memberships["a"].subnet, "10.192.0.0/22");

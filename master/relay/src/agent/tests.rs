@@ -73,6 +73,7 @@ async fn hostile_agent_gets_no_credential_and_sets_no_header() {
             [Frame::data(received), Frame::trailers(forged.clone())].map(Ok::<_, Infallible>);
         (forged, Body::new(StreamBody::new(stream::iter(frames))))
     });
+
     for principal in [None, Some("ops")] {
         let (head, body) = call(agent.clone(), principal, Body::empty()).await.into_parts();
         assert_eq!(Vec::from_iter(head.headers.values()), ["application/grpc"]);

@@ -57,6 +57,7 @@ pub(super) async fn usage(
         framework_id: Some(FrameworkId { value: task.framework_id }),
         task_id: Some(TaskId { value: task.task_id }),
     };
+
     Ok(stream::repeat((agent, request)).enumerate().then(
         |(index, (mut agent, request))| async move {
             if index > 0 {
@@ -79,6 +80,7 @@ pub(super) async fn usage_history(
         container_id: filter.container_id.unwrap_or_default(),
         current_only: false,
     };
+
     Ok(stream::repeat((agent, request)).enumerate().then(
         |(index, (mut agent, mut request))| async move {
             if index > 0 {

@@ -71,6 +71,7 @@ pub(super) async fn read(
     let task_id = Some(TaskId { value: task.task_id });
     let request = ReadFileRequest { framework_id, task_id, path, offset, follow, with_rotated };
     let chunks = agent.read_file(request).await?.into_inner();
+
     // An empty chunk tells the page that the file is open, even if the task is silent.
     let opened = stream::iter([Ok(FileChunk { offset, data: String::new() })]);
     Ok(opened.chain(stream::try_unfold(

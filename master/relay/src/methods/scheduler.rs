@@ -97,6 +97,7 @@ async fn subscribe(
             read_json(&client, response).await?["message"].as_str().unwrap_or_default().to_owned();
         return Err(RelayError::Scheduler { status, message });
     }
+
     let reader =
         StreamReader::new(response.into_body().into_data_stream().map_err(io::Error::other));
     let events = stream::try_unfold(reader, |mut reader| async move {
@@ -125,6 +126,7 @@ async fn read_json(client: &Client, response: Response) -> Reply<Value> {
         body.extend_from_slice(&chunk.map_err(RelayError::unreadable)?);
         _memory = ResponseMemory::count(&client.connection, body.len());
     }
+
     let parse = move || match serde_json::from_slice(&body) {
         Ok(value) => value,
         Err(_) if body.is_empty() => Value::Null,

@@ -110,6 +110,7 @@ pub(super) async fn input(client: Client, Input { id, action }: Input) -> Reply<
     let Some(controls) = client.relay.terminals.0.lock().get(&id).cloned() else {
         return Ok(());
     };
+
     let send = |request| controls.requests.send(request);
     match action {
         Action::Keys { text } => _ = send(Request::Stdin(text.into())).await,
@@ -147,6 +148,7 @@ impl Terminal {
             self.controls.resumed.notified().await;
             self.undrawn_bytes = 0;
         }
+
         let message = self.responses.message().await?.and_then(|response| response.message);
         let Some(message) = message else { return Ok(None) };
         let event = match message {

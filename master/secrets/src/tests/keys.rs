@@ -21,6 +21,7 @@ fn opens_a_recorded_value_only_under_its_own_name() {
         0, 0, 0, 1, 0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 112, 244, 135, 4, 120, 123, 235, 132,
         138, 253, 198, 91, 31, 236, 101, 243, 198, 187, 207, 155, 252, 195, 75,
     ];
+
     let mut keyring = Keyring::new(MasterKey::derive("a\r\n".repeat(32).into_bytes()));
     keyring.insert(&DataKeyRecord { id: 1, wrapped: wrapped.to_vec().into() });
     let contents = Contents { keyring, catalog: Catalog::new() };
@@ -33,6 +34,7 @@ fn opens_a_recorded_value_only_under_its_own_name() {
             ..SecretVersionRecord::default()
         })
     };
+
     assert_eq!(open("shop", "db", 3).unwrap(), "hunter2");
     for (role, name, version) in [("bank", "db", 3), ("shop", "web", 3), ("shop", "db", 4)] {
         assert_eq!(open(role, name, version), Err(KeyError::Damaged));
@@ -44,14 +46,17 @@ async fn wrong_key_and_reset_destroy_no_value() {
     let masters = Masters::new();
     let reset = async |key| call(&masters.lead(key), Kind::ResetKey(ResetKey {})).await;
     set(&masters.lead("a"), "db", "old").await.unwrap();
+
     for (key, error) in [("", KeyError::Missing), ("b", KeyError::Wrong)] {
         let secrets = masters.lead(key);
         assert_eq!(set(&secrets, "db", "new").await, Err(error.into()));
         assert_eq!(read(&secrets, "db"), Err(error));
     }
+
     reset("").await.unwrap_err();
     reset("a").await.unwrap_err();
     reset("b").await.unwrap();
+
     let secrets = masters.lead("b");
     assert_eq!(read(&secrets, "db"), Err(KeyError::Lost));
     assert_eq!(call(&secrets, find_call(&["db"])).await.unwrap().found.unwrap().versions, [0]);

@@ -71,6 +71,7 @@ async fn task_receives_only_stored_values_of_its_own_role() {
     }
     remove(&secrets, "removed").await.unwrap();
     call(&secrets, set_call("shop/sub", "other", "four")).await.unwrap();
+
     let launch = run(&task(&["db@1", "/db", "removed", "user@1", "sub/other", "../shop/db"]));
     assert_eq!(received(&secrets, launch.clone()), "one two - - - -");
     for role in ["shop/sub", "bank", "*"] {
@@ -87,6 +88,7 @@ async fn failed_launch_has_the_reason_and_no_value() {
     set(&secrets, "large", &"x".repeat(SECRET_BYTES_MAX)).await.unwrap();
     set(&secrets, "db", "one").await.unwrap();
     remove(&secrets, "db").await.unwrap();
+
     for (key, names, is_confidential, reason) in [
         ("a", &["large", "db@1"][..], true, "has no secret 'db@1'"),
         ("a", &["large"; 1000], true, "exceed 2 MiB"),
@@ -98,6 +100,7 @@ async fn failed_launch_has_the_reason_and_no_value() {
         let sent = send(&secrets, launch.clone(), is_confidential);
         assert!(sent.secrets_error().contains(reason), "{}", sent.secrets_error());
         assert_eq!(sent.task_info, launch.task_info);
+
         let public = v1::TaskInfo { container: Some(container("nginx", None)), ..task(&["local"]) };
         assert_eq!(send(&secrets, run(&public), is_confidential).secrets_error, None);
         assert_eq!(secrets.failed_launches.get(), 1);
@@ -109,6 +112,7 @@ async fn attaches_the_login_of_the_images_registry() {
     let secrets = Masters::new().lead("a");
     set(&secrets, "registries/docker.io", "hub").await.unwrap();
     set(&secrets, "registries/example.org:5000", "own").await.unwrap();
+
     for (image, config, expected) in [
         ("team/shop:1", None, "hub"),
         ("index.docker.io/team/shop", None, "hub"),
@@ -132,6 +136,7 @@ async fn executor_gets_values_once_and_keeps_its_identity() {
         container: Some(container("shop", None)),
         ..Default::default()
     };
+
     let mut message = Message::RunTaskGroup(Box::new(RunTaskGroup {
         role: "shop".to_owned(),
         executor_info: Some(executor.clone()),
@@ -140,6 +145,7 @@ async fn executor_gets_values_once_and_keeps_its_identity() {
         ..Default::default()
     }));
     Delivery::new(secrets.clone(), true).insert_values(&mut message);
+
     let Message::RunTaskGroup(group) = message else { panic!("the message should keep its kind") };
     assert_eq!(values(v1::TaskInfo::decode(&*group.task_infos[0]).unwrap()), "one");
     let mut reported = group.executor_info.unwrap();
@@ -160,6 +166,7 @@ async fn flood_of_large_values_fails_only_the_launches_of_its_role() {
     for role in ["shop", "shop/sub", "bank"] {
         call(&secrets, set_call(role, "large", &"x".repeat(SECRET_BYTES_MAX))).await.unwrap();
     }
+
     let mut delivery = Delivery::new(secrets, true);
     let mut is_sent = |now_ns, role: &str| {
         let launch = RunTask { role: role.to_owned(), ..run(&task(&["large"; 8])) };
@@ -167,6 +174,7 @@ async fn flood_of_large_values_fails_only_the_launches_of_its_role() {
         delivery.insert_values_at(now_ns, &mut message);
         matches!(message, Message::RunTask(run) if run.secrets_error.is_none())
     };
+
     assert_eq!((0..100).position(|_| !is_sent(0, "shop")), Some(63));
     assert!(!is_sent(0, "shop/sub"));
     assert!(is_sent(0, "bank"));

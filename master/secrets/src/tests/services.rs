@@ -37,6 +37,7 @@ async fn new_value_replaces_the_earlier_version() {
 async fn only_checked_references_of_the_app_scheduler_receive_the_value() {
     let secrets = Masters::new().lead("a");
     set(&secrets, PASSWORD, "sesame").await.unwrap();
+
     for (principal, name, key, expected) in [
         ("marathon", "service://db", "password", "sesame"),
         ("marathon", "service://db", "root_password", "-"),
@@ -51,6 +52,7 @@ async fn only_checked_references_of_the_app_scheduler_receive_the_value() {
         });
         let mut launch = run(&task);
         launch.framework_info.get_or_insert_default().principal = Some(principal.to_owned());
+
         let sent = send(&secrets, launch, true);
         assert_eq!(sent.secrets_error.is_some(), expected == "-", "{principal} {name} {key}");
         assert_eq!(values(v1::TaskInfo::decode(sent.task_info).unwrap()), expected);

@@ -26,6 +26,7 @@ pub(super) fn set_level(request: &SetLoggingLevel) -> Result<(), Refusal> {
         let message = "cannot change the log level: logging is not initialized in this process";
         return Err(Refusal::unsupported(message));
     };
+
     verbosity.set(request.level, Duration::from_nanos(nanoseconds));
     Ok(())
 }

@@ -14,6 +14,7 @@ use mezzo_access::Caller;
 pub(super) fn check(caller: &Caller, call: &Call) -> Result<(), AccessDenied> {
     let check_all = |action| caller.check(action, None);
     let check_object = |action, role: &str| caller.check(action, Some(role));
+
     match call.r#type() {
         Type::UpdateWeights => {
             let roles = call.update_weights.iter().flat_map(|update| &update.weight_infos);
@@ -140,6 +141,7 @@ mod tests {
                 .iter()
                 .any(|prefix| name.starts_with(prefix))
         };
+
         let kinds: Vec<Type> = (0..1000).filter_map(|kind| Type::try_from(kind).ok()).collect();
         assert!(kinds.len() >= 40, "{kinds:?}");
         for kind in kinds {
@@ -147,6 +149,7 @@ mod tests {
             if is_read(name) || is_checked_by_core(name) {
                 continue;
             }
+
             let role = r#"{"role":"ops"}"#;
             let call = format!(
                 r#"{{"type":"{name}","update_weights":{{"weight_infos":[{{"role":"ops","weight":1}}]}},

@@ -43,6 +43,7 @@ pub(super) async fn answer(
         }
         other => return Err(unsupported(other)),
     }
+
     context.handle.confirm().await.map_err(Refusal::unavailable)?;
     Ok(response)
 }

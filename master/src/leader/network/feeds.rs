@@ -183,12 +183,15 @@ mod tests {
             removed: removed.to_vec(),
         };
         assert_eq!(read(reader)[0].roles, [role("shop", true, &[], &[])]);
+
         round(feeds, 0, [task("bank", 1, true)]);
         assert_eq!(read(reader), []);
+
         round(feeds, 0, [task("shop", 2, true), task("shop", 3, true), task("shop", 2, false)]);
         reader.follow(feeds.follow(vec!["bank".to_owned(), "shop".to_owned()]));
         let expected = [role("bank", true, &[1], &[]), role("shop", false, &[3], &[2])];
         assert_eq!(read(reader)[0].roles, expected);
+
         for number in 0..100 {
             feeds.follow(vec![number.to_string()]);
         }

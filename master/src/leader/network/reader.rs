@@ -73,6 +73,7 @@ impl Reader {
             if response != WatchResponse::default() {
                 return Ok(response);
             }
+
             let mut roles = FuturesUnordered::new();
             for feed in self.roles.values_mut() {
                 roles.push(feed.changed());
@@ -89,12 +90,14 @@ impl Reader {
     fn read(&mut self) -> Result<WatchResponse, StreamEnd> {
         self.membership.has_changed().map_err(|_| StreamEnd::Closed)?;
         let mut response = self.read_common()?;
+
         // Read the membership second, so that it is at least as new as the entries.
         let membership = self.membership.borrow_and_update().clone();
         if membership != self.sent_membership {
             response.membership.clone_from(&membership);
             self.sent_membership = membership;
         }
+
         for (role, feed) in &mut self.roles {
             response.roles.extend(read_role(
                 role,
@@ -111,6 +114,7 @@ impl Reader {
         {
             return Err(StreamEnd::Overtaken);
         }
+
         let mut response = WatchResponse::default();
         let mut addresses = Vec::new();
         let mut bytes = 0;
@@ -134,6 +138,7 @@ impl Reader {
             }
         }
         drop(common);
+
         response.addresses = addresses.into_iter().map(Arc::unwrap_or_clone).collect();
         Ok(response)
     }
@@ -149,6 +154,7 @@ fn read_role(
     if replace {
         cursors.insert(role.to_owned(), feed.start());
     }
+
     let cursor = cursors.get_mut(role)?;
     let mut changes = RoleAddresses { replace, ..RoleAddresses::default() };
     while let Some((address, value)) = feed.read(cursor) {

@@ -207,6 +207,7 @@ impl World {
         let clock = Clock::start();
         let standby = Standby::new(&Flags::from_args(&[]), clock, &registry);
         let (core, state, view, metrics) = standby.lead(1, MasterInfo::default());
+
         let (statistics, _) = watch::channel(core.statistics());
         let (_handle, inbox) = Handle::new();
         let meters = Meters::new(&metrics);
@@ -219,6 +220,7 @@ impl World {
             inbox,
             meters,
         );
+
         let (events, received) = queue::queue(queue::QueueLimits::messages(100));
         let (messages, to_agent) = queue::queue(queue::QueueLimits::messages(100));
         let mut world = World {
@@ -228,6 +230,7 @@ impl World {
             _messages: to_agent,
             ids: ["FRAMEWORK", "AGENT", "OFFER"].map(|name| (name, String::new())),
         };
+
         world.subscribe(world.stream, events);
         let link = LinkId(1);
         world.handle_message(Message::Link { link, messages, span: tracing::Span::none() });
@@ -238,6 +241,7 @@ impl World {
             principal: None,
             message,
         }));
+
         let mut next = || world.events.recv().now_or_never().flatten().expect("an event");
         let framework = next().subscribed.expect("SUBSCRIBED").framework_id.value;
         let offer = next().offers.expect("OFFERS").offers.remove(0);
@@ -392,6 +396,7 @@ impl Schema {
             let scope = format!(".{}", file.package());
             waiting.extend(file.message_type.into_iter().map(|message| (scope.clone(), message)));
         }
+
         while let Some((scope, message)) = waiting.pop() {
             let name = format!("{scope}.{}", message.name());
             let nested = message.nested_type.iter().cloned();
@@ -419,6 +424,7 @@ impl Schema {
             count += 1;
             visit(path, message);
         };
+
         for add_submessages in [false, true] {
             for template in templates {
                 // A call has one submessage field for each call type. Enlarge only the submessages
@@ -511,6 +517,7 @@ fn find_field(message: &[u8], field: &FieldDescriptorProto) -> Option<FieldSpan>
             2 => decode_varint(&mut rest).expect("a length"),
             _ => 4,
         };
+
         let content_start = message.len() - rest.len();
         let end = content_start + usize::try_from(length).expect("short");
         if i32::try_from(key >> 3) == Ok(field.number()) && key & 7 == 2 {
@@ -533,6 +540,7 @@ fn with_field(
         Some(span) => (&message[..span.whole.start], &message[span.whole.end..]),
         None => (message, &[][..]),
     };
+
     let mut encoded = Vec::with_capacity(message.len() + content.len() + 16);
     encoded.extend_from_slice(before);
     let number = u32::try_from(field.number()).expect("positive");
@@ -551,6 +559,7 @@ fn check_oversized_scheduler_calls(stride: usize) {
         let template = |(kind, body): &(_, &str)| World::new().scheduler_call(*kind, body);
         let templates: Vec<_> = bodies.map(|call| template(call).encode_to_vec()).collect();
         assert!(!templates.is_empty(), "{name} has no template: add one");
+
         let count =
             schema.enlarge(".mezzo.v1.scheduler.Call", &templates, stride, &mut |path, bytes| {
                 let mut world = World::new();
@@ -568,6 +577,7 @@ fn check_oversized_commits(stride: usize) {
     let commit = r#""commit":{"id":"c","agents":[{"agent_id":{"value":"AGENT"},"operations":[{"type":"LAUNCH",
         "launch":{"task_infos":[{"name":"t","task_id":{"value":"t"},"agent_id":{"value":"AGENT"},
             "command":{"value":"true"},"resources":[{"name":"cpus","type":"SCALAR","scalar":{"value":0.01}}]}]}}]}]}"#;
+
     let template = World::new().scheduler_call(Commit, commit).encode_to_vec();
     Schema::new().enlarge(".mezzo.v1.scheduler.Call", &[template], stride, &mut |path, bytes| {
         let mut world = World::new();
@@ -589,6 +599,7 @@ fn check_oversized_operator_calls(stride: usize) {
             let refused = api::parse_command(kind, empty).expect_err("it has no body");
             assert_eq!(refused.http_code(), 501, "{name} has no template: add one");
         }
+
         schema.enlarge(".mezzo.v1.master.Call", &templates, stride, &mut |path, bytes| {
             let mut world = World::new();
             world.send_operator_call(bytes);
@@ -637,6 +648,7 @@ fn check_oversized_agent_registrations(stride: usize) {
         task_info: task.encode_to_vec().into(),
         ..AgentTask::default()
     };
+
     // Sends an agent's message over a new agent connection. Returns whether the message caused a
     // command that was too large for the log, and whether the connection is still open.
     let send = |message: AgentToMaster, path: &str| {
@@ -646,6 +658,7 @@ fn check_oversized_agent_registrations(stride: usize) {
         world.check(path);
         (is_too_large, is_open)
     };
+
     let template =
         register(Some("c-S7"), vec![framework.clone()], vec![agent_task(&task)]).encode_to_vec();
     let name = ".mezzo.internal.v1.AgentToMaster";
@@ -654,6 +667,7 @@ fn check_oversized_agent_registrations(stride: usize) {
         let (is_too_large, is_open) = send(message, path);
         assert!(!is_too_large || !is_open, "{path}: the link stays open");
     });
+
     let resources = vec![v1::Resource {
         name: "x".repeat(HUGE),
         scalar: Some(v1::value::Scalar { value: 1.0 }),

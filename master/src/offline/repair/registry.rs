@@ -43,6 +43,7 @@ pub(super) fn repair_registry(
                 .to_owned(),
         );
     }
+
     let mut placements_lost = drop_invalid(placements, PLACEMENTS, report);
     // Drop the tasks whose agent or framework is missing or removed. The master would ignore their
     // records and never delete them.
@@ -67,10 +68,12 @@ pub(super) fn repair_registry(
                 .to_owned(),
         );
     }
+
     let counters = meta.get(COUNTERS_KEY).map(|value| Counters::decode(value.as_slice()));
     if matches!(&counters, Some(Ok(counters)) if !counters.cluster_id.is_empty()) {
         return;
     }
+
     let had_counters = counters.is_some();
     meta.remove(COUNTERS_KEY);
     if let Some(counters) = reconstruct_counters(agents, frameworks, masters) {
@@ -104,6 +107,7 @@ pub(super) fn repair_operations_and_settings(
                 .to_owned(),
         );
     }
+
     let weights_lost = drop_invalid(weights, WEIGHTS, report);
     let quotas_lost = drop_invalid(quotas, QUOTAS, report);
     let schedule = meta.get(MAINTENANCE_KEY);
@@ -113,6 +117,7 @@ pub(super) fn repair_operations_and_settings(
         meta.remove(MAINTENANCE_KEY);
         report.lost.push("the maintenance schedule".to_owned());
     }
+
     if weights_lost || quotas_lost || schedule_lost {
         report.consequences.push(
             "an operator must set the lost weights, quotas or maintenance schedule again"
@@ -206,6 +211,7 @@ fn reconstruct_counters(
         counters.cluster_id = cluster.to_owned();
         counters.next_agent = counters.next_agent.max(number);
     }
+
     for key in frameworks.keys() {
         let Some((cluster, number)) = std::str::from_utf8(key).ok()?.rsplit_once('-') else {
             continue;
@@ -216,6 +222,7 @@ fn reconstruct_counters(
         }
         counters.next_framework = counters.next_framework.max(number);
     }
+
     let numbers = masters.keys().filter_map(|key| key.as_slice().try_into().ok());
     counters.next_master = numbers.map(u64::from_be_bytes).max().unwrap_or_default();
     counters.next_agent += IDS_SKIPPED;

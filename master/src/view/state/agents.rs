@@ -23,6 +23,7 @@ impl State {
             Some(entry) => (Some(entry.facts.state), entry.load.clone()),
             None => (None, self.unknown_agents.remove(&id).unwrap_or_default()),
         };
+
         let list = AgentList::from(facts.state);
         if list == AgentList::Registered {
             self.roles.update_agent_total(&facts.total, Direction::Add);
@@ -31,6 +32,7 @@ impl State {
         self.latest_events.record(Event::of_agent(&*entry, shown_state));
         let position = self.agents.list_mut(list).push(Arc::clone(&entry));
         self.agent_index.insert(id.clone(), (list, position));
+
         let was_registered = old_state.map(AgentList::from) == Some(AgentList::Registered);
         match (was_registered, list == AgentList::Registered) {
             (false, true) => self.publish(EventData::AgentAdded(entry)),
@@ -49,6 +51,7 @@ impl State {
         {
             *moved_position = position;
         }
+
         if list == AgentList::Registered {
             self.roles.update_agent_total(&entry.facts.total, Direction::Subtract);
         }

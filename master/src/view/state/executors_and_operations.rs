@@ -21,6 +21,7 @@ impl State {
         let Some(entry) = self.frameworks.get_mut(index.position).map(Arc::make_mut) else {
             return;
         };
+
         let key = (agent.clone(), ExecutorId::from(&info.executor_id));
         let executor =
             Arc::new(get_executors::Executor { agent_id: (&key.0).into(), executor_info: info });
@@ -37,6 +38,7 @@ impl State {
                     None
                 }
             };
+
         if let Some(replaced) = &replaced {
             self.count_executor_resources(framework, &agent, replaced, Direction::Subtract);
         }
@@ -54,6 +56,7 @@ impl State {
         let Some(entry) = self.frameworks.get_mut(index.position).map(Arc::make_mut) else {
             return;
         };
+
         let resources = entry.executors.swap_remove(position).as_deref().map(executor_resources);
         if let Some(moved) = entry.executors.get(position) {
             let key = (
@@ -62,6 +65,7 @@ impl State {
             );
             index.executors.insert(key, position);
         }
+
         if let Some(held) = &resources {
             self.count_executor_resources(framework, &agent, held, Direction::Subtract);
         }

@@ -27,6 +27,7 @@ impl State {
         mezzo_legacy_json::hide_agent_conditions(&mut facts.info);
         let Some(id) = facts.info.id.as_ref().map(FrameworkId::from) else { return };
         let facts = Arc::new(facts);
+
         let Some(entry) = self.framework_mut(&id) else {
             self.forget_completed_framework(&id);
             self.roles.update_subscription(&facts.info, Direction::Add);
@@ -42,6 +43,7 @@ impl State {
         if entry.facts == facts {
             return;
         }
+
         let old_state = entry.state();
         let before = std::mem::replace(&mut entry.facts, Arc::clone(&facts));
         let event = Event::of_framework(entry, Some(old_state));
@@ -67,12 +69,14 @@ impl State {
         // choice must not depend on the iteration order of a hash map.
         tasks.sort();
         let executors: Vec<_> = index.executors.keys().cloned().collect();
+
         for task in tasks {
             self.complete_task(id, &task);
         }
         for (agent, executor) in executors {
             self.remove_executor(id, agent, executor);
         }
+
         let Some(index) = self.framework_index.remove(id) else { return };
         let Some(mut entry) = self.frameworks.swap_remove(index.position) else { return };
         if let Some(moved) = self.frameworks.get(index.position)
@@ -80,6 +84,7 @@ impl State {
         {
             moved_index.position = index.position;
         }
+
         let completed = Arc::make_mut(&mut entry);
         for offer in completed.offers.iter() {
             let OfferEntry { offer, .. } = &**offer;
@@ -96,6 +101,7 @@ impl State {
         for offer in completed.inverse_offers.iter() {
             self.inverse_offers.remove(&offer.id.value);
         }
+
         // Subtract the framework's completed tasks from the task counts of their agents. Those
         // counts exclude completed frameworks.
         for task in completed.completed.iter() {
@@ -107,6 +113,7 @@ impl State {
                 |load| load.remove_task(id, task.state()),
             );
         }
+
         completed.offers = Pages::default();
         completed.inverse_offers = Pages::default();
         completed.offered = Sum::default();
@@ -119,12 +126,14 @@ impl State {
         });
         completed.facts = Arc::clone(&facts);
         self.roles.update_subscription(&facts.info, Direction::Subtract);
+
         self.latest_events.record_end(&*entry);
         self.completed.push_back(entry);
         while self.completed.len() > self.history_limits.completed_frameworks {
             let oldest = self.completed.pop_front();
             self.history_bytes -= oldest.map_or(0, |oldest| oldest.completed_bytes);
         }
+
         self.publish(EventData::FrameworkRemoved(facts));
     }
 }

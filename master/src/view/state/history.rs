@@ -24,6 +24,7 @@ impl State {
             None => self.completed.iter_mut().find(|entry| entry.id() == framework.as_str()),
         };
         let Some(entry) = entry.filter(|entry| entry.facts.info.user == user) else { return };
+
         let tasks: Vec<_> = tasks.into_iter().map(|task| TaskEntry::new(task, None)).collect();
         let capacity = self.history_limits.completed_tasks_per_framework;
         // Merging rebuilds the history. In a large cluster, most agents have no task that is recent
@@ -31,9 +32,11 @@ impl State {
         if !tasks.iter().any(|task| entry.would_keep(task, capacity)) {
             return;
         }
+
         self.history_bytes -= entry.completed_bytes;
         let forgotten = Arc::make_mut(entry).merge_completed(agent.as_str(), &tasks, capacity);
         self.history_bytes += entry.completed_bytes;
+
         // The agents' task counts exclude the tasks of completed frameworks.
         if position.is_some() {
             for task in tasks {
@@ -44,6 +47,7 @@ impl State {
                 self.update_load(&agent, |load| load.remove_task(framework, task.state()));
             }
         }
+
         self.shorten_history();
     }
 
@@ -64,12 +68,14 @@ impl State {
                 _ => None,
             };
             let Some(entry) = entry.map(Arc::make_mut) else { return };
+
             let before = entry.completed_bytes;
             let forgotten = entry.forget_older_half();
             self.history_bytes -= before - entry.completed_bytes;
             if forgotten.is_empty() {
                 return;
             }
+
             if is_completed {
                 // The agents' task counts need no update, because they exclude the tasks of
                 // completed frameworks.

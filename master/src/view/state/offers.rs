@@ -29,12 +29,14 @@ impl State {
         let Some(offer) = entry.offers.swap_remove(position) else { return };
         let OfferEntry { offer, .. } = &*offer;
         entry.offered.subtract(&offer.resources);
+
         let moved = entry.offers.get(position).map(Arc::clone);
         if let Some((_, moved_position)) =
             moved.and_then(|moved| self.offers.get_mut(&moved.offer.id))
         {
             *moved_position = position;
         }
+
         self.roles.update_offered(&offer.resources, Direction::Subtract);
         self.update_load(&offer.agent, |load| load.offered.subtract(&offer.resources));
     }

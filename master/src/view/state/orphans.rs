@@ -39,6 +39,7 @@ impl Orphans {
             self.index.remove(key);
             return None;
         };
+
         let task = self.tasks.swap_remove(position)?;
         if let Some(moved) = self.tasks.get(position)
             && let Some(positions) = self.index.get_mut(&key_of(moved))
@@ -62,10 +63,12 @@ impl State {
             task.user = known.user().map(str::to_owned);
         }
         task.name = task.name.chars().take(NAME_CHARACTERS_MAX).collect();
+
         let task = TaskEntry::new(task, None);
         if self.orphans.bytes + task.size() > ORPHANS_BYTES_MAX {
             return;
         }
+
         self.count_orphan_task(&task, Direction::Add);
         self.orphans.bytes += task.size();
         let positions = self.orphans.index.entry(key_of(&task)).or_default();

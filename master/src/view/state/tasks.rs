@@ -31,6 +31,7 @@ impl State {
         let id = TaskId::from(task.task_id.value.as_str());
         let agent = AgentId::from(task.agent_id.value.as_str());
         let state = task.state;
+
         let Some(index) = self.framework_index.get(&framework) else { return };
         match index.tasks.get(&id) {
             // The task id was reused on another agent, so the previous task with this id has ended.
@@ -44,6 +45,7 @@ impl State {
             }
             None => {}
         }
+
         let Some(index) = self.framework_index.get_mut(&framework) else { return };
         let Some(entry) = self.frameworks.get_mut(index.position).map(Arc::make_mut) else {
             return;
@@ -56,11 +58,13 @@ impl State {
             task: new_task.clone(),
             framework: Arc::clone(&entry.facts),
         });
+
         let task_index = TaskIndex { position: 0, agent: agent.clone(), state, status_state };
         let pages =
             if task_index.is_unreachable() { &mut entry.unreachable } else { &mut entry.tasks };
         let position = pages.push(new_task);
         index.tasks.insert(id, TaskIndex { position, ..task_index });
+
         adjust_count(&mut entry.counts, state, true);
         if let Some(resources) = &resources {
             entry.allocated.add(resources);
@@ -72,6 +76,7 @@ impl State {
                 load.allocated.add(resources);
             }
         });
+
         if let Some(added_event) = added_event {
             self.publish(added_event);
         }
@@ -102,6 +107,7 @@ impl State {
         let agent = AgentId::from(old.agent_id());
         let changes = [(old.resources(), Direction::Subtract), (new.resources(), Direction::Add)];
         self.change_task(TaskChange { framework, id, state, status: None }, |_| new);
+
         if !holds_resources(state) {
             return;
         }
@@ -123,6 +129,7 @@ impl State {
         let Some(entry) = self.frameworks.get_mut(index.position).map(Arc::make_mut) else {
             return;
         };
+
         let old_state = task_index.state;
         let old_position = task_index.position;
         let was_unreachable = task_index.is_unreachable();
@@ -132,6 +139,7 @@ impl State {
             (&mut entry.tasks, &mut entry.unreachable)
         };
         let Some(old) = from.get(old_position) else { return };
+
         let facts = &entry.facts;
         let updated_event = if self.has_subscribers {
             task_updated_event(task_index, facts, old, state, &status)
@@ -143,12 +151,15 @@ impl State {
         // task acquire or release them.
         let changed_resources =
             (holds_resources(state) != holds_resources(old_state)).then(|| new.resources());
+
         task_index.state = state;
         if let Some(status) = &status
             && task_index.status_state.replace(status.state) != Some(status.state)
         {
             self.latest_events.record(Event::of_task(&facts.info, &new, status));
         }
+
+        // Replace the entry, or move it between the lists of reachable and unreachable tasks.
         let agent = task_index.agent.clone();
         if task_index.is_unreachable() == was_unreachable {
             if let Some(slot) = from.get_mut(old_position) {
@@ -162,6 +173,7 @@ impl State {
                 moved.position = old_position;
             }
         }
+
         adjust_count(&mut entry.counts, old_state, false);
         adjust_count(&mut entry.counts, state, true);
         let direction = if holds_resources(state) { Direction::Add } else { Direction::Subtract };
@@ -177,6 +189,7 @@ impl State {
                 }
             });
         }
+
         if let Some(updated_event) = updated_event {
             self.publish(updated_event);
         }
@@ -190,6 +203,7 @@ impl State {
         let Some(entry) = self.frameworks.get_mut(index.position).map(Arc::make_mut) else {
             return;
         };
+
         let pages =
             if task_index.is_unreachable() { &mut entry.unreachable } else { &mut entry.tasks };
         let Some(task) = pages.swap_remove(task_index.position) else { return };
@@ -198,11 +212,14 @@ impl State {
         {
             moved.position = task_index.position;
         }
+
         let held = holds_resources(task_index.state).then(|| task.resources());
         if let Some(held) = &held {
             entry.allocated.subtract(held);
             self.roles.update_task(held, Direction::Subtract);
         }
+
+        // The history is a ring buffer: when it is full, the task replaces the oldest task.
         let mut forgotten = None;
         let bytes_before = entry.completed_bytes;
         entry.completed_bytes += task.size();
@@ -221,6 +238,7 @@ impl State {
             entry.completed_bytes -= forgotten.size();
         }
         self.history_bytes = self.history_bytes - bytes_before + entry.completed_bytes;
+
         if let Some(held) = &held {
             self.update_load(&task_index.agent, |load| load.allocated.subtract(held));
         }
@@ -259,10 +277,12 @@ fn task_updated_event(
     let is_reportable = |status: &v1::TaskStatus| {
         task_index.status_state != Some(status.state) || is_check(status) || status.size.is_some()
     };
+
     let status = status.as_ref().filter(|status| is_reportable(status)).cloned();
     if task_index.state == state && status.is_none() {
         return None;
     }
+
     // If the task's state changed without a new status update, build a minimal status for the
     // event.
     let status = status.unwrap_or_else(|| {

@@ -38,6 +38,7 @@ impl Mirror {
             frameworks: Vec::new(),
             received: Vec::new(),
         };
+
         mirror.decode(subscribed_record.concat());
         assert_eq!(mirror.received, [Type::Subscribed]);
         mirror
@@ -75,6 +76,7 @@ impl Mirror {
                 self.frameworks.push(framework.framework_info.id.expect("an id").value);
             }
         }
+
         if let Some(added) = event.task_added {
             let before = self.tasks.insert(added.task.task_id.value.clone(), added.task.state());
             assert_eq!(before, None, "a task should be added only once");
@@ -85,6 +87,7 @@ impl Mirror {
                 self.tasks.get_mut(&id).expect("an earlier event should have added the item");
             *state = updated.state();
         }
+
         if let Some(added) = event.agent_added {
             self.agents.push(added.agent.agent_info.id.expect("an id").value);
         }
@@ -92,6 +95,7 @@ impl Mirror {
             let index = self.agents.iter().position(|id| *id == removed.agent_id.value);
             self.agents.remove(index.expect("an earlier event should have added the item"));
         }
+
         if let Some(added) = event.framework_added {
             self.frameworks.push(added.framework.framework_info.id.expect("an id").value);
         }
@@ -109,6 +113,7 @@ async fn subscriber_rebuilds_state_from_any_starting_point() {
     let publisher = tokio::spawn(view.clone().run_publisher());
     view.apply(framework("f"));
     view.apply(agent("a", AgentState::Active));
+
     let mut mirrors = Vec::new();
     let mut expected = BTreeMap::new();
     for number in 0..500_u32 {
@@ -125,10 +130,12 @@ async fn subscriber_rebuilds_state_from_any_starting_point() {
             tokio::task::yield_now().await;
         }
     }
+
     view.apply(agent("b", AgentState::Active));
     view.apply(agent("a", AgentState::Unreachable));
     view.apply(framework("g"));
     view.apply(ViewChange::FrameworkCompleted { id: "g".into(), unix_ns: SECOND });
+
     assert_eq!(view.subscribers(), 5);
     for mirror in &mut mirrors {
         while mirror.received.last() != Some(&Type::FrameworkRemoved) {
@@ -138,6 +145,7 @@ async fn subscriber_rebuilds_state_from_any_starting_point() {
         assert_eq!(mirror.agents, ["b"]);
         assert_eq!(mirror.frameworks, ["f"]);
     }
+
     drop(mirrors);
     assert_eq!(view.subscribers(), 0);
     publisher.abort();
@@ -149,6 +157,7 @@ async fn emits_events_for_same_changes_as_mesos() {
     let publisher = tokio::spawn(view.clone().run_publisher());
     view.apply(framework("f"));
     let mut mirror = Mirror::new(&view, Encoding::Json);
+
     let running = task("f", "t", "a", TaskState::TaskRunning);
     view.apply(ViewChange::Task(running.clone()));
     // An update that repeats the task's state causes no event, unless it carries a health check
@@ -158,6 +167,7 @@ async fn emits_events_for_same_changes_as_mesos() {
     let mut checked = running.clone();
     checked.statuses[0].reason = Some(v1::task_status::Reason::TaskHealthCheckStatusUpdated as i32);
     view.apply(ViewChange::Task(checked));
+
     let without_status = v1::Task {
         state: TaskState::TaskUnreachable as i32,
         statuses: Vec::new(),
@@ -165,10 +175,12 @@ async fn emits_events_for_same_changes_as_mesos() {
     };
     view.apply(ViewChange::Task(without_status));
     view.apply(ViewChange::TaskCompleted("f".into(), "t".into()));
+
     view.apply(agent("a", AgentState::Recovered));
     view.apply(agent("a", AgentState::Active));
     view.apply(agent("a", AgentState::Disconnected));
     view.apply(ViewChange::AgentRemoved("a".into()));
+
     while mirror.received.last() != Some(&Type::AgentRemoved) {
         mirror.receive().await;
     }
@@ -223,6 +235,7 @@ async fn disconnects_only_slow_subscriber() {
     view.apply(framework("f"));
     view.publish_pending().await;
     quick.records().await.expect("the event stream should stay open");
+
     for number in 0..100_u32 {
         let state = [TaskState::TaskRunning, TaskState::TaskUnreachable][number as usize % 2];
         big.state = state as i32;
@@ -231,6 +244,7 @@ async fn disconnects_only_slow_subscriber() {
         view.publish_pending().await;
         assert_eq!(quick.records().await.expect("the event stream should stay open").len(), 1);
     }
+
     let reason = slow.records().await.expect_err("too slow");
     assert_eq!(reason, CloseReason::Slow { behind: 101 });
     assert!(reason.to_string().contains("subscribe again"), "{reason}");
@@ -249,6 +263,7 @@ async fn subscriber_takes_large_backlog_in_parts() {
         view.apply(ViewChange::Task(big));
         view.publish_pending().await;
     }
+
     for _ in 0..3 {
         assert_eq!(watch.records().await.expect("the event stream should stay open").len(), 1);
     }
@@ -294,6 +309,7 @@ async fn subscriber_takes_burst_of_large_events_in_parts() {
         view.apply(ViewChange::Task(big));
     }
     view.publish_pending().await;
+
     for _ in 0..3 {
         assert_eq!(watch.records().await.expect("the event stream should stay open").len(), 1);
     }
@@ -312,6 +328,7 @@ async fn json_subscriber_takes_events_by_their_json_size() {
         view.apply(ViewChange::Task(escaped));
     }
     view.publish_pending().await;
+
     for _ in 0..3 {
         assert_eq!(watch.records().await.expect("the event stream should stay open").len(), 1);
     }

@@ -16,6 +16,7 @@ fn report(view: &View, user: &str, agent: &str, tasks: &[(&str, f64)]) -> Vec<St
         agent: agent.into(),
         tasks: tasks.iter().map(failed).collect(),
     });
+
     let tasks = read(view, Read::Tasks).get_tasks.expect("tasks").completed_tasks;
     tasks.iter().map(|task| format!("{}@{}", task.task_id.value, task.agent_id.value)).collect()
 }

@@ -32,6 +32,7 @@ pub(super) fn master() -> MasterFacts {
 fn cluster() -> View {
     let view = View::default();
     view.apply(framework("f"));
+
     let mut busy = agent("a", AgentState::Active);
     if let ViewChange::Agent { info, total, .. } = &mut busy {
         let attributes = mezzo_types::Attributes::parse("rack:r1;level:2").expect("attributes");
@@ -40,6 +41,7 @@ fn cluster() -> View {
     }
     view.apply(busy);
     view.apply(agent("b", AgentState::Recovered));
+
     let mut running = task("f", "run", "a", TaskState::TaskRunning);
     running.resources = resources("cpus:0.5;mem:32;ports:[31000-31001]", Some("role-f"));
     running.executor_id = Some(v1::ExecutorId { value: "e".to_owned() });
@@ -66,8 +68,10 @@ fn cluster() -> View {
         ..v1::ContainerStatus::default()
     });
     view.apply(ViewChange::Task(running));
+
     view.apply(ViewChange::Task(task("f", "done", "a", TaskState::TaskFinished)));
     view.apply(ViewChange::TaskCompleted("f".into(), "done".into()));
+
     view.apply(ViewChange::Executor {
         framework: "f".into(),
         agent: "a".into(),
@@ -87,6 +91,7 @@ fn cluster() -> View {
             ..v1::ExecutorInfo::default()
         },
     });
+
     let mut outstanding = offer("o", "f", "a");
     outstanding.allocation_info =
         Some(v1::resource::AllocationInfo { role: Some("role-f".to_owned()) });
@@ -309,12 +314,14 @@ fn state_summary_matches_mesos() {
         "TASK_ERROR": 0,
         "TASK_UNREACHABLE": 0,
     });
+
     let mut slave = slave();
     merge(&mut slave, counts.clone());
     merge(&mut slave, json!({"framework_ids": ["f"]}));
     let mut framework = framework_summary();
     merge(&mut framework, counts);
     merge(&mut framework, json!({"slave_ids": ["a"]}));
+
     assert_eq!(
         parse_json(cluster().snapshot().summary(&master())),
         json!({
@@ -346,6 +353,7 @@ fn slaves_match_mesos() {
         merge(&mut resource, json!({"allocation_info": {"role": "role-f"}}));
         resource
     };
+
     let mut full = slave();
     merge(
         &mut full,
@@ -373,6 +381,7 @@ fn slaves_match_mesos() {
             ],
         }),
     );
+
     let snapshot = cluster().snapshot();
     let all = json!({"slaves": [full], "recovered_slaves": [recovered_slave()]});
     assert_eq!(parse_json(snapshot.slaves(None)), all);
@@ -390,6 +399,7 @@ fn frameworks_match_mesos() {
     view.apply(framework("g"));
     view.apply(ViewChange::Task(task("g", "x", "a", TaskState::TaskKilled)));
     view.apply(ViewChange::FrameworkCompleted { id: "g".into(), unix_ns: 7 * SECOND });
+
     let answer = parse_json(view.snapshot().frameworks(None));
     assert_eq!(answer["frameworks"], json!([whole_framework()]));
     let completed = &answer["completed_frameworks"][0];
@@ -397,6 +407,7 @@ fn frameworks_match_mesos() {
     assert_eq!(completed["unregistered_time"], 7.0);
     assert_eq!(completed["active"], false);
     assert_eq!(completed["completed_tasks"][0]["state"], "TASK_KILLED");
+
     assert_eq!(
         parse_json(view.snapshot().frameworks(Some("f"))),
         json!({
@@ -413,9 +424,11 @@ fn tasks_match_mesos() {
     let query = TasksQuery { limit: 100, ..TasksQuery::default() };
     let newest_first = json!({"tasks": [done_task(), running_task()]});
     assert_eq!(parse_json(snapshot.tasks(&query)), newest_first);
+
     let ascending = TasksQuery { ascending: true, ..query.clone() };
     let oldest_first = json!({"tasks": [running_task(), done_task()]});
     assert_eq!(parse_json(snapshot.tasks(&ascending)), oldest_first);
+
     for query in [
         TasksQuery { offset: 1, ..query.clone() },
         TasksQuery { limit: 1, ascending: true, ..query.clone() },
@@ -423,6 +436,7 @@ fn tasks_match_mesos() {
     ] {
         assert_eq!(parse_json(snapshot.tasks(&query)), json!({"tasks": [running_task()]}));
     }
+
     let other = TasksQuery { framework_id: Some("g".to_owned()), ..query };
     assert_eq!(parse_json(snapshot.tasks(&other)), json!({"tasks": []}));
 }
@@ -441,16 +455,19 @@ fn task_pagination_matches_full_list() {
         }
         view.apply(ViewChange::Task(task));
     }
+
     let snapshot = view.snapshot();
     let ids = |query: &TasksQuery| -> Vec<String> {
         let tasks = parse_json(snapshot.tasks(query))["tasks"].take();
         let tasks = tasks.as_array().expect("a list").clone();
         tasks.iter().map(|task| task["id"].as_str().expect("an id").to_owned()).collect()
     };
+
     for ascending in [true, false] {
         let all_ids = ids(&TasksQuery { limit: usize::MAX, ascending, ..TasksQuery::default() });
         assert_eq!(all_ids.len(), 200);
         assert_eq!(all_ids.iter().position(|id| id == "50"), Some(if ascending { 0 } else { 199 }));
+
         let start_time = |id: &String| id.parse::<u32>().expect("a number") * 7 % 10;
         let mut start_times: Vec<u32> =
             all_ids.iter().filter(|id| *id != "50").map(start_time).collect();
@@ -458,6 +475,7 @@ fn task_pagination_matches_full_list() {
             start_times.reverse();
         }
         assert!(start_times.is_sorted());
+
         for (offset, limit) in [(0, 0), (0, 1), (0, 70), (69, 2), (199, 1), (200, 5), (150, 100)] {
             let page = ids(&TasksQuery { limit, offset, ascending, ..TasksQuery::default() });
             let expected: Vec<_> = all_ids.iter().skip(offset).take(limit).cloned().collect();
@@ -480,6 +498,7 @@ fn roles_match_mesos() {
             preemptible: None,
         },
     )])));
+
     assert_eq!(
         parse_json(view.snapshot_with_roles().roles()),
         json!({"roles": [{

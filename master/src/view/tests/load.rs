@@ -29,6 +29,7 @@ fn reads_are_consistent_and_do_not_block_writer() {
     }
     time_changes(&view, 0, 20_000);
     let without_readers = time_changes(&view, 20_000, 5_000);
+
     let done = AtomicBool::new(false);
     let with_readers = std::thread::scope(|scope| {
         for _ in 0..4 {
@@ -39,6 +40,7 @@ fn reads_are_consistent_and_do_not_block_writer() {
                     let answer = view.snapshot().response(Read::State, Encoding::Protobuf);
                     let state = Response::decode(answer.concat()).expect("a response");
                     let state = state.get_state.expect("a state");
+
                     let mut ids: Vec<u32> = state
                         .get_tasks
                         .expect("tasks")
@@ -56,6 +58,7 @@ fn reads_are_consistent_and_do_not_block_writer() {
                     );
                     assert!(count >= last_count, "the task count should never decrease");
                     last_count = count;
+
                     let agents = state.get_agents.expect("agents").agents;
                     let cpus: f64 = agents
                         .iter()
@@ -71,10 +74,12 @@ fn reads_are_consistent_and_do_not_block_writer() {
                 }
             });
         }
+
         let times = time_changes(&view, 25_000, 20_000);
         done.store(true, Ordering::Relaxed);
         times
     });
+
     let median = |times: &[Duration]| times[times.len() / 2];
     let without_readers = median(&without_readers);
     let with_readers = median(&with_readers);

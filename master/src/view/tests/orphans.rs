@@ -29,10 +29,13 @@ fn orphan_tasks_are_listed_and_allocated_without_a_history() {
     for id in ["f", "g"] {
         view.apply(ViewChange::FrameworkCompleted { id: id.into(), unix_ns: SECOND });
     }
+
     let names = |ids: &[u8]| Vec::from_iter(ids.iter().map(|id| format!("name of {id}")));
     assert_eq!(orphan_names_and_cpus(&view), (names(&[1, 2, 3, 4]), 2.0));
+
     view.apply(ViewChange::OrphanTasksRemoved { framework: "f".into(), agent: "a".into() });
     assert_eq!(orphan_names_and_cpus(&view), (names(&[2, 4]), 1.0));
+
     view.apply(ViewChange::OrphanTasksRemoved { framework: "g".into(), agent: "a".into() });
     assert_eq!(orphan_names_and_cpus(&view), (names(&[]), 0.0));
 }

@@ -78,6 +78,7 @@ fn pages_add_up_to_full_list() {
     view.apply(ViewChange::OrphanTask(task("h", "t", "a", TaskState::TaskKilling)));
     view.apply(ViewChange::Offer(new_offer(offer("o", "f", "a"))));
     view.apply(ViewChange::FrameworkCompleted { id: "h".into(), unix_ns: SECOND });
+
     for ((kind, list), count) in LISTS.into_iter().zip([4, 3, 4]) {
         let full = view.snapshot().response(list, Encoding::Protobuf).concat();
         let full = Response::decode(full).expect("a response");
@@ -94,13 +95,16 @@ fn changes_between_pages_neither_skip_nor_repeat_tasks() {
             launch(&view, framework_id, id);
         }
     }
+
     let (ids, token) = task_page(&view, 2, "");
     assert_eq!(ids, "f1 f2");
+
     launch(&view, "f", "f0");
     complete(&view, "f", "f2");
     complete(&view, "f", "f3");
     let (ids, token) = task_page(&view, 2, &token);
     assert_eq!(ids, "f3 g1");
+
     // A new leader has its own view, which may lack the task that the token names.
     let view = View::default();
     view.apply(framework("g"));
@@ -152,10 +156,12 @@ fn pages_and_full_list_have_conditions_but_json_does_not() {
         }
         view.apply(change);
     }
+
     let (merged, _) = merged_pages(&view, &unrestricted(), call::Type::GetAgents);
     assert_eq!(merged, read(&view, Read::Agents));
     let lists = merged.get_agents.expect("agents");
     assert_eq!((lists.conditions.len(), lists.agents[0].port_blocked()), (2, true));
+
     let json = view.snapshot().response(Read::Agents, Encoding::Json).concat();
     let json = String::from_utf8_lossy(&json);
     assert!(!json.contains("conditions") && !json.contains("port_blocked"), "{json}");

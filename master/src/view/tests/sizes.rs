@@ -24,6 +24,7 @@ fn history_limit_evicts_from_largest_framework() {
         view.apply(framework(id));
     }
     view.apply(agent("a", AgentState::Active));
+
     for number in 0..50 {
         complete_task(&view, "small", number, 100);
         complete_task(&view, "over", number, 10_000);
@@ -32,6 +33,7 @@ fn history_limit_evicts_from_largest_framework() {
     for number in 0..200 {
         complete_task(&view, "large", number, 50_000);
     }
+
     let tasks = read(&view, Read::Tasks).get_tasks.expect("tasks").completed_tasks;
     let bytes: usize = tasks.iter().map(Message::encoded_len).sum();
     assert!(bytes <= 1_000_000, "{bytes} bytes are kept");
@@ -50,11 +52,13 @@ fn chunks_merge_to_full_list() {
     for number in 0..500 {
         complete_task(&view, "f", number, 10_000);
     }
+
     for read in [Read::Tasks, Read::Frameworks, Read::Agents, Read::Executors, Read::State] {
         let snapshot = view.snapshot();
         let pieces = snapshot.pieces(read);
         assert!(pieces.iter().all(|piece| piece.bytes < 3_000_000 || read == Read::State));
         assert_eq!(pieces.len() > 3, read == Read::Tasks, "{read:?} has {} pieces", pieces.len());
+
         // Concatenate the pieces and decode them as one message. Protobuf merges them, so the
         // result must equal the unsplit response.
         let merged: Vec<u8> = pieces.into_iter().flat_map(|piece| piece.concat()).collect();

@@ -31,6 +31,7 @@ fn fill(view: &View) {
         info.resources.clone_from(total);
     }
     view.apply(agent);
+
     for name in ["ann", "bob"] {
         let mut framework = framework(name);
         if let ViewChange::Framework { info, .. } = &mut framework {
@@ -44,6 +45,7 @@ fn fill(view: &View) {
             TaskState::TaskRunning,
         )));
     }
+
     // This task belongs to ann's framework but runs as root, so ann may not see it.
     let other = v1::Task {
         user: Some("root".to_owned()),
@@ -61,6 +63,7 @@ fn responses_omit_hidden_objects() {
     let view = view();
     let ann = caller_with_acls("ann", ACLS);
     let ops = caller_with_acls("ops", ACLS);
+
     for read in [Read::State, Read::Tasks, Read::Frameworks, Read::Agents, Read::Roles] {
         let response_for = |caller: &Caller| {
             text(view.snapshot_with_roles().seen_by(caller).response(read, Encoding::Json))
@@ -75,6 +78,7 @@ fn responses_omit_hidden_objects() {
         let visible_name = if read == Read::Tasks { "task-ann" } else { "role-ann" };
         assert!(filtered.contains(visible_name), "{read:?} {filtered}");
     }
+
     let snapshot = view.snapshot_with_roles().seen_by(&ann);
     for legacy in [snapshot.slaves(None), snapshot.frameworks(None), snapshot.roles()] {
         let legacy = text(legacy);
@@ -91,6 +95,7 @@ fn responses_omit_hidden_orphan_tasks() {
     for id in ["ann", "bob"] {
         view.apply(ViewChange::FrameworkCompleted { id: id.into(), unix_ns: SECOND });
     }
+
     let filtered = view.snapshot().seen_by(&caller_with_acls("ann", ACLS));
     assert_eq!(
         Vec::from_iter(filtered.orphan_tasks.iter().map(|task| task.task_id())),
@@ -117,6 +122,7 @@ async fn events_omit_hidden_objects() {
     let mut ops = view.watch(&caller_with_acls("ops", ACLS), Encoding::Json);
     ann.subscribed();
     ops.subscribed();
+
     fill(&view);
     for name in ["ann", "bob"] {
         view.apply(ViewChange::TaskDelta(TaskDelta {
@@ -129,6 +135,7 @@ async fn events_omit_hidden_objects() {
         }));
     }
     view.publish_pending().await;
+
     let to_text = |records: Vec<bytes::Bytes>| String::from_utf8(records.concat()).expect("JSON");
     let filtered = to_text(ann.records().await.expect("some"));
     let unfiltered = to_text(ops.records().await.expect("some"));
@@ -166,6 +173,7 @@ async fn developer_sees_only_own_role_of_shared_framework() {
     let ann = developer();
     let mut watch = view.watch(&ann, Encoding::Json);
     watch.subscribed();
+
     add_shared_framework(&view);
     view.publish_pending().await;
     for seen in [

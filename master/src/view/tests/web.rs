@@ -79,6 +79,7 @@ fn results_and_counts_omit_hidden_objects() {
     }
     let source = source(&view);
     let ann = caller_with_acls("ann", visibility::ACLS);
+
     let tables = ["tasks", "frameworks", "roles", "volumes", "offers"];
     let others = [
         ("overview", json!({})),
@@ -94,6 +95,7 @@ fn results_and_counts_omit_hidden_objects() {
         let seen = ask_as(&ann, &source, method, params).to_string();
         assert!(!seen.contains("bob") && !seen.contains("task-root"), "{seen}");
     }
+
     for (method, params, field, of_all, of_ann) in [
         ("window", window("tasks"), "/total", 4.0, 1.0),
         ("window", window("agents"), "/rows/0/tasks", 3.0, 1.0),
@@ -121,6 +123,7 @@ fn developer_sees_only_own_role_of_shared_framework() {
     visibility::add_shared_framework(&view);
     let source = source(&view);
     let ann = visibility::developer();
+
     for (method, params) in
         [("window", window("tasks")), ("window", window("offers")), ("overview", json!({}))]
     {
@@ -128,6 +131,7 @@ fn developer_sees_only_own_role_of_shared_framework() {
         let seen = ask_as(&ann, &source, method, &params).to_string();
         assert!(seen.contains("-ann") && !seen.contains("bob"), "{seen}");
     }
+
     let row = ask_as(&ann, &source, "framework", &json!({"frameworkId": "ann"}));
     assert_eq!((row["allocated"]["cpus"].as_f64(), row["offers"].as_u64()), (Some(1.0), Some(1)));
 }
@@ -138,12 +142,14 @@ async fn history_has_only_roles_and_tasks_that_user_may_view() {
     visibility::add_shared_framework(&view);
     let source = source(&view);
     futures::FutureExt::now_or_never(Arc::clone(&source).record_history());
+
     let ended = task("ann", "task-ann", "a", TaskState::TaskFinished);
     view.apply(ViewChange::Task(v1::Task {
         resources: resources("cpus:1", Some("role-ann")),
         ..ended
     }));
     futures::FutureExt::now_or_never(Arc::clone(&source).record_history());
+
     for (caller, cpus, tasks) in [
         (unrestricted(), json!([2.0, 1.0]), json!([2, 1])),
         (visibility::developer(), json!([1.0, 0.0]), json!([1, 0])),
@@ -197,6 +203,7 @@ fn suspect_agent_is_a_problem_also_after_election() {
         for text in [registered, "has not answered for", "Spares are held back"] {
             assert!(overview.to_string().contains(text), "{text}: {overview}");
         }
+
         let silences = || column(&ask(&source, "window", &window("tasks"))["rows"], "silentSince");
         assert_eq!(silences(), json!([7.0, null]));
         view.apply(timed_task(1, TaskState::TaskFinished, 1));
@@ -218,6 +225,7 @@ fn problem_of_machine_is_in_overview_and_its_remedy_on_agent_page() {
         }
         view.apply(change);
     }
+
     let source = source(&view);
     let overview = ask(&source, "overview", &json!({})).to_string();
     assert!(overview.contains("and 1 other agent, the disk is nearly full"), "{overview}");
@@ -253,6 +261,7 @@ fn volume_was_last_used_when_its_last_task_ended() {
         task.statuses[0].timestamp = Some(end);
         view.apply(ViewChange::Task(task));
     }
+
     let rows = &ask(&source(&view), "window", &window("volumes"))["rows"];
     assert_eq!(column(rows, "lastUsedAt"), json!([20.0, null]));
 }
@@ -268,8 +277,10 @@ fn detached_and_ended_frameworks_cause_no_warning() {
         }
         view.apply(change);
     }
+
     let overview = || ask(&source(&view), "overview", &json!({})).to_string();
     assert!(overview().contains("1 framework is disconnected"), "{}", overview());
+
     view.apply(ViewChange::FrameworkCompleted { id: "crashed".into(), unix_ns: SECOND });
     assert!(!overview().contains("warning"), "{}", overview());
 }
@@ -294,6 +305,7 @@ fn roles_form_tree_and_divide_shares_by_weight() {
         view.apply(framework(id));
     }
     view.apply(ViewChange::Weights([("role-f".to_owned(), 3.0)].into()));
+
     let roles = &ask(&source(&view), "window", &window("roles"))["rows"];
     assert_eq!(column(roles, "name"), json!(["role-f", "role-f/x", "role-f-y"]));
     assert_eq!(column(roles, "next"), json!([false, false, true]));
@@ -324,6 +336,7 @@ fn relay_gets_only_authenticated_principals_and_no_reported_frameworks() {
         }
         view.apply(change);
     }
+
     let found = view.registrations("marathon").into_iter();
     let mut found = Vec::from_iter(found.map(|found| (found.webui_url, found.principal)));
     found.sort();

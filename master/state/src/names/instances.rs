@@ -29,6 +29,8 @@ pub(crate) fn lookup<'a>(
 ) -> Vec<Instance> {
     let Some((_, owned)) = zones.owner(records, &request.framework) else { return Vec::new() };
     let frameworks = || owned.iter().take(FRAMEWORKS_MAX);
+
+    // A published name takes precedence over the names of tasks.
     let published =
         frameworks().find_map(|id| Some((id, published::get(records, id, &request.name)?)));
     let candidates: Box<dyn Iterator<Item = (&FrameworkId, TaskId)>> = match published {
@@ -43,6 +45,7 @@ pub(crate) fn lookup<'a>(
             tasks.map(move |task| (id, task.clone()))
         })),
     };
+
     // An unreachable task counts only while its framework publishes it. Otherwise it would keep its
     // name for weeks.
     let state_of = |task: &TaskLocation| published.and(task.doubted_state).unwrap_or(task.state);
@@ -58,12 +61,14 @@ pub(crate) fn lookup<'a>(
             CLUSTER_NETWORK => !is_out_of_reach(&(framework.clone(), id.clone()), address),
             _ => true,
         };
+
         let mut instance =
             of_task(&task, zones.framework(framework)?.tasks.ports(&id), is_reachable)?;
         instance.framework_id = framework.to_string();
         instance.task_id = id.to_string();
         Some((instance, task))
     });
+
     // A new leader knows only the ids of a task until the task's agent reports. Meanwhile the
     // cached instance stays valid.
     let unreported = request.cached.into_iter().take(INSTANCES_MAX).filter_map(|cached| {
@@ -74,6 +79,7 @@ pub(crate) fn lookup<'a>(
                 .is_none_or(|(_, name)| name.task_ids.binary_search(&cached.task_id).is_ok());
         is_valid.then_some((cached, task))
     });
+
     select(published.and_then(|(_, name)| of_addresses(name)), running.chain(unreported))
 }
 
@@ -95,6 +101,7 @@ fn select<'a>(
             break;
         }
     }
+
     if trusted.is_empty() { doubted } else { trusted }
 }
 
@@ -129,6 +136,7 @@ fn of_task(
     } else {
         (declared.to_vec(), Vec::new())
     };
+
     let all = own_networks.iter().flat_map(|network| {
         network.ip_addresses.iter().map(|ip| (network.name(), ip.ip_address()))
     });
@@ -140,6 +148,7 @@ fn of_task(
         addresses.push(host_address.clone());
         ports.clear();
     }
+
     Some(Instance { addresses, ports, host_address, host_ports, ..Instance::default() })
 }
 
@@ -170,6 +179,7 @@ fn split_ports(
                 && (port.protocol.is_empty() || port.protocol == protocol)
         };
         unmapped.retain(|port| !is_mapped(port));
+
         let name = declared.iter().find(|port| is_mapped(port)).map(|port| port.name.clone());
         mapped.push(Port {
             number: mapping.host_port.into(),

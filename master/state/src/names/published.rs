@@ -31,6 +31,7 @@ pub(crate) fn publish(
         return Err(StateError::ZoneTaken(zone.clone()));
     };
     at_most(NAMES_MAX, "names", names.len() + removed_names.len())?;
+
     let mut changes = BTreeMap::new();
     for name in removed_names {
         let key = keys::name(&id, &dns_label(&name));
@@ -43,6 +44,7 @@ pub(crate) fn publish(
         let record = NameRecord { framework_id: framework_id.clone(), name: Some(name) };
         changes.insert(key.clone(), put(key, principal, Value::Name(record)));
     }
+
     changes.retain(|key, change| records.value(key) != change.value.as_ref());
     if changes.is_empty() {
         return Ok(());
@@ -94,11 +96,13 @@ fn normalize(mut name: Name) -> Result<Name, StateError> {
     at_most(PORTS_MAX, "ports for a name", name.ports.len())?;
     let are_addresses = name.addresses.iter().all(|address| address.parse::<IpAddr>().is_ok());
     require(are_addresses, "addresses", "each must be an IPv4 or IPv6 address")?;
+
     for port in &mut name.ports {
         require((1..=65_535).contains(&port.number), "port", "must be between 1 and 65535")?;
         require(matches!(&*port.protocol, "" | "tcp" | "udp"), "protocol", "must be tcp or udp")?;
         port.name = dns_label(&port.name);
     }
+
     name.task_ids.sort_unstable();
     name.task_ids.dedup();
     Ok(Name { name: label, ..name })

@@ -25,6 +25,7 @@ impl TaskIndex {
     pub(super) fn insert(&mut self, task: &v1::Task) {
         let id = TaskId::from(&task.task_id);
         self.remove(&id);
+
         let discovery = task.discovery.as_ref();
         let name = discovery.and_then(|discovery| discovery.name.as_ref());
         let label = Arc::from(dns_label(name.unwrap_or(&task.name)));
@@ -34,6 +35,7 @@ impl TaskIndex {
             protocol: dns_label(port.protocol()),
             name: dns_label(port.name()),
         });
+
         self.by_label.insert((Arc::clone(&label), id.clone()));
         self.by_id.insert(id, IndexedTask { label, ports: ports.collect() });
     }

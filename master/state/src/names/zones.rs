@@ -179,6 +179,7 @@ impl Zones {
     ) {
         let Some(id) = info.id.as_ref().map(FrameworkId::from) else { return };
         let zone = dns_label(&info.name);
+
         let mut tasks = TaskIndex::default();
         if let Some(old) = self.frameworks.swap_remove(&id) {
             // A framework that proves its claim does not leave, because a rival would get the zone.
@@ -187,6 +188,7 @@ impl Zones {
             }
             tasks = old.tasks;
         }
+
         self.join(records, &id, &zone, owner);
         self.frameworks.insert(id, Framework { zone, owner: owner.clone(), tasks });
     }
@@ -216,6 +218,7 @@ impl Zones {
         let Some(principal) = framework.member_name() else { return };
         let Some(members) = self.members.get_mut(zone) else { return };
         let Some(siblings) = members.get_mut(principal) else { return };
+
         siblings.remove(id);
         if siblings.trusted().is_empty() {
             members.remove(principal);

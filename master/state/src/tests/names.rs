@@ -75,6 +75,7 @@ impl Masters {
             resources: &resources,
             role: "shop",
         };
+
         let request = LookupRequest {
             framework: "shop".into(),
             name: "web".into(),
@@ -107,6 +108,7 @@ fn zone_stays_with_first_principal_until_its_framework_ends() {
     ] {
         masters.observe(&change);
     }
+
     masters.fail_over();
     assert_eq!(masters.task_ids(), ["owner"]);
     assert_eq!(
@@ -115,8 +117,10 @@ fn zone_stays_with_first_principal_until_its_framework_ends() {
     );
     assert_eq!(masters.call_as("ann", 0, publish("2", "rival")), Err(StateError::UnknownFramework));
     masters.call_as("zoe", 0, publish("2", "owner")).unwrap();
+
     masters.observe(&ViewChange::FrameworkCompleted { id: "2".into(), unix_ns: 0 });
     assert_eq!((masters.task_ids(), masters.leader.bytes()), (vec!["rival".to_owned()], 0));
+
     masters.observe(&ViewChange::TaskCompleted("1".into(), "rival".into()));
     assert!(masters.task_ids().is_empty());
 }
@@ -131,9 +135,11 @@ fn reported_framework_has_no_names_until_it_subscribes() {
         masters.observe(&task(&id, "reported"));
     }
     assert!(masters.task_ids().is_empty());
+
     masters.observe(&framework("1", "shop", "zoe"));
     masters.observe(&task("1", "owner"));
     assert_eq!(masters.task_ids(), ["owner"]);
+
     masters.observe(&framework("0-0", "shop", "zoe"));
     assert_eq!(masters.task_ids(), ["reported", "owner"]);
 }
@@ -151,6 +157,7 @@ fn claim_does_not_share_the_zone_of_an_authenticated_principal() {
     ] {
         masters.observe(&change);
     }
+
     assert_eq!(masters.task_ids(), ["owner"]);
     let refused = masters.call_as("zoe", 0, publish("1", "impostor"));
     assert_eq!(refused, Err(StateError::ZoneTaken("shop".to_owned())));
@@ -163,17 +170,20 @@ fn bound_zone_never_goes_to_another_principal() {
     masters.fail_over();
     masters.observe(&framework("1", "shop", "ann"));
     masters.observe(&task("1", "rival"));
+
     for (id, owner) in [
         ("2", FrameworkOwner::Authenticated(Principal::new("zoe"))),
         ("3", FrameworkOwner::Unauthenticated(None)),
     ] {
         assert!(masters.task_ids().is_empty());
         masters.call_as("ann", 0, publish("1", "rival")).unwrap_err();
+
         masters.observe(&owned_by(owner, id, "shop"));
         masters.observe(&task(id, "owner"));
         assert_eq!(masters.task_ids(), ["owner"]);
         masters.observe(&ViewChange::FrameworkCompleted { id: id.into(), unix_ns: 0 });
     }
+
     assert_eq!(masters.commands, 0);
 }
 
@@ -210,6 +220,7 @@ fn bridge_address_is_given_only_to_the_same_agent() {
     masters.observe(&task("1", "t"));
     let network = br#"{"ip_addresses":[{"ip_address":"10.0.0.2"}],"port_mappings":[{"host_port":31000,"container_port":80}]}"#;
     let mapped = [Port { number: 31000, protocol: "tcp".to_owned(), name: "http".to_owned() }];
+
     for (name, asking_agent, address, unmapped_ports) in [
         ("bridge", "home", "10.0.0.2", 1),
         ("bridge", "away", "192.0.2.1", 0),
@@ -221,6 +232,7 @@ fn bridge_address_is_given_only_to_the_same_agent() {
         assert_eq!(instance.addresses, [address]);
         assert_eq!((&instance.host_ports[..], instance.ports.len()), (&mapped[..], unmapped_ports));
     }
+
     let isolated = NetworkInfo { name: Some("none".to_owned()), ..NetworkInfo::default() };
     assert_eq!(masters.look_up("home", &[isolated]), []);
 }
@@ -231,6 +243,7 @@ fn tasks_of_silent_agents_count_only_if_the_name_would_be_empty() {
     for change in [framework("1", "shop", "zoe"), task("1", "a"), task("1", "b")] {
         masters.observe(&change);
     }
+
     let answer = |masters: &Masters, silent: &[&str], state| {
         let instances = masters.look_up_with("", &[], |id, location| {
             if silent.contains(&id) {
@@ -240,9 +253,12 @@ fn tasks_of_silent_agents_count_only_if_the_name_would_be_empty() {
         });
         Vec::from_iter(instances.into_iter().map(|instance| instance.task_id))
     };
+
     assert_eq!(answer(&masters, &["a"], TaskState::TaskRunning), ["b"]);
     assert_eq!(answer(&masters, &["a", "b"], TaskState::TaskRunning), ["a", "b"]);
     assert!(answer(&masters, &["a", "b"], TaskState::TaskUnreachable).is_empty());
+
+    // An unreachable task counts once its framework publishes it.
     masters.call_as("zoe", 0, publish("1", "a")).unwrap();
     assert_eq!(answer(&masters, &["a", "b"], TaskState::TaskUnreachable), ["a"]);
 }

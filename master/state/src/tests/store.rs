@@ -65,16 +65,20 @@ fn principal_with_slash_cannot_reach_another_namespace() {
 fn lease_passes_on_only_after_its_renewals_stop() {
     let mut masters = Masters::new();
     let first = masters.acquire("first").epoch;
+
     masters.advance(9);
     assert!(!masters.call(first, Kind::Renew(Renew {})).fenced);
     masters.advance(9);
     assert_eq!((masters.acquire("second").epoch, masters.commands), (first, 1));
+
     masters.fail_over();
     masters.advance(9);
     assert_eq!(masters.acquire("second").epoch, first, "a new master restarts the timer");
+
     masters.advance(1);
     assert!(masters.acquire("second").epoch > first);
     assert_eq!(masters.ended_leases, [first]);
+
     for kind in [write([put("a", None)]), Kind::Renew(Renew {}), Kind::Release(Release {})] {
         assert!(masters.call(first, kind.clone()).fenced && masters.call(0, kind).fenced);
     }
@@ -96,6 +100,7 @@ fn numbered_write_is_applied_once_across_failover() {
     let numbered = |sequence| {
         Kind::Write(Write { changes: vec![put("a", Some(0))], sequence, essential: false })
     };
+
     let response = masters.call(epoch, numbered(2));
     masters.fail_over();
     assert_eq!(masters.call(epoch, numbered(2)), response);
@@ -111,11 +116,13 @@ fn full_store_still_grants_lease_and_deletes_keys() {
     let value = Bytes::from(vec![0; 4 << 20]);
     let large =
         |key: usize| write([Change { value: Some(value.clone()), ..put(&key.to_string(), None) }]);
+
     let fill = |principal| {
         (0..).take_while(|key| masters.call_as(principal, 0, large(*key)).is_ok()).count()
     };
     let principals = ["bob", "eve", "ann", "b", "c", "d", "e", "f"];
     assert_eq!(principals.map(fill), [63, 32, 7, 7, 7, 7, 4, 0]);
+
     let epoch = masters.acquire("holder").epoch;
     masters.call(epoch, write([delete("0")]));
     masters.call(epoch, large(100));
@@ -137,11 +144,13 @@ fn renewal_reports_full_disk_and_essential_write_passes() {
 fn full_disk_admits_only_a_few_leases_and_deletions() {
     let mut masters = Masters::new();
     masters.leader.set_shortage(Some(Refusal::unavailable("full")));
+
     let epoch = masters.acquire("holder").epoch;
     assert_eq!(
         masters.call_as("ann", epoch, write([put("a", None)])),
         Err(StateError::DiskFull(Refusal::unavailable("full")))
     );
+
     let deletion = write([delete(&"k".repeat(1000))]);
     let mut admitted = 0;
     for _ in 0..1000 {

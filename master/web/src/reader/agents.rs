@@ -115,6 +115,7 @@ fn row(reader: &Reader<'_>, agent: &dyn Agent) -> AgentRow {
         .iter()
         .map(|attribute| (attribute.name.to_string(), attribute.value.to_string()));
     let domain = info.domain.as_ref().and_then(|domain| domain.fault_domain.as_ref());
+
     AgentRow {
         key: agent.id().to_owned(),
         agent_id: agent.id().to_owned(),
@@ -153,6 +154,7 @@ fn by_role(reader: &Reader<'_>, agent: &dyn Agent) -> Vec<RoleOnAgent> {
     let allocated = reader.viewer.resources(&agent.allocated());
     let mut roles = BTreeSet::from_iter(total.iter().filter_map(Resource::reservation_role));
     roles.extend(allocated.iter().filter_map(|resource| resource.allocation_role.as_deref()));
+
     let describe = |role: &str| {
         let allocated =
             allocated.filter(|resource| resource.allocation_role.as_deref() == Some(role));
@@ -174,6 +176,7 @@ fn by_framework(reader: &Reader<'_>, agent: &str) -> Vec<FrameworkOnAgent> {
         *tasks += 1;
         allocated.add_all(&task.resources().quantities());
     }
+
     Vec::from_iter(sums.into_iter().map(|((name, id), (tasks, allocated))| FrameworkOnAgent {
         framework_id: id.to_owned(),
         name: name.to_owned(),

@@ -103,6 +103,7 @@ fn row(reader: &Reader<'_>, framework: &dyn Framework) -> FrameworkRow {
     let offers = framework.offers().filter(|offer| {
         reader.viewer.sees_framework_in(framework, allocation_role(offer.resources))
     });
+
     FrameworkRow {
         key: framework.id().to_owned(),
         framework_id: framework.id().to_owned(),

@@ -63,6 +63,7 @@ fn tasks_by_agent(reader: &Reader<'_>) -> HashMap<String, Vec<MapTask>> {
     let filter = Filter::default();
     let mut tasks = Vec::from_iter(TaskList::new(reader, &filter).holding_resources());
     tasks.sort_by_cached_key(|&(framework, task)| (framework.id(), task.id()));
+
     let mut by_agent = HashMap::<_, Vec<_>>::new();
     for (framework, task) in tasks {
         by_agent.entry(task.agent_id().to_owned()).or_default().push(MapTask {

@@ -59,6 +59,7 @@ pub(super) fn read<'a>(reader: &Reader<'_>, events: &'a Events) -> Overview<'a> 
     let totals = reader.totals();
     let tasks = reader.task_count();
     let events = events.seen_by(reader.viewer);
+
     let mut problems = master_problems((reader.source.masters)());
     problems.extend(agent_problems(&agents));
     problems.extend(suspects(&all_agents));
@@ -67,6 +68,7 @@ pub(super) fn read<'a>(reader: &Reader<'_>, events: &'a Events) -> Overview<'a> 
     problems.extend(framework_problems(reader));
     problems.extend(shortages(totals));
     problems.sort_by_key(|problem| problem.severity);
+
     Overview {
         cluster: reader.source.name.clone(),
         version: env!("CARGO_PKG_VERSION"),
@@ -106,6 +108,7 @@ fn agent_problems(agents: &AgentCounts) -> impl Iterator<Item = Notice> {
         message: "No agent is active, so no task can start".to_owned(),
         target: Target::List { table: Table::Agents, state: "" },
     });
+
     no_capacity.into_iter().chain(agents.iter().filter_map(|(state, count)| {
         let severity = match state {
             AgentState::Active | AgentState::Gone => return None,
@@ -129,6 +132,7 @@ fn suspects(agents: &[Arc<dyn Agent>]) -> Vec<Notice> {
             in_state(Severity::Warning, suspects.len(), "agent", Table::Agents, state.name());
         return Vec::from_iter(notice);
     }
+
     let notices = suspects.into_iter().map(|agent| {
         let hostname = &agent.info().hostname;
         let duration_s = (unix_time() - agent.since()).max(0.0) as u64;
@@ -162,6 +166,7 @@ fn machine_problems(agents: &[Arc<dyn Agent>]) -> impl Iterator<Item = Notice> {
             *count += 1;
         }
     }
+
     by_kind.into_iter().take(PROBLEM_KINDS_MAX).map(|(kind, (first, count))| {
         let hostname = &first.info().hostname;
         let message = match count - 1 {

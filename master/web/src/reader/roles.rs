@@ -100,6 +100,7 @@ fn next_role<'a>(reader: &Reader<'_>, roles: &'a Roles) -> Option<&'a str> {
             path.iter().map(|level| reader.dominant_share(&level.allocated) / level.weight),
         )
     };
+
     let ranked = subscribed(roles).map(|role| (shares(role), role.name.as_str()));
     ranked
         .min_by(|left, right| left.partial_cmp(right).unwrap_or(Ordering::Equal))
@@ -118,6 +119,7 @@ pub(super) fn fair_share(roles: &Roles, framework: &str) -> f64 {
     {
         *divisors.entry(parent(name)).or_default() += weight(name);
     }
+
     let share = |role: &Role| {
         let levels =
             role_and_ancestors(&role.name).map(|name| weight(name) / divisors[parent(name)]);

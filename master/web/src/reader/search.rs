@@ -20,6 +20,7 @@ pub(super) struct SearchResult {
 pub(super) fn read(reader: &Reader<'_>, filter: &Filter) -> Vec<SearchResult> {
     let window =
         |table| Window { table, filter: filter.clone(), order: None, first: 0, count: RESULTS };
+
     let mut results = Vec::new();
     for agent in agents::select(reader, &window(Table::Agents)).rows {
         let target = Target::Agent { agent_id: agent.agent_id };

@@ -64,6 +64,8 @@ impl<R: Serialize> Selection<R> {
             let by_value = if order.descending { by_value.reverse() } else { by_value };
             by_value.then_with(|| left.1.cmp(&right.1))
         };
+
+        // Sort only the rows of the window.
         let total = keyed.len();
         if window.end() < total {
             keyed.select_nth_unstable_by(window.end(), compare);
@@ -74,6 +76,7 @@ impl<R: Serialize> Selection<R> {
             keyed.select_nth_unstable_by(first, compare);
         }
         keyed[first..].sort_unstable_by(compare);
+
         Self {
             total,
             sortable: true,

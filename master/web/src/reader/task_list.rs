@@ -67,6 +67,7 @@ impl<'a> TaskList<'a> {
         let known = reader.source.summaries.get(reader.viewer, filter);
         let mut summaries = HashMap::default();
         summaries.reserve(known.len());
+
         for framework in
             reader.frameworks().filter(|framework| filter.framework_id.accepts(framework.id()))
         {
@@ -79,6 +80,7 @@ impl<'a> TaskList<'a> {
                 }
             }
         }
+
         reader.source.summaries.put(reader.viewer, filter, Arc::new(summaries));
         list
     }
@@ -102,10 +104,12 @@ impl<'a> TaskList<'a> {
         if count >= self.pages.len() {
             return self.iter().collect();
         }
+
         let compare = |left: &f64, right: &f64| -> Ordering {
             if newest_first { right.total_cmp(left) } else { left.total_cmp(right) }
         };
         let best = |summary: &Summary| if newest_first { summary.newest } else { summary.oldest };
+
         // Each of the best `count` pages has a task that is not behind `limit`, so no task behind
         // it is needed.
         let mut times = Vec::from_iter(self.pages.iter().map(|(_, _, summary)| best(summary)));

@@ -142,6 +142,7 @@ pub(super) fn detail(reader: &Reader<'_>, ids: &Ids) -> Option<TaskDetail> {
     if !reader.viewer.sees_task(&*framework, &*task) {
         return None;
     }
+
     let decoded = task.decode();
     let labels = decoded.labels.iter().flat_map(|labels| &labels.labels);
     let limits = decoded.limits.iter().filter(|(_, limit)| limit.value.is_finite());

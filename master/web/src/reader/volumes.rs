@@ -58,6 +58,7 @@ pub(super) fn select(reader: &Reader<'_>, window: &Window) -> Selection<VolumeRo
         |volume, column| (volume.sort_key(column), (volume.agent.id(), volume.role_and_name())),
         Volume::row,
     );
+
     let times = last_uses(reader, &selection.rows);
     for row in &mut selection.rows {
         row.last_used_at = times.get(&row.key).copied();
@@ -74,6 +75,7 @@ fn last_uses(reader: &Reader<'_>, rows: &[VolumeRow]) -> HashMap<String, f64> {
     if agents.is_empty() {
         return times;
     }
+
     let ended = Filter { state: Exact("ended".to_owned()), ..Filter::default() };
     let tasks = TaskList::new(reader, &ended);
     for (_, task) in tasks.iter().filter(|(_, task)| agents.contains(task.agent_id())) {

@@ -51,12 +51,14 @@ impl Table {
             return;
         }
         self.version += 1;
+
         let mut keys = BTreeSet::new();
         for rule in self.apps.remove(id).unwrap_or_default().rules {
             self.owners.entry(rule.key.clone()).or_default().remove(id);
             self.retired.extend(rule.backends);
             keys.insert(rule.key);
         }
+
         for rule in &app.rules {
             self.owners.entry(rule.key.clone()).or_default().insert(id.clone());
             for backend in &rule.backends {
@@ -67,6 +69,7 @@ impl Table {
         if !app.rules.is_empty() {
             self.apps.insert(id.clone(), app);
         }
+
         for key in keys {
             self.publish(key);
         }
@@ -78,6 +81,7 @@ impl Table {
             RouteKey::Tcp { port } => TableKey::Tcp { port: *port },
         };
         self.refused.remove(&key);
+
         let owners = self.owners.get(&key).into_iter().flatten();
         let apps = Vec::from_iter(owners.filter_map(|id| self.apps.get(id)));
         if apps.is_empty() {
@@ -85,6 +89,7 @@ impl Table {
             self.router.remove(&table_key);
             return;
         }
+
         // The settings of the apps differ only while an update of their group arrives.
         let mut route = Route { on_demand: self.on_demand(&key), ..Route::default() };
         for rule in apps.iter().filter_map(|app| app.rule(&key)) {
@@ -93,6 +98,7 @@ impl Table {
             route.is_grpc |= rule.protocol == RouteProtocol::Grpc;
             route.timeout = route.timeout.max(rule.timeout.map(|timeout| timeout.0));
         }
+
         match self.router.set(&table_key, &route) {
             Ok(()) => self.router.set_suspects(&table_key, |backend| {
                 apps.iter().any(|app| app.suspects.contains(backend))

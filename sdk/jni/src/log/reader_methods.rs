@@ -82,6 +82,7 @@ fn add_entry(env: &mut Env, list: &JObject, position: u64, data: &[u8]) -> Resul
     let signature = jni_sig!("(Lorg/apache/mesos/Log$Position;[B)V");
     let entry =
         env.new_object(class, signature, &[JValue::Object(&position), JValue::Object(&data)])?;
+
     env.call_method(
         list,
         jni_str!("add"),

@@ -46,6 +46,7 @@ impl Writer {
         self.bounds.ending += 1;
         check_position(to, 0, self.bounds.ending)?;
         self.bounds.beginning = self.bounds.beginning.max(to);
+
         loop {
             let Bounds { beginning, ending, oldest_key } = self.bounds;
             self.bounds.oldest_key = beginning.min(oldest_key + DELETIONS_PER_WRITE);
@@ -65,6 +66,7 @@ impl Writer {
             write_id.clone(),
             self.version,
         );
+
         self.version = match store.namespace.write(batch).await {
             // A write that is repeated after a failover conflicts with itself if its first attempt
             // was stored.

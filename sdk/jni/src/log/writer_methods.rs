@@ -97,6 +97,7 @@ fn write<'a>(
     // SAFETY: As in `initialize`. The object is reachable, so it cannot be finalized before the
     // clone is made.
     let handle = unsafe { env.get_rust_field::<_, _, Handle>(this, HANDLE_FIELD) }?.clone();
+
     let written = wait(limit, async {
         let mut slot = handle.lock().await;
         let mut writer = slot.take().ok_or(LogError::WriterFailed)?;

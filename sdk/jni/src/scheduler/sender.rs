@@ -44,6 +44,7 @@ impl Sender {
                 |(task_id, agent_id)| FailedLaunch { task_id, agent_id, error: error.clone() };
             failed_launches.send_modify(|failed| failed.extend(tasks.into_iter().map(launch)));
         };
+
         let Some(calls) = self.calls.borrow().clone() else {
             warn(format_args!(
                 "dropped {}: not connected to a master",
@@ -52,6 +53,7 @@ impl Sender {
             fail(None);
             return;
         };
+
         let in_flight = self.in_flight.clone().read_owned().await;
         let response = calls.pipeline(call).await;
         tokio::spawn(async move {

@@ -34,6 +34,7 @@ impl Settings {
                 Ok(roles) if roles.is_null() => Vec::new(),
                 roles => java::collection(env, roles?, java::string)?,
             };
+
         Ok(Self {
             framework: with_defaults(java::message(env, framework)?),
             master: java::string(env, master)?,

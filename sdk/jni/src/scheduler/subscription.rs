@@ -42,6 +42,7 @@ impl Subscription {
         } else {
             TaskState::TaskLost
         };
+
         let scheduler = settings.into_scheduler()?.start_timeout(WARNING_INTERVAL);
         let (calls, events) = loop {
             match scheduler.clone().start().await {
@@ -110,6 +111,7 @@ impl Subscription {
                 return;
             }
         };
+
         let message = error.map(|error| error.to_string());
         self.local_updates.push_back(v1::TaskStatus {
             agent_id: Some(agent_id),
@@ -142,6 +144,7 @@ impl Callbacks for Subscription {
                     }
                 },
             };
+
             if let Some(callback) = self.translate(event) {
                 return Ok(callback);
             }

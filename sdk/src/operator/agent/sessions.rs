@@ -73,6 +73,7 @@ impl Agent {
         let requests = tokio_stream::once(Message::Start(start))
             .chain(ReceiverStream::new(messages))
             .map(|message| SessionRequest { message: Some(message) });
+
         let answer = SessionsClient::new(self.channel(CALL_NAME)?).connect(requests).await;
         let responses = answer.map_err(|status| self.status_error(CALL_NAME, status))?.into_inner();
         Ok((SessionInput(input), SessionOutput { agent: self.clone(), responses }))

@@ -98,6 +98,7 @@ impl Master {
             let request = request.clone();
             async move { client.issue_agent_token(request).await }
         };
+
         let answer = leader.call_operator(send).await;
         let IssueAgentTokenResponse { token } =
             answer.map_err(|status| self.status_error(TOKEN_CALL_NAME, status))?.into_inner();

@@ -112,6 +112,7 @@ impl Leader {
             Some(_) => Err(Status::unavailable(REPLACED)),
             None => until_replaced(&current, on_failover, call(current.channel.clone())).await,
         };
+
         match answer {
             Err(status) if on_failover == OnFailover::Abandon => Err(status),
             Err(status) if is_refusal(&status) => {
@@ -142,6 +143,7 @@ impl Leader {
         let Ok(candidates) = self.detector.candidates().await else { return Err(refusal) };
         let mut search = Search::single_round(candidates);
         search.refused(likely_leader);
+
         let mut dialer =
             Dialer::new(|address| LeaderConnection::open(self.detector.target(&address)));
         while let Some((_, connection)) = dialer.next(&mut search).await {
@@ -158,6 +160,7 @@ impl Leader {
                 }
             }
         }
+
         Err(refusal)
     }
 

@@ -38,8 +38,10 @@ impl LeaderConnection {
         if current.as_ref().is_some_and(|current| current.term == term) {
             return false;
         }
+
         let (sender, successor) = watch::channel(None);
         *current = Some(TermWatch { term: term.clone(), successor });
+
         let detector = detector.clone();
         let leader = self.target.address.clone();
         tokio::spawn(async move {

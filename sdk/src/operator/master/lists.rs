@@ -51,6 +51,7 @@ impl Master {
                 Ok::<_, Status>(GrpcResponse::from_parts(metadata, merged, extensions))
             }
         };
+
         match leader.call_operator(send).await {
             Ok(answer) => Ok(answer.into_inner()),
             Err(status) => Err(self.status_error(query.as_str_name(), status)),
@@ -61,6 +62,7 @@ impl Master {
 /// Merges a chunk into the response.
 fn append(merged: &mut Response, piece: Response) {
     merged.r#type = piece.r#type;
+
     if let Some(chunk) = piece.get_agents {
         let lists = merged.get_agents.get_or_insert_default();
         lists.agents.extend(chunk.agents);
@@ -69,11 +71,13 @@ fn append(merged: &mut Response, piece: Response) {
         lists.gone_agents.extend(chunk.gone_agents);
         lists.conditions.extend(chunk.conditions);
     }
+
     if let Some(chunk) = piece.get_frameworks {
         let lists = merged.get_frameworks.get_or_insert_default();
         lists.frameworks.extend(chunk.frameworks);
         lists.completed_frameworks.extend(chunk.completed_frameworks);
     }
+
     if let Some(chunk) = piece.get_tasks {
         let lists = merged.get_tasks.get_or_insert_default();
         lists.tasks.extend(chunk.tasks);

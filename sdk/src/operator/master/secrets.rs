@@ -65,6 +65,7 @@ impl Master {
                 list.after_role.clone_from(&last.role);
                 list.after_name.clone_from(&last.name);
             }
+
             secrets.extend(page.secrets);
             if !page.more {
                 return Ok(secrets);
@@ -130,6 +131,7 @@ impl Master {
             }
             Kind::Set(_) | Kind::Remove(_) | Kind::ResetKey(_) => OnFailover::Fail,
         };
+
         let call = &Call { call: Some(kind) };
         let send = |channel: AuthChannel| async move {
             let client = SecretsClient::new(channel);

@@ -47,6 +47,7 @@ impl Master {
                 Err(_) => Err(Status::unavailable(format!("no response within {timeout:?}"))),
             }
         };
+
         let on_failover = match &call.call {
             Some(state::call::Call::GetLease(get)) if get.wait_ms > 0 => OnFailover::Abandon,
             _ => OnFailover::Repeat,

@@ -77,6 +77,7 @@ impl Executor for Service {
                 }
             }
         });
+
         let session = Session { authorization: None, calls, events: Events::Grpc(responses) };
         self.sessions.send(session).await.map_err(|_| Status::unavailable("test is over"))?;
         Ok(Response::new(ReceiverStream::new(stream)))
@@ -90,12 +91,14 @@ async fn post(State(service): State<Service>, headers: HeaderMap, body: Bytes) -
     } else {
         Call::decode(body).expect("protobuf")
     };
+
     let sequence = service.sequence.fetch_add(1, Ordering::SeqCst);
     if call.r#type != Some(call::Type::Subscribe as i32) {
         let stream = service.stream.lock().clone().expect("a subscription");
         let (code, message) = stream.forward_call(sequence, call).await;
         return (StatusCode::from_u16(code).expect("a code"), message).into_response();
     }
+
     let (calls, receiver) = mpsc::channel(64);
     let (records, stream_of_records) = mpsc::channel(64);
     let unanswered = PendingReplies::default();
@@ -106,10 +109,12 @@ async fn post(State(service): State<Service>, headers: HeaderMap, body: Bytes) -
     let session = Session { authorization, calls: receiver, events };
     service.sessions.send(session).await.expect("the test runs");
     *service.stream.lock() = Some(stream.clone());
+
     let (code, message) = stream.forward_call(sequence, call).await;
     if code != 200 {
         return (StatusCode::from_u16(code).expect("a code"), message).into_response();
     }
+
     let encode = move |event: Event| {
         if json {
             recordio::encode(&json::to_vec(&event))
@@ -139,6 +144,7 @@ impl FakeAgent {
     pub async fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
         let address = listener.local_addr().expect("address").to_string();
+
         let (sender, sessions) = mpsc::channel(8);
         let service =
             Service { sessions: sender, stream: Arc::default(), sequence: Arc::default() };
@@ -146,6 +152,7 @@ impl FakeAgent {
             .route("/api/v1/executor", axum::routing::post(post))
             .with_state(service.clone());
         let routes = tonic::service::Routes::from(http).add_service(ExecutorServer::new(service));
+
         let serve = tonic::transport::Server::builder()
             .accept_http1(true)
             .add_routes(routes)
@@ -221,6 +228,7 @@ impl Session {
 
     pub async fn send_subscribed(&self, seq: u64) {
         self.answer(seq, 200, "").await;
+
         let subscribed = event::Subscribed {
             executor_info: v1::ExecutorInfo {
                 executor_id: v1::ExecutorId { value: "executor-1".to_owned() },

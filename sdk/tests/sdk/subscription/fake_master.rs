@@ -95,6 +95,7 @@ async fn post(State(service): State<Service>, headers: HeaderMap, body: Bytes) -
     } else {
         Call::decode(body).expect("protobuf")
     };
+
     if call.r#type != Some(call::Type::Subscribe as i32) {
         let id = headers["mesos-stream-id"].to_str().expect("text").to_owned();
         let stream = service.streams.lock().get(&id).cloned().expect("a known stream");
@@ -102,6 +103,7 @@ async fn post(State(service): State<Service>, headers: HeaderMap, body: Bytes) -
         let (code, message) = stream.forward_call(sequence, call).await;
         return (StatusCode::from_u16(code).expect("a code"), message).into_response();
     }
+
     assert!(headers.get("mesos-stream-id").is_none());
     let (calls, posted) = mpsc::channel(64);
     let (records, stream_of_records) = mpsc::channel(64);
@@ -114,16 +116,19 @@ async fn post(State(service): State<Service>, headers: HeaderMap, body: Bytes) -
     let session =
         Session { calls: Calls::Http(posted), events: Events::Http { records, unanswered } };
     service.sessions.send(session).await.expect("the test runs");
+
     let (code, message) = stream.forward_call(1, call).await;
     if code != 200 {
         return (StatusCode::from_u16(code).expect("a code"), message).into_response();
     }
+
     let id = {
         let mut streams = service.streams.lock();
         let id = format!("stream-{}", streams.len());
         streams.insert(id.clone(), stream);
         id
     };
+
     let encode = move |event: Event| {
         if json {
             recordio::encode(&json::to_vec(&event))
@@ -153,6 +158,7 @@ impl Stream {
 pub async fn start_redirecting_to(leader: &str) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
     let address = listener.local_addr().expect("address").to_string();
+
     let location = format!("//{leader}");
     let leader = leader.to_owned();
     let redirect = move || async move {
@@ -163,6 +169,7 @@ pub async fn start_redirecting_to(leader: &str) -> String {
         status.metadata_mut().insert("mezzo-leader", leader.parse().expect("ASCII"));
         status.into_http::<Body>()
     };
+
     let app = axum::Router::new()
         .route("/api/v1/scheduler", axum::routing::post(redirect))
         .route("/mezzo.v1.scheduler.Scheduler/Connect", axum::routing::post(status));
@@ -183,12 +190,14 @@ impl FakeMaster {
 
     fn serve(listener: TcpListener) -> Self {
         let address = listener.local_addr().expect("address").to_string();
+
         let (sender, sessions) = mpsc::channel(8);
         let service = Service { sessions: sender, streams: Arc::default() };
         let http = axum::Router::new()
             .route("/api/v1/scheduler", axum::routing::post(post))
             .with_state(service.clone());
         let routes = tonic::service::Routes::from(http).add_service(SchedulerServer::new(service));
+
         tokio::spawn(
             tonic::transport::Server::builder()
                 .accept_http1(true)

@@ -9,6 +9,7 @@ use crate::images::assert_failed;
 fn export_of_all_groups_is_applied_unchanged() {
     let source = Fixture::start();
     let target = Fixture::start();
+
     // The first service port that Marathon assigns.
     let web = with(sleeper("web", 2), json!({ "ports": [10_000] }));
     let front = json!({ "id": "front", "dependencies": ["../db"], "apps": [web] });
@@ -16,6 +17,7 @@ fn export_of_all_groups_is_applied_unchanged() {
     let shop = json!({ "id": "shop", "enforceRole": true, "apps": [db], "groups": [front, { "id": "empty" }] });
     source.expect(201, "POST", "/v2/groups", &shop);
     source.wait_until_deployed();
+
     let export = source.scratch_file("export.json", &source.get("/v2/groups").to_string());
     let apply = format!("app apply -f {export} --wait");
 
@@ -23,11 +25,13 @@ fn export_of_all_groups_is_applied_unchanged() {
     assert_eq!(target.cli(&apply), "/shop/db: create\n/shop/front/web: create");
     assert_eq!(target.task_ids("/shop/front/web").len(), 2);
     target.get("/v2/apps/bystander");
+
     let without_times = |fixture: &Fixture| {
         let group = format!("{:#}", fixture.get("/v2/groups/shop"));
         group.lines().filter(|line| !line.contains("Z\"")).collect::<String>()
     };
     assert_eq!(without_times(&target), without_times(&source));
+
     for fixture in [&source, &target] {
         assert_eq!(fixture.cli(&apply), "/shop/db: unchanged\n/shop/front/web: unchanged");
     }

@@ -43,11 +43,14 @@ fn schedule_starts_the_next_run_after_a_stop() {
     ]);
     let state = |index: usize| fixture.cli_json("job runs tick")[index]["state"].clone();
     wait("the first run", || (state(0) == "active").then_some(()));
+
     fixture.cli("job stop tick");
     wait("the second run", || (state(1) == "active").then_some(()));
     assert_eq!(state(0), "stopped");
+
     fixture.cli("job update tick --suspend --wait");
     assert_contains(&fixture.cli("job show tick"), "(Asia/Tokyo, suspended)");
+
     fixture.cli("job rm tick --wait");
     assert_eq!(fixture.get("/v2/tasks")["tasks"], json!([]));
 }

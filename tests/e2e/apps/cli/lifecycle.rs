@@ -23,6 +23,7 @@ fn instance_is_routed_while_ready_and_all_health_checks_pass() {
     });
     let file =
         fixture.scratch_file("web.json", &with(web_server("web", 1, ""), fields).to_string());
+
     fixture.cli(&format!("app apply -f {file}"));
     let wait_for =
         |count| wait(count, || (fixture.get("/v2/apps/web")["app"][count] == 1).then_some(()));
@@ -32,6 +33,7 @@ fn instance_is_routed_while_ready_and_all_health_checks_pass() {
     fixture.scratch_file("warm", "");
     fixture.cli(&format!("app apply -f {file} --wait"));
     assert_eq!(fixture.web_page().unwrap(), "hi");
+
     fs::remove_file(alive).unwrap();
     wait_for("tasksUnhealthy");
     assert_becomes("the page", None::<String>, || fixture.web_page());
@@ -56,13 +58,16 @@ fn changed_file_is_deployed_and_rolled_back() {
     let file = |content| format!("--file {}:conf:template", fixture.scratch_file("conf", content));
     let expect_log =
         |text: &str| wait(text, || (fs::read_to_string(&log).ok()? == text).then_some(()));
+
     let first = file("{{ MARATHON_APP_ID }};");
     let script = format!("cat conf >> {log}; exec sleep 1000");
     fixture.cli(&format!("app create web {first} --min-healthy-time 0 --wait -- {script}"));
     expect_log("/web;");
+
     assert_contains(&fixture.cli(&format!("app update web {first}")), "unchanged");
     fixture.cli(&format!("app update web {} --wait", file("second;")));
     expect_log("/web;second;");
+
     fixture.cli("app rollback web --wait");
     expect_log("/web;second;/web;");
 }
@@ -99,12 +104,15 @@ fn persistent_volume_keeps_a_secret_across_restarts() {
     fs::write(secrets.path().join("all/word"), "sesame").unwrap();
     let agent_flags = vec![format!("--secrets={}", secrets.path().display())];
     let fixture = Fixture::start_with(Options { agent_flags, ..Options::default() }, &[]);
+
     let script = "echo $WORD >> var/data/log; cat var/data/log; exec sleep 1000";
     fixture.cli(&format!("app create db --persistent-volume var/data:64 --secret WORD=word --min-healthy-time 0 --wait -- {script}"));
     let wait_for = |log| wait(log, || (fixture.cli("app logs db") == log).then_some(()));
     wait_for("sesame");
+
     fixture.cli("app restart db --wait");
     wait_for("sesame\nsesame");
+
     assert_failed(&fixture.try_cli("app rm db"), "would delete the data");
     fixture.cli("app rm db --force --wait");
 }

@@ -12,6 +12,7 @@ fn restore_keeps_newer_tasks_and_their_routes_until_they_are_adopted() {
         let flags = format!("--route {name}.localhost --min-healthy-time 0 --pre-stop-wait 0");
         fixture.cli(&format!("app create {name} -e TEXT=one {flags} --wait -- {WEB_SERVER}"));
     };
+
     let container = json!({
         "name": "server",
         "resources": { "cpus": 0.1, "mem": 32 },
@@ -22,6 +23,8 @@ fn restore_keeps_newer_tasks_and_their_routes_until_they_are_adopted() {
     fixture.expect(201, "POST", "/v2/pods", &pod);
     create("same");
     create("web");
+
+    // The backup lacks the three changes that follow it.
     let backup = fixture.scratch_path("backup");
     fixture.cli(&format!("log backup {backup}"));
     fixture.cli("app restart pod");
@@ -35,6 +38,7 @@ fn restore_keeps_newer_tasks_and_their_routes_until_they_are_adopted() {
     std::fs::remove_dir_all(&work_dir).unwrap();
     fixture.cli(&format!("log restore {backup} --work-dir {}", work_dir.display()));
     fixture.cluster.start_master().unwrap();
+
     let serves_all = || {
         let page = |host| routed(fixture.marathon.router_address(), host).unwrap_or_default();
         let hosts = ["new.localhost", "pod.localhost", "same.localhost", "web.localhost"];
@@ -51,6 +55,7 @@ fn restore_keeps_newer_tasks_and_their_routes_until_they_are_adopted() {
         let state = |index: usize| (apps[index]["held"] == true, apps[index]["ready"] == 1);
         ([0, 1, 2].map(state) == [(true, true), (false, true), (true, true)]).then_some(())
     });
+
     serves_all();
     assert_eq!(fixture.task_ids("/web"), tasks);
     let status = fixture.try_cli("status").stdout;
@@ -60,8 +65,10 @@ fn restore_keeps_newer_tasks_and_their_routes_until_they_are_adopted() {
     fixture.cli("app update web -e TEXT=three");
     assert_contains(&fixture.cli("app adopt web --dry-run"), "replace 1 instance");
     serves_all();
+
     fixture.cli("app adopt web --wait");
     assert_eq!(fixture.web_page().unwrap(), "three");
+
     fixture.cli("app adopt pod --wait");
     fixture.cli("app rm new");
     assert_eq!(fixture.get("/mezzo/v1/held"), json!([]));

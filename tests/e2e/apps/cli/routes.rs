@@ -27,6 +27,7 @@ fn new_routes_work_after_wait_and_restart_no_instance() {
     let cmd = format!("ln -s . api; {WEB_SERVER}");
     fixture.deploy(&with(web_server("/web", 1, "hello"), json!({ "cmd": cmd })));
     let tasks = fixture.task_ids("/web");
+
     let (_listener, occupied) = occupy_port();
     let (_, port) = occupy_port();
     let update = |port| {
@@ -35,6 +36,7 @@ fn new_routes_work_after_wait_and_restart_no_instance() {
         )
     };
     expect(&fixture, &update(port), false, "--tcp-ports");
+
     fixture.cli(&format!("cluster router --tcp-ports {port},{occupied}"));
     expect(&fixture, &update(occupied), false, "no router serves");
     expect(&fixture, &update(port), true, "answers at http://web.test:");
@@ -53,8 +55,10 @@ fn new_routes_work_after_wait_and_restart_no_instance() {
     fixture.cli("cluster router --tcp-ports none --force");
     wait("the port to close", || routed(&tcp, "any").is_none().then_some(()));
     assert!(fixture.cli("routes").contains("is not published"));
+
     expect(&fixture, &format!("cluster router --tcp-ports {port}"), true, "now leads to /web");
     expect(&fixture, "app update web --route https://web.test --wait", false, "no HTTPS port");
+
     let (_, http_port) = router.rsplit_once(':').unwrap();
     let own_port = format!("cluster router --tcp-ports {http_port}");
     assert_eq!(fixture.cli(&own_port), "TCP ports: none");
@@ -64,6 +68,7 @@ fn new_routes_work_after_wait_and_restart_no_instance() {
 fn labels_publish_only_the_unprotected_apps_of_the_haproxy_group() {
     let fixture = Fixture::start_with(Options::default(), &["--haproxy-group=external"]);
     assert!(fixture.cli("cluster router --tcp-ports 1024-65535").contains("-8079,8081-"));
+
     let mut apps = [("public", "external"), ("private", "internal"), ("admin", "external")].map(
         |(name, group)| {
             let labels = json!({ "HAPROXY_GROUP": group, "HAPROXY_0_VHOST": name });
@@ -74,6 +79,7 @@ fn labels_publish_only_the_unprotected_apps_of_the_haproxy_group() {
     let (_, port) = occupy_port();
     apps[0]["portDefinitions"] = json!([{ "port": port }]);
     apps[2]["labels"]["HAPROXY_0_AUTH"] = json!("realm:user:hash");
+
     let file = fixture.scratch_file("apps.json", &json!(apps).to_string());
     let output = fixture.try_cli(&format!("app apply -f {file} --wait"));
     let printed = format!("{output:?}");

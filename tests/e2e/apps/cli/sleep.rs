@@ -54,6 +54,7 @@ fn app_that_cannot_start_gets_503_without_details() {
     let flags = "--route-timeout 1s --health-tcp PORT0";
     fixture.cli(&format!("{CREATE} {flags} -- [ -e {works} ] || exit 7; {WEB_SERVER}"));
     wait_for_sleep(&fixture);
+
     fs::remove_file(&works).unwrap();
     let refusal = || {
         let router = fixture.marathon.router_address();

@@ -19,6 +19,7 @@ fn database_outlives_rollbacks_and_grows_with_its_data() {
     let database = with(sleeper("/db", 1), fields);
     let unplaceable = with(sleeper("/web", 1), json!({ "cpus": 1000 }));
     let file = fixture.scratch_file("shop.json", &json!([database, unplaceable]).to_string());
+
     let wait_for_starts = |starts| {
         wait(starts, || {
             (fixture.try_cli("app logs db").stdout.trim_ascii() == starts.as_bytes()).then_some(())
@@ -49,6 +50,7 @@ fn database_outlives_rollbacks_and_grows_with_its_data() {
     assert_contains(&fixture.cli("app rollback db --wait"), "keeps its size of 48 MiB");
     wait_for_starts("xxxx");
     assert_eq!(volumes()[0]["sizeMb"], 48.0);
+
     assert_failed(&fixture.try_cli("app update db --persistent-volume data:32M"), "cannot shrink");
     assert_contains(&fixture.cli("app rm db --force --dry-run"), "delete the volume data");
 }

@@ -83,6 +83,7 @@ fn await_idle(pid: i32) {
         let mut stats = threads.filter_map(|t| std::fs::read_to_string(t.path().join("stat")).ok());
         stats.all(|stat| stat.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with('S')))
     };
+
     let mut idle_checks = 0;
     while idle_checks < 10 {
         assert!(
@@ -116,11 +117,13 @@ async fn descriptor_exhaustion_delays_new_clients_and_spares_running_tasks() {
     cluster
         .wait("the master to pause accepting connections", paused)
         .expect("the wait should succeed");
+
     // Even without free descriptors, the master must serve its existing connections and must not
     // busy-loop.
     check_service(&mut probe, "master-starved", 5).await;
     await_idle(pid);
     assert_eq!(cluster.count_log_lines(Daemon::Master, PAUSED), 1);
+
     exhausted.restore();
     assert!(read_to_end(&mut waiting).starts_with(b"HTTP/1.1 200"));
     check_service(&mut probe, "master-fed", 1).await;
@@ -129,6 +132,7 @@ async fn descriptor_exhaustion_delays_new_clients_and_spares_running_tasks() {
     let script = format!("while [ ! -e {} ]; do sleep 0.05; done; exit 5", go_file.display());
     probe.launch(task("steady").shell(script));
     probe.until_running("steady").await;
+
     let pid = cluster.agent_pid().expect("the agent should be running");
     let exhausted = ExhaustedDaemon::exhaust(pid, cluster.agent_address());
     let mut waiting = send_health_request(cluster.agent_address());
@@ -137,6 +141,7 @@ async fn descriptor_exhaustion_delays_new_clients_and_spares_running_tasks() {
     cluster
         .wait("the agent to pause accepting connections", paused)
         .expect("the wait should succeed");
+
     // A new task fails with a clear message, and a running task ends normally.
     let status = probe.run(task("new").shell("true")).await;
     assert_eq!(status.state(), TaskState::TaskFailed);
@@ -146,9 +151,11 @@ async fn descriptor_exhaustion_delays_new_clients_and_spares_running_tasks() {
     assert_eq!(status.termination.and_then(|t| t.exit_code), Some(5), "{}", status.message());
     await_idle(pid);
     assert_eq!(cluster.count_log_lines(Daemon::Agent, PAUSED), 1);
+
     exhausted.restore();
     assert!(read_to_end(&mut waiting).starts_with(b"HTTP/1.1 200"));
     check_service(&mut probe, "agent-fed", 3).await;
+
     // Now that the agent has file descriptors again, it must finish cleaning up the containers that
     // have ended.
     assert_becomes("the leaks", Vec::<String>::new(), || cluster.leaks());
@@ -164,6 +171,7 @@ async fn rejects_unauthenticated_streams() {
     let endpoint = Endpoint::from_shared(endpoint).expect("the address should be valid");
     let mut grpc = Grpc::new(endpoint.connect().await.expect("connect should succeed"));
     grpc.ready().await.expect("the gRPC channel should be ready");
+
     let path = "/grpc.health.v1.Health/Watch".parse().expect("the gRPC path should be valid");
     let codec = CheckedCodec::<(), Bytes>::default();
     let refused = grpc.server_streaming(tonic::Request::new(()), path, codec).await;

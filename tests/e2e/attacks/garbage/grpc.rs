@@ -82,6 +82,7 @@ fn field(number: u32, payload: &[u8]) -> Vec<u8> {
 #[tokio::test]
 async fn grpc_validates_calls_and_preserves_unknown_fields() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
+
     // SUBSCRIBE of a framework with a user and no name.
     let nameless = [vec![0x10, 1], field(3, &field(1, &field(1, b"root")))].concat();
     let refused = connect(cluster.address(), RawRequest { seq: 1, call: nameless }).await;
@@ -95,6 +96,7 @@ async fn grpc_validates_calls_and_preserves_unknown_fields() {
     let first = RawRequest { seq: 1, call: subscribe().encode_to_vec() };
     let (calls, mut responses) =
         connect(cluster.address(), first).await.expect("the framework should subscribe");
+
     let mut framework_id = None;
     let mut offer = None;
     while offer.is_none() {
@@ -140,8 +142,10 @@ async fn grpc_validates_calls_and_preserves_unknown_fields() {
     let accept = [field(1, &offer.id.encode_to_vec()), field(2, &operation)].concat();
     let accept =
         [field(1, &framework_id.encode_to_vec()), vec![0x10, 3], field(4, &accept)].concat();
+
     calls.send(RawRequest { seq: 3, call: accept }).await.expect("the call should be sent");
     assert_eq!(self::next_result(&mut responses, 3).await.code, 202);
+
     let mut cluster = cluster;
     let stored = cluster.wait("the agent to store the task", |cluster| {
         let records = std::fs::read_dir(cluster.agent_work_dir().join("meta")).ok()?;
@@ -175,6 +179,7 @@ async fn master_logs_and_returns_reason_for_unreadable_agent_message() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut grpc = Grpc::new(channel(cluster.address()).await);
     grpc.ready().await.expect("the gRPC channel should be ready");
+
     let path =
         "/mezzo.internal.v1.AgentLink/Connect".parse().expect("the gRPC path should be valid");
     // A status update whose status lacks its required fields.
@@ -182,6 +187,7 @@ async fn master_logs_and_returns_reason_for_unreadable_agent_message() {
     let codec = CheckedCodec::<RawRequest, ConnectResponse>::default();
     let response =
         grpc.streaming(Request::new(raw), path, codec).await.expect("the stream should open");
+
     let status = response.into_inner().message().await.expect_err("the stream should be rejected");
     assert!(status.message().contains("Missing required fields"), "{status}");
     assert_eq!(
@@ -199,6 +205,7 @@ async fn garbage_on_grpc_stream_closes_only_that_stream() {
     let mut probe = Probe::connect(&cluster).await;
     check_service(&mut probe, "before", 1).await;
     let baseline = Baseline::of(&cluster);
+
     let channel = channel(cluster.address()).await;
     for (path, call) in [
         ("/mezzo.internal.v1.AgentLink/Connect", vec![0xff; 100]),
@@ -220,12 +227,14 @@ async fn garbage_on_grpc_stream_closes_only_that_stream() {
                 codec,
             )
             .await;
+
         // The stream is rejected immediately or closed after its first message.
         if let Ok(response) = response {
             let mut messages = response.into_inner();
             while let Ok(Some(_)) = messages.message().await {}
         }
     }
+
     drop(channel);
     check_service(&mut probe, "after", 3).await;
     baseline.await_files(0);
@@ -237,11 +246,13 @@ async fn garbage_on_grpc_stream_closes_only_that_stream() {
 async fn rejects_large_requests_that_hold_only_names() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let channel = channel(cluster.address()).await;
+
     let name = "n".repeat(8192);
     let task_id = Some(v1::TaskId { value: name.clone() });
     let kill = KillTaskRequest { task_id, ..KillTaskRequest::default() };
     let explain = ExplainRequest { subject: Some(explain_request::Subject::Role(name.clone())) };
     let add = AddMasterRequest { address: name, ..AddMasterRequest::default() };
+
     let killed = OperatorClient::new(channel.clone()).kill_task(kill).await.map(drop);
     let explained = AllocationClient::new(channel.clone()).explain(explain).await.map(drop);
     let added = MastersClient::new(channel).add(add).await.map(drop);
@@ -257,10 +268,12 @@ async fn master_closes_a_connection_with_many_unread_results() -> anyhow::Result
     // Each stream holds almost 1 MiB of results, and the limit is 256 MiB.
     const STREAMS: usize = 400;
     const CALLS: usize = 255;
+
     let mut cluster = Cluster::prepare(Options::default())?;
     cluster.start_master()?;
     let endpoint = Endpoint::from_shared(format!("http://{}", cluster.address()))?;
     let channel = endpoint.initial_stream_window_size(1).connect().await?;
+
     let id = |letter: &str| Some(v1::FrameworkId { value: letter.repeat(2048) });
     let framework_info = v1::FrameworkInfo { id: id("a"), ..Default::default() };
     let update = call::UpdateFramework { framework_info, ..Default::default() };
@@ -272,6 +285,7 @@ async fn master_closes_a_connection_with_many_unread_results() -> anyhow::Result
     };
     let invalid = RawRequest { seq: 2, call: invalid.encode_to_vec() };
     let first = RawRequest { seq: 1, call: subscribe().encode_to_vec() };
+
     let mut streams = Vec::new();
     let attack = async {
         for _ in 0..STREAMS {
@@ -284,6 +298,7 @@ async fn master_closes_a_connection_with_many_unread_results() -> anyhow::Result
         Some(())
     };
     attack.await;
+
     assert!(streams.len() > 100, "only {} streams were opened", streams.len());
     cluster.wait("the master to close the connection", |cluster| {
         (cluster.count_log_lines(Daemon::Master, "held too much memory") > 0).then_some(())

@@ -20,10 +20,12 @@ async fn daemons_serve_despite_ten_thousand_idle_connections() {
         "the hard limit of open files is only {hard}; raise it with `ulimit -Hn`"
     );
     setrlimit(Resource::RLIMIT_NOFILE, hard, hard).expect("the file limit should be raised");
+
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     check_service(&mut probe, "before", 3).await;
     let baseline = Baseline::of(&cluster);
+
     let addresses = [("master", cluster.address()), ("agent", cluster.agent_address())];
     for (name, address) in addresses {
         let address = address.to_owned();
@@ -35,11 +37,13 @@ async fn daemons_serve_despite_ten_thousand_idle_connections() {
         let connections = connecting.await.expect("all clients should connect");
         check_service(&mut probe, &format!("{name}-crowded"), 5).await;
         baseline.check_memory(IDLE_CONNECTIONS as u64 * MEMORY_PER_CONNECTION);
+
         // The daemon closes idle connections itself, without help from the client.
         baseline.await_files(8);
         drop(connections);
         check_service(&mut probe, &format!("{name}-alone"), 3).await;
     }
+
     baseline.await_files(0);
     baseline.check_memory(IDLE_CONNECTIONS as u64 * MEMORY_PER_CONNECTION);
 }

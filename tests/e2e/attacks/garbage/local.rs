@@ -46,6 +46,7 @@ async fn garbage_on_launcher_socket_does_not_affect_tasks_or_agent_restart() {
         let _ = send_packet(peer.as_fd(), &packet, &[open_dev_null().as_fd()], true);
     }
     check_service(&mut probe, "noise", 3).await;
+
     cluster.kill_agent().expect("the agent should be killed");
     cluster.start_agent().expect("the agent should reach the launcher");
     assert_eq!(cluster.launcher(), Some(launcher), "the launcher should be the same process");
@@ -63,10 +64,12 @@ async fn garbage_on_launcher_socket_does_not_affect_tasks_or_agent_restart() {
         status = probe.run(task(&format!("liar-{attempt}")).shell(script)).await;
     }
     assert_eq!(status.state(), TaskState::TaskFailed, "{}", status.message());
+
     std::fs::write(go_file, "").expect("the write should succeed");
     let status = probe.until_ended("waits").await;
     assert_eq!(status.termination.and_then(|t| t.exit_code), Some(5));
     check_service(&mut probe, "after", 1).await;
+
     drop(idle_connections);
     await_files_at_most("launcher", launcher, before.files);
     let grown = usage(launcher).memory.saturating_sub(before.memory);

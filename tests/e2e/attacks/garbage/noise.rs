@@ -66,6 +66,7 @@ fn check_smuggling(address: &str) {
         "{POST}Content-Length: {}\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n{inner}",
         inner.len() + 5
     );
+
     let response = exchange(address, text.as_bytes(), true);
     let response_count = String::from_utf8_lossy(&response).matches("HTTP/1.1 ").count();
     assert!(
@@ -106,6 +107,7 @@ fn http2_attacks(rng: &mut Rng) -> Vec<Vec<u8>> {
         [PREFACE, &frame(6, 0, 0, &[7; 8]).repeat(50_000)].concat(),
         [PREFACE, &frame(4, 0, 0, &[]).repeat(50_000)].concat(),
     ];
+
     let mut resets = PREFACE.to_vec();
     for stream in (1..20_000).step_by(2) {
         // The header block is `GET /`, encoded as indices into HPACK's static table.
@@ -125,6 +127,7 @@ async fn malformed_requests_affect_only_their_sender() {
     let random_seed =
         u64::from(std::process::id()) << 32 | u64::from(cluster.address().len() as u32);
     println!("seed of the random bytes: {random_seed}");
+
     let addresses = [cluster.address().to_owned(), cluster.agent_address().to_owned()];
     let noise = addresses.map(|address| {
         tokio::task::spawn_blocking(move || {
@@ -137,8 +140,10 @@ async fn malformed_requests_affect_only_their_sender() {
                     assert_eq!(status(&response), Some(expected), "{address}: {request_start:?}");
                 }
             }
+
             check_smuggling(&address);
             check_flood(&address);
+
             for seed in [1, 2, 3, random_seed] {
                 let mut rng = Rng::with_seed(seed);
                 for bytes in http2_attacks(&mut rng) {
@@ -151,10 +156,12 @@ async fn malformed_requests_affect_only_their_sender() {
             }
         })
     });
+
     check_service(&mut probe, "during", 20).await;
     for noise in noise {
         noise.await.expect("the noise client should not panic");
     }
+
     check_service(&mut probe, "after", 3).await;
     baseline.await_files(0);
     baseline.check_memory(MEMORY_GROWTH_MAX);

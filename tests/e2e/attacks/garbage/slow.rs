@@ -16,6 +16,7 @@ fn send_slowly(address: &str, text: &str) -> String {
     let mut stream = connect(address);
     let deadline = Instant::now() + TIMEOUT;
     stream.set_read_timeout(Some(Duration::from_millis(200))).expect("the timeout should be set");
+
     let mut response = Vec::new();
     let mut buffer = [0; 1024];
     for byte in text.as_bytes().iter().cycle() {
@@ -41,6 +42,7 @@ async fn slow_and_silent_clients_time_out() {
     // only for its first task.
     check_service(&mut probe, "before", 1).await;
     let baseline = Baseline::of(&cluster);
+
     let mut peers = Vec::new();
     for address in [cluster.address().to_owned(), cluster.agent_address().to_owned()] {
         let silent_address = address.clone();
@@ -51,11 +53,13 @@ async fn slow_and_silent_clients_time_out() {
                 "a client that sent nothing got the response {response:?}"
             );
         }));
+
         let slow_head_address = address.clone();
         peers.push(tokio::task::spawn_blocking(move || {
             let response = send_slowly(&slow_head_address, "GET /health HTTP/1.1\r\nX: ");
             assert!(response.starts_with("HTTP/1.1 408 "), "{response:?}");
         }));
+
         let preface_address = address.clone();
         peers.push(tokio::task::spawn_blocking(move || {
             // Send the HTTP/2 preface, then neither answer pings nor send requests.
@@ -66,6 +70,7 @@ async fn slow_and_silent_clients_time_out() {
             read_to_end(&mut stream);
         }));
     }
+
     check_service(&mut probe, "during", 5).await;
     for peer in peers {
         peer.await.expect("the slow client should not panic");
@@ -80,6 +85,7 @@ async fn disconnects_slow_event_reader_with_reason() {
     let mut probe = Probe::connect(&cluster).await;
     check_service(&mut probe, "before", 1).await;
     let baseline = Baseline::of(&cluster);
+
     let address = cluster.address().to_owned();
     let slow = tokio::task::spawn_blocking(move || {
         let subscribe =
@@ -91,6 +97,7 @@ async fn disconnects_slow_event_reader_with_reason() {
             subscribe.len()
         )
         .expect("the request should be sent");
+
         // Read the event stream only up to the framework id, which the later calls need. Then stop
         // reading.
         let mut response = String::new();
@@ -99,6 +106,7 @@ async fn disconnects_slow_event_reader_with_reason() {
             stream.read_exact(&mut buffer).expect("SUBSCRIBED should arrive");
             response.push(char::from(buffer[0]));
         }
+
         let value_after = |mark: &str| {
             let start =
                 response.find(mark).expect("the response should contain the marker") + mark.len();
@@ -114,6 +122,7 @@ async fn disconnects_slow_event_reader_with_reason() {
             lowercase.find("mesos-stream-id: ").expect("the response should have a stream id") + 17;
         let stream_id =
             response[start..].split('\r').next().expect("the field should have a value").to_owned();
+
         // Reconcile many unknown tasks. The master answers with one event per task.
         let tasks: Vec<String> = (0..4000)
             .map(|n| format!(r#"{{"task_id":{{"value":"{n}-{}"}}}}"#, "x".repeat(100)))
@@ -122,6 +131,7 @@ async fn disconnects_slow_event_reader_with_reason() {
             r#"{{"type":"RECONCILE","framework_id":{{"value":"{id}"}},"reconcile":{{"tasks":[{}]}}}}"#,
             tasks.join(",")
         );
+
         let mut refused = false;
         for _ in 0..40 {
             let mut caller = connect(&address);
@@ -143,6 +153,7 @@ async fn disconnects_slow_event_reader_with_reason() {
             assert!(call_response.starts_with("HTTP/1.1 202"), "{call_response}");
         }
         assert!(refused, "the master should disconnect a framework that does not read its events");
+
         let rest = String::from_utf8_lossy(&read_to_end(&mut stream)).into_owned();
         assert!(
             rest.contains("the scheduler reads too slowly"),
@@ -151,9 +162,11 @@ async fn disconnects_slow_event_reader_with_reason() {
         );
         id
     });
+
     let id = slow.await.expect("the slow client should not panic");
     let warning = format!("framework={id:?}}}: mezzo_master::leader::slow_frameworks");
     assert_ne!(cluster.count_log_lines(Daemon::Master, &warning), 0, "{}", cluster.logs());
+
     check_service(&mut probe, "after", 3).await;
     baseline.await_files(0);
     // The allowed memory growth covers the framework's event queue in the master, the calls that

@@ -53,6 +53,7 @@ fn subscribe(address: &str, id: Option<&str>) -> (TcpStream, String) {
     let body = format!(
         r#"{{"type":"SUBSCRIBE"{framework_id_field},"subscribe":{{"framework_info":{{"user":"root","name":"far","failover_timeout":600{id_field}}}}}}}"#
     );
+
     let mut stream = connect(address);
     write!(
         stream,
@@ -61,6 +62,7 @@ fn subscribe(address: &str, id: Option<&str>) -> (TcpStream, String) {
         body.len()
     )
     .expect("the request should be sent");
+
     let received = read_until(&mut stream, "\"OFFERS\"");
     let mark = "\"framework_id\":{\"value\":\"";
     let start = received.find(mark).expect("SUBSCRIBED should have a framework id") + mark.len();
@@ -80,6 +82,7 @@ fn vanished_clients_time_out_and_can_reconnect() {
         let master = cluster.address();
         let agent = cluster.agent_address();
         let (stream, id) = wire.far.run(|| subscribe(master, None));
+
         // Open two connections to the agent: one in the middle of a download, the other idle
         // between requests.
         let sandbox = cluster.sandboxes().into_iter().find(|run| run.join("large").exists());
@@ -99,6 +102,7 @@ fn vanished_clients_time_out_and_can_reconnect() {
             read_until(&mut idler, "200 OK");
             [reader, idler]
         });
+
         wire.cut().expect("the network should be cut");
         // The framework that was cut off still holds the offers. New tasks can run only once the
         // master has detected the dead connection and taken those offers back.
@@ -129,6 +133,7 @@ fn master_and_agent_detect_vanished_peer() {
         let mut cluster = Cluster::prepare(options).expect("the cluster should be set up");
         cluster.start_master().expect("the master should start");
         wire.far.run(|| cluster.start_agent()).expect("the agent should start");
+
         let mut probe = Probe::connect(&cluster).await;
         let file = cluster.directory().join("waits");
         let pid_file = file.with_extension("pid");
@@ -146,6 +151,7 @@ fn master_and_agent_detect_vanished_peer() {
         wire.cut().expect("the network should be cut");
         let status = probe.until_state("waits", TaskState::TaskUnreachable).await;
         assert_eq!(status.reason(), Reason::AgentRemoved);
+
         // The agent detects the failure on its own: its link is closed and it cannot reconnect.
         let noticed = |cluster: &Cluster| {
             (cluster.count_log_lines(Daemon::Agent, "could not find the leading master yet") > 0)
@@ -163,6 +169,7 @@ fn master_and_agent_detect_vanished_peer() {
             before,
             "the task should be the same process"
         );
+
         std::fs::write(go_file, "").expect("the write should succeed");
         let status = probe.until_state("waits", TaskState::TaskFailed).await;
         assert_eq!(status.termination.and_then(|t| t.exit_code), Some(5));

@@ -26,6 +26,7 @@ impl Laptop {
             binary(PROGRAM).expect("`cargo xtask test --suite client` builds the program");
         let laptop = Laptop { machine, used: BTreeSet::new(), program };
         std::fs::create_dir_all(laptop.path("")).unwrap();
+
         // Start Wine's background processes now, so that they do not inherit the pipes of a
         // command.
         for (program, flag) in [("wineserver", "--persistent"), ("wineboot", "--init")] {
@@ -37,6 +38,7 @@ impl Laptop {
                 .stderr(Stdio::null());
             assert!(end_of(&mut laptop.start(&mut command)).unwrap().success(), "{program} failed");
         }
+
         let library = laptop.path("windows/system32/bcryptprimitives.dll");
         if !library.exists() {
             let mut compiler = Command::new("x86_64-w64-mingw32-gcc");

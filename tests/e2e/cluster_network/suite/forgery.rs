@@ -27,6 +27,7 @@ fn no_task_and_no_outsider_can_forge_tunnel_packets_or_addresses() -> Result<()>
                 let attacker = bed.client("other", agent, &format!("--network {network}"))?;
                 let sender = format!("a task on {network} of {}", bed.agents[agent].ip());
                 attacker.run(&victim.forgery(&sender, &targets))?;
+
                 if network != "host" {
                     // A task can have raw sockets in its own namespace, which no hook of its cgroup
                     // sees.
@@ -69,9 +70,11 @@ impl Victim {
         bed.serve("friend", NEAR, "")?;
         let address = address_of(&bed.task("victim")?)?;
         let friend = address_of(&bed.task("friend")?)?;
+
         let network = bed.agents[FAR].network_of_task("shop_victim.")?;
         let socket = network.run(|| UdpSocket::bind((address, VICTIM_PORT)))?;
         socket.set_read_timeout(Some(scaled_timeout(20)))?;
+
         let link = bed.tunnel(FAR)?;
         let vxlan = &link["linkinfo"]["info_data"];
         let source_port = &vxlan["port_range"]["low"];

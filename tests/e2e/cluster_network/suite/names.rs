@@ -24,6 +24,7 @@ fn peer_names_list_all_instances_and_stable_address_only_working_instances() -> 
             bed.agents[NEAR].ip()
         );
         bed.run_with_command(&create, &SERVER)?;
+
         check_peer_names(bed, &client)?;
         let error = client.run("! nc -w 5 db 80")?;
         ensure!(error.contains("Connection refused"), "no instance is ready, but: {error}");
@@ -41,6 +42,7 @@ fn peer_names_list_all_instances_and_stable_address_only_working_instances() -> 
         wait_for_backends(&client, &ready[1..])?;
         let status: Value = serde_json::from_str(&bed.run("app show db --output json")?)?;
         ensure!(status["unknown"] == 1, "the machine is no longer only suspect: {status:#}");
+
         bed.agents[FAR].reconnect()?;
         wait_for_backends(&client, &ready)
     })
@@ -54,6 +56,7 @@ fn vip_labels_connect_all_kinds_of_networks() -> Result<()> {
         for network in ["host", "bridge", "dcos"] {
             clients.push(bed.client("shop", NEAR, &format!("--network {network}"))?);
         }
+
         for (name, network, literal) in [
             ("host", json!({"mode": "host"}), "198.51.100.1:81"),
             ("bridge", json!({"mode": "container/bridge"}), "198.51.100.2:82"),
@@ -62,6 +65,7 @@ fn vip_labels_connect_all_kinds_of_networks() -> Result<()> {
             let labels = json!({"VIP_0": format!("/shop/{name}:5432"), "VIP_1": literal});
             let definition = marathon_app(bed, name, &network, &labels).to_string();
             bed.laptop.run_with_input(&["app", "apply", "-f", "-", "--wait"], &definition)?;
+
             for client in &clients {
                 client.wait_for_page(
                     &format!("shop{name}.marathon.l4lb.thisdcos.directory:5432"),
@@ -93,6 +97,7 @@ fn job_reaches_a_pod_whose_first_container_has_finished() -> Result<()> {
             "networks": [{"mode": "container"}],
         });
         bed.laptop.run_with_input(&["app", "apply", "-f", "-", "--wait"], &pod.to_string())?;
+
         let create = format!(
             "job create probe --image {} --constraint hostname:IS:{} --retries 3 --wait",
             bed.busybox,
@@ -113,12 +118,14 @@ fn check_peer_names(bed: &Testbed, client: &Client) -> Result<()> {
         addresses.extend(client.resolve(&name)?);
     }
     addresses.sort();
+
     let all = "instances.db.shop.mezzo.internal";
     retry(&format!("the addresses {addresses:?}"), || {
         let listed = client.resolve(all)?;
         ensure!(listed == addresses, "{all} lists {listed:?}");
         Ok(())
     })?;
+
     let status = bed.run("app show db")?;
     ensure!(status.contains(all), "{status}");
     Ok(())
@@ -147,6 +154,7 @@ fn marathon_app(bed: &Testbed, name: &str, network: &Value, labels: &Value) -> V
         "constraints": [["hostname", "IS", bed.agents[FAR].ip().to_string()]],
         "networks": [network],
     });
+
     if network["mode"] == "host" {
         app["portDefinitions"] = json!([{"port": 0, "labels": labels}]);
     } else {

@@ -13,6 +13,7 @@ fn default_policy_admits_only_the_own_role_and_counts_denials() -> Result<()> {
     Testbed::with_two_agents(|bed| {
         bed.serve("private", FAR, "-p 31080:80")?;
         bed.serve("shared", FAR, "--health-tcp 80 --allow-from other")?;
+
         let stranger = bed.client("other", NEAR, "--network cluster")?;
         // Only tasks on the cluster network match a role.
         let on_host = bed.client("shop", NEAR, "--network host")?;
@@ -31,11 +32,13 @@ fn default_policy_admits_only_the_own_role_and_counts_denials() -> Result<()> {
             client.check_is_dropped(&instance)?;
             client.page(&published)?;
         }
+
         retry("the count of denials", || {
             let count = denials(bed, "private")?;
             ensure!(count >= 2 * denied.len(), "the count is {count}");
             Ok(())
         })?;
+
         stranger.page(SHARED)?;
         ensure!(denials(bed, "shared")? == 0, "a task that denied no connection has denials");
 

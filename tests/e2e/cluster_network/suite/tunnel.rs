@@ -14,12 +14,14 @@ fn tunnel_fits_the_smallest_mtu_and_doctor_names_unreachable_peers() -> Result<(
         // This task starts while the smallest MTU is still 1500.
         let client = bed.client("shop", NEAR, "--network cluster")?;
         bed.add_agent("ip link set wire gso_max_segs 1 mtu 1400")?;
+
         bed.create("iperf", FAR, "--network cluster", &["iperf3", "--server"])?;
         for direction in ["", "--reverse"] {
             let transfer = format!("timeout 30 iperf3 --client iperf --bytes 20M {direction}");
             // The server closes its port between two transfers.
             retry("the transfer", || client.run(&transfer))?;
         }
+
         for agent in [NEAR, FAR] {
             let tunnel = bed.tunnel(agent)?;
             ensure!(tunnel["mtu"] == 1350, "{tunnel:#}");

@@ -16,6 +16,7 @@ fn next_leader_finishes_order_and_three_routers_serve_certificate() -> Result<()
     let _agent = cluster.add_agent()?;
     let pebble = Pebble::start(cluster.machine()?, 3600)?;
     let first = &mut cluster.first;
+
     pebble.point_to(HOST, &third)?;
     create_app(&second)?;
     second.run(&words(&pebble.command))?;
@@ -51,10 +52,12 @@ fn renews_certificate_and_keeps_it_while_renewal_fails() -> Result<()> {
     let pebble = Pebble::start(cluster.machine()?, 75)?;
     let stranger = cluster.machine()?;
     let first = &cluster.first;
+
     pebble.point_to(HOST, first)?;
     create_app(first)?;
     first.run(&words(&pebble.command))?;
     first.run(&words(ADD_ROUTE))?;
+
     let successor = |old: &str| {
         eventually("the renewal", || match pebble.visit(HOST, first) {
             Ok(chain) if chain == old => None,

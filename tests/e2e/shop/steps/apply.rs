@@ -12,6 +12,7 @@ fn second_apply_restarts_nothing() -> Result<()> {
         let tasks =
             || Result::<Vec<_>>::from_iter(["db", "orders", "web"].map(|app| shop.task_ids(app)));
         let before = tasks()?;
+
         let plan = apply(&shop.machines.laptop)?;
         ensure!(plan.matches(": unchanged\n").count() == 4, "{plan}");
         ensure!(tasks()? == before, "tasks were replaced");

@@ -29,6 +29,7 @@ fn database_grows_and_keeps_its_orders() -> Result<()> {
             Ok(())
         })?;
         shop.finding("volumes", "ok")?;
+
         shop.customers.check_no_failure_since(mark)?;
         let mut starts = shop.machines.laptop.rows(&["ps", "--all"])?;
         starts.retain(|task| task["name"] == "db.shop");

@@ -19,6 +19,7 @@ fn restart_of_every_daemon_fails_no_page_and_no_order() -> Result<()> {
             retry("the apps", || shop.finding("apps", "ok"))?;
             shop.customers.check_no_failure_since(mark)
         };
+
         for master in shop.machines.masters() {
             // Only the router carries requests, so the other daemons may even crash.
             master.restart_daemon("router", Signal::SIGTERM)?;
@@ -31,6 +32,7 @@ fn restart_of_every_daemon_fails_no_page_and_no_order() -> Result<()> {
             agent.restart_daemon("agent", Signal::SIGKILL)?;
             check_recovered()?;
         }
+
         ensure!(shop.task_ids("web")? == web, "the web app has restarted");
         ensure!(shop.task_ids("db")? == database, "the database has restarted");
         visitors.check_no_failure()

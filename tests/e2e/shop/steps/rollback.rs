@@ -13,17 +13,20 @@ const BROKEN_UPDATE: &str = "app update orders -e RELEASE=3 --wait";
 fn broken_update_is_rolled_back_without_a_failed_order() -> Result<()> {
     run_step(|shop| {
         let mark = shop.customers.wait_until_served()?;
+
         // Only the Compose file changes the secrets that it has stored, so the app gets a secret of
         // its own.
         let set_password =
             |value| shop.machines.laptop.run_with_input(&["secret", "set", "db/password"], value);
         set_password(PASSWORD)?;
         shop.run("app update orders --secret-file db/password:/run/secrets/db_password --wait")?;
+
         let first_release = shop.json("app show orders --definition")?;
         shop.run("app update orders -e RELEASE=2 --wait")?;
         let working = shop.json("app show orders --definition")?;
         let database = shop.task_ids("db")?;
         let orders = shop.task_ids("orders")?;
+
         let check_unchanged = || {
             let definition = shop.json("app show orders --definition")?;
             ensure!(definition == working, "{definition:#} differs from {working:#}");

@@ -58,6 +58,7 @@ impl Agent {
                 let framework = run.framework_info.and_then(|info| info.id);
                 let task = v1::TaskInfo::decode(run.task_info);
                 let (Some(framework), Ok(task)) = (framework, task) else { return };
+
                 let resources = Resources::from_proto(&task.resources).unwrap_or_default();
                 let created = resources.unallocated().filter(Resource::is_made_by_operation);
                 if created.iter().any(|resource| !self.total.contains_resource(resource)) {
@@ -70,6 +71,7 @@ impl Agent {
                     ));
                     return;
                 }
+
                 let key = (framework.value, task.task_id.value.clone());
                 self.tasks.insert(key, (task, v1::TaskState::TaskStaging));
             }
@@ -88,6 +90,7 @@ impl Agent {
                     }
                     None => v1::OperationState::OperationFailed,
                 };
+
                 let status = v1::OperationStatus {
                     operation_id: info.id.clone(),
                     state: state as i32,
@@ -140,10 +143,12 @@ impl World {
             }
             None => return,
         };
+
         let link = LinkId(self.next_id());
         let agent = &mut self.agents[index];
         agent.link = Some(link);
         agent.outbox.clear();
+
         let agent_info = v1::AgentInfo {
             hostname: "host".to_owned(),
             resources: configured_resources().to_proto(),
@@ -172,6 +177,7 @@ impl World {
             operations: agent.operations.values().cloned().collect(),
             ..Register::default()
         };
+
         let message =
             Box::new(AgentToMaster { message: Some(ToMaster::Register(Box::new(register))) });
         self.handle_input(Input::AgentMessage {
@@ -180,6 +186,7 @@ impl World {
             principal: None,
             message,
         });
+
         let ids: Vec<v1::AgentId> = self
             .agents
             .iter()
@@ -194,6 +201,7 @@ impl World {
         let index = tape.below(self.agents.len());
         let Some(agent) = self.agents.get_mut(index) else { return };
         let Some(link) = agent.link else { return };
+
         let message = if let Some(message) = agent.outbox.pop_front() {
             message
         } else if tape.byte() < 160 && !agent.tasks.is_empty() {
@@ -202,6 +210,7 @@ impl World {
             else {
                 return;
             };
+
             let next = v1::TaskState::try_from(i32::from(tape.byte() % 14));
             // A terminal state is final.
             if !is_terminal(*state) {
@@ -222,6 +231,7 @@ impl World {
                 Ok(Some(message)) => message,
             }
         };
+
         let message = Box::new(AgentToMaster { message: Some(message) });
         self.handle_input(Input::AgentMessage {
             link,

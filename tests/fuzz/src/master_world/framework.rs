@@ -25,6 +25,7 @@ impl World {
         while self.frameworks.len() <= index {
             self.frameworks.push(Framework::default());
         }
+
         let valid_info = v1::FrameworkInfo {
             user: "nobody".to_owned(),
             name: "n".to_owned(),
@@ -44,6 +45,7 @@ impl World {
         if tape.byte() < 224 {
             info.id = framework.id.clone();
         }
+
         let bytes = message(".mezzo.v1.scheduler.Call.Subscribe", &self.dictionary, tape);
         let mut subscribe: call::Subscribe = decode_checked(&bytes).unwrap_or_default();
         subscribe.framework_info = info.clone();
@@ -56,6 +58,7 @@ impl World {
         if mezzo_master_core::validation::scheduler_call(&call).is_err() {
             return;
         }
+
         let stream = StreamId(self.next_id());
         let old_stream = self.frameworks[index].stream.replace(stream);
         self.frameworks[index].info = info;
@@ -81,6 +84,7 @@ impl World {
         self.add_offers_to_dictionary(index);
         let Some(framework) = self.frameworks.get_mut(index) else { return };
         let Some(offer) = framework.offers.pop() else { return };
+
         // Make half of the ACCEPT calls valid launches. Random calls are rarely valid, and the
         // later steps need running tasks.
         let is_valid = tape.byte() < 128;
@@ -95,6 +99,7 @@ impl World {
             let Ok(accept) = decode_checked::<call::Accept>(&bytes) else { return };
             accept
         };
+
         accept.offer_ids = vec![offer.id.clone()];
         for operation in &mut accept.operations {
             for task in operation.launch.iter_mut().flat_map(|launch| &mut launch.task_infos) {
@@ -104,6 +109,7 @@ impl World {
         if !is_valid && tape.byte() < 144 {
             accept.operations.push(plausible_launch(&offer, tape.below(6)));
         }
+
         let call = Call {
             framework_id: framework.id.clone(),
             r#type: Some(call::Type::Accept as i32),
@@ -118,6 +124,7 @@ impl World {
         if call.r#type == Some(call::Type::Subscribe as i32) {
             return;
         }
+
         let framework = self.frameworks.get(index);
         if let Some(id) = framework.and_then(|f| f.id.clone())
             && tape.byte() < 240
@@ -129,6 +136,7 @@ impl World {
             240..=247 => Some(StreamId(0)),
             _ => None,
         };
+
         let task_infos = raw::task_infos(&bytes.into()).unwrap_or_default();
         let request = RequestId(self.next_id());
         self.pending_requests.insert(request);
@@ -140,6 +148,7 @@ impl World {
     fn add_offers_to_dictionary(&mut self, index: usize) {
         let Some(framework) = self.frameworks.get(index) else { return };
         let offers: Vec<v1::OfferId> = framework.offers.iter().map(|o| o.id.clone()).collect();
+
         let mut pieces: Vec<v1::Resource> = Vec::new();
         for resource in framework.offers.iter().flat_map(|offer| &offer.resources).take(8) {
             pieces.push(resource.clone());
@@ -150,6 +159,7 @@ impl World {
                 }
                 pieces.push(piece);
             }
+
             let mut reserved = resource.clone();
             if let Some(scalar) = &mut reserved.scalar {
                 scalar.value = scalar.value.min(1.0);
@@ -160,6 +170,7 @@ impl World {
                 principal: framework.info.principal.clone(),
                 ..Default::default()
             });
+
             let mut volume = reserved.clone();
             pieces.push(reserved);
             volume.disk = Some(Box::new(v1::resource::DiskInfo {
@@ -178,6 +189,7 @@ impl World {
                 pieces.push(volume);
             }
         }
+
         let framework_ids: Vec<v1::FrameworkId> = framework.id.iter().cloned().collect();
         let id_texts = framework_ids.iter().map(|id| id.value.clone().into_bytes()).collect();
         self.dictionary.messages.insert(".mezzo.v1.OfferID", encoded(&offers));
@@ -203,6 +215,7 @@ fn plausible_launch(offer: &v1::Offer, number: usize) -> v1::offer::Operation {
         command: Some(command),
         ..v1::TaskInfo::default()
     };
+
     v1::offer::Operation {
         r#type: Some(v1::offer::operation::Type::Launch as i32),
         launch: Some(v1::offer::operation::Launch { task_infos: vec![task] }),

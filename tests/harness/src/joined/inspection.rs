@@ -64,6 +64,7 @@ impl Machine {
             let tail = lines[lines.len().saturating_sub(LOG_LINES)..].join("\n");
             text += &format!("log of {}:\n{tail}\n\n", machine.ip());
         }
+
         for command in [&["status"][..], &["ps", "--all"], &["app", "ls"]] {
             // `mezzo status` prints its report also when it fails.
             let Ok(Output { stdout, stderr, .. }) = self.mezzo(command) else {

@@ -41,6 +41,7 @@ pub struct Machine {
 impl Machine {
     pub(super) fn new(network: Arc<Network>, number: usize, program: PathBuf) -> Result<Self> {
         network.host(number).run(|| ip("route add default dev wire"))?;
+
         let directory = Directory::new("mezzo-e2e-")?;
         let root = directory.path();
         let environment: [(&str, OsString); 10] = [
@@ -56,6 +57,7 @@ impl Machine {
             ("MEZZO_IMAGE_DISK_HEADROOM", "0".into()),
         ];
         let environment = environment.map(|(name, value)| (name.to_owned(), value)).into();
+
         let leftovers = Leftovers::of(&directory);
         Ok(Self {
             network,
@@ -232,6 +234,7 @@ impl Machine {
             }
             daemons.is_empty().then_some(())
         });
+
         if let Some(mut supervisor) = self.supervisor.take() {
             let _ = supervisor.kill();
             let _ = supervisor.wait();
@@ -316,6 +319,7 @@ impl Machine {
             };
             (!has_ended).then_some((pid, name))
         };
+
         fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(daemon).collect()
     }
 

@@ -32,6 +32,7 @@ impl Client {
             let outcome = self.run_in_task(&task);
             self.unless_killed(&task, outcome)?;
         }
+
         while !self.ledger.lock().is_stopping {
             let Some(parent) = self.launch(None, Plan::IsKilled)? else { continue };
             if parent.is_confirmed {
@@ -107,6 +108,7 @@ impl Client {
         let container =
             Container { name, parent: parent.cloned(), plan, witness, ..Container::default() };
         let answer = self.api.call("LAUNCH_CONTAINER", &container.launch(), &[200, 202, 400])?;
+
         let ledger = self.ledger.lock();
         if answer.code == 400 {
             // Launches may fail once the kills have begun, which is after the first container has
@@ -114,6 +116,7 @@ impl Client {
             ensure!(ledger.tally.completed > 0, "{container:?} could not start: {}", answer.body);
             return Ok(None);
         }
+
         Ok(Some(Container {
             is_confirmed: answer.code == 200,
             may_start_again: ledger.launcher_kills != launcher_kills,
@@ -134,6 +137,7 @@ impl Client {
             }
             ends.push(self.wait(container)?);
         }
+
         let mut completed = 0;
         for (container, end) in containers.iter().zip(ends) {
             let is_completed = self
@@ -153,6 +157,7 @@ impl Client {
     fn check(&self, container: &Container, end: &Value) -> Result<bool> {
         let again = self.wait(container)?;
         ensure!(again == *end, "the agent later reported {again}");
+
         let starts =
             std::fs::read_to_string(&container.witness).unwrap_or_default().lines().count();
         let mut ledger = self.ledger.lock();

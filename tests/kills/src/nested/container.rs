@@ -61,6 +61,7 @@ impl Container {
             }
         };
         let script = format!("echo >> {}; {rest}", self.witness.display());
+
         let mut fields = self.target();
         fields["command"] = json!({ "value": script, "user": "root" });
         if self.parent.is_none() {
@@ -80,6 +81,7 @@ impl Container {
             starts <= 1 || self.may_start_again || init_killed,
             "the command ran {starts} times"
         );
+
         if end["reason"] == "REASON_CONTAINER_LAUNCH_FAILED" {
             ensure!(!self.is_confirmed, "the agent had confirmed the launch");
             return Ok(false);
@@ -87,6 +89,7 @@ impl Container {
         if init_killed && end["exit_status"] == SIGKILL {
             return Ok(false);
         }
+
         let (state, status) = match self.plan {
             Plan::IsKilled => ("TASK_KILLED", SIGKILL),
             Plan::Exits { code: 0, .. } => ("TASK_FINISHED", 0),
@@ -113,12 +116,15 @@ mod tests {
         let exited = json!({ "state": "TASK_FAILED", "exit_status": 768 });
         let killed = json!({ "state": "TASK_FAILED", "exit_status": 9 });
         let failed = json!({ "state": "TASK_FAILED", "reason": "REASON_CONTAINER_LAUNCH_FAILED" });
+
         assert!(container.check(&exited, 1, &ledger).unwrap());
         for (end, starts) in [(&exited, 0), (&exited, 2), (&killed, 1), (&failed, 1)] {
             assert!(container.check(end, starts, &ledger).is_err(), "{end} after {starts} starts");
         }
+
         container.is_confirmed = false;
         assert!(!container.check(&failed, 0, &ledger).unwrap());
+
         ledger.killed_inits.insert(container.name.clone());
         assert!(!container.check(&killed, 1, &ledger).unwrap());
     }

@@ -105,6 +105,7 @@ impl<'a> Machine<'a> {
         let id = AgentId::from(agent.process.as_ref()?.core.info()?.id.as_ref()?);
         let registry = &world.log.registry;
         let record = registry.agents.get(&id).filter(|record| record.state() == State::Admitted)?;
+
         let hostname = agent.info.hostname.as_str();
         let windows = registry.maintenance.schedule.iter().flat_map(|schedule| &schedule.windows);
         let has_maintenance = windows
@@ -114,12 +115,14 @@ impl<'a> Machine<'a> {
             Some(record) => &record.total,
             None => &agent.info.resources,
         };
+
         let mut tasks = Vec::new();
         for container in agent.host.containers.values().filter(|container| !container.destroyed) {
             let app = InstanceId::parse(&container.key.1)?.app;
             let role = app.as_str().split('/').nth(1)?.to_owned();
             tasks.push(Task { app, role, cpus: cpus_of(&container.resources.unreserved()) });
         }
+
         Some(Machine {
             id,
             hostname,

@@ -69,6 +69,7 @@ fn wants_new_instance(
     if app.mezzo.instances.is_some() {
         return !is_present;
     }
+
     let is_allowed = app.constraints.iter().all(|constraint| match constraint.get(2) {
         Some(hostname) => hostname == machine.hostname,
         None => !is_present,
@@ -91,6 +92,7 @@ fn is_entitled(capacity: &Capacity, app: &App, machine: &Machine) -> bool {
     if missing <= 0 {
         return true;
     }
+
     // The allocator does not search all sets of victims, so it may need up to one victim more than
     // `missing`.
     let evictable: i64 = machine.task_sizes(BATCH).sum();

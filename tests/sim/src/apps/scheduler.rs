@@ -109,6 +109,7 @@ impl World {
                     self.break_app_stream();
                     return;
                 }
+
                 self.note(format_args!("master {master} < apps: {}", describe::call(&call)));
                 self.master_request(master, |request| mezzo_master_core::Input::Call {
                     request,
@@ -140,6 +141,7 @@ impl World {
             })),
             ..Call::default()
         };
+
         self.note(format_args!("the app scheduler dials master {master}: stream {conn}"));
         if let Some(at) = self.network.send(self.now_ns, conn, End::Master) {
             self.queue.push(at, SimEvent::Subscribe { conn, call: Box::new(call) });
@@ -181,6 +183,7 @@ impl World {
         let Some(apps) = self.apps.as_ref().filter(|apps| apps.stream == Some(conn)) else {
             return;
         };
+
         self.monitor.observe(&Fact::FrameworkReceives {
             framework: APP_SCHEDULER,
             follows_protocol: true,
@@ -190,6 +193,7 @@ impl World {
         if event.r#type() != event::Type::Heartbeat {
             self.note(format_args!("apps < {}", describe::event(&event)));
         }
+
         if let Some(input) = input_of(event) {
             self.with_app_scheduler(|apps, now| apps.core.handle(now, input));
         }
@@ -199,15 +203,18 @@ impl World {
     pub(super) fn with_app_scheduler(&mut self, action: impl FnOnce(&mut AppScheduler, Now)) {
         let Some(mut apps) = self.apps.take() else { return };
         action(&mut apps, now(self.now_ns));
+
         if let Some(revive) = apps.core.take_early_revive() {
             self.send_app_call(&mut apps, revive);
         }
         while let Some(effect) = apps.core.poll_effect() {
             self.carry_out(&mut apps, effect);
         }
+
         if let Err(violation) = apps.core.check_invariants() {
             self.monitor.fail("app-scheduler", violation.to_string());
         }
+
         if let Some(due) = apps.core.poll_timeout() {
             let at = self.now_ns.max(due);
             if apps.wake_at_ns.is_none_or(|wake| at < wake) {
@@ -215,6 +222,7 @@ impl World {
                 self.queue.push(at, SimEvent::Apps(AppEvent::Wake));
             }
         }
+
         self.apps = Some(apps);
     }
 

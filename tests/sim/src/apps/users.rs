@@ -80,6 +80,7 @@ fn random_app(rng: &mut Rng, hosts: u64) -> Value {
     let cpus = pick(rng, &CPUS);
     let instances = rng.between(1, 3);
     let mut app = plain_app(rng, role, cpus, instances);
+
     match rng.below(10) {
         0 => app["constraints"] = json!([["hostname", "UNIQUE"]]),
         1 => {
@@ -164,6 +165,7 @@ impl World {
         let candidates = apps.core.catalog().apps(&root).filter(|app| app.role != BATCH);
         let ids = Vec::from_iter(candidates.map(|app| app.id.clone()));
         let Some(id) = rng.pick(&ids).cloned() else { return };
+
         let is_per_agent =
             apps.core.catalog().app(&id).is_some_and(|app| app.mezzo.instances.is_some());
         match rng.below(5) {
@@ -195,6 +197,7 @@ impl World {
         let records = &self.log.registry.agents;
         let ids: Vec<&AgentId> = records.keys().collect();
         let Some(agent) = rng.pick(&ids).map(|id| (*id).clone()) else { return };
+
         let command = if records[&agent].deactivated {
             OperatorCommand::Reactivate(agent)
         } else if rng.chance(50) {

@@ -33,6 +33,7 @@ impl World {
         if !framework.subscribed || framework.is_stopped {
             return;
         }
+
         let pause = match framework.profile {
             Profile::Slow => framework.rng.skewed(200 * MS, 10_000 * MS),
             _ => framework.rng.skewed(50 * MS, 2_000 * MS),
@@ -43,6 +44,7 @@ impl World {
             return;
         }
         self.schedule_tick(number, pause);
+
         let framework = &mut self.frameworks[number];
         if framework.profile == Profile::Lying && framework.rng.chance(60) {
             self.send_invalid_call(number);
@@ -53,6 +55,7 @@ impl World {
             Some(1) => return self.resize_random_task(number),
             _ => {}
         }
+
         let weights = match framework.profile {
             Profile::Greedy => [20, 0, 3, 2, 1, 1, 0],
             Profile::Slow => [10, 8, 3, 2, 2, 1, 0],
@@ -94,6 +97,7 @@ impl World {
         if self.frameworks[number].teardown_scheduled {
             return;
         }
+
         let framework = &mut self.frameworks[number];
         let mut kills = Vec::new();
         for (id, task) in &mut framework.tasks {
@@ -107,6 +111,7 @@ impl World {
         for (id, agent) in kills {
             self.kill(number, &id, &agent);
         }
+
         self.reconcile(number);
         self.reconcile_operations(number);
         // Also request an implicit reconciliation, to cover tasks that the framework wrongly
@@ -137,6 +142,7 @@ impl World {
         if framework.unreachable_until > self.now_ns {
             return;
         }
+
         let delay = framework.latency_ns + framework.rng.skewed(MS / 100, framework.latency_ns);
         let mut at = self.now_ns + delay;
         if framework.ordered {
@@ -203,6 +209,7 @@ impl World {
         }
         let Some(id) = framework.offers.keys().next().cloned() else { return };
         let Some(offer) = framework.offers.remove(&id) else { return };
+
         let mut unused = offer.resources.clone();
         let mut operations = framework.random_operations(&mut unused);
         // Tasks take the first resources that fit.
@@ -212,6 +219,7 @@ impl World {
             if framework.next_task >= TASKS_MAX {
                 break;
             }
+
             let cpus = framework.rng.between(2, 15) as f64 / 10.0;
             let mem = framework.rng.between(32, 400) as f64;
             // Borrow nearly all lent memory, so that most regular launches need an eviction.
@@ -223,6 +231,7 @@ impl World {
                 .map_or(mem, |lent| mem.max(lent.value - 64.0));
             let Some(mut resources) = take_resources(&mut unused, cpus, mem) else { continue };
             resources.extend(framework.take_volume(&mut unused));
+
             framework.next_task += 1;
             let name = format!("t{}", framework.next_task);
             let endless = framework.rng.chance(25);
@@ -231,6 +240,7 @@ impl World {
                 exit_code: if framework.rng.chance(70) { 0 } else { 1 },
                 exits_on_sigterm: framework.rng.chance(80),
             };
+
             let known_task = KnownTask {
                 agent: offer.agent_id.value.clone(),
                 state: TaskState::TaskStaging,
@@ -244,6 +254,7 @@ impl World {
             let limit = if has_limit { Some(framework.rng.between(1, 5_000)) } else { None };
             tasks.push(task(&name, &offer.agent_id, resources, behaviour, limit));
         }
+
         operations.extend(framework.random_group(&mut tasks, &unused));
         let seconds = framework.rng.between(0, 3) as f64;
         let filters = v1::Filters { refuse_seconds: Some(seconds) };
@@ -322,6 +333,7 @@ impl World {
         if tasks.is_empty() {
             return;
         }
+
         let reconcile = call::Reconcile { tasks };
         self.call(number, call::Type::Reconcile, |call| call.reconcile = Some(reconcile));
     }
@@ -359,12 +371,14 @@ fn take_resources(
         let source = rest.iter_mut().find(|r| r.name == name && amount_of(r) >= amount)?;
         let mut part = source.clone();
         part.scalar = Some(v1::value::Scalar { value: amount });
+
         // Round to thousandths, the precision of Mesos resource amounts. This removes the error of
         // the `f64` subtraction.
         let remaining = ((amount_of(source) - amount) * 1000.0).round() / 1000.0;
         source.scalar = Some(v1::value::Scalar { value: remaining });
         taken.push(part);
     }
+
     *unused = rest;
     Some(taken)
 }

@@ -43,6 +43,7 @@ impl World {
             if framework.next_task >= TASKS_MAX || framework.rng.chance(30) {
                 continue;
             }
+
             framework.next_task += 1;
             let name = format!("g{}", framework.next_task);
             let agent_id = v1::AgentId { value: agent.clone() };
@@ -58,6 +59,7 @@ impl World {
                 ..Default::default()
             };
             agents.push(call::commit::Agent { agent_id, operations: vec![launch] });
+
             let known = KnownTask {
                 agent,
                 state: TaskState::TaskStaging,
@@ -68,6 +70,7 @@ impl World {
             };
             framework.committed.insert(name, known);
         }
+
         if !agents.is_empty() {
             let commit =
                 call::Commit { id: format!("c{}", framework.next_task), role: None, agents };

@@ -20,6 +20,7 @@ impl Framework {
         if self.role == "*" || !self.rng.chance(60) {
             return operations;
         }
+
         for _ in 0..self.rng.between(1, 4) {
             if self.next_operation >= OPERATIONS_MAX {
                 break;
@@ -27,10 +28,12 @@ impl Framework {
             let Some(mut operation) = self.random_operation(unused) else { continue };
             self.next_operation += 1;
             let Some(converted) = apply_operation(unused, &operation) else { continue };
+
             // A resized volume can only be used in a later ACCEPT, so after a resize hide the
             // volumes from the remaining operations.
             let resizes = operation.grow_volume.is_some() || operation.shrink_volume.is_some();
             *unused = if resizes { without_volumes(&converted) } else { converted };
+
             if self.rng.chance(60) {
                 let id = format!("o{}", self.next_operation);
                 self.pending_operations.insert(id.clone());
@@ -54,6 +57,7 @@ impl Framework {
             scalar: Some(v1::value::Scalar { value: amount }),
             ..resource.clone()
         };
+
         if persistence.is_some() && dynamic {
             return Some(match self.rng.between(0, 3) {
                 0 => Operation {
@@ -73,6 +77,7 @@ impl Framework {
         if persistence.is_some() || resource.scalar.is_none() {
             return None;
         }
+
         if !dynamic {
             let mut reserved =
                 with_amount(amount.min(if resource.name == "disk" { 50.0 } else { 0.5 }));
@@ -87,10 +92,12 @@ impl Framework {
             let reserve = operation::Reserve { source: Vec::new(), resources: vec![reserved] };
             return Some(Operation { reserve: Some(reserve), ..of_type(Type::Reserve) });
         }
+
         if resource.name != "disk" || self.rng.chance(30) {
             let unreserve = operation::Unreserve { resources: vec![resource] };
             return Some(Operation { unreserve: Some(unreserve), ..of_type(Type::Unreserve) });
         }
+
         let mut volume = with_amount((amount / 2.0).ceil());
         volume.disk = Some(Box::new(v1::resource::DiskInfo {
             persistence: Some(v1::resource::disk_info::Persistence {

@@ -29,6 +29,7 @@ impl Framework {
         if tasks.is_empty() || !self.rng.chance(40) {
             return None;
         }
+
         let executor = v1::ExecutorInfo {
             r#type: Some(v1::executor_info::Type::Default as i32),
             executor_id: v1::ExecutorId { value: format!("pod{}", self.rng.below(2)) },

@@ -34,6 +34,7 @@ impl Invariant for Bounded {
                     self.second = second;
                     self.events = 0;
                 }
+
                 self.events += 1;
                 if self.events > EVENTS_PER_SECOND_MAX
                     || *queued_events > EVENTS_PER_SECOND_MAX as usize
@@ -57,6 +58,7 @@ impl Invariant for Bounded {
     fn check_converged(&self, world: &World) -> Result<(), String> {
         let master = world.leader.and_then(|leader| world.masters.get(&leader));
         let statistics = master.ok_or("there is no leader")?.core.statistics();
+
         let tasks = statistics.tasks_now.iter().sum::<i64>();
         let placements = world.log.registry.placements.len() as i64;
         if tasks != placements {
@@ -64,6 +66,7 @@ impl Invariant for Bounded {
                 "the master counts {tasks} tasks, but the log has {placements} placements"
             ));
         }
+
         let connected = world.frameworks.iter().filter(|framework| framework.subscribed).count();
         if statistics.frameworks_connected != connected as i64 {
             let counted = statistics.frameworks_connected;

@@ -50,6 +50,7 @@ impl Invariant for CommitAtomic {
                         .iter()
                         .map(|task| (task.framework_id.clone(), task.task_id.clone())),
                 );
+
                 let is_partial = |tasks: &&BTreeSet<TaskKey>| {
                     !tasks.is_subset(&self.placed) && !tasks.is_disjoint(&self.placed)
                 };

@@ -22,6 +22,7 @@ pub fn check_same_trace(runs: &[Outcome; 2]) -> Result<(), String> {
     if lines(0) == lines(1) && first.trace.hash() == second.trace.hash() {
         return Ok(());
     }
+
     let first_difference = lines(0).lines().zip(lines(1).lines()).find(|(a, b)| a != b);
     Err(match first_difference {
         Some((a, b)) => format!(

@@ -34,6 +34,7 @@ impl LimitsEnforced {
         else {
             return Ok(());
         };
+
         let placed = Resources::from_proto(&placement.resources).unwrap_or_default().quantities();
         let key = (placement.framework_id.clone(), placement.task_id.clone());
         match self.running.values().flat_map(BTreeMap::values).find(|(other, _)| *other == key) {
@@ -54,6 +55,7 @@ impl LimitsEnforced {
                 used += &resources.non_revocable().unallocated();
             }
         }
+
         let total = self.totals.get(&agent).cloned().unwrap_or_default();
         // Compare only the amounts and ignore reservations. RESERVE and UNRESERVE may have changed
         // the reservations in the host's total, so they need not match the reservations of the

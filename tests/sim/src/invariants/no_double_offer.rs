@@ -58,6 +58,7 @@ impl Allocations {
         for claim in self.tasks.values().filter(|claim| claim.agent == agent) {
             claimed += &claim.resources.filter(counts);
         }
+
         let total = self.totals.get(agent).cloned().unwrap_or_default();
         // `claimed` is the offered plus the allocated resources. It can include a reservation that
         // `total` lacks: a task that was launched on a failed RESERVE holds that reservation until
@@ -153,6 +154,7 @@ impl Invariant for NoDoubleOffer {
             let process = agent.process.as_ref().ok_or("an agent is down")?;
             let id = process.core.info().and_then(|info| info.id.as_ref());
             let id = id.map(|id| id.value.as_str()).ok_or("an agent is not registered")?;
+
             let offered = allocations.offered(id);
             let total =
                 allocations.totals.get(id).ok_or("the master does not know one of the agents")?;
@@ -162,6 +164,7 @@ impl Invariant for NoDoubleOffer {
                     framework.subscribed && !eligible.is_empty()
                 })
             });
+
             // Resources may stay unoffered if they are below the minimum size of an offer.
             let unoffered = offerable.without(&offered);
             let is_worth_offering = world

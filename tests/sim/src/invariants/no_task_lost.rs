@@ -97,12 +97,14 @@ impl Invariant for NoTaskLost {
                 return Err(format!("framework {number} is not subscribed"));
             }
         }
+
         let mut placements = world.log.registry.placements.iter();
         if let Some((key, _)) =
             placements.find(|(_, placement)| !world.is_abandoned(&placement.agent_id))
         {
             return Err(format!("the log still has a placement for task {key:?}"));
         }
+
         for (number, agent) in world.agents.iter().enumerate() {
             if let Some((key, _)) = agent.store.written.tasks.first_key_value() {
                 return Err(format!("agent {number} still has a record of task {key:?}"));

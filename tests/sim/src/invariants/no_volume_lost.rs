@@ -47,6 +47,7 @@ impl NoVolumeLost {
                 return Err(format!("{name} reserved to {owner:?} is offered to {role}"));
             }
         }
+
         let agent = &offer.agent_id.value;
         let configured = self.volumes.get(agent).cloned().unwrap_or_default();
         for volume in volumes(&offer.resources).iter() {
@@ -85,11 +86,13 @@ impl NoVolumeLost {
                 "host {agent} deletes {volume}, which its flushed records still list"
             ));
         }
+
         let is_requested =
             self.destroyed.iter().any(|(_, destroyed)| *destroyed == volume_key(volume));
         if !is_requested {
             return Err(format!("host {agent} deletes {volume} without a DESTROY operation"));
         }
+
         self.writes.remove(&(agent, volume_key(volume)));
         Ok(())
     }
@@ -130,6 +133,7 @@ impl Invariant for NoVolumeLost {
                     if agent.state() != agent_record::State::Admitted {
                         return Ok(());
                     }
+
                     let info = agent.info.unwrap_or_default();
                     let id = info.id.as_ref().map(|id| id.value.clone()).unwrap_or_default();
                     let configured = volumes(&info.resources);
@@ -138,6 +142,7 @@ impl Invariant for NoVolumeLost {
                     // log has no CREATE for that new id.
                     let total = volumes(&agent.total_resources);
                     self.created.entry(id.clone()).or_default().extend(total.iter().cloned());
+
                     let before =
                         self.volumes.entry(id.clone()).or_insert_with(|| configured.clone());
                     if configured != *before {

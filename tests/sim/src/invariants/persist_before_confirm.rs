@@ -54,6 +54,7 @@ impl PersistBeforeConfirm {
                 let framework = FrameworkId::from(owner.map_or("", |id| id.value.as_str()));
                 let info = v1::TaskInfo::decode(run.task_info.as_ref()).unwrap_or_default();
                 let key = (framework, TaskId::from(&info.task_id));
+
                 // Before a master sends a launch, the registry must hold a record of that launch (a
                 // placement). The record may be missing if the framework was removed, because the
                 // removal deletes the framework's placements.
@@ -75,6 +76,7 @@ impl PersistBeforeConfirm {
                     return Ok(());
                 };
                 let key = (FrameworkId::from(key.0.as_str()), TaskId::from(key.1.as_str()));
+
                 // Once an agent is told that a terminal update was acknowledged, the registry must
                 // no longer place the task on that agent. A placement on another agent is allowed:
                 // it belongs to a different launch with the same task id.
@@ -106,6 +108,7 @@ fn check_sent_to_master(
                     "the agent reports last launch {last:?}, but its records have {stored:?}"
                 ));
             }
+
             let stored_identity = written.identity.as_ref();
             let highest = stored_identity.map_or(0, |identity| identity.highest_term);
             if register.highest_term != highest {
@@ -114,10 +117,12 @@ fn check_sent_to_master(
                     "the agent reports highest term {reported}, but its records have {highest}"
                 ));
             }
+
             for task in &register.tasks {
                 let info = v1::TaskInfo::decode(task.task_info.as_ref()).unwrap_or_default();
                 let key = (task.framework_id.clone(), info.task_id.value);
                 let record = written.tasks.get(&key);
+
                 // Accept any task status that the agent has ever persisted, not only the latest.
                 // The agent may have held back the `Register` message until its new agent info was
                 // synced, and the task's status may have changed meanwhile. The agent reports the
@@ -136,6 +141,7 @@ fn check_sent_to_master(
         ToMaster::StatusUpdate(update) => {
             let Some(status) = &update.status else { return Ok(()) };
             let key = (update.framework_id.clone(), status.task_id.value.clone());
+
             // An agent must persist every status update before sending it. The one exception is its
             // answer to a KILL of a task that it does not know, which is recognised by its reason
             // and its missing container status.
@@ -174,6 +180,7 @@ impl Invariant for PersistBeforeConfirm {
                         }
                     }
                 }
+
                 let Some(subscribed) = &event.subscribed else { return Ok(()) };
                 let id = FrameworkId::from(&subscribed.framework_id);
                 if !registry.frameworks.contains_key(&id) {
@@ -231,6 +238,7 @@ impl Invariant for PersistBeforeConfirm {
                 {
                     return Err(format!("task {key:?} is launched before it is persisted"));
                 }
+
                 match &flushed.identity {
                     Some(_) => {
                         self.leaving.remove(agent);

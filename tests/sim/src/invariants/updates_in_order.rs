@@ -46,11 +46,13 @@ impl UpdatesInOrder {
         let Change::PutTask(framework, task, record) = change else { return Ok(()) };
         let key = (framework.to_string(), task.to_string());
         let launch = (agent, key, record.container_id.clone());
+
         for status in &record.updates {
             let Some(id) = uuid(status.uuid.as_ref()) else { continue };
             if self.created.contains_key(&id) {
                 continue;
             }
+
             // Find the previous update of the same launch. A record without a container id belongs
             // to a launch that the agent rejected. Such a launch has only one update, so there is
             // no previous update.
@@ -63,6 +65,7 @@ impl UpdatesInOrder {
             if previous_update.is_some_and(|update| update.terminal) {
                 return Err(format!("task {:?} has an update after its terminal update", launch.1));
             }
+
             let terminal = is_terminal(status.state());
             self.created.insert(id, CreatedUpdate { previous, terminal });
         }
@@ -76,6 +79,7 @@ impl UpdatesInOrder {
         let Some(created) = self.created.get(&id) else {
             return Err(format!("update {id} of task {task} was not created by any agent"));
         };
+
         match created.previous {
             Some(previous) if !self.acknowledged.contains(&previous) => Err(format!(
                 "update {id} of task {task} arrives before {previous} was acknowledged"

@@ -129,6 +129,7 @@ impl Clients {
     fn entry(&mut self, role: usize, value: u64) -> Vec<u8> {
         let weight = WeightInfo { role: Some(ROLES[role].to_owned()), weight: value as f64 };
         let mut kinds = vec![Kind::PutWeights(PutWeights { weights: vec![weight] })];
+
         let framework_id = self.rng.below(3).to_string();
         let task_id = self.rng.below(4).to_string();
         match self.rng.below(6) {
@@ -149,6 +150,7 @@ impl Clients {
             }
             _ => {}
         }
+
         let commands = kinds.into_iter().map(|kind| Command { command: Some(kind) }).collect();
         CommandBatch { commands }.encode_to_vec()
     }
@@ -168,6 +170,7 @@ impl Clients {
                 "member {member} answers a request that is not pending: {answer:?}"
             ));
         };
+
         self.clock += 1;
         let returned = Some(self.clock);
         let (role, call, returned) = match (kind, answer) {
@@ -193,6 +196,7 @@ impl Clients {
                 ));
             }
         };
+
         self.history.push(ROLES[role], Operation { client: *token, call, invoked, returned });
         Ok(())
     }
@@ -237,10 +241,12 @@ impl World {
         }
         let pause = self.rng.skewed(5 * MS, 1_000 * MS);
         self.queue.push(self.now_ns + pause, SimEvent::ClientTick);
+
         let leaders = self.leaders();
         let alive = self.alive();
         let candidates = if self.rng.chance(95) && !leaders.is_empty() { leaders } else { alive };
         let Some(id) = self.rng.pick(&candidates).copied() else { return };
+
         let (token, request) = self.clients.request(id);
         let incarnation = self.members[&id].incarnation;
         let delay = self.rng.skewed(MS / 100, 10 * MS);

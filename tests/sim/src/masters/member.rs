@@ -53,6 +53,7 @@ impl Member {
             group_if_founded: GroupId(rng.uuid()),
             ..Config::new(id)
         };
+
         // Most clocks are accurate; one in eight is far off.
         let percent = if rng.chance(12) { rng.skewed(30, 1_000) } else { rng.between(95, 105) };
         Self {

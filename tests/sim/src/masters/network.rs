@@ -91,6 +91,7 @@ impl World {
             self.queue.push(at, SimEvent::Unreachable { member: from, peer: to });
             return;
         }
+
         self.note(format_args!("{from} -> {to}: {}", describe(message)));
         self.act(to, |node, emit| {
             // Ignore the error. It only means that the node rejected this message, for example
@@ -124,6 +125,7 @@ impl World {
             };
             send_state(process.store(), state, recipient, &mut sink).is_ok()
         });
+
         let at = self.now_ns + self.network.delay();
         let (sender_incarnation, receiver_incarnation) = match incarnations {
             Some(incarnations) if is_read && !is_busy => incarnations,
@@ -132,6 +134,7 @@ impl World {
                 return;
             }
         };
+
         self.note(format_args!("member {from} sends a snapshot to member {to}"));
         let transfer = Transfer {
             recipient,
@@ -154,6 +157,7 @@ impl World {
         let is_cut = self.network.cuts.contains(&(from, to));
         let receiver = self.members.get(&to).and_then(|member| member.process.as_ref());
         let at = self.now_ns + self.network.delay();
+
         let is_last_frame = catch_crash(|| {
             Ok(match (receiver, transfer.frames.next(), &mut transfer.spool) {
                 (Some(_), Some(frame), Some(spool)) if both_alive && !is_cut => {
@@ -175,11 +179,13 @@ impl World {
                 return;
             }
         };
+
         if is_last_frame == Some(false) {
             self.network.transfers.insert(number, transfer);
             self.queue.push(at, SimEvent::Frame { transfer: number });
             return;
         }
+
         let is_complete = is_last_frame == Some(true);
         self.note(format_args!(
             "the snapshot transfer from member {from} to member {to} ended, complete: {is_complete}"

@@ -81,6 +81,7 @@ impl Process {
         let registry_store = RegistryStore::of(store.clone(), NEWEST_FORMAT);
         let (registry, applied) = registry_store.load().expect("the registry should load");
         monitor.check_registry(config.node_id, applied, &registry);
+
         let node = Node::open(store, config, applied)?;
         let consumer = Consumer {
             id: config.node_id,
@@ -113,6 +114,7 @@ impl Process {
                 Some(remaining) => *remaining -= 1,
                 None => {}
             }
+
             match effect {
                 Effect::Event(event) => {
                     consumer.receive_event(event, monitor);
@@ -125,6 +127,7 @@ impl Process {
             }
             effects.push(effect);
         };
+
         catch_crash(|| {
             action(node, &mut emit)?;
             if !is_busy {
@@ -214,6 +217,7 @@ impl Consumer {
                     self.registry.apply(command);
                 }
                 self.applied = index;
+
                 monitor.check_registry(self.id, index, &self.registry);
                 self.answers.extend(token.map(Answer::Done));
             }

@@ -35,11 +35,13 @@ pub fn run(seed: u64, steps: u64, keep_trace: bool, disks: Disks) -> Outcome {
     if let Err(panic) = result {
         world.monitor.fail("no-panic", panic_text(&*panic));
     }
+
     // Check that the clients' reads and writes are linearizable, even if another invariant has
     // already failed.
     if let Err(violation) = world.clients.check_linearizable() {
         world.monitor.fail("linearizable", violation.to_string());
     }
+
     Outcome {
         tier: Tier::Masters,
         seed,
@@ -67,6 +69,7 @@ pub(crate) fn settle(world: &mut World) {
         if world.now_ns < next_check_ns {
             continue;
         }
+
         next_check_ns = world.now_ns + CHECK_INTERVAL_NS;
         match world.check_converged() {
             Ok(()) => return,
@@ -94,6 +97,7 @@ impl World {
             }
             self.queue.push(self.now_ns, SimEvent::Start { member: *id });
         }
+
         self.clients_until_ns = self.now_ns + CLIENTS_CONTINUE_NS;
         self.note(format_args!("fault injection has ended"));
     }
@@ -112,6 +116,7 @@ impl World {
             let leaders = leaders.len();
             return Err(format!("expected one leader, found {leaders}"));
         };
+
         for id in status.voters.iter().chain(&status.learners) {
             let process = self.members.get(id).and_then(|member| member.process.as_ref());
             let process = process.ok_or_else(|| format!("member {id} is not running"))?;
@@ -140,6 +145,7 @@ impl World {
             }
             process.node.check_invariants();
         }
+
         let processes = self.members.values().filter_map(|member| member.process.as_ref());
         let is_unnotified = |process: &&Process| {
             process.node.status().role == Role::Removed && !process.is_removed()
@@ -150,6 +156,7 @@ impl World {
                 process.node.status()
             ));
         }
+
         let last = self.monitor.log.last_index();
         let applied = Process::applied(leader);
         if last != applied {

@@ -257,6 +257,7 @@ impl World {
         else {
             return;
         };
+
         let store = member.disk.open();
         let process = match Process::start(store, &member.config, &mut self.monitor) {
             Ok(process) => process,
@@ -265,12 +266,14 @@ impl World {
                 return;
             }
         };
+
         member.process = Some(process);
         member.incarnation += 1;
         let incarnation = member.incarnation;
         let tick_ns = member.tick_ns;
         self.note(format_args!("{id} starts"));
         self.queue.push(self.now_ns + tick_ns, SimEvent::Tick { member: id, incarnation });
+
         // Start the raft node as a real master does: a single master campaigns at once, and a
         // member of a larger group campaigns after a few ticks unless it hears from a leader.
         self.act(id, |node, emit| {
@@ -292,12 +295,14 @@ impl World {
     ) {
         let Some(member) = self.members.get_mut(&id) else { return };
         let Some(process) = &mut member.process else { return };
+
         let mut effects = Vec::new();
         let was_behind = process.is_behind();
         let result = process.act(self.rng.chance(50), &mut self.monitor, &mut effects, action);
         if let Some(term) = process.node.leader_term() {
             self.monitor.record_leader(id, term);
         }
+
         if process.is_behind() && !was_behind {
             let delay = self.rng.skewed(MS / 100, 50 * MS);
             let incarnation = member.incarnation;
@@ -310,6 +315,7 @@ impl World {
                 Effect::Event(_) => {}
             }
         }
+
         self.deliver_answers(id);
         self.handle_exit(id, result);
     }
@@ -323,11 +329,13 @@ impl World {
         else {
             return;
         };
+
         let result = process.consume(limit, &mut self.monitor);
         if process.is_behind() {
             let delay = self.rng.skewed(MS / 100, 20 * MS);
             self.queue.push(self.now_ns + delay, SimEvent::Consume { member: id, incarnation });
         }
+
         self.deliver_answers(id);
         self.handle_exit(id, result);
     }
@@ -352,6 +360,7 @@ impl World {
                 .monitor
                 .fail("no-unexpected-exit", format!("member {id} exited unexpectedly: {reason}")),
         }
+
         self.restart_later(id);
     }
 
@@ -368,6 +377,7 @@ impl World {
         if member.process.take().is_none() && !loses_power {
             return;
         }
+
         member.stalled_until = 0;
         let mut kept = 0;
         if let Some(disk) = member.disk.simulated() {
@@ -377,6 +387,7 @@ impl World {
                 disk.lose_power(kept as usize);
             }
         }
+
         let cause = if loses_power { "loses its power" } else { "dies" };
         self.note(format_args!("member {id} {cause}, {kept} unsynced writes are kept"));
         self.clients.record_death(id);

@@ -80,6 +80,7 @@ fn fixed_seeds_pass_and_cover_expected_faults() {
     }
 
     assert_enough_work(runs.iter().map(|run| run.work).sum(), FIXED_SEEDS);
+
     let traces = runs.iter().filter_map(|run| run.trace.full_text()).collect::<String>();
     let expected = [
         "loses its power, 0 unsynced",

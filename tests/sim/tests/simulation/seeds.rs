@@ -68,6 +68,7 @@ fn fixed_seeds_pass_and_cover_expected_faults() {
 
     let launches = runs.iter().map(|run| run.work).sum::<u64>();
     assert!(launches > 200, "only {launches} launches in {} runs", runs.len());
+
     let traces = runs.iter().filter_map(|run| run.trace.full_text()).collect::<String>();
     let expected = [
         "FINISHED",

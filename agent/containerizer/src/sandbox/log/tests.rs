@@ -75,6 +75,7 @@ fn keeps_pieces_in_order_and_drops_oldest() {
         let log = fixture.log();
         let mut file = fixture.append();
         assert_eq!(log.rotate(LIMITS, fixture.method).expect("rotates"), 0, "nothing to do");
+
         let output = lines(0..14_000);
         let mut rotated = 0;
         for part in output.chunks(9_000) {
@@ -83,10 +84,12 @@ fn keeps_pieces_in_order_and_drops_oldest() {
         }
         assert!(rotated > 5, "{rotated}");
         assert!(!log.exceeds_limit(LIMITS));
+
         let kept = fixture.read();
         assert!(output.ends_with(&kept), "the log should hold the newest bytes without duplicates");
         // At least three full rotated files are retained, plus the current file.
         assert!(kept.len() as u64 >= 3 * LIMITS.max_bytes, "{}", kept.len());
+
         let span = log.span().expect("span");
         assert_eq!(span.end, output.len() as u64, "positions count from the first byte");
         assert_eq!(span.oldest, output.len() as u64 - kept.len() as u64);
@@ -95,6 +98,7 @@ fn keeps_pieces_in_order_and_drops_oldest() {
         // Rotation has deleted the first bytes of the output, so a read at position 0 starts at the
         // oldest remaining byte.
         assert_eq!(log.read(0, 10).expect("reads").0, span.oldest);
+
         // Reading the files directly gives the same data.
         let mut files = Vec::new();
         for name in ["stdout.3", "stdout.2", "stdout.1", "stdout"] {
@@ -113,6 +117,7 @@ fn a_writer_that_never_stops_loses_nothing_and_doubles_nothing() {
         let mut file = fixture.append();
         let done = AtomicBool::new(false);
         let output = lines(0..300_000);
+
         let rotations = std::thread::scope(|scope| {
             scope.spawn(|| {
                 // Make many small writes, as a task does.
@@ -121,6 +126,7 @@ fn a_writer_that_never_stops_loses_nothing_and_doubles_nothing() {
                 }
                 done.store(true, Ordering::Release);
             });
+
             // This thread reads the output while it is written, like `tail -f`. It must see exactly
             // the written bytes despite the rotations.
             let follower = scope.spawn(|| {
@@ -136,6 +142,7 @@ fn a_writer_that_never_stops_loses_nothing_and_doubles_nothing() {
                     }
                 }
             });
+
             let mut rotations = 0;
             while !done.load(Ordering::Acquire) {
                 rotations += log.rotate(limits, fixture.method).expect("rotates");
@@ -146,6 +153,7 @@ fn a_writer_that_never_stops_loses_nothing_and_doubles_nothing() {
             );
             rotations
         });
+
         assert!(rotations >= 10, "{rotations}");
         assert!(fixture.read() == output, "bytes were lost or doubled");
     }
@@ -162,6 +170,7 @@ fn a_crash_at_any_step_loses_nothing_and_doubles_nothing() {
         file.write_all(&output[..40_000]).expect("writes");
         log.rotate(LIMITS, method).expect("rotates");
         file.write_all(&output[40_000..60_000]).expect("writes");
+
         let mut written = 60_000;
         for step in ["draft", "half a draft", "gap", "punch", "rename"] {
             let head = log.head().expect("head");
@@ -185,15 +194,18 @@ fn a_crash_at_any_step_loses_nothing_and_doubles_nothing() {
                     log.rename(".stdout.rotating", "stdout.1").expect("renames");
                 }
             }
+
             // The task keeps writing while the agent is down.
             file.write_all(&output[written..written + 20_000]).expect("writes");
             written += 20_000;
+
             log.recover(method).expect("recovers");
             assert!(!fixture.path(".stdout.rotating").exists(), "{step}");
             assert!(fixture.read() == output[..written], "{step}");
             log.recover(method).expect("a second recovery should succeed");
             assert!(fixture.read() == output[..written], "{step}, again");
         }
+
         log.rotate(LogLimits { pieces: PIECES_MAX, ..LIMITS }, method).expect("rotates");
         assert!(fixture.read() == output[..written]);
     }
@@ -209,11 +221,13 @@ fn does_not_follow_links_planted_by_task() {
     }
     let output = lines(0..3000);
     fixture.append().write_all(&output).expect("writes");
+
     let log = fixture.log();
     log.recover(fixture.method).expect("recovers");
     log.rotate(LIMITS, fixture.method).expect("rotates");
     assert_eq!(std::fs::read(&victim).expect("reads"), b"precious");
     assert!(fixture.read() == output);
+
     // `Log::open` refuses an output file that the task has replaced with a hard link to another
     // file.
     std::fs::remove_file(fixture.path("stdout")).expect("removes");
@@ -249,11 +263,13 @@ fn rotates_a_huge_hole_at_once_and_without_using_space() {
         file.write_all(b"begin").expect("writes");
         file.set_len(2 << 40).expect("the file should be extended");
         file.write_all(b"end").expect("writes");
+
         assert_eq!(log.rotate(LIMITS, fixture.method).expect("rotates"), 1);
         assert!(!log.exceeds_limit(LIMITS));
         let names = std::fs::read_dir(fixture.directory.path()).expect("lists");
         let used = names.map(|entry| entry.expect("lists").metadata().expect("facts").blocks());
         assert!(used.sum::<u64>() * 512 < 1 << 20);
+
         let span = log.span().expect("span");
         assert_eq!((span.oldest, span.end), (0, (2 << 40) + 3));
         assert_eq!(log.read(0, 5).expect("reads").1, "begin");
@@ -290,12 +306,14 @@ fn renames_directories_that_have_the_names_of_pieces() {
         }
         let output = lines(0..3000);
         fixture.append().write_all(&output).expect("writes");
+
         let log = fixture.log();
         log.recover(fixture.method).expect("recovers");
         std::fs::create_dir_all(fixture.path(".stdout.rotating/x")).expect("creates");
         log.rotate(LIMITS, fixture.method).expect("rotates");
         assert!(!log.exceeds_limit(LIMITS));
         assert!(fixture.read() == output);
+
         let entries = std::fs::read_dir(fixture.directory.path()).expect("lists");
         let task_directories =
             entries.filter(|entry| entry.as_ref().expect("lists").path().join("x").is_dir());
@@ -343,6 +361,7 @@ fn trimming_keeps_the_tail_and_its_positions_between_rotations() {
         let mut file = fixture.append();
         let output = lines(0..40_000);
         let mut written = 0;
+
         for (round, part) in output.chunks(35_000).enumerate() {
             file.write_all(part).expect("writes");
             written += part.len();
@@ -350,6 +369,7 @@ fn trimming_keeps_the_tail_and_its_positions_between_rotations() {
                 log.rotate(LIMITS, fixture.method).expect("rotates");
                 assert!(output[..written].ends_with(&fixture.read()));
             }
+
             assert!(log.trim(TAIL_BYTES, fixture.method).expect("trims") > 0);
             let kept = fixture.read();
             assert!(output[..written].ends_with(&kept));
@@ -366,6 +386,7 @@ fn positions_survive_rotations_with_a_single_piece() {
         let log = fixture.log();
         let output = lines(0..20_000);
         fixture.append().write_all(&output).expect("writes");
+
         let limits = LogLimits { pieces: 1, ..LIMITS };
         std::thread::scope(|scope| {
             let rotating =

@@ -28,6 +28,7 @@ impl Log {
         for number in (1..=PIECES_MAX).skip(needed.max(1)) {
             self.remove(&self.piece_name(number))?;
         }
+
         if let Some(surplus) = unrotated_bytes.checked_sub(tail_bytes) {
             let length = surplus - surplus % method.align;
             let position = head.position.saturating_add(length);
@@ -41,6 +42,7 @@ impl Log {
                 punch_hole(&self.file, 0, offset)?;
             }
         }
+
         Ok(before.saturating_sub(self.disk_bytes()?))
     }
 

@@ -53,11 +53,13 @@ fn blocked_files_delay_neither_recovery_nor_other_rotations() {
     wait_until("the blocked rotations", || {
         rotation.0.rotator.rotation_permits.available_permits() == 0
     });
+
     let deadline = Instant::now() + Duration::from_secs(60);
     for number in 0..100 {
         rotation.resume(&format!("recovered-{number}").as_str().into(), owner("a"), blocked.path());
         assert!(Instant::now() < deadline, "recovery waits for each blocked container");
     }
+
     rotation.resume(&"other".into(), owner("a"), other.path());
     wait_until("the other rotation", || other.path().join("stdout.1").exists());
 }
@@ -103,6 +105,7 @@ fn backs_off_if_task_removes_data_during_the_copy() {
         wait_until("the copy", || draft.metadata().is_ok_and(|metadata| metadata.len() > 0));
         File::options().write(true).open(sandbox.path().join(name)).unwrap()
     });
+
     stdout.set_len(LIMITS.max_bytes).unwrap();
     let punch = FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
     fallocate(&stderr, punch, 0, 8 << 10).unwrap();
@@ -125,6 +128,7 @@ fn frameworks_take_turns() {
     let rotation = Rotation::start(other.path(), LIMITS, locks.clone()).unwrap();
     let held = outputs.each_ref().map(|output| locks.for_inode(output.metadata().unwrap().ino()));
     let _guards = held.each_ref().map(|lock| lock.offsets.write());
+
     let outputs = outputs.map(OwnedFd::from);
     // Each of these containers would hold both rotation permits for `ROTATION_TIMEOUT`.
     for number in 0..100 {

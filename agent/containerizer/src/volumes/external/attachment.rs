@@ -98,6 +98,7 @@ impl Attachment {
         self.needs_unmount = false;
         let AuthorizedVolume { plugin, name, options, mount_directory } = volume;
         let directory = host_mount::check_directory(mount_directory).await?;
+
         plugin.activate().await?;
         self.clear_earlier_mounts().await;
         plugin.create_if_missing(name, options).await?;
@@ -105,11 +106,13 @@ impl Attachment {
         if self.control.release.is_cancelled() {
             return Err(AttachError::Timeout);
         }
+
         self.record.save(&self.volumes.records).await.map_err(AttachError::Record)?;
         let mounted = plugin.mount(name, &self.record.mount_id()).await;
         // Some plugins only count their users, so a needless `Unmount` would take the volume from
         // another container.
         self.needs_unmount = mounted.as_ref().err().is_none_or(PluginError::is_uncertain);
+
         let path = directory.join(host_mount::path_below(mount_directory, &mounted?)?);
         self.record.mount =
             host_mount::find(&directory, &path).await.map_err(AttachError::Inspect)?;
@@ -132,6 +135,7 @@ impl Attachment {
                 error = chain(&error).to_string(),
                 "could not unmount an external volume"
             );
+
             // Plugins also refuse an id that they do not know, and their errors have no codes. So
             // the kernel decides.
             let is_pending = match mount {
@@ -144,6 +148,7 @@ impl Attachment {
                 }
                 self.control.is_mounted.send_replace(false);
             }
+
             tokio::time::sleep(pause).await;
             pause = (pause * 2).min(PAUSE_MAX);
         }

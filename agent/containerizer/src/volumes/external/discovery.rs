@@ -33,11 +33,13 @@ pub(super) async fn find_socket(root: &Path, driver: &str) -> Result<PathBuf, Di
         let file = format!("{driver}.{extension}");
         [root.join(directory).join(&file), root.join(directory).join(driver).join(&file)]
     };
+
     for path in candidates(SOCKETS, "sock") {
         if tokio::fs::metadata(&path).await.is_ok() {
             return Ok(path);
         }
     }
+
     for directory in SPECS {
         for path in [candidates(directory, "spec"), candidates(directory, "json")].concat() {
             let address = match read_address(&path).await {
@@ -49,6 +51,7 @@ pub(super) async fn find_socket(root: &Path, driver: &str) -> Result<PathBuf, Di
             return socket.map(PathBuf::from).ok_or(DiscoveryError::NotUnix(path));
         }
     }
+
     Err(DiscoveryError::Missing(driver.to_owned()))
 }
 
@@ -73,6 +76,7 @@ mod tests {
             std::fs::write(root.join(path), content).unwrap();
             find_socket(root, "a").await
         };
+
         assert!(matches!(find_socket(root, "a").await, Err(DiscoveryError::Missing(_))));
         let tcp = add("usr/lib/docker/plugins/a.spec", "tcp://localhost:1").await;
         assert!(matches!(tcp, Err(DiscoveryError::NotUnix(_))));

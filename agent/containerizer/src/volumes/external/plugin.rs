@@ -83,6 +83,7 @@ impl Plugin {
         if self.has_volume(name).await? {
             return Ok(());
         }
+
         let created =
             self.call("VolumeDriver.Create", json!({"Name": name, "Opts": options})).await;
         // Another launch may have created the volume meanwhile.
@@ -120,6 +121,7 @@ impl Plugin {
         };
         let stream = UnixStream::connect(&socket).await;
         let stream = stream.map_err(|error| PluginError::Connect(socket, error))?;
+
         let no_response = |source| PluginError::NoResponse { call, source };
         let (status, body) = post(stream, call, body).await.map_err(no_response)?;
         let message = match serde_json::from_slice::<Option<Response>>(&body) {

@@ -120,12 +120,14 @@ impl FromStr for VolumeDrivers {
         // Only this type refuses a repeated key, such as a volume with two roles.
         serde_norway::from_str::<serde_norway::Value>(text)?;
         let drivers: BTreeMap<String, Driver> = serde_norway::from_str(text)?;
+
         if drivers.len() > VOLUME_DRIVERS_MAX {
             return Err(VolumeDriversError::TooMany);
         }
         if drivers.contains_key("local") {
             return Err(VolumeDriversError::Local);
         }
+
         for (name, driver) in &drivers {
             validate_volume_name("the driver", name)?;
             for volume in driver.existing_volumes.keys() {
@@ -180,6 +182,7 @@ impl VolumeDrivers {
         let grant =
             driver.grants.iter().find(|grant| grant.includes(role)).ok_or_else(not_granted)?;
         let name = driver.volume_name(role, &request.name)?;
+
         let mut options = BTreeMap::new();
         for (key, value) in &grant.options {
             options.insert(key.clone(), value.replace(PLACEHOLDER, &name));
@@ -188,6 +191,7 @@ impl VolumeDrivers {
             grant.check_option(key, value)?;
             options.insert(key.clone(), value.clone());
         }
+
         let plugin = Plugin { driver: request.driver.clone(), socket: driver.socket.clone() };
         Ok(AuthorizedVolume {
             plugin,
@@ -205,6 +209,7 @@ impl Driver {
         if self.existing_volumes.get(name).is_some_and(|owner| owner == role) {
             return Ok(name.to_owned());
         }
+
         // The escaped role has no `_`, and stays unique on storage that ignores case.
         let escaped = String::from_iter(role.bytes().map(|byte| match byte {
             b'a'..=b'z' | b'0'..=b'9' | b'-' => char::from(byte).to_string(),
@@ -289,6 +294,7 @@ ebs: {mountDirectory: /disks, grants: [{roles: [shop]}]}";
     fn role_gets_only_its_drivers_options_and_values() {
         let options = authorize("rclone", "shop", "a", Some(("uid", "7"))).unwrap().options;
         assert_eq!(Vec::from_iter(options.into_values()), ["store:mezzo_shop_a", "7"]);
+
         for (driver, role, option, denial) in [
             ("nfs", "shop", None, Denial::Driver("shop".into())),
             ("ebs", "shop/sub", None, Denial::Driver("shop/sub".into())),

@@ -63,6 +63,7 @@ impl Record {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
             entries => entries?,
         };
+
         let mut records = Vec::new();
         for entry in entries {
             let path = entry?.path();

@@ -118,9 +118,11 @@ async fn hung_mount_delays_no_kill_and_is_undone_before_the_next_mount() {
     let hung = fixture.expect_mount().await;
     launch.abort();
     assert!(fixture.is_released("killed"));
+
     let _replacement = fixture.attach("replacement");
     fixture.expect("Activate").await.answer(json!({"Implements": ["VolumeDriver"]})).await;
     hung.answer(json!({"Mountpoint": fixture.path("mounts/a")})).await;
+
     let unmount = fixture.expect("Unmount").await;
     assert!(unmount.request.contains("killed-0"));
     unmount.answer(json!({})).await;

@@ -102,6 +102,7 @@ fn listed_task(
             (info, task.latest().map(state))
         }
     };
+
     info.resources = listed_resources(&task.info().resources, detail);
     let task_info = info.encode_to_vec().into();
     (

@@ -44,12 +44,14 @@ impl Size {
         {
             return None;
         }
+
         // Wrap the lists in an `AgentToMaster` message before checking them. The master limits the
         // nesting depth, and counts it from that outermost message.
         let mut message = Vec::new();
         encoding::message::encode(REGISTER, lists, &mut message);
         let decoded = decoded_size::<AgentToMaster>(&message).ok()?;
         let decoded = decoded.saturating_sub(size_of::<AgentToMaster>() + size_of::<Register>());
+
         // Each `task_info` is an opaque bytes field, which the master decodes separately. Add the
         // memory that the decoded `TaskInfo`s take.
         let task_info_sizes = lists.tasks.iter().chain(&lists.ending_tasks).map(|task| {
@@ -57,6 +59,7 @@ impl Size {
             bytes.saturating_sub(size_of::<v1::TaskInfo>() + task.task_info.len())
         });
         let decoded = decoded + task_info_sizes.sum::<usize>();
+
         Some(Size {
             bytes: message.len().max(decoded.div_ceil(DECODED_BYTES_PER_BYTE)),
             ranges,

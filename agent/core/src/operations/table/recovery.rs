@@ -35,6 +35,7 @@ impl Operations {
         let (Some(uuid), Some(info), Some(latest)) = (uuid, record.info, record.latest) else {
             return 1;
         };
+
         if latest.state() == OperationState::OperationFinished
             && let Ok(ResourceOperation::Destroy { volumes }) = ResourceOperation::from_proto(&info)
         {
@@ -44,6 +45,7 @@ impl Operations {
             output.persist(vec![Change::DeleteOperation(uuid)]);
             return 0;
         }
+
         let request = Request { uuid, framework_id: record.framework_id, info };
         let mut errors = 0;
         for status in record.updates {

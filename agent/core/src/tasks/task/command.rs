@@ -39,12 +39,14 @@ impl Task {
         if self.is_being_killed() {
             return;
         }
+
         let elapsed = started_unix_ns.map(|started| elapsed_since(now, started));
         // As in Mesos, zero means no limit.
         let limit =
             self.info().max_completion_time.as_ref().map(duration).filter(|limit| !limit.is_zero());
         self.completion_due_ns =
             limit.zip(elapsed).map(|(limit, elapsed)| now.plus(limit.saturating_sub(elapsed)));
+
         let failures = self.recovered_health_failures;
         let checks =
             Checks::new(now, self.info(), elapsed.unwrap_or_default(), self.latest(), failures);

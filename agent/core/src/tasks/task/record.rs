@@ -38,6 +38,7 @@ impl Task {
             (TaskStage::Launching, None) => task_record::Phase::Launching,
             (TaskStage::Running, None) => task_record::Phase::Running,
         };
+
         let failures = self.checks.as_deref().map(Checks::health_failures);
         let mut record = TaskRecord {
             summarized: summary.is_some(),
@@ -51,6 +52,7 @@ impl Task {
             role: role_of(&self.info().resources).to_owned(),
             ..TaskRecord::default()
         };
+
         if let Some(assignment) = &self.assignment {
             record.executor_id = assignment.executor.to_string();
             record.position = Some(assignment.position);
@@ -95,6 +97,7 @@ impl Task {
             .then(|| ContainerId::from(record.container_id.as_str()));
         let pid = container.as_ref().and_then(|id| containers.pid(id));
         let killing = record.phase() == task_record::Phase::Killing;
+
         let mut task = Task {
             container,
             pid,
@@ -104,6 +107,7 @@ impl Task {
         };
         task.stage = recovered_stage(record, task.is_command(), pid.is_some());
         task.kill = killing.then(|| recovered_kill(now, record, task.is_command(), pid.is_some()));
+
         if task.has_ended() || !task.is_undelivered() {
             task.spec.drop_data_and_secrets();
         }
@@ -121,6 +125,7 @@ fn recovered_stage(record: &TaskRecord, is_command: bool, container_started: boo
     {
         return TaskStage::Ended;
     }
+
     let running = if is_command {
         container_started || record.phase() == task_record::Phase::Running
     } else {
@@ -141,6 +146,7 @@ fn recovered_kill(
     let grace = recorded_grace.unwrap_or_default();
     let unix_ns = record.kill_ordered_unix_ns;
     let elapsed = elapsed_since(now, unix_ns);
+
     Kill {
         requested_at: Now { unix_ns, mono_ns: now.mono_ns.saturating_sub_signed(nanos(elapsed)) },
         grace,

@@ -57,6 +57,7 @@ fn unacknowledged_updates_are_bounded_and_each_is_written_once() {
             "update {uuid} costs {} bytes",
             written_bytes(&world)
         );
+
         match executor_lines(&mut world).last().unwrap().as_str() {
             "answer 9 Accepted" => accepted.push(uuid),
             answer => assert!(
@@ -89,6 +90,7 @@ fn unacknowledged_updates_are_bounded_and_each_is_written_once() {
 fn full_backlogs_do_not_starve_other_frameworks() {
     const FRAMEWORKS: usize = 12;
     let mut world = World::registered();
+
     let mut send_update = |framework: usize, update: v1::TaskStatus| {
         let framework_id = v1::FrameworkId { value: framework.to_string() };
         let for_framework = |call: Call| Call { framework_id: framework_id.clone(), ..call };
@@ -103,6 +105,7 @@ fn full_backlogs_do_not_starve_other_frameworks() {
         let refused = world.transcript().contains("answer 9 503");
         (refused, world.core.updates.backlog_bytes(&(&framework_id).into()))
     };
+
     let mut backlog_bytes = 0;
     for framework in 1..=FRAMEWORKS {
         for uuid in 1.. {
@@ -115,10 +118,12 @@ fn full_backlogs_do_not_starve_other_frameworks() {
         }
     }
     assert!(backlog_bytes < 256 << 20, "{} MiB", backlog_bytes >> 20);
+
     let (refused, _) = send_update(FRAMEWORKS + 1, status("t", TaskState::TaskRunning, 1));
     assert!(!refused);
     let (refused, _) = send_update(FRAMEWORKS + 1, status("t", TaskState::TaskRunning, 2));
     assert!(!refused, "a small backlog is not refused");
+
     let (refused, _) = send_update(1, large_status(TaskState::TaskFinished, 100));
     assert!(!refused, "a terminal update is always accepted");
 }
@@ -137,6 +142,7 @@ fn full_backlogs_of_one_principal_leave_a_share_for_other_principals() {
             principal: Some(principal.into()),
             ..framework_info(&[])
         };
+
         world.run_with(&executor_task("t"), true, owner);
         let updates = (1..=10).map(|uuid| large_status(TaskState::TaskRunning, uuid)).collect();
         let subscribe = for_framework(subscribe_call(&[], updates));
@@ -144,6 +150,7 @@ fn full_backlogs_of_one_principal_leave_a_share_for_other_principals() {
         world.effects.clear();
         world.core.updates.backlog_bytes(&(&framework_id).into()) / LARGE
     };
+
     let greedy: Vec<usize> = (1..=5).map(|number| fill("greedy", number)).collect();
     assert!(greedy[4] < 10, "the backlog should be full: {greedy:?}");
     assert_eq!(fill("other", 6), 10);
@@ -164,6 +171,7 @@ fn rejection_is_sent_once_when_backlog_is_full() {
         ..status("t", TaskState::TaskRunning, 11)
     };
     world.executor_call(None, update_call(almost_all));
+
     for id in 0..REFUSALS {
         world.effects.clear();
         // The launch fails, because it names an executor that is not running and does not ask to
@@ -175,9 +183,11 @@ fn rejection_is_sent_once_when_backlog_is_full() {
     }
     let kept = world.records.tasks.len();
     assert!((2..REFUSALS).contains(&kept), "{kept}");
+
     world.run(&task("command"), framework_info(&[]));
     assert_eq!(world.take_sent_states(), ["TASK_LOST"]);
     assert_eq!(world.records.tasks.len(), kept);
+
     // Another framework is not affected.
     let other = Some(v1::FrameworkId { value: "g".into() });
     world.run(&task("command"), v1::FrameworkInfo { id: other, ..framework_info(&[]) });
@@ -190,10 +200,13 @@ fn updates_in_records_of_an_earlier_release_arrive_in_order() {
     for uuid in 1..=3 {
         world.executor_call(None, update_call(large_status(TaskState::TaskRunning, uuid)));
     }
+
+    // Move the updates into the task record, as an earlier release stored them.
     let updates = std::mem::take(&mut world.records.updates);
     let record = world.records.tasks.get_mut(&("f".to_owned(), "t".to_owned())).unwrap();
     record.updates = updates.into_values().filter_map(|update| update.status).collect();
     record.latest = record.updates.last().cloned();
+
     let alive = ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None };
     world.restart(config(), &[(&container, alive)]);
     world.subscribe(STREAM);

@@ -8,10 +8,12 @@ fn accepts_duplicate_update_once() {
     world.update("t", TaskState::TaskRunning, 1);
     world.update("t", TaskState::TaskRunning, 1);
     assert_eq!(world.records.tasks.values().next().unwrap().updates.len(), 1);
+
     world.update("t", TaskState::TaskFinished, 2);
     world.update("t", TaskState::TaskFailed, 3);
     assert_eq!(world.records.tasks.values().next().unwrap().updates.len(), 2);
     world.effects.clear();
+
     // An update of an unknown task is acknowledged too, so the executor stops resending it.
     world.update("unknown", TaskState::TaskRunning, 4);
     assert_eq!(executor_lines(&mut world), ["event 1 ACKNOWLEDGED unknown 4", "answer 9 Accepted"]);
@@ -25,16 +27,20 @@ fn refuses_calls_like_mesos() {
         world.executor_call(None, call);
         executor_lines(world).join(" ")
     };
+
     let update = || update_call(status("t", TaskState::TaskRunning, 1));
     assert_eq!(answer_to(&mut world, update()), "answer 9 400: Framework cannot be found");
+
     world.run_in_new_executor("t");
     assert_eq!(answer_to(&mut world, update()), "answer 9 403: Executor is not subscribed");
     let other = Call { executor_id: v1::ExecutorId { value: "x".into() }, ..update() };
     assert_eq!(answer_to(&mut world, other), "answer 9 400: Executor cannot be found");
+
     // A heartbeat is accepted even if its framework id is unknown.
     let heartbeat =
         Call { framework_id: v1::FrameworkId::default(), ..call(call::Type::Heartbeat) };
     assert_eq!(answer_to(&mut world, heartbeat), "answer 9 Accepted");
+
     let unknown = Call { r#type: Some(77), ..call(call::Type::Unknown) };
     world.subscribe(STREAM);
     world.effects.clear();
@@ -54,6 +60,7 @@ fn token_is_valid_only_for_its_container() {
         world.handle(Input::ExecutorCall { request, stream: None, container, upid: None, call });
         executor_lines(world).join(" ")
     };
+
     let refusal = answer_with_token(&mut world, "earlier".into());
     assert!(
         refusal.starts_with("answer 9 403: the executor token is no longer valid"),
@@ -69,6 +76,7 @@ fn validation_names_missing_field() {
         change(&mut sent);
         validate_call(&update_call(sent)).unwrap_err().to_string()
     };
+
     assert!(error_after(|s| s.uuid = None).ends_with("Expecting 'uuid' to be present"));
     assert!(error_after(|s| s.uuid = Some(vec![1; 15].into())).contains("15 bytes"));
     assert!(error_after(|s| s.source = None).contains("SOURCE_EXECUTOR"));
@@ -76,6 +84,7 @@ fn validation_names_missing_field() {
     let set_other_executor =
         |s: &mut v1::TaskStatus| s.executor_id = Some(v1::ExecutorId { value: "x".into() });
     assert!(error_after(set_other_executor).contains("does not match"));
+
     assert!(validate_call(&Call::default()).unwrap_err().to_string().contains("'type'"));
     for (kind, part) in [
         (call::Type::Subscribe, "subscribe"),
@@ -114,12 +123,15 @@ fn forwards_messages_while_receiver_is_connected() {
             data: b"hi".to_vec().into(),
         })
     };
+
     world.send_as_master(message());
     assert_eq!(executor_lines(&mut world), ["event 1 MESSAGE"]);
+
     let data = b"ho".to_vec().into();
     let message_call = Call { message: Some(call::Message { data }), ..call(call::Type::Message) };
     world.executor_call(None, message_call);
     assert!(world.transcript().contains("send message of executor e"));
+
     world.handle(Input::ExecutorGone { stream: STREAM });
     world.send_as_master(message());
     assert_eq!(executor_lines(&mut world), Vec::<String>::new());
@@ -131,6 +143,7 @@ fn new_subscription_replaces_old_stream() {
     let (mut world, _) = World::with_executor();
     world.update("t", TaskState::TaskRunning, 1);
     world.effects.clear();
+
     world.subscribe(ExecutorStreamId(2));
     assert_eq!(
         executor_lines(&mut world),
@@ -140,6 +153,7 @@ fn new_subscription_replaces_old_stream() {
             "event 2 SUBSCRIBED",
         ]
     );
+
     // Closing the old stream has no effect.
     world.handle(Input::ExecutorGone { stream: STREAM });
     world.kill("t", None);
@@ -152,6 +166,7 @@ fn unknown_task_fields_reach_executor() {
     let mut raw = executor_task("t").encode_to_vec();
     // Append a protobuf field that `TaskInfo` does not define: number 900, with the varint value 7.
     raw.extend([0xa0, 0x38, 0x07]);
+
     world.sequence += 1;
     world.send_as_master(master_to_agent::Message::RunTask(Box::new(RunTask {
         position: Some(LaunchPosition { term: TERM, sequence: world.sequence }),
@@ -161,6 +176,7 @@ fn unknown_task_fields_reach_executor() {
         role: String::new(),
         secrets_error: None,
     })));
+
     world.subscribe(STREAM);
     let launched = world.effects.iter().find_map(|effect| match effect {
         Effect::ExecutorEvent { event, .. } => match &**event {
@@ -169,6 +185,7 @@ fn unknown_task_fields_reach_executor() {
         },
         _ => None,
     });
+
     let launched = launched.unwrap();
     assert!(launched.windows(3).any(|part| part == [0xa0, 0x38, 0x07]));
     let mut info = v1::TaskInfo::decode(launched).unwrap();
@@ -186,6 +203,7 @@ fn subscribed_event_has_expected_fields() {
     let mut world = World::registered();
     world.run_in_new_executor("t");
     world.subscribe(STREAM);
+
     let subscribed = world.effects.iter().find_map(|effect| match effect {
         Effect::ExecutorEvent { event, .. } => match &**event {
             ExecutorEvent::Other(event) if event.r#type() == event::Type::Subscribed => {
@@ -195,6 +213,7 @@ fn subscribed_event_has_expected_fields() {
         },
         _ => None,
     });
+
     let subscribed = subscribed.unwrap();
     assert_eq!(subscribed.executor_info.framework_id.unwrap().value, "f");
     assert_eq!(subscribed.framework_info.id.unwrap().value, "f");
@@ -217,6 +236,7 @@ fn limits_updates_acknowledged_per_subscribe() {
         let closed = format!("close executor {stream}:");
         (acknowledged, lines.iter().any(|line| line.starts_with(&closed)))
     };
+
     let limit = crate::REPLAYED_UPDATES_MAX;
     assert_eq!(subscribe(2, 2 * limit), (limit, true));
     assert_eq!(subscribe(3, limit), (limit, false));

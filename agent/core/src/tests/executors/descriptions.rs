@@ -60,6 +60,7 @@ fn command_task_writes_large_description_once() {
         world.kill("t", None);
         world.exited(&container, 15);
         world.acknowledge("t");
+
         assert!(
             (LARGE..LARGE + 20_000).contains(&written_bytes(&world)),
             "{} bytes",
@@ -76,8 +77,10 @@ fn large_descriptions_survive_restart_without_being_rewritten() {
     let (mut world, container) = start(&info, large_framework());
     world.subscribe(STREAM);
     world.executor_call(None, update_call(status("t", TaskState::TaskRunning, 1)));
+
     world.restart(config(), &[(&container, RUNNING)]);
     assert_eq!(views_with_labels(&world), ["framework", "task", "executor"]);
+
     world.register(LINK, TERM);
     world.subscribe(STREAM);
     world.run_with(&executor_task("u"), false, large_framework());
@@ -85,6 +88,7 @@ fn large_descriptions_survive_restart_without_being_rewritten() {
         world.executor_call(None, update_call(status("t", TaskState::TaskRunning, uuid)));
         world.acknowledge("t");
     }
+
     world.shutdown_framework();
     world.exited(&container, 0);
     assert!(written_bytes(&world) < 20_000, "{} bytes", written_bytes(&world));
@@ -95,9 +99,11 @@ fn large_descriptions_survive_restart_without_being_rewritten() {
 fn recovers_inline_description_of_previous_release() {
     let (mut world, container) = start(&task("t"), framework(&[]));
     assert!(world.records.descriptions.is_empty(), "small descriptions stay inline");
+
     let record = world.records.tasks.values_mut().next().unwrap();
     record.task_info = large_task().encode_to_vec().into();
     record.framework_info = Some(large_framework());
+
     for _ in 0..2 {
         world.restart(config(), &[(&container, RUNNING)]);
         assert_eq!(views_with_labels(&world), ["framework", "task"]);

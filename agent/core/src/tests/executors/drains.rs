@@ -44,12 +44,14 @@ fn drain_shuts_executor_down_after_its_last_update() {
     drain(&mut world, Some(1.0), false);
     world.advance(2.0);
     world.effects.clear();
+
     world.update("t", TaskState::TaskFinished, 1);
     assert_eq!(
         executor_lines(&mut world),
         ["event 1 ACKNOWLEDGED t 1", "answer 9 Accepted", "event 1 SHUTDOWN"]
     );
     assert_eq!(world.latest("t").state(), TaskState::TaskFinished);
+
     // The master considers the drain complete, so an operator can already reactivate the agent.
     let ended = mezzo_proto::internal::v1::Drain { config: None, ended: true };
     world.send_as_master(master_to_agent::Message::Drain(ended));

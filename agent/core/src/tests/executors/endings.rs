@@ -10,16 +10,19 @@ fn destroys_executor_after_registration_timeout() {
     let mut world = World::registered();
     let container = world.run_in_new_executor("t");
     world.started(&container);
+
     world.advance(59.0);
     world.effects.clear();
     world.advance(2.0);
     assert!(world.transcript().contains("destroy"));
+
     world.exited(&container, 9);
     let latest = world.latest("t");
     assert_eq!(latest.state(), TaskState::TaskFailed);
     assert_eq!(latest.reason(), Reason::ExecutorRegistrationTimeout);
     assert_eq!(latest.message(), "Executor did not register within 1mins");
     assert_eq!(world.executor_exit_statuses(), [9]);
+
     world.destroyed(&container);
     assert!(world.records.containers.is_empty());
 }
@@ -43,6 +46,7 @@ fn executor_exit_ends_its_tasks() {
     let (mut world, container) = World::with_executor();
     world.update("t", TaskState::TaskRunning, 1);
     world.run_in_existing_executor("u");
+
     world.exited(&container, 256);
     for id in ["t", "u"] {
         let latest = world.latest(id);
@@ -52,6 +56,7 @@ fn executor_exit_ends_its_tasks() {
     }
     assert_eq!(world.executor_exit_statuses(), [256]);
     assert!(world.records.executors.is_empty());
+
     // A task arrives after the executor has exited.
     world.run_in_existing_executor("v");
     assert_eq!(world.latest("v").state(), TaskState::TaskLost);
@@ -66,6 +71,7 @@ fn reports_exit_during_registration_only_if_registration_lists_executor() {
         world.handle(Input::LinkUp { link });
         world.exited(&container, 256);
         assert!(world.executor_exit_statuses().is_empty());
+
         if registers_again {
             world
                 .send_as_master_on(link, master_to_agent::Message::ListTasks(ListTasks::default()));
@@ -85,6 +91,7 @@ fn exceeded_limit_becomes_task_reason() {
         resources: vec![scalar("mem", 64.0)],
         memory_limit_bytes: None,
     };
+
     world.limited(&container, limitation);
     world.exited(&container, 9);
     let latest = world.latest("t");
@@ -101,6 +108,7 @@ fn exceeded_limit_survives_agent_crash() {
         &container,
         Limitation { reason, message: "too much".into(), resources, memory_limit_bytes: None },
     );
+
     let ended = ObservedState::Ended { exit: CommandExit::Status(9), limitation: None };
     world.restart(config(), &[(&container, ended)]);
     let latest = world.latest("t");
@@ -113,12 +121,14 @@ fn failed_executor_launch_ends_tasks() {
     let mut world = World::registered();
     let container = world.run_in_new_executor("t");
     world.run_in_existing_executor("u");
+
     let message = "no such user".to_owned();
     world.handle(Input::Container(ContainerEvent::LaunchFailed {
         stage: LaunchStage::Launch,
         container: container.clone(),
         message,
     }));
+
     for id in ["t", "u"] {
         let latest = world.latest(id);
         assert_eq!(latest.reason(), Reason::ContainerLaunchFailed);
@@ -132,14 +142,18 @@ fn shutdown_gives_the_executor_its_grace_period() {
     let (mut world, container) = World::with_executor();
     world.shutdown_executor();
     assert_eq!(executor_lines(&mut world), ["event 1 SHUTDOWN"]);
+
     world.run_in_existing_executor("u");
     assert_eq!(world.latest("u").reason(), Reason::ExecutorTerminated);
+
     world.advance(4.0);
     world.update("t", TaskState::TaskKilled, 1);
     assert_eq!(world.latest("t").state(), TaskState::TaskKilled);
+
     world.effects.clear();
     world.advance(1.5);
     assert!(world.transcript().starts_with("destroy after"));
+
     world.exited(&container, 9);
     assert!(world.records.executors.is_empty());
 }
@@ -154,6 +168,7 @@ fn executor_can_override_shutdown_grace_period() {
     let container = world.container_of("t");
     world.started(&container);
     world.subscribe(STREAM);
+
     world.shutdown_executor();
     world.advance(59.0);
     assert!(!world.transcript().contains("destroy"));
@@ -186,6 +201,7 @@ fn drops_task_when_master_disagrees_about_executor() {
     world.run_in_existing_executor("t");
     assert_eq!(world.latest("t").reason(), Reason::ExecutorTerminated);
     assert_eq!(world.executor_exit_statuses(), [] as [i32; 0]);
+
     // The master asks for a new executor (task `v`) while an executor with that id is running. The
     // agent shuts the running executor down.
     let container = world.run_in_new_executor("u");
@@ -203,6 +219,7 @@ fn rejects_default_executor_with_advice() {
     let executor_info = info.executor.as_mut().unwrap();
     executor_info.r#type = Some(v1::executor_info::Type::Default as i32);
     executor_info.command = None;
+
     world.run_with(&info, true, framework(&[]));
     let latest = world.latest("t");
     assert_eq!((latest.state(), latest.reason()), (TaskState::TaskError, Reason::TaskInvalid));
@@ -227,6 +244,7 @@ fn framework_removal_caps_executor_grace_period() {
         let container = world.container_of("t");
         world.started(&container);
         world.subscribe(STREAM);
+
         if shut_down_before {
             world.shutdown_executor();
         }

@@ -10,8 +10,10 @@ fn task_group_is_delivered_and_killed_together() {
     assert_eq!(world.container_of("b"), container);
     world.run_group(&["c", "d"], false);
     world.started(&container);
+
     world.kill("c", None);
     assert_eq!(world.latest("d").reason(), Reason::TaskKilledDuringLaunch);
+
     world.effects.clear();
     world.subscribe(STREAM);
     assert_eq!(

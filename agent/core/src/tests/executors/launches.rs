@@ -12,8 +12,10 @@ fn task_is_queued_until_executor_subscribes() {
          launch e as nobody after 2"
     );
     assert_eq!(world.container_of("t"), container);
+
     world.started(&container);
     assert_eq!(world.transcript(), "persist container with pid 42");
+
     world.subscribe(STREAM);
     assert_eq!(
         world.transcript(),
@@ -23,6 +25,7 @@ fn task_is_queued_until_executor_subscribes() {
          persist t LAUNCHING []\n\
          event 1 LAUNCH t after 5"
     );
+
     world.update("t", TaskState::TaskRunning, 1);
     assert_eq!(
         world.transcript(),
@@ -31,6 +34,7 @@ fn task_is_queued_until_executor_subscribes() {
          answer 9 Accepted after 6\n\
          send t RUNNING (RUNNING) after 6"
     );
+
     world.update("t", TaskState::TaskFinished, 2);
     assert_eq!(
         world.transcript(),
@@ -40,6 +44,7 @@ fn task_is_queued_until_executor_subscribes() {
          event 1 ACKNOWLEDGED t 2 after 8\n\
          answer 9 Accepted after 8"
     );
+
     assert_eq!(world.acknowledge("t").unwrap(), "TASK_RUNNING");
     assert_eq!(world.acknowledge("t").unwrap(), "TASK_FINISHED");
     assert!(world.records.tasks.is_empty() && world.records.executors.len() == 1);
@@ -58,6 +63,7 @@ fn view_shows_queued_tasks() {
         flags.collect::<Vec<bool>>()
     };
     assert_eq!(waiting_flags(&mut world), [true]);
+
     world.started(&container);
     world.subscribe(STREAM);
     assert_eq!(waiting_flags(&mut world).last(), Some(&false));
@@ -137,8 +143,10 @@ fn additional_task_waits_for_container_resize() {
          persist container with pid 42\n\
          update 1 to cpus:2.1 after 7"
     );
+
     world.confirm_resize(&container, 1);
     assert_eq!(executor_lines(&mut world), ["event 1 LAUNCH u"]);
+
     // The container shrinks when the task ends.
     world.update("u", TaskState::TaskFinished, 2);
     assert!(world.transcript().contains("update 2 to cpus:1.1"), "the container must shrink");
@@ -150,16 +158,19 @@ fn burst_of_tasks_shares_a_resize() {
     for n in 0..100 {
         world.run_in_existing_executor(&format!("n{n}"));
     }
+
     let resize_lines = |world: &mut World| {
         let transcript = world.transcript();
         let is_resize = |line: &&str| line.starts_with("update");
         transcript.lines().filter(is_resize).map(str::to_owned).collect::<Vec<_>>()
     };
     assert_eq!(resize_lines(&mut world).len(), 1, "the first resize is in progress");
+
     world.confirm_resize(&container, 1);
     let resizes = resize_lines(&mut world);
     assert_eq!(resizes.len(), 1, "{resizes:?}");
     assert!(resizes[0].starts_with("update 100 to cpus:101.1"), "{resizes:?}");
+
     world.confirm_resize(&container, 100);
     assert_eq!(count_launch_events(&mut world), 99);
 }
@@ -177,6 +188,7 @@ fn failed_resize_destroys_executor() {
         message: "no memory".to_owned(),
     }));
     assert!(world.transcript().contains("destroy"));
+
     world.exited(&container, 9);
     for id in ["t", "u"] {
         let latest = world.latest(id);

@@ -46,6 +46,7 @@ fn memory_of_queued_tasks_is_bounded() {
     for id in 1..LAUNCHES {
         world.run_with(&task_with_data(&id.to_string()), false, framework(&[]));
     }
+
     let is_refused = |id: &usize| {
         let record = &world.records.tasks[&("f".to_owned(), id.to_string())];
         record.latest.as_ref().is_some_and(|latest| latest.state() == TaskState::TaskLost)
@@ -54,6 +55,7 @@ fn memory_of_queued_tasks_is_bounded() {
     let waiting = LAUNCHES - 1 - refused;
     assert!((30..40).contains(&waiting), "{waiting} tasks wait");
     assert!(recorded_bytes(&world) < 96 << 20);
+
     let latest = world.latest("159");
     assert_eq!(latest.reason(), Reason::ContainerLaunchFailed);
     assert!(latest.message().contains("of the agent's memory"), "{}", latest.message());
@@ -77,6 +79,7 @@ fn memory_of_queued_tasks_is_bounded() {
     });
     assert_eq!(data.filter(|data| data.len() == LARGE).count(), waiting);
     assert!(recorded_bytes(&world) < LARGE + (1 << 20));
+
     world.run_with(&task_with_data("next"), false, framework(&[]));
     assert!(world.records.tasks[&("f".to_owned(), "next".to_owned())].latest.is_none());
 }
@@ -95,6 +98,7 @@ fn labels_count_with_their_json_size() {
         }
         world
     };
+
     assert!(!launch_tasks("v").has_status("69"));
     let latest = launch_tasks("\u{1}").latest("69");
     assert!(latest.message().contains("of the agent's memory"), "{}", latest.message());
@@ -106,6 +110,7 @@ fn data_of_queued_task_survives_restart() {
     world.run_with(&task_with_data("t"), true, framework(&[]));
     let container = world.container_of("t");
     world.started(&container);
+
     let alive = ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None };
     world.restart(config(), &[(&container, alive)]);
     world.confirm_resize(&container, 1);
@@ -146,6 +151,7 @@ fn agent_with_large_tasks_can_register() {
         };
         world.run_with(&info, id == 0, framework(&[]));
     }
+
     world.effects.clear();
     world.register(LinkId(2), TERM);
     let register = registration(&world);
@@ -171,6 +177,7 @@ fn acknowledged_status_is_shortened() {
         labels: Some(v1::Labels { labels: vec![label] }),
         ..status("t", TaskState::TaskRunning, 1)
     };
+
     world.executor_call(None, update_call(status));
     world.acknowledge_uuid("t", vec![1; 16].into());
     assert!(world.records.updates.is_empty());
@@ -189,10 +196,12 @@ fn cost_of_launch_does_not_grow_with_executors_tasks() {
     world.run_with(&large, true, framework(&[]));
     let container = world.container_of("t");
     world.run_in_existing_executor("resizing");
+
     for id in 0..5000 {
         world.run_unchecked(&executor_task(&id.to_string()), framework(&[]), false);
         assert!(written_bytes(&world) < 4096, "{} bytes", written_bytes(&world));
     }
+
     world.kill("0", None);
     world.confirm_resize(&container, 1);
     assert!(world.transcript().contains("cpus:5000.1"));

@@ -40,6 +40,7 @@ impl World {
         world.run_in_pod(info, &tasks);
         let pod = world.container_of(&tasks[0].name);
         world.started(&pod);
+
         let containers = tasks.map(|task| world.container_of(&task.name));
         for container in &containers {
             world.started(container);
@@ -125,11 +126,14 @@ fn pod_ends_with_the_task_whose_port_it_maps() {
     let r#type = v1::container_info::Type::Mesos as i32;
     let container =
         Some(v1::ContainerInfo { r#type, network_infos: vec![network], ..Default::default() });
+
     let resources = Resources::parse("ports:[80-80]", "*").unwrap().to_proto();
     let tasks = [v1::TaskInfo { resources, ..task("a") }, task("b"), task("c")];
     let (mut world, _, [a, b, c]) = World::with_pod(v1::ExecutorInfo { container, ..pod() }, tasks);
+
     world.exited(&c, 0);
     world.assert_commands(&[("destroy", &c)]);
+
     world.exited(&a, 0);
     world.assert_commands(&[("signal", &b), ("destroy", &a)]);
 }
@@ -176,9 +180,11 @@ fn full_volume_of_a_pod_leaves_its_tasks_their_grace_periods() {
         resources: Vec::new(),
         memory_limit_bytes: None,
     };
+
     world.handle(Input::Container(ContainerEvent::StopRequested { container, limitation }));
     world.advance(59.0);
     world.assert_commands(&[("signal", &a)]);
+
     world.exited(&a, 0);
     assert_eq!(world.latest("a").reason(), reason);
 }
@@ -195,6 +201,7 @@ fn group_fails_with_the_masters_reason_if_secrets_are_missing() {
         role: String::new(),
         secrets_error: Some("wrong key".to_owned()),
     })));
+
     for id in ["a", "b"] {
         let status = world.latest(id);
         assert_eq!((status.state(), status.message()), (v1::TaskState::TaskFailed, "wrong key"));

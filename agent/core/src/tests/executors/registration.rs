@@ -26,6 +26,7 @@ impl World {
             role: String::new(),
             secrets_error: None,
         }));
+
         let message = Box::new(MasterToAgent { message: Some(run) });
         self.core.handle(self.now, Input::Master { link: LINK, message });
         self.effects = std::iter::from_fn(|| self.core.poll_effect()).collect();
@@ -35,6 +36,7 @@ impl World {
     fn accepted_registration(&mut self) -> Register {
         self.effects.clear();
         self.register(LinkId(2), TERM);
+
         let mut registration = None;
         for effect in &self.effects {
             let Effect::Send { message, .. } = effect else { continue };
@@ -139,6 +141,7 @@ fn registers_despite_statuses_that_grow_when_decoded() {
     world.launched("t");
     world.exited(&world.container_of("t"), 0);
     let record = world.records.tasks.pop_first().unwrap().1;
+
     let network_infos = vec![v1::NetworkInfo::default(); 60_000 / size_of::<v1::NetworkInfo>()];
     let container_status = Some(v1::ContainerStatus { network_infos, ..Default::default() });
     for id in (0..4600).map(|id: usize| id.to_string()) {
@@ -149,6 +152,7 @@ fn registers_despite_statuses_that_grow_when_decoded() {
         }
         world.records.tasks.insert(("f".to_owned(), id), record);
     }
+
     world.restart(config(), &[]);
     assert_eq!(world.accepted_registration().tasks.len(), 4600);
 }
@@ -167,6 +171,7 @@ fn registers_despite_many_large_frameworks() {
             world.run_unchecked(&task("t"), large, false);
         }
         let victim = launch_victim(&mut world);
+
         let register = world.accepted_registration();
         assert_eq!(register.tasks.len(), 1101);
         assert!(register.frameworks.len() <= 1000);
@@ -187,6 +192,7 @@ fn registers_despite_repeated_port_ranges() {
         ranges: Some(v1::value::Ranges { range: (0..100).map(range).collect() }),
         ..v1::Resource::default()
     };
+
     let mut world = World::registered();
     let executor = v1::ExecutorInfo { resources: vec![ports.clone(); 51], ..executor("e") };
     world.run_with(
@@ -194,6 +200,7 @@ fn registers_despite_repeated_port_ranges() {
         true,
         framework_with_id("f"),
     );
+
     let register = world.accepted_registration();
     assert_eq!(register.executors[0].executor_info.as_ref().unwrap().resources, [ports]);
 }
@@ -206,6 +213,7 @@ fn limits_number_of_tasks_per_principal() {
         principal: Some(principal.into()),
         ..framework_with_id(id)
     };
+
     let mut world = World::registered();
     for id in 0..8100 {
         world.run_unchecked(
@@ -214,9 +222,11 @@ fn limits_number_of_tasks_per_principal() {
             false,
         );
     }
+
     let refusal = world.effects.iter().find_map(super::super::sent_update).unwrap().status.unwrap();
     assert_eq!(refusal.state(), TaskState::TaskLost);
     assert!(refusal.message().contains("8000 tasks and executors"), "{}", refusal.message());
+
     world.run_unchecked(&task("t"), principal_framework("other", "z"), false);
     assert!(world.transcript().contains("launch t as nobody"));
     assert_eq!(world.accepted_registration().tasks.len(), 8001);
@@ -231,13 +241,16 @@ fn many_frameworks_of_one_principal_leave_memory_for_other_principals() {
         ..framework_with_id(id)
     };
     let large = |id: &str| v1::TaskInfo { name: "x".repeat(3_000_000), ..task(id) };
+
     let mut world = World::registered();
     for id in (0..400).map(|id| id.to_string()) {
         let task = if id.len() < 3 { large(&id) } else { task(&id) };
         world.run_unchecked(&task, principal_framework("greedy", &id), false);
     }
+
     world.run_unchecked(&large("more"), principal_framework("greedy", "y"), false);
     assert!(!world.transcript().contains("launch more"), "the memory should be used up");
+
     world.run_unchecked(&large("t"), principal_framework("other", "z"), false);
     assert!(world.transcript().contains("launch t as nobody"));
 }

@@ -18,12 +18,15 @@ fn executor_survives_agent_restart() {
     world.confirm_resize(&container, 2);
     // Task `w` is still queued on the agent, and has not been sent to the executor.
     world.run_in_existing_executor("w");
+
     world.restart(config(), &[(&container, running())]);
     world.register(LINK, TERM);
     world.effects.clear();
+
     let update = update_call(status("t", TaskState::TaskFinished, 3));
     world.executor_call(None, update);
     assert_eq!(executor_lines(&mut world), ["answer 9 403: Executor is not subscribed"]);
+
     let replayed =
         vec![status("t", TaskState::TaskRunning, 1), status("t", TaskState::TaskFinished, 3)];
     world.executor_call(Some(STREAM), subscribe_call(&["u"], replayed));
@@ -36,11 +39,13 @@ fn executor_survives_agent_restart() {
             "event 1 ACKNOWLEDGED t 3",
         ]
     );
+
     let record = &world.records.tasks[&("f".to_owned(), "t".to_owned())];
     assert_eq!(record.updates.len(), 2, "the first update was a duplicate");
     assert_eq!(world.latest("v").reason(), Reason::AgentRestarted);
     assert_eq!(world.latest("v").state(), TaskState::TaskLost);
     assert!(world.records.tasks[&("f".to_owned(), "u".to_owned())].latest.is_none());
+
     world.confirm_resize(&container, 9);
     assert_eq!(executor_lines(&mut world), ["event 1 LAUNCH w"]);
 }
@@ -173,12 +178,14 @@ fn drops_queued_task_whose_secrets_were_lost() {
         let check = v1::HealthCheck { command: Some(check.clone()), ..Default::default() };
         v1::TaskInfo { health_check: Some(check), ..executor_task(id) }
     };
+
     world.run_with(&task_with_secret("u"), false, framework(&[]));
     let record = |world: &World, id: &str| {
         world.records.tasks[&("f".to_owned(), id.to_owned())].task_info.clone()
     };
     let contains_secret = |bytes: &[u8]| bytes.windows(7).any(|part| part == b"hunter2");
     assert!(!contains_secret(&record(&world, "u")));
+
     world.effects.clear();
     world.confirm_resize(&container, 1);
     let delivered = world.effects.iter().any(|effect| match effect {
@@ -189,6 +196,7 @@ fn drops_queued_task_whose_secrets_were_lost() {
         _ => false,
     });
     assert!(delivered, "the executor must receive the secret");
+
     // Task `v` is still queued when the agent restarts, so the agent loses its secret and cannot
     // deliver it.
     world.run_with(&task_with_secret("v"), false, framework(&[]));

@@ -42,6 +42,7 @@ fn executor_that_floods_updates_does_not_stop_launches_of_other_roles() {
     let mut world = World::registered();
     world.run_with(&in_role("shop", executor_task("t")), true, framework(&[]));
     world.executor_call(Some(STREAM), subscribe_call(&[], Vec::new()));
+
     // Halve the size after each refusal, so that the updates fill all the room that the role has.
     let mut bytes = 3 << 20;
     for uuid in 1..=u8::MAX {
@@ -52,6 +53,7 @@ fn executor_that_floods_updates_does_not_stop_launches_of_other_roles() {
             bytes /= 2;
         }
     }
+
     let refused = rejection(&mut world, "shop/more", task("u")).unwrap();
     assert!(refused.contains("has not acknowledged"), "{refused}");
     assert_eq!(rejection(&mut world, "bank", task("v")), None);

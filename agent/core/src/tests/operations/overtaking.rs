@@ -55,13 +55,17 @@ fn flood_of_operations_does_not_delay_other_framework() {
         world.apply(number + 2, reserve("cpus:1"));
         world.apply(number + 3, unreserve("cpus:1"));
     }
+
     world.run_as("g", "t", unreserved("cpus:1;disk:100"));
     assert_eq!(world.take_launched_ids(), ["t"]);
+
     world.kill_as("g", "t");
     assert!(world.transcript().contains("destroy after"));
+
     let message = ExecutorMessage { framework_id: "g".into(), ..ExecutorMessage::default() };
     world.send_as_master(master_to_agent::Message::ExecutorMessage(message));
     assert_eq!(world.core.statistics().messages_invalid, 1);
+
     let shutdown = ShutdownFramework { framework_id: "h".into() };
     world.send_as_master(master_to_agent::Message::ShutdownFramework(shutdown));
     assert!(world.transcript().contains("framework h ended"));
@@ -88,9 +92,11 @@ fn launch_waits_for_recreated_volume_and_kill_waits_for_launch() {
     world.apply(5, create("v"));
     world.run_as("g", "t", vec![volume("v")]);
     world.kill_as("g", "t");
+
     world.volumes_made(3, Ok(()));
     let lines = world.transcript();
     assert!(!lines.contains("launch t") && !lines.contains("send t"), "{lines}");
+
     world.volumes_made(5, Ok(()));
     let lines = world.transcript();
     assert!(lines.find("launch t").unwrap() < lines.find("destroy after").unwrap(), "{lines}");
@@ -160,6 +166,7 @@ fn acknowledgement_of_terminal_update_discards_waiting_kill() {
     world.running("other");
     world.apply(1, reserve("disk:300"));
     world.apply(2, create("v"));
+
     world.kill("t", None);
     world.kill("other", None);
     world.exited(&container, 0);
@@ -167,6 +174,7 @@ fn acknowledgement_of_terminal_update_discards_waiting_kill() {
     while world.acknowledge("t").is_some() {}
     world.run(&task("t"), framework(&[]));
     world.effects.clear();
+
     world.volumes_made(2, Ok(()));
     let lines = world.transcript();
     assert!(lines.contains("launch t") && !lines.contains("send t"), "{lines}");
@@ -240,11 +248,13 @@ fn too_many_waiting_bytes_fail_creation_and_lose_no_message() {
     let mut world = world_creating_volume();
     world.run_as("f", "first", Vec::new());
     world.apply(3, create("w"));
+
     let data = vec![0; 16 << 20].into();
     let message = ExecutorMessage { framework_id: "f".into(), data, ..ExecutorMessage::default() };
     for _ in 0..8 {
         world.send_as_master(master_to_agent::Message::ExecutorMessage(message.clone()));
     }
+
     world.run_as("f", "second", Vec::new());
     assert_eq!(world.take_launched_ids(), ["first", "second"]);
     // The executor does not exist, so the agent counts each message that it handles as invalid.

@@ -79,6 +79,7 @@ impl ExecutorModel {
             assert!(is_new, "task {} is handed over twice", id.value);
             fake_executor.unacknowledged.insert(id.value.clone());
         };
+
         match event {
             ExecutorEvent::Launch(task) => record_launch(&task.info.task_id),
             ExecutorEvent::LaunchGroup(tasks) => {
@@ -143,11 +144,13 @@ impl Scenario {
             ids.push(format!("x{}", self.launch_count));
         }
         self.task_ids.extend(ids.iter().cloned());
+
         self.world.sequence += 1;
         let position =
             Some(LaunchPosition { term: super::super::TERM, sequence: self.world.sequence });
         let launch_executor = !std::mem::replace(&mut self.executors.known_to_master, true);
         let encode_task = |id: &String| prost::Message::encode_to_vec(&executor_task(id)).into();
+
         let message = match ids.as_slice() {
             [id] => master_to_agent::Message::RunTask(Box::new(RunTask {
                 position,
@@ -177,6 +180,7 @@ impl Scenario {
         let fake_executor =
             self.executors.runs.get_mut(&id).expect("the id was picked from this map");
         fake_executor.stream = Some(stream);
+
         let tasks = fake_executor.unacknowledged.iter().map(|id| executor_task(id)).collect();
         let updates = fake_executor.updates.iter().cloned().map(|status| call::Update { status });
         let mut call = executor_call(call::Type::Subscribe);
@@ -184,6 +188,7 @@ impl Scenario {
             unacknowledged_tasks: tasks,
             unacknowledged_updates: updates.collect(),
         });
+
         let request = RequestId(self.executors.stream_count);
         let stream = Some(stream);
         self.world.handle(Input::ExecutorCall {
@@ -202,6 +207,7 @@ impl Scenario {
         let uuid = self.executors.next_uuid();
         let fake_executor =
             self.executors.runs.get_mut(&id).expect("the id was picked from this map");
+
         let killed =
             fake_executor.to_kill.pop().filter(|task| fake_executor.tasks.contains_key(task));
         let (task, state) = match killed {
@@ -223,6 +229,7 @@ impl Scenario {
         if mezzo_types::is_terminal(state) {
             fake_executor.tasks.remove(&task);
         }
+
         let status = v1::TaskStatus { uuid: Some(uuid.into()), ..status(&task, state, 0) };
         fake_executor.updates.push(status.clone());
         let call = Box::new(update_call(status));

@@ -20,6 +20,7 @@ impl LayerWriter<'_> {
         let Some(parent) = self.view.resolve(parent)?.filter(|node| node.metadata.is_dir()) else {
             return Ok(());
         };
+
         match marker {
             Marker::Opaque if parent.path.as_os_str().is_empty() => self.has_opaque_root = true,
             Marker::Opaque => {

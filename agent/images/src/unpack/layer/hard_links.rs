@@ -32,6 +32,7 @@ impl LayerWriter<'_> {
         let node = target_parent.child(target_name)?;
         let node = node.filter(|node| !node.metadata.is_dir()).ok_or(NO_TARGET)?;
         let target_parent = target_parent.path;
+
         // If the target is in a lower layer, copy it into this layer first. A hard link into the
         // lower layer would modify that layer's file.
         if node.layer != self.root.location {
@@ -59,6 +60,7 @@ impl LayerWriter<'_> {
                 }
             }
         }
+
         let source = self.root.directory(&target_parent)?;
         self.with_directory(parent, |layer, parent| {
             if parent.path != target_parent || name != target_name {

@@ -68,6 +68,7 @@ pub fn archive(entries: impl IntoIterator<Item = Entry>) -> Vec<u8> {
     for entry in entries {
         let records = entry.records.iter().map(|(key, value)| (key.as_str(), value.as_slice()));
         builder.append_pax_extensions(records).unwrap();
+
         let mut header = Header::new_ustar();
         header.set_path("placeholder").unwrap();
         header.set_entry_type(entry.kind);

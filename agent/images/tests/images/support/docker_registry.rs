@@ -38,11 +38,13 @@ impl DockerRegistry {
             "auth": auth,
         });
         fs::write(&config_path, config.to_string()).unwrap();
+
         let output = File::create(&log).unwrap();
         let mut command = Command::new("docker-registry");
         command.arg("serve").arg(config_path).stdout(output.try_clone().unwrap()).stderr(output);
         let process = command.spawn().unwrap();
         let mut registry = DockerRegistry { host: String::new(), process, directory };
+
         wait_until(|| {
             let log = fs::read_to_string(&log).unwrap();
             assert!(registry.process.try_wait().unwrap().is_none(), "{log}");
@@ -93,12 +95,14 @@ pub fn token_service() -> (Server, String) {
     let random = SystemRandom::new();
     let key =
         EcdsaKeyPair::from_pkcs8(algorithm, authority.key().serialized_der(), &random).unwrap();
+
     let server = Server::start("127.0.0.1", move |request| {
         let is_alice = has_password(request, "alice", "secret")
             || request.body.contains("refresh_token=refresh-secret");
         if !is_alice && request.header("authorization").is_some() {
             return Response::new(401, "");
         }
+
         let parts = [header.clone(), claims(request, is_alice)];
         let message = parts.map(|part| BASE64_URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
         let signature =
@@ -114,12 +118,14 @@ fn claims(request: &Request, is_alice: bool) -> Value {
     let url =
         Url::parse(&format!("http://x{}{separator}{}", request.target, request.body)).unwrap();
     let values = |name: &'static str| url.query_pairs().filter(move |(key, _)| key == name);
+
     let access = values("scope").filter_map(|(_, scope)| {
         let name = scope.split(':').nth(1)?;
         let actions: &[&str] = if is_alice { &["pull", "push"] } else { &["pull"] };
         let grant = json!({"type": "repository", "name": name, "actions": actions});
         (is_alice || name == "public").then_some(grant)
     });
+
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
     let service = values("service").next().unwrap().1;
     let access = Vec::from_iter(access);

@@ -86,6 +86,7 @@ impl Server {
         let handler = Box::new(handler);
         let state =
             Arc::new(State { handler, requests: Mutex::default(), is_stopped: false.into() });
+
         let shared = state.clone();
         let listener = thread::spawn(move || {
             let is_running = |_: &TcpStream| !shared.is_stopped.load(Ordering::SeqCst);
@@ -129,9 +130,11 @@ fn serve(mut stream: TcpStream, state: &State) -> io::Result<()> {
     if reader.fill_buf()?.first().is_none_or(|byte| *byte == TLS_HANDSHAKE) {
         return stream.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n");
     }
+
     let request = read_request(&mut reader)?;
     state.requests.lock().push(request.clone());
     let Response { status, headers, body, delivery } = (state.handler)(&request);
+
     let length = body.len();
     let head = format!("HTTP/1.1 {status} X\r\nconnection: close\r\ncontent-length: {length}\r\n");
     stream.write_all(format!("{head}{headers}\r\n").as_bytes())?;

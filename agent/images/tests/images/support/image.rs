@@ -98,10 +98,12 @@ impl TestImage {
         let mut root =
             image.add(self.manifest["mediaType"].as_str().unwrap(), self.manifest_bytes());
         root["annotations"] = json!({"org.opencontainers.image.ref.name": "test"});
+
         fs::create_dir_all(directory.join("blobs/sha256")).unwrap();
         for (digest, blob) in &image.blobs {
             fs::write(directory.join("blobs").join(digest.replace(':', "/")), blob).unwrap();
         }
+
         let index = json!({"schemaVersion": 2, "manifests": [root]});
         fs::write(directory.join("index.json"), index.to_string()).unwrap();
         fs::write(directory.join("oci-layout"), r#"{"imageLayoutVersion": "1.0.0"}"#).unwrap();

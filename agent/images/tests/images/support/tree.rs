@@ -22,6 +22,7 @@ pub fn snapshot(root: &Path) -> Tree {
             let path = entry.unwrap().path();
             let metadata = fs::symlink_metadata(&path);
             let metadata = metadata.unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+
             let content = match metadata.file_type() {
                 kind if kind.is_file() => digest(fs::read(&path).unwrap()),
                 kind if kind.is_symlink() => format!("{:?}", fs::read_link(&path).unwrap()),
@@ -34,6 +35,7 @@ pub fn snapshot(root: &Path) -> Tree {
             let description =
                 format!("{mode:o} {uid}:{gid} {time:?} {content} {:?}", xattrs(&path));
             tree.insert(path.strip_prefix(root).unwrap().to_owned(), description);
+
             if metadata.is_dir() {
                 directories.push(path);
             }

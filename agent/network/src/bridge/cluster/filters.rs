@@ -56,11 +56,13 @@ struct Filter {
 impl Filters {
     pub fn new(cluster: &Cluster, pool: &Pool, gateway: Gateway, subnet: Ipv4Net) -> Self {
         let Some(settings) = &cluster.settings else { return Self::default() };
+
         let mut sets = BTreeMap::<_, BTreeSet<_>>::new();
         sets.insert(Set::Guests, cluster.guests.values().flatten().copied().collect());
         if let Some(tunnel) = &settings.tunnel {
             sets.insert(Set::Peers, tunnel.remote_peers().map(|peer| peer.address).collect());
         }
+
         let accesses = || pool.leases().filter_map(|lease| Some((lease, lease.access.as_ref()?)));
         let mut containers = BTreeMap::new();
         for (lease, access) in accesses() {
@@ -68,16 +70,19 @@ impl Filters {
             for role in roles {
                 sets.entry(Set::Role(role.clone())).or_default();
             }
+
             let [link, _] = gateway.link_names(lease.number);
             let chain = format!("filter_{:x}", lease.number);
             let allowed = roles.iter().cloned().map(Set::Role).collect();
             containers.insert(lease.number, Filter { link, chain, allowed });
         }
+
         for (lease, access) in accesses() {
             if let Some(addresses) = sets.get_mut(&Set::Role(access.role.clone())) {
                 addresses.insert(lease.subnets.address_v4(lease.number));
             }
         }
+
         Self {
             template: template(settings, gateway, subnet),
             sets,
@@ -106,6 +111,7 @@ impl Filters {
                 script += &format!("add element inet $table {name} {{ {list} }}\n");
             }
         }
+
         script.extend(self.containers.values().map(Filter::script));
         script
     }
@@ -116,6 +122,7 @@ impl Filters {
         for set in former.sets.keys().filter(|set| !self.sets.contains_key(set)) {
             changes.push((libc::NFT_MSG_DELSET, set.reference()));
         }
+
         for ((set, addresses), id) in self.sets.iter().zip(1..) {
             if let Some(old) = former.sets.get(set) {
                 changes.extend(set.change(libc::NFT_MSG_DELSETELEM, old.difference(addresses)));
@@ -128,6 +135,7 @@ impl Filters {
                     .extend(set.change(libc::NFT_MSG_NEWSETELEM, self.all_addresses(set).iter()));
             }
         }
+
         changes.extend(self.filters_not_in(former).flat_map(Filter::additions));
         changes
     }

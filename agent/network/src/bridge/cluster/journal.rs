@@ -42,6 +42,8 @@ impl Journal {
             self.free_bytes = remaining;
             return Ok(());
         }
+
+        // Replace the journal with a snapshot.
         let snapshot = roles.snapshot().iter().map(encode).collect::<io::Result<String>>()?;
         let mut draft = Draft::at(&self.path.with_extension("draft"), 0o600)?;
         draft.write_all(snapshot.as_bytes())?;
@@ -71,16 +73,19 @@ mod tests {
         let mut journal = Journal::new(directory.path().join("netns.roles"));
         fs::write(&journal.path, TORN).unwrap();
         let roles = journal.read().unwrap();
+
         for number in 1..3000 {
             let [added, removed] = [number, number - 1].map(|bits| vec![Ipv4Addr::from_bits(bits)]);
             let update = RoleUpdate { role: "shop".to_owned(), replace: false, added, removed };
             roles.update(&update);
             journal.record(&update, &roles).unwrap();
+
             if number % 1000 == 2 {
                 let stored = journal.read().unwrap().addresses("shop");
                 assert_eq!(stored, [update.added[0], Ipv4Addr::new(10, 0, 0, 1)]);
             }
         }
+
         assert!(fs::read(&journal.path).unwrap().len() < 2 * SLACK_BYTES);
     }
 }

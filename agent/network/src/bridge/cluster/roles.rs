@@ -97,6 +97,7 @@ pub(super) fn check_share(new: &Access, running: &[&Access]) -> Result<(), Netwo
     let held = needed_roles(of_team, true).len();
     let all = needed_roles(running.iter().copied(), true);
     let added = needed_roles(std::iter::once(new), true).difference(&all).count();
+
     if added == 0 || fits_share(held, added, FOLLOWED_ROLES_MAX.saturating_sub(all.len())) {
         return Ok(());
     }
@@ -123,6 +124,7 @@ mod tests {
                 running.push(access);
             }
         }
+
         assert_eq!(running.len() * 32, FOLLOWED_ROLES_MAX * 3 / 4);
         let modest = Access { role: "shop".to_owned(), clients: Clients::Default };
         for new in [&modest, &running[0]] {

@@ -99,11 +99,13 @@ impl Cluster {
         if let Some(number) = self.free.take() {
             return Ok(number);
         }
+
         let unused =
             BTreeSet::from_iter(subnets.numbers().filter(|number| !pool.contains(*number)));
         conntrack.forget_addresses(
             &unused.iter().flat_map(|number| subnets.addresses(*number)).collect(),
         )?;
+
         // A reboot empties the runtime directory, while a peer may still trust the addresses of the
         // last boot.
         let start =

@@ -54,10 +54,12 @@ impl TunnelTrial {
         else {
             return Ok(None);
         };
+
         let peers = Vec::from_iter(tunnel.remote_peers().cloned());
         let mut failed = silent_peers(&peers, tunnel.mtu() as usize - IP_AND_UDP_HEADER_BYTES)?;
         let unreachable = silent_peers(&failed, 1)?;
         failed.retain(|peer| !unreachable.contains(peer));
+
         Ok(Some(Self {
             port: tunnel.port,
             mtu: tunnel.mtu(),
@@ -78,12 +80,14 @@ fn silent_peers(peers: &[Peer], payload_bytes: usize) -> Result<Vec<Peer>, Netwo
             let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0));
             waiting.push((peer, socket.map_err(failed_to("open a socket to test the tunnel"))?));
         }
+
         for _ in 0..ATTEMPTS {
             // A late answer appears as the result of the next `send`.
             waiting.retain(|(peer, socket)| !is_answer(send(socket, peer, &payload)));
             let deadline = Instant::now() + TIMEOUT;
             waiting.retain(|(_, socket)| !is_answer(receive(socket, deadline)));
         }
+
         silent.extend(waiting.into_iter().map(|(peer, _)| peer.clone()));
     }
     Ok(silent)

@@ -79,8 +79,10 @@ impl Tunnel {
         if self.is_current {
             return Ok(());
         }
+
         let links = &mut Links::open().map_err(failed_to("open a netlink socket"))?;
         let routes = links.routes().map_err(failed_to("list the host's routes"))?;
+
         // This route keeps unknown addresses from the default route, and brings stable addresses to
         // the rules.
         let range = settings.routed_range();
@@ -89,6 +91,7 @@ impl Tunnel {
                 .replace(Message::NewRoute(self.route(self.gateway.index, range, source)))
                 .map_err(failed_to("add the route of the cluster network"))?;
         }
+
         if let Some(tunnel) = &settings.tunnel {
             let index =
                 self.open(links, tunnel, source).map_err(|error| match error.raw_os_error() {
@@ -99,6 +102,7 @@ impl Tunnel {
             self.set_peers(links, index, tunnel, source, &destinations(&routes, index))
                 .map_err(failed_to("route packets to the other machines of the cluster network"))?;
         }
+
         self.is_current = true;
         Ok(())
     }
@@ -117,10 +121,12 @@ impl Tunnel {
             // systemd replaces a MAC address that the kernel has chosen.
             links.add(&name, &[kind, LinkAttribute::Address(mac_address(tunnel.subnet))])?;
         }
+
         let link = links.get(&name)?;
         if link.mtu != tunnel.mtu() {
             links.set_mtu(&name, tunnel.mtu())?;
         }
+
         if !link.is_running {
             sysctl::set_ipv6(&name, false)?;
             // The agents of one machine all send through the first tunnel, but each receives on its
@@ -132,6 +138,7 @@ impl Tunnel {
             }
             links.set_flags(&name, LinkFlags::Up)?;
         }
+
         Ok(link.index)
     }
 
@@ -148,6 +155,7 @@ impl Tunnel {
         let peers =
             BTreeMap::from_iter(tunnel.remote_peers().map(|peer| (peer.subnet, peer.address)));
         let configured = std::mem::take(&mut self.peers);
+
         for &subnet in routed {
             let is_remote = tunnel.range.contains(&subnet) && !tunnel.subnet.contains(&subnet);
             if is_remote && !peers.contains_key(&subnet) {
@@ -157,18 +165,22 @@ impl Tunnel {
                 links.remove(Message::DelRoute(self.route(index, subnet, source)))?;
             }
         }
+
         for (&subnet, &address) in &peers {
             if routed.contains(&subnet) && configured.get(&subnet) == Some(&address) {
                 continue;
             }
+
             for entry in entries(index, subnet, address) {
                 links.replace(Message::NewNeighbour(entry))?;
             }
+
             let mut route = self.route(index, subnet, source);
             route.header.flags = RouteFlags::Onlink;
             route.attributes.push(RouteAttribute::Gateway(RouteAddress::Inet(subnet.network())));
             links.replace(Message::NewRoute(route))?;
         }
+
         self.peers = peers;
         Ok(())
     }
@@ -218,6 +230,7 @@ fn entries(index: u32, subnet: Ipv4Net, address: Ipv4Addr) -> [NeighbourMessage;
         message.attributes.push(NeighbourAttribute::LinkLayerAddress(mac_address(subnet)));
         message
     };
+
     let mut forwarding = entry(AddressFamily::Bridge, address);
     forwarding.header.flags = NeighbourFlags::Own;
     forwarding.attributes.push(NeighbourAttribute::Vni(network_id(subnet)));

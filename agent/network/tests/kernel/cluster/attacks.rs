@@ -37,6 +37,7 @@ fn no_container_or_host_program_forges_tunnel_packets() {
     let victim = near.attach("victim", member("a", &[], &[]));
     let server = victim.udp(victim.ip(), 80);
     let packet = forged_packet("10.192.4.9", &victim);
+
     for agent in [&near, &far] {
         for (id, request) in [("a", member("a", &[], &[])), ("b", bridge(&[]))] {
             let attacker = agent.attach(id, request);
@@ -47,8 +48,10 @@ fn no_container_or_host_program_forges_tunnel_packets() {
             }
         }
     }
+
     send(&remote, "::", "192.0.2.1", &packet);
     send(&machine.host, "::", "127.0.0.1", &packet);
+
     // A CNI plugin may connect a container without checking its addresses.
     let unchecked = machine.host.run(Node::unshare);
     machine
@@ -57,6 +60,7 @@ fn no_container_or_host_program_forges_tunnel_packets() {
     machine.host.sh("echo 0 | tee /proc/sys/net/ipv4/conf/*/rp_filter");
     unchecked.sh("ip link set eth0 up; ip address add 192.0.2.2/24 dev eth0");
     send(&unchecked, "::", "192.0.2.1", &packet);
+
     assert_silent(&server);
 }
 
@@ -70,6 +74,7 @@ fn tunnel_accepts_only_peers_and_addresses_of_cluster() {
     let bridged = near.attach("bridged", bridge(&[]));
     let servers = [&victim, &bridged].map(|node| node.udp(node.ip(), 80));
     let valid = forged_packet("10.192.4.9", &victim);
+
     // This peer has no rules, so its packets are as good as those of its tunnel.
     send(&remote, "192.0.2.2", "192.0.2.1", &valid);
     assert_eq!([receive(&servers[0]), receive(&servers[0])], ["forged"; 2]);
@@ -83,6 +88,7 @@ fn tunnel_accepts_only_peers_and_addresses_of_cluster() {
     {
         send(&remote, "192.0.2.2", "192.0.2.1", &forged_packet(source, target));
     }
+
     for server in &servers {
         assert_silent(server);
     }
@@ -113,12 +119,14 @@ fn outsider_reaches_no_container_and_tunnel_reaches_no_host_service() {
     let machine = Machine::new();
     let Pair { near, far, .. } = Pair::start(&machine, Config::default());
     let containers = [&near, &far].map(|agent| agent.attach("a", member("a", &[], &[])));
+
     let outsider = machine.host.run(Node::unshare);
     machine.host.sh(&format!(
         "ip link add lan up type veth peer name lan netns {}; ip address add 198.51.100.1/24 dev lan",
         outsider.path()
     ));
     outsider.sh("ip link set lan up; ip address add 198.51.100.2/24 dev lan; ip route add default via 198.51.100.1");
+
     for container in &containers {
         assert_denied(&outsider, container.ip(), container);
     }

@@ -20,10 +20,12 @@ fn only_allowed_roles_connect_and_mapped_ports_stay_open() {
     let Pair { near, far, remote } = Pair::start(&machine, dual_stack());
     let load = || machine.host.sh("nft list chain inet mezzo100 forward");
     let first_load = load();
+
     let db = near.attach("db", member("db", &["shop", "\";$table"], &[8000]));
     let friends = [&near, &far].map(|agent| agent.attach("friend", member("shop", &[], &[])));
     let strangers = [&near, &far].map(|agent| agent.attach("stranger", member("db", &[], &[])));
     let bridged = near.attach("bridged", bridge(&[]));
+
     // The master's list can be outdated for the agent's own subnet.
     near.set_role("shop", many_addresses().chain([friends[1].ip(), strangers[0].ip()]));
     near.set_role("shop", [friends[1].ip(), strangers[0].ip()]);
@@ -37,6 +39,7 @@ fn only_allowed_roles_connect_and_mapped_ports_stay_open() {
         remote.reach(protocol, (ip("2001:db8::1"), 8000), &db);
         machine.host.reach(protocol, (ip("127.0.0.1"), 8000), &db);
     }
+
     for client in strangers.iter().chain([&bridged, &machine.host, &remote]) {
         assert_denied(client, db.ip(), &db);
     }
@@ -72,10 +75,12 @@ fn filters_and_peers_survive_reloads_and_restart_without_master() {
     let Pair { near, far, .. } = Pair::start(&machine, Config::default());
     let db = near.attach("db", member("db", &["shop"], &[]));
     let [friend, stranger] = ["shop", "blog"].map(|role| far.attach(role, member(role, &[], &[])));
+
     let saved = machine.path("saved.nft");
     near.set_role("shop", [stranger.ip()]);
     machine.host.sh(&format!("nft list ruleset >{}", saved.display()));
     near.set_role("shop", many_addresses().chain([friend.ip()]));
+
     let (from, to) = friend.stream_to((db.ip(), 80), &db);
     let check = || {
         assert_denied(&stranger, db.ip(), &db);
@@ -91,8 +96,10 @@ fn filters_and_peers_survive_reloads_and_restart_without_master() {
     wait_until("the table is back", || {
         machine.host.sh("nft --terse list ruleset").contains("mezzo100 {")
     });
+
     drop(near);
     check();
+
     machine.host.sh("nft flush ruleset");
     let _near = machine.start("near", Config::default(), &["db"]);
     assert!(machine.host.sh("nft --terse list ruleset").contains("mezzo100_owned"));

@@ -28,10 +28,12 @@ fn clients_on_all_networks_reach_other_machine_and_are_refused_without_backend()
         assert_eq!(bridged.reach(protocol, (server.ip(), 80), &server), gateway);
     }
     assert_eq!(client.fetch((gateway, 53)), "dns");
+
     for node in [&machine.host, &client, &bridged] {
         let error = node.connect((ip("10.207.0.1"), 80)).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::ConnectionRefused);
     }
+
     let routes = Vec::from_iter(host_routes().unwrap().iter().map(ToString::to_string));
     assert_eq!(routes, ["10.208.0.0/20", "127.0.0.0/8", "192.0.2.0/24"]);
 }
@@ -64,6 +66,7 @@ fn two_agents_share_machine_with_vpn() {
     let Pair { near, far, .. } = Pair::start(&machine, Config::default());
     let second = machine.start("second", Config::default(), &[]);
     second.assign(settings(2, |_| {}));
+
     let nodes = [&near, &far, &second].map(|agent| agent.attach("a", member("a", &[], &[])));
     for client in &nodes {
         for server in &nodes {
@@ -81,10 +84,12 @@ fn local_networks_choose_subnets_and_leave_nothing_behind() {
         agent.assign(ClusterSettings { stable_range, isolate_roles: false, tunnel: None });
     }
     assert!(machine.host.links().is_empty());
+
     let [client, server] = agents.each_ref().map(|agent| agent.attach("a", member("a", &[], &[])));
     assert_eq!(client.reach(Tcp, (server.ip(), 80), &server), client.ip());
     let error = server.connect((ip("240.207.0.1"), 80)).unwrap_err();
     assert_eq!(error.kind(), ErrorKind::ConnectionRefused);
+
     for agent in agents {
         agent.detach("a");
         agent.shut_down();
@@ -102,6 +107,7 @@ fn connection_survives_new_port_smaller_mtu_and_deleted_link() {
 
     machine.host.sh("ip link set wire mtu 1400");
     wait_until("the agent reports the MTU", || report.borrow().mtu == 1400);
+
     let change = |tunnel: &mut TunnelSettings| {
         tunnel.port = 5000;
         tunnel.peers[0].mtu = 1400;
@@ -112,6 +118,7 @@ fn connection_survives_new_port_smaller_mtu_and_deleted_link() {
     assert!(remote.sh("ip -details link show mezzovx100").contains("dstport 5000"));
     assert!(far.attach("b", member("a", &[], &[])).sh("ip link show eth0").contains("mtu 1350"));
     transfer(&to, &from);
+
     machine.host.sh("ip link delete mezzovx100");
     transfer(&from, &to);
 

@@ -50,6 +50,7 @@ impl RouterUnit {
             }
             None => Command::new(program),
         };
+
         // The process group identifies the worker after its parent has exited.
         command.env("MEZZO_ROUTER_BACKGROUND_DRAIN", "true").process_group(0);
         Ok((Self { sockets, drains: JoinSet::new() }, command))
@@ -63,6 +64,7 @@ impl RouterUnit {
         mut stop: watch::Receiver<()>,
     ) {
         while self.drains.try_join_next().is_some() {}
+
         self.drains.spawn(async move {
             let overdue = async {
                 let _ = stop.changed().await;

@@ -52,10 +52,12 @@ impl SocketStore {
             let Ok((text, socket)) = read_message(&self.notifications) else { break };
             self.apply(&text, socket);
         }
+
         let copies = self.consecutive_copies()?;
         for copy in &copies {
             fcntl_setfd(copy, FdFlags::empty())?;
         }
+
         command.env("NOTIFY_SOCKET", &self.path).env_remove("LISTEN_PID");
         command.env("LISTEN_FDS", copies.len().to_string());
         if let Some(first) = copies.first() {

@@ -27,6 +27,7 @@ fn groups_with_mixed_up_addresses_do_not_merge() {
     let mut listener = |is_here_group: bool, id: u64| {
         if is_here_group { &mut here } else { &mut there }.remove(&id).expect("bound")
     };
+
     // Misconfigure node 1 of group "here" and node 2 of group "there": each takes the other for its
     // partner.
     let mixed = Addresses::from([(1, addresses_here[&1]), (2, addresses_there[&2])]);
@@ -35,6 +36,7 @@ fn groups_with_mixed_up_addresses_do_not_merge() {
     // The other node of each group starts with the correct addresses of its own group.
     let second_here = start(2, &dirs[2], &addresses_here, "here", listener(true, 2));
     let first_there = start(1, &dirs[3], &addresses_there, "there", listener(false, 1));
+
     // So far no two nodes can reach each other in both directions, so there is no leader.
     // Correcting the addresses lets each group form.
     for (node, addresses) in [(&first_here, &addresses_here), (&second_there, &addresses_there)] {
@@ -45,6 +47,7 @@ fn groups_with_mixed_up_addresses_do_not_merge() {
         wait_until("a group", || group(node).is_some() && group(node) == group(partner));
     }
     assert_ne!(group(&first_here), group(&first_there));
+
     let leads = |node: &&&Node| node.status().leading.is_some();
     let mut leader = None;
     wait_until("a leader", || {
@@ -55,6 +58,7 @@ fn groups_with_mixed_up_addresses_do_not_merge() {
     wait_until("the entry", || {
         [&first_here, &second_here].iter().all(|node| node.has(&payload(1)))
     });
+
     for node in [first_here, second_here, first_there, second_there] {
         node.kill();
     }

@@ -13,6 +13,7 @@ fn the_example_counts_to_ten_at_every_node() {
         program.exists(),
         "{program:?} is missing: build with `cargo test -p mezzo-replicated-log`"
     );
+
     let output = Command::new(program).output().expect("starts");
     assert!(output.status.success(), "{output:?}");
     let stdout = String::from_utf8(output.stdout).expect("text");

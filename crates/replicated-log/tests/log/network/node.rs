@@ -82,6 +82,7 @@ impl Node {
         let applied = store.get(STATE, "").expect("reads");
         let applied =
             applied.map_or(0, |value| u64::from_be_bytes(value.try_into().expect("eight bytes")));
+
         let config = Config {
             founders: founders.to_vec(),
             bootstrap_data,
@@ -92,11 +93,13 @@ impl Node {
             election_ticks: 5000,
             ..Config::new(id)
         };
+
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .enable_all()
             .build()
             .expect("a runtime");
+
         let handle = runtime.handle().clone();
         let mut created_peers = None;
         let (log, mut events) = Log::start_with(store.clone(), &config, applied, |inbox| {
@@ -108,6 +111,7 @@ impl Node {
             Box::new(peers) as Box<dyn Transport>
         })
         .expect("starts");
+
         let inbox = log.inbox();
         runtime.spawn(async move {
             listener.set_nonblocking(true).expect("a socket");
@@ -115,6 +119,7 @@ impl Node {
             let router = server.add_service(service(inbox));
             router.serve_with_incoming(TcpListenerStream::new(listener)).await.expect("serves");
         });
+
         let (token_sender, committed_tokens) = mpsc::channel();
         let log = Arc::new(Mutex::new(Some(log)));
         let shared = (store.clone(), Arc::clone(&log));
@@ -141,6 +146,7 @@ impl Node {
                 }
             }
         });
+
         let peers = created_peers.expect("made");
         Self {
             runtime: Some(runtime),

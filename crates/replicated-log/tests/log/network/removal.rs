@@ -17,6 +17,7 @@ fn node_learns_of_removal_that_it_never_received() {
     };
     let mut nodes: BTreeMap<u64, Node> =
         listeners.into_iter().map(|(id, listener)| (id, start(id, listener))).collect();
+
     let leader = leader_of(&nodes);
     nodes[&leader].commit(1);
     wait_until("the first entry", || nodes.values().all(|node| node.has(&payload(1))));

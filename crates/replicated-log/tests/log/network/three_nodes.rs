@@ -14,6 +14,7 @@ fn group_fails_over_readmits_old_leader_and_adds_fourth_node() {
     let dirs = BTreeMap::from(ids.map(|id| (id, TempDir::new().expect("a directory"))));
     let (mut listeners, addresses) = listeners(&ids);
     let wiring = || Wiring::plain(&addresses);
+
     let founders = [1, 2, 3];
     let mut nodes = BTreeMap::new();
     for id in founders {
@@ -21,6 +22,7 @@ fn group_fails_over_readmits_old_leader_and_adds_fourth_node() {
         let dir = dirs[&id].path();
         nodes.insert(id, Node::start(id, &founders, dir, wiring(), listener));
     }
+
     let first_leader = leader_of(&nodes);
     for token in 1..20 {
         nodes[&first_leader].commit(token);
@@ -35,6 +37,7 @@ fn group_fails_over_readmits_old_leader_and_adds_fourth_node() {
     // connection triggered the election.
     let failover_time = start.elapsed();
     assert!(failover_time < Duration::from_secs(4), "{failover_time:?}");
+
     // Commit more than the log retains, so that the old leader needs a snapshot.
     for token in 21..60 {
         nodes[&second_leader].commit(token);
@@ -51,9 +54,11 @@ fn group_fails_over_readmits_old_leader_and_adds_fourth_node() {
     let listener = listeners.remove(&4).expect("bound");
     nodes.insert(4, Node::start(4, &[], dirs[&4].path(), wiring(), listener));
     assert_eq!(nodes[&4].status().role, Role::Joining);
+
     let leader = leader_of(&nodes);
     nodes[&leader].log().change_members(1, MembershipChange::AddLearner(4)).expect("runs");
     wait_until("the fourth's state", || has_caught_up(&nodes[&4]));
+
     wait_until("the fourth's vote", || {
         let leader = leader_of(&nodes);
         let result = nodes[&leader].log().change_members(2, MembershipChange::Promote(4));
@@ -64,6 +69,7 @@ fn group_fails_over_readmits_old_leader_and_adds_fourth_node() {
     });
     let groups = nodes.values().map(|node| node.status().group.expect("known"));
     assert_eq!(groups.collect::<std::collections::BTreeSet<_>>().len(), 1);
+
     for (_, node) in nodes {
         node.kill();
     }

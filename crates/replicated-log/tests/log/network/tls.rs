@@ -48,6 +48,7 @@ impl Authority {
             let endpoint = Endpoint::from_shared(format!("https://{address}")).expect("an address");
             (*other, endpoint.tls_config(client_tls).expect("the TLS settings should be valid"))
         };
+
         Wiring {
             endpoints: addresses.iter().map(endpoint).collect(),
             server: Server::builder()
@@ -76,6 +77,7 @@ fn replicates_over_tls_and_rejects_untrusted_node() {
         let listener = listeners.remove(&id).expect("bound");
         nodes.insert(id, Node::start(id, &founders, dirs[&id].path(), wiring, listener));
     }
+
     let leader = leader_of(&nodes);
     assert_ne!(leader, 3, "the untrusted node cannot lead");
     for token in 1..10 {
@@ -91,6 +93,7 @@ fn replicates_over_tls_and_rejects_untrusted_node() {
     let wiring = trusted_ca.wiring(3, &addresses, &trusted_ca);
     nodes.insert(3, Node::start(3, &founders, dirs[&3].path(), wiring, listener));
     wait_until("everything", || (1..10).all(|token| nodes[&3].has(&payload(token))));
+
     for (_, node) in nodes {
         node.kill();
     }

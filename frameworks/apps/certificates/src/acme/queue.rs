@@ -34,6 +34,7 @@ impl Acme {
         self.admit(wanted);
         self.prune(now, wanted, journal);
         let account = self.enabled_account()?.clone();
+
         let mut due = Vec::new();
         let mut deadlines = Vec::new();
         for (name, host) in &mut self.hosts {
@@ -46,6 +47,7 @@ impl Acme {
                 }
             }
         }
+
         self.sort_by_priority(&mut due, wanted);
         due.truncate(JOBS_MAX.saturating_sub(self.running.len()));
         for host in due {
@@ -54,6 +56,7 @@ impl Acme {
                 deadlines.push(now.plus(ORDER_INTERVAL));
                 break;
             }
+
             self.running.insert(host.clone(), self.generation);
             let account = account.clone();
             jobs.push_back(match order {
@@ -61,6 +64,7 @@ impl Acme {
                 None => Job::Open { host, account },
             });
         }
+
         deadlines.into_iter().min()
     }
 
@@ -71,6 +75,7 @@ impl Acme {
         for tenant in self.hosts.keys().filter_map(|name| wanted.get(name)) {
             shares.take(tenant, 1);
         }
+
         for (&name, tenant) in wanted {
             if self.hosts.contains_key(name) || self.obstacle(name).is_some() {
                 continue;
@@ -93,6 +98,7 @@ impl Acme {
                 unused.push((host.useful_until(), name.clone()));
             }
         }
+
         unused.sort();
         for (useful_until, name) in unused {
             if useful_until < now || self.hosts.len() > HOSTS_MAX {

@@ -41,6 +41,7 @@ impl Certificates {
                 }
             }
         }
+
         for (name, host) in &self.acme.hosts {
             if let Some(challenge) = host.order.as_ref().and_then(|order| order.challenge.clone()) {
                 set.challenges.insert(name.clone(), challenge);

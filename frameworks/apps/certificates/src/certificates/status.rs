@@ -24,6 +24,7 @@ impl Certificates {
             }
             None => self.acme_failure(host, now),
         };
+
         let state = match (certificate, &failure) {
             (None, None) => CertificateState::Pending,
             (None, Some(_)) => CertificateState::Missing,
@@ -32,6 +33,7 @@ impl Certificates {
             (Some(_), Some(_)) => CertificateState::RenewalFailed,
             (Some(_), None) => CertificateState::Valid,
         };
+
         let has_problem = state > CertificateState::Pending;
         Some(CertificateStatus {
             host: host.to_owned(),

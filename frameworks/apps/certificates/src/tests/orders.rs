@@ -79,8 +79,10 @@ fn clock_that_jumps_back_does_not_extend_delay() {
     let start = leader.now;
     leader.wait(365 * DAY);
     leader.settle(REJECTED);
+
     leader.now = start;
     leader.round();
+
     let mut ordered = Vec::new();
     for _ in 0..2 {
         leader.wait(Duration::from_mins(1));
@@ -126,6 +128,7 @@ fn serves_without_renewal_while_off() {
     leader.core.disable_acme();
     leader.round();
     assert_eq!(leader.state(), CertificateState::Valid);
+
     leader.fail_over();
     leader.wait(61 * DAY);
     assert!(leader.round().is_empty());

@@ -33,14 +33,17 @@ fn secret_serves_until_acme_has_issued_successor() {
     leader.remove("/shop/web");
     leader.route("/shop/api", &[HOST], None);
     leader.round();
+
     leader.wait(2 * DAY);
     leader.round();
     leader.fail_over();
     leader.round();
     assert_eq!(leader.state(), CertificateState::RenewalFailed);
+
     leader.core.enable_acme(account("ca"));
     leader.settle(Some(FailureKind::Rejected));
     assert_eq!(leader.served(HOST), Some(WILDCARD));
+
     leader.wait(Duration::from_mins(1));
     leader.settle(None);
     assert_eq!(leader.served(HOST), Some(HOST));

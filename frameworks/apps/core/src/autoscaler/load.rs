@@ -31,10 +31,12 @@ impl Load {
         if self.measured == 0 {
             return count;
         }
+
         let needed = (self.total / self.target - TOLERANCE).ceil() as u32;
         if needed >= count || !self.is_complete {
             return needed.min(self.measured + self.measured.max(STEP_MIN)).max(count);
         }
+
         match self.metric {
             // Saturated instances cannot show the load of the instances that are not ready.
             _ if self.mean() > self.target => count,
@@ -63,6 +65,7 @@ impl fmt::Display for Load {
             };
             return write!(formatter, "{metric} is unknown, because {cause}");
         }
+
         let mean = (self.mean() * 10.0).round() / 10.0;
         let unit = metric.unit();
         let instances = counted(measured, "instance");

@@ -50,11 +50,13 @@ impl Meters {
                     .map(|key| percent_of_time(self.readings.get(key)?, usage.get(key)?, counter));
                 of_tasks.sum()
             };
+
             let app = &instance.app;
             let cpus =
                 app.cpus + app.containers.iter().map(|task| task.resources.cpus).sum::<f64>();
             next.cpu.extend(percent(|task| task.cpu_time).map(|percent| percent / cpus));
             next.run_queue_delay.extend(percent(|task| task.run_queue_delay));
+
             for key in keys {
                 if let Some(reading) = usage.get(&key) {
                     next.readings.insert(key, *reading);

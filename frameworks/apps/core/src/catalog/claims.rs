@@ -34,11 +34,13 @@ impl Claims {
         for vip in app.vips() {
             self.vips.remove(&(vip.host, app.id.clone()));
         }
+
         let tenant = tenant::of_app(&app.id);
         match self.addresses_of(&tenant).saturating_sub(stable_addresses(app)) {
             0 => self.addresses.remove(&tenant),
             rest => self.addresses.insert(tenant, rest),
         };
+
         for port in app.ports() {
             self.ports.remove(&(port.service_port, app.id.clone()));
         }

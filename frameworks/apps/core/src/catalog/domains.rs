@@ -74,6 +74,7 @@ impl Domains {
         if self.roles.len() >= DOMAINS_MAX && !self.roles.contains_key(&name) {
             return Err(DomainError::TooMany);
         }
+
         // The store would ignore the write if the previous record is unreadable.
         store.discard(&Table::Domains.key(&name));
         store.put(Table::Domains, &name, &Record { name: name.clone(), role: role.clone() });
@@ -112,6 +113,7 @@ impl Domains {
         if let Some(domain) = self.foreign_domain(host, role) {
             return Err(RouteError::Assigned(domain.to_owned()));
         }
+
         for domain in enclosing(host) {
             if self.roles.contains_key(domain) {
                 return Ok(());
@@ -121,6 +123,7 @@ impl Domains {
                 return Err(RouteError::BelowMaster(domain.to_owned()));
             }
         }
+
         // A master announces one address, but its machine may have more.
         if host == "localhost" || host.parse::<Ipv4Addr>().is_ok() {
             return Err(RouteError::Address);

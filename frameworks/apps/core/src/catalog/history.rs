@@ -53,6 +53,7 @@ impl History {
             bytes <= BYTES_MAX
         });
         let excess = self.0.len().saturating_sub(small.count().max(VERSIONS_MIN).min(count_max));
+
         let oldest = self.times().zip(self.times().skip(1)).take(excess);
         let dropped = Vec::from_iter(oldest.filter(|(version, _)| !in_use.contains(version)));
         for (version, _) in &dropped {

@@ -98,11 +98,13 @@ impl Routes {
         for route in self.by_app.remove(id).unwrap_or_default() {
             self.claims.remove(&(Claim::of(&route), id.clone()));
         }
+
         let defined = app.iter().flat_map(|app| &app.mezzo.routes);
         for route in defined.chain(record.iter().flat_map(|record| &record.accepted)) {
             self.claims.insert((Claim::of(route), id.clone()));
             self.by_app.entry(id.clone()).or_default().push(route.clone());
         }
+
         match record {
             Some(record) => self.labels.insert(id.clone(), record),
             None => self.labels.remove(id),
@@ -167,6 +169,7 @@ impl Catalog {
                 self.routes.undecided.insert(id.clone());
             }
         }
+
         for record in snapshot.read::<LabelRecord>(Table::Labels) {
             let is_free = !record.accepted.iter().any(|route| self.is_foreign(&record.app, route));
             match self.apps.get(&record.app) {
@@ -233,6 +236,7 @@ impl Catalog {
                 Some(error) => record.refused.push((route, error.to_string())),
             }
         }
+
         for (&id, &app) in apps {
             let record = records.remove(id);
             if record.as_ref() != self.routes.labels.get(id) {

@@ -58,6 +58,7 @@ impl Usage {
             *before += transition.old.as_ref().map_or(0, |app| self.ports_of(app));
             *after += transition.new.as_ref().map_or(0, |app| self.ports_of(app));
         }
+
         for (group, (before, after)) in changes {
             if let Err(excess) = self.ports.check(&group, after.saturating_sub(before)) {
                 return Err(Error::TooManyPorts { group, excess });

@@ -94,6 +94,7 @@ impl Task {
         if !container.task.addresses.is_empty() {
             self.addresses.clone_from(&container.task.addresses);
         }
+
         self.state = self.combined_state();
         if self.state == TaskRunning {
             self.started_at.get_or_insert(time);
@@ -101,6 +102,7 @@ impl Task {
         self.unreachable_since =
             self.containers.iter().find_map(|container| container.task.unreachable_since);
         self.inactive &= self.state == TaskUnreachable;
+
         let worst = self
             .checked_containers()
             .min_by_key(|task| (task.health.healthy != Some(false), task.health.healthy));

@@ -94,6 +94,7 @@ impl Task {
         if progress(state) < progress(self.state) {
             return;
         }
+
         self.state = state;
         self.unreachable_since = None;
         self.inactive = false;
@@ -103,6 +104,7 @@ impl Task {
             self.check = status.check_status.or(self.check);
             self.health.apply(status, time);
         }
+
         let networks = status.container_status.iter().flat_map(|status| &status.network_infos);
         let addresses = networks.flat_map(|network| &network.ip_addresses);
         let addresses = addresses.filter_map(|address| address.ip_address().parse().ok());
@@ -120,6 +122,7 @@ impl Health {
         if !is_probe && status.healthy == self.healthy {
             return;
         }
+
         self.healthy = Some(healthy);
         if healthy {
             self.consecutive_failures = 0;

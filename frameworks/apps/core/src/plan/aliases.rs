@@ -19,10 +19,12 @@ pub(super) fn check(draft: &Draft, framework: &str) -> Result<(), Invalid> {
             let mut unchanged = holders.filter(|holder| !draft.apps.contains_key(*holder));
             unchanged.find(|holder| holder.parent() == id.parent()).cloned()
         };
+
         let own = id.segments().next_back().unwrap_or_default().replace('.', "_");
         if let Some(holder) = stored_holder(&own) {
             errors.add("/id", format!("'{own}' is an alias of '{holder}'; rename '{id}'"));
         }
+
         for alias in &app.mezzo.aliases {
             let namesake = group.join(&alias.replace('_', ".")).ok();
             let holder = (claimed.insert((group.clone(), alias), id.clone()))

@@ -110,6 +110,7 @@ impl<'a> Draft<'a> {
                 }
             }
         }
+
         for group in definitions.groups {
             let old = self.group(&group.id).cloned().unwrap_or_else(|| self.new_group(&group.id));
             let settings = GroupSettings {
@@ -118,6 +119,7 @@ impl<'a> Draft<'a> {
             };
             self.put_group(group.id, settings);
         }
+
         for id in &definitions.removed {
             self.remove_app(id)?;
         }
@@ -129,6 +131,7 @@ impl<'a> Draft<'a> {
 
     pub fn scale_group(&mut self, id: &PathId, factor: f64) -> Result<(), Error> {
         self.group(id).ok_or_else(|| Error::UnknownGroup(id.clone()))?;
+
         for app in self.catalog.apps(id) {
             let instances = (f64::from(app.instances) * factor).ceil() as u32;
             if app.autoscale().is_some() && instances > 0 {
@@ -138,6 +141,7 @@ impl<'a> Draft<'a> {
                 );
                 return Err(Invalid::at("/scaleBy", rule).into());
             }
+
             let scaled = App { instances, ..App::clone(app) };
             if instances > app.instances {
                 scaled.validate().map_err(|error| {
@@ -212,12 +216,14 @@ impl<'a> Draft<'a> {
     pub fn finish(mut self, stable: impl Fn(&PathId) -> Option<Arc<App>>) -> Result<Plan, Error> {
         let ports = &self.config.service_ports;
         validation::assign_service_ports(&mut self, ports)?;
+
         let mut errors = Invalid::default();
         errors.include(ownership::check(&self));
         errors.include(validation::check(&self));
         errors.include(aliases::check(&self, &self.config.framework_name));
         errors.into_result()?;
         let depths = order::depths(&self)?;
+
         let mut plan = Plan { version: self.version, ..Plan::default() };
         for (id, new) in std::mem::take(&mut self.apps) {
             let old = self.catalog.app(&id).cloned();
@@ -232,12 +238,14 @@ impl<'a> Draft<'a> {
                 plan.apps.insert(id, Transition { old, new, stable, restores });
             }
         }
+
         for (id, new) in self.groups {
             let old = self.catalog.group(&id).map(|group| group.settings.clone());
             if old != new {
                 plan.groups.insert(id, GroupTransition { old, new });
             }
         }
+
         plan.steps = order::steps(&plan.apps, &depths);
         Ok(plan)
     }
@@ -265,6 +273,7 @@ impl<'a> Draft<'a> {
                 app = reverted;
             }
         }
+
         let mut app = self.stamp(app, old, stable);
         let rule = if self.restarts.contains(&app.id) {
             SecretRule::Latest
@@ -279,6 +288,7 @@ impl<'a> Draft<'a> {
         if rule == SecretRule::Latest {
             app.secret_versions.clear();
         }
+
         let app = Arc::new(app);
         if !app.secret_sources().is_empty() && !old.is_some_and(|old| app.only_scales_down(old)) {
             plan.secret_rules.push((app.clone(), rule));

@@ -16,6 +16,7 @@ pub(super) fn depths(draft: &Draft) -> Result<BTreeMap<PathId, usize>, Invalid> 
     let mut path = BTreeSet::new();
     let mut stack =
         Vec::from_iter(draft.apps.keys().chain(draft.groups.keys()).map(|id| (id, None)));
+
     while let Some((id, visited)) = stack.pop() {
         if let Some::<Vec<&PathId>>(visited) = visited {
             let below = visited.into_iter().map(|next| depths[next]).max().unwrap_or(0);
@@ -68,6 +69,7 @@ pub(super) fn steps(
             _ => layer.push(action(ActionKind::Restart)),
         }
     }
+
     [stops, starts]
         .into_iter()
         .chain(layers.into_values())

@@ -37,6 +37,7 @@ fn check_dns_names(draft: &Draft, app: &App) -> Result<(), Invalid> {
     if stored.is_none() {
         check_dns_name(draft, &name, &group).map_err(|error| Invalid::at("/id", error))?;
     }
+
     let stored_containers = stored.map_or(&[][..], |stored| &stored.containers);
     for (index, container) in app.containers.iter().enumerate() {
         if stored_containers.iter().all(|stored| stored.name != container.name) {
@@ -53,6 +54,7 @@ fn check_dns_name(draft: &Draft, name: &str, group: &PathId) -> Result<(), DnsNa
     if label.len() < name.len() {
         return Err(DnsNameError::TooLong { name: name.to_owned(), group: group.clone() });
     }
+
     // `/shop/pay-eu` would get the name of `/eu-shop/pay`.
     for (hyphen, _) in label.match_indices('-') {
         if let Ok(other) = label[hyphen + 1..].parse::<PathId>()

@@ -77,10 +77,12 @@ impl Plan {
                 pinned.check_launch().map_err(|error| Error::TooLarge(app.id.clone(), error))?;
                 transition.new = Some(Arc::new(pinned));
             }
+
             self.check_secrets(&app, rule, found, &mut invalid);
             invalid.details.truncate(REPORTED_MAX);
             self.warnings.truncate(REPORTED_MAX);
         }
+
         if invalid.details.is_empty() { Ok(()) } else { Err(invalid.into()) }
     }
 

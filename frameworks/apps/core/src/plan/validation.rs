@@ -24,6 +24,7 @@ pub(super) fn assign_service_ports(
             && !routes.has_port(*port)
     };
     let mut free = claims.port_candidates(range).filter(is_free);
+
     for app in draft.apps.values_mut().flatten() {
         let field = ports_field(app);
         for (index, port) in app.service_ports_mut().enumerate().filter(|(_, port)| **port == 0) {
@@ -47,12 +48,14 @@ pub(super) fn check(draft: &Draft) -> Result<(), Invalid> {
             errors.append(Invalid::at("/id", format!("'{id}' cannot be both an app and a group")));
         }
     }
+
     // The parser has not seen the definitions that a rollback brings back.
     for app in draft.apps.values().flatten() {
         if let Some(old) = draft.catalog.app(&app.id) {
             errors.include(app.validate_change(old));
         }
     }
+
     check_service_ports(draft, &mut errors);
     check_dns_names(draft, &mut errors);
     errors.include(check_routes(draft));

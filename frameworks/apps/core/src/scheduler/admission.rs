@@ -43,6 +43,7 @@ impl Scheduler {
             *growths.entry(tenant::of_group(id)).or_default() +=
                 encode(&(id, group)).len() + RECORD_BYTES;
         }
+
         let mut only_shrinks = growths.is_empty();
         for (id, Transition { old, new, .. }) in &plan.apps {
             let Some(new) = new.as_deref() else { continue };
@@ -54,6 +55,7 @@ impl Scheduler {
                 encode(new).len() + (2 + added) * RECORD_BYTES;
             only_shrinks &= old.is_some_and(|old| is_smaller(new, old));
         }
+
         let is_remedy = only_shrinks || plan.apps.values().any(|app| app.restores.is_some());
         let shares = self.cx.store.shares();
         let total = growths.values().sum();

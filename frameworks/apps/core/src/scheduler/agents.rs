@@ -56,6 +56,7 @@ impl Scheduler {
             // An explanation must not blame the last offer of an agent that makes no offers.
             self.queue.forget_agent(agent);
         }
+
         // A new master does not list the tasks of a silent agent, so repeat a search that the agent
         // has missed.
         if let (Some(ended), None) = (former.suspicion, suspicion)
@@ -63,8 +64,10 @@ impl Scheduler {
         {
             self.cx.shorten_timer(Timer::Reconciliation, RETURN_DELAY);
         }
+
         // This visit also resumes the updates that have waited for the end of a problem.
         self.for_instances_on(agent, |workload, id, cx| workload.set_suspicion(id, suspicion, cx));
+
         if shutting_down != former.shutting_down {
             for (step, delay) in SHUTDOWN_STEPS {
                 let delay = shutting_down.then_some(delay);
@@ -96,12 +99,14 @@ impl Scheduler {
         let Some(agent) = &offer.agent_id else { return };
         let agent = AgentId::from(agent);
         let inverse_offer = OfferId::from(&offer.id);
+
         let mut moving = BTreeSet::new();
         self.for_instances_on(&agent, |workload, id, cx| {
             if workload.evacuate(id, cx) {
                 moving.insert(id.clone());
             }
         });
+
         if moving.is_empty() {
             self.cx.call(calls::decline_inverse_offer(&inverse_offer));
         } else {

@@ -38,6 +38,7 @@ impl Scheduler {
     pub(super) fn review_measurements(&mut self, id: &PathId) {
         self.measured.by_routers.remove(id);
         self.measured.by_agents.remove(id);
+
         let Some(settings) = self.workloads.get(id).and_then(Workload::awake_autoscale) else {
             return;
         };
@@ -106,6 +107,7 @@ impl Scheduler {
                 "{id} stops autoscaling; its number of instances was {count}, and is now fixed at {instances}"
             ));
         };
+
         if *instances == 0 {
             return Some(format!(
                 "{id} is stopped, so neither load nor a request starts it; `mezzo app scale {id} 1` resumes autoscaling"
@@ -115,6 +117,7 @@ impl Scheduler {
             let first = counted(settings.bounded(*instances), "instance");
             return Some(format!("{id} starts with {first}, and then autoscales"));
         }
+
         let is_ignored = old.is_some_and(|old| old.instances != *instances);
         is_ignored.then(|| format!("{id} is autoscaled, so it keeps its number of instances"))
     }

@@ -25,6 +25,7 @@ impl Scheduler {
                 foreign.entry(domain).or_default().push(route);
             }
         }
+
         let mut domains = Vec::new();
         for (name, role) in self.catalog.domains.assignments() {
             let foreign_routes = foreign.remove(name.as_str()).unwrap_or_default();

@@ -15,6 +15,7 @@ impl Scheduler {
                 effects.push(format!("the settings of the group {id} change"));
             }
         }
+
         for (id, transition) in &plan.apps {
             if let Some(running) = self.deployments.of(id) {
                 let others = running.plan().apps.keys().any(|app| !plan.apps.contains_key(app));
@@ -27,16 +28,19 @@ impl Scheduler {
                 };
                 effects.push(format!("the running deployment of {id} {outcome}"));
             }
+
             if self.is_held(id) && transition.new.is_some() {
                 effects
                     .push(format!("{id} is held, so its instances change only after its adoption"));
             }
+
             if let (Some(old), None) = (&transition.old, &transition.new) {
                 effects.push(format!("{id}: remove"));
                 if old.is_resident() && !plan.destroys_volumes {
                     effects.push(format!("the volumes of {id} are kept; `mezzo app volumes rm {id} --force` deletes them"));
                 }
             }
+
             if let Some(app) = &transition.new {
                 if self.workloads.awaited_job(id).is_some_and(|job| !plan.apps.contains_key(job))
                     && !self.workloads.is_in_effect(app)
@@ -50,6 +54,7 @@ impl Scheduler {
                     effects
                         .push(format!("{id} runs once, and the deployment waits for its success"));
                 }
+
                 effects.extend(self.effect_on_autoscaling(transition.old.as_deref(), app));
                 effects.extend(self.effects_on_volumes(transition.old.as_deref(), app));
                 if app.config_version() == plan.version {
@@ -58,6 +63,7 @@ impl Scheduler {
                 effects.extend(self.network_warnings(transition.old.as_deref(), app));
             }
         }
+
         for warning in self.route_warnings(plan).iter().chain(&plan.warnings) {
             effects.push(format!("warning: {warning}"));
         }
@@ -76,12 +82,14 @@ impl Scheduler {
                 ));
             }
         }
+
         effects.extend(self.effects_of_scaling(old, app));
         if old.is_none() && self.cx.kept.of_app(id).any(|kept| !kept.fits(app)) {
             effects.push(format!(
                 "{id} does not get its kept volumes, because they have another role or other names"
             ));
         }
+
         if old.is_some_and(|old| !old.persistent_volumes().eq(app.persistent_volumes())) {
             for (name, size_mb) in self.larger_volumes(app) {
                 effects.push(format!("the volume {name} of {id} keeps its size of {size_mb} MiB"));

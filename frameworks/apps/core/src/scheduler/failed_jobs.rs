@@ -40,6 +40,7 @@ impl Scheduler {
     pub(super) fn repeated_apps(&self, apps: &[App]) -> Vec<PathId> {
         let failed =
             BTreeSet::from_iter(apps.iter().map(|app| &app.id).filter(|id| self.has_failed(id)));
+
         let mut repeated = Vec::new();
         for app in apps {
             let Some(old) = self.catalog.app(&app.id) else { continue };

@@ -46,6 +46,7 @@ impl Scheduler {
     pub fn plan_adoption(&self, id: &PathId) -> Result<Vec<String>, Error> {
         let hold = self.cx.holds.get(id).ok_or_else(|| Error::NotHeld(id.clone()))?;
         let app = self.catalog.app(id).ok_or_else(|| Error::Undefined(id.clone()))?;
+
         let definition = if hold.is_from_backup && self.cx.holds.restored_at() > Some(app.version) {
             "the definition from the backup, which lacks any later changes"
         } else {
@@ -55,6 +56,7 @@ impl Scheduler {
         steps.extend(
             hold.unreadable.iter().map(|key| format!("delete the unreadable record '{key}'")),
         );
+
         if let Some(workload) = self.workloads.get(id) {
             let misfit =
                 hold.strays.iter().find_map(|(id, stray)| workload.misfit(id, stray, &self.cx));
@@ -63,19 +65,23 @@ impl Scheduler {
             }
             steps.extend(workload.adoption_steps());
         }
+
         Ok(steps.into_iter().map(|step| format!("{id}: {step}")).collect())
     }
 
     pub(super) fn adopt(&mut self, id: &PathId) -> Result<(), Error> {
         self.plan_adoption(id)?;
         let app = self.catalog.app(id).ok_or_else(|| Error::Undefined(id.clone()))?.clone();
+
         // A deployment may not have reached the app yet.
         self.workloads.get_or_create(&app).set_target(&app, None, &mut self.cx);
         self.add_strays(id);
         self.plan_adoption(id)?;
+
         self.cx.holds.release(id, &mut self.cx.store);
         self.cx.changed_endpoints.insert(id.clone());
         self.workloads.change(id, |workload| workload.adopt(&mut self.cx));
+
         if self.deployments.of(id).is_none() {
             self.begin_deployment(Plan::follow(&app, self.cx.time()));
         }
@@ -132,6 +138,7 @@ impl Scheduler {
             }
             self.unreadable.push(record.error);
         }
+
         // The instances of such an app can get requests only as part of a workload.
         let incomplete = self.cx.holds.iter().filter(|(_, hold)| !hold.unreadable.is_empty());
         for app in Vec::from_iter(incomplete.filter_map(|(id, _)| self.catalog.app(id))) {
@@ -168,6 +175,7 @@ impl Scheduler {
         if !self.is_held(id) {
             return false;
         }
+
         self.add_strays(id);
         let matches_tasks = match self.workloads.get(id) {
             Some(workload) => workload.matches_tasks(),
@@ -180,6 +188,7 @@ impl Scheduler {
         {
             return true;
         }
+
         self.cx.holds.release(id, &mut self.cx.store);
         self.cx.changed_endpoints.insert(id.clone());
         self.workloads.change(id, |workload| workload.resume(&mut self.cx));
@@ -191,11 +200,13 @@ impl Scheduler {
         let Some(workload) = self.workloads.get_mut(app).filter(|found| !found.is_removed()) else {
             return;
         };
+
         for (id, stray) in std::mem::take(&mut cx.holds.entry(app).strays) {
             if workload.misfit(&id, &stray, cx).is_some() {
                 cx.holds.entry(app).strays.insert(id, stray);
                 continue;
             }
+
             // A version that can read the records needs no hold.
             if cx.holds.entry(app).unreadable.is_empty() {
                 cx.holds.set_from_backup(app, true, &mut cx.store);
@@ -211,6 +222,7 @@ impl Scheduler {
                  current definition and run `mezzo app adopt`"
             );
         }
+
         let unconfirmed = self.workloads.get(id).map_or(0, Workload::unconfirmed);
         if self.catalog.app(id).is_none() {
             let strays = counted(hold.strays.len() as u32, "running instance");

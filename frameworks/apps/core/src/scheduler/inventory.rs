@@ -70,6 +70,7 @@ impl Scheduler {
         let has_all_agents =
             listed.recovered_agents.is_empty() && listed.unreachable_agents.is_empty();
         self.cx.holds.set_has_all_agents(has_all_agents);
+
         let mut agents = BTreeMap::new();
         for agent in listed.agents {
             if let Some(profile) = self.profile_of(agent.agent_info) {
@@ -84,6 +85,7 @@ impl Scheduler {
                 continue;
             }
             let Some(id) = InstanceId::parse(&task.task_id.value) else { continue };
+
             let is_stray = self.is_stray(&id, &TaskId::from(&task.task_id));
             let is_awaited = self.workloads.instance(&id).is_some_and(|stored| !stored.confirmed);
             if is_stray || is_awaited {
@@ -95,6 +97,7 @@ impl Scheduler {
                 listing.add(&task.resources, task.discovery.as_ref());
             }
         }
+
         // The ports and volumes of a pod belong to its executor.
         for executor in state.get_executors.unwrap_or_default().executors {
             let info = executor.executor_info;
@@ -105,6 +108,7 @@ impl Scheduler {
                 listing.add(&info.resources, info.discovery.as_ref());
             }
         }
+
         for (id, listing) in strays {
             if self.is_held(&id.app)
                 && let Some(stray) = self.cx.holds.entry(&id.app).strays.get_mut(&id)
@@ -113,6 +117,7 @@ impl Scheduler {
                 self.cx.changed_endpoints.insert(id.app);
             }
         }
+
         self.cx.needs_inventory = false;
         self.ask_about_unlisted_strays();
     }
@@ -131,6 +136,7 @@ impl Scheduler {
     fn keep_unknown_volumes(&mut self, agent: &AgentProfile, resources: &[v1::Resource]) {
         let Some([framework, _]) = &self.framework_ids else { return };
         let cx = &mut self.cx;
+
         let mut found: BTreeMap<InstanceId, Kept> = BTreeMap::new();
         for resource in resources.iter().flat_map(Resource::from_proto) {
             let Some((owner, disk)) = OwnedVolume::of(&resource, framework) else { continue };
@@ -152,6 +158,7 @@ impl Scheduler {
                 kept.disks.push(disk);
             }
         }
+
         for kept in found.into_values() {
             // An app that waits for new volumes takes these instead.
             self.workloads.change(&kept.instance.app, |_| ());

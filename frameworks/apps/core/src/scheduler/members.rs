@@ -46,6 +46,7 @@ impl Scheduler {
             let doubts = (instance.is_suspect(), instance.task.stopping, !instance.is_routed());
             (doubts, Reverse(instance.run), instance.task.started_at)
         });
+
         // A stray is newer than the records, whose instance of the same index may have ended.
         let mut members = self.stray_members(id);
         members.extend(instances.into_iter().map(|instance| Member {

@@ -27,11 +27,13 @@ impl Scheduler {
         let id = self.catalog.claims().apps_with_dns_name(&label).next().unwrap_or(id);
         let app = self.catalog.app(id).map(|app| &**app);
         let members = self.members(id);
+
         let mut cluster_names = Vec::new();
         if self.has_cluster_network() && (app.is_some() || self.is_held(id)) {
             cluster_names = self.own_names(id, app, &members);
             cluster_names.extend(app.into_iter().flat_map(|app| self.vip_names(app, &members)));
         }
+
         // A held app may have tasks that the core has not found yet, but it must not lose a stable
         // address.
         if self.is_held(id) && cluster_names.is_empty() {
@@ -42,6 +44,7 @@ impl Scheduler {
         if app.is_none() && !self.is_held(id) && self.instances(id).next().is_none() {
             return None;
         }
+
         let routed = members.iter().filter(|member| member.is_routed);
         let task_ids = task_ids(routed, LISTED_TASKS_MAX);
         Some(Name { task_ids, cluster_names, ..Name::default() })
@@ -59,6 +62,7 @@ impl Scheduler {
             statuses.push(NameStatus::new(NameKind::FirstInstance, names.instance(0)));
             statuses.push(NameStatus::new(NameKind::AllInstances, names.all_instances()));
         }
+
         for label in app.vip_labels().take(VIPS_MAX) {
             let mut status = NameStatus::new(NameKind::Vip, label.value.to_owned());
             match label.vip {
@@ -88,6 +92,7 @@ impl Scheduler {
         let Some(names) = AppNames::new(id, &self.cx.config.framework_name) else {
             return Vec::new();
         };
+
         let routed = peers.iter().copied().filter(|peer| peer.is_routed);
         let mut definitions = peers.iter().map(|peer| peer.app).chain([app]);
         let labels = app.into_iter().flat_map(|app| &app.mezzo.aliases);
@@ -100,6 +105,7 @@ impl Scheduler {
             },
             listing(names.all_instances(), task_ids(peers.iter().copied(), PEERS_MAX)),
         ];
+
         let mut by_index = BTreeMap::new();
         for peer in peers {
             if let Some(index) = peer.index {
@@ -122,6 +128,7 @@ impl Scheduler {
         if backends.is_empty() {
             return Vec::new();
         }
+
         for member in members.iter().filter(|member| member.is_routed).take(STABLE_BACKENDS_MAX) {
             for (vip, port) in member.vip_ports() {
                 if let Some(list) = backends.get_mut(&vip) {
@@ -129,6 +136,7 @@ impl Scheduler {
                 }
             }
         }
+
         let mut hosts: BTreeMap<VipHost, Vec<StablePort>> = BTreeMap::new();
         for (Vip { host, port }, backends) in backends {
             hosts.entry(host).or_default().push(StablePort { number: port.into(), backends });

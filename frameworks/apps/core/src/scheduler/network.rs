@@ -54,6 +54,7 @@ impl Scheduler {
         if !app.joins_cluster() {
             return Ok(());
         }
+
         let id = &app.id;
         let old = old.filter(|old| old.networks == app.networks);
         if !self.has_cluster_network() {
@@ -68,6 +69,7 @@ impl Scheduler {
             }
             return Ok(());
         }
+
         if old.is_none() && AppNames::new(id, &self.cx.config.framework_name).is_none() {
             let message = format!("'{id}' is too long for a DNS name; use at most 63 characters");
             return Err(Invalid::at("/id", message));
@@ -85,6 +87,7 @@ impl Scheduler {
         if old.is_some_and(|old| old.vip_labels().eq(app.vip_labels())) {
             return Ok(());
         }
+
         let mut seen = BTreeSet::new();
         for label in app.vip_labels() {
             let vip = label.vip.clone().map_err(|error| invalid_label(app, &label, error))?;
@@ -122,6 +125,7 @@ impl Scheduler {
                 if self.catalog.claims().has_vip(&app.id, &vip.host) {
                     continue;
                 }
+
                 let owner = owners.entry(vip.host.clone()).or_insert_with(|| {
                     let mut holders = self.catalog.claims().apps_with_vip(&vip.host);
                     let holder = holders.find(|holder| keeps_vip(plan, holder, &vip.host));
@@ -140,6 +144,7 @@ impl Scheduler {
         let Some(settings) = &self.cx.network else { return Ok(()) };
         let Ok(range) = parse_address_range(&settings.stable_range) else { return Ok(()) };
         let limit = range.hosts().count() * TENANT_ADDRESS_PERCENT / 100;
+
         let mut growths: BTreeMap<PathId, usize> = BTreeMap::new();
         for (id, transition) in &plan.apps {
             let old = transition.old.as_deref().map_or(0, stable_addresses);
@@ -148,6 +153,7 @@ impl Scheduler {
                 *growths.entry(tenant::of_app(id)).or_default() += new - old;
             }
         }
+
         for (group, growth) in growths {
             if self.catalog.claims().addresses_of(&group) + growth > limit {
                 let message = format!(
@@ -163,6 +169,7 @@ impl Scheduler {
     pub(super) fn network_warnings(&self, old: Option<&App>, app: &App) -> Vec<String> {
         let id = &app.id;
         let mut warnings = Vec::new();
+
         let has_vips = app.vip_labels().next().is_some();
         let has_udp = app.ports().any(|port| port.protocol != Protocol::Tcp);
         if has_vips && !self.has_cluster_network() {
@@ -170,6 +177,7 @@ impl Scheduler {
         } else if has_vips && has_udp {
             warnings.push(format!("the VIPs of {id} forward only TCP"));
         }
+
         if app.joins_cluster() && !self.has_cluster_network() {
             warnings.push(format!("{id} needs a CNI network, because {NETWORK_IS_OFF}"));
         }
@@ -180,6 +188,7 @@ impl Scheduler {
                  ports; restart its clients after the update"
             ));
         }
+
         if let Some(AllowFrom::Roles(roles)) = &app.mezzo.allow_from {
             if roles.contains(UNRESERVED_ROLE) {
                 warnings.push(format!(

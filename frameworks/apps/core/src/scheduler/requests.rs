@@ -24,6 +24,7 @@ impl Scheduler {
         let mut reverts = None;
         let mut victims = Vec::new();
         let destroys_volumes = matches!(change, Change::RemoveApp(_) | Change::RemoveGroup(_));
+
         match change {
             Change::Define(definitions) => {
                 for app in &definitions.apps {
@@ -58,6 +59,7 @@ impl Scheduler {
             }
             Change::KillAndScale(ids) => victims = self.scale_down(&mut draft, ids)?,
         }
+
         Ok(Plan { reverts, destroys_volumes, victims, ..self.finish(draft)? })
     }
 
@@ -70,6 +72,7 @@ impl Scheduler {
         let is_in_use =
             |id: &PathId| self.workloads.get(id).is_some() || self.deployments.of(id).is_some();
         self.catalog.purge_removed(&mut self.cx, is_in_use);
+
         if !conflicts.is_empty() && !force && plan.reverts.is_none() {
             return Err(Error::Locked(conflicts.into_iter().collect()));
         }
@@ -77,6 +80,7 @@ impl Scheduler {
             self.check_deployments(&plan)?;
         }
         self.check_storage(&plan)?;
+
         let reason = if plan.reverts.is_some() {
             "a user rolled it back"
         } else {
@@ -149,6 +153,7 @@ impl Scheduler {
                 }
             }
         }
+
         self.settle();
         Ok(())
     }
@@ -171,6 +176,7 @@ impl Scheduler {
                     format!("'{}' has no fixed number of instances; kill without scale", app.id);
                 return Err(Invalid::at("/instances", message).into());
             }
+
             if instance.goal == Goal::Running && slots.insert((id.app.clone(), instance.index)) {
                 draft.put(App { instances: app.instances.saturating_sub(1), ..app });
                 victims.push(id);
@@ -197,6 +203,7 @@ impl Scheduler {
             let rollback = (plan.reverts == Some(id)).then_some(plan.id);
             self.fail(id, reason, rollback, |app| plan.apps.contains_key(app));
         }
+
         let Scheduler { catalog, deployments, workloads, cx, .. } = self;
         catalog.commit(&plan, cx, |id| {
             let running = workloads.get(id).into_iter().flat_map(Workload::versions);
@@ -205,6 +212,7 @@ impl Scheduler {
         for transition in plan.apps.values() {
             announce_health_checks(transition, cx);
         }
+
         let mut victims_by_app = BTreeMap::<_, Vec<_>>::new();
         for id in &plan.victims {
             victims_by_app.entry(&id.app).or_default().push(id);
@@ -215,6 +223,7 @@ impl Scheduler {
             workload.set_target(app, None, cx);
             workload.retire(&victims, cx);
         }
+
         if let Some(deployment) = deployments.start(&plan, cx) {
             workloads.begin_step(deployment, catalog, cx);
         }
@@ -241,6 +250,7 @@ impl Scheduler {
                 }
             });
         }
+
         self.pause_dependents(&failed, &leaves);
         let remainder = failed.remainder(leaves);
         if !remainder.apps.is_empty() {

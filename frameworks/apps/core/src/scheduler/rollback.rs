@@ -28,11 +28,13 @@ impl Scheduler {
             );
             return Err(Invalid::at("/id", rule).into());
         }
+
         let running = self.deployments.of(id).map(Deployment::plan);
         // The configuration that the running rollback leaves still counts as stable.
         if version.is_none() && running.is_some_and(|plan| plan.apps[id].restores.is_some()) {
             return Err(Error::RollingBack(id.clone()));
         }
+
         let workload = self.workloads.get(id);
         let stable = workload.and_then(Workload::stable).filter(|stable| {
             stable.config_version() != current.config_version()
@@ -42,6 +44,7 @@ impl Scheduler {
             .or(stable.map(|stable| stable.version))
             .or(workload.and_then(Workload::previous))
             .ok_or_else(|| Error::NothingToRollBack(id.clone()))?;
+
         let former = self.catalog.app_version(id, wanted);
         let former = former.ok_or_else(|| Error::UnknownVersion(id.clone(), wanted))?;
         draft.put_back(&former, self.instances_after_rollback(&current, &former));
@@ -61,11 +64,13 @@ impl Scheduler {
         if !deployment.pending().contains(id) {
             return;
         }
+
         let reason = match workload.cause(self.queue.rejections(id), &self.cx) {
             Some(cause) => format!("{id}: {limit}; {cause}"),
             None => format!("{id}: {limit}"),
         };
         let failed = deployment.plan().id;
+
         // A rollback would let the job's dependents continue.
         if workload.app().mezzo.job.is_some() {
             self.fail(failed, &reason, None, |app| app == id);
@@ -75,6 +80,7 @@ impl Scheduler {
             self.workloads.change(id, |workload| workload.pause(reason, &mut self.cx));
             return;
         }
+
         match self.plan_automatic_rollback(deployment, workload) {
             Ok(Some(rollback)) => {
                 self.start(rollback, &reason);
@@ -126,6 +132,7 @@ impl Scheduler {
             if leaves(id) && app.mezzo.runs_on_deploy() {
                 continue;
             }
+
             let is_dependent = *kind == ActionKind::Restart
                 && draft.prerequisites(id).iter().any(|id| missing.contains(*id));
             if leaves(id) || is_dependent {
@@ -135,6 +142,7 @@ impl Scheduler {
                 dependents.push((app, *restores));
             }
         }
+
         for (app, restores) in dependents {
             let workload = self.workloads.get_or_create(app);
             workload.set_target(app, restores, &mut self.cx);

@@ -27,6 +27,7 @@ impl Scheduler {
                 warnings.push(format!("{} ignores {}: {reason}", app.id, labels.join(", ")));
             }
         }
+
         for Verdict { app, route, refusal, .. } in self.catalog.review_routes(&apps) {
             if let Some(error) = refusal.or_else(|| self.catalog.routes.check_port(&route).err()) {
                 warnings.push(format!("{} is not published at {route}, which {error}", app.id));

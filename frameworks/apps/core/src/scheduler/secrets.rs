@@ -43,12 +43,14 @@ fn uses_of(app: &App, role: &str) -> BTreeSet<SecretUse> {
     if app.role != role {
         return uses;
     }
+
     for source in app.secret_sources() {
         let Ok(SecretName { name, version }) = source.parse() else { continue };
         let kind = if version.is_some() { SecretUseKind::Explicit } else { SecretUseKind::Pinned };
         let version = version.or(app.pinned_version(source));
         uses.insert(SecretUse { name, app: Some(app.id.clone()), version, kind });
     }
+
     for SecretName { name, version } in app.registry_logins() {
         let kind = SecretUseKind::Login;
         uses.insert(SecretUse { name, app: Some(app.id.clone()), version, kind });

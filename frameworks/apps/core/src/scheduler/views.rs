@@ -133,6 +133,7 @@ impl Scheduler {
         let app = self.catalog.app(id)?;
         let workload = self.workloads.get(id);
         let last_failure = self.last_failure(id).cloned();
+
         Some(api::AppStatus {
             app: App::clone(app),
             target: workload.map_or(app.instances, Workload::expected),
@@ -174,6 +175,7 @@ impl Scheduler {
             Some(workload) => workload.summary(now, obstacle),
             None => obstacle?,
         };
+
         let rejections = self.queue.rejections(id).into_iter().flat_map(Rejections::iter);
         let cause = |mismatch: &Mismatch| api::Cause {
             phrase: mismatch.cause(),
@@ -184,6 +186,7 @@ impl Scheduler {
             reason: Vec::from_iter(rejection.mismatches.iter().map(Mismatch::to_string)).join("; "),
             causes: rejection.mismatches.iter().map(cause).collect(),
         });
+
         let autoscale =
             self.workloads.get(id).and_then(|workload| workload.autoscale_status(now, &self.cx));
         Some(api::Explanation { summary, agents: agents.collect(), autoscale })
@@ -206,10 +209,12 @@ impl Scheduler {
         if let Err(error) = app.check_expansion() {
             return Some(Error::TooLarge(app.id.clone(), error).to_string());
         }
+
         if let Some(job) = self.workloads.awaited_job(&app.id) {
             let waiting = || format!("the deployment waits for the job {job}");
             return Some(self.failed_job_phrase(&app.id).unwrap_or_else(waiting));
         }
+
         let workload = self.workloads.get(&app.id);
         let rejections = self.queue.rejections(&app.id);
         if let Some(deployment) = self.deployments.of(&app.id)
@@ -221,6 +226,7 @@ impl Scheduler {
             let other = if may_view(other) { other.as_str() } else { "another app" };
             return Some(format!("the deployment waits for {other} in step {step} of {steps}"));
         }
+
         if rejections.is_some() && !self.cx.is_subscribed() {
             return Some(
                 "no instance can start, because the scheduler is not connected to a master"
@@ -255,6 +261,7 @@ impl Scheduler {
         if let Some(reason) = apps.iter().find_map(|id| self.failed_job_phrase(id)) {
             return deployment.status(apps, DeploymentState::Paused, Some(reason));
         }
+
         let pending = apps.iter().filter(|id| deployment.pending().contains(id));
         let mut pending = pending.filter_map(|id| self.workloads.get(id));
         let (state, reason) = match pending.clone().find_map(Workload::paused_state) {

@@ -29,11 +29,13 @@ impl Scheduler {
         if self.is_held(app) {
             return Err(Error::Held(app.clone()));
         }
+
         let cx = &mut self.cx;
         let ids = Vec::from_iter(cx.kept.of_app(app).map(|kept| kept.instance.clone()));
         if ids.is_empty() {
             return Err(Error::NoKeptVolumes(app.clone()));
         }
+
         for id in ids {
             if let Some(kept) = cx.kept.remove(&id, &mut cx.store) {
                 cx.releases.request(kept, &mut cx.store, &mut cx.roles);
@@ -50,6 +52,7 @@ impl Scheduler {
             return Ok(());
         }
         let Some(current) = self.catalog.app(&app.id) else { return Ok(()) };
+
         for (name, size_mb) in self.larger_volumes(app) {
             let size_in = |app: &App| {
                 app.persistent_volumes()

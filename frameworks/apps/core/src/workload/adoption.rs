@@ -37,6 +37,7 @@ impl Workload {
         if self.instances.counts().unconfirmed > 0 || self.next_run().is_some() {
             return false;
         }
+
         let runs_as_stored = |instance: &Instance| {
             let is_live = instance.phase() >= Phase::Staging && !instance.task.has_lost_container();
             !instance.is_foreign && (is_live || instance.goal != Goal::Running)
@@ -63,6 +64,7 @@ impl Workload {
             (None, Some(kept)) => kept.fits(app),
             (None, None) => !app.is_resident(),
         };
+
         if self.kind() == Kind::Job {
             Some(Misfit::Job)
         } else if stray.location.is_none() {
@@ -97,6 +99,7 @@ impl Workload {
         else {
             return;
         };
+
         let tasks = Vec::from_iter(statuses.keys().filter_map(InstanceId::split_task));
         let incarnation = tasks.iter().map(|(_, number)| *number).max().unwrap_or_default();
         let app = self.app().clone();
@@ -106,6 +109,7 @@ impl Workload {
                 container.task.state = TaskState::TaskFinished;
             }
         }
+
         let kept = cx.kept.remove(id, &mut cx.store).map(|kept| kept.precedence);
         let precedence = self.instance(id).map(|instance| instance.precedence).or(kept);
         let stored = self.instance(id).map(|instance| instance.index);
@@ -119,6 +123,7 @@ impl Workload {
             precedence: precedence.unwrap_or(0),
             incarnation,
         };
+
         let stopped = reservation.into_instance(&app);
         self.instances
             .launch(Instance { task, is_foreign: true, found_size: Some(size), ..stopped }, cx);
@@ -148,6 +153,7 @@ impl Workload {
             }
             return steps;
         }
+
         let running = self.instances.counts().tasks;
         let desired = self.count_after_adoption();
         let surplus = running.saturating_sub(desired);
@@ -156,6 +162,7 @@ impl Workload {
             Some(_) => "with an unknown or earlier configuration, when the update is promoted",
             None => "with an unknown or earlier configuration, in a rolling update",
         };
+
         let steps = [
             ("stop", surplus, "beyond the defined number"),
             ("replace", outdated, update),
@@ -181,9 +188,11 @@ impl Workload {
                 self.instances.forget(&id, cx);
             }
         }
+
         for id in self.instances.ids(|instance| instance.is_foreign) {
             self.claim_slot(&id, cx);
         }
+
         self.scale_to(self.count_after_adoption(), "running tasks were adopted", cx);
         self.resume(cx);
     }
@@ -193,12 +202,14 @@ impl Workload {
         let Some(instance) = self.instance(id).filter(|found| found.is_resident()).cloned() else {
             return;
         };
+
         let mut rivals = self.instances.slot((None, instance.index)).to_vec();
         rivals.retain(|other| other.id != *id && other.goal <= Goal::Stopped);
         if instance.is_idle() && !rivals.iter().all(Instance::is_idle) {
             self.instances.stop(id, Goal::Kept, cx);
             return;
         }
+
         for rival in rivals {
             // The volumes of a rival from the backup were wiped before a newer instance got its
             // index.

@@ -37,6 +37,7 @@ impl Workload {
         if self.seeks_move() {
             demands.extend(self.demand_for_move(&need.app));
         }
+
         if need.count > 0 && self.instances.target().is_pinned() {
             let vacant = self.instances.marked(Mark::Vacant);
             for instance in vacant.filter_map(|key| self.idle_instance(key)) {
@@ -45,6 +46,7 @@ impl Workload {
                 demands.extend(statement.and_then(|statement| statement.into_message(preempt)));
             }
         }
+
         for instance in self.misfits() {
             let Some(extra) = self.instances.target().missing_room(instance) else { continue };
             let owner = cx.owner(framework, &instance.id);
@@ -112,6 +114,7 @@ impl Workload {
             statement.constrain(self.instances.occupancy(), desired);
         }
         statement.constrain(&Placement::new(app.pattern_constraints()), desired);
+
         if self.kind() == Kind::PerAgent {
             statement.exclude_agents(self.instances.occupancy().agents());
         }

@@ -40,6 +40,7 @@ impl Workload {
             }
             ShutdownStep::StopAll => true,
         };
+
         // A silent machine cannot confirm a stop, so the rules for suspect agents apply.
         let can_stop = |instance: &Instance| !instance.is_idle() && !instance.is_suspect();
         if must_stop && self.instances.get(id).is_some_and(can_stop) && !self.is_frozen(cx) {

@@ -98,6 +98,7 @@ impl Failures {
         if self.delayed_at.is_some_and(|last| task.staged_at < last && last <= time) {
             return;
         }
+
         if !is_failed_start(task, time) {
             self.backoff.reset();
         }
@@ -116,6 +117,7 @@ impl Failures {
             self.never_healthy = self.never_healthy.saturating_add(1);
         }
         self.count = self.count.saturating_add(1);
+
         if self.gave_up {
             return;
         }

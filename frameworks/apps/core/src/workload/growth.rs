@@ -38,6 +38,7 @@ impl Workload {
         if by_agent.is_empty() {
             return;
         }
+
         for offer in offers {
             for id in by_agent.remove(&offer.agent().id).unwrap_or_default() {
                 match self.adjust_reservation(&id, offer, cx) {
@@ -63,6 +64,7 @@ impl Workload {
         if offer.is_full() {
             return Ok(());
         }
+
         let (has_surplus, has_room) = match self.instances.target().missing_room(instance) {
             Some(extra) => (true, offer.reserve_more(&extra, id, cx)?),
             None if offer.has_surplus(id) => {
@@ -71,6 +73,7 @@ impl Workload {
             }
             None => (false, false),
         };
+
         if has_room {
             self.quota.shortage = None;
         }
@@ -88,6 +91,7 @@ impl Workload {
         let instance = self.instances.slot(key).iter().find(|instance| is_active(instance))?;
         let index = instance.index;
         let host = &instance.agent.hostname;
+
         let mut rejections = rejections.into_iter().flat_map(Rejections::iter);
         let reason = match rejections.find(|(agent, _)| **agent == instance.agent.id) {
             Some((_, rejection)) => {
@@ -95,6 +99,7 @@ impl Workload {
             }
             None => "they have not been offered yet".to_owned(),
         };
+
         Some(format!(
             "instance {index} keeps running with its old size until {host} has the additional resources: {reason}"
         ))

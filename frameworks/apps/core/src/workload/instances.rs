@@ -92,6 +92,7 @@ impl Instances {
         let mut new = old.clone();
         change(&mut new);
         new.task.available &= new.is_routed();
+
         // TASK_STARTING is not worth a write, which would delay its acknowledgement and thus
         // TASK_RUNNING.
         let is_staging = (old.phase(), new.phase()) == (Phase::Staging, Phase::Staging)
@@ -103,6 +104,7 @@ impl Instances {
         if settings(old) != settings(&new) || (old.task != new.task && !is_staging) {
             cx.changed_instances.insert(id.clone());
         }
+
         let endpoint = |instance: &Instance| {
             (
                 instance.is_routed(),
@@ -121,11 +123,13 @@ impl Instances {
         } else if endpoint(old) != endpoint(&new) {
             cx.changed_endpoints.insert(id.app.clone());
         }
+
         let timed =
             |instance: &Instance| (instance.phase(), instance.confirmed, instance.is_suspect());
         if timed(old) != timed(&new) {
             self.set_timer(&new, cx);
         }
+
         if new.is_unreachable() && !old.is_unreachable() {
             cx.returns.agent_lost(&new.agent.id);
         }
@@ -135,6 +139,7 @@ impl Instances {
         if old.condition() != new.condition() {
             cx.emit(Event::InstanceChanged(new.clone()));
         }
+
         let key = new.slot();
         self.slots.insert(new);
         self.review_slot(key, cx);
@@ -166,6 +171,7 @@ impl Instances {
             instance.confirmed = true;
             instance.set_suspicion(condition.suspicion);
         })?;
+
         let health = &instance.task.health;
         if instance.task.state != old.state {
             cx.emit(Event::StatusUpdate {
@@ -179,9 +185,11 @@ impl Instances {
         if health.healthy != old.health.healthy {
             cx.emit(Event::HealthChanged(instance.clone()));
         }
+
         if instance.task.stopping && instance.may_be_given_up() {
             return self.expunge(id, cx);
         }
+
         // The agent ends the rest of a pod by itself, unless only the master has given up on the
         // container.
         if instance.task.has_lost_container() && !cx.holds.contains(&id.app) {
@@ -193,6 +201,7 @@ impl Instances {
                 cx.kills.request(instance.container_id(container));
             }
         }
+
         if !instance.is_idle() {
             return None;
         }
@@ -239,6 +248,7 @@ impl Instances {
         if is_agent_lost {
             cx.holds.abandon(&instance.id, instance.task.incarnation, &mut cx.store);
         }
+
         let mut slot = self.slot(instance.slot()).iter();
         let is_replaced = slot.any(|other| other.id != instance.id && other.goal == Goal::Running);
         // These states prove that the task never ran, so its volumes are empty or missing.
@@ -295,6 +305,7 @@ impl Instances {
         let unreachable =
             task.unreachable_since.map_or(Duration::ZERO, |since| cx.time().since(since));
         let after = |seconds| Some(Duration::from_secs(seconds).saturating_sub(unreachable));
+
         let delay = match (instance.phase(), instance.app.unreachable_strategy) {
             _ if !instance.confirmed => None,
             (Phase::Idle, _)

@@ -51,6 +51,7 @@ impl Workload {
         if self.record.removed || self.record.failures.gave_up() || self.awaited_writer.is_some() {
             return None;
         }
+
         let (app, count) = self.next_launches();
         let watches_agents = self.kind() == Kind::PerAgent && self.app().instances > 0;
         let has_lost_tasks = self.kind() == Kind::Job && self.instances.count(Mark::Lost) > 0;
@@ -62,6 +63,7 @@ impl Workload {
         if !wants_offers || app.check_expansion().is_err() {
             return None;
         }
+
         Some(Need {
             app: app.clone(),
             count,
@@ -102,6 +104,7 @@ impl Workload {
             self.start_move(&mut attempt, offers, cx);
             return;
         }
+
         if is_per_agent {
             let idle =
                 self.instances.marked(Mark::Vacant).filter_map(|key| self.idle_instance(key));
@@ -117,6 +120,7 @@ impl Workload {
         };
         let ranks = offers.iter().map(|offer| rank(self, offer, cx));
         let mut candidates = BinaryHeap::from_iter(ranks.zip(0_usize..).map(Reverse));
+
         let mut launched = 0;
         let mut is_constrained = false;
         while (is_per_agent || launched < need.count)
@@ -134,6 +138,7 @@ impl Workload {
             {
                 continue;
             }
+
             // Ranks only grow, so it is enough to correct a rank when it reaches the front.
             if rank(self, offer, cx) <= queued {
                 if let Err(mismatches) = self.launch_one(&mut attempt, offer, cx) {
@@ -146,6 +151,7 @@ impl Workload {
             }
             candidates.push(Reverse((rank(self, offer, cx), index)));
         }
+
         // With GROUP_BY, a launch in one group can make room in a group whose offer was declined.
         if (1..need.count).contains(&launched) && is_constrained {
             cx.roles.revive(&app.role);
@@ -156,6 +162,7 @@ impl Workload {
         if launched > 0 && self.kind() == Kind::Job {
             self.save(cx);
         }
+
         self.adjust_reservations(offers, statistics, cx);
         if self.kind() == Kind::Job {
             for id in self.instances.lost() {
@@ -173,6 +180,7 @@ impl Workload {
         if let Some(mismatch) = check_external_volumes(attempt.app, offer, cx) {
             return Err(vec![mismatch]);
         }
+
         let mut owners = offer.owners().iter().chain(attempt.idle_by_agent.get(&offer.agent().id));
         let pinned =
             owners.find_map(|id| self.instances.get(id).filter(|instance| is_waiting(instance)));
@@ -185,10 +193,12 @@ impl Workload {
             let uuid = cx.holds.mark(cx.ids.next_uuid());
             let new_id = InstanceId::new(self.id().clone(), uuid, index);
             let allocation = offer.take(&attempt.demand, &new_id, cx)?;
+
             let key = self.next_slot();
             let id = self.idle_instance(key).map_or(new_id, |idle| idle.id.clone());
             self.start_task(attempt, (id, key), allocation, offer, cx);
         }
+
         attempt.idle_by_agent.remove(&offer.agent().id);
         Ok(())
     }
@@ -204,6 +214,7 @@ impl Workload {
         if let Some(problem) = restart_obstacle(&self.instances, instance, cx) {
             return Err(vec![problem]);
         }
+
         let id = &instance.id;
         let demand = &attempt.demand;
         let taken = if instance.is_resident() {
@@ -226,6 +237,7 @@ impl Workload {
             }
             Err(_) => Some(offer.take(demand, id, cx)?),
         };
+
         if let Some(allocation) = allocation {
             let place = (id.clone(), instance.slot());
             self.start_task(attempt, place, allocation, offer, cx);
@@ -356,6 +368,7 @@ impl Workload {
             run,
             enforce_role: attempt.enforce_role,
         };
+
         let earlier_bytes = offer.launch_bytes();
         if attempt.app.is_pod() {
             offer.launch_group(attempt.app.task_group(&launch, |name| task_id(Some(name))));
@@ -363,6 +376,7 @@ impl Workload {
             offer.launch(attempt.app.task_info(&launch));
         }
         cx.launch_bytes.take(&attempt.app.role, offer.launch_bytes() - earlier_bytes);
+
         let instance = Instance {
             has_surplus: attempt.app.is_resident() && offer.has_surplus(&id),
             has_room_for: None,

@@ -41,12 +41,14 @@ impl Workload {
         if self.instances.count(Mark::Current) > self.instances.count(Mark::Done) {
             return None;
         }
+
         let slots = [Mark::Replaceable, Mark::Recovering].map(|mark| self.instances.marked(mark));
         let mut outdated =
             slots.into_iter().flatten().flat_map(|key| active(self.instances.slot(key)));
         let (instance, problem) = outdated.find_map(|instance| {
             Some((instance, restart_obstacle(&self.instances, instance, cx)?))
         })?;
+
         let index = instance.index;
         let host = &instance.agent.hostname;
         let mut phrase = format!(

@@ -50,13 +50,16 @@ impl Workload {
         {
             return false;
         }
+
         let Some(demand) = self.additional_demand(need, rejections, cx) else { return false };
         let needed = demand.quantities();
         self.quota.shortage = Shortage::find(quotas, &demand.role, &needed, &Quantities::new());
+
         let Some(leaving) = self.next_to_leave() else { return false };
         let Some(shortage) = self.quota.shortage.clone() else {
             return self.is_between_moves() && self.quota.drain.take().is_some();
         };
+
         let id = leaving.id.clone();
         let held = leaving.app.demand();
         let can_move = held.role == demand.role

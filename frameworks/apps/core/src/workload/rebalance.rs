@@ -66,6 +66,7 @@ impl Workload {
             }
             Kind::Movable => {}
         }
+
         self.record.rebalance = Some(Rebalance::default());
         self.save(cx);
         Ok(())
@@ -114,6 +115,7 @@ impl Workload {
         if let Some(rebalance) = &mut self.record.rebalance {
             rebalance.has_seen_offers = true;
         }
+
         let mut usable = Vec::new();
         let mut full = Vec::new();
         for (index, offer) in offers.iter().enumerate() {
@@ -122,6 +124,7 @@ impl Workload {
                 list.push(index);
             }
         }
+
         let Some((source, index)) = self.best_move(offers, &usable) else {
             if let Some((_, index)) = self.best_move(offers, &full)
                 && let Some(rebalance) = &mut self.record.rebalance
@@ -133,6 +136,7 @@ impl Workload {
             }
             return;
         };
+
         let mut next = Move {
             instance: source.id.clone(),
             incarnation: source.task.incarnation,
@@ -147,6 +151,7 @@ impl Workload {
             self.cancel_evacuation(&next.instance, cx);
             return;
         }
+
         if let Some(rebalance) = &mut self.record.rebalance {
             rebalance.current = Some(next);
             rebalance.problem = None;
@@ -162,6 +167,7 @@ impl Workload {
         let by_agent = BTreeMap::from_iter(ready.map(|instance| (&instance.agent.id, instance)));
         let mut sources = Vec::from_iter(by_agent.into_values());
         sources.sort_by_key(|source| Reverse(placement.crowding(&source.agent)));
+
         let desired = self.desired();
         for source in sources {
             placement.remove(&source.agent);
@@ -186,6 +192,7 @@ impl Workload {
             let id = unmarked.id.clone();
             self.evacuate(&id, cx);
         }
+
         let mut waits_for_offer = false;
         if let Some(current) = self.current_move() {
             let key = (None, current.index);
@@ -199,6 +206,7 @@ impl Workload {
                 self.end_rebalance(Some("a new instance has failed"), cx);
                 return;
             }
+
             waits_for_offer = is_vacant && self.need(cx.now).is_some();
             let has_arrived = active(self.instances.slot(key)).next().is_some();
             if self.is_settled()
@@ -210,6 +218,7 @@ impl Workload {
                 self.save(cx);
             }
         }
+
         let Some(moved) = self.rebalancing().map(|rebalance| rebalance.moved) else { return };
         // Even the worst distribution lets one instance stay. Further moves would only follow
         // agents that come and go.
@@ -217,6 +226,7 @@ impl Workload {
             self.end_rebalance(None, cx);
             return;
         }
+
         let timeout = match self.app().mezzo.progress_deadline {
             _ if waits_for_offer || self.seeks_move() => OFFER_WAIT,
             Some(deadline) => deadline.0,
@@ -249,6 +259,7 @@ impl Workload {
             let id = id.clone();
             self.cancel_evacuation(&id, cx);
         }
+
         let running = self.record.rebalance.as_mut().filter(|rebalance| !rebalance.has_ended);
         let Some(rebalance) = running else { return };
         rebalance.has_ended = true;
@@ -258,6 +269,7 @@ impl Workload {
         if rebalance.current.take().is_some() {
             cx.roles.revive(&self.app().role);
         }
+
         self.set_timer(AppTimer::Rebalance, None, cx);
         self.save(cx);
     }
@@ -277,6 +289,7 @@ impl Workload {
                 placement.agents().map(|agent| placement.instances_on(agent)).max().unwrap_or(0),
             ),
         };
+
         Some(api::Rebalance {
             active: !has_ended,
             moved: *moved,

@@ -97,6 +97,7 @@ impl Workload {
         if settings.job.is_some() {
             return self.failed_deploy_run();
         }
+
         // An instance that never becomes healthy takes a whole grace period to fail, so a small app
         // gets no second round.
         let canaries = settings.canary.filter(|count| *count > 0).unwrap_or(u32::MAX);
@@ -108,6 +109,7 @@ impl Workload {
         if self.gave_up() || (is_over_max && self.watch.is_some() && !self.is_proven()) {
             return Some(format!("{} failed", counted(failures, "new instance")));
         }
+
         if !self.watch.as_ref()?.is_overdue {
             return None;
         }
@@ -139,6 +141,7 @@ impl Workload {
         if self.gave_up() {
             return Some(format!("gave up after {failures}{failure}"));
         }
+
         let is_delayed = !self.delay(now).is_zero();
         // Once a drain has stopped an instance, other reasons can keep the replacement from
         // starting.
@@ -152,6 +155,7 @@ impl Workload {
         if !is_delayed && let Some(limit) = self.quota_phrase() {
             return Some(format!("the next instance cannot start: {limit}"));
         }
+
         let Some(need) = self.need(now).filter(|need| need.count > 0 || self.expected() == 0)
         else {
             return (self.unreachable_writer_phrase())
@@ -165,6 +169,7 @@ impl Workload {
             let seconds = self.delay(now).as_secs_f64().ceil();
             return Some(format!("{instances} will start in {seconds} s{failure}"));
         }
+
         let rejections = rejections?;
         let summary = rejections.summary()?;
         let resident =
@@ -233,6 +238,7 @@ impl Workload {
         let of_all = |instances: &[&Instance]| {
             format!("{} of {}", instances.len(), counted(self.expected(), "instance"))
         };
+
         let unhealthy = in_state(InstanceState::Unhealthy);
         let unreachable = in_state(InstanceState::Unreachable);
         if let Some(first) = unhealthy.first()
@@ -240,6 +246,7 @@ impl Workload {
         {
             return Some(format!("{} unhealthy: {cause}", of_all(&unhealthy)));
         }
+
         let host = &unreachable.first()?.agent.hostname;
         let is_one_host = unreachable.iter().all(|instance| instance.agent.hostname == *host);
         let others = if is_one_host { "" } else { " and other machines" };

@@ -48,9 +48,11 @@ impl Attempt {
         if self.awaits_agents() || !cx.is_subscribed() || instances.counts().unconfirmed > 0 {
             return instances.count(Mark::Stale) > 0;
         }
+
         let stale = instances.marked(Mark::Stale).flat_map(|key| instances.slot(key));
         let mut due = stale.filter(|instance| is_due(instance)).peekable();
         let Some(first) = due.peek() else { return false };
+
         let is_last_step_unproven = instances.count(Mark::Vacant) > 0
             || instances.count(Mark::Current) > instances.count(Mark::Done);
         let is_shrinking = shrinks(&first.app, app);
@@ -87,6 +89,7 @@ pub(super) fn observe(
     let Some(instance) = instances.get(id).filter(|instance| is_resizable(instance, &app)) else {
         return;
     };
+
     if amounts(&size.resources) == amounts(&request(&app)) {
         if differs(&instance.app, &app) {
             instances.edit(id, cx, |instance| {

@@ -31,6 +31,7 @@ impl Capacity {
         let strategy = target.app.upgrade_strategy;
         let mut min_healthy = (f64::from(desired) * strategy.minimum_health_capacity).ceil() as u32;
         let mut max_tasks = (f64::from(desired) * (1.0 + strategy.maximum_over_capacity)) as u32;
+
         // As in Marathon, a strategy that leaves no room is widened by one instance.
         if target.is_pinned() {
             min_healthy = min_healthy.min(desired.saturating_sub(1));
@@ -38,11 +39,13 @@ impl Capacity {
         } else {
             max_tasks = max_tasks.max(min_healthy.saturating_add(1));
         }
+
         // Outside an update, an instance that leaves its agent waits for its replacement if the
         // strategy has room.
         if max_tasks > desired && (slots.count(Mark::Stale) == 0 || target.fallback.is_some()) {
             min_healthy = desired;
         }
+
         let canaries = canaries.min(desired);
         Capacity { desired, canaries, min_healthy, max_tasks: max_tasks.saturating_add(canaries) }
     }
@@ -68,6 +71,7 @@ impl Capacity {
                 outdated.min(self.canaries.saturating_sub(slots.count(Mark::Current))),
             ),
         };
+
         let is_scaling_down = slots.count(Mark::Member) > self.desired;
         let tasks = slots.counts().tasks;
         let mut room = if is_scaling_down { 0 } else { self.max_tasks.saturating_sub(tasks) };
@@ -105,6 +109,7 @@ pub(super) fn converge(
     if instances.counts().unconfirmed > 0 && capacity.desired > 0 {
         return;
     }
+
     let surplus = order.surplus_slots(instances, capacity.desired);
     if !surplus.is_empty() {
         put_first(instances, &surplus, cx);
@@ -112,6 +117,7 @@ pub(super) fn converge(
     for key in surplus {
         retire(instances, key, cx);
     }
+
     if instances.target().count == 0 {
         for id in instances.lost() {
             instances.stop(&id, Goal::Stopped, cx);
@@ -171,11 +177,13 @@ fn next_to_stop<'a>(slots: &'a Slots, capacity: Capacity, cx: &Context) -> Optio
         let is_dispensable = matches!(mark, Mark::Useless | Mark::Superseded);
         marked.find(|instance| is_dispensable || restart_obstacle(slots, instance, cx).is_none())
     };
+
     let Counts { healthy, recovering, .. } = slots.counts();
     let healthy = healthy - slots.count(Mark::Doubled);
     let can_stop_ready = healthy > capacity.min_healthy;
     // A short fault that all instances share must not cost more instances than the strategy allows.
     let can_stop_recovering = healthy + recovering > capacity.min_healthy;
+
     let order = [
         (Mark::Useless, true),
         (Mark::Recovering, can_stop_recovering),

@@ -74,6 +74,7 @@ impl Runs {
         }
         let Some(schedule) = &job.schedule else { return false };
         self.due = schedule.next_after(cx.time());
+
         if schedule.overlap == Overlap::Replace {
             self.stop(instances, cx);
         }
@@ -147,6 +148,7 @@ impl Runs {
                 instances.stop(&id, Goal::Decommissioned, cx);
             }
         }
+
         let excess = self.runs.len().saturating_sub(self.launched.len() + ENDED_MAX);
         // `extract_if` removes only the runs that are iterated over.
         for _run in self.runs.extract_if(.., |run| run.state != RunState::Active).take(excess) {}

@@ -213,6 +213,7 @@ fn balanced<'a>(
         let entry = (placement.instances_on(&instance.agent.id), Reverse(position));
         queues.entry((health(instance), values)).or_default().push(entry);
     }
+
     let mut queues = Vec::from_iter(queues.into_values());
     let mut ranks = BinaryHeap::from_iter((0..queues.len()).map(|queue| Reverse((None, queue))));
     std::iter::from_fn(move || {
@@ -220,6 +221,7 @@ fn balanced<'a>(
             let Reverse((queued, queue)) = ranks.pop()?;
             let Some(&(_, Reverse(position))) = queues[queue].peek() else { continue };
             let instance = instances[position];
+
             // Ranks only grow, so it is enough to correct a rank when it reaches the front.
             let rank =
                 Some((health(instance), Reverse(placement.crowding(&instance.agent)), position));

@@ -29,6 +29,7 @@ impl Scaling {
         if count == self.count {
             return;
         }
+
         if self.decisions.len() >= DECISIONS_MAX {
             self.decisions.remove(0);
         }
@@ -72,10 +73,12 @@ impl Workload {
             self.record.scaling = None;
             return;
         };
+
         let is_starting = is_new || self.app().instances == 0;
         let count = if is_starting { settings.bounded(app.instances) } else { self.desired() };
         let is_release = !self.has_proven(app);
         let launched = self.instances.count(Mark::Member);
+
         let scaling = self.record.scaling.get_or_insert(Scaling { count, decisions: Vec::new() });
         if count > 0 {
             let reason = format!("the bounds changed to {}-{}", settings.min, settings.max);
@@ -122,11 +125,13 @@ impl Workload {
             self.autoscaler = Autoscaler::default();
             return false;
         }
+
         // Sleep would complete a deployment whose instances do not start, or keep a slow app from
         // ever answering.
         if self.watch.is_some() || self.is_waking_up() {
             self.autoscaler.restart_idle_time();
         }
+
         let current = self.desired();
         let routed = self.routed_count();
         let decision = self.autoscaler.decide(cx.now, &settings, current, routed);

@@ -54,6 +54,7 @@ impl Slots {
         let mut limits = constraints.clone();
         limits.retain(|limit| matches!(limit.operator(), Operator::Unique | Operator::MaxPer(_)));
         let earlier = target.fallback.as_deref().map(App::plain_constraints);
+
         let mut slots = Slots {
             target,
             slots: BTreeMap::new(),
@@ -190,6 +191,7 @@ impl Slots {
             *count =
                 if is_added { *count + u32::from(applies) } else { *count - u32::from(applies) };
         }
+
         // An instance that leaves its agent must not keep its replacement out of its rack.
         if instance.evacuating {
             return;

@@ -49,6 +49,7 @@ impl Instances {
                 cx.set_timer(timer, None);
             }
         }
+
         let orphans = spares().filter(|spare| originals(spare, slot).next().is_none());
         if let Some(id) = orphans.max_by_key(|spare| spare.phase()).map(|spare| spare.id.clone()) {
             self.edit(&id, cx, |instance| instance.is_spare = false);
@@ -90,6 +91,7 @@ impl Workload {
         if count == 0 || self.instances.count(Mark::NeedsSpare) > 0 {
             return None;
         }
+
         let reason = match self.instances.target().spares {
             Ok(()) => "too many agents are silent at once".to_owned(),
             Err(reason) if reason.can_be_overridden() => {

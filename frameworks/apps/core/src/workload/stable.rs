@@ -46,6 +46,7 @@ impl Workload {
         if self.record.stable == Some(app.version) || !self.has_worked() {
             return;
         }
+
         let earlier = &mut self.record.earlier;
         let restores = self.record.restores.take();
         let old = self.stable.replace(app.clone()).filter(|old| !old.same_configuration(&app));
@@ -73,6 +74,7 @@ impl Workload {
         if self.kind() == Kind::Job || self.is_proven() {
             return true;
         }
+
         let done = self.instances.count(Mark::Done);
         let Some(stable) = &self.stable else { return done > 0 };
         let needed = stable.max_instances().min(self.capacity().desired).max(1);

@@ -154,6 +154,7 @@ impl Target {
         if !must_grow_here || instance.has_room_for == Some(self.app.config_version()) {
             return None;
         }
+
         let held = match instance.found_size {
             Some(PodResources { cpus, mem, disk, gpus }) => {
                 App { cpus, mem, disk, gpus, ..App::default() }.demand()
@@ -176,6 +177,7 @@ impl Target {
             }
             return marks;
         }
+
         let is_movable = self.kind == Kind::Movable;
         let mut running = slot.iter().filter(|instance| instance.goal == Goal::Running);
         if !is_movable && running.all(Instance::is_retained) {
@@ -185,6 +187,7 @@ impl Target {
                 return marks;
             }
         }
+
         marks.push(Mark::Member);
         let needs_spare = self.needs_spare(slot);
         if needs_spare {
@@ -199,6 +202,7 @@ impl Target {
             Some(Tier::Current) => marks.push(Mark::Current),
             None | Some(Tier::Evacuating | Tier::Outdated) => {}
         }
+
         for instance in active(slot) {
             let is_done =
                 self.tier(instance) == Tier::Current && instance.phase() == Phase::Available;
@@ -253,6 +257,7 @@ impl Target {
                 && ![other.phase(), instance.phase()].contains(&Phase::Suspect)
                 && rank(other) > rank(instance)
         });
+
         let replaces =
             |other: &Instance| self.tier(other) > tier && other.phase() == Phase::Available;
         if !is_active(instance)
@@ -261,6 +266,7 @@ impl Target {
         {
             return None;
         }
+
         let is_replaced = is_duplicate || slot.iter().any(replaces);
         Some(match (instance.is_ready(), is_replaced) {
             _ if is_duplicate && instance.is_spare => Mark::Useless,

@@ -34,10 +34,12 @@ impl Workload {
             }
             return false;
         }
+
         if let Some(size) = &status.size {
             resize::observe(&mut self.instances, id, size, cx);
         }
         let Some(instance) = self.instances.update(id, status, cx) else { return true };
+
         let (healthy, message) = match instance.task.main_container() {
             Some(main) => (main.task.health.healthy, format!("{}: {}", main.name, main.message)),
             None => (status.healthy, message_of(status)),
@@ -48,6 +50,7 @@ impl Workload {
         if is_unhealthy {
             cx.emit(Event::UnhealthyKill { instance: instance.clone(), reason: message.clone() });
         }
+
         match (status.reason(), status.state()) {
             (Reason::AgentDraining, _) => self.record.failures.reset_delay(),
             // An eviction says nothing about the app, so the replacement gets the whole time to
@@ -112,22 +115,26 @@ impl Workload {
         cx: &mut Context,
     ) {
         use TaskState::{TaskDropped, TaskError, TaskFailed, TaskFinished, TaskGone, TaskKilled};
+
         // A task that is missing after a restore has not failed.
         let is_held = cx.holds.contains(self.id());
         if instance.task.stopping || (is_held && instance.task.state != TaskFinished) {
             return;
         }
+
         let app = self.app().clone();
         let state = instance.task.state;
         let is_own_fault =
             is_unresponsive || matches!(state, TaskFailed | TaskFinished | TaskError);
         let succeeded = instance.run.is_some() && state == TaskFinished;
+
         if succeeded {
             self.instances.forget(&instance.id, cx);
         } else if state != TaskKilled || is_unresponsive || instance.run.is_some() {
             let target = self.instances.target();
             let failures = &mut self.record.failures;
             failures.set_last(instance, message, cx.time());
+
             // The failures of an old version must not delay the version that repairs it.
             let is_relaunched = target.is_current(instance) || target.fallback.is_some();
             if is_relaunched
@@ -144,6 +151,7 @@ impl Workload {
         } else {
             return;
         }
+
         // A launch that was lost on its way does not use up a retry.
         if let Some(job) = &app.mezzo.job
             && let Some(run) = instance.run

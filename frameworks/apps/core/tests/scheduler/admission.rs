@@ -149,6 +149,7 @@ fn scheduler_without_launches_only_removes() {
     let mut world = World::running(2, &[resident("/db", 1), resident("/bad", 1)]);
     let before = world.ids("/db");
     let launches = world.checker.launches();
+
     world.config.no_launches = true;
     world.fail_over();
     world.put(&[json!({"id": "/db", "cmd": "v2"}), app("/web", 1, json!({}))]);

@@ -40,11 +40,13 @@ impl Load {
         self.readings += 1;
         let time = Duration::from_millis(cluster.now_ms);
         let share = self.cpus / routed.len() as f64;
+
         let mut usage = Usage::new();
         for task in cluster.live_tasks().filter(|task| routed.contains(&task.id)) {
             let key = (AgentId::from(&cluster.agents[task.agent].id), task.id.clone().into());
             let new = TaskUsage { time, cpu_time: None, run_queue_delay: None };
             let counters = self.counters.entry(key.clone()).or_insert(new);
+
             let elapsed = time - std::mem::replace(&mut counters.time, time);
             *counters.cpu_time.get_or_insert_default() += elapsed.mul_f64(share.min(1.0));
             *counters.run_queue_delay.get_or_insert_default() +=
@@ -107,10 +109,12 @@ fn count_rises_at_once_and_falls_after_the_delay() {
     let mut world = start(0, web(2, 20, json!({"cpu": 50})));
     world.load.cpus = 3.2;
     assert_eq!(tasks_after(&mut world, 20.0), 7);
+
     world.load.cpus = 1.2;
     assert_eq!(tasks_after(&mut world, 55.0), 7);
     assert_eq!(tasks_after(&mut world, 20.0), 3);
     assert_eq!(BTreeSet::from_iter(world.tasks("/web", |task| task.agent)).len(), 3);
+
     world.run(300.0);
     assert_eq!(decisions(&world), [4, 7, 3]);
     let first = status(&world).autoscale.unwrap().decisions.remove(0);
@@ -126,6 +130,7 @@ fn count_settles_within_its_bounds_after_random_steps_and_faults() {
         for step in 0..8 {
             world.load.cpus = pick(&mut world, &[0.0, 1.2, 2.7, 30.0]);
             world.load.requests = 10.0 * world.load.cpus;
+
             let count = status(&world).target;
             match world.below(6) {
                 0 => {
@@ -144,13 +149,16 @@ fn count_settles_within_its_bounds_after_random_steps_and_faults() {
                     }
                 }
             }
+
             let seconds = pick(&mut world, &[0.2, 7.0, 20.0, 70.0]);
             world.run(seconds);
             assert!((2..=9).contains(&status(&world).target), "seed {seed}");
         }
+
         world.crash_after = None;
         let needed = ((2.0 * world.load.cpus).ceil() as usize).clamp(2, 9);
         assert_eq!(tasks_after(&mut world, 100.0), needed, "seed {seed}");
+
         let settled = world.ids("/web");
         world.fail_over();
         world.run(100.0);
@@ -175,9 +183,11 @@ fn missing_data_allows_only_growth() {
         world.load.has_silent_router = true;
         world.load.silent_agent = Some(2);
         assert_eq!(tasks_after(&mut world, 20.0), 3);
+
         world.load.cpus = 0.0;
         world.load.requests = 0.0;
         assert_eq!(tasks_after(&mut world, 300.0), 3);
+
         world.load = Load::default();
         assert_eq!(tasks_after(&mut world, 50.0), 3);
         assert_eq!(tasks_after(&mut world, 20.0), 0);
@@ -192,11 +202,13 @@ fn count_stays_through_apply_deployment_and_rollback() {
     world.try_change(world.define(&[definition.clone()]), false).unwrap();
     definition["cmd"] = json!("sick");
     world.try_change(world.define(&[definition]), false).unwrap();
+
     for requests in [0.0, 100.0, 40.0] {
         world.load.requests = requests;
         world.run(100.0);
         assert_eq!(status(&world).target, 4);
     }
+
     world.change(Change::RollBackApp(id("/web"), None));
     world.run(10.0);
     assert_eq!(world.ids("/web"), tasks);
@@ -275,6 +287,7 @@ fn wake_up_waits_for_the_stopping_task_only_in_a_singleton() {
         while !status(&world).sleeping {
             assert!(world.step(100_000));
         }
+
         world.deliver(Input::Wake(id("/web")));
         world.run(10.0);
         assert_eq!((world.peak_tasks, status(&world).ready), (tasks, 1));
@@ -302,6 +315,7 @@ fn repeated_wake_ups_wait_only_for_the_task() {
     let mut world = start(0, definition);
     // This app declines all offers, so the master filters them.
     world.put(&[app("/huge", 1, json!({"cpus": 99}))]);
+
     for _ in 0..3 {
         assert_eq!(tasks_after(&mut world, 70.0), 0);
         world.deliver(Input::Wake(id("/web")));

@@ -110,6 +110,7 @@ impl Checker {
                 "minimum-health: {healthy} of {minimum} without {task}"
             );
         }
+
         self.served.extend(tasks.iter().cloned());
         self.published.insert(app.to_owned(), tasks);
     }
@@ -151,6 +152,7 @@ impl Checker {
         if !self.replaced.insert(id.to_owned()) || !may_recover || self.must_stop(id) {
             return;
         }
+
         let task = &self.launched[id];
         let is_twin =
             |other: &String| is_running(other) && self.launched[other].index == task.index;
@@ -189,6 +191,7 @@ impl Checker {
                 "withdraw-before-kill: {task}"
             );
         }
+
         if let Some(id) = call.acknowledge.as_ref().map(|call| &call.task_id.value)
             && self.published.values().any(|tasks| tasks.contains(id))
             && let task = &self.launched[id]
@@ -196,6 +199,7 @@ impl Checker {
         {
             self.data.insert((task.app.clone(), task.index), volume.to_owned());
         }
+
         for operation in call.accept.iter().flat_map(|accept| &accept.operations) {
             self.data.retain(|_, volume| !matches(&self.wiped, volume));
             let created = operation.create.iter().flat_map(|create| &create.volumes);
@@ -208,6 +212,7 @@ impl Checker {
                     "no-data-lost: {id} is replaced"
                 );
             }
+
             for info in operation.launch.iter().flat_map(|launch| &launch.task_infos) {
                 self.launch(Task::new(info, 0, 0), cluster);
             }
@@ -220,6 +225,7 @@ impl Checker {
             let is_mounted = cluster.live_tasks().any(|other| other.volume() == Some(volume));
             let owner = self.owners.entry(volume.to_owned()).or_insert(slot.clone());
             assert!(*owner == slot && !is_mounted, "one-owner: {volume}");
+
             let size = task.resources.persistent_volumes().disk_mb();
             let earlier = self.volume_sizes.insert(volume.to_owned(), size);
             assert!(earlier <= Some(size), "no-data-lost: {volume} shrinks");
@@ -228,6 +234,7 @@ impl Checker {
                 "no-data-lost: {slot:?} starts empty"
             );
         }
+
         let earlier = self.launched.insert(task.id.clone(), task);
         assert!(earlier.is_none(), "launch-once: {earlier:?}");
     }

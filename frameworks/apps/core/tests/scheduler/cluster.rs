@@ -100,6 +100,7 @@ impl Cluster {
         let missing = self.agents.iter().filter(|agent| agent.is_unreachable);
         state.get_agents.get_or_insert_default().recovered_agents =
             vec![Default::default(); missing.count()];
+
         for (index, agent) in
             self.agents.iter().enumerate().filter(|(_, agent)| !agent.is_unreachable)
         {
@@ -113,6 +114,7 @@ impl Cluster {
                 total_resources: total.unallocated().to_proto(),
                 ..Default::default()
             });
+
             state.get_tasks.get_or_insert_default().tasks.extend(tasks.iter().map(|task| {
                 v1::Task {
                     task_id: task.status.task_id.clone(),
@@ -134,6 +136,7 @@ impl Cluster {
         self.events =
             [Input::Subscribed { id: framework.into(), region: Some(REGION.to_owned()) }].into();
         self.demands.clear();
+
         for agent in 0..self.agents.len() {
             self.announce_condition(agent);
             for id in &self.tasks_on(agent) {
@@ -150,6 +153,7 @@ impl Cluster {
         self.agents[agent].offer = None;
         self.agents[agent].suspicion = None;
         self.agents[agent].is_shutting_down = false;
+
         for id in self.tasks_on(agent) {
             self.reconcile(&v1::TaskId { value: id.clone() }, None);
             self.forward(&id);
@@ -211,6 +215,7 @@ impl Cluster {
             task.status.set_state(TaskState::TaskLost);
             self.events.push_back(Input::Update(task.status));
         }
+
         self.events.push_back(Input::AgentRemoved((&self.agents[agent].id).into()));
         let id = v1::AgentId { value: self.next_id() };
         let free = self.agents[agent].free.clone();
@@ -221,6 +226,7 @@ impl Cluster {
         let agent = &mut self.agents[agent];
         agent.is_draining = is_draining;
         agent.offer = None;
+
         let id = v1::OfferId { value: agent.id.value.clone() };
         let agent_id = Some(agent.id.clone());
         self.events.push_back(if is_draining {
@@ -241,6 +247,7 @@ impl Cluster {
         let task = self.tasks.get_mut(id).unwrap();
         task.status.set_state(state);
         task.updates.push_back(v1::TaskStatus { uuid, ..task.status.clone() });
+
         if !task.is_live() {
             task.next_step_ms = None;
             self.agents[task.agent].free += &task.resources;
@@ -282,12 +289,14 @@ impl Cluster {
             if is_withheld || agent.is_silent() || is_leaving || agent.offer.is_some() {
                 continue;
             }
+
             self.serial += 1;
             let mut resources = agent.free.clone();
             if let Some(left) = cpus_left {
                 resources = resources.filter(|resource| resource.name != ResourceName::CPUS);
                 resources += format!("cpus:{left}").parse::<Resources>().unwrap().allocate(ROLE);
             }
+
             let text = Some(v1::value::Text { value: format!("rack{}", index % 2) });
             let name = "rack".to_owned();
             let r#type = v1::value::Type::Text as i32;
@@ -303,6 +312,7 @@ impl Cluster {
                 ..Default::default()
             });
         }
+
         if !offers.is_empty() {
             self.events.push_back(Input::Offers(offers));
         }
@@ -377,9 +387,11 @@ impl Cluster {
             self.events.extend(dropped.map(Input::Update));
             return;
         };
+
         let agent = &mut self.agents[index];
         agent.offer = None;
         agent.refused_until_ms = self.now_ms + (filters.unwrap().refuse_seconds() * 1000.0) as u64;
+
         for operation in operations.iter().filter(|operation| operation.launch.is_none()) {
             let conversions = ResourceOperation::from_proto(operation).unwrap().conversions();
             agent.free = agent.free.convert(&conversions).unwrap();

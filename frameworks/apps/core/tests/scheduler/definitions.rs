@@ -37,6 +37,7 @@ fn rejects_conflicts_between_apps() {
     world.put(&[app("/shop/next", 0, routed)]);
     world.fail_over();
     let before = world.records.clone();
+
     for (name, fields, path) in [
         ("/shop", json!({}), "/id"),
         ("/shop/web/child", json!({}), "/id"),
@@ -56,6 +57,7 @@ fn rejects_conflicts_between_apps() {
             "{name}: {result:?}"
         );
     }
+
     let dependencies = Some([id("/shop/web")].into());
     assert!(
         world
@@ -88,9 +90,11 @@ fn group_returns_to_earlier_version() {
         ..Default::default()
     }));
     assert_eq!(app_ids(&world), ["/shop/eu/web"]);
+
     world.fail_over();
     world.change(Change::RevertGroup(id("/shop"), first.version));
     assert_eq!(app_ids(&world), ["/shop/app0", "/shop/app1"]);
+
     world.change(Change::RemoveGroup(id("/")));
     assert_eq!((app_ids(&world).len(), world.scheduler.catalog().groups(&id("/")).count()), (0, 1));
 }
@@ -101,6 +105,7 @@ fn history_is_bounded_but_keeps_running_version() {
     let first = world.put(&[app("/web", 1, json!({}))]);
     world.run(1.0);
     let before = world.ids("/web");
+
     for cpus in 20..30 {
         world.put(&[json!({"id": "/web", "cpus": cpus})]);
     }
@@ -108,6 +113,7 @@ fn history_is_bounded_but_keeps_running_version() {
     assert_eq!(world.scheduler.catalog().versions(&id("/web")).count(), 4);
     let group = world.try_change(Change::RevertGroup(id("/"), first.version), true);
     assert!(matches!(group, Err(Error::UnknownVersion(..))));
+
     let former = world.scheduler.catalog().app_version(&id("/web"), first.version).unwrap();
     world.change(Change::Define(Definitions {
         apps: vec![(*former).clone()],
@@ -193,6 +199,7 @@ fn full_store_replaces_instances_but_adds_none() {
     world.run(1.0);
     let tasks = world.ids("/job").len();
     let before = world.ids("/web");
+
     world.cluster.add_agent();
     world.kill(&before[0], false).unwrap();
     world.run(5.0);

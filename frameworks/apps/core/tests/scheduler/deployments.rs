@@ -47,12 +47,14 @@ fn dependencies_deploy_first_even_after_failover() {
         Vec::from_iter(steps),
         ["Start /data/db, Start /web", "Scale /data/db", "Scale /web"]
     );
+
     world.fail_over();
     world.run(0.2);
     assert_eq!(world.explain("/web"), "the deployment waits for /data/db in step 2 of 3");
     let restricted = world.scheduler.status(world.now(), &id("/web"), |_| false).unwrap();
     assert_eq!(restricted.waiting.unwrap(), "the deployment waits for another app in step 2 of 3");
     assert!(world.ids("/web").is_empty());
+
     world.run(0.4);
     assert_eq!(world.state(&plan), Succeeded);
 }
@@ -89,11 +91,13 @@ fn rollback_keeps_old_instances_and_removes_new_apps() {
 fn deadline_rolls_back_to_last_working_version() {
     let mut world = web(json!({"progressDeadline": 30}));
     let before = world.ids("/web");
+
     world.put(&command("crash"));
     let plan = world.put(&command("sick"));
     world.fail_over();
     world.run(29.0);
     assert_eq!(world.state(&plan), Running);
+
     world.run(2.0);
     let status = world.scheduler.deployment_status(plan.id).unwrap();
     let reason =
@@ -141,11 +145,13 @@ fn canary_waits_for_promotion_while_old_version_heals() {
     let mut world = web(json!({"canary": 1, "progressDeadline": 10}));
     let plan = world.put(&command("v2"));
     world.run(1.0);
+
     world.cluster.report(&world.ids("/web")[3], TaskState::TaskFailed);
     world.fail_over();
     world.run(60.0);
     assert_eq!(world.commands("/web"), ["v1", "v2", "v1", "v1"]);
     assert_eq!(world.state(&plan), AwaitingPromotion);
+
     world.execute(Command::Promote(id("/web"))).unwrap();
     world.run(1.0);
     assert_eq!(world.commands("/web"), ["v2"; 3]);
@@ -167,6 +173,7 @@ fn deployment_waits_for_readiness_check() {
     let mut world = World::new(1);
     world.cluster.agents[0].free +=
         "ports:[1-9]".parse::<mezzo_types::Resources>().unwrap().allocate(crate::cluster::ROLE);
+
     let plan = world.put(&[app(
         "/web",
         1,
@@ -174,6 +181,7 @@ fn deployment_waits_for_readiness_check() {
     )]);
     world.run(5.0);
     assert_eq!((world.state(&plan), world.checker.published["/web"].len()), (Running, 0));
+
     let task = world.ids("/web").remove(0);
     world.cluster.tasks.get_mut(&task).unwrap().status.ready = Some(true);
     world.cluster.report(&task, TaskState::TaskRunning);

@@ -66,6 +66,7 @@ fn replacement_starts_after_the_writer_has_ended() {
         |world| world.cluster.set_draining(0, true),
         |world| world.cluster.set_shutting_down(0, true),
     ];
+
     for replace in REPLACEMENTS.into_iter().chain(moves) {
         let mut world = World::running(2, &[writer("/db", "v1")]);
         let original = world.ids("/db").remove(0);
@@ -96,11 +97,13 @@ fn silent_writer_is_replaced_when_its_agent_is_marked_gone() {
     let mut world =
         World::running(2, &[app("/db", 1, json!({"container": container("RW", false)}))]);
     let original = world.ids("/db").remove(0);
+
     world.cluster.suspect(0, true);
     world.run(60.0);
     world.cluster.set_unreachable(0, true);
     world.run(1000.0);
     assert!(world.explain("/db").contains("mezzo mark-agent-gone host0"));
+
     let mut status = world.cluster.tasks.remove(&original).unwrap().status;
     status.set_state(TaskState::TaskGoneByOperator);
     world.cluster.events.push_back(Input::Update(status));
@@ -124,9 +127,11 @@ fn overlapping_runs_wait_for_an_app_and_for_each_other() {
     let mut dump = job(json!({}), "exit");
     dump["container"] = container("RW", false);
     world.put(&[dump]);
+
     world.execute(Command::StartRun(id("/job"))).unwrap();
     world.run(10.0);
     assert!(world.explain("/job").contains("volume data, to which /db writes on host0"));
+
     world.change(Change::RemoveApp(id("/db")));
     world.run(15.0);
     let succeeded =

@@ -27,6 +27,7 @@ fn app_gets_more_resources_and_larger_volumes_with_its_data() {
         agent.free += "ports:[1-9]".parse::<Resources>().unwrap().allocate(ROLE);
     }
     let before = world.volumes("/db");
+
     let [mut larger] = size(512, 50);
     larger["requirePorts"] = json!(true);
     larger["portDefinitions"] = json!([{"port": 5}]);
@@ -65,11 +66,13 @@ fn rollback_keeps_the_larger_volume_and_frees_the_rest() {
     let mut world = World::running(1, &[resident("/db", 1)]);
     world.put(&size(512, 50));
     world.run(5.0);
+
     let rollback = world.scheduler.plan(world.now(), Change::RollBackApp(id("/db"), None)).unwrap();
     assert_eq!(
         world.scheduler.effects(&rollback, false),
         ["the volume data of /db keeps its size of 50 MiB"]
     );
+
     world.change(Change::RollBackApp(id("/db"), None));
     world.run(60.0);
     assert_eq!(sizes(&world), [[128.0, 50.0]]);

@@ -45,6 +45,7 @@ fn explanation_names_shortage_and_constraint() {
         app("/web", 3, json!({"constraints": [["hostname", "UNIQUE"]]})),
     ]);
     world.run(1.0);
+
     assert!(world.explain("/big").starts_with(
         "2 instances cannot start: not enough cpus on 2 of 2 agents (needs 20, offered at most 15)"
     ));
@@ -52,6 +53,7 @@ fn explanation_names_shortage_and_constraint() {
         world.explain("/web"),
         "1 instance cannot start: constraint hostname:UNIQUE is not met on 2 of 2 agents"
     );
+
     let entry = world.scheduler.queue(world.now()).next().unwrap();
     assert_eq!(
         (entry.count, entry.offers.declined["InsufficientCpus"]),
@@ -68,8 +70,10 @@ fn failures_delay_launches_until_app_gives_up() {
         world.run(seconds);
         assert_eq!(world.checker.launches(), launches);
     }
+
     world.fail_over();
     assert_eq!(world.explain("/web"), "gave up after 3 failures; last failure on host0: simulated");
+
     world.execute(Command::ResetDelay(id("/web"))).unwrap();
     world.run(0.0);
     assert_eq!(world.checker.launches(), 4);
@@ -92,11 +96,13 @@ fn unhealthy_task_is_withdrawn_and_reported() {
     let mut world = World::running(1, &[app("/web", 1, json!({}))]);
     let task = world.ids("/web").remove(0);
     world.events.clear();
+
     world.cluster.tasks.get_mut(&task).unwrap().status.healthy = Some(false);
     world.cluster.report(&task, TaskState::TaskRunning);
     world.run(0.0);
     assert!(world.checker.published["/web"].is_empty());
     assert!(matches!(world.events[..], [Event::HealthCheckFailed(_), Event::HealthChanged(_)]));
+
     world.cluster.report(&task, TaskState::TaskKilled);
     world.run(0.0);
     assert!(world.events.iter().any(|event| matches!(event, Event::UnhealthyKill { .. })));
@@ -183,6 +189,7 @@ fn indexes_stay_after_kill_with_scale_and_failure() {
 fn unreachable_instance_is_replaced_then_forgotten_then_killed() {
     let strategy = json!({"inactiveAfterSeconds": 10, "expungeAfterSeconds": 20});
     let mut world = World::running(2, &[app("/web", 1, json!({"unreachableStrategy": strategy}))]);
+
     world.cluster.set_unreachable(0, true);
     for expected in [&["Unreachable"][..], &["Running", "UnreachableInactive"], &["Running"]] {
         world.run(9.0);
@@ -191,6 +198,7 @@ fn unreachable_instance_is_replaced_then_forgotten_then_killed() {
         conditions.sort_unstable();
         assert_eq!(conditions, expected);
     }
+
     world.cluster.set_unreachable(0, false);
     world.run(1.0);
     assert_eq!(agents(&world, "/web"), [1]);

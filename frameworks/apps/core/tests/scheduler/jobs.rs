@@ -67,6 +67,7 @@ fn schedule_continues_after_the_clock_returns_from_the_future() {
         let mut world = World::running(1, &[job(schedule, "exit")]);
         world.clock_error = Duration::from_secs(30 * 86_400);
         world.run(60.0);
+
         world.clock_error = Duration::ZERO;
         if fails_over {
             world.fail_over();
@@ -122,12 +123,15 @@ fn failed_job_keeps_the_old_instances_until_a_user_decides() {
         let mut world = World::new(1);
         deploy(&mut world, &release("exit", "v1"));
         deploy(&mut world, &release("crash", "v2"));
+
         world.kill(&world.ids("/web")[0], false).unwrap();
         world.run(30.0);
         assert_eq!(world.commands("/web"), ["v1"]);
+
         assert!(world.try_change(Change::RollBackApp(id("/job"), None), false).is_err());
         let repair = world.scheduler.plan(world.now(), world.define(&release("exit", "v3")));
         assert!(world.scheduler.replaces_only_stalled_deployments(&repair.unwrap()));
+
         if promotes {
             world.execute(Command::Promote(id("/web"))).unwrap();
         } else {
@@ -145,11 +149,13 @@ fn repair_of_a_job_keeps_the_order_of_indirect_dependents() {
         let [job, web] = release(job_command, app_command);
         [job, web, app("/proxy", 1, json!({"cmd": proxy_command, "dependencies": ["/web"]}))]
     };
+
     let mut world = World::new(2);
     deploy(&mut world, &file("crash", "v1", "v1"));
     world.put(&file("exit", "v2", "v1"));
     world.run(1.0);
     assert!(world.ids("/proxy").is_empty());
+
     world.run(30.0);
     deploy(&mut world, &file("crash", "v3", "v2"));
     assert_eq!(deploy(&mut world, &file("exit", "v4", "v2")), DeploymentState::Succeeded);

@@ -39,6 +39,7 @@ fn assign(world: &mut World, name: &str, role: &str) -> Result<(), Error> {
 fn rejects_new_dns_name_outside_its_group() {
     let mut world = World::new(0);
     world.put(&[app("/eu-shop/web", 0, json!({})), app("/shop/web", 0, json!({}))]);
+
     let cut = format!("pay-bank{}x", "-".repeat(54));
     let container = json!({"name": cut, "resources": {"cpus": 1, "mem": 64}, "exec": {"command": {"shell": "v1"}}});
     for (definition, reason) in [
@@ -50,6 +51,7 @@ fn rejects_new_dns_name_outside_its_group() {
         let refusal = refusal(&world, definition);
         assert!(refusal.contains(reason), "{refusal}");
     }
+
     for valid in
         [format!("/shop/{}", "a".repeat(58)), format!("/{cut}y"), "/eu-shop/pay".to_owned()]
     {
@@ -62,6 +64,7 @@ fn stored_app_keeps_a_dns_name_that_is_now_refused() {
     let mut world = World::new(1);
     let long = "a".repeat(70);
     world.put(&[app("/shop/short", 0, json!({}))]);
+
     let records = std::mem::take(&mut world.records).into_iter();
     world.records = records
         .map(|(key, value)| {
@@ -70,6 +73,7 @@ fn stored_app_keeps_a_dns_name_that_is_now_refused() {
         })
         .collect();
     world.fail_over();
+
     assert!(world.scheduler.catalog().app(&id(&format!("/shop/{long}"))).is_some());
     assert_eq!(refusal(&world, json!({"id": format!("/shop/{long}"), "instances": 1})), "");
 }
@@ -81,6 +85,7 @@ fn rejects_routes_that_share_cookies_with_the_masters() {
     for domain in ["example.org", "apps.m1.example.org", "10.0.0.1", "10.0.0.9"] {
         assign(&mut world, domain, "shop").unwrap();
     }
+
     for host in [
         "m1.example.org",
         "m2",
@@ -93,6 +98,7 @@ fn rejects_routes_that_share_cookies_with_the_masters() {
         let refusal = route_refusal(&world, "shop", host);
         assert!(refusal.contains("of the masters"), "{host}: {refusal}");
     }
+
     for host in ["web.example.org", "web.m2", "web.localhost", "a.apps.m1.example.org", "10.0.0.9"]
     {
         assert_eq!(route_refusal(&world, "shop", host), "");
@@ -105,6 +111,7 @@ fn assigned_domain_is_only_for_its_role_and_sub_roles() {
     assign(&mut world, "example.org", "shop").unwrap();
     assign(&mut world, "bank.example.org", "bank").unwrap();
     world.fail_over();
+
     for (role, host, is_allowed) in [
         ("shop", "example.org", true),
         ("shop/eu", "a.b.example.org", true),
@@ -117,6 +124,7 @@ fn assigned_domain_is_only_for_its_role_and_sub_roles() {
         let refusal = route_refusal(&world, role, host);
         assert_eq!(refusal.is_empty(), is_allowed, "{role} {host}: {refusal}");
     }
+
     world.execute(Command::ReleaseDomain("example.org".to_owned())).unwrap();
     world.fail_over();
     assert_eq!(route_refusal(&world, "bank", "example.org"), "");
@@ -167,6 +175,7 @@ fn failed_update_says_why_it_cannot_bring_back_a_route() {
     world.cluster.agents[0].free += "ports:[31000-31009]".parse::<Resources>().unwrap();
     world.put(&[app("/web", 1, fields)]);
     world.run(5.0);
+
     assign(&mut world, "bank.example", "bank").unwrap();
     let plan = world.put(&[json!({"id": "/web", "cmd": "crash", "mezzo": routes("shop.example")})]);
     world.run(30.0);

@@ -145,6 +145,7 @@ fn rejects_foreign_and_unusable_vips() {
         assert!(refusal.contains(reason), "{refusal}");
     }
     assert_eq!(refusal(&world, with_vip("/bank/db", 0, "192.0.2.7:80")), "");
+
     world.change(Change::RemoveApp(id("/shop/db")));
     assert_eq!(refusal(&world, with_vip("/bank/db", 0, "/shop/db:5432")), "");
 }

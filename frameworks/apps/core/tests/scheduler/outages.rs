@@ -36,6 +36,7 @@ fn masters_that_lose_all_agents_keep_all_routes_and_tasks() {
     let mut world = every_kind();
     let before = (APPS.map(|name| world.ids(name)), world.checker.published.clone());
     let launches = world.checker.launches();
+
     for agent in 0..3 {
         world.cluster.suspect(agent, false);
     }
@@ -44,6 +45,7 @@ fn masters_that_lose_all_agents_keep_all_routes_and_tasks() {
         world.cluster.set_unreachable(agent, true);
     }
     world.run(400.0);
+
     world.fail_over();
     world.run(420.0);
     assert_eq!(world.checker.published, before.1);
@@ -64,6 +66,7 @@ fn agent_without_instances_that_returns_first_causes_no_replacement() {
     for was_only_suspect in [true, false] {
         let mut world = World::running(1, &[app("/web", 1, json!({})), job(json!({}), "endless")]);
         world.cluster.add_agent();
+
         world.cluster.suspect(1, false);
         world.cluster.set_unreachable(0, true);
         world.run(5.0);
@@ -72,6 +75,7 @@ fn agent_without_instances_that_returns_first_causes_no_replacement() {
             world.fail_over();
             world.run(100.0);
         }
+
         world.cluster.set_unreachable(1, false);
         world.run(5.0);
         world.reconnect();
@@ -179,6 +183,7 @@ fn shutdown_stops_instance_without_room_unless_it_is_cancelled() {
         world.cluster.set_shutting_down(0, true);
         world.run(5.0);
         assert_eq!(world.ids("/web"), original);
+
         world.cluster.set_shutting_down(0, !is_cancelled);
         world.run(3.0);
         assert_eq!(world.ids("/web").is_empty(), !is_cancelled);

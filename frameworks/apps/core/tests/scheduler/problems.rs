@@ -28,6 +28,7 @@ fn broken_network_gets_no_new_instance_until_its_repair() {
         let name = waiting["id"].as_str().unwrap();
         let mut world = World::running(1, &[bridged(app("/old", 1, json!({})))]);
         let old = world.ids("/old");
+
         world.cluster.set_problem(0, bridge(), Some("allow forwarding"));
         world.run(1.0);
         world.put(&[bridged(waiting.clone()), app("/host", 1, json!({}))]);

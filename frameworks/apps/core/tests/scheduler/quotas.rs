@@ -26,10 +26,12 @@ fn update_names_limit_at_once_and_in_reason_of_rollback() {
     let plan = world.put(&[app("/web", 2, json!({"cmd": "v2", "mezzo": {"progressDeadline": 6}}))]);
     let reason =
         |world: &World| world.scheduler.deployment_status(plan.id).unwrap().reason.unwrap();
+
     world.run(1.5);
     for text in [world.explain("/web"), reason(&world)] {
         assert!(text.contains(LIMIT) && text.contains("--min-capacity"), "{text}");
     }
+
     world.run(10.0);
     assert_eq!(world.state(&plan), DeploymentState::Failed);
     assert!(reason(&world).contains(LIMIT), "{}", reason(&world));

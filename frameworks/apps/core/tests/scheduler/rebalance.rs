@@ -38,6 +38,7 @@ fn moves_the_fewest_instances_within_the_strategy() {
         // A waiting app keeps the offers coming, so freed room is offered before the declined
         // agents.
         world.put(&[app("/huge", 1, json!({"cpus": 99}))]);
+
         for moved in [4, 0] {
             start(&mut world);
             let (result, spread) = finish(&mut world);
@@ -82,6 +83,7 @@ fn keeps_the_old_instance_if_its_replacement_fails_hangs_or_has_no_room() {
         let mut world = crowded(json!({"mezzo": {"progressDeadline": 20}}));
         let tasks = world.ids("/web");
         world.cluster.cpu_limit = (problem == "no room").then_some(6.0);
+
         start(&mut world);
         world.run(0.0);
         match world.ids("/web").iter().find(|task| !tasks.contains(task)) {
@@ -89,6 +91,7 @@ fn keeps_the_old_instance_if_its_replacement_fails_hangs_or_has_no_room() {
             Some(new) => world.cluster.tasks.get_mut(new).unwrap().next_step_ms = None,
             None => {}
         }
+
         let (result, _) = finish(&mut world);
         assert!(result.problem.unwrap().contains(problem), "{problem}");
         assert_eq!(world.ids("/web"), tasks, "{problem}");
@@ -110,6 +113,7 @@ fn refuses_volumes_and_gives_way_to_a_deployment() {
     let mut world = crowded(json!({}));
     world.put(&[resident("/db", 2)]);
     world.run(5.0);
+
     start(&mut world);
     world.run(0.0);
     world.try_change(world.define(&[json!({"id": "/web", "cmd": "v2"})]), false).unwrap();
@@ -117,6 +121,7 @@ fn refuses_volumes_and_gives_way_to_a_deployment() {
         let refusal = world.execute(Command::Rebalance(id(name)));
         assert!(matches!(refusal, Err(Error::NotRebalanceable(_, reason)) if reason == expected));
     }
+
     world.run(30.0);
     assert_eq!(world.commands("/web"), ["v2"; 6]);
 }

@@ -41,15 +41,19 @@ fn scenario() -> Records {
             job(json!({"timeout": 60, "schedule": schedule}), "endless"),
         ],
     );
+
     let creation = world.put(&[resident("/kept", 1), app("/sick", 1, json!({"cmd": "sick"}))]);
     world.run(5.0);
     world.change(Change::RollBack(creation.id));
+
     world.execute(Command::StartRun(id("/job"))).unwrap();
     world.put(&[json!({"id": "/canary", "cmd": "v2"})]);
     world.put(&[json!({"id": "/paused", "cmd": "crash"})]);
+
     world.set_secret("*", "registry", 1);
     let complete = include_str!("../../../model/tests/definitions/complete.json");
     world.put(&serde_json::from_str::<Vec<Value>>(complete).unwrap());
+
     crate::network::enable(&mut world);
     let private = json!({"networks": [{"mode": "container"}], "mezzo": {"allowFrom": ["shop"]}});
     world.put(&[app("/private", 0, private)]);
@@ -61,6 +65,7 @@ fn scenario() -> Records {
             "files": [{"path": "data", "content": "AA==", "base64": true}],
         },
     })]);
+
     world.checker.wiped.push("gone.".to_owned());
     world.change(Change::RemoveApp(id("/gone")));
     world.run(5.0);
@@ -78,6 +83,7 @@ fn scenario() -> Records {
     while world.scheduler.instances(&id("/pod")).next().is_none() {
         assert!(world.step(world.cluster.now_ms));
     }
+
     let backup = world.records.clone();
     world.restore(&backup);
     world.run(1.0);
@@ -86,6 +92,7 @@ fn scenario() -> Records {
     world.records.retain(|key, _| {
         ["hold", "recovery", "abandoned"].iter().any(|table| key.starts_with(table))
     });
+
     let special = records_of_silent_agents().into_iter().chain(records_of_scaling());
     special.chain(world.records).chain(backup).collect()
 }
@@ -106,10 +113,12 @@ fn records_of_scaling() -> Records {
         )]);
         world.run(5.0);
     }
+
     world.cluster.add_agent();
     world.cluster.add_ports();
     world.execute(Command::Rebalance(id("/scaled"))).unwrap();
     world.run(0.0);
+
     world.records.retain(|key, _| key.contains("scaled"));
     world.records
 }
@@ -131,6 +140,7 @@ fn fields(records: &Records) -> BTreeSet<String> {
     let table = |key: &str| key.split(':').next().unwrap().to_owned();
     let values = records.iter().map(|(key, value)| (table(key), serde_json::from_slice(value)));
     let mut pending = Vec::from_iter(values.map(|(table, value)| (table, value.unwrap())));
+
     let mut paths = BTreeSet::new();
     while let Some((path, value)) = pending.pop() {
         match value {
@@ -167,6 +177,7 @@ fn scheduler_continues_from_each_sample() {
         world.fail_over();
         world.scheduler.check_invariants().unwrap();
         assert!(world.scheduler.unreadable_records().is_empty());
+
         let status = |name| world.scheduler.status(world.now(), &id(name), |_| true).unwrap();
         for (name, instances) in
             [("/canary", 3), ("/node", 2), ("/db", 1), ("/job", 1), ("/pod", 1)]
@@ -190,6 +201,7 @@ fn unreadable_record_holds_only_its_app_until_it_is_readable_or_adopted() {
             let broken = "{\"newer\": true}".as_bytes();
             world.put(&[json!({"id": "/db", "mem": 9000})]);
             world.run(5.0);
+
             let is_of_db = |key: &&String| key.contains("db") || table == "plan";
             let key = world.records.keys().filter(|key| key.starts_with(table)).find(is_of_db);
             let key = key.unwrap().clone();

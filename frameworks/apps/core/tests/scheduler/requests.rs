@@ -93,6 +93,7 @@ fn request_for_all(world: &mut World, apps: &[Value; 2], name: &PathId) {
             world.define(&apps)
         }
     };
+
     let force = world.below(4) > 0;
     _ = world.try_change(change, force);
 }
@@ -105,16 +106,19 @@ fn request_for_app(world: &mut World, name: &PathId, other: &PathId) {
         Some((status.app, state.filter(|state| *state != DeploymentState::Running)))
     };
     let before = observe(world);
+
     let app = world.scheduler.catalog().app(name).unwrap().clone();
     let Some(change) = random_change(world, &app) else { return };
     let is_rollback = matches!(change, Change::RollBackApp(_, None));
     let force = world.below(4) > 0;
+
     // A crash would change the state of the deployments too.
     let may_crash = world.crash_after.is_some();
     let is_accepted = world.try_change(change, force).is_ok();
     if may_crash || !is_accepted {
         return;
     }
+
     if let Some((definition, state)) = before {
         let after = observe(world).unwrap();
         assert!(
@@ -122,6 +126,7 @@ fn request_for_app(world: &mut World, name: &PathId, other: &PathId) {
             "only-named: {other}"
         );
     }
+
     if is_rollback && app.mezzo.job.is_none() {
         let after = world.scheduler.catalog().app(name).unwrap();
         assert_eq!(after.instances, app.instances, "scaling-stays: {name}");

@@ -19,9 +19,11 @@ fn tasks_are_kept_only_if_a_resize_is_wanted_sufficient_and_successful() {
             &[app("/web", 3, json!({"cmd": old, "mezzo": {"resizeInPlace": is_wanted}}))],
         );
         let before = world.ids("/web");
+
         let plan = world.put(&[json!({"id": "/web", "cpus": 2, "cmd": new})]);
         world.run(30.0);
         assert_eq!(world.state(&plan), Succeeded);
+
         world.fail_over();
         world.run(30.0);
         assert_eq!(world.ids("/web") == before, is_kept, "{is_wanted} {old} {new}");

@@ -40,6 +40,7 @@ fn restore_starts_and_kills_nothing_and_unchanged_apps_resume() {
         }
         world.fail_over();
     }
+
     world.cluster.report(&world.ids("/same")[0], TaskState::TaskFailed);
     world.run(5.0);
     assert_eq!(world.ids("/same").len(), 2);
@@ -52,6 +53,7 @@ fn adoption_replaces_unknown_tasks_in_a_rolling_update() {
     world.put(&[app("/web", 2, json!({"portDefinitions": [{"protocol": "udp,tcp"}, {}]}))]);
     world.run(5.0);
     let backup = world.records.clone();
+
     world.put(&[json!({"id": "/web", "cmd": "v2"})]);
     world.run(5.0);
     let ports = |world: &World| {
@@ -68,6 +70,7 @@ fn adoption_replaces_unknown_tasks_in_a_rolling_update() {
         world.scheduler.plan_adoption(&id("/web")).unwrap()[1..],
         ["/web: replace 2 instances with an unknown or earlier configuration, in a rolling update"]
     );
+
     adopt(&mut world, "/web");
     assert!(world.ids("/web").iter().all(|task| !before.0.contains(task)));
     assert_eq!(
@@ -105,6 +108,7 @@ fn newer_database_waits_for_its_volume_whether_or_not_its_task_runs() {
         world.restore(&backup);
         world.put(&[resident("/db", 1)]);
         world.run(100.0);
+
         world.cluster.set_unreachable(before[0].0, false);
         world.run(20.0);
         if is_running {
@@ -122,10 +126,12 @@ fn app_with_other_volumes_cannot_adopt_a_task_and_keeps_its_data_when_it_is_remo
     world.change(Change::RemoveApp(id("/db")));
     world.put(&[resident("/db", 1)]);
     world.run(5.0);
+
     world.restore(&backup);
     world.run(5.0);
     let refusal = world.execute(Command::Adopt(id("/db")));
     assert!(matches!(refusal, Err(Error::NotAdoptable(_, Misfit::Volumes))), "{refusal:?}");
+
     world.change(Change::RemoveApp(id("/db")));
     world.run(60.0);
     assert_eq!((all_tasks(&world).len(), world.scheduler.volumes(&id("/db")).len()), (0, 1));
@@ -137,12 +143,14 @@ fn task_on_a_late_agent_runs_until_a_user_removes_it() {
     let backup = world.records.clone();
     world.put(&[app("/new", 1, json!({}))]);
     world.run(5.0);
+
     world.cluster.set_unreachable(0, true);
     world.restore(&backup);
     world.run(100_000.0);
     world.cluster.set_unreachable(0, false);
     world.run(60.0);
     assert_eq!((world.held(), all_tasks(&world).len()), (vec!["/new".to_owned()], 1));
+
     world.execute(Command::Discard(id("/new"))).unwrap();
     world.run(60.0);
     assert_eq!((world.held().len(), all_tasks(&world).len()), (0, 0));
@@ -154,12 +162,14 @@ fn tasks_that_were_given_up_after_the_restore_are_killed() {
     world.restore(&world.records.clone());
     world.put(&[app("/new", 2, json!({}))]);
     world.run(5.0);
+
     world.cluster.set_unreachable(0, true);
     world.run(5.0);
     for name in ["/old", "/new"] {
         world.change(Change::Restart(vec![id(name)]));
     }
     world.run(5.0);
+
     world.fail_over();
     world.cluster.set_unreachable(0, false);
     world.run(60.0);
@@ -174,11 +184,13 @@ fn user_chooses_between_two_databases_with_the_same_index() {
     world.run(5.0);
     let before = world.volumes("/db");
     let task = world.ids("/db").remove(0);
+
     world.cluster.set_unreachable(before[0].0, true);
     world.restore(&backup);
     world.checker.wiped.push("db.".to_owned());
     world.put(&[resident("/db", 1)]);
     world.run(700.0);
+
     world.cluster.set_unreachable(before[0].0, false);
     world.run(60.0);
     let refusal = world.execute(Command::Adopt(id("/db")));
@@ -213,10 +225,12 @@ fn adoption_promotes_no_canary_and_keeps_the_rollback() {
     let backup = world.records.clone();
     world.cluster.report(&world.ids("/web")[3], TaskState::TaskFailed);
     world.run(5.0);
+
     world.restore(&backup);
     world.run(5.0);
     adopt(&mut world, "/web");
     assert_eq!(world.commands("/web"), ["bad", "v1", "v1", "v1"]);
+
     world.change(Change::RollBackApp(id("/web"), None));
     world.run(5.0);
     assert_eq!(world.commands("/web"), ["v1"; 3]);
@@ -242,11 +256,13 @@ fn tasks_of_a_returning_agent_get_requests_within_seconds() {
     let backup = world.records.clone();
     world.change(Change::Restart(vec![id("/web")]));
     world.run(5.0);
+
     // The master knows no task before the agent has registered, and does not announce the tasks
     // afterwards.
     let tasks = std::mem::take(&mut world.cluster.tasks);
     world.restore(&backup);
     world.run(3.0);
+
     world.cluster.tasks = tasks;
     world.run(2.0);
     assert_eq!(world.checker.published["/web"].len(), 1);

@@ -27,6 +27,7 @@ fn rollback_of_one_app_leaves_the_other_apps_of_its_deployment_alone() {
     world.put(&[&updates[..], &[resident("/db", 1)]].concat());
     world.run(5.0);
     let before = (world.ids("/db"), world.ids("/api"));
+
     let plan = world.scheduler.plan(world.now(), Change::RollBackApp(id("/web"), None)).unwrap();
     assert_eq!(
         world.scheduler.effects(&plan, false),
@@ -34,6 +35,7 @@ fn rollback_of_one_app_leaves_the_other_apps_of_its_deployment_alone() {
             "the running deployment of /web ends for this app; its other apps continue, except that dependent updates pause"
         ]
     );
+
     roll_back(&mut world).unwrap();
     assert_eq!(world.commands("/web"), ["v1"]);
     assert_eq!((world.ids("/db"), world.ids("/api")), before);
@@ -53,11 +55,13 @@ fn failed_update_rolls_back_only_its_app_and_pauses_the_updates_that_wait_for_it
         limited("/web", &["/api"]),
     ];
     let mut world = World::running(2, &apps);
+
     let commands = [("/api", "crash"), ("/cache", "v2"), ("/mail", "v2"), ("/web", "v2")];
     let plan = world.put(&commands.map(|(name, command)| json!({"id": name, "cmd": command})));
     world.run(30.0);
     assert_eq!(world.state(&plan), Failed);
     assert_eq!(commands.map(|(name, _)| world.commands(name)), [["v1"], ["v2"], ["v2"], ["v1"]]);
+
     world.execute(Command::Promote(id("/web"))).unwrap();
     world.run(5.0);
     assert_eq!(
@@ -84,6 +88,7 @@ fn rollback_after_scaling_during_a_canary_returns_to_the_working_version() {
         world.run(5.0);
         let scaling = world.put(&web(json!({"instances": 4})));
         world.run(5.0);
+
         world.change(if is_whole_deployment {
             Change::RollBack(scaling.id)
         } else {
@@ -105,6 +110,7 @@ fn rollbacks_skip_failed_versions_and_scaling_however_long_the_history() {
         world.put(&web(change.clone()));
     }
     world.run(5.0);
+
     for expected in ["v2", "v1"] {
         world.fail_over();
         roll_back(&mut world).unwrap();
@@ -176,6 +182,7 @@ fn update_pauses_if_its_dependency_never_works_or_leaves_the_deployment() {
         let [update] = web(json!({"cmd": "v2", "dependencies": [dependency["id"]]}));
         world.put(&[dependency, update]);
         world.run(10.0);
+
         match case {
             "rollback" => {
                 world.change(Change::RollBackApp(id("/api"), None));
@@ -224,11 +231,13 @@ fn scaling_promotes_no_update() {
         world.put(&web(json!({"cmd": "bad"})));
         world.run(1.0);
         world.cluster.report(&world.ids("/web")[0], TaskState::TaskFailed);
+
         for instances in [2, 0, 3] {
             world.run(60.0);
             world.put(&web(json!({"instances": instances})));
         }
         world.run(60.0);
+
         let commands = world.commands("/web");
         assert_eq!(
             (commands.iter().filter(|cmd| *cmd == "bad").count(), commands.len()),

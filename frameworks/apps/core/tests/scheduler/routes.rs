@@ -45,6 +45,7 @@ fn apps_share_a_host_only_within_a_group_and_with_equal_settings() {
     allow(&mut world, "1-2");
     world.put(&[routed("/shop/web", json!([secure("", "a"), "tcp://:1"]))]);
     world.fail_over();
+
     for (name, route, reason) in [
         ("/shop/api", json!("https://shop"), ""),
         ("/shop/api", json!("shop/api"), ""),
@@ -62,6 +63,7 @@ fn apps_share_a_host_only_within_a_group_and_with_equal_settings() {
             "{route}: {refusal}"
         );
     }
+
     let rivals = ["/a", "/b"].map(|name| routed(name, json!(["tcp://:2"])));
     assert!(world.try_change(world.define(&rivals), true).is_err());
 }
@@ -139,6 +141,7 @@ fn reads_stored_settings_and_decisions() {
     ] {
         world.records.insert(key.to_owned(), value.to_string().into_bytes());
     }
+
     restart_with_group(&mut world, None);
     assert_eq!(published(&world, "/web"), "tcp://:5 grpc://a/b");
 }

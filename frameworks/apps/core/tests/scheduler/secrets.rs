@@ -72,6 +72,7 @@ fn every_kind_of_rollback_restores_the_version() {
         let first = (**world.scheduler.catalog().app(&id(WEB)).unwrap()).clone();
         world.change(restart());
         assert_eq!(references(&mut world, WEB), ["/key@2"]);
+
         world.change(match kind {
             "app" => Change::RollBackApp(id(WEB), None),
             "group" => Change::RevertGroup(id("/shop"), first.version),
@@ -88,6 +89,7 @@ fn undoing_an_update_keeps_the_old_tasks_even_without_the_secret() {
         let tasks = world.ids(WEB);
         let update = world.put(&[json!({"id": WEB, "cmd": "crash"})]);
         assert_eq!(uses(&world), [(Some(1), Earlier), (Some(2), Pinned)]);
+
         world.secrets.versions.clear();
         match kind {
             "deployment" => {
@@ -186,6 +188,7 @@ fn pod_pins_variables_volumes_and_pull_configs() {
         pod["secrets"][name] = json!({"source": name});
         world.set_secret(ROLE, name, 4);
     }
+
     world.put(&[pod]);
     let pod = world.scheduler.catalog().app(&id("/pod")).unwrap();
     let launch = format!("{:?}", pod.task_group(&Launch::default(), str::to_owned));

@@ -54,11 +54,13 @@ fn simulate(seed: u64) -> World {
     let config = Config { batch_bytes_max: 3000, versions_max: 2, ..Config::default() };
     let mut world = World::with(AGENTS, seed, config);
     world.is_traced = chosen_seed().is_some();
+
     let apps = apps(&mut world);
     let mut user = User::default();
     user.put(&mut world, &apps);
     let head_start = pick(&mut world, &[0.0, 3.0, 3.0]);
     world.run(head_start);
+
     let mut backup = None;
     let backup_at = world.below(4 * ACTIONS);
     for action in 0..ACTIONS {
@@ -73,15 +75,18 @@ fn simulate(seed: u64) -> World {
         } else {
             fault(&mut world)
         }
+
         // The next action often meets messages that are still on their way.
         let end_ms = world.cluster.now_ms + pick(&mut world, &[500, 2000, 8000]);
         for _ in 0..pick(&mut world, &[2, 5, 15, 60]) {
             world.step(end_ms);
         }
     }
+
     user.check(&world);
     heal(&mut world);
     check_final_state(&world);
+
     if let Some(backup) = backup.filter(|records| records.contains_key("framework:ids")) {
         check_restore(&mut world, &backup);
     }
@@ -110,6 +115,7 @@ fn check_restore(world: &mut World, backup: &Records) {
     let latest: Vec<App> =
         world.scheduler.catalog().apps(&id("/")).map(|app| App::clone(app)).collect();
     let before = tasks(world);
+
     world.restore(backup);
     world.run(50.0);
     assert_eq!(tasks(world), before, "restore-kills-nothing");
@@ -124,6 +130,7 @@ fn check_restore(world: &mut World, backup: &Records) {
             world.execute(Command::Adopt(app.id.clone())).unwrap();
         }
     }
+
     // An instance waits for its volume even if that was wiped after the backup.
     let resources = format!("{:?}", world.cluster.state());
     let mut wiped =
@@ -132,6 +139,7 @@ fn check_restore(world: &mut World, backup: &Records) {
     for instance in &wiped {
         world.kill(instance, true).unwrap();
     }
+
     heal(world);
     check_final_state(world);
 }
@@ -151,6 +159,7 @@ fn apps(world: &mut World) -> [Value; 2] {
             app("/db", 2, json!({"container": with_volume(10), "mezzo": settings}))
         }
     };
+
     let patient = json!({"inactiveAfterSeconds": 1, "expungeAfterSeconds": 10});
     let fields = json!({
         "dependencies": [other["id"]],
@@ -208,6 +217,7 @@ fn fault(world: &mut World) {
         12 => world.cluster.set_shutting_down(agent, !world.cluster.agents[agent].is_shutting_down),
         _ => world.reconnect(),
     }
+
     // The news of a fault can be lost too.
     if world.below(6) == 0 {
         world.reconnect();
@@ -231,6 +241,7 @@ fn heal(world: &mut World) {
             world.cluster.set_unreachable(agent, false);
         }
     }
+
     for seconds in [30.0, 30.0, 60.0] {
         for app in Vec::from_iter(world.scheduler.catalog().apps(&id("/")).cloned()) {
             let mut repair = json!({"id": app.id, "mem": app.mem.min(512.0)});
@@ -257,6 +268,7 @@ fn check_final_state(world: &World) {
         "deployments-end: {:?}",
         Vec::from_iter(running.iter().map(explain))
     );
+
     let mut total = 0;
     for app in world.scheduler.catalog().apps(&id("/")) {
         let is_per_agent = app.mezzo.instances.is_some() && app.instances > 0;
@@ -269,17 +281,20 @@ fn check_final_state(world: &World) {
             "exact-instances: {name}: {}",
             world.explain(name)
         );
+
         let places =
             world.tasks(name, |task| if is_per_agent { task.agent } else { task.index as usize });
         assert_eq!(BTreeSet::from_iter(places).len(), count, "exact-instances: {name} has doubles");
         assert_eq!(world.checker.published[name], BTreeSet::from_iter(world.ids(name)));
         assert!(world.scheduler.runs(&app.id).iter().all(|run| run.state != RunState::Active));
+
         for volume in world.tasks(name, |task| task.resources.persistent_volumes()) {
             let defined: u64 = app.persistent_volumes().map(|(_, volume)| volume.size).sum();
             assert!(volume.disk_mb().to_f64() >= defined as f64, "exact-size: {name}");
         }
         total += count;
     }
+
     let unused = format!("{:?}", Vec::from_iter(world.cluster.unused_reservations().iter()));
     for instance in world.scheduler.all_instances() {
         assert!(!unused.contains(&instance.id.to_string()), "exact-size: {unused}");

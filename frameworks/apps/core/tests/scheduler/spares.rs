@@ -27,6 +27,7 @@ fn spare_restores_capacity_while_original_is_unknown_and_routed() {
     world.run(4.0);
     assert_eq!(world.tasks("/web", |task| task.index), [0, 0, 1, 2]);
     assert!(world.checker.published["/web"].contains(&originals[0]));
+
     let status = world.scheduler.status(world.now(), &id("/web"), |_| true).unwrap();
     let original = status.instances.iter().find(|found| found.task_id == originals[0]).unwrap();
     assert_eq!((original.state, status.ready, status.unknown), (InstanceState::Unknown, 3, 1));
@@ -69,6 +70,7 @@ fn spare_takes_slot_of_original_that_ends_or_becomes_unreachable() {
         world.cluster.suspect(0, true);
         world.run(1.0);
         let original = std::mem::replace(&mut expected[0], spares(&world).remove(0));
+
         if ends {
             world.cluster.report(&original, TaskState::TaskGone);
             world.cluster.trust(0);
@@ -87,13 +89,16 @@ fn suspect_spare_gets_a_spare_until_it_returns() {
     let (mut world, originals) = spread(json!({}));
     world.cluster.suspect(0, true);
     world.run(1.0);
+
     let agent = world.cluster.tasks[&spares(&world)[0]].agent;
     world.cluster.suspect(agent, true);
     world.run(1.0);
     assert!(world.explain("/web").starts_with("3 of 3 instances ready, 3 unknown"));
+
     world.cluster.trust(agent);
     world.run(1.0);
     assert_eq!(spares(&world).len(), 2);
+
     world.cluster.trust(0);
     world.run(31.0);
     assert_eq!(world.ids("/web"), originals);
@@ -117,9 +122,11 @@ fn app_that_must_not_run_twice_gets_no_spare_and_says_why() {
         let mut world = World::running(2, std::slice::from_ref(&definition));
         let name = definition["id"].as_str().unwrap();
         let originals = world.ids(name);
+
         world.cluster.suspect(0, true);
         world.run(60.0);
         assert!(world.explain(name).contains(reason), "{}", world.explain(name));
+
         world.cluster.trust(0);
         world.run(1.0);
         assert_eq!(world.ids(name), originals, "{reason}");
@@ -204,6 +211,7 @@ fn only_a_singleton_makes_a_deployment_wait_for_a_silent_agent() {
             let original = world.ids("/web").remove(0);
             world.cluster.suspect(0, true);
             world.run(1.0);
+
             let plan = world.change(change);
             world.run(5.0);
             let status = world.scheduler.deployment_status(plan.id).unwrap();

@@ -41,6 +41,7 @@ impl Task {
         let variable =
             |name| variables.iter().find(|variable| variable.name == name).unwrap().value();
         let secrets = variables.iter().filter_map(|variable| variable.secret.clone()?.reference);
+
         Task {
             id: info.task_id.value.clone(),
             app: variable("MARATHON_APP_ID").to_owned(),

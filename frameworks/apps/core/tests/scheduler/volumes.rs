@@ -187,6 +187,7 @@ fn instance_that_waits_for_an_offer_gives_way_only_to_a_ready_instance() {
         for task in &tasks[..restarted] {
             world.kill(task, false).unwrap();
         }
+
         // A draining agent makes no offers.
         world.cluster.set_draining(first_agent, true);
         let first = InstanceId::parse(&tasks[0]).unwrap();

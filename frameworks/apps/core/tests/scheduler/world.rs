@@ -104,6 +104,7 @@ impl World {
             secrets: FoundSecrets { agents_may_resolve: true, ..FoundSecrets::default() },
             random: IdSource::new([seed, 2]),
         };
+
         for _ in 0..agents {
             world.cluster.add_agent();
         }
@@ -267,6 +268,7 @@ impl World {
         if self.calls.is_empty() {
             self.cluster.allocate();
         }
+
         if (self.cluster.events.is_empty() || self.below(2) == 0)
             && let Some(call) = self.calls.pop_front()
         {
@@ -360,6 +362,7 @@ impl World {
                     app.as_str(),
                     routed.map(|instance| instance.task_id().to_string()).collect(),
                 );
+
                 let (stopping, staying): (Vec<_>, Vec<_>) =
                     self.scheduler.instances(&app).partition(|instance| instance.task.stopping);
                 let staying =

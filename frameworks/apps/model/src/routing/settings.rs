@@ -72,6 +72,7 @@ impl FromStr for PortRanges {
         if text == "none" {
             return Ok(PortRanges::default());
         }
+
         let mut ranges = Vec::new();
         for part in text.split(',').map(str::trim) {
             let (first, last) = part.split_once('-').unwrap_or((part, part));
@@ -80,6 +81,7 @@ impl FromStr for PortRanges {
                 _ => return Err(PortRangesError::Range(part.to_owned())),
             }
         }
+
         if ranges.len() > RANGES_MAX {
             return Err(PortRangesError::TooMany);
         }

@@ -24,6 +24,7 @@ impl Package {
             package.spec.parameters.iter().filter(|(_, parameter)| parameter.default.is_none());
         let samples =
             Values::from_iter(required.map(|(name, parameter)| (name.clone(), parameter.sample())));
+
         for profile in [&Values::new()].into_iter().chain(package.spec.profiles.values()) {
             let name = "sample".to_owned();
             let id = SAMPLE_ID;
@@ -36,6 +37,7 @@ impl Package {
                 ..Definition::default()
             };
             definition.set(&samples.clone().into_iter().chain(profile.clone()).collect())?;
+
             definition.rehearse()?;
             for (name, kind) in &package.spec.nodes {
                 let node = definition.sample_node(name, kind.first_index, Mode::Restart);
@@ -53,6 +55,7 @@ impl Definition {
         let scope = self.sample_scope(None);
         self.check_rules(&scope)?;
         self.endpoints(&scope)?;
+
         for (name, kind) in &package.spec.nodes {
             for mode in [Mode::Bootstrap, Mode::Join, Mode::Replace, Mode::Restart] {
                 let node = self.sample_node(name, kind.first_index, mode);
@@ -61,6 +64,7 @@ impl Definition {
                 self.setup(&node, &scope)?;
             }
         }
+
         let mut schedules = Texts::new();
         for (name, plan) in &package.spec.plans {
             let path = ["plans", name, "schedule"];
@@ -86,12 +90,14 @@ impl Definition {
         self.check_rules(&scope)?;
         self.check_sources(node)?;
         self.constraints(node)?;
+
         let sizes = self.sizes(&sample, &scope)?;
         let has_ports = node.volume.is_some() || !node.ports.is_empty();
         let mut new_ports = sizes.ports.iter().filter(|(name, _)| !node.ports.contains_key(*name));
         if has_ports && new_ports.any(|(_, fixed)| fixed.is_some()) {
             return Err(Error::Ports(node.name.clone()));
         }
+
         let amounts = Vec::from_iter(
             [&sizes.cpus, &sizes.mem_mb]
                 .into_iter()
@@ -156,6 +162,7 @@ impl Definition {
                 return Err(package.error_at(&[&rule.require], &rule.message).into());
             }
         }
+
         match &package.spec.insecure {
             Some(source)
                 if package.holds(source, scope)? && self.parameters["insecure"] != true =>

@@ -64,6 +64,7 @@ impl Definition {
             parse_amount((section, key) == ("resources", "cpus"), &text)
                 .ok_or_else(|| package.error(&path, format!("'{text}' is not a positive amount")))
         };
+
         let port = |(name, text): (String, String)| match text.parse() {
             Ok(port @ 1..) => Ok((name, Some(port))),
             _ if text == "auto" => Ok((name, None)),
@@ -72,6 +73,7 @@ impl Definition {
                 format!("'{text}' is neither a port nor `auto`"),
             )),
         };
+
         let ports = package.render_all(&["nodes", &node.kind, "ports"], &kind.ports, scope)?;
         let sidecars = kind
             .sidecars
@@ -94,11 +96,13 @@ impl Definition {
     pub fn setup(&self, node: &Node, scope: &Scope) -> Result<Setup, PackageError> {
         let package = &self.package;
         let kind = self.type_of(node);
+
         let mut env = self.variables("NODE", node);
         env.insert("SERVICE".to_owned(), self.name.clone());
         env.insert("PATH_PREFIX".to_owned(), self.text("path", Some(node)).to_owned());
         env.extend(package.render_all(&["env"], &package.spec.env, scope)?);
         env.extend(package.render_all(&["nodes", &node.kind, "env"], &kind.env, scope)?);
+
         let mut setup = Setup {
             software: self.software(Some(node), scope)?,
             env,
@@ -128,6 +132,7 @@ impl Definition {
         let text = package.files.get(&file).ok_or_else(|| {
             package.error(&["software"], format!("the package has no file '{file}'"))
         })?;
+
         let mut software = Software::parse(&file, text, parameter("mirror"))?;
         match (parameter("runtime"), parameter("image")) {
             ("host", _) => software.image = None,
@@ -162,6 +167,7 @@ impl Definition {
             warnings.push(self.package.render(&["warnings"], source, scope)?.trim().to_owned());
         }
         warnings.retain(|warning| !warning.is_empty());
+
         Ok(Endpoints {
             warnings,
             endpoints: self.package.render_all(

@@ -28,6 +28,7 @@ fn check(source: &str, is_expression: bool) -> Result<&str, Error> {
     let mut tokens = 0;
     let mut depth = 0_usize;
     let mut branches = 0;
+
     // The compiler reports an invalid token.
     for (token, span) in
         tokenize(source, is_expression, SyntaxConfig::default()).map_while(Result::ok)
@@ -43,6 +44,7 @@ fn check(source: &str, is_expression: bool) -> Result<&str, Error> {
             Token::Ident("elif") => branches += 1,
             _ => {}
         }
+
         if tokens > TOKENS_MAX || depth > DEPTH_MAX || branches > BRANCHES_MAX {
             let message = format!(
                 "line {} of the template is too complex; use at most {TOKENS_MAX} tokens per expression, \
@@ -72,6 +74,7 @@ mod tests {
             ["{% if a %}", "{% elif a %}", "{% endif %}"],
             ["", "{% if a %}", ""],
         ];
+
         for [start, link, end] in chains {
             let compiles = |count| {
                 let source = [start, &link.repeat(count), end].concat();

@@ -74,6 +74,7 @@ impl Parameter {
             _ => Some(Value::String(text)),
         };
         let value = value.ok_or_else(|| ValueError::Type(given.clone(), self.r#type))?;
+
         match (value.as_f64(), self.min, self.max) {
             (Some(number), Some(min), _) if number < min => Err(ValueError::Below(number, min)),
             (Some(number), _, Some(max)) if number > max => Err(ValueError::Above(number, max)),

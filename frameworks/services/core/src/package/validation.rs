@@ -44,6 +44,7 @@ pub(super) fn validate(package: &Package) -> Outcome {
             "a file's name needs letters, digits, dashes, underscores or dots",
         ));
     }
+
     root.at("name").require(is_name(&spec.name, "-"), "needs letters, digits or dashes")?;
     root.at("nodes").require(!spec.nodes.is_empty(), "needs a node type")?;
     let outputs = BTreeSet::from_iter(spec.tasks().flat_map(|task| &task.output));
@@ -51,10 +52,12 @@ pub(super) fn validate(package: &Package) -> Outcome {
         .require(outputs.len() <= OUTPUTS_MAX, "a package may store at most 4 outputs")?;
     root.at("plans")
         .require(spec.tasks().count() <= TASKS_MAX, "a package may have at most 128 tasks")?;
+
     root.at("env").names(spec.env.keys(), "_")?;
     root.at("plans").names(spec.plans.keys(), "-_")?;
     root.at("files").files(&spec.files)?;
     root.at("client_files").files(&spec.client_files)?;
+
     for (name, parameter) in &spec.parameters {
         root.at("parameters").at(name).parameter(name, parameter)?;
     }
@@ -115,6 +118,7 @@ impl<'a> Place<'a> {
         if let Some(default) = &parameter.default {
             self.succeed(parameter.accept(default))?;
         }
+
         for inherited in &parameter.inherit {
             let is_optional = parameter.default.as_ref().is_some_and(|default| default == "");
             self.require(
@@ -128,6 +132,7 @@ impl<'a> Place<'a> {
                 "`inherit` must name fixed parameters, or passwords without `plan`",
             )?;
         }
+
         if parameter.r#type == ParameterType::Secret {
             let mut sections = spec.nodes.values().map(|kind| &kind.files).chain([&spec.files]);
             self.require(
@@ -135,6 +140,7 @@ impl<'a> Place<'a> {
                 "a secret and a file cannot have the same name",
             )?;
         }
+
         let Some(plan) = &parameter.plan else {
             return self.require(!parameter.overlap, "`overlap` needs `plan`");
         };
@@ -160,6 +166,7 @@ impl<'a> Place<'a> {
             "needs 1 to 15 lower-case letters",
         )?;
         self.require(!kind.run.is_empty(), "`run` is missing")?;
+
         let is_count = kind.count.parse::<u8>().is_ok()
             || self.has_parameter(&kind.count, ParameterType::Integer);
         self.at("count")
@@ -168,10 +175,12 @@ impl<'a> Place<'a> {
         let users = self.package.spec.nodes.values().filter(|other| other.count == kind.count);
         let is_own = kind.count.parse::<u8>().is_ok() || users.count() == 1;
         self.at("count").require(is_own, "each node type needs its own parameter")?;
+
         self.at("env").names(kind.env.keys(), "_")?;
         self.at("ports").names(kind.ports.keys(), "_")?;
         self.at("sidecars").names(kind.sidecars.keys(), "-_")?;
         self.at("files").files(&kind.files)?;
+
         for (hook, tasks) in &kind.hooks {
             let hook = hook.to_string();
             let place = self.at("hooks").at(&hook);
@@ -194,6 +203,7 @@ impl<'a> Place<'a> {
         if let Some(source) = &plan.recover {
             self.at("recover").expression(source)?;
         }
+
         let has_types = plan.phases.iter().all(|task| task.types().next().is_some());
         self.at("phases")
             .require(has_types, "each phase needs `each`, `any`, `add` or `remove`")?;
@@ -215,11 +225,13 @@ impl<'a> Place<'a> {
         for kind in task.types() {
             self.at(kind).require(self.package.types.contains(kind), "unknown node type")?;
         }
+
         let is_service = |name| self.has_parameter(name, ParameterType::Service);
         self.at("software").require(
             task.software.as_deref().is_none_or(is_service),
             "must name a parameter of the type service",
         )?;
+
         self.names(task.env.keys(), "_")?;
         for (name, source) in &task.env {
             let template = complexity::template(source)
@@ -227,6 +239,7 @@ impl<'a> Place<'a> {
             self.at(name)
                 .variables(template.map(|template| template.undeclared_variables(true)))?;
         }
+
         for source in [&task.when, &task.r#where, &task.expect].into_iter().flatten() {
             self.at(source).expression(source)?;
         }

@@ -32,15 +32,18 @@ impl Service {
         }
         let restore = self.restore.as_mut().filter(|restore| restore.is_held);
         restore.ok_or(AdoptionError::NotHeld(name))?.is_held = false;
+
         let mut by_node: BTreeMap<String, Vec<v1::TaskStatus>> = BTreeMap::new();
         for (id, status) in std::mem::take(&mut self.session.inventory.strays) {
             by_node.entry(TaskName::parse(&id).node.to_owned()).or_default().push(status);
         }
+
         // The user may have cancelled the plans of the backup since.
         self.plans.clear();
         for (name, tasks) in &by_node {
             self.adopt_node(name, tasks, executors, cx)?;
         }
+
         if !by_node.is_empty() {
             self.deletion = None;
             self.releases.is_cancelled = false;
@@ -48,6 +51,7 @@ impl Service {
         if self.is_deleted() {
             return Ok(());
         }
+
         self.drop_unneeded_nodes();
         for node in self.nodes.values_mut() {
             node.claim = None;
@@ -61,6 +65,7 @@ impl Service {
                 return Err(AdoptionError::EmptyVolume(node.name.clone()).into());
             }
         }
+
         self.configure(&self.counts()?)?;
         self.plan_lost_nodes(|_| true);
         Ok(())
@@ -84,6 +89,7 @@ impl Service {
         let agent = tasks.first().and_then(|task| self.agent_of(task)).ok_or_else(missing)?.clone();
         let info = &executor.executor_info;
         let id = info.resources.iter().find_map(VolumeId::of).ok_or_else(missing)?;
+
         let mut node = match self.nodes.get(name) {
             Some(node) => node.clone(),
             None => self.missing_node(name)?,
@@ -98,6 +104,7 @@ impl Service {
             let number = self.releases.newest;
             node.applied = AppliedRelease { number, has_worked: true, ..AppliedRelease::default() };
         }
+
         let kind = self.definition.type_of(&node);
         if let Some(pod) = &mut node.pod {
             for status in tasks {
@@ -115,6 +122,7 @@ impl Service {
                 pod.apply_check(status, cx.now.unix_ns);
             }
         }
+
         self.nodes.insert(name.to_owned(), node);
         Ok(())
     }
@@ -154,6 +162,7 @@ impl Service {
         let ranges = Resources::from_proto(&pod.resources).unwrap_or_default().ports();
         let numbers = ranges.iter().flat_map(|(first, last)| first..=last);
         let mut unnamed: BTreeSet<u16> = numbers.flat_map(u16::try_from).collect();
+
         let mut ports = BTreeMap::new();
         let wanted = self.definition.rehearse_node(node).map(|(_, sizes)| sizes.ports);
         let fixed = wanted.into_iter().flatten().filter_map(|(name, port)| Some((name, port?)));
@@ -162,6 +171,7 @@ impl Service {
                 ports.insert(name, port);
             }
         }
+
         for name in self.definition.type_of(node).ports.keys() {
             if !ports.contains_key(name)
                 && let Some(port) = unnamed.pop_last()

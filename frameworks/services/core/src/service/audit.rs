@@ -35,6 +35,7 @@ impl Service {
         if self.needs_offers() {
             calls.push(calls::revive(vec![self.role()]));
         }
+
         for node in self.nodes.values() {
             let Some(volume) = &node.volume else { continue };
             for (id, task) in node.tasks() {
@@ -45,6 +46,7 @@ impl Service {
                     calls.push(calls::kill(&id.as_str().into()));
                 }
             }
+
             if let Some(replacement) = &node.replacement {
                 calls.extend(self.reconcile_volume(replacement));
             }
@@ -53,6 +55,7 @@ impl Service {
                 calls.extend(self.reconcile_volume(volume));
             }
         }
+
         for volume in &self.doomed {
             calls.extend(self.reconcile_volume(volume));
         }

@@ -25,6 +25,7 @@ impl Service {
         let has_crashed = task.role != TaskRole::Hook
             && !task.is_killed
             && status.state() == TaskState::TaskFailed;
+
         for plan in &mut self.plans {
             // Servers may restart by themselves during a recovery, or during the hooks of an
             // operation.
@@ -33,6 +34,7 @@ impl Service {
             // The agent measures volumes at intervals, so the task that filled the volume may have
             // ended.
             let was_here = expects_servers && node.latest_plan == Some(plan.header.id);
+
             let culprit = plan.steps_mut().filter(|step| step.is_open()).find(|step| {
                 let is_here = node.tasks().any(|(id, _)| step.attempt.as_ref() == Some(id));
                 // The end of the step's task can be reported before the end of the server.

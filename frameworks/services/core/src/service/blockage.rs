@@ -86,6 +86,7 @@ impl Service {
 pub(crate) fn unlisted(services: &Services) -> BTreeSet<String> {
     let mut services = Vec::from_iter(services.values());
     services.sort_by_cached_key(|service| (Reverse(service.holdings()), service.role().len()));
+
     let mut bytes = 0;
     let mut unlisted = BTreeSet::new();
     for service in services {

@@ -24,6 +24,7 @@ impl Service {
         for node in self.nodes.values_mut() {
             node.forget_failures();
         }
+
         // The change may be the cure for a failed step.
         for plan in &mut self.plans {
             if plan.header.origin <= Origin::Sequel
@@ -32,6 +33,7 @@ impl Service {
                 plan.retry();
             }
         }
+
         self.plan_configuration();
         Ok(())
     }
@@ -39,16 +41,19 @@ impl Service {
     pub(super) fn redefine(&mut self, changes: &Values) -> Result<(), Error> {
         self.check_rotations()?;
         self.definition.set(changes)?;
+
         let schedules = self.definition.rehearse()?;
         self.schedules.retain(|plan, schedule| schedules.get(plan) == Some(&schedule.cron));
         for (plan, cron) in schedules {
             self.schedules.entry(plan).or_insert(Schedule::new(cron));
         }
+
         let package = Arc::clone(&self.definition.package);
         self.last_success.retain(|plan, _| package.spec.plans.contains_key(plan));
         for (name, kind) in &package.spec.nodes {
             self.scale(name, self.definition.count(kind))?;
         }
+
         for node in self.nodes.values_mut() {
             node.outputs.retain(|name, _| {
                 package.spec.tasks().any(|task| task.output.as_ref() == Some(name))
@@ -58,6 +63,7 @@ impl Service {
             node.fingerprint = fingerprint;
             node.layout = Layout::of(&sizes);
         }
+
         self.record_release()
     }
 
@@ -97,6 +103,7 @@ impl Service {
         if !(self.next_index(kind)..=INDEX_MAX).contains(&index) {
             return Err(Error::Indexes(self.next_index(kind)));
         }
+
         let is_founder = !self.is_deployed
             && self.nodes.values().all(|node| node.is_blank() && node.claim.is_none());
         let node =
@@ -131,11 +138,13 @@ impl Service {
         if !types.contains(kind) {
             return Err(Error::unknown("node type", kind, types));
         }
+
         let next = self.next_index(kind);
         let (first, last) = new.indexes.unwrap_or((next, next));
         if first > last {
             return Err(Error::Indexes(next));
         }
+
         let settings = self.definition.accept_settings(&new.parameters)?;
         if !settings.is_empty() {
             self.check_not_cancelled(&BTreeSet::new())?;
@@ -156,6 +165,7 @@ impl Service {
         if matches!(action, NodeAction::Update) {
             self.check_not_cancelled(&names)?;
         }
+
         let is_selected = |node: &Node| names.contains(&node.name);
         let mut selected = self.nodes.values_mut().filter(|node| is_selected(node));
         match action {
@@ -200,6 +210,7 @@ impl Service {
                 }
             }
         }
+
         Error::check_limit("unfinished plans", self.plans.len(), PLANS_MAX)
     }
 
@@ -236,6 +247,7 @@ impl Service {
                 self.plans.iter().map(|plan| &plan.header.name),
             ));
         }
+
         let mut plans = std::mem::take(&mut self.plans);
         for plan in plans.iter_mut().filter(|plan| is_selected(plan)) {
             plan.is_paused = action == PlanAction::Pause;
@@ -252,6 +264,7 @@ impl Service {
             }
         }
         self.plans = plans;
+
         // A node whose removal was cancelled stays.
         let removals = BTreeSet::from_iter(
             self.steps()
@@ -261,6 +274,7 @@ impl Service {
         for node in self.nodes.values_mut() {
             node.is_leaving &= removals.contains(&node.name);
         }
+
         // Nodes that were added in the meantime can bring the count above its limit. The next
         // update then removes a node.
         let counts = self.counts()?;
@@ -281,6 +295,7 @@ impl Service {
         if plan.header.origin == Origin::Configuration {
             self.releases.is_cancelled = true;
         }
+
         plan.keep_committed_steps();
         for phase in &mut plan.phases {
             for step in
@@ -290,6 +305,7 @@ impl Service {
                     step.operation.replace(Operation::Start).is_some_and(Operation::stops);
                 let has_failed_start = step.state == StepState::Failed && step.has_failed_start;
                 step.reset(StepState::Complete);
+
                 let Some(node) = self.nodes.get_mut(&step.node) else { continue };
                 node.claim = None;
                 if was_stopping
@@ -311,6 +327,7 @@ impl Service {
             self.nodes.retain(|_, node| node.tasks().any(|(_, task)| !task.is_killed));
             self.doomed.clear();
         }
+
         self.deletion =
             self.deletion.max(Some(if data { Deletion::DeleteData } else { Deletion::KeepData }));
         self.plans.clear();

@@ -50,6 +50,7 @@ impl Service {
                 None => cx.now.plus(self.begin_handover(&name, cx)),
             };
             let is_due = cx.is_due(deadline_ns);
+
             if let Some(drain) = self.committed_drain(&name)
                 && (is_due || drain.state == StepState::Failed)
             {
@@ -58,6 +59,7 @@ impl Service {
                 drain.actions = [Action::Stop(Goal::Maintenance)].into();
                 drain.message.clear();
             }
+
             let Some(node) = self.nodes.get_mut(&name) else { continue };
             node.shutdown_at_ns = Some(deadline_ns);
             node.message = "stopped for a shutdown of its machine".to_owned();
@@ -79,6 +81,7 @@ impl Service {
         if !can_hand_over {
             return Duration::ZERO;
         }
+
         // A step that has claimed the node runs its own hooks.
         if node.claim.is_none() {
             self.plan_operation(Origin::Maintenance, Operation::Drain, false, |node| {

@@ -66,6 +66,7 @@ impl Service {
             // Giving resources back is never urgent.
             Need::Surplus { .. } | Need::Destruction { .. } | Need::Inventory => return Ok(None),
         };
+
         if cx.is_draining(node) {
             return Ok(None);
         }
@@ -84,6 +85,7 @@ impl Service {
             let ports = sizes.ports.values();
             pod.ports.extend(ports.map(|port| port.map_or(PortDemand::Any, PortDemand::Fixed)));
         }
+
         let Some(mut statement) = Statement::new(&launch::reservation(pod, &sizes)) else {
             return Ok(None);
         };

@@ -23,11 +23,13 @@ impl Service {
         let settings = Vec::from_iter(self.nodes.values().map(|node| &node.settings));
         let configuration = encode(&(&self.definition, &self.releases, settings)).len();
         let nodes = self.nodes.len() * (NODE_BYTES + ROLE_COPIES_PER_NODE * role.len());
+
         let mut packages = BTreeMap::new();
         let released = self.releases.by_number.values().map(|release| &release.package);
         for package in released.chain([&self.definition.package]) {
             packages.insert(package.hash, package.stored_bytes);
         }
+
         Footprint {
             role,
             record_bytes: PLANS_BYTES + configuration.max(CONFIGURATION_BYTES_MIN) + nodes,

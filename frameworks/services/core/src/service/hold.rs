@@ -84,6 +84,7 @@ impl Service {
             // An agent that returns late can reveal such a task after the service has resumed.
             let restore = Restore { lost_serials: self.serial..self.serial, is_held: true };
             self.restore.get_or_insert(restore).is_held = true;
+
             let strays = &mut self.session.inventory.strays;
             if strays.len() < STRAYS_MAX || strays.contains_key(id) {
                 strays.insert(id.clone(), status.clone());
@@ -113,6 +114,7 @@ impl Service {
             }
             return;
         }
+
         let resume_at_ns =
             *self.session.inventory.resume_at_ns.get_or_insert(cx.now.plus(RESUME_DELAY));
         let matches = self.session.inventory.strays.is_empty()
@@ -152,6 +154,7 @@ impl Service {
             }
             let Some(ip) = self.agent_of(status).and_then(|agent| agent.ip) else { continue };
             labels.push((task.node, ip));
+
             let mut pod = Pod::default();
             pod.apply_check(status, 0);
             let kind =
@@ -170,6 +173,7 @@ impl Service {
         let mut reasons = vec![format!(
             "held after a restore of the masters; apply the current parameters with `mezzo service update {name}`, and then run `mezzo service adopt {name}`"
         )];
+
         for id in self.session.inventory.strays.keys() {
             reasons.push(format!("the task {id} is newer than the backup"));
         }

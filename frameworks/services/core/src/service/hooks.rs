@@ -55,6 +55,7 @@ impl Service {
         {
             return Ok(Progress::Done);
         }
+
         if let Some(kind) = invocation.task.add {
             self.scale_up(kind, cx)?;
             return Ok(Progress::Done);
@@ -66,6 +67,7 @@ impl Service {
             }
             return Ok(Progress::Done);
         }
+
         if let Some(kind) = &invocation.task.each {
             let mut nodes = self.candidates(kind, &invocation, plan, step, cx)?;
             // A server on a draining agent still checks passwords, so their plans wait until it has
@@ -104,6 +106,7 @@ impl Service {
             step.attempt = None;
             return Ok(Progress::Done);
         }
+
         step.attempt.take_if(|attempt| {
             !self
                 .nodes
@@ -116,6 +119,7 @@ impl Service {
         if step.attempt.is_some() || awaits_server || !cx.is_due(step.retry_at_ns) {
             return Ok(Progress::Underway);
         }
+
         let is_usable =
             |node: &Node| node.is_running() && !node.is_suspect() && !cx.is_draining(node);
         let peer_type = subject
@@ -141,6 +145,7 @@ impl Service {
                 .filter(|node| is_usable(node) || is_stopped(node))
                 .ok_or(Obstacle::Down(step.node.clone()))
         };
+
         step.host = host.as_ref().ok().map(|node| node.name.clone());
         Ok(host.map_or_else(Progress::Blocked, |_| Progress::Underway))
     }
@@ -158,6 +163,7 @@ impl Service {
             node.is_initialized() && (invocation.hook.is_none() || node.name != step.node)
         });
         let Some(condition) = &invocation.task.r#where else { return Ok(nodes.collect()) };
+
         let scope = self.task_scope(plan, step, None, cx);
         let mut candidates = Vec::new();
         for node in nodes {
@@ -229,11 +235,13 @@ impl Service {
             if is_same_package { (&applied, &applied_host) } else { (&self.definition, host) };
         let scope = self.task_scope_of(definition, plan, step, Some(host), cx);
         let (_, mut setup) = self.render(definition, host, &scope, cx)?;
+
         // A gate can thus refuse a new secret before the node stops, and an update can replace a
         // deleted secret.
         if step.actions.iter().any(|action| matches!(action, Action::ApplyRelease)) {
             setup.secrets = self.definition.secret_files();
         }
+
         setup.env.insert("OPERATION".to_owned(), operation_name(plan, step));
         setup.env.extend(
             self.subject(step).into_iter().flat_map(|node| definition.variables("SUBJECT", node)),
@@ -247,12 +255,14 @@ impl Service {
             setup.env.extend(definition.rotation_variables(password));
         }
         setup.env.extend(definition.package.render_all(&[], &invocation.task.env, &scope)?);
+
         if let Some(parameter) = &invocation.task.software {
             let missing = || Error::Parameter(parameter.clone(), ValueError::Missing);
             let used = cx.services.get(definition.text(parameter, None)).ok_or_else(missing)?;
             setup.software = used.definition.software(None, &used.scope(&cx.services))?;
             setup.add_files("uses/.package", used.definition.package.scripts());
         }
+
         let name = invocation.hook.map_or(plan.name.clone(), |hook| hook.to_string());
         let blueprint = launch::hook(host, &name, &invocation.task, &sizes, &setup);
         Ok((sizes, blueprint))
@@ -265,6 +275,7 @@ impl Service {
             let mut steps = phases.iter_mut().flat_map(|phase| &mut phase.steps);
             Some((&*header, steps.find(|step| step.attempt.as_deref() == Some(task))?))
         });
+
         if let Some((plan, step)) = waiting {
             step.attempt = None;
             let outcome = match outcome {
@@ -292,6 +303,7 @@ impl Service {
         let Some(line) = line else {
             return Outcome::Interrupted("the output was lost".to_owned());
         };
+
         let is_shallow = line.matches(['[', '{']).count() <= OUTPUT_DEPTH_MAX;
         let output: Value = match serde_json::from_str(&line) {
             Ok(output) if is_shallow => output,
@@ -303,6 +315,7 @@ impl Service {
                 return Outcome::Interrupted(format!("expected {condition}, got {line}"));
             }
         }
+
         if let Some(name) = &task.output
             && let Some(node) = self.nodes.get_mut(host)
         {
@@ -319,6 +332,7 @@ fn conclude(step: &mut Step, host: &str, outcome: Outcome, cx: &Context) {
     let source = hook.map_or(format!("on {host}"), |hook| format!("{hook} on {host}"));
     let has_succeeded = matches!(outcome, Outcome::Succeeded(_));
     step.blame = (!has_succeeded).then(|| (host.to_owned(), cx.now.plus(RETRY_DELAY)));
+
     match outcome {
         Outcome::Succeeded(_) => {
             remaining.retain(|name| name != host);

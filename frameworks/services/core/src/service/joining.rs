@@ -26,6 +26,7 @@ impl Service {
             if source.is_empty() || source == self.definition.text(key, None) {
                 continue;
             }
+
             for name in &parameter.inherit {
                 // Comparing the values would let a caller test guesses before its permissions are
                 // checked.
@@ -35,6 +36,7 @@ impl Service {
                 if self.definition.parameters.contains_key(name) {
                     return Err(Error::Parameter(key.clone(), ValueError::LateJoin));
                 }
+
                 let Some(value) = inherited_value(&self.definition, name, &source, services) else {
                     let error = ValueError::unusable_service(
                         &source,

@@ -29,6 +29,7 @@ impl Service {
         if !self.fit_reservation(name, offer, cx)? {
             return Ok(());
         }
+
         let (mut definition, node) = self.as_applied(&self.nodes[name]);
         self.postpone_rotations(&mut definition, name);
         let scope = definition.focus(&self.scope_of(&definition, &cx.services), &node);
@@ -54,6 +55,7 @@ impl Service {
         if !self.fit_reservation(name, offer, cx)? {
             return Ok(());
         }
+
         let node = &self.nodes[name];
         let Some((plan, step)) = self.nth_step(index) else { return Ok(()) };
         let Some(invocation) = step.invocation() else { return Ok(()) };
@@ -62,6 +64,7 @@ impl Service {
             Ok((sizes, hook)) => Ok(self.launch(name, &sizes, vec![hook], offer, cx)),
             Err(error) => Err(error),
         };
+
         if let Ok(Some(_)) = launched
             && let Some(node) = self.nodes.get_mut(name)
         {
@@ -96,6 +99,7 @@ impl Service {
         let volume = node.volume.as_ref()?.id;
         let owner = cx.owner(volume);
         let fitted = self.fit_group(node, sizes, group, &mut pool, &owner, cx);
+
         let node = self.nodes.get_mut(name)?;
         let (pod, tasks) = match fitted {
             Ok(fitted) => fitted,
@@ -107,12 +111,14 @@ impl Service {
                 return None;
             }
         };
+
         let first = tasks.first().map(|task| task.task_id.value.clone());
         pool.launch_group(operation::LaunchGroup {
             executor: pod.executor.clone(),
             task_group: v1::TaskGroupInfo { tasks },
         });
         offer.commit(pool);
+
         node.pod = Some(pod);
         node.rejections.clear();
         self.serial += 1;
@@ -146,6 +152,7 @@ impl Service {
                 Pod { executor, fingerprint: node.applied.fingerprint, ..Pod::default() }
             }
         };
+
         // DNS would otherwise list a task under its name, which begins with the service and can
         // thus end with the name of another service.
         let discovery = v1::DiscoveryInfo {
@@ -153,6 +160,7 @@ impl Service {
             name: Some(format!("{}.{}", node.name, self.name())),
             ..Default::default()
         };
+
         let mut tasks = Vec::new();
         for Blueprint { role, demand, info } in group {
             let allocation = pool.take_reserved(&Demand { role: self.role(), ..demand }, owner)?;

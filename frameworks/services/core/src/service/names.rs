@@ -11,6 +11,7 @@ use crate::pod::Readiness;
 impl Service {
     pub(super) fn publish_names(&mut self, cx: &mut Context) {
         self.assign_leader_names();
+
         let leaders = self
             .nodes
             .values()
@@ -23,6 +24,7 @@ impl Service {
         for (label, ip) in self.stray_labels() {
             names.insert(format!("{label}.{}", self.name()), ip);
         }
+
         let old = std::mem::replace(&mut self.session.names, names);
         let new = &self.session.names;
         let changed = BTreeSet::from_iter(
@@ -46,10 +48,12 @@ impl Service {
                 .values()
                 .filter(|node| node.is_leader() && may_claim(node) && !node.is_suspect()),
         );
+
         // The latest claim comes last, and so replaces earlier claims.
         claimants.sort_by_key(|node| node.readiness());
         let mut leaders = BTreeMap::new();
         leaders.extend(claimants.iter().map(|node| (node.kind.clone(), node.index)));
+
         for node in self.nodes.values_mut() {
             let has_name = match leaders.get(&node.kind) {
                 Some(index) => *index == node.index,

@@ -114,11 +114,13 @@ impl Service {
         } else if needs.is_empty() && self.needs_offers() {
             cx.call(calls::suppress(vec![self.role()]));
         }
+
         for node in self.nodes.values_mut().filter(|node| node.pod.is_some()) {
             if !needs.iter().any(|need| need.node() == Some(&node.name)) {
                 node.rejections.clear();
             }
         }
+
         // Demands need rendered sizes, which are too expensive for each input.
         if needs != self.session.needs || self.session.demanded != self.demand_inputs(cx) {
             self.session.needs = needs;
@@ -131,6 +133,7 @@ impl Service {
         if self.is_held() {
             return BTreeSet::from([Need::Inventory]);
         }
+
         let mut needs = BTreeSet::new();
         for node in self.nodes.values() {
             needs.extend(need_of_node(node, cx));
@@ -144,6 +147,7 @@ impl Service {
                 needs.insert(Need::Surplus { node: node.name.clone() });
             }
         }
+
         for (index, step) in self.steps().enumerate() {
             needs.extend(self.need_of_step(step, index, cx));
         }
@@ -157,10 +161,12 @@ impl Service {
         if let Some(host) = &step.host {
             return Some(Need::Hook { node: host.clone(), step: index });
         }
+
         let node = self.nodes.get(&step.node)?;
         if step.shortage == Some(Shortage::Room) && node.room != Some(self.releases.newest) {
             return Some(Need::Room { node: node.name.clone() });
         }
+
         let needs_volume = match (step.shortage, step.actions.front()) {
             (Some(Shortage::Replacement), _) => {
                 node.lacks_replacement() && node.replacement.is_none()
@@ -195,10 +201,12 @@ impl Service {
                 node.message = error.to_string();
             }
         }
+
         returned.retain(|name| !self.has_open_step(name, Operation::Start));
         self.plan_operation(Origin::Maintenance, Operation::Start, false, |node| {
             returned.contains(&node.name)
         });
+
         for offer in offers {
             self.answer(offer, cx);
         }
@@ -221,11 +229,13 @@ impl Service {
                 pool.unreserve(&cx.owner(*id));
             }
         }
+
         for node in self.nodes.values_mut() {
             if node.volume.as_ref().is_some_and(|volume| volumes.contains(&volume.id)) {
                 node.volume_mb = offered_volume_mb(node, &pool).or(node.volume_mb);
             }
         }
+
         // An agent that leaves the cluster and joins again keeps its volumes, but gets a new id.
         let idle_nodes = self.nodes.values_mut().filter(|node| node.pod.is_none());
         for volume in idle_nodes.flat_map(|node| &mut node.volume).chain(&mut self.doomed) {

@@ -47,6 +47,7 @@ impl Service {
         if password == wanted {
             return Ok(());
         }
+
         match rotation.map(|rotation| rotation.stage) {
             None => {}
             Some(RotationStage::Overlapping) if is_retired => {}
@@ -56,6 +57,7 @@ impl Service {
             Some(_) => return Err(PasswordError::Unfinished(name.to_owned()).into()),
         }
         self.check_changeable(name)?;
+
         let mut changed = self.definition.clone();
         changed.parameters.insert(name.to_owned(), password.as_str().into());
         // This checks the size of all parameters together.
@@ -194,6 +196,7 @@ impl Service {
                 is_unfinished = true;
             }
         }
+
         self.trigger_rotations();
         is_unfinished
     }

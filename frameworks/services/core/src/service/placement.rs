@@ -31,6 +31,7 @@ impl Service {
         let sizes = self.sizes_for_new_volume(&node, cx)?;
         let placement = self.placement(&node)?;
         self.rank_offers(offers, &node, &placement);
+
         let id = self.definition.id.volume(self.serial + 1);
         for offer in offers.iter_mut().filter(|offer| offer.has_capacity()) {
             let mut pool = offer.pool.clone();
@@ -40,6 +41,7 @@ impl Service {
             } else {
                 node.ports.clone()
             };
+
             let count = self.definition.count(self.definition.type_of(&node));
             let mut mismatches = placement.check(&agent, count as u32);
             mismatches.extend(pool.check_maintenance(cx.now, MAINTENANCE_LEAD));
@@ -48,6 +50,7 @@ impl Service {
                 let needed = sizes.ports.len() as u64;
                 mismatches.push(Mismatch::Ports { needed, offered: ports.len() as u64 });
             }
+
             if mismatches.is_empty() {
                 let pod = launch::pod_demand(self.role(), &sizes, ports.values().copied());
                 // On its own agent, the node takes its ports and other resources along when it has
@@ -63,6 +66,7 @@ impl Service {
                 node.rejections.record(&agent, mismatches);
                 continue;
             }
+
             offer.commit(pool);
             let slot = if node.volume.is_some() { &mut node.replacement } else { &mut node.volume };
             *slot = Some(Volume { id, agent, stage: Stage::Requested, is_lost: false });
@@ -71,6 +75,7 @@ impl Service {
             self.serial += 1;
             break;
         }
+
         self.nodes.insert(name.to_owned(), node);
         Ok(())
     }
@@ -88,6 +93,7 @@ impl Service {
         if missing.is_empty() {
             return true;
         }
+
         let ports = choose_ports(&missing, pool, &self.taken_ports(cx));
         let Some(node) = self.nodes.get_mut(name) else { return false };
         if ports.len() < missing.len() {
@@ -108,6 +114,7 @@ impl Service {
         } else {
             self.applied_sizes(node, &cx.services)?
         };
+
         let old_mb = node.volume_mb.and_then(|size_mb| Scalar::from_f64(size_mb).ok());
         if let Some(old_mb) = old_mb
             && !node.is_blank()

@@ -38,12 +38,14 @@ impl Service {
             true,
             unplaced.map(|node| &node.name),
         ));
+
         let work = Work::Operation;
         plan.phases.extend(
             self.phases(work(Operation::Start), |node| {
                 is_waiting(node) && node.mode == Mode::Restart
             }),
         );
+
         let is_updating = !self.releases.is_cancelled;
         // A release that has failed on one node must work there before it reaches another node.
         let is_retried = |node: &Node| {
@@ -53,6 +55,7 @@ impl Service {
                 && !node.is_leaving
         };
         plan.phases.extend(self.phases(Work::Update, |node| is_updating && is_retried(node)));
+
         plan.phases.extend(self.phases(work(Operation::Deploy), |node| {
             is_waiting(node) && node.mode == Mode::Bootstrap
         }));
@@ -124,6 +127,7 @@ impl Service {
             .get(name)
             .ok_or_else(|| Error::unknown("plan", name, package.spec.plans.keys()))?;
         let arguments = complete(&spec.parameters, arguments)?;
+
         let is_same = |plan: &Plan| plan.header.origin.is_package() && plan.header.name == name;
         // A sequel starts over, because it must cover the latest operation. A user's request
         // overrides the schedule.
@@ -139,6 +143,7 @@ impl Service {
         if self.plans.iter().any(is_same) {
             return Err(Error::PlanExists(name.to_owned()));
         }
+
         let phases = Vec::from_iter(spec.phases.iter().map(|task| {
             let nodes = match &task.each {
                 Some(kind) => Vec::from_iter(self.of_type(kind).map(|node| &node.name)),
@@ -154,6 +159,7 @@ impl Service {
                 .collect();
             Phase::new(name, Work::Task(task.clone()), false, nodes)
         }));
+
         let header = Header { arguments, ..self.header(name, origin) };
         self.plans.push(Plan { header, phases, ..Plan::default() });
         Ok(())
@@ -168,6 +174,7 @@ impl Service {
         if std::mem::take(&mut self.session.has_scaled) || self.needs_update() {
             self.plan_configuration();
         }
+
         for agent in cx.drains.keys() {
             let drains = self
                 .steps()
@@ -180,6 +187,7 @@ impl Service {
                     && !planned.contains(&node.name)
             });
         }
+
         self.trigger_rotations();
         if self.is_deployed {
             self.trigger_schedules(cx);
@@ -196,6 +204,7 @@ impl Service {
             let is_this =
                 |plan: &Plan| plan.header.origin == Origin::Recovery && plan.header.name == *name;
             let is_needed = package.holds(condition, &self.scope(&cx.services)).unwrap_or(false);
+
             if !is_needed {
                 self.plans.retain(|plan| {
                     !is_this(plan)
@@ -210,6 +219,7 @@ impl Service {
                 self.session.recoveries.remove(name);
                 continue;
             }
+
             let delay = spec.delay.map_or(RECOVERY_DELAY, |delay| delay.0.max(RECOVERY_DELAY_MIN));
             if cx.is_due(*self.session.recoveries.entry(name.clone()).or_insert(cx.now.plus(delay)))
             {
@@ -231,6 +241,7 @@ impl Service {
             let nodes = self.nodes.values().filter(|node| is_selected(node)).map(|node| &node.name);
             return vec![Phase::new("deploy".to_owned(), work, true, nodes)];
         }
+
         let phases = package.types.iter().filter_map(|kind| {
             let operation = work.operation()?;
             // Stopped nodes start together, because they may need a majority to become ready.

@@ -18,6 +18,7 @@ impl Service {
                 spec.name
             )];
         };
+
         let mut effects = Vec::new();
         if self.definition.package.hash != old.definition.package.hash {
             let version = &old.definition.package.spec.version;
@@ -27,13 +28,16 @@ impl Service {
                 format!("change the package from version {version} to {}", spec.version)
             });
         }
+
         let before = old.definition.masked().parameters;
         effects.extend(changes(&before, &self.definition.masked().parameters, ""));
         effects.extend(self.rotation_effects(old));
+
         if !self.is_deleted() && !self.is_held() {
             let strays = old.session.inventory.strays.keys();
             effects.extend(strays.map(|id| format!("adopt the task {id}")));
         }
+
         for plan in old.plans.iter().filter(|plan| !plan.is_cancelled) {
             let kept = self.plans.iter().find(|kept| kept.header.id == plan.header.id);
             match kept {
@@ -45,6 +49,7 @@ impl Service {
                 _ => effects.push(format!("cancel the plan {}", plan.header.name)),
             }
         }
+
         for node in self.nodes.values() {
             match old.nodes.get(&node.name) {
                 Some(before) => effects.extend(self.node_effects(node, before)),
@@ -58,6 +63,7 @@ impl Service {
         let name = &node.name;
         let owner = format!(" of {name}");
         let mut effects = changes(&mask_urls(&before.settings), &mask_urls(&node.settings), &owner);
+
         let is_updated = node.applied.fingerprint != before.applied.fingerprint
             || (node.is_outdated() && !self.releases.is_cancelled);
         if self.is_deleted() {
@@ -67,6 +73,7 @@ impl Service {
         } else if is_updated && !node.is_blank() && !(node.is_leaving && node.applied.has_worked) {
             effects.push(format!("give {name} the new configuration"));
         }
+
         if let Some(size_mb) =
             node.volume_mb.filter(|size_mb| is_updated && *size_mb < node.layout.volume_mb)
         {
@@ -74,6 +81,7 @@ impl Service {
             effects
                 .push(format!("enlarge the volume of {name} from {size_mb} MiB to {new_mb} MiB"));
         }
+
         if self.deletion == Some(Deletion::DeleteData) || node.is_leaving {
             effects.push(format!("delete {name} with its volume"));
         } else if self.has_open_step(name, Operation::Replace) {

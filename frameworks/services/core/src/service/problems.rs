@@ -17,16 +17,19 @@ impl Service {
         if self.is_deleted() {
             return problems;
         }
+
         for plan in self.plans.iter().filter(|plan| plan.has(StepState::Failed)) {
             problems.push(format!("{} has failed", plan.header.name));
         }
         for plan in self.overdue_plans(now) {
             problems.push(format!("{plan} is overdue"));
         }
+
         for node in self.nodes.values().filter(|node| node.has_failed_to_grow()) {
             problems.push(format!("the volume of {} could not grow", node.name));
         }
         problems.extend(self.nodes.values().filter_map(|node| describe_silence(node, now)));
+
         let down = self.nodes.values().filter(|node| self.is_unexpectedly_down(node)).count();
         if down > 0 {
             let verb = if down == 1 { "is" } else { "are" };

@@ -22,6 +22,7 @@ impl Service {
         if !self.is_deployed {
             return Ok(references);
         }
+
         let role = self.definition.text("role", None);
         let masked = self.endpoints(services, false)?.endpoints;
         for (endpoint, value) in self.endpoints(services, true)?.endpoints {

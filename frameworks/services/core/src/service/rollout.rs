@@ -78,6 +78,7 @@ impl Service {
         if !self.releases.by_number.is_empty() {
             return;
         }
+
         self.releases.push(self.snapshot());
         let is_updating = self.has_plan(Origin::Configuration);
         for node in self.nodes.values_mut() {
@@ -240,6 +241,7 @@ impl Service {
             }
             None => return Err(Error::NoRelease(self.name().to_owned())),
         };
+
         let release = self.releases.by_number[&number].clone();
         self.releases.return_to(number);
         for plan in self.plans.iter_mut().filter(|plan| plan.header.origin == Origin::Configuration)
@@ -249,6 +251,7 @@ impl Service {
         for node in self.nodes.values_mut() {
             node.settings = release.settings.get(&node.name).cloned().unwrap_or_default();
         }
+
         let mut parameters = release.parameters;
         for (name, kind) in &release.package.spec.nodes {
             if let Some(count) = parameters.get_mut(&kind.count) {

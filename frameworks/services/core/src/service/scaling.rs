@@ -24,6 +24,7 @@ impl Service {
         if self.session.is_changing || !self.nodes.values().all(is_steady) {
             return Ok(());
         }
+
         let mut shrunk = self.clone();
         if let Some(node) = shrunk.nodes.get_mut(name) {
             node.is_leaving = true;

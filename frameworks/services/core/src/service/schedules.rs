@@ -62,6 +62,7 @@ impl Service {
             }
             cx.wake_at(cx.now.plus(CLOCK_CHECK_INTERVAL));
         }
+
         for plan in due {
             self.trigger(&plan, Origin::Schedule);
         }
@@ -72,6 +73,7 @@ impl Service {
         if self.is_deleted() {
             return overdue;
         }
+
         for (name, schedule) in &self.schedules {
             let Some(since) = schedule.unfinished_since_unix_ms else { continue };
             let mut runs = self.plans.iter().filter(|plan| plan.header.name == *name);

@@ -98,9 +98,11 @@ impl Service {
         let Some(offer) = offers.iter_mut().find(|offer| offer.suits(node, cx)) else {
             return Ok(());
         };
+
         let extra = self.missing_room(node, &cx.services)?;
         let mut pool = offer.pool.clone();
         let outcome = pool.reserve_more(&extra, &cx.owner(volume.id));
+
         let Some(node) = self.nodes.get_mut(name) else { return Ok(()) };
         match outcome {
             Ok(true) => node.room = Some(self.releases.newest),
@@ -139,11 +141,13 @@ impl Service {
         if node.pod.is_some() {
             return Ok(true);
         }
+
         let owner = cx.owner(volume.id);
         let sizes = self.applied_sizes(node, &cx.services)?;
         if !self.add_ports(name, &sizes, &offer.pool, cx) {
             return Ok(false);
         }
+
         let mut demand = self.reservation(&self.nodes[name], &sizes);
         let Some(node) = self.nodes.get_mut(name) else { return Ok(false) };
         let mut pool = offer.pool.clone();
@@ -159,6 +163,7 @@ impl Service {
             }
             _ => {}
         }
+
         demand.volumes.clear();
         // A node that has worked may start with an incomplete reservation. The launch reports a
         // shortage.
@@ -190,6 +195,7 @@ impl Service {
         let Some(offer) = offers.iter_mut().find(|offer| offer.has_reservation(volume.id)) else {
             return Ok(());
         };
+
         let spare = Demand {
             role: self.role(),
             ..launch::hook_demand(&self.applied_sizes(node, &cx.services)?)
@@ -205,6 +211,7 @@ impl Service {
         if !is_done {
             offer.commit(pool);
         }
+
         if let Some(node) = self.nodes.get_mut(name) {
             node.may_have_surplus = !is_done;
             node.room = None;

@@ -39,6 +39,7 @@ impl Service {
         if !is_awaited {
             return Ok(());
         }
+
         let (has_crashed, timeout) = match node.mode {
             Mode::Restart => (node.is_crash_looping(), RESTART_TIMEOUT),
             _ => (node.starts.failures >= FIRST_START_FAILURES_MAX, FIRST_START_TIMEOUT),
@@ -46,6 +47,7 @@ impl Service {
         if !node.is_running() {
             node.starts.deadline_ns = None;
         }
+
         if has_crashed {
             return Err(StartError::Crashes(node.starts.failures));
         }

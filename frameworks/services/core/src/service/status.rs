@@ -26,12 +26,14 @@ impl Service {
         if foreign.is_some() {
             problems.push("tasks of another service with this name are running".to_owned());
         }
+
         let mut reasons = Vec::new();
         if let Some(blockage) = self.blockage(cx) {
             problems.push(blockage.problem().to_owned());
             reasons.push(blockage.to_string());
         }
         reasons.extend(self.reasons(now, cx).into_iter().chain(foreign));
+
         ServiceStatus {
             name: self.name().to_owned(),
             package: package.spec.name.clone(),
@@ -91,6 +93,7 @@ impl Service {
                 "waiting for the service {name}{progress}; `mezzo service explain {name}` shows its progress"
             )];
         }
+
         let volumes = self
             .doomed
             .iter()
@@ -102,6 +105,7 @@ impl Service {
             .nodes
             .values()
             .filter_map(|node| describe_silence(node, now).or_else(|| self.node_reason(node)));
+
         self.plans
             .iter()
             .flat_map(|plan| self.plan_reasons(plan))
@@ -146,6 +150,7 @@ impl Service {
         if !applies {
             return None;
         }
+
         Some(format!(
             "to try the package on one machine, run `mezzo service delete {} --data`, which deletes its data, and create the service with --profile dev",
             self.name()
@@ -160,6 +165,7 @@ impl Service {
             .filter(|(_, message)| !message.is_empty());
         let mut reasons =
             Vec::from_iter(messages.map(|(node, message)| format!("{name} {node}: {message}")));
+
         let is_failed_update =
             plan.header.origin == Origin::Configuration && plan.has(StepState::Failed);
         if is_failed_update && !self.releases.is_stable() && self.releases.stable.is_some() {
@@ -168,6 +174,7 @@ impl Service {
                 self.name()
             ));
         }
+
         if plan.is_paused {
             reasons.push(format!(
                 "{name} is paused; `mezzo service plan resume {}` continues",
@@ -243,6 +250,7 @@ fn plan_status(plan: &Plan) -> PlanStatus {
         (.., true) => PlanState::Running,
         _ => PlanState::Waiting,
     };
+
     let step = |step: &Step| StepStatus {
         node: step.node.clone(),
         state: step.state,

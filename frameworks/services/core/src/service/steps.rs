@@ -68,6 +68,7 @@ impl Service {
                 step.has_failed_start = true;
                 return;
             }
+
             let Some(action) = step.actions.pop_front() else {
                 step.reset(StepState::Complete);
                 return;
@@ -138,6 +139,7 @@ impl Service {
     fn change_node(&mut self, action: &Action, plan: &Header, step: &mut Step) -> Progress {
         let are_all_reachable = !self.nodes.values().any(Node::is_unreachable);
         let Some(node) = self.nodes.get_mut(&step.node) else { return Progress::Done };
+
         match action {
             Action::Commit => return commit(node, plan, step, are_all_reachable),
             Action::Stop(goal) => return stop(node, *goal, plan.force && step.gives_up_volume()),
@@ -180,6 +182,7 @@ impl Service {
         {
             return Some(obstacle);
         }
+
         // A node that is down restarts for its decommission, and so serves again by the time of its
         // stop.
         let is_disruptive = node.is_serving()
@@ -187,6 +190,7 @@ impl Service {
         if is_disruptive && let Some(obstacle) = self.agent_obstacle() {
             return Some(obstacle);
         }
+
         let mut others =
             self.nodes.values().filter(|other| is_disruptive && other.name != node.name);
         others.find_map(|other| match other.claim {
@@ -214,6 +218,7 @@ impl Service {
         if !node.is_serving() || node.condition.shutting_down {
             return None;
         }
+
         // In a new subscription, the master reports the agents' conditions before the tasks.
         if !node.is_confirmed() {
             return Some(Obstacle::Unconfirmed(node.name.clone()));
@@ -281,6 +286,7 @@ fn commit(node: &mut Node, plan: &Header, step: &mut Step, are_all_reachable: bo
     {
         return Progress::Blocked(Obstacle::Busy(node.name.clone(), claim.operation));
     }
+
     node.claim = step.operation.map(|operation| Claim {
         plan: plan.id,
         operation,

@@ -33,6 +33,7 @@ impl Service {
         for task in pods.flat_map(|pod| pod.tasks.values_mut()) {
             task.is_confirmed = false;
         }
+
         for step in self.plans.iter_mut().flat_map(Plan::steps_mut) {
             if step.state == StepState::Running
                 && !step.is_committed
@@ -41,6 +42,7 @@ impl Service {
                 step.reset(StepState::Pending);
             }
         }
+
         self.session.audit_at_ns = Some(0);
         self.session.inventory = Inventory::default();
     }
@@ -56,6 +58,7 @@ impl Service {
         let Some(node) = self.nodes.get_mut(name) else { return false };
         let Some(pod) = &mut node.pod else { return false };
         let Some(task) = pod.tasks.get_mut(&status.task_id.value) else { return false };
+
         let transition = task.phase.update(status);
         task.is_confirmed = true;
         task.is_unreachable = transition == Transition::Unreachable;
@@ -63,12 +66,14 @@ impl Service {
             self.task_ended(name, status, cx);
             return true;
         }
+
         match status.state() {
             TaskState::TaskKilling => task.is_killed = true,
             TaskState::TaskStarting if status.source() != Source::Master => node.download = message,
             TaskState::TaskRunning => pod.apply_check(status, cx.now.unix_ns),
             _ => {}
         }
+
         if transition == Transition::Running {
             self.session.has_failed_launch = false;
             node.download.clear();
@@ -95,9 +100,11 @@ impl Service {
             _ => self.line(status.message().as_bytes(), cx),
         };
         self.session.has_failed_launch |= status.reason() == Reason::ContainerLaunchFailed;
+
         let pod = self.nodes.get(name).and_then(|node| node.pod.as_ref());
         let Some(task) = pod.and_then(|pod| pod.tasks.get(id)).cloned() else { return };
         self.blame_step(name, &task, status, &cause, cx.now);
+
         let Some(node) = self.nodes.get_mut(name) else { return };
         let Some(pod) = &mut node.pod else { return };
         pod.tasks.remove(id);
@@ -106,6 +113,7 @@ impl Service {
             && (!task.is_killed || status.reason() == Reason::ContainerLimitationDisk);
         node.pod.take_if(|pod| pod.tasks.is_empty());
         node.download.clear();
+
         let volume = node.volume.as_ref().map(|volume| volume.id);
         if task.role == TaskRole::Hook {
             let outcome = if status.state() == TaskState::TaskFinished {
@@ -119,6 +127,7 @@ impl Service {
         } else if is_news {
             server_ended(node, status, &cause, cx);
         }
+
         if let Some(volume) = volume
             && status.state() == TaskState::TaskGoneByOperator
         {
@@ -167,6 +176,7 @@ impl Service {
             if node.goal == Goal::Running && pod.server().is_none() {
                 pod.is_broken = true;
             }
+
             let wants_server = node.goal == Goal::Running || lingering.contains(&node.kind);
             for (id, task) in &mut pod.tasks {
                 let is_wanted = match task.role {
@@ -189,6 +199,7 @@ fn server_ended(node: &mut Node, status: &v1::TaskStatus, cause: &str, cx: &Cont
         node.goal = Goal::Held;
         return;
     }
+
     if let Some(pod) = &mut node.pod {
         pod.is_broken = true;
     }
@@ -198,6 +209,7 @@ fn server_ended(node: &mut Node, status: &v1::TaskStatus, cause: &str, cx: &Cont
     {
         return;
     }
+
     if has_vanished(status) {
         node.message = format!("starting again, because {cause}");
     } else {

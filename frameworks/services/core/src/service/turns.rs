@@ -29,6 +29,7 @@ impl Service {
         self.match_claims();
         self.session.is_changing =
             self.plans.iter().any(|plan| plan.header.origin <= Origin::Sequel);
+
         let mut plans = std::mem::take(&mut self.plans);
         let mut has_changed = false;
         for plan in &mut plans {
@@ -37,15 +38,18 @@ impl Service {
                 break;
             }
         }
+
         let ended = plans.extract_if(.., |plan| !plan.steps().any(Step::is_open)).next();
         has_changed |= ended.is_some();
         if !has_changed {
             has_changed = self.give_turn(&mut plans, cx);
         }
         self.plans = plans;
+
         if let Some(plan) = ended {
             self.finish(plan, cx);
         }
+
         let is_deploying =
             |plan: &Plan| matches!(plan.header.origin, Origin::Configuration | Origin::Sequel);
         self.is_deployed |= !self.plans.iter().any(is_deploying)
@@ -68,6 +72,7 @@ impl Service {
                 }
             }
         }
+
         for node in self.nodes.values_mut().filter(|node| !claimed.contains(&node.name)) {
             node.claim = None;
         }
@@ -80,6 +85,7 @@ impl Service {
                 if step.state != StepState::Running {
                     continue;
                 }
+
                 let was_committed = step.is_committed;
                 // A gate's result is outdated after a pause, and the reason for a stop can vanish
                 // while its gate runs.
@@ -88,6 +94,7 @@ impl Service {
                 {
                     step.reset(StepState::Pending);
                 }
+
                 self.drive(&plan.header, step, cx);
                 if !step.is_open() {
                     plan.operations.extend(step.operation);
@@ -104,11 +111,13 @@ impl Service {
         if self.awaited_service(&cx.services).is_some() {
             return false;
         }
+
         // Plans whose gates keep failing alternate.
         let mut order = Vec::from_iter(0..plans.len());
         order.sort_by_key(|index| {
             (plans[*index].steps().map(|step| step.retry_at_ns).max(), plans[*index].header.origin)
         });
+
         for index in order {
             if blocker(plans, &plans[index]).is_some() {
                 spend_patience(&mut plans[index], cx);
@@ -133,6 +142,7 @@ impl Service {
         if !phase.is_parallel && phase.steps.iter().any(|step| step.state == StepState::Running) {
             return false;
         }
+
         let mut steps =
             Vec::from_iter(phase.steps.iter_mut().filter(|step| step.state == StepState::Pending));
         if phase.work.operation().is_some_and(Operation::stops) {
@@ -143,6 +153,7 @@ impl Service {
         if !phase.is_parallel {
             steps.truncate(1);
         }
+
         for step in steps {
             let actions = self.actions(&phase.work, step, cx);
             if actions.is_empty()
@@ -192,6 +203,7 @@ impl Service {
             (Work::Operation(operation), Some(node)) => (*operation, node),
             _ => return Vec::new(),
         };
+
         let is_needed = match operation {
             Operation::Replace => true,
             Operation::Remove => node.is_leaving,
@@ -222,6 +234,7 @@ impl Service {
                 }
             }
         }
+
         let state = if plan.is_cancelled { PlanState::Cancelled } else { PlanState::Complete };
         self.history.push_front(PlanStatus { id, name, state, phases: Vec::new() });
         self.history.truncate(HISTORY_MAX);

@@ -16,6 +16,7 @@ impl Service {
         cx: &Context,
     ) {
         use OperationState::*;
+
         let Some(volume) = self.volume_mut(id.volume) else { return };
         let is_awaited = volume.stage == Stage::Requested;
         let is_on_agent = status.agent_id == Some(volume.agent.id.to_proto());
@@ -48,6 +49,7 @@ impl Service {
         if volume.is_lost {
             return;
         }
+
         volume.is_lost = true;
         for node in self.nodes.values_mut() {
             node.volume.take_if(|volume| volume.id == id && volume.stage == Stage::Requested);

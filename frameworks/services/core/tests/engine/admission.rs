@@ -108,10 +108,12 @@ fn role_above_its_share_of_the_storage_can_update_and_shrink() {
         store_unchecked(&mut store, &format!("a{number}"), create(&long_role(), 125), |_| ());
     }
     let mut scheduler = start(&store);
+
     for (name, command) in [("more", create("shop", 1)), ("a0", set("nodes", 126))] {
         let refusal = apply(&mut scheduler, name, command).unwrap_err().to_string();
         assert!(refusal.contains("'shop' cannot have more stored bytes"), "{refusal}");
     }
+
     apply(&mut scheduler, "zk", create("bank", 1)).unwrap();
     apply(&mut scheduler, "a0", set("note", "new")).unwrap();
     apply(&mut scheduler, "a0", set("nodes", 124)).unwrap();
@@ -139,6 +141,7 @@ fn rejects_packages_that_expand_too_far() {
     };
     let sidecars = format!("run: server, sidecars: {{{}}}", list(100, "{run: a, mem: 1}"));
     let endless = "env: {A: '{% for _ in range(9999) %}{% include \"big.j2\" %}{% endfor %}'}";
+
     for (manifest, expected) in [
         (SMALL.replace("run: server", &sidecars), "the server and its sidecars would have"),
         (format!("{SMALL}files: {{{}}}", list(2, "big")), "files of the task would have"),
@@ -147,6 +150,7 @@ fn rejects_packages_that_expand_too_far() {
     ] {
         let mut package = files(&manifest);
         package.extend(["big", "big.j2"].map(|name| (name.to_owned(), "x".repeat(100_000))));
+
         let checked = Package::try_from(package.clone()).and_then(Package::check);
         let changes =
             Changes { package: Some(PackageSource::Files(package)), ..Changes::default() };
@@ -163,10 +167,12 @@ fn running_service_keeps_its_role_beside_too_many_stored_roles() {
     for number in 0..76 {
         store_unchecked(&mut store, &format!("a{number}"), create(&long_role(), 1), |_| ());
     }
+
     let mut scheduler = start(&store);
     let roles = flush(&mut scheduler, &mut store);
     assert!(roles.contains(&"services/db".to_owned()));
     assert!(roles.iter().map(String::len).sum::<usize>() < 60_000);
+
     let is_blocked = |scheduler: &Scheduler, name: &str| {
         scheduler.status_of(NOW, name).unwrap().reasons[0].starts_with("no task can start")
     };
@@ -186,6 +192,7 @@ fn stored_service_with_too_large_a_record_does_not_grow() {
         service["definition"]["parameters"]["role"] = long_role().into();
     };
     store_unchecked(&mut store, "a", create("shop", 250), lengthen);
+
     let mut scheduler = start(&store);
     while let Some(effect) = scheduler.poll_effect() {
         assert!(!matches!(effect, Effect::Call(call) if call.revive.is_some()));
@@ -193,6 +200,7 @@ fn stored_service_with_too_large_a_record_does_not_grow() {
     assert!(
         scheduler.status_of(NOW, "a").unwrap().reasons[0].starts_with("no new volume is reserved")
     );
+
     apply(&mut scheduler, "a", DELETE).unwrap();
     assert!(scheduler.status_of(NOW, "a").is_none());
 }

@@ -87,6 +87,7 @@ impl Checker {
         let id = &status.task_id.value;
         let Some(task) = self.tasks.get(id) else { return };
         let node = task.env.get("SUBJECT_NAME").unwrap_or(&task.env["NODE_NAME"]);
+
         if status.state() == TaskState::TaskRunning
             && status.check_status.is_some()
             && !self.killed.contains(id)
@@ -101,12 +102,14 @@ impl Checker {
             self.passed.insert(format!("{} {node}", task.command));
             self.stopped.retain(|other, _| other != node || task.command != "removed");
         }
+
         if status.reason() == Reason::ContainerLimitationDisk
             && task.command == "measure"
             && !self.killed.contains(id)
         {
             self.deadly.insert(task.command.clone());
         }
+
         if is_terminal(status.state()) {
             self.tasks.remove(id);
         }
@@ -130,6 +133,7 @@ impl Checker {
         if let Some(kill) = &call.kill {
             self.kill(&kill.task_id.value);
         }
+
         for operation in call.accept.iter().flat_map(|accept| &accept.operations) {
             for volume in operation.create.iter().flat_map(|create| &create.volumes) {
                 self.newest_volume = volume_id(volume).unwrap().to_owned();
@@ -155,12 +159,14 @@ impl Checker {
         if !is_planned {
             return;
         }
+
         let Some(task) = self.tasks.get(id) else { return };
         let node = &task.env["NODE_NAME"];
         self.history.push(format!("stop {node}"));
         if self.forced_nodes.contains(node) || self.leaving.contains(id) {
             return;
         }
+
         // A forced replacement abandons its unreachable server.
         let is_suspect = |other: &Task| {
             other.command == "server"
@@ -174,6 +180,7 @@ impl Checker {
         );
         let is_same_drain = |agent: &usize| *agent == task.agent && self.drained.contains(agent);
         assert!(self.stopped.values().all(is_same_drain), "{node} stops beside {:?}", self.stopped);
+
         self.stopped.insert(node.clone(), task.agent);
     }
 
@@ -182,6 +189,7 @@ impl Checker {
         let node = &task.env["NODE_NAME"];
         let volume = &task.env["NODE_ID"];
         let mode = &task.env["NODE_MODE"];
+
         assert!(
             task.command != "init" || !self.volumes.contains_key(volume),
             "init of {node} meets data"
@@ -191,10 +199,12 @@ impl Checker {
             let has_replacement = self.newest_volume > task.env["SUBJECT_ID"];
             assert!(has_replacement, "{node} stops before its replacement is reserved");
         }
+
         if task.command == "server" {
             self.check_version(node, task.env["VERSION"].parse().unwrap());
             let old_mb = self.sizes.insert(node.clone(), volume_mb);
             assert!(old_mb <= Some(volume_mb), "the volume of {node} shrinks");
+
             let has_moved =
                 self.volumes.iter().any(|(other, owner)| owner == node && other != volume);
             assert!(
@@ -209,9 +219,11 @@ impl Checker {
                     || !self.tasks.values().any(is_twin),
                 "{node} runs twice"
             );
+
             self.history.push(format!("{mode} {node}"));
             self.volumes.insert(volume.clone(), node.clone());
         }
+
         self.tasks.insert(id.to_owned(), task);
     }
 
@@ -226,6 +238,7 @@ impl Checker {
         if old == version {
             return;
         }
+
         // A node whose removal is aborted starts with the configuration of its peers.
         let effects = [
             format!("give {node} the new configuration"),
@@ -237,6 +250,7 @@ impl Checker {
             self.allows_any_version || is_announced,
             "{node} gets the version {version} unannounced"
         );
+
         if is_bad(version) && !is_bad(old) && self.caught_up.contains_key(node) {
             self.spoiled.insert(node.to_owned());
             assert!(self.spoiled.len() == 1, "a bad version spreads to {:?}", self.spoiled);
@@ -254,9 +268,11 @@ impl Checker {
             self.allows_deletion || is_removed || is_replaced,
             "the data of {node} is deleted unasked"
         );
+
         let mut effects = self.announced.iter().map(|(effect, _)| effect);
         let is_announced = effects.any(|effect| effect.contains(node) && effect.contains("delete"));
         assert!(is_announced, "the data of {node} is deleted unannounced");
+
         self.history.push(format!("destroy {node}"));
     }
 }

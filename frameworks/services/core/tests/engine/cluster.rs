@@ -66,6 +66,7 @@ impl Task {
         let (service, _) = info.name.split_once('.').unwrap();
         let dns_name = info.discovery.as_ref().map_or(&*info.name, v1::DiscoveryInfo::name);
         assert!(dns_name.ends_with(&format!(".{service}")), "{dns_name} is outside its service");
+
         let command = info.command.clone().unwrap();
         let text =
             |secret: v1::Secret| String::from_utf8(secret.value.unwrap().data.into()).unwrap();
@@ -118,6 +119,7 @@ impl Cluster {
         agent.condition = condition;
         agent.offer = None;
         agent.is_refused = false;
+
         self.events.push_back(match condition {
             Condition::Draining => Input::InverseOffers(vec![v1::InverseOffer {
                 id,
@@ -127,6 +129,7 @@ impl Cluster {
             }]),
             _ => Input::InverseRescinded(id.into()),
         });
+
         let tasks = self.tasks.values().filter(|task| task.agent == index);
         for task in Vec::from_iter(tasks.map(|task| task.status.task_id.clone())) {
             self.reconcile(&task, index);
@@ -162,6 +165,7 @@ impl Cluster {
         self.send_reliably(|uuid| {
             Input::Update(v1::TaskStatus { uuid: Some(uuid.into()), ..status })
         });
+
         if is_terminal(state) {
             let task = self.tasks.remove(id).unwrap();
             let agent = &mut self.agents[task.agent];
@@ -226,6 +230,7 @@ impl Cluster {
                 && agent.condition == Condition::Up
                 && agent.offer.is_none()
         };
+
         let mut offers = Vec::new();
         for (index, agent) in self.agents.iter_mut().enumerate().filter(|(_, agent)| is_open(agent))
         {
@@ -242,6 +247,7 @@ impl Cluster {
                 ..Default::default()
             });
         }
+
         if !offers.is_empty() {
             self.events.push_back(Input::Offers(offers));
         }
@@ -311,6 +317,7 @@ impl Cluster {
         else {
             return;
         };
+
         for operation in operations {
             let agent = &mut self.agents[index];
             agent.is_refused = false;
@@ -323,6 +330,7 @@ impl Cluster {
                         .unwrap()
                 }
             }
+
             if let Some(id) = operation.id.clone() {
                 let status = operation_status(id, index, OperationFinished);
                 self.send_reliably(|uuid| {
@@ -345,6 +353,7 @@ impl Cluster {
                 Executor { executor_info: group.executor.clone(), agent_id: agent_id(index) };
             self.pods.insert(pod.clone(), executor);
         }
+
         for info in &group.task_group.tasks {
             let task = Task::new(info, pod);
             *free = free.checked_sub(&task.resources).expect("the resources should be free");

@@ -105,12 +105,14 @@ fn task_that_ends_before_its_victim_is_not_repeated() {
     let plan = "plans:\n  backup: {schedule: '0 0 * * * *', phases: [{any: data, where: node.ready, run: backup}]}";
     let mut world = World::new(0, &MANIFEST.replace("plans:", plan));
     world.finish();
+
     world
         .command(Command::Run { plan: "backup".to_owned(), arguments: Default::default() })
         .unwrap();
     world.run_until(|world| world.cluster.find("backup", "").is_some());
     let backup = world.cluster.find("backup", "").unwrap();
     let node = world.cluster.tasks[&backup].env["NODE_NAME"].clone();
+
     world.cluster.exit(&backup, 75, "lost the connection");
     world.crash(&node);
     world.checker.deadly.insert("backup".to_owned());

@@ -77,13 +77,16 @@ fn silent_agent_delays_a_stop_that_has_passed_its_gate() {
     let mut world = World::deployed();
     world.act(NodeAction::Restart, "data-1").unwrap();
     world.run_until(|world| world.cluster.find("before_stop", "").is_some());
+
     world.set_condition(world.agent_of("data-2"), Condition::Suspect);
     world.wait_because("the agent of data-2 does not answer");
     world.fail_over();
     world.wait(30);
+
     world.set_condition(world.agent_of("data-2"), Condition::Unreachable);
     world.wait(30);
     assert!(!has_stopped_a_node(&world));
+
     world.set_condition(world.agent_of("data-2"), Condition::Up);
     assert!(world.finish().contains("stop data-1"));
 }
@@ -113,6 +116,7 @@ fn shutdown_stops_nodes_without_gates_or_failures_and_leader_hands_over() {
         let mut world = World::deployed();
         world.exit_codes.extend([("gate", 1), ("before_stop", hook_exit_code)]);
         world.set_condition(world.agent_of("data-2"), Condition::Suspect);
+
         let agent = world.agent_of(node);
         world.set_condition(agent, Condition::ShuttingDown);
         for _ in 0..15 {

@@ -21,6 +21,7 @@ fn mistakes_are_reported_with_name_and_line() {
         ("parameters.nodes <", "parameters.knots <", "parameters.knots"),
         ("default: 3", "default: 9", "above the maximum of 5"),
     ];
+
     for (right, wrong, expected) in mistakes {
         let line = 1 + MANIFEST.lines().position(|line| line.contains(right)).unwrap();
         let message = refusal(files(&MANIFEST.replace(right, wrong)));
@@ -29,6 +30,7 @@ fn mistakes_are_reported_with_name_and_line() {
             "{line}: {message}"
         );
     }
+
     let mut package = files(&format!("{MANIFEST}files: {{a: a.j2}}"));
     package.insert("a.j2".to_owned(), "\n{{ node.typo }}".to_owned());
     assert!(refusal(package).starts_with("a.j2:2: undefined value"));
@@ -38,6 +40,7 @@ fn mistakes_are_reported_with_name_and_line() {
 fn invalid_parameters_change_nothing() {
     let mut world = World::new(0, MANIFEST);
     let before = world.status().parameters;
+
     for (name, value) in [
         ("nodes", "1"),
         ("nodes", "x"),
@@ -52,6 +55,7 @@ fn invalid_parameters_change_nothing() {
         let message = world.set(name, value).unwrap_err().to_string();
         assert!(message.contains(&format!("parameter '{name}'")), "{message}");
     }
+
     assert!(world.set("password", "").unwrap_err().to_string().contains("must not be empty"));
     assert_eq!(world.status().parameters, before);
 }
@@ -105,6 +109,7 @@ fn used_service_must_have_the_endpoint_which_then_stays_public() {
         let draft = scheduler.draft("app", Command::Create(creation(&user)), &mut || 7)?;
         scheduler.endpoints(&draft.service, false).map(|all| all.endpoints["site"].clone())
     };
+
     assert!(site(MANIFEST).unwrap_err().to_string().contains("update db --package model"));
     assert_eq!(
         site(&MANIFEST.replace("endpoints: {", "endpoints: {site: east, ")).unwrap(),
@@ -119,6 +124,7 @@ fn used_service_inherits_the_image_only_if_the_default_images_match() {
     let same = files(&MANIFEST.replace("parameters:", parameter));
     let mut other = same.clone();
     other.insert("software.lock".to_owned(), "image other".to_owned());
+
     for (name, package, expected) in [("same", same, "copy"), ("other", other, "")] {
         let create = Command::Create(Changes {
             package: Some(PackageSource::Files(package)),
@@ -136,6 +142,7 @@ fn used_service_inherits_the_image_only_if_the_default_images_match() {
 fn update_loses_no_node_and_no_password_unasked() {
     let mut world = World::new(0, &MANIFEST.replace("min: 2, ", ""));
     assert!(world.set("nodes", -1).unwrap_err().to_string().contains("minimum of 0"));
+
     for (old, new, expected) in [
         ("count: nodes", "count: version", "would delete nodes of the type 'data'"),
         ("count: 2", "count: 1", "would delete nodes of the type 'meta'"),
@@ -181,10 +188,12 @@ fn update_adds_an_automatic_port_and_can_be_rolled_back() {
     };
     let mut world = World::deployed();
     assert!(world.command(with_port("31005")).is_err());
+
     world.command(with_port("auto")).unwrap();
     world.finish();
     let env = &world.cluster.tasks[&world.cluster.find("server", "data-1").unwrap()].env;
     assert!(env["PEERS"].starts_with("310") && env["PEERS"] != env["NODE_PORT_CLIENT"]);
+
     world.command(Command::Rollback).unwrap();
     world.finish();
 }
@@ -198,6 +207,7 @@ fn joiner_inherits_the_password_and_keeps_it_without_the_link() {
         .replace("parameters:", parameters)
         .replace("endpoints: {", "endpoints: {site: '{{ parameters.site }}', ")
         + "rules: [{require: not uses.join or uses.join.site != parameters.site, message: same site}]";
+
     let World { mut scheduler, now, .. } = World::new(0, &manifest);
     let mut send = |command: fn(Changes) -> Command, join: &str, site: &str| {
         let parameters =
@@ -205,6 +215,7 @@ fn joiner_inherits_the_password_and_keeps_it_without_the_link() {
         let command = command(Changes { parameters, ..creation(&manifest) });
         scheduler.draft("west", command, &mut || 7).map(|draft| scheduler.commit(now, draft))
     };
+
     assert!(send(Command::Create, "db", "east").unwrap_err().to_string().contains("same site"));
     send(Command::Create, "db", "west").unwrap();
     send(Command::Update, "", "west").unwrap();

@@ -69,11 +69,14 @@ fn cancel_and_rollback_remove_the_unpublished_password() {
         let mut world = deployed(0);
         world.set("version", 2).unwrap();
         world.finish();
+
         world.set("password", "new").unwrap();
         next_task(&mut world, "data-1");
+
         world.command(undo).unwrap();
         assert_eq!(next_task(&mut world, "data-0"), ["old", "new", "false", "old"]);
         assert_eq!(world.cluster.find("set", "data-1"), None);
+
         world.finish();
         assert_eq!(published(&world), "old");
         assert_eq!(world.versions(), [2; 5]);
@@ -87,9 +90,11 @@ fn rollback_keeps_a_published_password() {
     world.command(update(json!({ "generate": ["password"], "retire": ["password"] }))).unwrap();
     let [generated, _, keeps_old, _] = next_task(&mut world, "data-0");
     assert_eq!((generated.len(), keeps_old.as_str()), (32, "true"));
+
     world.run_until(|world| published(world) == generated);
     assert_eq!(next_task(&mut world, "data-0")[1..3], ["old", "false"]);
     world.finish();
+
     world.command(Command::Rollback).unwrap();
     world.finish();
     assert_eq!(world.versions(), [1; 5]);
@@ -128,11 +133,14 @@ fn rollback_saves_the_password_that_the_old_package_lacks() {
         .replace("parameters.password", "parameters.peer");
     let parameters =
         serde_json::from_value(json!({ "peer": "first", "version": CRASHING })).unwrap();
+
     let mut world = World::deployed();
     world.command(Command::Update(Changes { parameters, ..creation(&manifest) })).unwrap();
     world.wait_for_failure();
+
     world.command(Command::Rollback).unwrap();
     world.finish();
+
     world.fail_over();
     world.command(Command::Update(creation(&manifest))).unwrap();
     assert_eq!(published(&world), "first");

@@ -55,6 +55,7 @@ fn scaling_restarts_no_peer_and_reuses_no_index() {
         "gate data-2, decommission data-2, stop data-2, removed data-2, destroy data-2"
     );
     assert_eq!(world.names["data-2.db"], None);
+
     let add = |index| {
         Command::AddNodes(NewNodes {
             r#type: "data".to_owned(),
@@ -63,6 +64,7 @@ fn scaling_restarts_no_peer_and_reuses_no_index() {
         })
     };
     assert!(world.command(add(2)).is_err());
+
     world.command(add(9)).unwrap();
     assert_eq!(
         world.finish(),
@@ -117,11 +119,13 @@ fn node_is_replaced_only_when_its_agent_is_gone() {
     let mut world = World::deployed();
     let agent = world.agent_of("data-1");
     let ports = world.status().nodes[3].ports.clone();
+
     world.set_condition(agent, Condition::Unreachable);
     world.wait(100);
     world.act(NodeAction::Restart, "data-1").unwrap();
     world.wait_because("may still be running");
     assert!(world.checker.history.is_empty());
+
     world.set_condition(agent, Condition::Gone);
     assert!(world.finish().starts_with(
         "gate data-1, forget data-1, init data-1, replace data-1, after_start data-1"
@@ -139,6 +143,7 @@ fn maintenance_stops_a_node_when_its_window_begins() {
         unavailability: v1::Unavailability { start, duration: None },
         ..Default::default()
     };
+
     world.cluster.events.push_back(Input::InverseOffers(vec![offer]));
     world.run_until(|world| world.cluster.accepted_drains == 1);
     assert!(world.now.unix_ns > start.nanoseconds);
@@ -179,12 +184,14 @@ fn plan_removes_one_chosen_node_at_a_time() {
     let plan = "plans:\n  shrink: {phases: [{remove: data, where: node.index < 2}]}";
     let mut world = World::new(0, &MANIFEST.replace("plans:", plan));
     world.finish();
+
     let shrink = Command::Run { plan: "shrink".to_owned(), arguments: Values::new() };
     world.exit_codes.insert("gate", 1);
     world.command(shrink.clone()).unwrap();
     world.wait_because("not now");
     world.command(shrink).unwrap();
     world.wait(20);
+
     world.exit_codes.clear();
     assert_eq!(
         world.finish(),

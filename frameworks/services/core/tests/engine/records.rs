@@ -101,6 +101,7 @@ fn every_stored_field_has_a_sample() {
     let mut world = World::new(0, MANIFEST);
     world.set("schedule", "0 3 * * *").unwrap();
     world.finish();
+
     let mut missing = Vec::new();
     let mut known = BTreeSet::from_iter(samples().flat_map(|sample| names_in(&sample)));
     let stores = (0..SEEDS).flat_map(simulation::stores);
@@ -112,6 +113,7 @@ fn every_stored_field_has_a_sample() {
             missing.push(serde_json::to_string(&sample).unwrap() + "\n");
         }
     }
+
     if std::env::var("MEZZO_RECORD").is_ok() {
         let text = SAMPLES.to_owned() + &missing.concat();
         std::fs::write("tests/engine/records.jsonl", text).unwrap();
@@ -131,6 +133,7 @@ fn unreadable_record_holds_only_its_service() {
             .scheduler
             .commit(world.now, world.scheduler.draft("other", other, &mut || 7).unwrap());
         world.tick();
+
         let intact = world.store[key].clone();
         let damaged = String::from_utf8_lossy(&intact).replace(old, new).into_bytes();
         world.store.insert(key.to_owned(), damaged.clone());
@@ -155,12 +158,14 @@ fn undecryptable_service_is_left_alone_until_it_is_given_up() {
     let mut world = World::deployed();
     world.store.insert("service/db".to_owned(), Vec::new());
     let before = world.store.clone();
+
     let config =
         Config { undecryptable_keys: ["service/db".to_owned()].into(), ..Config::default() };
     world.scheduler = Scheduler::restore(config, world.now, &world.store).unwrap();
     world.scheduler.store_again("db");
     world.cluster.subscribe();
     world.wait(60);
+
     let refusal = world.command(Command::Create(creation(MANIFEST)));
     assert!(matches!(refusal, Err(Error::Undecryptable(_))));
     assert_eq!(world.store, before);

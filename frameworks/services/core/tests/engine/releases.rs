@@ -13,6 +13,7 @@ fn crashed_node_keeps_its_package_and_parameters_during_a_bad_update() {
     world.command(Command::Update(creation(&package))).unwrap();
     world.checker.allows_any_version = true;
     world.wait_for_failure();
+
     for action in [PlanAction::Pause, PlanAction::Cancel] {
         world.plans(action);
         world.fail_over();
@@ -20,6 +21,7 @@ fn crashed_node_keeps_its_package_and_parameters_during_a_bad_update() {
         world.wait(20);
         world.expect_ready("data-1");
     }
+
     world.command(Command::Rollback).unwrap();
     world.finish();
     assert_eq!(world.versions(), [1; 5]);
@@ -53,11 +55,13 @@ fn rollback_skips_all_failed_releases_and_keeps_the_scale() {
     let mut world = World::deployed();
     world.set("version", 2).unwrap();
     world.finish();
+
     world.set("version", CRASHING).unwrap();
     world.wait_for_failure();
     world.set("nodes", 4).unwrap();
     world.set("version", BROKEN).unwrap();
     world.wait(20);
+
     world.command(Command::Rollback).unwrap();
     world.command(Command::Rollback).unwrap();
     world.finish();
@@ -106,6 +110,7 @@ fn dry_run_lists_parameters_growth_and_deletions() {
     let world = World::deployed();
     let mut changes = creation(MANIFEST);
     changes.parameters = [("nodes".to_owned(), 2.into()), ("disk".to_owned(), 2048.into())].into();
+
     let draft = world.scheduler.draft("db", Command::Update(changes), &mut || 0).unwrap();
     let effects = world.scheduler.preview(&draft).effects;
     for effect in [
@@ -171,13 +176,16 @@ fn rollback_after_a_bad_new_node_keeps_the_release_of_its_peers() {
     let mut world = World::deployed();
     world.set("version", 2).unwrap();
     world.finish();
+
     let parameters = [("version".to_owned(), CRASHING.into())].into();
     let new = NewNodes { r#type: "data".to_owned(), parameters, ..NewNodes::default() };
     world.command(Command::AddNodes(new)).unwrap();
     world.wait_for_failure();
+
     world.command(Command::Rollback).unwrap();
     let status = world.status();
     assert_eq!(status.parameters["version"], 2, "{:?}", status.nodes.last().unwrap().settings);
+
     world.finish();
     assert_eq!(world.versions(), [2; 6]);
 }
@@ -203,6 +211,7 @@ fn hook_gets_the_release_of_its_node() {
     world.wait(5);
     // The node of an aborted step is like a crashed node, which only the package's gate considers.
     world.checker.stopped.clear();
+
     world.act(NodeAction::Replace, "data-1").unwrap();
     world.run_until(|world| world.cluster.find("init", "data-1").is_some());
     let init =

@@ -28,6 +28,7 @@ pub fn request(world: &mut World) {
     let number = world.random(3);
     let force = world.random(4) == 0;
     let before = world.status().parameters;
+
     let (outcome, named) = match world.random(20) {
         0..3 => (world.set("version", version), "version"),
         3 => (world.set("nodes", 3 + number), "nodes"),
@@ -46,6 +47,7 @@ pub fn request(world: &mut World) {
         _ if force => (world.adopt(false), ""),
         _ => (delete_and_revive(world), ""),
     };
+
     for (name, value) in world.status().parameters {
         // The plan `grow` can add a node at any time.
         let may_change = (name == named && outcome.is_ok()) || name == "nodes";
@@ -78,6 +80,7 @@ fn act_on_node(world: &mut World, node: String, force: bool) -> Result<(), Error
     let selection = NodeSelection { nodes: vec![node.clone()], ..NodeSelection::default() };
     let command = Command::Nodes { action, selection, force };
     let draft = world.scheduler.draft("db", command.clone(), &mut || 0)?;
+
     if force {
         let old = BTreeSet::from_iter(world.status().plans.iter().map(|plan| plan.id));
         let plans = world.scheduler.status(&draft.service).plans.into_iter();
@@ -87,6 +90,7 @@ fn act_on_node(world: &mut World, node: String, force: bool) -> Result<(), Error
     if matches!(action, NodeAction::Stop | NodeAction::Remove) {
         world.checker.spoiled.remove(&node);
     }
+
     world.command(command)
 }
 
@@ -102,6 +106,7 @@ fn act_on_plans(world: &mut World, force: bool) -> Result<(), Error> {
         PlanAction::Cancel => world.checker.stopped.clear(),
         _ => {}
     }
+
     if matches!(action, PlanAction::Retry | PlanAction::Cancel) {
         world.checker.deadly.clear();
     }

@@ -54,10 +54,12 @@ fn added_and_replaced_nodes_keep_their_volumes_whatever_the_parameters_say() {
     world.set("nodes", 4).unwrap();
     world.act(NodeAction::Replace, "data-1").unwrap();
     world.finish();
+
     let identities = |world: &World| {
         Vec::from_iter(world.status().nodes.into_iter().map(|node| (node.id, node.ports)))
     };
     let before = identities(&world);
+
     restore_and_hold(&mut world, &backup);
     world.set("nodes", 2).unwrap();
     world.adopt(false).unwrap();
@@ -86,13 +88,16 @@ fn agent_that_returns_late_renews_the_hold() {
     let backup = world.store.clone();
     world.set("nodes", 4).unwrap();
     world.finish();
+
     let id = world.cluster.find("server", "data-3").unwrap();
     let hidden = world.cluster.tasks.remove(&id).unwrap();
     restore_and_hold(&mut world, &backup);
     assert_eq!(world.status().state, ServiceState::Ready);
+
     world.cluster.tasks.insert(id.clone(), hidden);
     world.wait_because(&id);
     world.wait(20);
+
     world.adopt(false).unwrap();
     world.finish();
     assert_eq!(world.versions().len(), 6);
@@ -147,11 +152,14 @@ fn tasks_of_a_recreated_service_survive_adoption_and_deletion() {
     let old = String::from_utf8_lossy(&backup["service/db"]).replace("24924924-", "11111111-");
     assert_ne!(old.as_bytes(), &backup["service/db"][..]);
     backup.insert("service/db".to_owned(), old.into_bytes());
+
     world.restore(&backup);
     world.wait(60);
     assert!(matches!(world.adopt(false), Err(Error::Adoption(AdoptionError::OtherService(_)))));
+
     world.adopt(true).unwrap();
     assert!(!world.scheduler.is_unmanaged("db"));
+
     world.command(Command::Delete { data: false, force: false }).unwrap();
     world.wait(60);
     assert_eq!(world.versions(), [1; 5]);

@@ -59,6 +59,7 @@ fn simulate(world: &mut World, seed: u64) {
     if seed.is_multiple_of(2) {
         world.finish();
     }
+
     for _ in 0..DISTURBANCES {
         for _ in 0..world.random(12) {
             world.tick();
@@ -74,6 +75,7 @@ fn simulate(world: &mut World, seed: u64) {
             machine_fault(world);
         }
     }
+
     converge(world);
     delete(world);
 }
@@ -84,6 +86,7 @@ fn fault(world: &mut World) {
     let is_gone = |agent: usize| world.cluster.agents[agent].condition == Condition::Gone;
     let exists = !is_gone(agent);
     let may_vanish = !(0..AGENTS).any(is_gone) && has_copies(world);
+
     match world.random(9) {
         0 | 1 if exists => world.set_condition(agent, Condition::Draining),
         2 if exists => world.set_condition(agent, Condition::Unreachable),
@@ -120,6 +123,7 @@ fn machine_fault(world: &mut World) {
         (0..AGENTS).filter(|agent| world.cluster.agents[*agent].condition != Condition::Gone),
     );
     let agent = agents[world.random(agents.len() as u64) as usize];
+
     match world.random(9) {
         0 | 1 => world.set_condition(agent, Condition::Suspect),
         2 | 3 => world.set_condition(agent, Condition::ShuttingDown),
@@ -165,6 +169,7 @@ fn converge(world: &mut World) {
     heal(world);
     world.failover_percent = 0;
     world.tick();
+
     let version = match world.status().parameters["version"].as_u64().unwrap() {
         BROKEN | CRASHING => 1,
         version => version,
@@ -172,10 +177,12 @@ fn converge(world: &mut World) {
     world.set("schedule", "").unwrap();
     world.set("version", version).unwrap();
     set_own_version(world, "data", None).unwrap();
+
     // The user repeats what was cancelled, has failed, or was stopped on purpose.
     for _ in 0..REPAIRS {
         world.checker.deadly.clear();
         world.plans(PlanAction::Retry);
+
         let status = world.status();
         for node in &status.nodes {
             let is_planned = status.plans.iter().any(|plan| {
@@ -188,6 +195,7 @@ fn converge(world: &mut World) {
                 _ => continue,
             };
         }
+
         if world.is_done() {
             break;
         }
@@ -200,6 +208,7 @@ fn converge(world: &mut World) {
             }
         }
     }
+
     world.finish();
     let servers = world
         .cluster

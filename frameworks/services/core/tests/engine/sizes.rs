@@ -110,6 +110,7 @@ fn replacement_on_the_same_agent_needs_only_disk_space() {
                 taken.filter(|free| free.name == ResourceName::DISK);
         }
     }
+
     world.act(NodeAction::Replace, "data-1").unwrap();
     assert!(world.finish().ends_with("replace data-1, after_start data-1, destroy data-1"));
     assert_eq!(world.agent_of("data-1"), own);

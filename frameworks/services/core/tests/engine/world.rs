@@ -72,6 +72,7 @@ impl World {
             snapshots: None,
             seed,
         };
+
         world.cluster.subscribe();
         world.tick();
         world.command(Command::Create(creation(manifest))).unwrap();
@@ -222,10 +223,12 @@ impl World {
         self.now = self.now.advanced(Duration::from_secs(1));
         self.scheduler.handle_timeout(self.now);
         self.flush();
+
         self.cluster.allocate();
         for id in Vec::from_iter(self.cluster.tasks.keys().cloned()) {
             self.advance_task(&id);
         }
+
         for _ in 0..self.cluster.events.len() {
             let Some(input) = self.cluster.events.pop_front() else { break };
             match &input {
@@ -330,6 +333,7 @@ impl World {
                 }
             }
         }
+
         if has_crashed {
             self.fail_over();
         }

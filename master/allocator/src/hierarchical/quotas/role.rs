@@ -34,6 +34,7 @@ impl RoleQuota {
             let shortfall = guaranteed.saturating_sub(self.consumed.get(&name));
             self.unmet.change(&name, shortfall.saturating_sub(self.unmet_below.get(&name)).max(0));
         }
+
         let has_room = minimum.iter().any(|alternative| self.has_room(alternative));
         // Only the role's own guarantee moves the role forward. Otherwise the idle guarantee of one
         // sub-role would put the other sub-roles ahead of the whole cluster.

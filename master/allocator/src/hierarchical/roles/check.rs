@@ -21,6 +21,7 @@ impl RoleTree {
                 order.extend(child.stored_rank.map(|rank| (rank, *child_id)));
                 keys.push(child.name_key);
             }
+
             let name = &node.name;
             require(
                 keys.is_sorted_by(|previous, next| previous < next),
@@ -32,6 +33,7 @@ impl RoleTree {
                     )
                 },
             )?;
+
             let listed = Vec::from_iter(node.order.iter());
             let is_consistent =
                 listed.len() == node.order.len() && listed.iter().eq(order.values());
@@ -41,6 +43,7 @@ impl RoleTree {
                      {order:?}, but has {listed:?}"
                 )
             })?;
+
             let is_client = matches!(node.kind, Kind::Client(_));
             require(is_client || node.held == held, "held-adds-up", || {
                 format!(
@@ -49,6 +52,7 @@ impl RoleTree {
                     node.held
                 )
             })?;
+
             if id == ROOT {
                 continue;
             }
@@ -59,6 +63,7 @@ impl RoleTree {
                     node.stored_rank
                 )
             })?;
+
             let is_only_child = self.nodes[node.parent.index()].order.len() == 1;
             let rank = node.is_live().then(|| self.rank(node));
             require(is_only_child || rank == node.stored_rank, "filed-by-rank", || {

@@ -63,6 +63,7 @@ impl RoleTree {
         if !self.is_live(from) {
             return ControlFlow::Continue(());
         }
+
         let mut levels = SmallVec::<[_; LEVELS]>::new();
         let mut next = Some(from);
         while let Some(id) = next {
@@ -72,6 +73,7 @@ impl RoleTree {
                 Kind::Client(client) => visitor(id, client)?,
                 Kind::Role { .. } | Kind::Own => levels.push(node.order.iter()),
             }
+
             next = loop {
                 let Some(level) = levels.last_mut() else { break None };
                 match level.next() {
@@ -127,11 +129,13 @@ impl RoleTree {
             self.remove_from_order(id);
             return;
         }
+
         let parent = node.parent;
         let stored_rank = node.stored_rank;
         if stored_rank.is_none() {
             self.draw_initial_turn(id);
         }
+
         let siblings = &self.nodes[parent.index()].order;
         match (stored_rank, siblings.len()) {
             (Some(_), 1) => return,

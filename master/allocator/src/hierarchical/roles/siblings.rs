@@ -67,6 +67,7 @@ impl Siblings {
                 return;
             }
         }
+
         while let Some((_, None)) = self.queue.front() {
             self.queue.pop_front();
             self.tombstones -= 1;
@@ -135,6 +136,7 @@ mod tests {
                     siblings.remove(rank);
                     plain.remove(&rank);
                 }
+
                 prop_assert_eq!(Vec::from_iter(siblings.iter()), Vec::from_iter(plain.values().copied()));
                 prop_assert_eq!(siblings.len(), plain.len());
                 prop_assert_eq!(siblings.is_empty(), plain.is_empty());

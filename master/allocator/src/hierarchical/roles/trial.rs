@@ -52,6 +52,7 @@ impl<'a> TrialOrder<'a> {
             let held = self.held.get(&id).unwrap_or(&node.held);
             self.tree.rank_by(node, held, sorter, priority).priority_and_share
         };
+
         let siblings = self.path(client).zip(self.path(other)).find(|(left, right)| left != right);
         siblings.is_none_or(|(left, right)| key(left) <= key(right))
     }

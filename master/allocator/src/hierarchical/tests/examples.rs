@@ -57,10 +57,12 @@ fn recovery_requeues_only_its_agent_and_offers_all_free_resources() {
         add_agent(&mut a, at_ms(0), agent, cpus_mem(4, 400));
     }
     assert_eq!(allocate(&mut a, at_ms(0)).len(), 3);
+
     recover(&mut a, at_ms(10), "A", "s2", &cpus_mem(1, 100).allocate("r"), None);
     recover(&mut a, at_ms(10), "A", "s2", &cpus_mem(2, 200).allocate("r"), None);
     assert!(matches!(a.work_queue.next(), Some(Item::AllClients(_))));
     assert_eq!(a.work_queue.next(), None);
+
     recover(&mut a, at_ms(10), "A", "s2", &cpus_mem(1, 100).allocate("r"), None);
     assert_eq!(allocate(&mut a, at_ms(10)), ["A r s2 cpus:4; mem:400"]);
 }
@@ -71,6 +73,7 @@ fn filter_blocks_only_declined_resources_until_it_expires() {
     a.add_framework(at_ms(0), &"A".into(), in_roles(&["r"]));
     add_agent(&mut a, at_ms(0), "s1", cpus_mem(4, 400));
     assert_eq!(allocate(&mut a, at_ms(0)).len(), 1);
+
     let refuse_for = Some(Duration::from_secs(5));
     recover(&mut a, at_ms(0), "A", "s1", &cpus_mem(3, 300).allocate("r"), refuse_for);
     assert_eq!(allocate(&mut a, at_ms(10)), NONE);
@@ -218,6 +221,7 @@ fn revocable_resources_and_remote_agents_require_capabilities() {
         add_agent(&mut a, at_ms(0), "near", cpus_mem(1, 64) + revocable());
         let remote = AgentOptions { remote_region: true, ..AgentOptions::default() };
         a.add_agent(at_ms(0), &"far".into(), cpus_mem(1, 64), BTreeMap::new(), remote);
+
         let expected = Vec::from_iter([Some(near), far].into_iter().flatten());
         assert_eq!(allocate(&mut a, at_ms(0)), expected);
     }
@@ -242,11 +246,13 @@ fn minimum_offer_size_applies_unless_overridden() {
     ]
     .into_iter()
     .collect();
+
     let mut a = allocator();
     a.add_framework(at_ms(0), &"A".into(), in_roles(&["r"]));
     add_agent(&mut a, at_ms(0), "s1", tiny);
     assert_eq!(allocate(&mut a, at_ms(0)), NONE);
     assert_eq!(a.poll_timeout(), None, "a tiny remainder schedules no pass");
+
     let mut no_minimum = in_roles(&["r"]);
     no_minimum.min_allocatable.insert("r".to_owned(), Vec::new());
     a.add_framework(at_ms(10), &"B".into(), no_minimum);
@@ -294,6 +300,7 @@ fn existing_usage_counts_before_framework_is_added() {
         ["B r s1 cpus:1; mem:100"],
         "framework A has the larger share"
     );
+
     a.charge(&"C".into(), &"s1".into(), &cpus_mem(1, 0).allocate("r"));
     recover(&mut a, at_ms(10), "A", "s1", &cpus_mem(0, 300).allocate("r"), None);
     assert_eq!(allocate(&mut a, at_ms(10)), ["B r s1 mem:300"], "cpus are over-committed");
@@ -373,6 +380,7 @@ fn shared_volume_is_in_one_offer_at_a_time() {
     add_agent(&mut allocator, at_ms(0), "s", total);
     let lines = allocate(&mut allocator, at_ms(0));
     assert_eq!(lines, ["f web s cpus:2; disk(web)[volume v]<shared>:10; mem:128"]);
+
     let agent = AgentId::from("s");
     let offered = (cpus_mem(2, 128) + shared_volume().into()).allocate("web");
     // A task of framework f uses the volume and half of the other resources; f declines the other
@@ -381,14 +389,17 @@ fn shared_volume_is_in_one_offer_at_a_time() {
     recover(&mut allocator, at_ms(10), "f", "s", &cpus_mem(1, 64).allocate("web"), Some(MS * 1000));
     let lines = allocate(&mut allocator, at_ms(20));
     assert_eq!(lines, ["g web s cpus:1; disk(web)[volume v]<shared>:10; mem:64"]);
+
     // A second task of framework `f` uses the same shared volume. The volume counts only once
     // towards the dominant share of `f`.
     allocator.charge(&"f".into(), &agent, &Resources::from(shared_volume()).allocate("web"));
     allocator.check_invariants().unwrap();
+
     let copy = Resources::from(shared_volume()).allocate("web");
     recover(&mut allocator, at_ms(30), "f", "s", &copy, None);
     recover(&mut allocator, at_ms(30), "f", "s", &copy, None);
     allocator.check_invariants().unwrap();
+
     // The shared volume is still in the outstanding offer to framework `g`, so the next offer to
     // `f` does not include it.
     recover(&mut allocator, at_ms(30), "f", "s", &cpus_mem(1, 64).allocate("web"), None);
@@ -402,6 +413,7 @@ fn converts_allocated_and_free_resources() {
     allocator.add_framework(at_ms(0), &"f".into(), in_roles(&["web"]));
     add_agent(&mut allocator, at_ms(0), "s", cpus_mem(4, 256));
     assert_eq!(allocate(&mut allocator, at_ms(0)), ["f web s cpus:4; mem:256"]);
+
     let agent = AgentId::from("s");
     let step = |mb: u32| Conversion {
         consumed: cpus_mem(0, mb),
@@ -410,6 +422,7 @@ fn converts_allocated_and_free_resources() {
     };
     let error = allocator.convert_available(at_ms(1), &agent, &[step(64)]).unwrap_err();
     assert_eq!(error.to_string(), "the operation needs mem:64, but only {} is available");
+
     let allocated = Conversion {
         consumed: cpus_mem(0, 64).allocate("web"),
         converted: reserved(cpus_mem(0, 64), "web").allocate("web"),
@@ -419,10 +432,12 @@ fn converts_allocated_and_free_resources() {
     let steps = std::slice::from_ref(&allocated);
     allocator.convert_allocated(at_ms(1), &framework, &agent, steps).unwrap();
     allocator.check_invariants().unwrap();
+
     let rest = (cpus_mem(4, 192) + reserved(cpus_mem(0, 64), "web")).allocate("web");
     recover(&mut allocator, at_ms(2), "f", "s", &rest, None);
     allocator.convert_available(at_ms(2), &agent, &[step(64)]).unwrap();
     assert_eq!(allocate(&mut allocator, at_ms(20)), ["f web s cpus:4; mem:128; mem(web):128"]);
+
     // A framework cannot apply an operation, such as RESERVE, to resources that are not allocated
     // to it.
     let result = allocator.convert_allocated(at_ms(21), &"g".into(), &agent, steps);
@@ -454,6 +469,7 @@ fn random_sorter_allocates_in_proportion_to_weights() {
     for agent in 0..1000 {
         add_agent(&mut a, at_ms(0), &format!("s{agent}"), cpus_mem(4, 400));
     }
+
     let lines = allocate(&mut a, at_ms(0));
     let heavy = lines.iter().filter(|line| line.starts_with("H heavy")).count();
     // The role `heavy` should get 3/4 of the 1000 offers. Allow four standard deviations, each
@@ -482,12 +498,14 @@ fn round_visits_all_agents_when_candidate_is_added() {
     let with_gpu = cpus_mem(4, 400) + Resources::from(scalar(ResourceName::GPUS, 1));
     add_agent(&mut a, at_ms(0), "s0", with_gpu.clone());
     assert_eq!(allocate(&mut a, at_ms(0)).len(), 1);
+
     a.suppress(&"X".into(), &[]);
     a.add_framework(at_ms(10), &"A".into(), in_roles(&["r"]));
     a.suppress(&"A".into(), &[]);
     add_agent(&mut a, at_ms(10), "s1", cpus_mem(4, 400));
     add_agent(&mut a, at_ms(10), "s2", cpus_mem(4, 400));
     assert_eq!(allocate(&mut a, at_ms(10)), [""; 0]);
+
     a.revive(at_ms(20), &"A".into(), &[]);
     recover(&mut a, at_ms(20), "X", "s0", &with_gpu.allocate("x"), None);
     assert_eq!(allocate(&mut a, at_ms(20)).len(), 2, "both agents that A can use are offered");
@@ -520,6 +538,7 @@ fn equal_volumes_keep_their_own_paths_in_offers() {
     };
     add_agent(&mut a, at_ms(0), "s1", total_with_path("one"));
     add_agent(&mut a, at_ms(0), "s2", total_with_path("other"));
+
     let paths = a.allocate(at_ms(0)).into_iter().map(|allocation| {
         let disk = allocation.resources.iter().find_map(|resource| resource.disk.clone());
         let volume = disk.and_then(|disk| disk.volume.clone());
@@ -547,6 +566,7 @@ fn expensive_constraints_shorten_passes() {
     let groups = RoleConstraints { groups: vec![group] };
     let constraints = Constraints::from_proto(&groups, &mut ExpressionMemory::default()).unwrap();
     let constraints = [("r".to_owned(), Arc::new(constraints))].into();
+
     let passes = |options: FrameworkOptions| {
         let mut a = allocator();
         a.add_framework(at_ms(0), &"A".into(), options);
@@ -560,6 +580,7 @@ fn expensive_constraints_shorten_passes() {
         }
         passes
     };
+
     assert_eq!(passes(in_roles(&["r"])), 1);
     let passes = passes(FrameworkOptions { constraints, ..in_roles(&["r"]) });
     assert!((5..=100).contains(&passes), "{passes}");
@@ -574,8 +595,10 @@ fn pass_leaves_part_of_an_agent_with_many_reservations_to_the_next_pass() {
     a.add_framework(at_ms(0), &"A".into(), in_roles(&names));
     let total: Resources = names.iter().map(|role| reserved(cpus_mem(1, 0), role)).sum();
     add_agent(&mut a, at_ms(0), "s1", total);
+
     let mut offers = a.allocate(at_ms(0)).len();
     assert!((1..ROLES).contains(&offers), "{offers} offers");
+
     for _ in 0..ROLES {
         offers += a.allocate(at_ms(0)).len();
     }
@@ -595,15 +618,18 @@ fn decline_filters_beyond_the_budget_of_their_principal_are_short() {
         let offer = cpus_mem(1, 64).allocate("r");
         recover(a, now, framework, "s1", &offer, Some(Duration::from_secs(3600)));
     };
+
     add_agent(&mut a, at_ms(0), "s1", cpus_mem(1, 64));
     for (ms, framework, principal) in [(0, "A", "bob"), (100, "B", "bob"), (200, "C", "ann")] {
         a.add_framework(at_ms(ms), &framework.into(), options_for(principal));
         decline(&mut a, at_ms(ms), framework);
     }
+
     // The decline filter of A used up the memory budget of the principal `bob`, so the filter of B
     // was cut to 5 s. The filters of A and of C (principal `ann`) last the full hour. At 5000 ms,
     // even the filter of B is still active.
     assert_eq!(allocate(&mut a, at_ms(5000)), NONE);
+
     a.remove_framework(&"A".into());
     decline(&mut a, at_ms(6000), "B");
     assert_eq!(allocate(&mut a, at_ms(60_000)), NONE, "the removal of A freed the budget");
@@ -619,6 +645,7 @@ fn roles_without_reservations_share_one_scan_of_an_agent() {
         (0..400).map(|number| reserved(cpus_mem(1, 0), &format!("o{number}"))).sum();
     add_agent(&mut a, at_ms(0), "s1", total.clone());
     add_agent(&mut a, at_ms(0), "s2", total + reserved(cpus_mem(1, 0), "z"));
+
     // One allocation pass may do only a limited amount of work. If the allocator scanned the 400
     // reservations of `s1` once for each of the 1000 roles, the pass would end before it reached
     // `s2`.
@@ -635,6 +662,7 @@ fn reservation_labels_count_towards_the_work_of_a_pass() {
         add_agent(&mut a, at_ms(0), &format!("s{number}"), with_many_labels("other"));
     }
     add_agent(&mut a, at_ms(0), "last", reserved(cpus_mem(1, 0), "z"));
+
     // The work budget of a pass suffices for five agents, because one check of an agent serves all
     // roles.
     assert_eq!(allocate(&mut a, at_ms(0)), NONE);
@@ -652,6 +680,7 @@ fn handles_an_agent_with_many_frameworks() {
         .map(|id| ((FrameworkId::from(id.as_str()), "r".to_owned()), cpus_mem(1, 1)));
     let total = cpus_mem(10_000, 10_000);
     a.add_agent(at_ms(0), &"s1".into(), total, used.collect(), AgentOptions::default());
+
     for framework in &frameworks[1..] {
         recover(&mut a, at_ms(0), framework, "s1", &cpus_mem(1, 1).allocate("r"), None);
     }
@@ -680,9 +709,11 @@ fn revive_of_several_roles_keeps_the_decline_filters_of_other_roles() {
     add_agent(&mut a, at_ms(0), "s1", total);
     let offers = a.allocate(at_ms(0));
     assert_eq!(offers.len(), 3);
+
     for offer in offers {
         recover(&mut a, at_ms(0), "A", "s1", &offer.resources, Some(Duration::from_secs(60)));
     }
+
     a.revive(at_ms(1000), &"A".into(), &["x".to_owned(), "z".to_owned()]);
     let offers = a.allocate(at_ms(2000));
     let mut roles = Vec::from_iter(offers.iter().map(|offer| &*offer.role));

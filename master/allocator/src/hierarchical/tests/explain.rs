@@ -33,6 +33,7 @@ fn reports_each_kind_of_obstacle() {
     add_agent(&mut a, at_ms(0), "theirs", reserved(cpus_mem(1, 64), "other"));
     a.add_framework(at_ms(0), &"F".into(), in_roles(&["r"]));
     assert_eq!(allocate(&mut a, at_ms(0)), [""; 0]);
+
     let expected = [
         (Some(Obstacle::Gpus), 2, "gpu1".to_owned()),
         (Some(Obstacle::Region), 1, "far".to_owned()),
@@ -45,14 +46,17 @@ fn reports_each_kind_of_obstacle() {
     add_agent(&mut a, at_ms(10), "good", cpus_mem(2, 64));
     let offered = cpus_mem(2, 64).allocate("r");
     assert_eq!(allocate(&mut a, at_ms(10)), ["F r good cpus:2; mem:64"]);
+
     recover(&mut a, at_ms(20), "F", "good", &offered, Some(MS * 500));
     assert_eq!(obstacle(&a, "good"), Some(Obstacle::Refused { until_ns: at_ms(520).mono_ns }));
+
     a.revive(at_ms(30), &"F".into(), &[]);
     assert_eq!(obstacle(&a, "good"), None, "the agent has no obstacle after REVIVE");
 
     let zero_limits = [(ResourceName::CPUS, Scalar::ZERO), (ResourceName::MEM, Scalar::ZERO)];
     a.set_quota(at_ms(40), "r", Quota { limits: zero_limits.into(), ..Quota::default() });
     assert_eq!(obstacle(&a, "good"), Some(Obstacle::Limit));
+
     a.set_quota(at_ms(40), "r", Quota::default());
     let guarantees = cpus_mem(9, 999).quantities();
     a.set_quota(at_ms(40), "owed", Quota { guarantees, ..Quota::default() });
@@ -73,6 +77,7 @@ fn lists_claims_in_allocation_order() {
         allocate(&mut a, at_ms(0)),
         ["A eng s1 cpus:4; mem:400", "C ops s2 cpus:4; mem:400"]
     );
+
     let claims = a.explain(&Subject::Agent("s1".into())).unwrap().claims;
     let order =
         Vec::from_iter(claims.iter().map(|claim| (claim.framework.as_str(), claim.standing)));
@@ -85,6 +90,7 @@ fn lists_claims_in_allocation_order() {
     ];
     assert_eq!(order, expected);
     assert_eq!(claims[1].dominant, Some((ResourceName::MEM, 0.5)));
+
     let eng = a.explain(&Subject::Role("eng".into())).unwrap();
     assert_eq!(eng.claims.len(), 2);
     assert_eq!(a.explain(&Subject::Role("en".into())), None);

@@ -29,6 +29,7 @@ fn fill(total: Demand, demands: &[Demand], weights: &[u32]) -> Vec<u32> {
         );
     }
     add_agent(&mut a, at_ms(0), "s", cpus_mem(total.0, total.1));
+
     let mut tasks = vec![0; demands.len()];
     while let Some(due) = a.poll_timeout().filter(|due| *due < at_ms(1_000_000).mono_ns) {
         let now = Now { mono_ns: due, ..Now::default() };
@@ -124,6 +125,7 @@ proptest! {
         for agent in 0..agents {
             add_agent(&mut a, at_ms(0), &format!("s{agent}"), cpus_mem(1, 64));
         }
+
         let mut got = 0;
         while let Some(due) = a.poll_timeout().filter(|due| *due < at_ms(2000).mono_ns) {
             let now = Now { mono_ns: due, ..Now::default() };

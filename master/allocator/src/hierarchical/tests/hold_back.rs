@@ -30,6 +30,7 @@ fn churn(a: &mut HierarchicalAllocator, seconds: std::ops::Range<u64>) -> Vec<St
             recover(a, now, "small", "s1", &cpus_mem(1, 100).allocate("r"), None);
             held -= 1;
         }
+
         let offers = allocate(a, now);
         held += offers.iter().filter(|line| line.starts_with("small")).count();
         lines.extend(offers);
@@ -73,12 +74,14 @@ fn hold_back_expires_and_has_cooldown() {
     // that never gets its large offer thus cannot starve small frameworks.
     recover(&mut a, at_ms(110_000), "small", "s1", &cpus_mem(1, 100).allocate("r"), None);
     assert_eq!(allocate(&mut a, at_ms(110_000)), ["small r s1 cpus:1; mem:100"]);
+
     recover(&mut a, at_ms(111_000), "small", "s1", &cpus_mem(1, 100).allocate("r"), None);
     assert_eq!(
         allocate(&mut a, at_ms(111_000)),
         [""; 0],
         "the resources should be held back again"
     );
+
     a.suppress(&"large".into(), &[]);
     recover(&mut a, at_ms(112_000), "small", "s1", &cpus_mem(1, 100).allocate("r"), None);
     assert_eq!(allocate(&mut a, at_ms(112_000)), ["small r s1 cpus:2; mem:200"]);

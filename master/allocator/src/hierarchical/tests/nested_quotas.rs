@@ -79,6 +79,7 @@ proptest! {
         for agent in ["s1", "s2", "s3"] {
             add_agent(&mut a, at_ms(0), agent, cpus_mem(4, 0));
         }
+
         let mut ms = 0;
         for (index, guarantee, limit) in steps {
             if let Some(role) = ROLES.get(index) {
@@ -89,6 +90,7 @@ proptest! {
                 let ended = given.remove(index % given.len());
                 a.recover(at_ms(ms), &ended.framework, &ended.agent, &ended.resources, None);
             }
+
             while a.poll_timeout().is_some() {
                 ms += 10;
                 for offer in a.allocate(at_ms(ms)) {
@@ -97,6 +99,7 @@ proptest! {
                     given.push(offer);
                 }
             }
+
             a.check_invariants().unwrap();
             for role in &subscribed {
                 prop_assert!(!model.clone().allocate(role, 1), "{role} could have another CPU");

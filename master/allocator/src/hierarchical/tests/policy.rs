@@ -74,12 +74,15 @@ fn constraints_exclude_agents_until_they_lapse() {
     let options = AgentOptions { attributes: "rack:r1".parse().unwrap(), ..Default::default() };
     allocator.add_agent(at_ms(0), &"r1".into(), cpus_mem(1, 0), BTreeMap::new(), options);
     assert_eq!(allocate(&mut allocator, at_ms(0)), ["f r r1 cpus:1"]);
+
     let explanation = allocator.explain(&Subject::Role("r".to_owned())).unwrap();
     assert_eq!(explanation.claims[0].agents[0].obstacle, Some(Obstacle::Policy));
+
     let request =
         AgentRequest { agent: &"other".into(), resources: cpus_mem(1, 0), offers: Vec::new() };
     let conflicts = allocator.can_allocate(&"f".into(), "r", &[request]).unwrap_err();
     assert!(matches!(conflicts[0].1, Conflict::Obstacle(Obstacle::Policy)));
+
     assert_eq!(allocate(&mut allocator, at_ms(60_000)), ["f r other cpus:1"]);
 }
 

@@ -56,10 +56,12 @@ fn regained_quota_is_offered_on_other_agents() {
         add_agent(&mut allocator, at_ms(0), agent, cpus_mem(4, 0));
     }
     assert_eq!(allocate(&mut allocator, at_ms(0)), ["f a s1 cpus:4"]);
+
     let part = cpus_mem(2, 0).allocate("a");
     recover(&mut allocator, at_ms(10), "f", "s1", &part, Some(Duration::from_secs(60)));
     let lines = allocate(&mut allocator, at_ms(20));
     assert_eq!(lines, ["f a s2 cpus:2"], "s1 was refused, and the other agents were held back");
+
     allocator.set_quota(at_ms(30), "a", Quota::default());
     assert_eq!(allocate(&mut allocator, at_ms(40)), ["f a s2 cpus:2", "f a s3 cpus:4"]);
 }
@@ -80,11 +82,14 @@ fn unmet_guarantee_is_served_first_and_withheld_from_other_roles() {
     add_framework(&mut allocator, "g", "b");
     add_agent(&mut allocator, at_ms(0), "s1", cpus_mem(4, 64));
     add_agent(&mut allocator, at_ms(0), "s2", cpus_mem(4, 64));
+
     // 8 CPUs are free and 6 are guaranteed to another role, so only 2 are offered.
     let lines = allocate(&mut allocator, at_ms(0));
     assert_eq!(lines, ["g b s1 cpus:2; mem:64", "g b s2 mem:64"]);
+
     add_framework(&mut allocator, "f", "a");
     assert_eq!(allocate(&mut allocator, at_ms(10)), ["f a s1 cpus:2", "f a s2 cpus:4"]);
+
     // Role `a` now has its guarantee, so a new agent goes to the role with the smaller dominant
     // share. That is still role `a`, because role `b` holds most of the memory.
     add_agent(&mut allocator, at_ms(20), "s3", cpus_mem(4, 64));
@@ -130,9 +135,11 @@ fn framework_without_minimum_uses_small_remainder_of_limit() {
     let mut no_minimum = in_roles(&["a"]);
     no_minimum.min_allocatable.insert("a".to_owned(), Vec::new());
     allocator.add_framework(at_ms(0), &"f".into(), no_minimum);
+
     add_agent(&mut allocator, at_ms(0), "s1", cpus_mem(4, 64));
     add_agent(&mut allocator, at_ms(0), "s2", cpus_mem(4, 64));
     assert_eq!(allocate(&mut allocator, at_ms(0)), ["f a s1 cpus:4; mem:64"]);
+
     let refuse_for = Some(Duration::from_secs(60));
     recover(&mut allocator, at_ms(10), "f", "s1", &cpus_mem(0, 16).allocate("a"), refuse_for);
     assert_eq!(allocate(&mut allocator, at_ms(20)), ["f a s2 mem:16"]);
@@ -147,6 +154,7 @@ fn awaited_agents_count_towards_quota() {
     allocator.charge_awaited(&"old".into(), "a/x", &cpus_mem(3, 0).allocate("a/x"));
     add_agent(&mut allocator, at_ms(0), "s1", cpus_mem(8, 0));
     assert_eq!(allocate(&mut allocator, at_ms(0)), ["f a s1 cpus:1"]);
+
     allocator.remove_agent(&"old".into());
     add_agent(&mut allocator, at_ms(10), "s2", cpus_mem(8, 0));
     let lines = allocate(&mut allocator, at_ms(20));
@@ -257,9 +265,11 @@ proptest! {
                 Event::Recover { .. } => {}
                 Event::Wait(wait_ms) => ms += wait_ms,
             }
+
             let before = given.clone();
             given.extend(allocator.allocate(at_ms(ms)));
             allocator.check_invariants().unwrap();
+
             let consumed_by = |role: &str, allocations: &[Allocation]| consumed(role, allocations, &agents);
             for (role, quota) in &quotas {
                 if let Some(limit) = quota.limits.get(&ResourceName::CPUS) {
@@ -268,6 +278,7 @@ proptest! {
                     prop_assert!(consumed_after <= limit.thousandths().max(consumed_before), "{role} has {consumed_after} of {limit}");
                 }
             }
+
             let total_unmet = |allocations: &[Allocation]| -> i64 {
                 let unmet = quotas.iter().map(|(role, quota)| {
                     let guarantee = quota.guarantees.get(&ResourceName::CPUS).thousandths();
@@ -278,11 +289,13 @@ proptest! {
             let shortfall = |allocations: &[Allocation]| (total_unmet(allocations) - free(allocations, &agents)).max(0);
             prop_assert!(shortfall(&given) <= shortfall(&before), "guarantees need {}, but {} is free", total_unmet(&given), free(&given, &agents));
         }
+
         // Let all decline filters expire.
         for _ in 0..20 {
             ms += 300;
             given.extend(allocator.allocate(at_ms(ms)));
         }
+
         let quota_of = |role: &str| quotas.get(mezzo_types::top_level_role(role));
         let consumed_by = |role: &str| consumed(mezzo_types::top_level_role(role), &given, &agents);
         let unmet = |role: &str| {
@@ -290,6 +303,7 @@ proptest! {
             (guarantees.unwrap_or_default().thousandths() - consumed_by(role)).max(0)
         };
         let total_unmet: i64 = quotas.keys().map(|role| unmet(role)).sum();
+
         for role in frameworks.values() {
             let limit = quota_of(role).and_then(|quota| quota.limits.get(&ResourceName::CPUS));
             let below_limit = limit.map_or(i64::MAX, |limit| limit.thousandths() - consumed_by(role));

@@ -46,6 +46,7 @@ impl Reference {
         if !minimum.iter().any(|alternative| free.quantities().contains(alternative)) {
             return None;
         }
+
         let (role, framework) = self.next_client("")?;
         let line = format!("{framework} {role} {agent} {free}");
         self.agents[index].2 = Resources::new();
@@ -77,6 +78,7 @@ impl Reference {
         if !own_clients.is_empty() {
             children.insert(".".to_owned());
         }
+
         let path = |child: &String| match parent {
             "" => child.clone(),
             _ => format!("{parent}/{child}"),
@@ -94,6 +96,7 @@ impl Reference {
         if first.1 != "." {
             return self.next_client(&path(&first.1));
         }
+
         let rank = |framework: &String| {
             let is_client =
                 |client: &(String, String)| client.0 == parent && client.1 == *framework;
@@ -117,6 +120,7 @@ impl Reference {
         let held: Resources =
             self.held.iter().filter(|(client, _)| selects(client)).map(|(_, held)| held).sum();
         let thousandths = |scalar: Scalar| u128::try_from(scalar.thousandths()).unwrap();
+
         let mut largest = (0, 1);
         for (name, amount) in held.quantities().iter() {
             let weighted_total = thousandths(total.quantities().get(name)) * u128::from(weight);

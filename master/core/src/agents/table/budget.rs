@@ -111,6 +111,7 @@ impl AgentBudgets {
             *bytes += agent.bytes;
             droppable.extend(agent.droppable_since_unix_ns.map(|since| (since, agent.id.clone())));
         }
+
         for (principal, budget) in &self.by_principal {
             let (bytes, droppable) = sums.remove(principal).unwrap_or_default();
             if budget.bytes != bytes || budget.droppable != droppable {
@@ -124,6 +125,7 @@ impl AgentBudgets {
                 });
             }
         }
+
         match sums.pop_first() {
             Some((principal, _)) => Err(Violation {
                 name: "bounded",
@@ -171,6 +173,7 @@ impl Agents {
         let existing_bytes =
             existing.filter(|agent| agent.principal == *principal).map_or(0, |agent| agent.bytes);
         let Some(budget) = self.budgets.by_principal.get_mut(principal) else { return Ok(None) };
+
         while budget.bytes.saturating_sub(existing_bytes) + bytes > self.budgets.bytes_max {
             let Some((_, id)) = budget.droppable.pop_first() else {
                 return Err(too_large!(
@@ -182,6 +185,7 @@ impl Agents {
                     self.budgets.bytes_max
                 ));
             };
+
             let Some(agent) = self.by_id.get_mut(&id) else { continue };
             // `pop_first` above removed the agent from `droppable`, the list of disconnected agents
             // whose records may be dropped. Do not put it back, even if its record must be kept, so
@@ -205,6 +209,7 @@ impl Agents {
         if growth == 0 || used + growth <= limit {
             return Ok(());
         }
+
         Err(too_large!(
             "the agents of {} would take {} bytes of the master's memory, but the limit is {limit} \
              bytes: stop some of these agents, or give the agents separate principals",
@@ -227,12 +232,14 @@ impl Agents {
         let Some(longest) = new_names.iter().map(|name| name.as_str().len()).max() else {
             return Ok(());
         };
+
         if longest > RESOURCE_NAME_BYTES_MAX {
             return Err(too_large!(
                 "the name of a resource has {longest} bytes: it may have at most \
                  {RESOURCE_NAME_BYTES_MAX}"
             ));
         }
+
         let count = known_names.map_or(0, Budget::holders) + new_names.len();
         if count <= NAMES_MAX {
             return Ok(());

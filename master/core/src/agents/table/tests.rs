@@ -26,17 +26,21 @@ fn agent_is_in_one_state_at_a_time() {
     let id = AgentId::from("a");
     agents.insert_recovered(NOW, agent());
     assert_eq!(states(&agents), [0, 0, 0, 1]);
+
     assert!(agents.schedule_removal(&id));
     assert!(!agents.schedule_removal(&id), "the agent is already queued");
     assert_eq!(agents.next_removal(), Some(id.clone()));
     agents.mark_unreachable(NOW, &id);
     assert_eq!(states(&agents), [0, 0, 1, 0]);
+
     agents.remove(&id);
     agents.insert_connected(NOW, LinkId(7), agent());
     assert_eq!(states(&agents), [1, 0, 0, 0]);
     assert_eq!(agents.of_link(LinkId(7)), Some(&id));
+
     assert_eq!(agents.disconnect(NOW, &id), Some(LinkId(7)));
     assert_eq!(states(&agents), [0, 1, 0, 0]);
+
     agents.remove(&id);
     agents.ban(id, 1);
     assert_eq!(states(&agents), [0, 0, 0, 0]);
@@ -52,6 +56,7 @@ fn check_finds_each_broken_index() {
         let violation = agents.check().expect_err(expected_text);
         assert!(violation.detail.contains(expected_text), "{violation}");
     };
+
     assert_detected(|agents| agents.by_link.clear(), "agent connections");
     assert_detected(|agents| _ = agents.unreachable.insert((1, "a".into())), "unreachable");
     assert_detected(|agents| _ = agents.recovered.insert("a".into()), "listed as awaited");

@@ -259,6 +259,7 @@ impl Frameworks {
         let tasks: usize = tasks.into_iter().map(size::of_task).sum();
         let extra = tasks + executors.into_iter().map(memory_of).sum::<usize>();
         self.budgets.check(&framework.principal, extra)?;
+
         let role = share_key(role);
         let held = framework.bytes_by_role.usage(&role);
         let budget = &self.budgets.bytes;
@@ -266,6 +267,7 @@ impl Frameworks {
         if framework.roles.len() == 1 || fits_share(held, extra, free) {
             return Ok(());
         }
+
         Err(too_large!(
             "the framework's tasks and executors in role '{role}' would take {} bytes of the \
              master's memory, which exceeds the role's share of the {} bytes of {}: remove tasks \
@@ -307,6 +309,7 @@ impl Frameworks {
         if extra > 0 && self.budgets.check(&framework.principal, extra).is_err() {
             return false;
         }
+
         task.status_bytes += extra;
         if extra > 0 {
             framework.bytes_by_role.take(&share_key(&task.role), extra);
@@ -348,6 +351,7 @@ impl Frameworks {
                  frameworks on the agent"
             ));
         }
+
         let extra: usize =
             unknown.map(|info| FRAMEWORK_BYTES + roles_bytes(info) + memory_of(info)).sum();
         if extra == 0 { Ok(()) } else { self.budgets.check(&None, extra) }
@@ -371,6 +375,7 @@ impl Frameworks {
                     framework.id, framework.bytes.tasks
                 ));
             }
+
             if framework.bytes_by_role.total() + framework.operations.charge() != actual {
                 return violation(format!(
                     "the tasks, executors and operations of framework '{}' take {actual} bytes, but \
@@ -378,8 +383,10 @@ impl Frameworks {
                     framework.id, framework.bytes_by_role
                 ));
             }
+
             sums.take(&framework.principal, framework.bytes.total());
         }
+
         if sums == self.budgets.bytes {
             Ok(())
         } else {

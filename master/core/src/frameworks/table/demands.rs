@@ -38,12 +38,14 @@ impl Framework {
         if extra == 0 || self.roles.len() == 1 {
             return Ok(());
         }
+
         let role = top_level_role(role);
         let costs = self.demand_costs.iter().filter(|(other, _)| top_level_role(other) == role);
         let held = costs.map(|(_, cost)| cost.work).sum();
         if fits_share(held, extra, free) {
             return Ok(());
         }
+
         Err(too_large!(
             "the framework's demands in role '{role}' and its sub-roles would need {} checks per \
              agent, which exceeds the role's share; state fewer demands, or simpler constraints",

@@ -144,6 +144,7 @@ impl Framework {
             // authentication.
             info.principal = None;
         }
+
         ViewChange::Framework {
             info,
             owner,
@@ -240,6 +241,7 @@ impl Frameworks {
     ) -> Option<FrameworkChanges> {
         let framework = self.by_id.get_mut(id)?;
         self.budgets.replace(framework, bytes);
+
         let before = std::mem::replace(&mut framework.offer_constraints, offer_constraints);
         let changes = FrameworkChanges {
             info: framework.info != *info,

@@ -46,6 +46,7 @@ impl Master {
                 }
                 Err(refusal) => refusal,
             };
+
         let (reason, refusal) = match (refusal.kind, launch.group_executor.is_some()) {
             (RefusalKind::Denied, false) => (Reason::TaskUnauthorized, refusal),
             (RefusalKind::Denied, true) => (Reason::TaskGroupUnauthorized, refusal),
@@ -70,27 +71,32 @@ impl Master {
         let framework = transaction.framework.clone();
         let agent = transaction.agent.clone();
         let role = transaction.role.clone();
+
         if let Some((info, resources)) = valid.new_executor() {
             self.take(transaction, resources);
             let executor =
                 Executor { info: info.clone(), role: role.clone(), resources: resources.clone() };
             self.add_executor(&agent, (framework.clone(), (&info.executor_id).into()), executor);
         }
+
         let ValidLaunch { mut launch, required } = valid;
         let mut task_infos = launch.encode();
         for (info, resources) in launch.tasks.iter().zip(required.tasks) {
             self.take(transaction, &resources);
             let key = (framework.clone(), TaskId::from(&info.task_id));
             self.agents.insert_task(&agent, key.clone());
+
             let mut task = Task::new(key, agent.clone(), role.clone(), resources, position);
             task.describe(info);
             task.executor =
                 launch.executor().map(|executor| ExecutorId::from(&executor.executor_id));
+
             task.count(&mut self.statistics);
             transaction.placements.push(task.placement());
             self.output.view(ViewChange::Task(task.to_view(Some(info))));
             self.frameworks.insert_task(task);
         }
+
         let framework_info =
             self.frameworks.get(&framework).map(|framework| framework.info().clone());
         let position = Some(position.into());
@@ -118,6 +124,7 @@ impl Master {
             };
             (OperationType::Launch, master_to_agent::Message::RunTask(Box::new(run)))
         };
+
         self.statistics.count_operation(&framework, kind);
         transaction.messages.push(message);
     }
@@ -134,6 +141,7 @@ impl Master {
         let refusal = invalid!(
             "the operation has an 'id', which {name} cannot have: launches are reported through task status updates"
         );
+
         let launch = operation.launch.iter().flat_map(|l| &l.task_infos);
         let group = operation.launch_group.iter().flat_map(|l| &l.task_group.tasks);
         for (task, reason) in launch

@@ -24,6 +24,7 @@ impl Master {
         if ids.is_empty() {
             return Err(invalid!("offer_ids is empty: ACCEPT must name at least one offer"));
         }
+
         let mut seen = BTreeSet::new();
         let mut first: Option<&Offer> = None;
         for id in ids {
@@ -31,6 +32,7 @@ impl Master {
             if !seen.insert(id.clone()) {
                 return Err(invalid!("offer_ids names '{id}' twice: each offer may appear once"));
             }
+
             let offer = self.offers.get(&id).filter(|offer| offer.framework == *framework);
             let Some(offer) = offer else {
                 return Err(invalid!(
@@ -38,6 +40,7 @@ impl Master {
                      never offered to this framework"
                 ));
             };
+
             let first = *first.get_or_insert(offer);
             if offer.agent != first.agent {
                 return Err(invalid!(
@@ -70,6 +73,7 @@ impl Master {
     ) {
         let partition_aware = self.frameworks.get(framework).is_some_and(|f| f.partition_aware());
         let state = lost_or(partition_aware, TaskState::TaskDropped);
+
         for operation in operations {
             for task in tasks_of(operation) {
                 let status = from_master(
@@ -85,6 +89,7 @@ impl Master {
                 self.statistics.task_ended(framework, &status);
                 self.send_status(framework, status, Position(0));
             }
+
             if operation.launch.is_none() && operation.launch_group.is_none() {
                 let state = v1::OperationState::OperationError;
                 self.statistics.operations.count_new(operation.r#type(), state);

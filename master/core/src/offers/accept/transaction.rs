@@ -93,6 +93,7 @@ impl Master {
             if has_launch_id {
                 self.refuse_launch_id(now, transaction, &operation);
             }
+
             let launches = encoded.take_launches(&mut operation);
             if !is_launch(&operation) {
                 self.operate(now, transaction, operation);
@@ -128,6 +129,7 @@ impl Master {
             messages,
             ..
         } = transaction;
+
         let changed = !operations.is_empty();
         let mut position = Position(0);
         if !placements.is_empty() {
@@ -141,10 +143,12 @@ impl Master {
         if is_on(Bug::MasterLaunchesEarly) {
             position = Position(0);
         }
+
         self.send_to_agent(&agent, messages, position);
         if changed {
             self.view_agent(&agent);
         }
+
         let created = (&remaining + &resized).without(&offered);
         let declined = remaining.without(&created);
         Leftovers { agent, created, declined }

@@ -57,6 +57,7 @@ impl Master {
             return Ok(());
         }
         let Some((offer, agent)) = self.first_offer(accept) else { return Ok(()) };
+
         // The reservations of other roles count only if a task uses a shared volume. The allocator
         // then recomputes all free resources of the agent.
         let mut requested = operations.iter().flat_map(tasks_of).flat_map(|task| &task.resources);
@@ -65,6 +66,7 @@ impl Master {
         } else {
             agent.total().eligible_for(&offer.role).to_proto()
         };
+
         let reserved = operations
             .iter()
             .flat_map(|operation| &operation.reserve)
@@ -74,10 +76,12 @@ impl Master {
             .flat_map(|operation| &operation.create)
             .flat_map(|create| &create.volumes);
         let resources = scanned.iter().chain(reserved).chain(created);
+
         let work_per_launch: usize = resources.map(launch_weight).sum();
         if launches * work_per_launch <= WORK_MAX {
             return Ok(());
         }
+
         Err(too_large!(
             "accept.operations has {launches} tasks and task groups, but the limit per call is {} \
              because the agent has many reservations and volumes; use several calls",
@@ -94,6 +98,7 @@ impl Master {
             return Ok(());
         }
         let Some((_, agent)) = self.first_offer(accept) else { return Ok(()) };
+
         let mut resources = weight(&agent.total().to_proto());
         // Each DESTROY scans the agent's tasks, including the tasks that this call launches.
         let tasks = agent.tasks().len() + count_tasks(&accept.operations);
@@ -106,6 +111,7 @@ impl Master {
             resources += operation.reserve.as_ref().map_or(0, |reserve| weight(&reserve.resources));
             resources += operation.create.as_ref().map_or(0, |create| weight(&create.volumes));
         }
+
         if work <= WORK_MAX {
             return Ok(());
         }

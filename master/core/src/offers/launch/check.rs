@@ -60,6 +60,7 @@ impl LaunchChecker<'_> {
             &launch.tasks,
             new_executor,
         )?;
+
         earlier.count += 1;
         earlier.task_bytes = task_bytes;
         Ok(required)
@@ -95,6 +96,7 @@ impl LaunchChecker<'_> {
                  {ACCEPT_BYTES_MAX} bytes; launch the remaining tasks with another call"
             ));
         }
+
         // The master adds a group's executor to the tasks that omit it.
         let executor_bytes = launch.group_executor.as_deref().map_or(0, memory_of);
         let mut total = earlier.task_bytes;
@@ -104,6 +106,7 @@ impl LaunchChecker<'_> {
             size::task(task, bytes)?;
             total += bytes;
         }
+
         if total > ACCEPT_BYTES_MAX {
             return Err(too_large!(
                 "the tasks of this call have {total} bytes: they may have at most \
@@ -116,6 +119,7 @@ impl LaunchChecker<'_> {
     fn authorize(&self, launch: &Launch, agent: &AgentId) -> Result<(), AccessDenied> {
         let nothing = Resources::new();
         let total = self.agents.get(agent).map_or(&nothing, |agent| agent.total());
+
         let executor = launch.group_executor.as_deref();
         if let Some(executor) = executor {
             self.framework.may_start(self.acls, self.role, executor, total)?;
@@ -148,6 +152,7 @@ impl LaunchChecker<'_> {
                 self.find_executor(agent, (&executor.executor_id).into(), earlier)
             }),
         };
+
         if let Some(executor) = &launch.group_executor {
             return validation::task_group(
                 &launch.tasks,
@@ -157,6 +162,7 @@ impl LaunchChecker<'_> {
                 is_taken,
             );
         }
+
         let task = launch.tasks.first().ok_or_else(|| invalid!("the launch has no task"))?;
         let context = Context { id_taken: is_taken(&task.task_id.value), ..context };
         match launch.executor() {

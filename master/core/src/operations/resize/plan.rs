@@ -33,15 +33,18 @@ pub(crate) fn plan(
 ) -> Result<(v1::TaskSize, Resources), Refusal> {
     let wanted = parse(task, &request)?;
     check_task(task, agent)?;
+
     let mut resources = task.resources.filter(|resource| is_resizable(resource.name.as_str()));
     for (name, amount) in wanted.quantities().iter() {
         let current = resources.filter(|resource| resource.name == *name);
         resources = resources.without(&current)
             + scaled(&current, name.as_str(), amount).allocate(task.role.as_str());
     }
+
     let mut limits = task.limits.clone();
     limits.extend(request.limits);
     validation::limits::check(&limits, &resources)?;
+
     Ok((
         v1::TaskSize { resources: resources.to_proto(), limits },
         resources.without(&task.resources),
@@ -56,6 +59,7 @@ fn parse(task: &Task, request: &v1::TaskSize) -> Result<Resources, Refusal> {
              {ENTRIES_MAX}"
         ));
     }
+
     for v1::Resource { name, scalar, .. } in &request.resources {
         if !is_resizable(name) {
             return Err(invalid!("'{name}' cannot be changed: only 'cpus' and 'mem' can"));
@@ -64,6 +68,7 @@ fn parse(task: &Task, request: &v1::TaskSize) -> Result<Resources, Refusal> {
             return Err(invalid!("'{name}' must be a number of at least 0.001"));
         }
     }
+
     let wanted = Resources::from_proto(&request.resources).map_err(Refusal::invalid)?;
     let is_foreign = |resource: &&Resource| {
         resource.revocable

@@ -35,6 +35,7 @@ impl<'a> NestedSums<'a> {
                 amount.subtract_all(below);
                 amount.add_all(below);
             }
+
             let parent = role.rsplit_once('/').map(|(parent, _)| parent);
             if let Some(parent) = parent {
                 amounts.entry(parent).or_default();

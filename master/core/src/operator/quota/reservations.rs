@@ -73,6 +73,7 @@ impl Master {
         rescindable: &dyn Fn(&str) -> bool,
     ) {
         let Some(change) = ConsumptionChange::from_reservation(operation) else { return };
+
         for role in change.added.keys() {
             let Some(mut quota) = self.enforced_quota(principal, role) else { continue };
             let unmet = self.unmet_guarantees(principal, &ConsumptionChange::default());
@@ -83,6 +84,7 @@ impl Master {
             if quota.limits.iter().all(|(name, limit)| consumed.get(name) <= *limit) {
                 continue;
             }
+
             let within = |other: &str| is_same_or_subrole(other, role) && rescindable(other);
             for (offer, offered) in self.offers_to(&within) {
                 let consumed = self.allocator.quota_consumption(role);
@@ -93,6 +95,7 @@ impl Master {
                 }
             }
         }
+
         let missing = self.missing_headroom(principal, &ConsumptionChange::default());
         let taken = Vec::from_iter(
             missing
@@ -103,6 +106,7 @@ impl Master {
         if taken.is_empty() {
             return;
         }
+
         // This may rescind more offers than necessary. The allocator offers the surplus again
         // immediately.
         for (offer, offered) in self.offers_to(rescindable) {
@@ -124,11 +128,13 @@ impl Master {
         if self.check_limits(principal, &change).is_err() {
             return false;
         }
+
         let roles = self.quotas.by_role.keys();
         let mut enforced = roles.filter_map(|role| self.enforced_quota(principal, role));
         if enforced.all(|quota| quota.guarantees.is_empty()) {
             return true;
         }
+
         // The free resources must cover the reservation as well as the unmet guarantees. Otherwise
         // the reservation could take resources from an offer that currently fulfils a role's
         // guarantee.
@@ -157,6 +163,7 @@ impl Master {
                 &unreserved_amounts(&offer.resources),
             );
         }
+
         self.check_limits(principal, &change)?;
         self.check_guarantees(principal, &change)
     }
@@ -168,6 +175,7 @@ impl Master {
     ) -> Result<(), Refusal> {
         let unmet_before = self.unmet_guarantees(principal, &change.releases_only());
         let unmet = self.unmet_guarantees(principal, change);
+
         for (role, added) in &change.added {
             let Some(quota) = self.enforced_quota(principal, role) else { continue };
             let consumed = self.consumption_after(role, change);
@@ -180,6 +188,7 @@ impl Master {
                          ask an operator with the permission update_quotas to raise the limit"
                     )));
                 }
+
                 let owed = unmet.below(role, name);
                 let is_guaranteed =
                     owed.saturating_add(added.get(name)) <= unmet_before.below(role, name);
@@ -211,6 +220,7 @@ impl Master {
             let within = |other: &str| is_same_or_subrole(other, role);
             let mut fulfilled = self.shortfalls(&within, &releases).total();
             fulfilled.subtract_all(&self.shortfalls(&within, change).total());
+
             for (name, amount) in added.iter() {
                 let is_guaranteed = amount <= fulfilled.get(name);
                 if !is_guaranteed && !missing.get(name).is_zero() {

@@ -17,6 +17,7 @@ fn rejects_invalid_demands() {
         (vec![Demand { maintenance_margin_seconds: Some(f64::NAN), ..one() }], "margin_seconds"),
         (vec![Demand { constraints: Some(Default::default()), ..one() }], "groups is empty"),
     ];
+
     let mut world = World::new(&[]);
     let web = world.scheduler("web");
     for (demands, expected) in cases {
@@ -24,6 +25,7 @@ fn rejects_invalid_demands() {
         assert_eq!(refusal.kind, RefusalKind::Invalid);
         assert!(refusal.to_string().contains(expected), "{refusal} lacks {expected}");
     }
+
     assert_eq!(world.state(web, "other", vec![one()]), Ok(Answer::Accepted));
 }
 
@@ -34,6 +36,7 @@ fn demands_count_against_the_budget_until_they_end() {
     let second = world.scheduler("web");
     *world.cluster.master.frameworks.budget_bytes_max() = 400 << 10;
     let demands = vec![demand("cpus:1"); 32];
+
     for _ in 0..2 {
         assert_eq!(world.state(first, "web", demands.clone()), Ok(Answer::Accepted));
     }
@@ -41,6 +44,7 @@ fn demands_count_against_the_budget_until_they_end() {
         world.state(second, "web", demands.clone()).unwrap_err().kind,
         RefusalKind::TooLarge
     );
+
     world.cluster.input(Input::StreamClosed { stream: world.schedulers[first].stream });
     assert_eq!(world.state(second, "web", demands), Ok(Answer::Accepted));
 }
@@ -53,6 +57,7 @@ fn demands_of_one_team_leave_room_for_the_demands_of_another_team() {
     let info = v1::FrameworkInfo { roles: roles.clone(), ..in_role("bank") };
     let stream = world.cluster.subscribe(info);
     let id = world.cluster.events[&stream][0].subscribed.clone().unwrap().framework_id;
+
     let amounts = Vec::from_iter((0..64).map(|number| format!("r{number}:1"))).join(";");
     let mut answers = Vec::new();
     for role in roles {
@@ -61,6 +66,7 @@ fn demands_of_one_team_leave_room_for_the_demands_of_another_team() {
             call.demand = Some(Box::new(demands));
         }));
     }
+
     assert_eq!(answers.pop(), Some(Ok(Answer::Accepted)));
     let refusal = answers.pop().unwrap().unwrap_err().to_string();
     assert!(refusal.contains("role 'shop'"), "{refusal}");
@@ -81,8 +87,10 @@ fn demands_survive_an_update_and_end_with_the_role_or_the_subscription() {
         });
         result.unwrap();
     };
+
     update(&mut world, "web");
     assert!(world.reason(web).starts_with("may preempt"));
+
     update(&mut world, "other");
     update(&mut world, "web");
     assert!(world.reason(web).contains("no waiting task"));

@@ -39,6 +39,7 @@ fn preempts_only_for_a_task_that_its_guarantee_covers() {
         let mut world = World::new(&[AGENT]);
         world.fill(&[(6, "cpus:0.5;mem:512")]);
         world.set_quota("web", guarantee, false);
+
         let web = world.claim("web", task);
         world.run(5.0);
         assert!(world.victims.is_empty(), "{guarantee}");
@@ -67,6 +68,7 @@ fn small_task_evicts_at_most_one_task_for_its_ports() {
         world.submit(batch, &format!("cpus:1;ports:[{port}-{port}]"), demand("cpus:1"));
     }
     world.run(2.0);
+
     world.set_quota("web", "cpus:0.1", false);
     let web = world.scheduler("web");
     let with_ports = |ports: &[u32]| Demand { ports: ports.to_vec(), ..preempting("cpus:0.1") };
@@ -106,6 +108,7 @@ fn two_roles_never_evict_each_other_in_a_loop() {
     let guarantees = ["cpus:2", "mem:2048", "cpus:1;mem:3072"];
     let tasks = ["cpus:1;mem:1024", "cpus:2;mem:256", "cpus:0.5;mem:2048"];
     let setups = Vec::from_iter(guarantees.iter().flat_map(|g| tasks.map(|task| (*g, task))));
+
     for (index, first) in setups.iter().enumerate() {
         for second in &setups[index..] {
             let mut world = World::new(&[AGENT]);
@@ -117,6 +120,7 @@ fn two_roles_never_evict_each_other_in_a_loop() {
                 world.run(0.5);
                 world.set_quota(role, guarantee, true);
             }
+
             world.run(10.0);
             let settled = world.victims.len();
             world.run(10.0);

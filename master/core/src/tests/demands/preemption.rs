@@ -26,14 +26,17 @@ fn tries_another_agent_after_a_decline() {
     let mut world = World::new(&["cpus:2", "cpus:2"]);
     let batch = world.fill(&[(1, "cpus:2"), (4, "cpus:0.5")]);
     world.set_quota("web", "cpus:1", false);
+
     let web = world.claim("web", "cpus:1");
     world.schedulers[web].avoided = Some(world.agent(0));
     world.run(3.0);
     assert_eq!(world.victims.len(), 1);
+
     // The first agent becomes the cheapest again.
     world.submit(batch, "cpus:1", demand("cpus:1"));
     world.run(2.5);
     assert_eq!(world.victims.len(), 1, "the wait has doubled");
+
     world.run(2.0);
     assert_eq!(world.launched(web), [world.agent(1)]);
     assert_eq!(world.victims.len(), 3);
@@ -70,6 +73,7 @@ fn reservation_of_another_task_does_not_count_as_room() {
         ..Default::default()
     };
     world.cluster.operate(&world.agent(0), reserve).unwrap();
+
     world.fill(&[(7, "cpus:0.5")]);
     world.set_quota("web", "cpus:3", false);
     let web = world.claim("web", "cpus:1");
@@ -82,11 +86,13 @@ fn impossible_demand_and_restating_do_not_delay_other_demands() {
     let mut world = World::new(&["cpus:4"]);
     world.fill(&[(4, "cpus:0.9")]);
     world.set_quota("web", "cpus:4", false);
+
     let web = world.scheduler("web");
     let elsewhere = Demand { agent_id: Some(agent_id("gone")), ..preempting("cpus:0.1") };
     world.submit(web, "cpus:0.1", elsewhere);
     world.submit(web, "cpus:1", preempting("cpus:1"));
     world.submit(web, "cpus:0.9", preempting("cpus:0.9"));
+
     for _ in 0..7 {
         world.run(0.5);
         world.restate(web);

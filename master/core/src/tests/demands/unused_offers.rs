@@ -18,6 +18,7 @@ fn demand_gets_an_offer_that_was_unused_for_five_seconds() {
     );
     let holder = world.frozen("holder");
     let web = world.scheduler("web");
+
     world.submit(web, "cpus:1", demand("cpus:1"));
     world.run(4.5);
     assert_eq!(world.rescinded(holder), 0);
@@ -38,11 +39,13 @@ fn frameworks_cannot_pass_an_offer_between_them_for_ever() {
     // A running task puts the role behind the idle roles in the allocation order.
     world.submit(web, "cpus:1", demand("cpus:1"));
     world.run(1.0);
+
     let holders = [world.frozen("a"), world.frozen("b")];
     world.submit(web, "cpus:1", demand("cpus:1"));
     for second in 0..8 {
         assert!(second > 4 || world.launched(web).len() == 1, "the order holds for five seconds");
         world.run(1.0);
+
         // Read both streams first, so that the next holder keeps its new offer for a second.
         let received = holders.map(|holder| {
             let Scheduler { stream, id, .. } = &world.schedulers[holder];
@@ -59,6 +62,7 @@ fn frameworks_cannot_pass_an_offer_between_them_for_ever() {
                 .unwrap();
         }
     }
+
     assert_eq!(world.launched(web).len(), 2);
 }
 
@@ -116,6 +120,7 @@ fn holder_keeps_an_offer_that_no_demand_would_get() {
             Some(demand("cpus:1"))
         }),
     ];
+
     for (case, setup) in cases {
         let mut world = World::new(&[AGENT]);
         let web = world.scheduler("web");
@@ -125,6 +130,7 @@ fn holder_keeps_an_offer_that_no_demand_would_get() {
         if case != "suppressed" {
             world.call(web, call::Type::Revive);
         }
+
         world.state(web, "web", demands).unwrap();
         world.run(10.0);
         assert!(world.cluster.master.statistics().outstanding_offers > 0, "{case}");

@@ -31,6 +31,7 @@ fn rejects_many_ranges_before_merging_them() {
     let ranges = (0..1000).map(|n| v1::value::Range { begin: 2 * n, end: 2 * n });
     resources[0].ranges.get_or_insert_default().range = ranges.collect();
     let executor = Some(v1::ExecutorInfo { resources: resources.clone(), ..Default::default() });
+
     for operation in [
         reserve_all(resources.clone()),
         launch(v1::TaskInfo { resources: resources.clone(), ..Default::default() }),
@@ -38,6 +39,7 @@ fn rejects_many_ranges_before_merging_them() {
     ] {
         assert!(is_too_large(Fixture::new(), vec![operation]));
     }
+
     let mut fixture = Fixture::new();
     let answer = fixture.cluster.operate(&fixture.agent, reserve_all(resources));
     assert_eq!(answer.unwrap_err().kind, RefusalKind::TooLarge);
@@ -101,6 +103,7 @@ fn limits_memory_of_unacknowledged_operations() {
         resources[0].reservations[0].principal.clone_from(&framework.info().principal);
         resources[0].reservations[0].role = framework.info().roles.first().cloned();
         let large = |id: usize| with_id(operation.clone(), &id.to_string());
+
         let mut statuses = Vec::new();
         for first in ids.step_by(10) {
             fixture.accept((first..first + 10).map(large).collect());
@@ -109,10 +112,12 @@ fn limits_memory_of_unacknowledged_operations() {
         }
         (fixture.take_sent(), statuses.pop().expect("a refusal").message().to_owned())
     };
+
     let mut fixture = Fixture::new();
     let (sent, refusal) = flood(&mut fixture, 0..40);
     assert_eq!(sent.len(), 34);
     assert!(refusal.contains("the framework has"), "{refusal}");
+
     fixture.finish(&sent[0], 1);
     fixture.acknowledge("0", 1);
     assert_eq!(flood(&mut fixture, 40..50).0.len(), 1, "an acknowledgement frees memory");
@@ -156,6 +161,7 @@ fn limits_memory_of_pending_operations_per_principal() {
     for _ in 0..34 {
         fixture.cluster.operate(&fixture.agent, large.clone()).expect("below the limit");
     }
+
     let refused =
         fixture.cluster.operate(&fixture.agent, reserve("cpus:1")).expect_err("at the limit");
     assert_eq!(refused.kind, RefusalKind::Conflict);
@@ -232,6 +238,7 @@ fn rejects_volume_whose_role_is_too_long_for_a_directory_name() {
         fixture.cluster.operate(&fixture.agent, reserve_all(vec![disk])).expect("reserved");
         fixture.cluster.operate(&fixture.agent, create(volume))
     };
+
     create_in("r".repeat(255)).expect("created");
     let refused = create_in(format!("eng/{}", "r".repeat(252))).expect_err("too long");
     assert_eq!(refused.kind, RefusalKind::Invalid);
@@ -244,6 +251,7 @@ fn operations_keep_the_creator_and_path_of_an_existing_volume() {
     let disk = forged.disk.as_mut().expect("a disk");
     disk.persistence.as_mut().expect("a volume").principal = Some("mallory".to_owned());
     disk.volume.as_mut().expect("a mount").container_path = "elsewhere".to_owned();
+
     for operation in [grow(forged.clone(), 50), destroy(forged)] {
         let mut fixture = Fixture::new();
         fixture.accept(vec![reserve("disk:200"), create(volume("v", 100)), operation]);
@@ -268,6 +276,7 @@ fn work_limit_counts_the_shared_volumes_that_each_destroy_scans() {
     let volumes = Vec::from_iter((0..100).map(|number| shared(&number.to_string(), 1)));
     let mut create_all = create(shared("0", 1));
     create_all.create.get_or_insert_default().volumes.clone_from(&volumes);
+
     let mut operations = vec![reserve("disk:300"), create_all];
     operations.extend((0..100).map(|number| {
         let mut task = task(&format!("t{number}"), &fixture.agent, "cpus:0.01;mem:1");
@@ -276,6 +285,7 @@ fn work_limit_counts_the_shared_volumes_that_each_destroy_scans() {
     }));
     fixture.accept(operations);
     fixture.next_offer();
+
     assert!(is_too_large(fixture, vec![destroy(volume("v", 1)); 100]));
 }
 
@@ -310,6 +320,7 @@ fn limits_operation_status_of_an_agent() {
 
     let mut fixture = Fixture::new();
     fixture.accept(vec![with_id(reserve("cpus:1"), "op")]);
+
     let status = v1::OperationStatus {
         state: OperationState::OperationFinished as i32,
         message: Some("m".repeat(100_000)),
@@ -320,6 +331,7 @@ fn limits_operation_status_of_an_agent() {
     let operation_uuid = fixture.take_sent().remove(0).operation_uuid;
     let update = OperationUpdate { operation_uuid, status: Some(status), ..Default::default() };
     fixture.cluster.send_from_agent(fixture.link, ToMaster::OperationUpdate(Box::new(update)));
+
     let operation = fixture.cluster.master.operations.iter().next().expect("not acknowledged");
     assert!(operation.ended());
     assert!(mezzo_proto::memory_of(operation.latest()) < 10_000);

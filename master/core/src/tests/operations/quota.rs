@@ -52,6 +52,7 @@ pub(super) fn reserve_cpu(roles: &[&str]) -> Operation {
 fn rejects_reservation_above_quota_limit() {
     let mut fixture = fixture_with_limit(NO_QUOTA_UPDATES);
     fixture.cluster.operate(&fixture.agent, reserve("cpus:2")).expect("offers do not count");
+
     for role in ["web", "web/a"] {
         let refusal =
             fixture.cluster.operate(&fixture.agent, reserve_cpu(&[role])).expect_err("too much");
@@ -59,6 +60,7 @@ fn rejects_reservation_above_quota_limit() {
         let expected = "role 'web' to cpus:3, above its quota limit cpus:2";
         assert!(refusal.to_string().contains(expected), "{refusal}");
     }
+
     let refinement = reserve_cpu(&["web", "web/a"]);
     fixture
         .cluster

@@ -60,6 +60,7 @@ fn caller_that_may_remove_every_reservation_rescinds_in_any_role() {
         r#"{"permissive": false,
             "unreserve_resources": [{"principals": {"type": "ANY"}, "reserver_principals": {"type": "ANY"}}]}"#,
     );
+
     fixture
         .cluster
         .operate(&fixture.agent, unreserve("cpus:1"))

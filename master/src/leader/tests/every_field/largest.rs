@@ -33,9 +33,11 @@ impl Case {
         for call in &self.setup {
             world.send_operator_call(call.clone());
         }
+
         world.leader.log.appended_bytes.set(0);
         (self.send)(&mut world, self.shape.encode(sizes));
         let bytes = world.leader.log.appended_bytes.get();
+
         // An ACCEPT reports its rejected tasks and operations as events.
         let mut events = std::iter::from_fn(|| world.events.recv().now_or_never().flatten());
         let has_failure = events.any(|event| {
@@ -57,6 +59,8 @@ impl Case {
             max_bytes = max_bytes.max(bytes.unwrap_or(0));
             bytes
         };
+
+        // Find the limit of each string alone.
         let mut limits = Vec::new();
         for (index, path) in self.shape.strings.iter().enumerate() {
             let mut pad = |bytes: usize| {
@@ -68,6 +72,8 @@ impl Case {
             let can_grow = pad(PADDING_MIN).is_some();
             limits.push(if can_grow { largest_accepted(PADDING_MIN, HUGE, pad) } else { 0 });
         }
+
+        // Grow all strings together.
         let up_to = |bytes: usize| Vec::from_iter(limits.iter().map(|limit| bytes.min(*limit)));
         let growable_count = limits.iter().filter(|limit| **limit > 0).count();
         if growable_count > 1 {
@@ -79,6 +85,8 @@ impl Case {
                 },
             );
         }
+
+        // Grow each list.
         let padding = (ELEMENT_BYTES / growable_count.max(1)).max(PADDING_MIN);
         for (index, path) in self.shape.lists.iter().enumerate() {
             largest_accepted(1, ELEMENTS_MAX, |count| {
@@ -101,6 +109,7 @@ fn largest_accepted(
     if attempt(high).is_some() {
         return high;
     }
+
     let mut tolerance = 1;
     while high - low > tolerance {
         // The geometric mean finds a low limit without sending large calls.
@@ -176,6 +185,7 @@ fn registration_case(schema: &Schema) -> Case {
         task_info: v1::TaskInfo { task_id, ..v1::TaskInfo::default() }.encode_to_vec().into(),
         ..AgentTask::default()
     };
+
     let template = register(Some("c-S7"), vec![framework], vec![task]).encode_to_vec();
     Case {
         name: "Register",
@@ -240,6 +250,7 @@ fn check_calls_of_maximum_size(stride: usize) {
     // other fields.
     let caller_id_paths = [".framework_id.value", ".update_framework.framework_info.id.value"];
     let grows = |path: &String| !caller_id_paths.contains(&path.as_str());
+
     let calls = scheduler_cases(&schema).into_iter().chain(operator_cases(&schema));
     for case in calls.chain([registration_case(&schema)]).step_by(stride) {
         let strings = &case.shape.strings;

@@ -55,11 +55,13 @@ impl Shape {
             if !is_string && field.r#type() != Type::Message {
                 continue;
             }
+
             let path = format!("{path}.{}", field.name());
             let number = u32::try_from(field.number()).expect("positive");
             if is_string && find_field(&content, field).is_none() {
                 children.push(Node { number, ..self.string_node(&path, Vec::new()) });
             }
+
             while let Some(part) = find_field(&content, field) {
                 let value = content[part.content].to_vec();
                 content.drain(part.whole);
@@ -106,6 +108,7 @@ impl Node {
             out.extend_from_slice(format!("{element:0PADDING_MIN$}").as_bytes());
             out.extend_from_slice(&filler[PADDING_MIN..padding]);
         }
+
         for child in self.children.iter().filter(|child| child.is_set || child.padding(sizes) > 0) {
             let elements = match sizes.list {
                 Some((index, count)) if child.list == Some(index) => 0..count,
@@ -118,6 +121,7 @@ impl Node {
                 out.extend_from_slice(&[0; 4]);
                 let start = out.len();
                 child.write(sizes, filler, element, out);
+
                 let length = out.len() - start;
                 let byte = |shift: usize| (length >> shift) as u8;
                 let varint = [byte(0) | 0x80, byte(7) | 0x80, byte(14) | 0x80, byte(21)];

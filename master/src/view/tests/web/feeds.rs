@@ -22,11 +22,13 @@ async fn slow_tab_gets_one_difference_to_newest_state() {
     let mut fast = open();
     let mut slow = open();
     assert_eq!(next(&mut fast).await, next(&mut slow).await);
+
     for (number, state) in [(2, TaskState::TaskRunning), (0, TaskState::TaskFailed)] {
         view.apply(timed_task(number, state, 9));
         assert_eq!(column(&next(&mut fast).await["rows"], "taskId"), json!([format!("t{number}")]));
     }
     assert!(started.elapsed() >= Duration::from_millis(500), "at most four updates a second");
+
     let merged = next(&mut slow).await;
     let fresh = next(&mut open()).await;
     assert_eq!(merged["keys"], json!(["f/t2", "f/t1", "f/t0"]));
@@ -55,6 +57,7 @@ async fn tabs_share_feed_only_if_they_see_same_objects() {
         assert_eq!(next(&mut tab).await["term"], computation);
         tabs.push(tab);
     }
+
     drop(tabs);
     tokio::task::yield_now().await;
     assert_eq!(Arc::strong_count(&feeds), 1, "all feeds have ended");

@@ -48,6 +48,7 @@ proptest! {
         let filter = agent.map_or(json!({"state": "TASK_RUNNING"}), |id| json!({"agentId": id}));
         let order = json!({"by": "time", "descending": descending});
         let params = json!({"table": "tasks", "filter": filter, "order": order, "first": first, "count": 5});
+
         for changes in rounds {
             for change in changes {
                 view.apply(change);

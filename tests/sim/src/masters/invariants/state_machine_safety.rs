@@ -35,6 +35,7 @@ impl StateMachineSafety {
                 "member {member} receives entry {index}, but never received entry {missed}"
             ));
         }
+
         match self.entries.get(&index) {
             Some((committed_term, bytes))
                 if (*committed_term, bytes.as_slice()) == (term, payload) =>

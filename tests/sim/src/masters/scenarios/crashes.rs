@@ -52,6 +52,7 @@ fn die_at(world: &World, step: &'static str, nth: u32) -> DisksAtCrash {
     let copies_at_crash = DisksAtCrash::default();
     let stores: Vec<(u64, PathBuf)> =
         world.members.keys().map(|id| (*id, directory(world, *id).to_owned())).collect();
+
     let slot = Rc::clone(&copies_at_crash);
     let mut hit_count = 0;
     on_step(Some(Box::new(move |name| {
@@ -105,12 +106,14 @@ fn snapshot_install_steps() -> BTreeSet<&'static str> {
 fn member_catches_up_after_crash_at_any_snapshot_step() {
     let steps = snapshot_install_steps();
     assert!(steps.len() >= 9, "{steps:?}");
+
     for step in steps {
         let mut world = World::with_one_behind(Disks::Real);
         let applied = world.applied_on_disk(3);
         let copies_at_crash = die_at(&world, step, 1);
         world.start(3);
         assert_eq!(wait_for_crash(&mut world, &copies_at_crash, step), 3);
+
         let is_installed = ["state.installed", "state.let.go", "state.restored"].contains(&step);
         assert_eq!(world.applied_on_disk(3) > applied, is_installed, "{step}");
         world.settle();
@@ -137,6 +140,7 @@ fn installs_term_and_vote_atomically_with_snapshot() {
         node.restore(spool, emit)?;
         node.drive(emit)
     });
+
     let mut old = 0;
     let mut new = 0;
     // Truncate the write-ahead log in steps of three bytes. That is enough, because RocksDB
@@ -184,6 +188,7 @@ fn member_catches_up_after_power_loss_in_any_snapshot_write() {
             world.start(3);
             let disk =
                 world.members[&3].disk.simulated().expect("the disk should be simulated").clone();
+
             disk.die_after(Some(steps));
             let is_dead = |world: &World| !world.alive().contains(&3);
             world.run_until("member 3 installs the snapshot or crashes", |world| {
@@ -194,6 +199,7 @@ fn member_catches_up_after_power_loss_in_any_snapshot_write() {
                 assert!(interrupted > 5 && old > 0 && new > 0, "{interrupted}, {old}, {new}");
                 return;
             }
+
             let unsynced = disk.unsynced();
             disk.lose_power(kept);
             interrupted += 1;
@@ -203,6 +209,7 @@ fn member_catches_up_after_power_loss_in_any_snapshot_write() {
                 new += 1
             }
             world.settle();
+
             kept += 1;
             if kept > unsynced {
                 break;
@@ -219,6 +226,7 @@ fn group_survives_crash_at_any_membership_change_step() {
             let mut world = World::scenario(3, 1000, Disks::Real);
             world.add(4, &[]);
             world.run_until("the new member starts", |world| world.alive().contains(&4));
+
             let copies_at_crash = die_at(&world, step, nth);
             world.propose_change(world.leader(), MembershipChange::AddLearner(4));
             let dead = wait_for_crash(&mut world, &copies_at_crash, step);

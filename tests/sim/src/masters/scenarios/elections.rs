@@ -48,6 +48,7 @@ fn deposed_leader_does_not_answer_reads() {
     let [leader, next, _] = members;
     world.write(next);
     world.run_until("a majority commits", |world| world.clients.unanswered().is_none());
+
     world.read(leader);
     world.run_ticks(2);
     assert!(
@@ -62,16 +63,19 @@ fn deposed_leader_does_not_answer_reads() {
 fn proposal_overtaken_by_snapshot_is_uncertain() {
     let (mut world, members) = group_of_three(60);
     let [leader, next, third] = members;
+
     let token = world.write(leader);
     // The proposal reaches the followers, but their responses are lost.
     world.network.cut(&[(next, leader), (third, leader)]);
     world.run_for(20 * MS);
+
     replace_leader(&mut world, members);
     world.isolate(leader);
     for _ in 0..6 {
         world.write(next);
         world.run_for(100 * MS);
     }
+
     world.settle();
     let trace = world.trace.full_text().expect("the full trace should be kept");
     assert!(

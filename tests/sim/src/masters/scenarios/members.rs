@@ -18,19 +18,23 @@ fn group_grows_from_one_to_three_and_removes_first_member() {
     }
     let status = world.status(1);
     assert_eq!((status.role, status.voters), (Role::Leader, vec![1, 2, 3]));
+
     // A leader refuses to remove itself, so this request has no effect. The removal succeeds below,
     // after member 1 has handed leadership to member 2.
     world.propose_change(1, MembershipChange::Remove(1));
     world.hand_over(1, 2);
     world.settle();
     assert_eq!(world.leader(), 2);
+
     world.propose_change(2, MembershipChange::Remove(1));
     world.settle();
     world.run_until("member 1 learns of its removal", |world| world.process(1).is_removed());
     assert_eq!(world.status(1).role, Role::Removed);
+
     let term = world.status(1).term;
     world.run_ticks(100);
     assert_eq!(world.status(1).term, term, "a removed member should not start elections");
+
     world.kill(1, false);
     world.start(1);
     world.run_until("member 1 learns of its removal after a restart", |world| {
@@ -46,6 +50,7 @@ fn probed_learner_is_promoted_although_the_log_is_idle() {
     world.propose_change(1, MembershipChange::AddLearner(2));
     world.settle();
     world.run_ticks(10);
+
     world.act(1, |node, _| {
         node.unreachable(2);
         Ok(())
@@ -54,6 +59,7 @@ fn probed_learner_is_promoted_although_the_log_is_idle() {
     world.propose_change(1, MembershipChange::Promote(2));
     world.run_ticks(10);
     assert_eq!(world.status(1).voters, [1]);
+
     world.propose_change(1, MembershipChange::Promote(2));
     world.run_ticks(10);
     assert_eq!(world.status(1).voters, [1, 2]);
@@ -67,15 +73,18 @@ fn with_leader_being_removed() -> (World, u64) {
     let leader = world.leader();
     let next = 1 + leader % 3;
     let third = 1 + (leader + 1) % 3;
+
     world.hand_over(leader, next);
     // Wait until the former leader has acknowledged the new leader's first entry. Until then, raft
     // sends the former leader no further entries.
     world.run_ticks(2);
+
     // The new leader proposes to remove the former leader. Only the former leader receives that
     // entry, and its response is lost, so the entry stays uncommitted.
     world.network.cut(&[(next, third), (third, next), (leader, next)]);
     world.propose_change(next, MembershipChange::Remove(leader));
     world.run_for(10 * MS);
+
     world.isolate(next);
     world.forget_leader(leader, 1);
     world.forget_leader(third, 5);
@@ -111,16 +120,19 @@ fn leader_removed_during_partition_answers_pending_proposal() {
     let former = world.leader();
     world.isolate(former);
     let token = world.write(former);
+
     let successor = |world: &World| world.leaders().into_iter().find(|id| *id != former);
     world.run_until("another master is elected", |world| successor(world).is_some());
     let successor = successor(&world).expect("another master should lead");
     world.run_ticks(2);
+
     world.propose_change(successor, MembershipChange::Remove(former));
     world.run_until("the former leader is removed", |world| {
         !world.status(successor).voters.contains(&former)
     });
     world.run_ticks(2);
     assert!(world.clients.is_waiting(token));
+
     // The new leader sends nothing to a master outside its group, and the simulated network has no
     // handshake that could report the removal. So the former leader never learns of its removal or
     // of the outcome of its write, and keeps campaigning. `settle` checks that it answers the write
@@ -151,10 +163,12 @@ fn follower_is_active_until_it_stops_responding() {
     let end = world.now_ns + 30 * Member::TICK_NS;
     let active =
         |world: &World| world.status(leader).peers.iter().filter(|peer| peer.is_active).count();
+
     world.run_until("the leader has checked its quorum several times", |world| {
         assert_eq!(active(world), 2);
         world.now_ns >= end
     });
+
     world.isolate(leader % 3 + 1);
     world.run_until("the isolated follower is silent", |world| active(world) == 1);
 }

@@ -41,10 +41,12 @@ impl Agreement {
         if owner.parent() != app.id.parent() {
             return Err(RouteError::OtherGroup);
         }
+
         let certificate = route.certificate.clone().map(|name| (app.role.clone(), name));
         if certificate.is_some() && self.certificate.is_some() && certificate != self.certificate {
             return Err(RouteError::OtherCertificate);
         }
+
         let settings = (route.protocol, route.timeout);
         match self.settings.entry(route.key()) {
             Entry::Occupied(agreed) if *agreed.get() != settings => {
@@ -52,6 +54,7 @@ impl Agreement {
             }
             entry => entry.or_insert(settings),
         };
+
         if certificate.is_some() {
             self.certificate = certificate;
         }

@@ -36,6 +36,7 @@ impl Catalog {
                 verdicts.push(Verdict { app, route, index, refusal: None, is_new });
             }
         }
+
         // The first route wins a conflict. Labels give way, because they cannot make a definition
         // invalid.
         verdicts
