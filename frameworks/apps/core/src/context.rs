@@ -12,14 +12,14 @@ use mezzo_types::{AgentId, FrameworkId, IdSource, Now, TaskId};
 
 use crate::agents::Agents;
 use crate::holds::Holds;
-use crate::kept::KeptVolumes;
+use crate::kept_volumes::KeptVolumes;
 use crate::kills::Kills;
-use crate::releases::Releases;
-use crate::returns::Returns;
+use crate::missing_agents::MissingAgents;
 use crate::roles::Roles;
 use crate::store::Store;
 use crate::timers::{Timer, Timers};
-use crate::writers::Writers;
+use crate::volume_deletions::VolumeDeletions;
+use crate::volume_writers::VolumeWriters;
 use crate::{Config, Effect, Event, InstanceId, calls};
 
 /// A new master reports a task only after its agent has registered, which takes from milliseconds
@@ -52,10 +52,10 @@ pub(crate) struct Context {
     pub kept: KeptVolumes,
     pub kills: Kills,
     pub ports: PortRotation,
-    pub releases: Releases,
-    pub returns: Returns,
+    pub volume_deletions: VolumeDeletions,
+    pub missing_agents: MissingAgents,
     pub roles: Roles,
-    pub writers: Writers,
+    pub writers: VolumeWriters,
     /// Tasks whose state the master has yet to report.
     pub reconciliation: Retries<(TaskId, AgentId)>,
     /// Instances to write at the end of the round, so that several changes are encoded once.
@@ -89,10 +89,10 @@ impl Context {
             kills: Kills::default(),
             network: None,
             ports: PortRotation::default(),
-            releases: Releases::default(),
-            returns: Returns::default(),
+            volume_deletions: VolumeDeletions::default(),
+            missing_agents: MissingAgents::default(),
             roles: Roles::default(),
-            writers: Writers::default(),
+            writers: VolumeWriters::default(),
             reconciliation: Retries::new(RECONCILIATION_RETRIES),
             searched_at_unix_ns: 0,
             changed_instances: BTreeSet::new(),
@@ -155,7 +155,7 @@ impl Context {
         self.subscribed = subscribed;
         self.kills = Kills::default();
         self.reconciliation = Retries::new(RECONCILIATION_RETRIES);
-        self.returns.resubscribe();
+        self.missing_agents.resubscribe();
         self.roles.resubscribe();
         self.effects.retain(|effect| matches!(effect, Effect::Event(_)));
         self.set_timer(Timer::Reconciliation, subscribed.then_some(Duration::ZERO));

@@ -15,10 +15,10 @@
 //! | `roles` | Roles for which the master sends offers, and their demands |
 //! | `quota` | None; finds the limit that blocks a launch |
 //! | `agents` | Instances by agent, and drains |
-//! | `writers` | Instances by the external volumes to which they write |
+//! | `volume_writers` | Instances by the external volumes to which they write |
 //! | `kills` | Tasks that must end |
-//! | `releases` | Volumes that must be destroyed |
-//! | `kept` | Volumes that wait for their app to return |
+//! | `volume_deletions` | Volumes that must be destroyed |
+//! | `kept_volumes` | Volumes that wait for their app to return |
 //! | `holds` | Apps that wait for an operator, because their records may be incomplete |
 //! | `store` | Changed records, and the stored bytes of each `tenant` |
 
@@ -33,22 +33,22 @@ mod event;
 mod holds;
 mod instance;
 mod io;
-mod kept;
+mod kept_volumes;
 mod kills;
+mod missing_agents;
 mod offer;
 mod plan;
 mod queue;
 mod quota;
-mod releases;
-mod returns;
 mod roles;
 mod scheduler;
 mod store;
 mod tenant;
 mod timers;
+mod volume_deletions;
+mod volume_writers;
 mod workload;
 mod workloads;
-mod writers;
 
 use mezzo_toolkit::calls;
 

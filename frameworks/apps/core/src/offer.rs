@@ -44,9 +44,9 @@ impl Offer {
 
         let owners = pool.owners(&framework);
         let mut owners = Vec::from_iter(owners.iter().filter_map(|owner| InstanceId::parse(owner)));
-        cx.releases.observe(cx.now, &pool, &owners, &mut cx.store, &mut cx.roles);
+        cx.volume_deletions.observe(cx.now, &pool, &owners, &mut cx.store, &mut cx.roles);
         let released = Vec::from_iter(
-            owners.extract_if(.., |id| cx.releases.contains(id)).take(RESERVATIONS_MAX),
+            owners.extract_if(.., |id| cx.volume_deletions.contains(id)).take(RESERVATIONS_MAX),
         );
 
         let mut offer = Offer {

@@ -82,7 +82,7 @@ impl Scheduler {
     ) -> Result<Scheduler, RestoreError> {
         let (store, mut snapshot) = Store::open(&config, records);
         let mut cx = Context::new(config, now, seed, store);
-        cx.releases.restore(&mut snapshot, &mut cx.roles);
+        cx.volume_deletions.restore(&mut snapshot, &mut cx.roles);
         cx.kept.restore(&mut snapshot);
         cx.holds.restore(&mut snapshot);
         let ids = snapshot.read::<[String; 2]>(Table::Framework).pop();

@@ -39,8 +39,8 @@ pub(crate) enum Table {
     Steps,
     Workloads,
     Instances,
-    Releases,
-    Kept,
+    VolumeDeletions,
+    KeptVolumes,
     Holds,
     Recovery,
     Abandoned,
@@ -60,8 +60,8 @@ impl Table {
             Table::Steps => "step",
             Table::Workloads => "workload",
             Table::Instances => "instance",
-            Table::Releases => "release",
-            Table::Kept => "kept",
+            Table::VolumeDeletions => "release",
+            Table::KeptVolumes => "kept",
             Table::Holds => "hold",
             Table::Recovery => "recovery",
             Table::Abandoned => "abandoned",
@@ -84,7 +84,7 @@ impl Unreadable {
         match self.table {
             Table::Versions => name.split_once('@')?.0.parse().ok(),
             Table::Workloads | Table::Holds => name.parse().ok(),
-            Table::Instances | Table::Kept => Some(InstanceId::parse(name)?.app),
+            Table::Instances | Table::KeptVolumes => Some(InstanceId::parse(name)?.app),
             _ => None,
         }
     }

@@ -54,7 +54,7 @@ use crate::catalog::VersionCache;
 use crate::context::Context;
 use crate::store::Table;
 use crate::timers::{AppTimer, Timer};
-use crate::writers::Writer;
+use crate::volume_writers::Writer;
 use crate::{Error, Goal, Instance, RestoreError};
 
 /// Upper bound on `minHealthyTime` outside an update. No old instance is at stake, so only an

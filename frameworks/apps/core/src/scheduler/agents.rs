@@ -51,7 +51,7 @@ impl Scheduler {
         let Condition { suspicion, shutting_down, .. } = self.cx.conditions.get(agent);
         if (suspicion, shutting_down) != (former.suspicion, former.shutting_down) {
             if suspicion.is_none() && !shutting_down {
-                self.cx.returns.suspicion_ended(self.cx.now, agent);
+                self.cx.missing_agents.suspicion_ended(self.cx.now, agent);
             }
             // An explanation must not blame the last offer of an agent that makes no offers.
             self.queue.forget_agent(agent);
@@ -78,7 +78,7 @@ impl Scheduler {
     }
 
     pub(super) fn agent_removed(&mut self, agent: &AgentId) {
-        self.cx.returns.agent_lost(agent);
+        self.cx.missing_agents.agent_lost(agent);
         self.queue.forget_agent(agent);
         self.review_demands();
         self.for_instances_on(agent, Workload::agent_lost);
@@ -86,7 +86,7 @@ impl Scheduler {
 
     /// Notes a sign of life, which may be the end of an outage.
     pub(super) fn agent_seen(&mut self, agent: &AgentId) {
-        for missing in self.cx.returns.agent_seen(self.cx.now, agent) {
+        for missing in self.cx.missing_agents.agent_seen(self.cx.now, agent) {
             self.for_instances_on(&missing, Workload::await_return);
         }
     }

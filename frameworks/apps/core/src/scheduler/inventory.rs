@@ -12,7 +12,7 @@ use super::Scheduler;
 use crate::InstanceId;
 use crate::holds::Location;
 use crate::instance::{VolumeState, has_ended};
-use crate::kept::Kept;
+use crate::kept_volumes::KeptReservation;
 
 /// The master's records of the tasks and the executor of one stray.
 #[derive(Default)]
@@ -54,7 +54,7 @@ impl Scheduler {
         let stored = stored.or(self.cx.kept.get(id).map(|kept| kept.incarnation));
         let stored = stored.or(self.cx.holds.abandoned(id));
         let incarnation = InstanceId::split_task(task).map(|(_, incarnation)| incarnation);
-        self.cx.holds.may_lack(id) && incarnation > stored && !self.cx.releases.contains(id)
+        self.cx.holds.may_lack(id) && incarnation > stored && !self.cx.volume_deletions.contains(id)
     }
 
     /// Holds the app of a live task for which [`is_stray`](Self::is_stray) is true.
@@ -137,15 +137,15 @@ impl Scheduler {
         let Some([framework, _]) = &self.framework_ids else { return };
         let cx = &mut self.cx;
 
-        let mut found: BTreeMap<InstanceId, Kept> = BTreeMap::new();
+        let mut found: BTreeMap<InstanceId, KeptReservation> = BTreeMap::new();
         for resource in resources.iter().flat_map(Resource::from_proto) {
             let Some((owner, disk)) = OwnedVolume::of(&resource, framework) else { continue };
             let Some(id) = InstanceId::parse(owner) else { continue };
             let is_known = self.workloads.instance(&id).is_some()
                 || cx.kept.get(&id).is_some()
-                || cx.releases.contains(&id);
+                || cx.volume_deletions.contains(&id);
             if cx.holds.may_lack(&id) && !is_known {
-                let kept = found.entry(id.clone()).or_insert_with(|| Kept {
+                let kept = found.entry(id.clone()).or_insert_with(|| KeptReservation {
                     index: id.first_index().unwrap_or(0),
                     instance: id,
                     role: resource.reservation_role().unwrap_or_default().to_owned(),

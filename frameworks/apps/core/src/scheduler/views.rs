@@ -8,8 +8,8 @@ use mezzo_toolkit::{Mismatch, Rejections, mark_gone_advice};
 use mezzo_types::{AgentId, FrameworkId, Now};
 
 use super::Scheduler;
+use crate::volume_writers::Writer;
 use crate::workload::Workload;
-use crate::writers::Writer;
 use crate::{Catalog, Deployment, DeploymentId, Error, Failure, Instance, InstanceId, QueueEntry};
 
 impl Scheduler {

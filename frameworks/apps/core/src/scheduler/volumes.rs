@@ -5,7 +5,7 @@ use mezzo_apps_model::{App, Invalid, PathId, Timestamp};
 
 use super::Scheduler;
 use crate::Error;
-use crate::kept::Kept;
+use crate::kept_volumes::KeptReservation;
 use crate::workload::Workload;
 
 impl Scheduler {
@@ -16,7 +16,7 @@ impl Scheduler {
         for instance in self.workloads.within(id).flat_map(Workload::instances) {
             if instance.is_resident() {
                 let state = if instance.is_idle() { VolumeState::Idle } else { VolumeState::Used };
-                volumes.extend(describe(&Kept::of(instance), state));
+                volumes.extend(describe(&KeptReservation::of(instance), state));
             }
         }
         volumes.extend(self.cx.kept.within(id).flat_map(|kept| describe(kept, VolumeState::Kept)));
@@ -38,7 +38,7 @@ impl Scheduler {
 
         for id in ids {
             if let Some(kept) = cx.kept.remove(&id, &mut cx.store) {
-                cx.releases.request(kept, &mut cx.store, &mut cx.roles);
+                cx.volume_deletions.request(kept, &mut cx.store, &mut cx.roles);
             }
         }
         Ok(())
@@ -80,7 +80,7 @@ impl Scheduler {
     }
 }
 
-fn describe(reservation: &Kept, state: VolumeState) -> Vec<Volume> {
+fn describe(reservation: &KeptReservation, state: VolumeState) -> Vec<Volume> {
     let volumes = reservation.disks.iter().map(|disk| Volume {
         app: reservation.instance.app.clone(),
         index: reservation.index,

@@ -8,7 +8,7 @@ use super::{Workload, counted};
 use crate::context::Context;
 use crate::holds::{Location, Stray};
 use crate::instance::{Phase, VolumeState};
-use crate::kept::Kept;
+use crate::kept_volumes::KeptReservation;
 use crate::{Goal, Instance, InstanceId, Misfit, Task};
 
 impl Workload {
@@ -113,7 +113,7 @@ impl Workload {
         let kept = cx.kept.remove(id, &mut cx.store).map(|kept| kept.precedence);
         let precedence = self.instance(id).map(|instance| instance.precedence).or(kept);
         let stored = self.instance(id).map(|instance| instance.index);
-        let reservation = Kept {
+        let reservation = KeptReservation {
             instance: id.clone(),
             index: stored.or(id.first_index()).unwrap_or_else(|| self.empty_slot().1),
             role: app.role.clone(),

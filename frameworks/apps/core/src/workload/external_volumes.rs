@@ -1,6 +1,6 @@
 //! Apps with external volumes. Two rules keep a volume from getting a second writer:
 //!
-//! 1. Each launch checks the [`Writers`](crate::writers::Writers) of all apps.
+//! 1. Each launch checks the [`VolumeWriters`](crate::volume_writers::VolumeWriters) of all apps.
 //! 2. A sole writer is never given up. Its instance stays until the master reports the end of its
 //!    task.
 
@@ -10,7 +10,7 @@ use mezzo_toolkit::Mismatch;
 use super::Workload;
 use crate::context::Context;
 use crate::offer::Offer;
-use crate::writers::Writer;
+use crate::volume_writers::Writer;
 
 /// Returns the reason why its external volumes keep `app` from starting on an offer.
 pub(super) fn check_external_volumes(app: &App, offer: &Offer, cx: &Context) -> Option<Mismatch> {

@@ -13,7 +13,7 @@ use super::slots::{SlotKey, Slots};
 use super::target::{Kind, Target};
 use crate::context::Context;
 use crate::instance::{Phase, VolumeState, message_of};
-use crate::kept::Kept;
+use crate::kept_volumes::KeptReservation;
 use crate::timers::Timer;
 use crate::{Event, Goal, Instance, InstanceId, calls};
 
@@ -66,7 +66,7 @@ impl Instances {
             cx.writers.add(&instance);
         }
         if instance.is_unreachable() {
-            cx.returns.agent_lost(&instance.agent.id);
+            cx.missing_agents.agent_lost(&instance.agent.id);
         }
         self.slots.insert(instance);
     }
@@ -131,7 +131,7 @@ impl Instances {
         }
 
         if new.is_unreachable() && !old.is_unreachable() {
-            cx.returns.agent_lost(&new.agent.id);
+            cx.missing_agents.agent_lost(&new.agent.id);
         }
         if new.is_idle() && !old.is_idle() {
             cx.writers.remove(old);
@@ -257,10 +257,14 @@ impl Instances {
         let is_decommissioned = instance.goal == Goal::Decommissioned;
         if instance.is_resident() {
             if is_decommissioned || is_unused {
-                cx.releases.request(Kept::of(instance), &mut cx.store, &mut cx.roles);
+                cx.volume_deletions.request(
+                    KeptReservation::of(instance),
+                    &mut cx.store,
+                    &mut cx.roles,
+                );
                 self.forget(&instance.id, cx);
             } else if instance.goal == Goal::Kept {
-                cx.kept.keep(Kept::of(instance), &mut cx.store);
+                cx.kept.keep(KeptReservation::of(instance), &mut cx.store);
                 self.forget(&instance.id, cx);
             }
         } else if is_decommissioned
@@ -315,7 +319,7 @@ impl Instances {
             }
             (Phase::Unreachable, _) if !instance.may_be_given_up() => None,
             (Phase::Unreachable, strategy) if strategy == UnreachableStrategy::default() => {
-                Some(cx.returns.remaining_wait(cx.now))
+                Some(cx.missing_agents.remaining_wait(cx.now))
             }
             (Phase::Unreachable, UnreachableStrategy::Enabled { inactive_after_seconds, .. }) => {
                 after(inactive_after_seconds)

@@ -16,7 +16,7 @@ use super::slots::{SlotKey, Slots};
 use super::target::{Kind, Mark};
 use crate::context::Context;
 use crate::instance::{Phase, VolumeState};
-use crate::kept::{Kept, KeptVolumes};
+use crate::kept_volumes::{KeptReservation, KeptVolumes};
 use crate::{Goal, Instance, InstanceId};
 
 /// The place of an instance's volumes in the order of their app.
@@ -26,7 +26,7 @@ fn volume_rank(instance: &Instance) -> VolumeRank {
     (Reverse(instance.precedence), instance.index)
 }
 
-fn kept_rank(kept: &Kept) -> VolumeRank {
+fn kept_rank(kept: &KeptReservation) -> VolumeRank {
     (Reverse(kept.precedence), kept.index)
 }
 
@@ -183,13 +183,13 @@ pub(crate) fn volumes_to_reclaim<'a>(
     kept: &'a KeptVolumes,
     stopping: &[&Instance],
     count: u32,
-) -> Vec<&'a Kept> {
+) -> Vec<&'a KeptReservation> {
     let mut candidates = Vec::new();
     for volumes in kept.of_app(&app.id).filter(|volumes| volumes.fits(app)) {
         candidates.push((kept_rank(volumes), Some(volumes)));
     }
     // Older volumes must not take the place of volumes that are still in use.
-    for instance in stopping.iter().filter(|instance| Kept::of(instance).fits(app)) {
+    for instance in stopping.iter().filter(|instance| KeptReservation::of(instance).fits(app)) {
         candidates.push((volume_rank(instance), None));
     }
 

@@ -17,7 +17,7 @@ use crate::{Goal, Instance, InstanceId, Task};
 /// The reservation of a former instance. It refers to no definition, so it outlasts the history of
 /// its app.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Kept {
+pub(crate) struct KeptReservation {
     pub instance: InstanceId,
     pub index: u32,
     pub role: String,
@@ -31,9 +31,9 @@ pub(crate) struct Kept {
     pub incarnation: u64,
 }
 
-impl Kept {
-    pub fn of(instance: &Instance) -> Kept {
-        Kept {
+impl KeptReservation {
+    pub fn of(instance: &Instance) -> KeptReservation {
+        KeptReservation {
             instance: instance.id.clone(),
             index: instance.index,
             role: instance.app.role.clone(),
@@ -86,45 +86,45 @@ impl Kept {
 
 #[derive(Default)]
 pub(crate) struct KeptVolumes {
-    by_app: BTreeMap<PathId, BTreeMap<Uuid16, Kept>>,
+    by_app: BTreeMap<PathId, BTreeMap<Uuid16, KeptReservation>>,
 }
 
 impl KeptVolumes {
     pub fn restore(&mut self, snapshot: &mut Snapshot) {
-        for kept in snapshot.read(Table::Kept) {
+        for kept in snapshot.read(Table::KeptVolumes) {
             self.insert(kept);
         }
     }
 
-    pub fn get(&self, id: &InstanceId) -> Option<&Kept> {
+    pub fn get(&self, id: &InstanceId) -> Option<&KeptReservation> {
         self.by_app.get(&id.app)?.get(&id.uuid)
     }
 
-    pub fn keep(&mut self, kept: Kept, store: &mut Store) {
-        store.put(Table::Kept, &kept.instance, &kept);
+    pub fn keep(&mut self, kept: KeptReservation, store: &mut Store) {
+        store.put(Table::KeptVolumes, &kept.instance, &kept);
         self.insert(kept);
     }
 
-    pub fn of_app(&self, app: &PathId) -> impl Iterator<Item = &Kept> + use<'_> {
+    pub fn of_app(&self, app: &PathId) -> impl Iterator<Item = &KeptReservation> + use<'_> {
         self.by_app.get(app).into_iter().flat_map(BTreeMap::values)
     }
 
     /// Returns the reservations of the app `id`, or of the apps in the group `id`.
-    pub fn within(&self, id: &PathId) -> impl Iterator<Item = &Kept> + use<'_> {
+    pub fn within(&self, id: &PathId) -> impl Iterator<Item = &KeptReservation> + use<'_> {
         within(&self.by_app, id).flat_map(BTreeMap::values)
     }
 
-    pub fn remove(&mut self, id: &InstanceId, store: &mut Store) -> Option<Kept> {
+    pub fn remove(&mut self, id: &InstanceId, store: &mut Store) -> Option<KeptReservation> {
         let of_app = self.by_app.get_mut(&id.app)?;
         let kept = of_app.remove(&id.uuid)?;
         if of_app.is_empty() {
             self.by_app.remove(&id.app);
         }
-        store.delete(Table::Kept, id);
+        store.delete(Table::KeptVolumes, id);
         Some(kept)
     }
 
-    fn insert(&mut self, kept: Kept) {
+    fn insert(&mut self, kept: KeptReservation) {
         self.by_app.entry(kept.instance.app.clone()).or_default().insert(kept.instance.uuid, kept);
     }
 }

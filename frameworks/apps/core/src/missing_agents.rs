@@ -18,7 +18,7 @@ const WAIT_GAP: Duration = Duration::from_secs(5);
 const MISSING_MAX: usize = 50_000;
 
 #[derive(Default)]
-pub(crate) struct Returns {
+pub(crate) struct MissingAgents {
     /// The agents whose next sign of life is a return, until a monotonic time.
     missing: BTreeMap<AgentId, u64>,
     /// True until the first sign of life in a subscription. The scheduler may have missed the loss
@@ -27,7 +27,7 @@ pub(crate) struct Returns {
     wait_start_ns: Option<u64>,
 }
 
-impl Returns {
+impl MissingAgents {
     pub fn resubscribe(&mut self) {
         self.is_uninformed = true;
     }

@@ -11,18 +11,18 @@ use mezzo_types::{AgentId, Now};
 use serde::{Deserialize, Serialize};
 
 use crate::InstanceId;
-use crate::kept::Kept;
+use crate::kept_volumes::KeptReservation;
 use crate::roles::Roles;
 use crate::store::{Snapshot, Store, Table};
 
 /// Maximum number of requests. Requests for agents that never return would otherwise accumulate.
-const RELEASES_MAX: usize = 100_000;
+const DELETIONS_MAX: usize = 100_000;
 /// A reservation counts as destroyed when its agent's offers have lacked it for this time. A single
 /// offer proves nothing, because a task or another offer may still hold the reservation.
 const ABSENCE: Duration = Duration::from_secs(600);
 
 #[derive(Serialize, Deserialize)]
-struct Release {
+struct Deletion {
     instance: InstanceId,
     role: String,
     agent: String,
@@ -31,33 +31,33 @@ struct Release {
 }
 
 #[derive(Default)]
-pub(crate) struct Releases {
-    by_instance: BTreeMap<InstanceId, Release>,
+pub(crate) struct VolumeDeletions {
+    by_instance: BTreeMap<InstanceId, Deletion>,
     by_agent: BTreeMap<AgentId, BTreeSet<InstanceId>>,
 }
 
-impl Releases {
+impl VolumeDeletions {
     pub fn restore(&mut self, snapshot: &mut Snapshot, roles: &mut Roles) {
-        for release in snapshot.read(Table::Releases) {
-            self.insert(release, roles);
+        for deletion in snapshot.read(Table::VolumeDeletions) {
+            self.insert(deletion, roles);
         }
     }
 
-    pub fn request(&mut self, kept: Kept, store: &mut Store, roles: &mut Roles) {
-        if self.by_instance.len() >= RELEASES_MAX
+    pub fn request(&mut self, kept: KeptReservation, store: &mut Store, roles: &mut Roles) {
+        if self.by_instance.len() >= DELETIONS_MAX
             && let Some(evicted) = self.by_instance.keys().next().cloned()
         {
             self.remove(&evicted, store, roles);
         }
 
-        let release = Release {
+        let deletion = Deletion {
             instance: kept.instance,
             role: kept.role,
             agent: kept.agent.id.to_string(),
             absent_since_ns: None,
         };
-        store.put(Table::Releases, &release.instance, &release);
-        self.insert(release, roles);
+        store.put(Table::VolumeDeletions, &deletion.instance, &deletion);
+        self.insert(deletion, roles);
     }
 
     pub fn contains(&self, instance: &InstanceId) -> bool {
@@ -76,40 +76,40 @@ impl Releases {
     ) {
         let agent = &offer.agent().id;
         for owner in owners {
-            let Some(release) = self.by_instance.get_mut(owner) else { continue };
-            release.absent_since_ns = None;
+            let Some(deletion) = self.by_instance.get_mut(owner) else { continue };
+            deletion.absent_since_ns = None;
             // An agent that leaves the cluster and joins again keeps its reservations, but gets a
             // new id.
-            if release.agent != agent.as_str() {
-                let old = std::mem::replace(&mut release.agent, agent.to_string());
-                store.put(Table::Releases, owner, release);
+            if deletion.agent != agent.as_str() {
+                let old = std::mem::replace(&mut deletion.agent, agent.to_string());
+                store.put(Table::VolumeDeletions, owner, deletion);
                 self.unindex(&old, owner);
                 self.by_agent.entry(agent.clone()).or_default().insert(owner.clone());
             }
         }
 
         for id in self.by_agent.get(agent).cloned().unwrap_or_default() {
-            if let Some(release) = self.by_instance.get_mut(&id)
-                && release.role == offer.role()
-                && now.since(*release.absent_since_ns.get_or_insert(now.mono_ns)) >= ABSENCE
+            if let Some(deletion) = self.by_instance.get_mut(&id)
+                && deletion.role == offer.role()
+                && now.since(*deletion.absent_since_ns.get_or_insert(now.mono_ns)) >= ABSENCE
             {
                 self.remove(&id, store, roles);
             }
         }
     }
 
-    fn insert(&mut self, release: Release, roles: &mut Roles) {
-        roles.add_waiter(&release.role);
-        let agent = AgentId::from(release.agent.as_str());
-        self.by_agent.entry(agent).or_default().insert(release.instance.clone());
-        self.by_instance.insert(release.instance.clone(), release);
+    fn insert(&mut self, deletion: Deletion, roles: &mut Roles) {
+        roles.add_waiter(&deletion.role);
+        let agent = AgentId::from(deletion.agent.as_str());
+        self.by_agent.entry(agent).or_default().insert(deletion.instance.clone());
+        self.by_instance.insert(deletion.instance.clone(), deletion);
     }
 
     fn remove(&mut self, id: &InstanceId, store: &mut Store, roles: &mut Roles) {
-        let Some(release) = self.by_instance.remove(id) else { return };
-        store.delete(Table::Releases, id);
-        roles.remove_waiter(&release.role);
-        self.unindex(&release.agent, id);
+        let Some(deletion) = self.by_instance.remove(id) else { return };
+        store.delete(Table::VolumeDeletions, id);
+        roles.remove_waiter(&deletion.role);
+        self.unindex(&deletion.agent, id);
     }
 
     fn unindex(&mut self, agent: &str, id: &InstanceId) {

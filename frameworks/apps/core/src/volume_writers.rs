@@ -20,7 +20,7 @@ pub(crate) struct Writer {
 }
 
 #[derive(Default)]
-pub(crate) struct Writers {
+pub(crate) struct VolumeWriters {
     /// Sole writers sort first.
     by_volume: BTreeMap<VolumeKey, BTreeSet<(VolumeAccess, InstanceId)>>,
     /// The apps that would launch an instance but for a writer.
@@ -29,7 +29,7 @@ pub(crate) struct Writers {
     woken: BTreeSet<PathId>,
 }
 
-impl Writers {
+impl VolumeWriters {
     /// Adds an instance that has a task.
     pub fn add(&mut self, instance: &Instance) {
         for (key, access) in written_by(&instance.app) {
