@@ -68,6 +68,7 @@ impl AgentDns {
         names_file::load(runtime_dir, &dns.stable_names);
         dns.cache_file = Some(CacheFile::open(runtime_dir, server.dns.clone()));
 
+        // Running tasks still use the previous address, so try to keep that address.
         let file = runtime_dir.join(ADDRESS_FILE);
         let previous = fs::read_to_string(&file).ok().and_then(|text| text.trim().parse().ok());
         let host_sockets = match server.inherit(HOST_SOCKETS) {

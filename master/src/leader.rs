@@ -516,6 +516,7 @@ impl<L: Log> Leader<L> {
         self.network_feeds.end_round(self.confirmations.view_position());
         self.audit.forget_closed();
 
+        // Removals of tasks wait for other commands, so that they share a disk sync.
         if urgent || self.unappended.len() >= REMOVALS_MAX {
             self.append_due = Some(Instant::now());
         } else if !self.unappended.is_empty() && self.append_due.is_none() {

@@ -109,6 +109,7 @@ impl Schema {
             self.add_enum(value, &name, &nested_module);
         }
 
+        // Protobuf describes a map as a repeated nested message, whose second field is the value.
         let mut map_values = BTreeMap::new();
         for nested in &proto.nested_type {
             if nested.options.as_ref().is_some_and(|o| o.map_entry()) {
@@ -120,6 +121,7 @@ impl Schema {
 
         let fields = proto.field.iter().map(|field| {
             let oneof = match field.oneof_index {
+                // A proto3 `optional` field has a synthetic oneof, which gets no Rust enum.
                 Some(index) if !field.proto3_optional() => {
                     let oneof = proto.oneof_decl[index as usize].name();
                     Some(Oneof {

@@ -129,6 +129,7 @@ impl<'a> Attempts<'a> {
         let mut exchange =
             connection.exchange(Request::from_parts(self.head.clone(), mem::take(&mut self.body)));
 
+        // Only a repeatable request stops waiting when the backend's machine goes silent.
         let silence = async {
             self.patience.until(|| sent_at + RESPONSE_PATIENCE).await;
             Box::pin(backend.silence()).await;
@@ -149,6 +150,8 @@ impl<'a> Attempts<'a> {
             Err(Failure::Unanswered) if self.transfer.is_abandoned() => {
                 return Err(ProxyError::Incomplete);
             }
+
+            // The backend may already have acted on the request.
             Err(Failure::Unanswered) if !self.is_repeatable => self.remaining = 0,
             Err(Failure::Unanswered) => {}
         }

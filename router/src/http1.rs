@@ -83,6 +83,7 @@ pub(crate) async fn serve(client: &Rc<Client>, socket: &Socket) -> io::Result<Co
     });
     let end = end.await.inspect_err(|_| socket.abort())?;
 
+    // hyper may have read bytes that belong to the next request or to the tunnel.
     socket.put_back(&connection.into_parts().read_buf);
     match (end, websocket.take()) {
         (End::Idle, _) => return Ok(ControlFlow::Continue(())),

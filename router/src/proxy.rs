@@ -81,6 +81,7 @@ async fn route(
         return Err(ProxyError::BadRequest);
     }
 
+    // ACME challenges come first, because they need neither a route nor TLS.
     let host = authority.host();
     if let Some(challenges) = &client.config().challenges
         && let Some(answer) = challenges.ask(host, head)

@@ -225,6 +225,7 @@ fn take_ports(
                 wanted -= (end - begin + 1) as usize;
                 piece.push(v1::value::Range { begin, end });
 
+                // The ports on both sides of the taken range stay available.
                 if range.begin < begin {
                     rest.push(v1::value::Range { end: begin - 1, ..range });
                 }

@@ -85,6 +85,7 @@ async fn tasks_share_network_and_volumes_across_restarts() {
     // Skip the offers of the previous master.
     while !matches!(probe.events.next().await.unwrap(), Event::Subscribed { .. }) {}
 
+    // A task that joins the pod after the restarts shares its loopback and its volume.
     probe.launch_pod(
         pod.task(member("client", "busybox wget -qO- 127.0.0.1 | cmp shared/index.html")),
     );

@@ -78,6 +78,7 @@ fn five_commands_build_a_cluster_that_runs_the_app_of_a_developer() -> Result<()
         reply.ok().filter(|reply| reply.status == 200)
     })?;
 
+    // A later agent joins with the same command, and no master restarts.
     let mut added = cluster.machine()?;
     let pids = || {
         [&cluster.first, &machines[0], &machines[1]].map(|machine| machine.pid("master").unwrap())

@@ -104,6 +104,7 @@ impl Checks {
                 (None, None) => continue,
             };
 
+            // A readiness check that has passed does not run again.
             if kind != CheckKind::Readiness || ready.is_none() {
                 let mut schedule = Schedule::new(command_start, delay, interval, timeout);
                 if let Some(check) = definition

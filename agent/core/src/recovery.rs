@@ -115,6 +115,7 @@ impl Core {
             core.recover_task(now, record, &mut updates, startup, observed);
         }
         if startup == Startup::Reboot {
+            // The master ends the tasks that are missing from the registration.
             for key in core.tasks.keys_where(|_, task| !task.has_ended()) {
                 core.forget_task(now, &key);
             }

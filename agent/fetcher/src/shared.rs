@@ -95,6 +95,7 @@ impl Fetcher {
             });
             fetched.map_err(|fault| FetchError { uri: source::redacted(&uri.value), fault })?;
 
+            // The limit covers all URIs together, so measure the whole directory again.
             bytes = 0;
             walk(directory, cancel, |_, metadata| {
                 bytes += metadata.len().max(ENTRY_BYTES_MIN);

@@ -425,6 +425,7 @@ fn a_cancelled_fetch_ends_though_the_server_is_silent() {
     });
     drop(release_tx);
 
+    // The cancelled token also stops a later fetch of a local file.
     assert!(
         fixture
             .fetcher
@@ -610,6 +611,7 @@ fn refuses_files_of_the_agent_by_every_path() {
         assert!(matches!(fetched, Err(FetchFault::Hidden)), "{number}: {fetched:?}");
     }
 
+    // Other files stay readable, even if their name begins with the hidden name `work`.
     fetch("public/file").unwrap();
     fetch("working").unwrap();
 }

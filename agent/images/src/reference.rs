@@ -140,6 +140,7 @@ impl Reference {
 
         let name = name.strip_prefix("docker://").unwrap_or(name);
         let (name, tag) = match name.rsplit_once(':') {
+            // A colon before a slash introduces the registry's port, not a tag.
             Some((name, tag)) if !tag.contains('/') => (name, Some(tag)),
             _ => (name, digest.is_none().then_some(DEFAULT_TAG)),
         };

@@ -205,6 +205,7 @@ impl EnterPlan {
             return Err(RequestError::OutputPath(output.into_owned()));
         }
 
+        // The fixed descriptors come first, then the cgroups, then the optional executable.
         let executable = descriptors.pop_if(|_| call.executable);
         let count = descriptors.len();
         let cgroup_procs = descriptors.split_off(ENTER_DESCRIPTORS.min(count));

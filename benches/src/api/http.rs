@@ -79,6 +79,7 @@ fn exchange(address: &str, request: &str, mut on_body: impl FnMut(&[u8])) -> Res
             first_byte = begin.elapsed();
         }
 
+        // After the end of the head, all bytes belong to the body.
         if bytes > 0 || head.ends_with(b"\r\n\r\n") {
             bytes += length;
             on_body(&buffer[..length]);

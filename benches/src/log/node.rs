@@ -218,6 +218,7 @@ fn on_commit(log: &Log, current_run: &CurrentRun) -> Result<()> {
                 return Ok(());
             }
 
+            // The time is over, so only wait for the entries in flight.
             *in_flight -= 1;
             if *in_flight > 0 {
                 return Ok(());

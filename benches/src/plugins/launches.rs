@@ -41,6 +41,7 @@ pub(super) async fn measure(
     let subject = "tasks/s with empty Prepare, Isolate and Cleanup";
     report(rates.ratio("plugins/launch-rate", Goal::AtLeast(0.85), subject, REFERENCE)?);
 
+    // Leave launches hanging in the plugin, to see whether they delay other launches.
     let tasks = (0..HANGING).map(|_| with.task(&["true"]).label(server::HANG, ""));
     let mut waiting = VecDeque::from_iter(tasks);
     while *hanging.borrow_and_update() < HANGING {

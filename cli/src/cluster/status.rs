@@ -48,6 +48,7 @@ pub(crate) async fn status(global: &Global) -> Result<u8, Failure> {
         volumes::Usage::fetch(&master, &agents, &conditions),
     );
     let metrics = match metrics {
+        // A user who may not read the metrics still gets the rest of the report.
         Err(OperatorError::Refused { code: 403, .. }) => Vec::new(),
         metrics => metrics?,
     };

@@ -123,6 +123,7 @@ async fn wait(
         }
     };
 
+    // `follow` prints only the reasons that `status` does not have yet.
     status.reasons.clear();
     while let Err(error) = follow(client, status, is_over).await {
         if is_deletion && matches!(error, RequestError::Refused(StatusCode::NOT_FOUND, _)) {

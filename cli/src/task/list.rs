@@ -114,6 +114,7 @@ pub(crate) async fn tasks(global: &Global, arguments: &PsArguments) -> Result<()
             .with_silence(conditions.silence_of_task(task), now)
     }));
 
+    // Tasks that wait for an offer are known only from their framework's labels.
     if arguments.pod.is_none() {
         let connected = frameworks.frameworks.iter().filter(|framework| framework.connected);
         for info in connected.map(|framework| &framework.framework_info) {

@@ -86,6 +86,7 @@ pub async fn check<E: Display>(
     let secret = async || {
         let mut client = SecretResolverClient::with_origin(connection.clone(), ORIGIN.clone());
         match client.resolve(sample::secret()).await {
+            // A correct resolver may not know the sample secret, or may refuse it.
             Err(status) if matches!(status.code(), Code::NotFound | Code::PermissionDenied) => {
                 Ok(())
             }

@@ -103,6 +103,8 @@ fn record_encoding_is_stable() {
     for family in FAMILIES {
         for record in store.scan(family, b"") {
             let (key, value) = record.expect("reads");
+
+            // A key of eight bytes is an entry's index, even if it is valid UTF-8.
             let key = match std::str::from_utf8(&key).ok().filter(|key| key.len() != 8) {
                 Some(key) => key.to_owned(),
                 None => hex(&key),

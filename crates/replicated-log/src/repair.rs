@@ -49,6 +49,7 @@ pub fn repair(
     let mut kept: BTreeMap<u64, Entry> = contiguous_after(&intact, start);
     let mut base_index = start;
     if kept.keys().next_back().copied().unwrap_or(start) < applied {
+        // The gap is among the applied entries, which the log no longer needs.
         kept = contiguous_after(&intact, applied);
         base_index = applied;
     }
@@ -60,6 +61,7 @@ pub fn repair(
         losses.push(format!("{after_gap} entries of the log that follow a lost entry"));
     }
 
+    // If the term of the base is lost, use the nearest known term.
     let base_term = base
         .as_ref()
         .filter(|base| base.index == base_index)

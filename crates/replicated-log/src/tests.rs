@@ -365,6 +365,7 @@ fn refuses_to_start_if_log_and_state_are_inconsistent() {
     set_applied(7);
     check(1, "up to log entry 7, but the replicated log ends at entry 6");
 
+    // Store an empty entry under the key 8, and then an entry that has only the index 8.
     set_applied(6);
     store.write(Batch::new().put(FAMILIES[1], 8_u64.to_be_bytes(), [])).expect("writes");
     check(1, "entry 0 is stored under");
@@ -492,6 +493,7 @@ fn rejects_messages_that_would_panic_raft() {
         assert!(matches!(error, crate::MessageError::Invalid { from: 2, .. }), "{index}: {error}");
     }
 
+    // The node still accepts a valid message.
     step(MessageType::MsgAppend, &|message| {
         message.index = 1;
         message.log_term = 1;
@@ -511,6 +513,7 @@ fn rejects_messages_that_would_panic_raft() {
     );
     node.step(Some(2), &heartbeat.encode_to_vec(), &mut |_| {}).expect("taken");
 
+    // Each pair of bytes encodes an empty entry.
     let oversized_message = [0x3a, 0].repeat((1 << 20) + 1);
     let error = node
         .step(Some(2), &oversized_message, &mut |_| {})

@@ -148,6 +148,8 @@ impl Master {
                 None,
             );
         }
+
+        // A task that grows takes its additional resources now, without an offer.
         if !growth.is_empty()
             && let Err(mut conflicts) =
                 self.allocate_directly(now, owner, &role, &[(&agent, &growth)])

@@ -152,6 +152,7 @@ impl TaskEntry {
             }
         }
 
+        // Protobuf fields may come in any order, so the replaced fields can go at the end.
         put_varint(&mut bytes, STATE << 3);
         put_varint(&mut bytes, u64::try_from(delta.state as i32).unwrap_or_default());
         for range in statuses {

@@ -443,6 +443,7 @@ impl Watch {
             }
             taken_bytes += batch.bytes;
             if batch.first > self.next {
+                // The subscriber's next event is no longer retained.
                 return Err(CloseReason::Slow { behind: newest + 1 - self.next });
             }
 

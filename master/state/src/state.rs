@@ -88,6 +88,7 @@ impl State {
         }
 
         match kind {
+            // Fence a caller that needs or claims a lease, but lacks the current epoch.
             _ if lease.is_none() && (needs_lease || call.epoch != 0) => response.fenced = true,
             Kind::Get(get) => response.entries.extend(entries::get(records, &namespace, &get.key)),
             Kind::List(list) => response = entries::list(records, &namespace, &list),

@@ -38,6 +38,7 @@ impl Certificates {
             status.expiries.remove(host);
         }
 
+        // Several hosts can share a certificate, which is then parsed only once.
         let mut parsed = BTreeMap::new();
         let mut refusals = BTreeSet::new();
         for (host, id) in next.hosts.clone() {

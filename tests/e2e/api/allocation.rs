@@ -76,6 +76,7 @@ async fn constraints_filter_offers_and_explain_gives_reason() {
     let error = result.expect_err("an invalid regular expression should be refused").to_string();
     assert!(error.contains("'r(', which cannot be used"), "{error}");
 
+    // The new constraints exclude the agent's rack, r1.
     calls
         .update_framework(picky(), vec![], Some(on_racks("r[2-9]")))
         .await

@@ -333,6 +333,7 @@ fn rate_limit_delays_calls_and_rejects_them_beyond_capacity() {
 
     assert_eq!(post(&cluster).code, 202, "the first call should not be throttled");
     std::thread::scope(|scope| {
+        // The second call waits and fills the queue, so the third call exceeds the capacity.
         let second = scope.spawn(|| post(&cluster).code);
         let name = "frameworks/slow/messages_received";
         assert_becomes(name, Some(2.0), || cluster.master_metric(name).ok());

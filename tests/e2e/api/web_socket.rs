@@ -72,6 +72,7 @@ async fn users_see_and_do_only_what_acls_allow() -> Result<()> {
         "only the new row"
     );
 
+    // No view reveals the tasks to Bob.
     let row = &update["rows"][0];
     for (method, params) in [
         ("window", window("tasks")),

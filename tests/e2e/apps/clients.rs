@@ -172,6 +172,7 @@ fn prometheus_discovers_instances_and_scrapes_scheduler() {
         });
     }
 
+    // The exported metrics match the catalogs.
     let metrics = fixture.expect(200, "GET", "/metrics/prometheus", &Value::Null).body;
     let exported = metrics.lines().filter_map(|line| line.strip_prefix("# TYPE "));
     let catalog = include_str!("../../../frameworks/apps/src/catalog.tsv");

@@ -121,6 +121,7 @@ fn app_moves_to_another_agent_and_finds_its_data() {
     let log = storage.path().join(VOLUME).join("log");
     wait_for_content(&log, "start");
 
+    // Another role reaches the data neither by the volume's name nor by its path on the host.
     let spy = format!("ls data; cat {}/log; true", first.mount_point().display());
     assert_eq!(with_script(&fixture, "run --role blog -v data:data:driver=rclone", &spy), "");
 
@@ -133,6 +134,7 @@ fn app_moves_to_another_agent_and_finds_its_data() {
         assert_failed(&output.expect("mezzo should run"), error);
     }
 
+    // The old instance must stop before the new instance starts, even after an agent restart.
     fixture.cluster.kill_agent().expect("the agent should be killed");
     fixture.cluster.start_agent().expect("the agent should restart");
     let _second_agent = fixture.add_agent(&[&second.agent_flag()]);
@@ -141,6 +143,7 @@ fn app_moves_to_another_agent_and_finds_its_data() {
     wait_for_content(&log, "start stop start");
     assert!(!first.is_mounted() && second.is_mounted());
 
+    // The volume still mounts after a crash of the driver, and `ro` prevents the write.
     second.crash_and_restart();
     let reader = "run --role shop -v data:data:driver=rclone,ro";
     assert_eq!(with_script(&fixture, reader, "echo > data/log; cat data/log"), "start stop start");

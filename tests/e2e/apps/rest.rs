@@ -62,6 +62,7 @@ fn app_is_created_filtered_changed_and_removed() {
     fixture.wait_until_deployed();
     assert!(fixture.task_ids("/shop/web").iter().eq(tasks.last()));
 
+    // A rollback to the first version restores the second instance.
     fixture.expect(200, "PUT", "/v2/apps/shop/web", &json!({ "version": first["version"] }));
     assert_eq!(fixture.get("/v2/apps/shop/web")["app"]["instances"], 2);
     assert_eq!(items(&fixture.get("/v2/apps/shop/web/versions")["versions"]).len(), 3);

@@ -184,6 +184,7 @@ fn framework_uses_tls_and_rejects_impostor() {
     let out = python_with_env(&ops_variables, &["examples/hello.py", masters.address(0)]);
     assert!(out.contains("hello.5: TASK_FINISHED"), "{out}");
 
+    // The impostor is a master that presents an agent's certificate from the same CA.
     let impostor = start("agent", &["--tls-master-name=127.0.0.1"]);
     let mut hello = command(&["examples/hello.py", impostor.address(0)]);
     let mut hello =

@@ -76,6 +76,7 @@ fn project_is_deployed_updated_and_pruned() -> Result<()> {
     assert!(String::from_utf8(dry_run.stderr)?.contains("start.sh"));
     assert!(!run(&["secret", "ls"])?.contains("token"));
 
+    // A failed migration holds up /demo/web.
     assert_failed(&apply(&whole, &[], &[("PAGE", "missing")])?, "/demo/migrate: run 1 failed");
     assert!(run(&["app", "explain", "/demo/web"])?.contains("/demo/migrate"));
 

@@ -46,6 +46,7 @@ fn reading_agrees_with_docker_compose() -> Result<()> {
             output(&mut command).map(|output| succeeded(&output))
         };
 
+        // Reading Docker Compose's normalized output must give the same result as the original.
         let ours = read(&fs::read_to_string(&file)?, &options)?;
         let json = config("json")?;
         for text in [&json, &config("yaml")?] {

@@ -47,6 +47,7 @@ async fn agent_keeps_id_tasks_and_volumes_when_its_disk_is_resized() -> Result<(
         assert!(!total.persistent_volumes().is_empty(), "{total}");
     }
 
+    // The disk is too small for the volume, so the agent needs an explicit size to start.
     cluster.kill_agent()?;
     disk.resize_tmpfs(6 * GIB_IN_MIB)?;
     let error = cluster.start_agent_alone().expect_err("the volume should not fit").to_string();
@@ -57,6 +58,7 @@ async fn agent_keeps_id_tasks_and_volumes_when_its_disk_is_resized() -> Result<(
     create_go_file(&cluster);
     assert_expected_exit(&mut probe, "db").await;
 
+    // The agent also refuses to start while the volume's directory is missing.
     cluster.kill_agent()?;
     let path = cluster.agent_work_dir().join("volumes/roles/db/v1");
     fs::rename(&path, path.with_file_name("elsewhere"))?;

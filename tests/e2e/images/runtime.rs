@@ -69,6 +69,7 @@ fn docker_parameters_take_effect() {
         "/dev/pts/0\r\nown\r\nerror"
     );
 
+    // Bit 23 is `CAP_SYS_NICE`.
     let sys_nice = "echo $(( 0x$(grep CapEff /proc/self/status | cut -f 2) >> 23 & 1 ))";
     assert_eq!(
         (shell_with_option("cap-add=SYS_NICE", sys_nice), fixture.shell(&[], sys_nice)),

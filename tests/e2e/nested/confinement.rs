@@ -85,6 +85,7 @@ async fn nested_container_gets_no_more_than_its_parent() {
     let inherited = f.run("child", in_container(script, docker("group-add", "0")));
     assert_eq!(inherited, f.session("P.exec", shell(script)).text());
 
+    // A volume from the parent's sandbox must not lead to the host through a symbolic link.
     assert_eq!(
         f.session("P.link", shell("cd $MESOS_SANDBOX; ln -s /etc link; echo own >file")).text(),
         ""

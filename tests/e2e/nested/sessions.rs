@@ -92,6 +92,7 @@ async fn session_takes_input_and_signals_and_ends_with_its_connection() {
         assert_eq!(f.wait(id)["exit_status"], signal);
     }
 
+    // Closing the connection also kills a process that has detached itself with `setsid`.
     let mut output = f.session("P.left", shell("setsid sleep 1000 & echo started; wait"));
     output.read();
     drop(output);

@@ -72,6 +72,8 @@ fn runs_bridged_tasks_of_marathon() {
 
     let offer = client.offer(|resource| resource["name"] == "ports");
     let scalar = |name, value| json!({"name": name, "type": "SCALAR", "scalar": {"value": value}});
+
+    // The thief holds port 31007, but maps port 31005 of the first task.
     let cases = [("docker", 31005, &docker), ("mesos", 31006, &mesos), ("thief", 31007, &docker)];
     let tasks = cases.map(|(id, port, container)| {
         let ranges = json!({"range": [{"begin": port, "end": port}]});

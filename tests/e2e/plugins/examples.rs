@@ -40,6 +40,7 @@ async fn isolator_gives_each_device_to_one_task() {
         assert_eq!(probe.until_ended(id).await.state(), TaskState::TaskFinished);
     }
 
+    // The device rules hold even if the agent restarts without the plugin.
     plugin.kill();
     kill_agent(&mut cluster);
     cluster.start_agent().unwrap();
@@ -48,6 +49,7 @@ async fn isolator_gives_each_device_to_one_task() {
     fs::write(ask, "").unwrap();
     probe.until_seen("the task to open its device after the restart", || answer.exists()).await;
 
+    // The plugin ends the task whose device disappears.
     plugin.restart();
     fs::remove_file(&first).unwrap();
     let status = probe.until_ended("holder").await;

@@ -33,6 +33,8 @@ async fn rolling_restart_agrees_on_newest_format_and_keeps_tasks() {
     let mut masters = Masters::prepare(3).expect("the masters should be set up");
     let addresses = masters.addresses();
     let common_flags = ["--initial-cluster", &addresses, "--root-submissions"];
+
+    // A master with this flag stands for an older release.
     let hold = format!("--cluster-format-max={OLDEST_FORMAT}");
     for index in 0..3 {
         masters

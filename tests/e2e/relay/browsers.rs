@@ -60,10 +60,12 @@ fn proxy_admits_one_browser_and_survives_its_master() {
     assert_eq!(stranger.curl("/ui/", &[]).status, 200);
     assert_eq!(stranger.curl(SESSION, &["-XPOST"]).status, 401);
 
+    // A login link works only once.
     let ops = stranger.clone().log_in_at(&login, &[]);
     assert_eq!(ops.curl(SESSION, &[]).json()["principal"], "ops");
     assert_eq!(stranger.curl(&login, &["-XPOST"]).status, 401);
 
+    // The session needs both the cookie and the key, and is valid only at the proxy.
     let mut without_key = ops.clone();
     let mut without_cookie = ops.clone();
     without_key.key = None;
@@ -88,10 +90,12 @@ fn proxy_admits_one_browser_and_survives_its_master() {
     let mut socket = ops.socket();
     assert_eq!(socket.call("search", &json!({ "text": "x" }))["type"], "data");
 
+    // Logging out closes the socket too.
     assert_eq!(ops.curl(SESSION, &["-XDELETE"]).status, 204);
     for _message in socket {}
     assert_eq!(ops.curl(SESSION, &[]).status, 401);
 
+    // An open socket does not keep the proxy from exiting.
     let (tab, login) = proxy.next_link();
     let _open = tab.log_in_at(&login, &[]).socket();
     kill(Pid::from_raw(proxy.child.id().cast_signed()), Signal::SIGINT).unwrap();

@@ -49,6 +49,7 @@ fn session_needs_cookie_and_key_and_serves_only_the_page() {
         assert!(refusal.contains("401"), "{refusal}");
     }
 
+    // A session gives no access to the APIs, and cannot create sessions or tickets.
     for path in [
         "/state",
         "/api/v1",
@@ -60,6 +61,7 @@ fn session_needs_cookie_and_key_and_serves_only_the_page() {
         assert!(matches!(bob.curl(path, &["-XPOST"]).status, 401 | 404), "{path}");
     }
 
+    // Even the password gives no access to the stored sessions.
     let list = json!({ "namespace": "mezzo.sessions", "list": {} }).to_string();
     let listed = bob.curl(
         "/api/v1/state",

@@ -80,6 +80,7 @@ fn restarts_under_load_keep_download_web_socket_and_tcp_connection() -> Result<(
             restarted
         })?;
 
+        // The connections from before the restarts still work; the first worker ends with them.
         socket.send("hello".into())?;
         assert_eq!(socket.read()?.to_text()?, "hello");
         exchange(&mut tcp, "/finish")?;

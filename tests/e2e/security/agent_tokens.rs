@@ -210,6 +210,7 @@ async fn fake_agent_cannot_reuse_client_credentials() {
             let authorizations = std::mem::take(&mut *spy.authorizations.lock());
             assert!(!authorizations.is_empty(), "{command:?} did not call the agent");
 
+            // Replay each captured token against the master and the real agent.
             for authorization in authorizations {
                 let authorization = ("Authorization", authorization.as_str());
                 assert!(

@@ -160,6 +160,7 @@ fn developers_cannot_see_enter_or_stop_tasks_of_other_roles() -> Result<()> {
             json!({"type": "TEARDOWN", "teardown": {"framework_id": {"value": framework}}});
         assert!(request(&bob, &format!("{master}/api/v1"), Some(&teardown))?.ends_with("403"));
 
+        // Bob's tasks run as the same Unix user as Ann's, but cannot reach her sandbox.
         let sandbox = run(&ann, &format!("exec {task} -- pwd -P"))?;
         let spy =
             format!("id -un; cat {}/file /proc/*/cwd/file /proc/*/cmdline; true", sandbox.trim());
@@ -267,6 +268,7 @@ fn developer_is_root_only_inside_images() -> Result<()> {
     let reply = request(&ann, &format!("{}:8080/v2/apps", cluster.first.ip()), Some(&app))?;
     assert!(reply.contains(DENIED), "{reply}");
 
+    // The agent's key is out of reach by path, by URI and by volume.
     let key = agent.config_dir().join("agent/key.pem");
     assert!(key.exists());
     let key = key.display();
@@ -274,6 +276,7 @@ fn developer_is_root_only_inside_images() -> Result<()> {
     assert_fails(&ann, &format!("run --image {image} --uri {key} -- true"), "fetch");
     assert_fails(&ann, &format!("run --image {image} -v {key}:/key -- true"), "allowed-host-paths");
 
+    // Ann cannot enter a task that runs as root on the host, even in her own role.
     run(&cluster.first, "run --detach --name backup --role shop --user root -- sleep 1000")?;
     running(&ann, 2)?;
     assert_fails(&ann, "exec backup -- true", DENIED);

@@ -39,6 +39,7 @@ async fn restore_checks_the_key_and_a_lost_key_can_be_replaced() -> Result<()> {
     master.set_secret("*", "db/password", VALUE).await?;
     master.namespace("shop").write(Batch::new().put_encrypted("password", VALUE)).await?;
 
+    // Neither the state API, an error message nor a backup reveals the value.
     let refusal = master.namespace("mezzo.secrets").list("").await.unwrap_err();
     assert!(refusal.to_string().contains("reserved"), "{refusal}");
     let malformed = format!(r#"{{"set": "{VALUE}"}}"#);
@@ -68,6 +69,7 @@ async fn restore_checks_the_key_and_a_lost_key_can_be_replaced() -> Result<()> {
     let status = Probe::connect(&cluster).await.run(reader("restored")).await;
     assert_eq!(status.state(), TaskState::TaskFinished, "{status:?}");
 
+    // With the wrong key, the master still runs the tasks that need no secrets.
     cluster.kill_master()?;
     cluster.options().master_flags = vec![wrong];
     cluster.start_master()?;

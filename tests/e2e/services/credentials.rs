@@ -48,6 +48,7 @@ fn update_renews_a_certificate_and_changes_a_password() -> Result<()> {
     let refusal = cluster.mezzo("service update safe --set certificate=typo").unwrap_err();
     assert!(refusal.to_string().contains("secret set typo --role services/safe"), "{refusal}");
 
+    // The second version has a key that does not match. The service keeps the first version.
     let issued = rcgen::generate_simple_self_signed(["safe".to_owned()])?;
     store(&(issued.cert.pem() + &rcgen::KeyPair::generate()?.serialize_pem()))?;
     assert_eq!(read()?, "first");
@@ -56,6 +57,7 @@ fn update_renews_a_certificate_and_changes_a_password() -> Result<()> {
     let report = String::from_utf8(cluster.try_mezzo("status")?.stdout)?;
     assert!(report.contains("tls@1 is gone"), "{report}");
 
+    // The update to the invalid version waits, and leaves the node running.
     let before = cluster.status("safe")?;
     cluster.mezzo("service update safe --set certificate=tls")?;
     let after = cluster.wait_for("safe", |status| waits_because(status, "does not belong"))?;

@@ -287,6 +287,7 @@ async fn task_with_endless_grace_period_is_accounted_for_until_teardown_ends_it(
     attacker.until_running("stubborn").await;
     attacker.until_seen("the task to take the lock", is_alive).await;
 
+    // The next task needs the attacker's CPU, and fails if it starts while the lock is held.
     let mut next = Probe::connect(&cluster).await;
     next.launch(task("next").shell(format!("flock --shared --nonblock {} true", lock.display())));
     attacker.calls.teardown().await.expect("TEARDOWN should succeed");
@@ -297,6 +298,7 @@ async fn task_with_endless_grace_period_is_accounted_for_until_teardown_ends_it(
         String::from_utf8_lossy(&output.stdout).into_owned()
     };
     let has_ended = || {
+        // Read the lists first: a task that is alive afterwards must be in both lists.
         let ps_output = ps();
         let containers =
             cluster.get(cluster.agent_address(), "/containers").expect("GET should succeed");

@@ -87,6 +87,7 @@ fn executor_runs_task_across_agent_restart() -> Result<()> {
     executor.receive("StatusUpdateAcknowledgement")?;
     scheduler.until(TaskState::TaskRunning)?;
 
+    // The executor may register again after a lost connection, but another process may not.
     executor.close_links();
     reregister(&mut executor, &framework, Vec::new())?;
     let _impostor = register(&cluster, &receiver, &framework)?;
@@ -101,6 +102,7 @@ fn executor_runs_task_across_agent_restart() -> Result<()> {
     scheduler.kill()?;
     assert_eq!(executor.receive("KillTask")?.field(2)?.text(1)?, "task");
 
+    // The terminal update reaches the restarted agent as part of the reregistration.
     cluster.kill_agent()?;
     cluster.start_agent_alone()?;
     executor.reconnect(cluster.agent_address())?;

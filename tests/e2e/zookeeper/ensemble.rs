@@ -75,6 +75,7 @@ async fn announcements_survive_loss_of_ensemble_leader_and_quorum() {
     until(leader.status(), "master 2 is listed first", is_first_of(2, 2)).await;
     wait_for_leader(&detector, 2).await;
 
+    // The loss of a second server ends the quorum. The detector keeps the last known leader.
     let remaining = ensemble.leader_first().expect("one ZooKeeper server should be leader");
     let remaining = remaining
         .into_iter()

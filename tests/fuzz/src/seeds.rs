@@ -418,6 +418,8 @@ pub(super) fn master_records() -> Vec<Vec<u8>> {
 
     let commands: Vec<Command> =
         kinds.into_iter().map(|kind| Command { command: Some(kind) }).collect();
+
+    // Each prefix of the commands is a seed.
     (1..=commands.len())
         .map(|count| {
             let batch = CommandBatch { commands: commands[..count].to_vec() };

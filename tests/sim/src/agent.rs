@@ -110,6 +110,8 @@ impl World {
         let boot_id = format!("boot-{}", agent.boots);
         let checkpoint = agent.store.load();
         let mut observed = agent.host.observe();
+
+        // Recovery needs a state for each container of this boot, even if the host has none.
         for record in checkpoint.containers.iter().filter(|record| record.boot_id == boot_id) {
             let ended = ObservedState::Ended { exit: CommandExit::Unknown, limitation: None };
             let state = if record.pid > 0 { ended } else { ObservedState::NotStarted };

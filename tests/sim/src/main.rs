@@ -108,6 +108,7 @@ fn sweep(arguments: &Arguments) -> ExitCode {
                 work.fetch_add(outcome.work, Ordering::Relaxed);
                 lines.fetch_add(outcome.trace.lines(), Ordering::Relaxed);
                 if outcome.failure.is_some() {
+                    // Stop the other workers too.
                     next.store(end, Ordering::Relaxed);
                     return Some(outcome);
                 }

@@ -39,6 +39,7 @@ fn only_owner_can_bind_port() {
         &ports(PortPolicy::Enforce, false, &[(31810, 31819)]),
     );
 
+    // Each port is tried four times: TCP and UDP, over IPv4 and IPv6.
     assert_eq!(
         bind(&first_task, &["31800", "31809", "31810"]),
         [ALL_ALLOWED, ALL_ALLOWED, ALL_REFUSED]

@@ -117,6 +117,7 @@ fn enter(
 
     let result = match client.enter(&enter_spec) {
         Err(ClientError::Refused { code: RefusalCode::Unknown, .. }) => {
+            // The launcher lacks the container's user and environment, for example after a restart.
             enter_spec.run_as = context::run_as(target)?;
             enter_spec.environment =
                 [context::environment(target, &pidfd)?, own_variables].concat();

@@ -124,6 +124,7 @@ impl Isolators {
                     Arc::new(GpusIsolator::new(options.gpus.clone(), options.cdi_spec_dirs.clone()))
                 }
                 name => {
+                    // All namespaces share one isolator, which is added at the end.
                     let set = namespaces.get_or_insert_default();
                     match name {
                         "namespaces" => {

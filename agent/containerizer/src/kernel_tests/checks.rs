@@ -64,6 +64,7 @@ async fn check_runs_in_context_of_command() {
     f.containers.launch(task);
     let (pid, ticks) = f.expect_started().await;
 
+    // The check shares the task's user, sandbox, variables, PID namespace and cgroups.
     let script = "until pgrep sleep >/dev/null; do :; done; \
                  whoami; pwd; echo $A; echo $B; cat /proc/1/comm; pgrep -c sleep; \
                  cat /proc/self/cgroup > mine; cat /proc/2/cgroup > its; cmp mine its; exit 3";

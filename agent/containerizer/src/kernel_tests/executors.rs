@@ -118,6 +118,7 @@ async fn raises_oom_score_of_executor_that_keeps_memory() {
     };
     assert_eq!(resize(&mut f, 512.0, 1).await, (512, 0));
 
+    // The executor holds 57 MiB when its allocation shrinks to 32 MiB.
     std::fs::write(f.sandbox("e1").join("go"), "").expect("writes");
     f.wait_until("the memory is held", |f| f.output("e1", "stdout").contains("held")).await;
     let (limit, score) = resize(&mut f, 32.0, 2).await;

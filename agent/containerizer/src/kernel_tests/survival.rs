@@ -13,6 +13,7 @@ async fn containers_outlive_the_agent() {
         processes.insert(id, f.expect_started().await);
     }
 
+    // "orphan" has no record, "prepared" never started, and "older" is from another boot.
     let record = |f: &Fixture, id: &str| f.record(id, processes[id].0, processes[id].1);
     let mut records = vec![record(&f, "stays"), record(&f, "ends"), f.record("prepared", 0, 0)];
     records.push(ContainerRecord { boot_id: "another".to_owned(), ..f.record("older", 1, 1) });

@@ -121,6 +121,8 @@ impl Core {
     ) {
         let key: ExecutorKey = (launch.framework_id.clone(), (&launch.executor.executor_id).into());
         let ids: Vec<TaskId> = tasks.iter().map(|task| (&task.info.task_id).into()).collect();
+
+        // A repeated launch only advances the stored launch position.
         if ids.iter().any(|id| self.tasks.contains(&(key.0.clone(), id.clone()))) {
             self.statistics.launches_repeated += ids.len() as u64;
             self.output.persist(vec![self.identity.last_launch_record()]);

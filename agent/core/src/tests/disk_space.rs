@@ -38,6 +38,7 @@ fn full_disk_rejects_launches_and_keeps_running_tasks() {
         world.acknowledge("u");
         assert_eq!(world.transcript(), "persist no u, completed 0");
 
+        // The running task can still end and be cleaned up while the disk is full.
         for reported in ["TASK_STARTING", "TASK_RUNNING"] {
             assert_eq!(world.acknowledge("t").as_deref(), Some(reported));
         }

@@ -74,6 +74,7 @@ fn reregistration_uses_digest_if_master_accepts_it() {
          send register of term 7 by digest after 3"
     );
 
+    // During the registration, the agent answers with a full registration.
     let list = master_to_agent::Message::ListTasks(ListTasks::default());
     world.send_as_master_on(third, list.clone());
     assert_eq!(world.transcript(), "send register of term 7 [RUNNING] after 3");
@@ -81,6 +82,7 @@ fn reregistration_uses_digest_if_master_accepts_it() {
     world.send_as_master_on(third, master_to_agent::Message::Registered(registered));
     assert_eq!(world.transcript(), "send t STARTING (RUNNING) after 3");
 
+    // After the registration, the same request gets only the task list.
     world.send_as_master_on(third, list);
     assert_eq!(world.transcript(), "send tasks [RUNNING] after 3");
 

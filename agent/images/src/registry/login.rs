@@ -61,6 +61,7 @@ impl Endpoint {
         let credentials = self.keychain.find(self.host(), &self.repository).await;
         let credentials = credentials.map_err(RegistryFault::Credentials)?;
 
+        // Basic authentication needs no token service.
         let Challenge::Bearer { realm, service, scope } = challenge else {
             let Some(Credentials::Password { user, password }) = credentials else {
                 return Err(RegistryFault::LoginRequired);

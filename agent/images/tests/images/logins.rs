@@ -195,6 +195,7 @@ async fn runs_the_credential_helpers_of_the_agent_but_not_of_a_task() {
         registry.push("app", &sample())
     });
 
+    // The same configuration has no effect in a task's secret, but works in the agent's file.
     let store = json!({"credsStore": "test"}).to_string();
     assert_fails(agent.send(with_secret(&reference, &store[..])).await, "without credentials");
 
@@ -202,6 +203,7 @@ async fn runs_the_credential_helpers_of_the_agent_but_not_of_a_task() {
     agent.pull(&reference).await.unwrap();
     assert_fails(agent.pull(&other).await, "without credentials");
 
+    // A registry's own helper takes precedence over the default helper.
     let helpers = json!({"credsStore": "absent", "credHelpers": {known.host(): "test"}});
     agent.write("config.json", helpers.to_string());
     agent.send(always_pull_request(&reference)).await.unwrap();

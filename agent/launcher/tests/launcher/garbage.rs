@@ -318,6 +318,7 @@ for _ in range(300):
         "the socket's mode should deny access"
     );
 
+    // With all modes open, the launcher itself refuses the user, and logs that only once.
     set_mode(socket, 0o666);
     assert_eq!(try_connect(), (true, String::new()), "another user should not be served");
     assert_eq!(count_log_lines(&fixture, "refused a connection of user Ok(65534)"), 1);

@@ -224,6 +224,7 @@ fn refuses_invalid_requests_with_message() {
     };
     check(client.launch(spec(), &files).map(drop), RefusalCode::Invalid, "exit status file");
 
+    // With a valid exit status file, the launch fails because its id is in use.
     let exit_file = tempfile::tempfile().expect("file");
     exit_file.set_len(16).expect("length");
     files.exit_file = exit_file.as_fd();

@@ -105,6 +105,7 @@ fn upgrade_preserves_state() {
     fixture.container("failed", &["/no/such/program"]).launch();
     assert!(matches!(fixture.next_event(), Event::LaunchFailed { .. }));
 
+    // The frozen cgroup keeps this launch pending throughout the upgrades.
     let mut launching = fixture.shell("launching", "exit 5");
     let procs = File::options().write(true).open(frozen.0.join("cgroup.procs")).expect("procs");
     launching.cgroup_procs = vec![procs.into()];
@@ -175,6 +176,7 @@ fn events_during_upgrades_are_delivered_once() {
         assert_eq!(upgraded, Upgrade::Done);
     }
 
+    // The status -1 stands for a `Started` event.
     let mut statuses_by_container: BTreeMap<String, Vec<i32>> = BTreeMap::new();
     while statuses_by_container.values().flatten().filter(|status| **status >= 0).count()
         < ROUNDS * PER_ROUND

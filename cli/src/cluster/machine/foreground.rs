@@ -85,6 +85,7 @@ impl Supervisor {
         });
 
         if is_ready.await.is_err() {
+            // Prefer the daemon's own failure to the general message.
             self.wait().await?;
             return Err(Failure::new(format!("the {daemon} stopped before it was ready")));
         }

@@ -234,6 +234,7 @@ impl RunArguments {
         task = self.network.apply(task);
         task = self.input.apply(task);
 
+        // Without an image, the task inherits `--user` from the framework.
         if let Some(user) = &self.user
             && self.container.image.is_some()
         {

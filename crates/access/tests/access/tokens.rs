@@ -119,6 +119,7 @@ fn accepts_only_valid_tokens_signed_by_known_key() {
         "a token with an unknown critical extension should be rejected"
     );
 
+    // The signature is missing, wrong, or turned off by the algorithm "none".
     let good = hs256(&claims);
     let (signing_input, _) = good.rsplit_once('.').expect("three parts");
     assert_eq!(verify(signing_input), None);

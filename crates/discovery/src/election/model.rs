@@ -273,6 +273,7 @@ impl World {
             Step::Wait { .. } => {}
         }
 
+        // Like a ZooKeeper watch, report the list only when it has changed.
         let sequence_numbers = Vec::from_iter(self.order.iter().map(|(number, _)| *number));
         if self.nodes[node_index].last_read.as_ref() != Some(&sequence_numbers) {
             let candidate = |(_, index): &(u32, usize)| Candidate {

@@ -141,6 +141,7 @@ impl Watcher {
         let (names, changed) = match client.list_and_watch_children(self.url.path()).await {
             Ok(found) => found,
             Err(Error::NoNode) => {
+                // The parent znode is missing, so wait until a master creates it.
                 let (stat, appeared) = client.check_and_watch_stat(self.url.path()).await?;
                 if stat.is_none() {
                     self.publish_masters(Vec::new(), None);

@@ -139,6 +139,7 @@ impl<B> Frames<B> {
                     break;
                 }
 
+                // The prefix consists of a compression flag and the message's length.
                 let [_, length @ ..] = progress.header;
                 let length = u32::from_be_bytes(length);
                 progress.remaining = u64::from(length);

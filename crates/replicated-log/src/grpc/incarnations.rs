@@ -89,6 +89,8 @@ impl Incarnations {
             if is_connected && peer.rival.as_ref() == Some(life) {
                 return Err(HandshakeError::Duplicate { from: *from });
             }
+
+            // A replaced process that returns is alive, so its replacement is a copy.
             peer.rival = (is_connected && peer.previous == *life).then(|| current.clone());
             peer.previous = current;
             peer.current.send_replace(incarnation.clone());

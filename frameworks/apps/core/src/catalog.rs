@@ -192,6 +192,7 @@ impl Catalog {
         }
         self.retry_labels(plan, cx);
 
+        // A change gives a new version to every group that encloses it.
         for id in changed_groups {
             let Some(group) = self.groups.get_mut(&id) else { continue };
             group.versions.push(plan.version);

@@ -355,6 +355,7 @@ impl Workload {
             return Progress::Complete;
         }
 
+        // Only a new maximum of available instances counts as progress.
         if let Some(watch) = self.watch.as_mut().filter(|watch| done > watch.best) {
             watch.best = done;
             self.restart_deadline(cx);

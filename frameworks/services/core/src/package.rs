@@ -75,6 +75,8 @@ impl TryFrom<Files> for Package {
             .get(MANIFEST)
             .ok_or_else(|| PackageError::new(MANIFEST, 1, "the file is missing"))?;
         let mut spec: Spec = parse_yaml(manifest)?;
+
+        // `Spec` sorts the node types by name, so parse again for the manifest's order.
         let order: TypeOrder = parse_yaml(manifest)?;
         let mut types = Vec::from_iter(spec.nodes.keys().cloned());
         types.sort_by_key(|kind| order.nodes.keys().position(|key| key == kind));

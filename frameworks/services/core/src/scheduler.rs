@@ -342,6 +342,7 @@ impl Scheduler {
             }
         }
 
+        // The demands of a role must follow the update that adds the role.
         if self.is_subscribed
             && self.queued_role_updates == 0
             && let Some(call) = self.cx.demands.poll_call(self.cx.now)

@@ -76,6 +76,7 @@ pub(super) async fn answer(
         *executors = leader.master.executors().await?.executors;
     }
 
+    // The ACLs may have changed while the body was arriving.
     let caller = caller.refreshed();
     let mut submission =
         Submission { caller, name, command, is_dry_run, after, has_pinned_secrets: false };

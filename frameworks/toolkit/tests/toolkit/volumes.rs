@@ -96,17 +96,20 @@ fn reserves_growth_beside_running_task_and_applies_it_after_the_task() {
         ["no disk for the volume data (needs 31 MiB, offered 30 MiB)"]
     );
 
+    // While the task runs, the growth is only reserved.
     let (extra, larger) = extra(90);
     let mut second = pool(&free);
     assert_eq!(second.reserve_more(&extra, &owner("a")), Ok(false));
     let free = apply(free, &second.into_operations());
     assert_eq!(pool(&free).reserve_more(&extra, &owner("a")), Ok(true));
 
+    // The task has ended, so its volume can grow.
     let agent = free + task.resources;
     let mut third = pool(&agent);
     assert_eq!(third.take_grown(&larger, &owner("a")), Ok(None));
     assert_eq!(third.take_grown(&larger, &owner("a")), Err(vec![Mismatch::Reservation]));
 
+    // The grown volume serves the new and the old demand without further operations.
     let agent = apply(agent, &third.into_operations());
     for demand in [larger, demand()] {
         let mut fourth = pool(&agent);

@@ -140,6 +140,7 @@ impl HierarchicalAllocator {
             offers.push((offer, freed));
         }
 
+        // Try with all stale offers first, then spare the offers that the demand does not need.
         let mut trial = claimant.trial(agent, offers.iter().map(|(_, freed)| freed.quota_role));
         trial.usable = unheld(&trial.usable, hold);
         for (_, freed) in &offers {

@@ -51,6 +51,7 @@ impl Claim<'_> {
             return Err(PreemptionState::Declined);
         }
 
+        // Count the rescindable offers first, so that victims only have to cover the rest.
         let mut offers = Vec::new();
         for offer in occupancy.offers_of(&agent.id).filter(|offer| self.may_rescind(now, offer)) {
             offers.push((offer.id, claimant.freed(offer.role, offer.resources)));

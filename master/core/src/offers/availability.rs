@@ -217,6 +217,7 @@ impl Availability {
 
         let mut changed = allocator.take_changed_agents(has_subscribers);
         if !std::mem::replace(&mut self.is_tracking, has_subscribers) {
+            // Changes were not tracked without subscribers, so any agent may have changed.
             changed.extend(agents.iter().map(|agent| agent.id().clone()));
         } else if !has_subscribers {
             self.published.clear();

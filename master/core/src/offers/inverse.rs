@@ -130,6 +130,8 @@ impl Master {
             let Some(agent) = self.agents.get(&id).filter(|agent| agent.link().is_some()) else {
                 continue;
             };
+
+            // A graceful drain takes precedence over a maintenance window.
             let (unavailability, machine) =
                 match (agent.move_deadline_unix_ns(), self.maintenance.unavailability(agent)) {
                     (Some(nanoseconds), _) => (

@@ -428,6 +428,7 @@ fn volume_of_parent_role_needs_permission_for_that_role() {
         "create_volumes": [{"principals": {"type": "ANY"}, "roles": {"type": "ANY"}}],
         "run_tasks": [{"principals": {"type": "ANY"}, "users": {"type": "ANY"}}]}"#;
 
+    // Ann may use the role `web`, Bob creates the volume, and Eve is the attacker.
     for (principal, is_allowed) in [("ann", true), ("bob", true), ("eve", false)] {
         let mut cluster = cluster();
         cluster.input(Input::Acls(acls.parse::<Acls>().expect("valid").into()));

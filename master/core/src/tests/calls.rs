@@ -130,6 +130,7 @@ fn offers_to_a_role_that_the_framework_leaves_are_rescinded() {
     cluster.advance(Duration::from_secs(1));
     let offer = cluster.take_offers(stream).remove(0);
 
+    // Either role may have received the offer; the framework leaves that role.
     let role = |offer: &v1::Offer| {
         offer.allocation_info.as_ref().and_then(|a| a.role.clone()).expect("a role")
     };

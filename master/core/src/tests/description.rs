@@ -150,6 +150,7 @@ fn new_leader_takes_only_valid_history_under_the_agents_own_id() {
     let (stream, _) =
         cluster.framework(v1::FrameworkInfo { id: Some(id.clone()), ..framework_info(true) });
 
+    // The agent's report names another agent, and has oversized messages.
     let status = |state: TaskState| v1::TaskStatus {
         state: state as i32,
         healthy: Some(true),
@@ -177,6 +178,7 @@ fn new_leader_takes_only_valid_history_under_the_agents_own_id() {
         ],
     };
 
+    // The agent registers twice with the same history.
     for link in [LINK, LinkId(78)] {
         let register =
             Register { lists_completed_tasks: true, ..digest_registration(&id, &agent, &["t"]) };

@@ -73,6 +73,7 @@ fn shutdown_and_acknowledgement_wait_for_commit_of_framework_removal() {
     let removal_effects = effects(&mut cluster, teardown);
     let removal_position = Position(before + count_persisted(&removal_effects));
 
+    // The agent returns with a running task of the removed framework.
     let info = task("t", &agent, "cpus:1");
     let latest = v1::TaskStatus {
         task_id: info.task_id.clone(),

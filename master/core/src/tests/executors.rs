@@ -305,6 +305,8 @@ fn task_group_preserves_unknown_fields() {
     let mut world = World::new();
     let offer = world.offer();
     let member = world.group_task("a", "cpus:1");
+
+    // Append the unknown field 900 with the value 7.
     let mut raw = member.encode_to_vec();
     raw.extend([0xa0, 0x38, 0x07]);
 

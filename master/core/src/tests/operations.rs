@@ -553,6 +553,7 @@ fn an_operation_that_never_arrived_is_dropped_once() {
     ]);
     let sent = fixture.take_sent();
 
+    // The agent tells the next leader that it has received only the first operation.
     let mut fixture = fixture.fail_over();
     let finished = v1::OperationStatus {
         state: OperationState::OperationFinished as i32,

@@ -60,6 +60,7 @@ fn calls_are_counted_by_kind_and_by_framework() {
     let statistics = cluster.master.statistics();
     assert_eq!(statistics.resubscribes, 1);
 
+    // The counters disappear when newer completed frameworks displace the framework.
     cluster.call(stream, &id, call::Type::Teardown, |_| {}).expect("the call succeeds");
     let listed_max = super::cluster::config().completed_frameworks;
     for _ in 0..listed_max {

@@ -86,6 +86,7 @@ fn unreachable_task_state_depends_on_partition_awareness() {
         assert!(fixture.cluster.take_statuses(fixture.stream).is_empty());
         assert_eq!(fixture.state(), agent_record::State::Admitted);
 
+        // The agent has now been disconnected for the whole timeout of ten minutes.
         fixture.cluster.advance(secs(1));
         let expected =
             if partition_aware { TaskState::TaskUnreachable } else { TaskState::TaskLost };

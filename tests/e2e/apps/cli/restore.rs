@@ -52,6 +52,8 @@ fn restore_keeps_newer_tasks_and_their_routes_until_they_are_adopted() {
         }
 
         let apps = reply.json();
+
+        // Of /pod, /same and /web, only the apps that changed after the backup are held.
         let state = |index: usize| (apps[index]["held"] == true, apps[index]["ready"] == 1);
         ([0, 1, 2].map(state) == [(true, true), (false, true), (true, true)]).then_some(())
     });
@@ -62,6 +64,7 @@ fn restore_keeps_newer_tasks_and_their_routes_until_they_are_adopted() {
     assert_contains(&String::from_utf8_lossy(&status), "3 held (/new, /pod, /web)");
     assert_contains(&fixture.cli("app explain new"), "the backup has no definition");
 
+    // An update of a held app takes effect only with the adoption.
     fixture.cli("app update web -e TEXT=three");
     assert_contains(&fixture.cli("app adopt web --dry-run"), "replace 1 instance");
     serves_all();

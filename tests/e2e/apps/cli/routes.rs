@@ -28,6 +28,7 @@ fn new_routes_work_after_wait_and_restart_no_instance() {
     fixture.deploy(&with(web_server("/web", 1, "hello"), json!({ "cmd": cmd })));
     let tasks = fixture.task_ids("/web");
 
+    // Only the first listener stays open, so `port` is free.
     let (_listener, occupied) = occupy_port();
     let (_, port) = occupy_port();
     let update = |port| {
@@ -59,6 +60,7 @@ fn new_routes_work_after_wait_and_restart_no_instance() {
     expect(&fixture, &format!("cluster router --tcp-ports {port}"), true, "now leads to /web");
     expect(&fixture, "app update web --route https://web.test --wait", false, "no HTTPS port");
 
+    // The router's HTTP port cannot become a TCP port.
     let (_, http_port) = router.rsplit_once(':').unwrap();
     let own_port = format!("cluster router --tcp-ports {http_port}");
     assert_eq!(fixture.cli(&own_port), "TCP ports: none");

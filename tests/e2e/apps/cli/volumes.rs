@@ -27,6 +27,7 @@ fn database_outlives_rollbacks_and_grows_with_its_data() {
     };
     let volumes = || fixture.cli_json("app volumes ls");
 
+    // /web keeps the deployment from finishing. The rollback removes /db, but keeps its volume.
     let deployment = fixture.cli_json(&format!("app apply -f {file}"))["deploymentId"].clone();
     wait_for_starts("x");
     let path = format!("/v2/deployments/{}", deployment.as_str().unwrap());
@@ -39,6 +40,7 @@ fn database_outlives_rollbacks_and_grows_with_its_data() {
     assert_contains(&fixture.cli(&format!("app apply -f {file} --wait")), "gets its kept volumes");
     wait_for_starts("xx");
 
+    // An update that does not fit leaves the running task alone.
     let tasks = fixture.task_ids("/db");
     fixture.cli("app update db --cpus 1000");
     wait("the reason", || fixture.cli("app explain db").contains("not enough cpus").then_some(()));

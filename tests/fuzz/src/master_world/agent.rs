@@ -59,6 +59,7 @@ impl Agent {
                 let task = v1::TaskInfo::decode(run.task_info);
                 let (Some(framework), Ok(task)) = (framework, task) else { return };
 
+                // Drop a task whose reservation or volume does not exist on this agent.
                 let resources = Resources::from_proto(&task.resources).unwrap_or_default();
                 let created = resources.unallocated().filter(Resource::is_made_by_operation);
                 if created.iter().any(|resource| !self.total.contains_resource(resource)) {

@@ -158,6 +158,7 @@ impl World {
         let receiver = self.members.get(&to).and_then(|member| member.process.as_ref());
         let at = self.now_ns + self.network.delay();
 
+        // The first frame opens the spool. `None` means that the transfer has failed.
         let is_last_frame = catch_crash(|| {
             Ok(match (receiver, transfer.frames.next(), &mut transfer.spool) {
                 (Some(_), Some(frame), Some(spool)) if both_alive && !is_cut => {

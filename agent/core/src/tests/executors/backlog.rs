@@ -106,6 +106,7 @@ fn full_backlogs_do_not_starve_other_frameworks() {
         (refused, world.core.updates.backlog_bytes(&(&framework_id).into()))
     };
 
+    // Each framework of the attacker fills its backlog until the agent refuses an update.
     let mut backlog_bytes = 0;
     for framework in 1..=FRAMEWORKS {
         for uuid in 1.. {

@@ -77,6 +77,7 @@ impl Filters {
             containers.insert(lease.number, Filter { link, chain, allowed });
         }
 
+        // Only the roles that a filter allows have a set to fill.
         for (lease, access) in accesses() {
             if let Some(addresses) = sets.get_mut(&Set::Role(access.role.clone())) {
                 addresses.insert(lease.subnets.address_v4(lease.number));

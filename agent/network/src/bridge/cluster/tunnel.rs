@@ -156,6 +156,7 @@ impl Tunnel {
             BTreeMap::from_iter(tunnel.remote_peers().map(|peer| (peer.subnet, peer.address)));
         let configured = std::mem::take(&mut self.peers);
 
+        // Remove the peers that have left.
         for &subnet in routed {
             let is_remote = tunnel.range.contains(&subnet) && !tunnel.subnet.contains(&subnet);
             if is_remote && !peers.contains_key(&subnet) {
@@ -166,6 +167,7 @@ impl Tunnel {
             }
         }
 
+        // Add the peers that are new or have another address.
         for (&subnet, &address) in &peers {
             if routed.contains(&subnet) && configured.get(&subnet) == Some(&address) {
                 continue;

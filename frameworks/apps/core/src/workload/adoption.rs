@@ -104,6 +104,8 @@ impl Workload {
         let incarnation = tasks.iter().map(|(_, number)| *number).max().unwrap_or_default();
         let app = self.app().clone();
         let mut task = Task::staged(&app, incarnation, ports, cx.time());
+
+        // A container without a reported task counts as finished.
         for container in &mut task.containers {
             if tasks.iter().all(|(name, _)| *name != container.name) {
                 container.task.state = TaskState::TaskFinished;

@@ -126,6 +126,7 @@ impl Workload {
         }
 
         let Some((source, index)) = self.best_move(offers, &usable) else {
+            // Tell the user if only a lack of room prevents a move.
             if let Some((_, index)) = self.best_move(offers, &full)
                 && let Some(rebalance) = &mut self.record.rebalance
             {

@@ -159,6 +159,7 @@ fn count_settles_within_its_bounds_after_random_steps_and_faults() {
         let needed = ((2.0 * world.load.cpus).ceil() as usize).clamp(2, 9);
         assert_eq!(tasks_after(&mut world, 100.0), needed, "seed {seed}");
 
+        // A failover does not disturb the settled instances.
         let settled = world.ids("/web");
         world.fail_over();
         world.run(100.0);

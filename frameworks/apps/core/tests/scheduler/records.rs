@@ -84,6 +84,7 @@ fn scenario() -> Records {
         assert!(world.step(world.cluster.now_ms));
     }
 
+    // The remaining kinds of records appear after a restore from a backup.
     let backup = world.records.clone();
     world.restore(&backup);
     world.run(1.0);
@@ -208,6 +209,7 @@ fn unreadable_record_holds_only_its_app_until_it_is_readable_or_adopted() {
             let tasks = world.ids("/db");
             let original = world.records.insert(key.clone(), broken.to_vec()).unwrap();
 
+            // The next leader holds /db, but still scales /web.
             world.fail_over();
             world.put(&[json!({"id": "/web", "instances": 2})]);
             world.run(1000.0);

@@ -44,6 +44,7 @@ impl Service {
             self.adopt_node(name, tasks, executors, cx)?;
         }
 
+        // Adopted tasks override a stored deletion or cancellation.
         if !by_node.is_empty() {
             self.deletion = None;
             self.releases.is_cancelled = false;

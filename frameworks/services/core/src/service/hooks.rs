@@ -107,6 +107,7 @@ impl Service {
             return Ok(Progress::Done);
         }
 
+        // Give up an attempt whose task is gone or unreachable.
         step.attempt.take_if(|attempt| {
             !self
                 .nodes
@@ -136,6 +137,8 @@ impl Service {
                 .candidates(kind, invocation, plan, step, cx)?
                 .into_iter()
                 .filter(|node| is_usable(node));
+
+            // Prefer a ready node, and then a node that is not the leader.
             nodes
                 .min_by_key(|node| (!node.is_ready(), node.is_leader()))
                 .ok_or(Obstacle::NoPeer(kind.clone()))
