@@ -1,14 +1,15 @@
 //! One term as the leader: the state that is created after the election and dropped at its end.
 
+mod term_parts;
+
 use std::sync::Arc;
 
 use mezzo_access::{Credentials, CurrentAcls, Identity};
 use mezzo_clock::Clock;
-use mezzo_enrollment::{Upkeep, register_expiry};
+use mezzo_enrollment::Upkeep;
 use mezzo_http_server::{Budget, ConnectionLimiter, Limits};
 use mezzo_master_relay::Relay;
-use mezzo_master_secrets::{MasterKey, Secrets};
-use mezzo_master_web::{Feeds, Source};
+use mezzo_master_secrets::MasterKey;
 use mezzo_plugins::{Monitor, PolicyPlugin};
 use mezzo_proto::v1;
 use mezzo_telemetry::{Heartbeat, Timer};
@@ -16,22 +17,17 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tonic::service::Routes;
 
-use crate::access::agent_keys::AgentKeys;
-use crate::api::{self, Context, Readers};
-use crate::cluster::membership;
+use self::term_parts::TermParts;
+use crate::api::{self, Readers};
 use crate::cluster::node_identity::NodeIdentity;
-use crate::cluster::versions;
 use crate::cluster::zookeeper::ZooKeeperRegistration;
 use crate::flags::Flags;
 use crate::leader::Leader;
 use crate::leader::handle::Handle;
 use crate::master::MasterError;
-use crate::metrics::{self, Meters};
 use crate::registry::replica::{LogNotification, Replica, ReplicatedLog};
 use crate::registry::standby::Standby;
-use crate::relay::LeaderState;
 use crate::server::Role;
-use crate::view::MasterFacts;
 
 /// State of the master that outlives a single term as the leader.
 #[derive(Debug)]
@@ -92,105 +88,30 @@ impl Leadership {
         let (core, frameworks, view, metrics) = standby.lead(term, info.clone());
 
         let (statistics, statistics_receiver) = watch::channel(core.statistics());
-        metrics.register_timer("registrar/state_fetch_ms", &shared.fetch);
-        metrics::register(&metrics, statistics_receiver.clone(), *clock);
-        metrics::register_store(&metrics, replica.store().store(), &shared.syncs);
-        let membership = replica.membership().clone();
-        metrics::register_registry(&metrics, replica.store().clone());
-        metrics::register_log(&metrics, &membership);
-        let excluded_from_shares = flags.allocation.fair_sharing_excluded_resource_names.clone();
-        metrics::register_view(&metrics, view.clone(), statistics_receiver, excluded_from_shares);
         let (handle, inbox) = Handle::new();
-        metrics::register_queues(&metrics, handle.queues());
-        shared.plugins.register(&metrics);
-        register_expiry(&metrics, &shared.identity);
-        let steering = shared.policy_plugin.clone().map(|plugin| plugin.steer(handle.clone()));
-        let meters = Meters::new(&metrics);
-        metrics::register_connections(&metrics, shared.limiter.clone());
-        let flag_values = Arc::new(flags.flag_values());
-        let elected_time = clock.now().unix_secs_f64();
-        let masters = replica.masters().clone();
-        let versions_handle = handle.clone();
-        let agent_keys = AgentKeys::default();
-        let cluster = LeaderState {
-            view: view.clone(),
-            handle: handle.clone(),
-            agent_keys: agent_keys.clone(),
-        };
-        let relay = Relay::new(
-            Arc::new(cluster),
-            &shared.identity,
-            shared.credentials.clone(),
-            shared.flags.access.web.url(),
-        );
-        let store = replica.store().store().clone();
-        let describe_masters = api::web::describe_masters(
-            masters.clone(),
-            membership.clone(),
-            store.clone(),
-            info.id.clone(),
-            elected_time,
-        );
-        let web = Source::new(flags.cluster.clone(), view.clone(), describe_masters);
-        let drivers = api::v0::drivers(shared, handle.clone(), view.clone(), store.clone());
-        let authority = api::enrollment::authority(
+        let parts = TermParts {
             shared,
-            handle.clone(),
-            view.clone(),
-            masters.clone(),
-            membership.clone(),
-        );
-        let secrets_term = Arc::new(api::secrets::Term {
-            handle: handle.clone(),
-            statistics: statistics.subscribe(),
-        });
-        let context = Context {
-            secrets: Secrets::load(
-                secrets_term,
-                shared.secrets_key.clone(),
-                &frameworks.state,
-                &metrics,
-            ),
-            handle: handle.clone(),
-            limits: shared.limits,
-            budget: shared.budget.clone(),
-            settings: view.settings().clone(),
-            readers: Readers::new(view.clone(), handle),
+            info,
+            elected_time: clock.now().unix_secs_f64(),
+            handle,
+            view: view.clone(),
+            statistics: statistics_receiver,
             metrics,
-            masters: masters.clone(),
-            membership: membership.clone(),
-            agent_keys,
-            holder_probes: api::HolderProbes::default(),
-            relay: relay.clone(),
-            authority: authority.clone(),
-            drivers: Arc::clone(&drivers),
-            feeds: Feeds::new(Arc::clone(&web)),
-            acls: shared.acls.clone(),
-            plugins: shared.plugins.clone(),
-            store,
-            master_facts: Arc::new(MasterFacts {
-                version: api::MESOS_VERSION.to_owned(),
-                start_time: shared.start_time,
-                elected_time,
-                info: info.clone(),
-                cluster: flags.cluster.clone(),
-                flags: Arc::clone(&flag_values),
-            }),
-            master_info: Arc::new(info),
-            start_time: shared.start_time,
-            elected_time,
-            flags: flag_values,
+            registry: replica.store().clone(),
+            masters: replica.masters().clone(),
+            membership: replica.membership().clone(),
         };
+        let meters = parts.register_metrics();
+
+        let web = parts.web_source();
+        let context = parts.api_context(&frameworks.state, &web);
+        let relay = context.relay.clone();
+        let drivers = Arc::clone(&context.drivers);
+        let authority = context.authority.clone();
         let api = api::router(context, shared.static_routes.clone()).await;
-        let api = api::next_leader::announce_term(api, &masters.cluster_id(), term);
-        let mut helpers = vec![
-            AbortOnDrop(tokio::spawn(view.clone().run_publisher())),
-            AbortOnDrop(tokio::spawn(web.record_history())),
-            AbortOnDrop(tokio::spawn(versions::report_to_core(masters.clone(), versions_handle))),
-            AbortOnDrop(tokio::spawn(membership::reconcile(masters, membership))),
-        ];
-        helpers.extend(authority.map(|authority| AbortOnDrop(tokio::spawn(authority.run()))));
-        helpers.extend(steering.map(tokio::spawn).map(AbortOnDrop));
+        let api = api::next_leader::announce_term(api, &parts.masters.cluster_id(), term);
+
+        let helpers = parts.spawn_helpers(web, authority);
         let (log, notifications, applying) = replica.lead();
         let leader =
             Leader::begin((core, frameworks), *clock, log, view, statistics, inbox, meters)
@@ -207,15 +128,18 @@ impl Leadership {
         stop: watch::Receiver<bool>,
     ) -> Result<Replica, MasterError> {
         let Self { leader, notifications, applying, helpers, api, relay, drivers } = self;
+
         // Run the loop in its own task, because the calling task may poll many other futures.
         let leading = tokio::spawn(leader.run(notifications, heartbeat, stop.clone()));
         role.send_replace(Role::Leading(api, relay.clone(), drivers));
         let outcome = leading.await;
+
         // From here on, new requests are told that no leader is known. Open streams were already
         // closed when the loop ended.
         role.send_replace(Role::Following { leader: None });
         relay.close();
         drop(helpers);
+
         match outcome {
             // The process is stopping, so abort the task that applies committed entries instead of
             // waiting for it.
@@ -253,6 +177,7 @@ pub(crate) fn master_info(flags: &Flags, node: &NodeIdentity, cluster_id: &str) 
         std::net::IpAddr::V4(ip) => u32::from_le_bytes(ip.octets()),
         std::net::IpAddr::V6(_) => 0,
     };
+
     v1::MasterInfo {
         id: cluster_id.to_owned(),
         ip,
