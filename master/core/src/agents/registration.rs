@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use bytes::Bytes;
 use mezzo_proto::internal::v1::{ListTasks, Register, Registered, master_to_agent};
 use mezzo_proto::storage::v1::agent_record;
+use mezzo_proto::v1;
 use mezzo_types::deliberate_bug::{Bug, is_on};
 use mezzo_types::{AgentId, FrameworkId, Now, Position, Principal, Resources, validate_role};
 
@@ -22,6 +23,29 @@ use crate::tasks::LaunchPosition;
 use crate::timers::Timer;
 use crate::{size, validation};
 
+/// An agent whose `Register` message is valid.
+struct Applicant {
+    link: LinkId,
+    peer: Option<IpAddr>,
+    principal: Option<Principal>,
+    /// The id from an earlier registration; `None` for a new agent.
+    claimed_id: Option<AgentId>,
+    info: v1::AgentInfo,
+    total: Resources,
+}
+
+/// An agent that the master has admitted, but not yet answered.
+struct Admission {
+    id: AgentId,
+    /// The log position that must be committed before the agent is answered.
+    position: Position,
+    is_new: bool,
+    rebooted: bool,
+    /// True if the agent was marked unreachable, so that frameworks consider its tasks lost. That
+    /// includes an agent that was unreachable for so long that the registry forgot it.
+    tasks_considered_lost: bool,
+}
+
 impl Master {
     /// Handles `Register`: admits the agent, reconciles its tasks, and replies `Registered` once
     /// the registry changes are committed.
@@ -37,11 +61,35 @@ impl Master {
         principal: Option<Principal>,
         mut register: Register,
     ) -> Result<(), Refusal> {
+        let applicant = self.check_registration(now, link, peer, principal, &mut register)?;
+        if self.turn_away(now, &applicant, &register)? {
+            return Ok(());
+        }
+
+        let admission = self.admit_agent(now, applicant, &mut register)?;
+        let reconciliation = self.reconcile_registration(now, &admission, &register);
+        self.answer_registration(link, &admission.id, &register, reconciliation);
+
+        self.put_into_service(now, &admission.id, &register);
+        self.replace_predecessor(now, admission, &register);
+        Ok(())
+    }
+
+    /// Checks the agent's cluster, term, resources and domain, and the size of its message.
+    fn check_registration(
+        &self,
+        now: Now,
+        link: LinkId,
+        peer: Option<IpAddr>,
+        principal: Option<Principal>,
+        register: &mut Register,
+    ) -> Result<Applicant, Refusal> {
         let Some(info) = register.agent_info.clone() else {
             return Err(invalid!(
                 "the agent's Register message has no agent_info, which is required"
             ));
         };
+
         // Check the agent's cluster before its raft term, because the terms of different clusters
         // are not comparable.
         let claimed_id = info.id.as_ref().map(AgentId::from);
@@ -57,33 +105,62 @@ impl Master {
                 self.term
             ));
         }
+
         size::reported_tasks([&mut register.tasks, &mut register.ending_tasks])?;
         let is_known = |framework: &str, task: &str| {
             self.frameworks.get(framework).is_some_and(|framework| framework.tasks().contains(task))
         };
-        size::registration(&register, is_known)?;
+        size::registration(register, is_known)?;
+
         let configured = Resources::from_proto(&info.resources)
             .map_err(|error| invalid!("agent_info.resources is invalid: {error}"))?;
         let total = Self::registered_total(&configured, &register.total_resources)?;
         self.check_domain(&info)?;
-        if let Some(id) = &claimed_id
+        Ok(Applicant { link, peer, principal, claimed_id, info, total })
+    }
+
+    /// Answers an agent that is gone, whose machine is down, or that must list its tasks first.
+    /// Returns whether the agent was answered.
+    ///
+    /// # Errors
+    /// The claimed id belongs to an agent of another principal.
+    fn turn_away(
+        &mut self,
+        now: Now,
+        applicant: &Applicant,
+        register: &Register,
+    ) -> Result<bool, Refusal> {
+        let link = applicant.link;
+        let claimed_id = applicant.claimed_id.as_ref();
+
+        if let Some(id) = claimed_id
             && self.agents.is_gone(id)
         {
             self.refuse_link(link, &gone_message(id), true);
-            return Ok(());
+            return Ok(true);
         }
-        self.check_agent_principal(claimed_id.as_ref(), principal.as_deref())?;
-        if self.reject_if_machine_down(now, link, &info, &register.ip, claimed_id.as_ref()) {
-            return Ok(());
+        self.check_agent_principal(claimed_id, applicant.principal.as_deref())?;
+        if self.reject_if_machine_down(now, link, &applicant.info, &register.ip, claimed_id) {
+            return Ok(true);
         }
-        if !register.task_digest.is_empty() && !self.digest_matches(claimed_id.as_ref(), &register)
-        {
+
+        if !register.task_digest.is_empty() && !self.digest_matches(claimed_id, register) {
             let list_tasks = master_to_agent::Message::ListTasks(ListTasks::default());
             self.output.send_agent(link, list_tasks, Position(0));
-            return Ok(());
+            return Ok(true);
         }
-        let is_reregistration = claimed_id.is_some();
-        if !is_reregistration {
+        Ok(false)
+    }
+
+    /// Makes room for the agent within the limits of its principal, and records it as connected.
+    fn admit_agent(
+        &mut self,
+        now: Now,
+        mut applicant: Applicant,
+        register: &mut Register,
+    ) -> Result<Admission, Refusal> {
+        let claimed_id = applicant.claimed_id.as_ref();
+        if claimed_id.is_none() {
             // A new agent cannot have tasks from this cluster, so ignore any that it reports.
             register.tasks.clear();
             register.executors.clear();
@@ -92,30 +169,46 @@ impl Master {
             register.ending_tasks.clear();
         }
         self.frameworks.check_reported(&register.frameworks)?;
-        let principal =
-            principal.or_else(|| self.agents.get(claimed_id.as_ref()?)?.principal().cloned());
-        self.agents.check_resource_names(&principal, &info)?;
-        let bytes = size::of_agent(&info, &register.total_resources);
-        self.make_room_for_agent(now, claimed_id.as_ref(), &principal, bytes)?;
-        let (id, mut admitted_position) = match claimed_id {
+
+        if applicant.principal.is_none()
+            && let Some(known) = claimed_id.and_then(|id| self.agents.get(id))
+        {
+            applicant.principal = known.principal().cloned();
+        }
+        self.agents.check_resource_names(&applicant.principal, &applicant.info)?;
+        let bytes = size::of_agent(&applicant.info, &register.total_resources);
+        self.make_room_for_agent(now, claimed_id, &applicant.principal, bytes)?;
+
+        Ok(self.record_agent(now, applicant, register))
+    }
+
+    /// Gives the agent its id and its new link, and persists its record if that has changed.
+    fn record_agent(&mut self, now: Now, applicant: Applicant, register: &Register) -> Admission {
+        let Applicant { link, peer, principal, claimed_id, mut info, total } = applicant;
+        let is_new = claimed_id.is_none();
+        let (id, mut position) = match claimed_id {
             Some(id) => {
                 self.skip_agent_id(&id);
                 (id, Position(0))
             }
             None => self.next_agent_id(now),
         };
+        info.id = Some((&id).into());
+        let mut agent = Agent::new(id.clone(), info, total, &register.total_resources, principal);
+        agent.peer = peer;
+
         let previous = self.agents.get(&id);
-        let old_link = previous.and_then(|agent| agent.link());
         let was_unreachable = previous.is_some_and(|agent| agent.is_unreachable());
         let rebooted = previous.is_some_and(|agent| agent.boot_id != register.boot_id);
-        // Frameworks consider the agent's tasks lost if it was marked unreachable. That includes an
-        // agent that was unreachable for so long that the registry forgot it.
-        let tasks_considered_lost = was_unreachable || is_reregistration && previous.is_none();
-        let old_info = previous.map(|agent| agent.info.clone());
-        let old_total = previous.map(|agent| agent.confirmed_total.clone());
-        let old_principal = previous.and_then(|agent| agent.principal().cloned());
-        let has_new_peer = previous.is_some_and(|agent| agent.peer != peer);
-        if let Some(old_link) = old_link {
+        let tasks_considered_lost = was_unreachable || !is_new && previous.is_none();
+        let has_changed = previous.is_none_or(|previous| {
+            previous.info != agent.info
+                || previous.confirmed_total != agent.confirmed_total
+                || previous.principal() != agent.principal()
+                || previous.peer != agent.peer
+        });
+
+        if let Some(old_link) = previous.and_then(|agent| agent.link()) {
             self.unlink(now, &id);
             self.refuse_link(
                 old_link,
@@ -124,46 +217,65 @@ impl Master {
                 false,
             );
         }
-        if is_reregistration {
-            self.statistics.agents_reregistered += 1;
-        } else {
+        if is_new {
             self.statistics.agents_registered += 1;
+        } else {
+            self.statistics.agents_reregistered += 1;
         }
-        let has_new_principal = principal != old_principal;
-        let mut info = info;
-        info.id = Some((&id).into());
-        let mut agent = Agent::new(id.clone(), info, total, &register.total_resources, principal);
-        agent.peer = peer;
-        self.connect_agent(now, link, agent, &register);
-        let agent = self.agents.get(&id);
-        let changed = agent.map(|a| &a.info) != old_info.as_ref()
-            || agent.map(|a| &a.confirmed_total) != old_total.as_ref();
-        if changed || has_new_principal || has_new_peer || rebooted || was_unreachable {
-            admitted_position =
-                admitted_position.max(self.persist_agent(now, &id, agent_record::State::Admitted));
+        self.connect_agent(now, link, agent, register);
+
+        if has_changed || rebooted || was_unreachable {
+            position = position.max(self.persist_agent(now, &id, agent_record::State::Admitted));
         }
-        admitted_position = admitted_position.max(self.adopt_frameworks(now, &register));
-        let reportable = self.reportable_resources(&id);
+        Admission { id, position, is_new, rebooted, tasks_considered_lost }
+    }
+
+    /// Reconciles the master's frameworks, tasks, executors and operations with the agent's report.
+    /// The returned position covers all registry changes of this registration.
+    fn reconcile_registration(
+        &mut self,
+        now: Now,
+        admission: &Admission,
+        register: &Register,
+    ) -> Reconciliation {
+        let id = &admission.id;
+        let frameworks_position = self.adopt_frameworks(now, register);
+
         let context = RegistrationContext {
-            last_launch: last_launch(&register),
-            rebooted,
-            tasks_considered_lost,
-            reportable,
+            last_launch: last_launch(register),
+            rebooted: admission.rebooted,
+            tasks_considered_lost: admission.tasks_considered_lost,
+            reportable: self.reportable_resources(id),
         };
         let reconciliation = if register.task_digest.is_empty() {
-            self.reconcile_agent_tasks(now, &id, &register.tasks, &context)
+            self.reconcile_agent_tasks(now, id, &register.tasks, &context)
         } else {
             Reconciliation::default()
         };
-        self.settle_executors(&id, &register.executors, &context.reportable);
-        self.settle_ending(now, &id, &register);
+        self.settle_executors(id, &register.executors, &context.reportable);
+        self.settle_ending(now, id, register);
         let operations_position =
-            self.settle_operations(&id, &register.operations, context.last_launch);
-        let admitted_position =
-            admitted_position.max(reconciliation.position).max(operations_position);
-        if let Some(agent) = self.agents.get_mut(&id) {
-            agent.admitted_position = admitted_position;
+            self.settle_operations(id, &register.operations, context.last_launch);
+
+        let position = admission
+            .position
+            .max(frameworks_position)
+            .max(reconciliation.position)
+            .max(operations_position);
+        if let Some(agent) = self.agents.get_mut(id) {
+            agent.admitted_position = position;
         }
+        Reconciliation { position, ..reconciliation }
+    }
+
+    /// Sends `Registered`, followed by the messages that the agent has missed.
+    fn answer_registration(
+        &mut self,
+        link: LinkId,
+        id: &AgentId,
+        register: &Register,
+        reconciliation: Reconciliation,
+    ) {
         let registered = Registered {
             agent_id: id.to_string(),
             term: self.term,
@@ -178,28 +290,39 @@ impl Master {
         self.output.send_agent(
             link,
             master_to_agent::Message::Registered(registered),
-            admitted_position,
+            reconciliation.position,
         );
-        self.resend_missed_messages(link, &id, &register, reconciliation.duplicates);
-        self.repeat_drain(link, &id);
-        self.add_to_allocator(now, &id);
+
+        self.resend_missed_messages(link, id, register, reconciliation.duplicates);
+        self.repeat_drain(link, id);
+    }
+
+    /// Makes a registered agent known to the allocator and the API.
+    fn put_into_service(&mut self, now: Now, id: &AgentId, register: &Register) {
+        self.add_to_allocator(now, id);
         let condition = Condition {
             suspicion: None,
             shutting_down: register.shutting_down,
             problems: self.read_problems(&register.problems),
         };
-        self.set_condition(now, &id, condition);
-        self.view_agent(&id);
-        self.queue_task_list_request(&id);
+        self.set_condition(now, id, condition);
+
+        self.view_agent(id);
+        self.queue_task_list_request(id);
+    }
+
+    /// Assigns the agent its address. A new agent becomes the successor of the agent that it
+    /// replaces on its machine.
+    fn replace_predecessor(&mut self, now: Now, admission: Admission, register: &Register) {
+        let Admission { id, is_new, .. } = admission;
         let displaced = self.agents.claim_address(&id);
-        if !is_reregistration
+        if is_new
             && let Some(old) = self.agents.predecessor(&id, &register.former_agent_id, displaced)
             && let Some(agent) = self.agents.get_mut(&old)
         {
             agent.successor = Some(id);
             self.remove_if_replaced(now, &old);
         }
-        Ok(())
     }
 
     /// Returns how long an agent should wait for a ping before it considers the connection dead.
@@ -229,6 +352,7 @@ impl Master {
                     if last.term == self.term { last } else { LaunchPosition::default() };
             }
         }
+
         if !register.lacks_secret_resolver {
             self.agents.add_secret_resolver(agent.id.clone());
         }
@@ -240,6 +364,7 @@ impl Master {
         agent.reports_ended_frameworks = register.reports_ended_frameworks;
         agent.volume_drivers = VolumeDrivers::new(&register.volume_drivers);
         agent.owes_completed_tasks &= register.lists_completed_tasks;
+
         agent.registered_unix_ns = now.unix_ns;
         // The agent owes no answer before its first ping.
         agent.received_since_ping = true;
@@ -265,6 +390,7 @@ impl Master {
             Some(_) => {}
             None => self.agents.check_registration_rate(now, principal, bytes)?,
         }
+
         while let Some(id) = self.agents.next_to_forget(claimed_id, principal, bytes)? {
             self.forget_agent(now, &id);
         }
@@ -285,6 +411,7 @@ impl Master {
             let owns_executor = |executor: &mezzo_proto::internal::v1::AgentExecutor| {
                 executor.framework_id == id.as_str()
             };
+
             if self.frameworks.contains(&id)
                 || self.frameworks.completed().contains(&id)
                 || validation::id::check("framework_info.id", id.as_str()).is_err()
@@ -294,6 +421,7 @@ impl Master {
             {
                 continue;
             }
+
             position =
                 self.admit_disconnected(now, &id, info.clone(), min_failover_timeout).max(position);
         }
@@ -313,8 +441,10 @@ impl Master {
             let key = (framework.clone(), executor.role.clone());
             *used.entry(key).or_default() += &executor.resources;
         }
+
         let held: Resources = used.values().chain(agent.ending_resources()).sum();
         agent.excess = held.unallocated().without(&agent.total).non_shared().non_revocable();
+
         let deactivated = agent.deactivated;
         let options = agent.allocator_options(self.config.master_info.domain.as_ref());
         self.allocator.add_agent(now, id, agent.total.clone(), used, options);
@@ -324,6 +454,7 @@ impl Master {
         if deactivated {
             self.allocator.deactivate_agent(id);
         }
+
         self.report_maintenance(id);
         self.inverse_offers.mark_changed(id);
     }
