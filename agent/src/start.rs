@@ -3,42 +3,39 @@
 //! containers) → [`RecoveredAgent`] (the core) → serving.
 
 pub(crate) mod advertised;
+mod api_server;
+mod capacity;
 pub(crate) mod machine;
 pub(crate) mod offered_ports;
 mod port;
 pub(crate) mod privileges;
+mod recovered_agent;
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::io::{self, Read};
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::future::BoxFuture;
 use mezzo_access::{
-    Caller, CertificateFault, DirectoryError, Identity, IdentityError, protected_directory,
+    CertificateFault, DirectoryError, Identity, IdentityError, protected_directory,
     warn_unless_private,
 };
 use mezzo_agent_accounting::{Feature, Status};
 use mezzo_agent_container::{ContainerEvent, ObservedState};
-use mezzo_agent_containerizer::gpus::{self, DiscoverError, GpuOptions, Gpus, Inventory};
+use mezzo_agent_containerizer::gpus::{DiscoverError, Gpus};
 use mezzo_agent_containerizer::host::open_directory::{create_traversable, untraversable_ancestor};
-use mezzo_agent_containerizer::isolators::{AllowedDevicesError, Isolators};
+use mezzo_agent_containerizer::isolators::AllowedDevicesError;
 use mezzo_agent_containerizer::secrets::Secrets;
-use mezzo_agent_containerizer::volumes::{
-    DiskError, VolumeRoot, Volumes, check_disks, check_volumes,
-};
+use mezzo_agent_containerizer::volumes::{DiskError, VolumeRoot};
 use mezzo_agent_containerizer::{Containerizer, ContainerizerConfig, NetworkSettings, StartError};
-use mezzo_agent_core::{Checkpoint, Config, Core, Lend, RecoverError, property_names};
+use mezzo_agent_core::{Checkpoint, Config, Core, Lend, RecoverError};
 use mezzo_clock::Clock;
-use mezzo_enrollment::{EnrollmentError, Upkeep, register_expiry, with_users};
-use mezzo_http_server::{
-    Budget, ConnectionLimiter, Limits, MEMORY_BYTES, Share, connection_limit_for, raise_open_files,
-};
-use mezzo_plugins::{AgentPlugins, Monitor, SetupError, monitored_acls};
+use mezzo_enrollment::{EnrollmentError, Upkeep};
+use mezzo_http_server::raise_open_files;
+use mezzo_plugins::{AgentPlugins, Monitor, SetupError};
 use mezzo_proto::storage::v1::PropertyNames;
 use mezzo_proto::v1;
 use mezzo_store::WriteError;
@@ -48,37 +45,23 @@ use mezzo_types::{
     check_attribute_sizes,
 };
 use tokio::net::TcpListener;
-use tokio::sync::{mpsc, watch};
-use tokio::task;
-use tokio::time::timeout;
+use tokio::sync::mpsc;
 
-use crate::api::{self, Context, Files, MESOS_VERSION, NamespaceServices, OpenFiles, VolumeApi};
+use crate::api::{self, MESOS_VERSION, NamespaceServices};
 use crate::checkpoint::marker::{self, MarkerError};
 use crate::checkpoint::{CheckpointError, CheckpointStore, store_path};
-use crate::cluster_network;
 use crate::dns::AgentDns;
-use crate::event_loop::executors::ExecutorHandle;
-use crate::event_loop::port_load::PortLoad;
-use crate::event_loop::volume_queue::VolumeQueue;
-use crate::event_loop::{
-    Agent, CONTAINER_EVENTS_MAX, Inbox, LINK_EVENTS_MAX, LoopError, Outcome, Shutdown,
-};
+use crate::event_loop::{CONTAINER_EVENTS_MAX, LoopError, Shutdown};
 use crate::flags::Flags;
 use crate::flags::access::{Access, AccessError, EXECUTOR_KEY, namespace_key};
-use crate::link::local_masters::LocalMasters;
-use crate::link::{self, MasterAddressError, Masters};
-use crate::log_shipping::{LogShipper, LogShippingError};
-use crate::meter::Meter;
-use crate::metrics;
-use crate::metrics::launch_times::LaunchTimes;
+use crate::link::{MasterAddressError, Masters};
+use crate::log_shipping::LogShippingError;
 use crate::nested::{NestedContainers, ReadRecordsError};
-use crate::shutdown::server::ShutdownServer;
+use crate::start::capacity::{Capacity, GpuDiscovery};
 use crate::start::machine::ResourcesError;
 use crate::start::offered_ports::OfferedPortsError;
+use crate::start::recovered_agent::RecoveredAgent;
 use crate::view::View;
-
-/// Timeout for GPU discovery. A working driver needs a few seconds per GPU.
-const GPU_DISCOVERY_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Subdirectory of the work directory with the agent's records about plugins.
 pub(crate) const PLUGINS: &str = "plugins";
@@ -226,6 +209,7 @@ async fn start_and_serve(
     mut shutdown: BoxFuture<'static, Shutdown>,
 ) -> Result<(), AgentError> {
     raise_open_files();
+
     let mut prepared = PreparedAgent::new(&flags).await?;
     let is_new = prepared.is_new() && !flags.is_resetting;
     // A new agent waits for its plugins without a time limit, so it must be able to stop meanwhile.
@@ -234,6 +218,7 @@ async fn start_and_serve(
         added = prepared.add_plugins(&flags, is_new) => added?,
         _ = &mut shutdown, if is_new => return Ok(()),
     }
+
     let with_containers = prepared.recover_containers(&flags).await?;
     let recovered = with_containers.recover(&flags)?;
     if flags.lending.config().mode == Lend::Unused
@@ -243,6 +228,7 @@ async fn start_and_serve(
         recovered.containers.stop().await;
         return Err(AgentError::UseNotMeasurable(reason));
     }
+
     if flags.is_resetting {
         recovered.nested.kill_standalone().await;
     }
@@ -279,29 +265,14 @@ struct PreparedAgent {
 
 impl PreparedAgent {
     async fn new(flags: &Flags) -> Result<PreparedAgent, AgentError> {
-        if mezzo_agent_sys::is_rootless() && !flags.single_user {
-            return Err(AgentError::NotRoot);
-        }
-        let is_authenticated = flags.access.authenticates_all_apis(&flags.identity);
-        if !flags.ip.is_loopback() && !flags.insecure && !is_authenticated {
-            return Err(AgentError::NotLoopback(flags.ip));
-        }
+        check_user_and_address(flags)?;
         let clock = Clock::start();
+
         let identity = Identity::read(&flags.identity).map_err(AgentError::Identity)?;
-        let work_dir = prepare_directory(&flags.work_dir, "work directory", "--work-dir")?;
-        if !flags.single_user
-            && let Some(inaccessible) = untraversable_ancestor(&work_dir)
-        {
-            tracing::warn!(
-                parent = %inaccessible.display(),
-                "a parent of the work directory is not accessible to other users, so non-root \
-                 tasks cannot open their sandbox files by absolute path; run `chmod o+x` on that \
-                 parent, or choose another --work-dir"
-            );
-        }
-        let access = flags.access.access(&identity, &work_dir);
-        let access = access.map_err(AgentError::Access)?;
+        let work_dir = prepare_work_directory(flags)?;
+        let access = flags.access.access(&identity, &work_dir).map_err(AgentError::Access)?;
         let upkeep = Upkeep::start(&flags.identity, &identity).map_err(AgentError::Enrollment)?;
+
         let masters =
             Masters::parse(&flags.master, identity.clone(), flags.peer_timeout, flags.insecure)
                 .map_err(AgentError::Master)?;
@@ -309,59 +280,26 @@ impl PreparedAgent {
         if let Some(path) = &master_password_file {
             warn_unless_private(path);
         }
+
         let runtime_dir =
             prepare_directory(&flags.runtime_dir, "runtime directory", "--runtime-dir")?;
         let launcher = launcher_path(flags.launcher.as_deref())?;
-        // GPU discovery is slow if the driver has to initialize first.
-        let gpus = Isolators::includes_gpus(&flags.isolation.isolators).then(|| {
-            let options = flags.machine.gpu_options();
-            task::spawn_blocking(move || gpus::discover(&options))
-        });
-        if gpus.is_none() && flags.machine.gpu_options() != GpuOptions::default() {
-            return Err(AgentError::GpusNotIsolated(flags.isolation.isolators.clone()));
-        }
-        let attributes = Attributes::parse(flags.machine.attributes.as_deref().unwrap_or_default())
-            .map_err(AgentError::Attributes)?;
-        check_attribute_sizes(&attributes.to_proto()).map_err(AgentError::AttributeSizes)?;
-        // The store's lock keeps a second agent out of this work directory.
-        let records =
-            CheckpointStore::open_or_wait_for_space(&work_dir).map_err(AgentError::Records)?;
-        let checkpoint = records.load().map_err(AgentError::Records)?;
-        mezzo_fault_points::hit!("agent.start.records_read");
-        let info = checkpoint.identity.as_ref().and_then(|identity| identity.info.as_ref());
-        let id = info.and_then(|info| info.id.as_ref()).map(|id| id.value.as_str());
-        marker::check(&runtime_dir, &work_dir, id).map_err(AgentError::Marker)?;
-        let inventory = match gpus {
-            None => None,
-            Some(discovery) => match timeout(GPU_DISCOVERY_TIMEOUT, discovery).await {
-                Ok(joined) => Some(joined.unwrap_or_else(|_| Ok(Inventory::default()))),
-                Err(_) => Some(Err(DiscoverError::Timeout(GPU_DISCOVERY_TIMEOUT.as_secs()))),
-            },
-        };
-        let inventory = inventory.transpose().map_err(AgentError::Gpus)?;
-        let gpu_count = inventory.as_ref().map(Inventory::len);
-        let resources =
-            machine::explicit(flags.machine.resources.as_deref(), &flags.machine.default_role)
-                .map_err(AgentError::Resources)?;
-        let explicit = property_names(&resources.to_proto(), &attributes.to_proto());
-        let resources =
-            machine::with_detected(resources, &flags.machine.default_role, &work_dir, gpu_count)
-                .map_err(AgentError::Resources)?;
-        check_disks(&work_dir, &resources).map_err(AgentError::Disk)?;
-        if let Some(record) = &checkpoint.resources {
-            check_volumes(&work_dir, record).map_err(AgentError::Disk)?;
-        }
-        let offered_gpus = usize::try_from(resources.gpus().thousandths() / 1000).unwrap_or(0);
-        let gpus = Gpus::new(inventory.unwrap_or_default(), offered_gpus);
+        let gpu_discovery = GpuDiscovery::start(flags)?;
+        let attributes = parse_attributes(flags)?;
+
+        let (records, checkpoint) = load_records(&work_dir, &runtime_dir)?;
+        let inventory = gpu_discovery.finish().await?;
+        let Capacity { resources, explicit, gpus } =
+            Capacity::determine(flags, &work_dir, &attributes, inventory, &checkpoint)?;
+
         let address = SocketAddr::new(flags.ip, flags.port);
         let listen_error = |source| AgentError::Listen { address, source };
         let (listener, port_reservation) = port::listen(address).await.map_err(listen_error)?;
         let address = listener.local_addr().map_err(listen_error)?;
         let advertised_ip = advertised::advertised_ip(flags);
-        let recorded_hostname = info.map(|info| info.hostname.as_str());
-        let default_hostname = || advertised::hostname(flags.ip, advertised_ip, recorded_hostname);
+
         let info = v1::AgentInfo {
-            hostname: flags.hostname.clone().unwrap_or_else(default_hostname),
+            hostname: hostname(flags, advertised_ip, &checkpoint),
             machine_name: advertised::machine_name(),
             port: Some(i32::from(address.port())),
             resources: resources.to_proto(),
@@ -369,15 +307,8 @@ impl PreparedAgent {
             domain: flags.machine.domain.clone(),
             ..v1::AgentInfo::default()
         };
-        match identity.check_certificate(&[&info.hostname]) {
-            // An agent that has registered before starts anyway, because its tasks need
-            // supervision.
-            Err(fault @ CertificateFault::MissingName { .. }) if id.is_none() => {
-                return Err(AgentError::Certificate(fault));
-            }
-            Err(fault) => tracing::error!("{fault}"),
-            Ok(_) => {}
-        }
+        check_certificate(&identity, &info.hostname, &checkpoint)?;
+
         tracing::info!(%resources, %attributes, work_dir = %work_dir.display(), "starting");
         let dns = AgentDns::start(flags, &runtime_dir, masters.directory.clone()).await;
         Ok(PreparedAgent {
@@ -407,20 +338,20 @@ impl PreparedAgent {
 
     /// Returns whether the agent has never registered.
     fn is_new(&self) -> bool {
-        let info = self.checkpoint.identity.as_ref().and_then(|identity| identity.info.as_ref());
-        info.is_none_or(|info| info.id.is_none())
+        recorded_id(&self.checkpoint).is_none()
     }
 
     /// Logs how the resources and attributes differ from those of the previous run.
     fn log_changes(&self) {
-        let recorded = self.checkpoint.identity.as_ref().and_then(|record| record.info.as_ref());
-        let Some(recorded) = recorded else { return };
+        let Some(recorded) = recorded_info(&self.checkpoint) else { return };
         let infos = [recorded, &self.info];
+
         let [old, new] =
             infos.map(|info| Resources::from_proto(&info.resources).unwrap_or_default());
         if old != new {
             tracing::warn!(%old, %new, "the agent's resources have changed");
         }
+
         let [old, new] =
             infos.map(|info| Attributes::from_proto(&info.attributes).unwrap_or_default());
         if old != new {
@@ -439,16 +370,37 @@ impl PreparedAgent {
     }
 
     async fn recover_containers(self, flags: &Flags) -> Result<AgentWithContainers, AgentError> {
+        let (config, namespaces) = self.containerizer_config(flags)?;
+        let (sender, events) = mpsc::channel(CONTAINER_EVENTS_MAX);
+        let containers =
+            Containerizer::start(config, sender).await.map_err(AgentError::Containers)?;
+        mezzo_fault_points::hit!("agent.start.launcher_connected");
+
+        let nested = NestedContainers::new(
+            containers.clone(),
+            random_id_source().map_err(AgentError::Seed)?,
+        );
+        let observed = nested.recover(self.checkpoint.containers.clone()).await?;
+        self.dns.sockets.close_inherited();
+        mezzo_fault_points::hit!("agent.start.containers_listed");
+        Ok(AgentWithContainers { prepared: self, containers, nested, namespaces, events, observed })
+    }
+
+    /// Returns the configuration of the containerizer, and the services that it starts in the
+    /// network namespaces of containers.
+    fn containerizer_config(
+        &self,
+        flags: &Flags,
+    ) -> Result<(ContainerizerConfig, Arc<NamespaceServices>), AgentError> {
         let resources = Resources::from_proto(&self.info.resources).unwrap_or_default();
         let offered_ports =
             offered_ports::to_enforce(flags.isolation.ports_policy, &resources.ports())
                 .map_err(AgentError::OfferedPorts)?;
-        let private_files = [store_path(&self.work_dir), self.work_dir.join(EXECUTOR_KEY)];
-        let plugin_records = Some(self.work_dir.join(PLUGINS)).filter(|path| path.exists());
-        let secret_paths = flags.secret_paths(self.master_password_file.clone());
+        let hidden = self.hidden_paths(flags);
         let executor_key = namespace_key(&self.runtime_dir).map_err(AgentError::Access)?;
         let namespaces =
             Arc::new(NamespaceServices::new(self.dns.server.clone(), executor_key.clone()));
+
         let config = ContainerizerConfig {
             cgroups_root: flags.isolation.cgroups_root.clone(),
             lends: flags.lending.config().mode != Lend::Off,
@@ -462,11 +414,7 @@ impl PreparedAgent {
             master_user: flags.master_user.as_ref().map(|user| user.uid),
             sandboxes: flags.sandboxes.options(),
             disks: flags.disks.options(),
-            agent_endpoint: SocketAddr::new(
-                advertised::local_ip(self.address.ip()),
-                self.address.port(),
-            )
-            .to_string(),
+            agent_endpoint: self.local_endpoint().to_string(),
             port_reservation: Some(Arc::clone(&self.port_reservation)),
             executors: flags.executors.settings(
                 flags.ip,
@@ -475,12 +423,7 @@ impl PreparedAgent {
             ),
             secrets: Secrets::new(flags.secrets.as_deref(), &self.plugin_monitor),
             plugins: Arc::clone(&self.plugins),
-            hidden: private_files
-                .into_iter()
-                .chain(plugin_records)
-                .chain(secret_paths)
-                .chain(flags.images.driver_paths())
-                .collect(),
+            hidden,
             volume_roots: VolumeRoot::all(&self.work_dir, &resources),
             images: flags.images.config(&self.work_dir),
             allowed_host_paths: flags.images.allowed_host_paths.clone().unwrap_or_default(),
@@ -497,18 +440,25 @@ impl PreparedAgent {
             host_nameserver: self.dns.host_address,
             ..ContainerizerConfig::new(&self.work_dir, &self.runtime_dir, &self.launcher)
         };
-        let (sender, events) = mpsc::channel(CONTAINER_EVENTS_MAX);
-        let containers =
-            Containerizer::start(config, sender).await.map_err(AgentError::Containers)?;
-        mezzo_fault_points::hit!("agent.start.launcher_connected");
-        let nested = NestedContainers::new(
-            containers.clone(),
-            random_id_source().map_err(AgentError::Seed)?,
-        );
-        let observed = nested.recover(self.checkpoint.containers.clone()).await?;
-        self.dns.sockets.close_inherited();
-        mezzo_fault_points::hit!("agent.start.containers_listed");
-        Ok(AgentWithContainers { prepared: self, containers, nested, namespaces, events, observed })
+        Ok((config, namespaces))
+    }
+
+    /// Returns the paths that containers must not see.
+    fn hidden_paths(&self, flags: &Flags) -> Vec<PathBuf> {
+        let private_files = [store_path(&self.work_dir), self.work_dir.join(EXECUTOR_KEY)];
+        let plugin_records = Some(self.work_dir.join(PLUGINS)).filter(|path| path.exists());
+        let secret_paths = flags.secret_paths(self.master_password_file.clone());
+        private_files
+            .into_iter()
+            .chain(plugin_records)
+            .chain(secret_paths)
+            .chain(flags.images.driver_paths())
+            .collect()
+    }
+
+    /// Returns the address at which executors on this machine reach the agent.
+    fn local_endpoint(&self) -> SocketAddr {
+        SocketAddr::new(advertised::local_ip(self.address.ip()), self.address.port())
     }
 }
 
@@ -533,6 +483,7 @@ impl AgentWithContainers {
             ..core_config(flags, prepared.info.clone(), containers.boot_id(), &ip)
         };
         prepared.log_changes();
+
         let networks =
             observed.keys().filter_map(|id| Some((id.clone(), containers.networks(id)?))).collect();
         let plugin_labels =
@@ -540,10 +491,12 @@ impl AgentWithContainers {
         let checkpoint =
             Checkpoint { networks, plugin_labels, ..std::mem::take(&mut prepared.checkpoint) };
         let task_count = checkpoint.tasks.len();
+
         let seed = [id_source.next_u64(), id_source.next_u64()];
         let now = prepared.clock.now();
-        let core =
+        let mut core =
             Core::recover(now, config, checkpoint, &observed, seed).map_err(AgentError::Recover)?;
+
         prepared.plugins.save_descriptions();
         containers.start_accounting();
         mezzo_fault_points::hit!("agent.start.recovered");
@@ -552,7 +505,16 @@ impl AgentWithContainers {
             containers = observed.len(),
             "recovered tasks and containers"
         );
-        Ok(RecoveredAgent { prepared, containers, nested, namespaces, events, core })
+
+        // Copy the recovered state into the view, from which the API answers, before serving
+        // requests. Otherwise clients would not find their tasks and would assume that they have
+        // ended.
+        let view = View::default();
+        for change in core.take_views() {
+            view.apply(change);
+        }
+        let metrics = Metrics::new();
+        Ok(RecoveredAgent { core, view, metrics, events, namespaces, nested, containers, prepared })
     }
 }
 
@@ -572,239 +534,89 @@ fn core_config(flags: &Flags, info: v1::AgentInfo, boot_id: &str, ip: &str) -> C
     }
 }
 
-/// Third stage: the core has recovered its state and queued the resulting effects.
-struct RecoveredAgent {
-    prepared: PreparedAgent,
-    containers: Containerizer,
-    nested: Arc<NestedContainers>,
-    namespaces: Arc<NamespaceServices>,
-    events: mpsc::Receiver<ContainerEvent>,
-    core: Core,
+/// Refuses to run without root, or to expose an unprotected agent to the network.
+fn check_user_and_address(flags: &Flags) -> Result<(), AgentError> {
+    if mezzo_agent_sys::is_rootless() && !flags.single_user {
+        return Err(AgentError::NotRoot);
+    }
+
+    let is_authenticated = flags.access.authenticates_all_apis(&flags.identity);
+    if !flags.ip.is_loopback() && !flags.insecure && !is_authenticated {
+        return Err(AgentError::NotLoopback(flags.ip));
+    }
+    Ok(())
 }
 
-impl RecoveredAgent {
-    async fn serve(
-        self,
-        flags: &Flags,
-        heartbeat: Heartbeat,
-        ready: impl FnOnce(SocketAddr),
-        shutdown: impl Future<Output = Shutdown> + Send + 'static,
-    ) -> Result<(), AgentError> {
-        let RecoveredAgent { prepared, containers, nested, namespaces, events, mut core } = self;
-        let PreparedAgent { clock, access, masters, work_dir, records, listener, address, .. } =
-            prepared;
-        let Access { authenticator, acceptor, tokens, agent_key } = access;
-        // Copy the recovered state into the view, from which the API answers, before serving
-        // requests. Otherwise clients would not find their tasks and would assume that they have
-        // ended.
-        let view = View::default();
-        for change in core.take_views() {
-            view.apply(change);
-        }
-        let metrics = Metrics::new();
-        prepared.plugin_monitor.register(&metrics);
-        register_expiry(&metrics, &prepared.identity);
-        let (statistics, statistics_receiver) = watch::channel(core.statistics().clone());
-        let recovery_time = clock.now().since(0);
-        let sandboxes = containers.sandboxes().clone();
-        let locks = sandboxes.locks();
-        metrics::register(
-            &metrics,
-            view.clone(),
-            statistics_receiver,
-            sandboxes,
-            clock,
-            recovery_time,
-        );
-        metrics::register_store(&metrics, records.store());
-        let volumes = VolumeQueue::new(Volumes::start(&work_dir, core.total()));
-        containers.disks().set_volumes(core.total());
-        metrics::register_disks(&metrics, Arc::clone(containers.disks()));
-        let launch_times = LaunchTimes::new(metrics.timer("containerizer/launch_ms"));
-        let open_files = OpenFiles::new(raise_open_files());
-        let files = Files::new(view.clone(), &work_dir, locks, open_files);
-        let files = files.map_err(AgentError::Inotify)?.with_nested(Arc::clone(&nested));
-        let store = records.store().clone();
-        let log_shipper = LogShipper::start(
-            flags,
-            &prepared.info.hostname,
-            &store,
-            &containers,
-            &view,
-            &metrics,
-        )?;
-        let connection_limit = connection_limit_for(raise_open_files(), Share::Half);
-        let limits = Limits {
-            peer: flags.peer_timeout,
-            is_one_way: mezzo_v0::is_message,
-            single_user: flags.single_user,
-            ..Limits::new(connection_limit)
-        };
-        let limiter = ConnectionLimiter::new(
-            connection_limit,
-            flags.access.authenticates_all_apis(&flags.identity),
-        );
-        let ephemeral_ports = offered_ports::ephemeral().map_err(AgentError::EphemeralPorts)?;
-        let port_load = PortLoad::new(&listener, limiter.clone(), ephemeral_ports)
-            .map_err(|source| AgentError::Listen { address, source })?;
-        metrics::register_port(&metrics, limiter.clone());
-        metrics::register_device_guard(&metrics, containers.clone());
-        let images = containers.images().clone();
-        metrics::register_containers(
-            &metrics,
-            containers.destroy_errors().clone(),
-            containers.fetches().clone(),
-            move || images.cached_file_bytes(),
-        );
-        let budget = Budget::new(MEMORY_BYTES);
-        let meter = Meter::new(view.clone(), containers.clone(), clock);
-        metrics::register_tasks(&metrics, meter.clone());
-        let sampling = meter.clone().record_history();
-        let (executors, executor_messages) = ExecutorHandle::new();
-        let (host, master_hostname) = watch::channel(masters.first_host());
-        let redacted_master = masters.redacted();
-        let container_api = api::ContainerApi {
-            nested,
-            files: files.clone(),
-            allow_standalone: flags.images.allow_standalone_containers,
-            scope: None,
-        };
-        let context = Context {
-            containers: Some(container_api),
-            view: view.clone(),
-            meter,
-            metrics,
-            files,
-            images: containers.images().clone(),
-            plugins: prepared.plugin_monitor.clone(),
-            volumes: Some(VolumeApi::new(Arc::clone(containers.disks()), volumes.storage())),
-            executors,
-            serves_v0: flags.access.serves_v0(tokens.is_some(), acceptor.is_some()),
-            tokens,
-            store: store.clone(),
-            master_hostname,
-            flags: flags.flag_values(&redacted_master),
-            start_time: clock.now().unix_secs_f64(),
-            limits,
-            budget: budget.clone(),
-        };
-        namespaces.open(context.clone(), limiter.clone());
-        let endpoint = SocketAddr::new(advertised::local_ip(address.ip()), address.port());
-        let drivers =
-            api::Drivers::start(&context, endpoint, None, |id| containers.networks(id).is_none());
-        let router = api::router(context.clone()).await.map_err(AgentError::Api)?;
-        let acls = monitored_acls(flags.access.acls.as_ref(), &prepared.plugin_monitor);
-        let acls = with_users(acls, prepared.upkeep.as_ref());
-        let router = Caller::add_middleware(router, acls, api::endpoint, api::GUARDED_ENDPOINTS);
-        let router = match flags.access.acls {
-            Some(_) => router,
-            None => mezzo_access::refuse_restricted(
-                mezzo_access::require_relay_for_containers(router, agent_key.clone()),
-                mezzo_access::ServerKind::Agent,
-            ),
-        };
-        let router = match authenticator {
-            Some(authenticator) => authenticator.wrap(router),
-            None => router,
-        };
-        let router = drivers.wrap(api::accept_executor_tokens(router, context));
-
-        let (link_events, links) = mpsc::channel(LINK_EVENTS_MAX);
-        let master_user = flags.master_user.as_ref().map(|user| user.uid);
-        let local_masters = LocalMasters::new(Some(containers.accounts().clone()), master_user);
-        let follower = cluster_network::start(
-            &containers,
-            &prepared.dns,
-            &masters.directory,
-            prepared.advertised_ip,
-        );
-        let link_task = (!flags.is_resetting)
-            .then(|| tokio::spawn(link::keep_connected(masters, local_masters, link_events, host)));
-        let agent = Agent {
-            core,
-            clock,
-            records,
-            containers: containers.clone(),
-            view,
-            statistics,
-            launch_times,
-            log_shipper,
-            volumes,
-            port_load,
-            shutdown_server: ShutdownServer::start(containers.runtime_dir(), containers.boot_id()),
-            agent_key,
-        };
-        // Run the event loop on a runtime worker, so that messages to and from connections and
-        // containers need not wake another thread.
-        let inbox = Inbox { links, containers: events, executors: executor_messages };
-        let mut event_loop = tokio::spawn(agent.run(inbox, heartbeat, shutdown));
-        mezzo_fault_points::hit!("agent.start.serving");
-        tracing::info!(%address, master = redacted_master, "serving");
-        ready(address);
-        let pages = flags.page_rules();
-        let serving =
-            mezzo_http_server::serve(listener, router, limits, limiter, budget, acceptor, pages);
-        // Cancel safety does not matter here: this `select!` runs once, so the cancelled branches
-        // are never resumed.
-        let outcome = tokio::select! {
-            outcome = &mut event_loop => match outcome {
-                Ok(outcome) => outcome.map_err(AgentError::from),
-                Err(error) => Err(AgentError::Loop(Box::new(error))),
-            },
-            error = ports_enforcement_failure(&containers) => Err(error),
-            never = serving => match never {},
-            never = release_memory_of_ebpf_loader(&containers) => match never {},
-            never = sampling => match never {},
-        };
-        drop(follower);
-        prepared.dns.stop().await;
-        if let Some(link_task) = link_task {
-            link_task.abort();
-        }
-        namespaces.close();
-        match outcome {
-            Ok(Outcome::Stopped) => {
-                containers.stop().await;
-                Ok(())
-            }
-            Ok(Outcome::Left(reason)) => {
-                marker::clear(&flags.runtime_dir);
-                containers.stop_and_clean_up().await;
-                tracing::info!("the agent has left the cluster");
-                reason.map_or(Ok(()), |reason| Err(AgentError::Banned(reason)))
-            }
-            Err(error) => {
-                containers.stop().await;
-                match store.failure() {
-                    Some(failure @ WriteError::Reopen { .. }) => {
-                        Err(AgentError::ReopenStore(failure))
-                    }
-                    _ => Err(error),
-                }
-            }
-        }
-    }
+fn parse_attributes(flags: &Flags) -> Result<Attributes, AgentError> {
+    let attributes = Attributes::parse(flags.machine.attributes.as_deref().unwrap_or_default())
+        .map_err(AgentError::Attributes)?;
+    check_attribute_sizes(&attributes.to_proto()).map_err(AgentError::AttributeSizes)?;
+    Ok(attributes)
 }
 
-/// Waits for the containerizer to report that `--ports-policy=enforce` is set but cannot be
-/// enforced, and returns the error. Never resolves otherwise.
-async fn ports_enforcement_failure(containers: &Containerizer) -> AgentError {
-    match containers.feature_status(Feature::Ports).await {
-        Some(Status::Off(reason)) if containers.enforces_ports() => {
-            AgentError::PortsNotEnforceable(reason)
-        }
-        _ => std::future::pending().await,
-    }
+/// Loads the records of the previous run, and checks that the runtime directory belongs to them.
+fn load_records(
+    work_dir: &Path,
+    runtime_dir: &Path,
+) -> Result<(CheckpointStore, Checkpoint), AgentError> {
+    // The store's lock keeps a second agent out of this work directory.
+    let records = CheckpointStore::open_or_wait_for_space(work_dir).map_err(AgentError::Records)?;
+    let checkpoint = records.load().map_err(AgentError::Records)?;
+    mezzo_fault_points::hit!("agent.start.records_read");
+
+    marker::check(runtime_dir, work_dir, recorded_id(&checkpoint)).map_err(AgentError::Marker)?;
+    Ok((records, checkpoint))
 }
 
-/// Releases the pages that held the kernel's type information. The eBPF programs are still loading
-/// when the agent is ready.
-async fn release_memory_of_ebpf_loader(containers: &Containerizer) -> Infallible {
-    containers.feature_status(Feature::Ports).await;
-    if let Err(error) = mezzo_agent_sys::release_free_memory() {
-        tracing::warn!(%error, "could not make the allocator release free memory");
+fn recorded_info(checkpoint: &Checkpoint) -> Option<&v1::AgentInfo> {
+    checkpoint.identity.as_ref()?.info.as_ref()
+}
+
+/// Returns the agent's id, or `None` if the agent has never registered.
+fn recorded_id(checkpoint: &Checkpoint) -> Option<&str> {
+    Some(&recorded_info(checkpoint)?.id.as_ref()?.value)
+}
+
+/// Returns `--hostname`, or its default.
+fn hostname(flags: &Flags, advertised_ip: IpAddr, checkpoint: &Checkpoint) -> String {
+    if let Some(hostname) = &flags.hostname {
+        return hostname.clone();
     }
-    std::future::pending().await
+    let recorded = recorded_info(checkpoint).map(|info| info.hostname.as_str());
+    advertised::hostname(flags.ip, advertised_ip, recorded)
+}
+
+/// Refuses a new agent whose certificate lacks `hostname`, and logs all other faults.
+fn check_certificate(
+    identity: &Identity,
+    hostname: &str,
+    checkpoint: &Checkpoint,
+) -> Result<(), AgentError> {
+    match identity.check_certificate(&[hostname]) {
+        // An agent that has registered before starts anyway, because its tasks need supervision.
+        Err(fault @ CertificateFault::MissingName { .. }) if recorded_id(checkpoint).is_none() => {
+            return Err(AgentError::Certificate(fault));
+        }
+        Err(fault) => tracing::error!("{fault}"),
+        Ok(_) => {}
+    }
+    Ok(())
+}
+
+/// Creates the work directory and returns its absolute path.
+fn prepare_work_directory(flags: &Flags) -> Result<PathBuf, AgentError> {
+    let work_dir = prepare_directory(&flags.work_dir, "work directory", "--work-dir")?;
+    if !flags.single_user
+        && let Some(inaccessible) = untraversable_ancestor(&work_dir)
+    {
+        tracing::warn!(
+            parent = %inaccessible.display(),
+            "a parent of the work directory is not accessible to other users, so non-root \
+             tasks cannot open their sandbox files by absolute path; run `chmod o+x` on that \
+             parent, or choose another --work-dir"
+        );
+    }
+    Ok(work_dir)
 }
 
 /// Creates a directory and returns its absolute path.
