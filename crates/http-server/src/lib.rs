@@ -7,7 +7,7 @@
 //! | Module | Contents |
 //! |---|---|
 //! | `limits` | every limit, with its reason |
-//! | `serve` | the accept loop |
+//! | `serve` | the accept loop, and the task of each connection |
 //! | `connections` | admission, scheduling and eviction of connections |
 //! | `memory` | the memory of requests and responses |
 //! | `http2` | limits for HTTP/2 frames and streams |
