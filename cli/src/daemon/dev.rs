@@ -103,6 +103,7 @@ impl Identities {
         if let Some(insecure_dir) = certs::check_directory(directory).map_err(hint)? {
             return Err(hint(Failure::new(certs::replaceable_message(&insecure_dir))));
         }
+
         let directory = directory.join("certs");
         let local_hosts = ["localhost".to_owned(), "127.0.0.1".to_owned()];
         let issue = |principal, host: &[String]| {
@@ -151,92 +152,111 @@ struct ServiceFlags {
 
 /// Runs until it is interrupted.
 pub(crate) async fn run(flags: DevFlags) -> Result<(), Failure> {
+    start_logging(&flags)?;
+    let mut interrupts = Interrupts::listen()?;
+
+    let directory = data_directory(flags.data_dir.clone())?;
+    let key_path = directory.join(SECRETS_KEY);
+    create_missing_key(&key_path).map_err(|error| {
+        Failure::from_error(format!("could not create {}", key_path.display()), &error)
+    })?;
+    let identities =
+        if flags.tls { Identities::create(&directory)? } else { Identities::default() };
+
+    let mut master = start_master(&flags, &directory, identities.master)?;
+    let master_address = master.ready().await?;
+
+    let server = bind_scheduler(&flags, master_address, identities.scheduler).await?;
+    let apps_note = describe_apps(&server);
+    let apps = start_apps(server);
+    let services = start_services(&flags, master_address, identities.services).await?;
+    let flags = with_offered_ports(flags);
+    let agent = start_agent(&flags, &directory, master_address, identities.agent)?;
+    let mut cluster = DevCluster { agent, services, apps, master };
+
+    let Some(agent_address) = cluster.ready(&mut interrupts).await? else {
+        return cluster.shut_down(&mut interrupts).await;
+    };
+    note(&apps_note);
+    note(&welcome(master_address, agent_address, &directory, &identities.user));
+    warn_about_access(&flags);
+    announce(master_address);
+
+    cluster.supervise(&mut interrupts).await
+}
+
+fn start_logging(flags: &DevFlags) -> Result<(), Failure> {
     let level = match &flags.log_level {
         Some(level) => Some(level.as_str()),
         None if std::env::var_os("RUST_LOG").is_some() => None,
         None => Some("warn"),
     };
     init_logging(level).map_err(|error| Failure::of(&error))?;
-    let mut interrupts = Interrupts::listen()?;
-    let directory = data_directory(flags.data_dir.clone())?;
-    let key_path = directory.join(SECRETS_KEY);
-    create_missing_key(&key_path).map_err(|error| {
-        Failure::from_error(format!("could not create {}", key_path.display()), &error)
-    })?;
+    Ok(())
+}
 
-    let identities =
-        if flags.tls { Identities::create(&directory)? } else { Identities::default() };
-
-    let master_flags =
-        mezzo_master::Flags { identity: identities.master, ..master_flags(&flags, &directory)? };
-    let mut master = Daemon::start(|ready, stop| async move {
-        let stop = async {
-            // Ignore the error: dropping the sender is also a request to stop.
-            let _: Result<(), _> = stop.await;
-        };
-        mezzo_master::run(master_flags, Box::new(Heartbeat::default), ready, Box::pin(stop))
-            .await
-            .map_err(|error| Failure::of(&error))
-    });
-    let master_address = master.ready().await?;
-
-    let server = bind_scheduler(&flags, master_address, identities.scheduler).await?;
-    let app_url = server.url();
-    let router_port = server.flags().router_port;
-    let https_port = server.flags().router_https_port.unwrap_or_default();
+/// Adds the default range of ports, without the ports of the daemons, to `--resources`.
+fn with_offered_ports(flags: DevFlags) -> DevFlags {
     // Use the configured ports. The bound ports can differ between runs, and an agent refuses to
     // recover if it has lost a port. For that reason the HTTPS port, which 0.2 offers, stays on
     // offer.
     let daemon_ports = [flags.port, flags.agent_port, flags.app_port, flags.router_port];
-    let flags =
-        DevFlags { resources: Some(with_ports(flags.resources.as_deref(), daemon_ports)), ..flags };
-    let mut scheduler = Daemon::start(|ready, stop| async move {
-        let stop = async { stop.await.unwrap_or(()) };
-        server
-            .run(Heartbeat::default(), ready, Box::pin(stop))
-            .await
-            .map_err(|error| Failure::of(&error))
-    });
-    let mut services = start_services(&flags, master_address, identities.services).await?;
+    DevFlags { resources: Some(with_ports(flags.resources.as_deref(), daemon_ports)), ..flags }
+}
 
-    let agent_flags = mezzo_agent::Flags {
-        identity: identities.agent,
-        ..agent_flags(&flags, &directory, master_address)?
-    };
-    let mut agent = Daemon::start(|ready, stop| async move {
-        let stop = async { stop.await.unwrap_or(Shutdown::Stop) };
-        mezzo_agent::run(agent_flags, Heartbeat::default(), ready, Box::pin(stop))
-            .await
-            .map_err(|error| Failure::of(&error))
-    });
-    let started = tokio::select! {
-        // Both arms are cancel-safe: cancelling either wait loses neither the agent's address nor a
-        // signal.
-        address = async { scheduler.ready().await?; services.ready().await?; agent.ready().await } => address.map(Some),
-        _ = interrupts.next() => Ok(None),
-    };
-    match started {
-        Ok(Some(agent_address)) => {
-            note(&format!(
-                "apps have their API at {app_url} and their routes on ports {router_port} (HTTP) and {https_port} (HTTPS)"
-            ));
-            note(&welcome(master_address, agent_address, &directory, &identities.user));
-            if is_rootless() {
-                warn(rootless::WARNING);
-            } else if !flags.tls {
-                warn(
-                    "every user of this machine can now run tasks as root; on a shared machine, add --tls, or run without root",
-                );
-            }
-            announce(master_address);
-        }
-        Ok(None) => {}
-        Err(failure) => {
-            master.stop(()).await?;
-            return Err(failure);
-        }
+fn describe_apps(server: &Server) -> String {
+    let app_url = server.url();
+    let router_port = server.flags().router_port;
+    let https_port = server.flags().router_https_port.unwrap_or_default();
+    format!(
+        "apps have their API at {app_url} and their routes on ports {router_port} (HTTP) and \
+         {https_port} (HTTPS)"
+    )
+}
+
+fn warn_about_access(flags: &DevFlags) {
+    if is_rootless() {
+        warn(rootless::WARNING);
+    } else if !flags.tls {
+        warn(
+            "every user of this machine can now run tasks as root; on a shared machine, add --tls, or run without root",
+        );
     }
-    if let Ok(Some(_)) = started {
+}
+
+/// The running daemons.
+struct DevCluster {
+    agent: Daemon<Shutdown>,
+    services: Daemon<()>,
+    apps: Daemon<()>,
+    master: Daemon<()>,
+}
+
+impl DevCluster {
+    /// Waits until the schedulers and the agent are ready. Returns the agent's address, or `None`
+    /// after an interrupt. Stops the master if a daemon cannot start.
+    async fn ready(&mut self, interrupts: &mut Interrupts) -> Result<Option<SocketAddr>, Failure> {
+        let all_ready = async {
+            self.apps.ready().await?;
+            self.services.ready().await?;
+            self.agent.ready().await
+        };
+        let started = tokio::select! {
+            // Both arms are cancel-safe: cancelling either wait loses neither the agent's address
+            // nor a signal.
+            address = all_ready => address.map(Some),
+            _ = interrupts.next() => Ok(None),
+        };
+
+        if started.is_err() {
+            self.master.stop(()).await?;
+        }
+        started
+    }
+
+    /// Waits for an interrupt or for a daemon to exit, and then stops the cluster.
+    async fn supervise(mut self, interrupts: &mut Interrupts) -> Result<(), Failure> {
+        let Self { agent, services, apps, master } = &mut self;
         tokio::select! {
             // All arms are cancel-safe: if `wait()` is cancelled here, a later call still returns
             // the daemon's exit result.
@@ -245,7 +265,7 @@ pub(crate) async fn run(flags: DevFlags) -> Result<(), Failure> {
                 agent.stop(Shutdown::Stop).await?;
                 return result;
             }
-            (result, ..) = select_all([scheduler.wait(), services.wait()].map(Box::pin)) => {
+            (result, ..) = select_all([apps.wait(), services.wait()].map(Box::pin)) => {
                 agent.stop(Shutdown::Stop).await?;
                 master.stop(()).await?;
                 return result;
@@ -255,21 +275,28 @@ pub(crate) async fn run(flags: DevFlags) -> Result<(), Failure> {
                 return result;
             }
         }
+
+        self.shut_down(interrupts).await
     }
-    note("stopping the tasks, the agent and the master; press Ctrl-C again to exit now");
-    let graceful_shutdown = async {
-        // Stop the schedulers first, so that they do not replace the tasks that the agent ends.
-        let scheduler = scheduler.stop(()).await.and(services.stop(()).await);
-        let agent = agent.stop(Shutdown::EndTasksAndLeave).await;
-        let master = master.stop(()).await;
-        scheduler.and(agent).and(master)
-    };
-    tokio::select! {
-        // A second Ctrl-C exits immediately. It deliberately cancels the graceful shutdown.
-        outcome = graceful_shutdown => outcome,
-        _ = interrupts.next() => {
-            warn("tasks may still be running; the next `mezzo dev` recovers them");
-            Ok(())
+
+    /// Stops the tasks and all daemons.
+    async fn shut_down(mut self, interrupts: &mut Interrupts) -> Result<(), Failure> {
+        note("stopping the tasks, the agent and the master; press Ctrl-C again to exit now");
+        let graceful_shutdown = async {
+            // Stop the schedulers first, so that they do not replace the tasks that the agent ends.
+            let schedulers = self.apps.stop(()).await.and(self.services.stop(()).await);
+            let agent = self.agent.stop(Shutdown::EndTasksAndLeave).await;
+            let master = self.master.stop(()).await;
+            schedulers.and(agent).and(master)
+        };
+
+        tokio::select! {
+            // A second Ctrl-C exits immediately. It deliberately cancels the graceful shutdown.
+            outcome = graceful_shutdown => outcome,
+            _ = interrupts.next() => {
+                warn("tasks may still be running; the next `mezzo dev` recovers them");
+                Ok(())
+            }
         }
     }
 }
@@ -330,9 +357,16 @@ impl<S> Daemon<S> {
 
 /// Creates the data directory if necessary and returns its absolute path.
 fn data_directory(directory: Option<PathBuf>) -> Result<PathBuf, Failure> {
-    let directory = directory
-        .or_else(|| rootless::data_directory().filter(|_| is_rootless()))
-        .unwrap_or_else(|| "/var/lib/mezzo/dev".into());
+    let directory = match directory {
+        Some(directory) => directory,
+        None if is_rootless()
+            && let Some(own) = rootless::data_directory() =>
+        {
+            own
+        }
+        None => "/var/lib/mezzo/dev".into(),
+    };
+
     let create = if is_rootless() { rootless::create_private } else { create_owner_writable };
     protected_directory(&directory, create).map_err(|error| {
         Failure::from_error(format!("could not use {}", directory.display()), &error)
@@ -350,6 +384,23 @@ fn create_missing_key(path: &Path) -> io::Result<()> {
     draft.commit(path)
 }
 
+fn start_master(
+    flags: &DevFlags,
+    directory: &Path,
+    identity: IdentityFlags,
+) -> Result<Daemon<()>, Failure> {
+    let flags = mezzo_master::Flags { identity, ..master_flags(flags, directory)? };
+    Ok(Daemon::start(|ready, stop| async move {
+        let stop = async {
+            // Ignore the error: dropping the sender is also a request to stop.
+            let _: Result<(), _> = stop.await;
+        };
+        mezzo_master::run(flags, Box::new(Heartbeat::default), ready, Box::pin(stop))
+            .await
+            .map_err(|error| Failure::of(&error))
+    }))
+}
+
 fn master_flags(flags: &DevFlags, directory: &Path) -> Result<mezzo_master::Flags, Failure> {
     let mut line: Vec<OsString> = vec![
         "master".into(),
@@ -363,10 +414,26 @@ fn master_flags(flags: &DevFlags, directory: &Path) -> Result<mezzo_master::Flag
     if !is_rootless() {
         line.push("--cluster-network=local".into());
     }
+
     match MasterFlags::try_parse_from(line) {
         Ok(parsed) => Ok(mezzo_master::Flags { single_user: is_rootless(), ..parsed.flags }),
         Err(error) => Err(Failure::from_error("invalid flags for the master", &error)),
     }
+}
+
+fn start_agent(
+    flags: &DevFlags,
+    directory: &Path,
+    master: SocketAddr,
+    identity: IdentityFlags,
+) -> Result<Daemon<Shutdown>, Failure> {
+    let flags = mezzo_agent::Flags { identity, ..agent_flags(flags, directory, master)? };
+    Ok(Daemon::start(|ready, stop| async move {
+        let stop = async { stop.await.unwrap_or(Shutdown::Stop) };
+        mezzo_agent::run(flags, Heartbeat::default(), ready, Box::pin(stop))
+            .await
+            .map_err(|error| Failure::of(&error))
+    }))
 }
 
 fn agent_flags(
@@ -393,6 +460,7 @@ fn agent_flags(
         // Recover the tasks of a previous run that offered fewer ports.
         "--reconfiguration-policy=additive".into(),
     ];
+
     if let Some(file) = &flags.volume_drivers {
         line.push(path_flag("--volume-drivers=", file));
     }
@@ -402,6 +470,7 @@ fn agent_flags(
     if is_rootless() {
         line.extend(rootless::AGENT_FLAGS.map(OsString::from));
     }
+
     match AgentFlags::try_parse_from(line) {
         Ok(parsed) => Ok(mezzo_agent::Flags { single_user: is_rootless(), ..parsed.flags }),
         Err(error) => Err(Failure::from_error("invalid flags for the agent", &error)),
@@ -416,6 +485,7 @@ async fn bind_scheduler(
     // After a crash, the next `mezzo dev` waits until the lease has expired.
     let defaults = SchedulerFlags::try_parse_from(["marathon", "--lease-timeout=2secs"])
         .map_err(|error| Failure::from_error("invalid flags for the app scheduler", &error))?;
+
     let flags = mezzo_apps::Flags {
         shell: mezzo_scheduler_shell::Flags {
             master: master.to_string(),
@@ -434,6 +504,16 @@ async fn bind_scheduler(
     Server::bind(flags, PortChoice::NextFree).await.map_err(|error| Failure::of(&error))
 }
 
+fn start_apps(server: Server) -> Daemon<()> {
+    Daemon::start(|ready, stop| async move {
+        let stop = async { stop.await.unwrap_or(()) };
+        server
+            .run(Heartbeat::default(), ready, Box::pin(stop))
+            .await
+            .map_err(|error| Failure::of(&error))
+    })
+}
+
 async fn start_services(
     flags: &DevFlags,
     master: SocketAddr,
@@ -441,6 +521,7 @@ async fn start_services(
 ) -> Result<Daemon<()>, Failure> {
     let defaults = ServiceFlags::try_parse_from(["service-scheduler", "--lease-timeout=2secs"])
         .map_err(|error| Failure::from_error("invalid flags for the service scheduler", &error))?;
+
     let shell = mezzo_scheduler_shell::Flags {
         master: master.to_string(),
         identity,
@@ -448,6 +529,7 @@ async fn start_services(
         ..defaults.flags.shell
     };
     let flags = mezzo_services::Flags { shell, port: flags.service_port, ..defaults.flags };
+
     let server = mezzo_services::Server::bind(flags).await.map_err(|error| Failure::of(&error))?;
     Ok(Daemon::start(|ready, stop| async move {
         let stop = async { stop.await.unwrap_or(()) };
@@ -494,11 +576,13 @@ fn welcome(
     } else {
         "--image nginx -p 80"
     };
+
     let master_variable = (master.port() != 5050).then(|| ("master", master.to_string()));
     let variables = master_variable.into_iter().chain(user.flag_values());
     let export = variables
         .map(|(name, value)| format!("  export MEZZO_{}='{value}'\n", name.to_uppercase()))
         .collect::<String>();
+
     format!(
         "a cluster is running on this machine: master {master}, agent {agent}, data in {}\n\
          Web interface: {web}\n\
@@ -559,6 +643,7 @@ mod tests {
             fs::set_permissions(&directory, Permissions::from_mode(mode)).expect("chmod");
             Identities::create(&directory).is_ok()
         };
+
         assert!(!is_accepted(0o755, 0o1777));
         assert!(!is_accepted(0o755, 0o1775));
         assert!(!is_accepted(0o775, 0o755));

@@ -149,24 +149,20 @@ impl Kernel {
 
     /// Returns all measured values as lines for `mezzo stats`.
     pub(crate) fn lines(&self) -> Vec<Figure> {
-        let mut lines = Vec::new();
-        let rate = |rate: Option<f64>| {
-            rate.map_or_else(String::new, |rate| format!(", {}/s", bytes(rate as u64)))
-        };
-        let amount = |amount: Option<u64>, count: Option<u64>, unit: &str, per_second| {
-            let amount = amount?;
-            let count = count?;
-            Some(format!("{} in {count} {unit}{}", bytes(amount), rate(per_second)))
-        };
-        let mut add = |name: &str, value: Option<String>| {
-            lines.extend(value.map(|value| Figure::new(name, value)));
-        };
-        let count = |count: Option<u64>| count.map(|count| count.to_string());
-        add(
+        let mut lines = Lines::default();
+        self.add_network_lines(&mut lines);
+        self.add_block_lines(&mut lines);
+        self.add_scheduler_lines(&mut lines);
+        self.add_event_lines(&mut lines);
+        lines.0
+    }
+
+    fn add_network_lines(&self, lines: &mut Lines) {
+        lines.add(
             "network in",
             amount(self.net_in_bytes, self.net_in_packets, "packets", self.net_in_bytes_per_second),
         );
-        add(
+        lines.add(
             "network out",
             amount(
                 self.net_out_bytes,
@@ -175,22 +171,29 @@ impl Kernel {
                 self.net_out_bytes_per_second,
             ),
         );
+
         for (name, packets) in &self.flows {
             // Skip each combination of address family, protocol and direction that has had no
             // packets.
-            let Some(flow) = name.strip_suffix("_packets").filter(|_| *packets > Some(0)) else {
+            let Some(flow) = name.strip_suffix("_packets") else { continue };
+            if packets.unwrap_or(0) == 0 {
                 continue;
-            };
+            }
+
             let flow_bytes = self.flows.get(&format!("{flow}_bytes")).copied().flatten();
             let name = flow.trim_start_matches("net_").replace('_', " ");
-            add(&format!("network, {name}"), amount(flow_bytes, *packets, "packets", None));
+            lines.add(&format!("network, {name}"), amount(flow_bytes, *packets, "packets", None));
         }
-        add("tcp retransmits", count(self.tcp_retransmits));
-        add(
+
+        lines.add_count("tcp retransmits", self.tcp_retransmits);
+        lines.add(
             "tcp round-trip time, mean",
             self.tcp_rtt_mean_us.map(|us| short_duration(us.saturating_mul(1000))),
         );
-        add(
+    }
+
+    fn add_block_lines(&self, lines: &mut Lines) {
+        lines.add(
             "block read",
             amount(
                 self.block_read_bytes,
@@ -199,7 +202,7 @@ impl Kernel {
                 self.block_read_bytes_per_second,
             ),
         );
-        add(
+        lines.add(
             "block written",
             amount(
                 self.block_written_bytes,
@@ -208,8 +211,14 @@ impl Kernel {
                 self.block_written_bytes_per_second,
             ),
         );
-        add("cpu time, from eBPF", self.on_cpu_seconds.map(|seconds| format!("{seconds:.2} s")));
-        add(
+    }
+
+    fn add_scheduler_lines(&self, lines: &mut Lines) {
+        lines.add(
+            "cpu time, from eBPF",
+            self.on_cpu_seconds.map(|seconds| format!("{seconds:.2} s")),
+        );
+        lines.add(
             "run-queue delay",
             self.run_queue_delay_seconds.map(|seconds| {
                 let bound = |name: &str, ns: Option<u64>| {
@@ -221,6 +230,7 @@ impl Kernel {
                 format!("{seconds:.3} s in total{}{}{latest}", bound("p50", p50), bound("p99", p99))
             }),
         );
+
         for (index, bucket) in self.delays.iter().enumerate() {
             let lower_bound = index.checked_sub(1).and_then(|index| self.delays[index].below_ns);
             let name = match bucket.below_ns {
@@ -232,9 +242,10 @@ impl Kernel {
                     )
                 }
             };
-            add(&name, (bucket.count > 0).then(|| bucket.count.to_string()));
+            lines.add(&name, (bucket.count > 0).then(|| bucket.count.to_string()));
         }
-        add(
+
+        lines.add(
             "context switches",
             self.voluntary_switches.zip(self.involuntary_switches).map(
                 |(voluntary, involuntary)| {
@@ -242,19 +253,21 @@ impl Kernel {
                 },
             ),
         );
-        add(
+    }
+
+    fn add_event_lines(&self, lines: &mut Lines) {
+        lines.add(
             "processes",
             self.forks.zip(self.execs).zip(self.exits).map(|((forks, execs), exits)| {
                 format!("{forks} forked, {execs} programs started, {exits} ended")
             }),
         );
-        add("out-of-memory kills", count(self.oom_kills));
-        add("ports refused", count(self.port_denials));
-        add("connections to unallocated ports", count(self.listen_drops));
-        add("datagrams to unallocated ports", count(self.udp_unassigned));
-        add("devices refused", count(self.device_denials));
-        add("refusals not reported", count(self.unreported_denials));
-        lines
+        lines.add_count("out-of-memory kills", self.oom_kills);
+        lines.add_count("ports refused", self.port_denials);
+        lines.add_count("connections to unallocated ports", self.listen_drops);
+        lines.add_count("datagrams to unallocated ports", self.udp_unassigned);
+        lines.add_count("devices refused", self.device_denials);
+        lines.add_count("refusals not reported", self.unreported_denials);
     }
 }
 
@@ -332,6 +345,36 @@ fn quantile_ns(buckets: &[DelayBucket], quantile: f64) -> Option<u64> {
         }
     }
     Some(bound)
+}
+
+/// Lines for `mezzo stats`. A value that was not measured gets no line.
+#[derive(Default)]
+struct Lines(Vec<Figure>);
+
+impl Lines {
+    fn add(&mut self, name: &str, value: Option<String>) {
+        if let Some(value) = value {
+            self.0.push(Figure::new(name, value));
+        }
+    }
+
+    fn add_count(&mut self, name: &str, count: Option<u64>) {
+        self.add(name, count.map(|count| count.to_string()));
+    }
+}
+
+/// Describes `total_bytes` that were transferred in `count` packets or operations.
+fn amount(
+    total_bytes: Option<u64>,
+    count: Option<u64>,
+    unit: &str,
+    bytes_per_second: Option<f64>,
+) -> Option<String> {
+    let total = bytes(total_bytes?);
+    let count = count?;
+    let rate =
+        bytes_per_second.map_or_else(String::new, |rate| format!(", {}/s", bytes(rate as u64)));
+    Some(format!("{total} in {count} {unit}{rate}"))
 }
 
 #[cfg(test)]
