@@ -24,10 +24,7 @@ pub(crate) mod marker;
 use std::path::{Path, PathBuf};
 
 use mezzo_agent_core::{Change, Checkpoint, DescriptionKey};
-use mezzo_proto::storage::v1::{
-    AgentIdentity, CompletedTaskRecord, ContainerRecord, DescriptionRecord, DrainRecord,
-    ExecutorRecord, LastLaunch, OperationRecord, ResourcesRecord, TaskRecord, UpdateRecord,
-};
+use mezzo_proto::storage::v1::{LastLaunch, ResourcesRecord, UpdateRecord};
 use mezzo_store::{Batch, Layout, OpenError, Progress, ReadError, Shortage, Store, WriteError};
 use mezzo_types::{ExecutorId, FrameworkId, TaskId};
 use prost::Message;
@@ -147,86 +144,51 @@ impl CheckpointStore {
     /// Loads all records.
     pub(crate) fn load(&self) -> Result<Checkpoint, CheckpointError> {
         let mut checkpoint = Checkpoint::default();
-        if let Some(value) = self.store.get(AGENT, IDENTITY)? {
-            match AgentIdentity::decode(value.as_slice()) {
-                Ok(identity) => checkpoint.identity = Some(identity),
-                Err(error) => skip_unreadable(&mut checkpoint, "agent/identity", &error),
-            }
-        }
-        if let Some(value) = self.store.get(AGENT, LAST_LAUNCH)? {
-            match LastLaunch::decode(value.as_slice()) {
-                Ok(last) => checkpoint.last_launch = last.position.unwrap_or_default(),
-                Err(error) => skip_unreadable(&mut checkpoint, "agent/last_launch", &error),
-            }
+        let unreadable = &mut checkpoint.unreadable;
+
+        checkpoint.identity = self.load_one(IDENTITY, unreadable)?;
+        if let Some(last) = self.load_one::<LastLaunch>(LAST_LAUNCH, unreadable)? {
+            checkpoint.last_launch = last.position.unwrap_or_default();
         }
         if let Some(value) = self.store.get(AGENT, RESOURCES)? {
             let record = ResourcesRecord::decode(value.as_slice());
             checkpoint.resources = Some(record.map_err(CheckpointError::Resources)?);
         }
-        for entry in self.store.scan(OPERATIONS, []) {
-            let (key, value) = entry?;
-            match OperationRecord::decode(&*value) {
-                Ok(record) => checkpoint.operations.push(record),
-                Err(error) => {
-                    skip_unreadable(&mut checkpoint, &record_name(OPERATIONS, &key), &error)
-                }
-            }
-        }
-        if let Some(value) = self.store.get(AGENT, DRAIN)? {
-            match DrainRecord::decode(value.as_slice()) {
-                Ok(drain) => checkpoint.drain = Some(drain),
-                Err(error) => skip_unreadable(&mut checkpoint, "agent/drain", &error),
-            }
-        }
-        for entry in self.store.scan(TASKS, []) {
-            let (key, value) = entry?;
-            match TaskRecord::decode(&*value) {
-                Ok(record) => checkpoint.tasks.push(record),
-                Err(error) => skip_unreadable(&mut checkpoint, &record_name(TASKS, &key), &error),
-            }
-        }
-        for entry in self.store.scan(UPDATES, []) {
-            let (key, value) = entry?;
-            match UpdateRecord::decode(&*value) {
-                Ok(record) => checkpoint.updates.push(record),
-                Err(error) => skip_unreadable(&mut checkpoint, &record_name(UPDATES, &key), &error),
-            }
-        }
-        for entry in self.store.scan(CONTAINERS, []) {
-            let (key, value) = entry?;
-            match ContainerRecord::decode(&*value) {
-                Ok(record) => checkpoint.containers.push(record),
-                Err(error) => {
-                    skip_unreadable(&mut checkpoint, &record_name(CONTAINERS, &key), &error)
-                }
-            }
-        }
-        for entry in self.store.scan(EXECUTORS, []) {
-            let (key, value) = entry?;
-            match ExecutorRecord::decode(&*value) {
-                Ok(record) => checkpoint.executors.push(record),
-                Err(error) => {
-                    skip_unreadable(&mut checkpoint, &record_name(EXECUTORS, &key), &error)
-                }
-            }
-        }
-        for entry in self.store.scan(DESCRIPTIONS, []) {
-            let (key, value) = entry?;
-            match DescriptionRecord::decode(&*value) {
-                Ok(record) => checkpoint.descriptions.push(record),
-                Err(error) => {
-                    skip_unreadable(&mut checkpoint, &record_name(DESCRIPTIONS, &key), &error)
-                }
-            }
-        }
-        for entry in self.store.scan(AGENT, COMPLETED) {
-            let (key, value) = entry?;
-            match CompletedTaskRecord::decode(&*value) {
-                Ok(record) => checkpoint.completed_tasks.push(record),
-                Err(error) => skip_unreadable(&mut checkpoint, &record_name(AGENT, &key), &error),
-            }
-        }
+
+        checkpoint.operations = self.load_all(OPERATIONS, b"", unreadable)?;
+        checkpoint.drain = self.load_one(DRAIN, unreadable)?;
+        checkpoint.tasks = self.load_all(TASKS, b"", unreadable)?;
+        checkpoint.updates = self.load_all(UPDATES, b"", unreadable)?;
+        checkpoint.containers = self.load_all(CONTAINERS, b"", unreadable)?;
+        checkpoint.executors = self.load_all(EXECUTORS, b"", unreadable)?;
+        checkpoint.descriptions = self.load_all(DESCRIPTIONS, b"", unreadable)?;
+        checkpoint.completed_tasks = self.load_all(AGENT, COMPLETED, unreadable)?;
         Ok(checkpoint)
+    }
+
+    /// Loads the record `key` of the family `agent`, if it exists and is readable.
+    fn load_one<R: Message + Default>(
+        &self,
+        key: &[u8],
+        unreadable: &mut u64,
+    ) -> Result<Option<R>, ReadError> {
+        let Some(value) = self.store.get(AGENT, key)? else { return Ok(None) };
+        Ok(decode_or_skip(AGENT, key, &value, unreadable))
+    }
+
+    /// Loads the readable records of `family` whose keys begin with `prefix`.
+    fn load_all<R: Message + Default>(
+        &self,
+        family: &str,
+        prefix: &[u8],
+        unreadable: &mut u64,
+    ) -> Result<Vec<R>, ReadError> {
+        let mut records = Vec::new();
+        for entry in self.store.scan(family, prefix) {
+            let (key, value) = entry?;
+            records.extend(decode_or_skip(family, &key, &value, unreadable));
+        }
+        Ok(records)
     }
 
     /// Writes `batch` so that it survives a crash of this process. If the disk is full or slow, the
@@ -263,9 +225,25 @@ pub(crate) fn record_name(family: &str, key: &[u8]) -> String {
     format!("{family}/{}", String::from_utf8_lossy(key).replace('\0', "/"))
 }
 
-fn skip_unreadable(checkpoint: &mut Checkpoint, record: &str, error: &prost::DecodeError) {
-    tracing::error!(record, %error, "skipping an unreadable checkpoint record; its contents are lost");
-    checkpoint.unreadable += 1;
+/// Decodes a record. If that fails, logs the loss and counts it in `unreadable`.
+fn decode_or_skip<R: Message + Default>(
+    family: &str,
+    key: &[u8],
+    value: &[u8],
+    unreadable: &mut u64,
+) -> Option<R> {
+    match R::decode(value) {
+        Ok(record) => Some(record),
+        Err(error) => {
+            tracing::error!(
+                record = record_name(family, key),
+                %error,
+                "skipping an unreadable checkpoint record; its contents are lost"
+            );
+            *unreadable += 1;
+            None
+        }
+    }
 }
 
 /// Adds a checkpoint change from the core to a write batch.
@@ -352,6 +330,9 @@ pub(crate) fn description_key(key: &DescriptionKey) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use mezzo_proto::internal::v1::LaunchPosition;
+    use mezzo_proto::storage::v1::{
+        AgentIdentity, ContainerRecord, DrainRecord, ExecutorRecord, OperationRecord, TaskRecord,
+    };
     use mezzo_proto::v1;
 
     use super::*;

@@ -163,31 +163,14 @@ impl Agent {
         shutdown: impl Future<Output = Shutdown> + Send + 'static,
     ) -> Result<Outcome, LoopError> {
         let (sync_progress, mut sync_receiver) = watch::channel(SyncProgress::default());
-        let mut event_loop = EventLoop {
-            agent: self,
-            outbox: Outbox::default(),
-            position: Position::NONE,
-            unwritten: None,
-            link: None,
-            link_span: Span::none(),
-            executors: Executors::new(),
-            volume_creator: VolumeCreator::default(),
-            cpu_sampler: CpuSampler::default(),
-            received_bytes: 0,
-            bytes_since_write: 0,
-            sync_progress,
-            is_disk_short: false,
-            full_disk: FullDisk::default(),
-            left: None,
-            needs_poll: false,
-            message_at: Instant::now(),
-        };
+        let mut event_loop = EventLoop::new(self, sync_progress);
         event_loop.watch_full_store()?;
         if event_loop.agent.shutdown_server.was_announced() {
             event_loop.handle_input(Input::MachineShutdown);
         }
         let mut problems = event_loop.agent.containers.problems();
         event_loop.handle_problems(&mut problems);
+
         tokio::pin!(shutdown);
         let mut shutdown_requested = false;
         loop {
@@ -196,6 +179,7 @@ impl Agent {
                 event_loop.await_leave_confirmation(&mut inbox.links).await;
                 return Ok(Outcome::Left(reason));
             }
+
             let timeout = event_loop.agent.core.poll_timeout();
             tokio::select! {
                 // Cancel-safe: a message is either returned or stays in the channel. If the channel
@@ -216,7 +200,9 @@ impl Agent {
                 _ = sync_receiver.changed() => event_loop.handle_sync_progress(&mut sync_receiver)?,
                 // Cancel-safe.
                 actions = event_loop.agent.volumes.wait_for_released_actions() => {
-                    actions.into_iter().for_each(|action| event_loop.carry_out(action));
+                    for action in actions {
+                        event_loop.carry_out(action);
+                    }
                 }
                 // Cancel-safe.
                 (operation, outcome) = event_loop.volume_creator.finished() => {
@@ -239,32 +225,18 @@ impl Agent {
                 // resolved.
                 request = &mut shutdown, if !shutdown_requested => {
                     shutdown_requested = true;
-                    match request {
+                    let input = match request {
                         Shutdown::Stop => return event_loop.write().map(|()| Outcome::Stopped),
-                        Shutdown::Leave => event_loop.handle_input(Input::Leave),
-                        Shutdown::EndTasksAndLeave => event_loop.handle_input(Input::EndTasksAndLeave),
-                        Shutdown::DrainAndLeave(max_grace) => event_loop.handle_input(Input::DrainAndLeave(max_grace)),
-                    }
+                        Shutdown::Leave => Input::Leave,
+                        Shutdown::EndTasksAndLeave => Input::EndTasksAndLeave,
+                        Shutdown::DrainAndLeave(max_grace) => Input::DrainAndLeave(max_grace),
+                    };
+                    event_loop.handle_input(input);
                     tracing::info!("leaving the cluster and killing all tasks");
                 }
             }
-            // Batch other pending inputs into this round's write.
-            for _ in 0..INPUTS_PER_ROUND {
-                if event_loop.received_bytes > BYTES_PER_ROUND {
-                    break;
-                }
-                if let Ok(event) = inbox.containers.try_recv() {
-                    event_loop.handle_container_event(event);
-                } else if let Ok(event) = inbox.links.try_recv() {
-                    event_loop.handle_link_event(event);
-                } else if event_loop.executors.has_capacity()
-                    && let Ok(message) = inbox.executors.try_recv()
-                {
-                    event_loop.handle_executor_message(message);
-                } else {
-                    break;
-                }
-            }
+
+            event_loop.handle_pending_inputs(&mut inbox);
         }
     }
 
@@ -283,6 +255,48 @@ async fn sleep_until(clock: Clock, mono_ns: Option<u64>) {
 }
 
 impl EventLoop {
+    fn new(agent: Agent, sync_progress: watch::Sender<SyncProgress>) -> Self {
+        Self {
+            agent,
+            outbox: Outbox::default(),
+            position: Position::NONE,
+            unwritten: None,
+            link: None,
+            link_span: Span::none(),
+            executors: Executors::new(),
+            volume_creator: VolumeCreator::default(),
+            cpu_sampler: CpuSampler::default(),
+            received_bytes: 0,
+            bytes_since_write: 0,
+            sync_progress,
+            is_disk_short: false,
+            full_disk: FullDisk::default(),
+            left: None,
+            needs_poll: false,
+            message_at: Instant::now(),
+        }
+    }
+
+    /// Handles the inputs that are already waiting, so that they share this round's write.
+    fn handle_pending_inputs(&mut self, inbox: &mut Inbox) {
+        for _ in 0..INPUTS_PER_ROUND {
+            if self.received_bytes > BYTES_PER_ROUND {
+                break;
+            }
+            if let Ok(event) = inbox.containers.try_recv() {
+                self.handle_container_event(event);
+            } else if let Ok(event) = inbox.links.try_recv() {
+                self.handle_link_event(event);
+            } else if self.executors.has_capacity()
+                && let Ok(message) = inbox.executors.try_recv()
+            {
+                self.handle_executor_message(message);
+            } else {
+                break;
+            }
+        }
+    }
+
     fn handle_input(&mut self, input: Input) {
         let now = self.agent.clock.now();
         self.agent.core.handle(now, input);
@@ -369,12 +383,14 @@ impl EventLoop {
             | ContainerEvent::Limited { .. }
             | ContainerEvent::Checked { .. } => {}
         }
+
         self.handle_input(Input::Container(event));
     }
 
     fn handle_volumes_made(&mut self, operation: Uuid16, outcome: Result<(), CreationError>) {
         let Err(error) = outcome else {
-            return self.handle_input(Input::VolumesMade { operation });
+            self.handle_input(Input::VolumesMade { operation });
+            return;
         };
         tracing::warn!(%operation, %error, "could not create persistent volumes");
         self.handle_input(Input::VolumesFailed { operation, message: error.to_string() });
@@ -425,16 +441,19 @@ impl EventLoop {
                 }
             }
         }
+
         if self.position > before {
             let unwritten = self.unwritten.get_or_insert_default();
             unwritten.changes.append(batch);
             unwritten.sync |= sync;
         }
+
         // Give the store one batch at a time. Its queue is bounded, and a framework can cause
         // writes at any rate.
         if !self.outbox.is_writing() {
             self.write()?;
         }
+
         let core = &self.agent.core;
         self.agent.statistics.send_if_modified(|published| {
             let changed = published != core.statistics();
@@ -443,6 +462,7 @@ impl EventLoop {
             }
             changed
         });
+
         while let Some(action) = self.outbox.pop_ready() {
             if let Some(action) = self.agent.volumes.postpone(action) {
                 self.carry_out(action);
@@ -453,6 +473,7 @@ impl EventLoop {
         {
             self.bypass_full_disk();
         }
+
         // Start the volume removals only now, so that all DESTROY operations of this round share
         // their disk syncs.
         self.agent.volumes.start_removals();
@@ -469,6 +490,7 @@ impl EventLoop {
                 }
             }
         };
+
         if tokio::time::timeout(LEAVE_TIMEOUT, closed).await.is_err() {
             tracing::warn!(
                 "the master did not confirm in time that this agent left the cluster; exiting \

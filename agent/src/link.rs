@@ -164,9 +164,11 @@ pub(crate) async fn keep_connected(
 ) {
     let mut leader_search = masters.detector.leader_search(PAUSES);
     let mut failure_log = FailureLog::new(masters.redacted());
+
     let port_protector = local.clone();
     let detector = masters.detector.clone();
     tokio::spawn(async move { port_protector.protect_all(&detector).await });
+
     let mut dialer = Dialer::new(|address| connect(&masters, &local, address));
     for number in 1.. {
         let link = LinkId(number);
@@ -183,64 +185,47 @@ pub(crate) async fn keep_connected(
                 continue;
             }
         };
+
         let opening = async { open(channel?, &address).await };
-        match opening.await {
-            Ok((handle, stream)) => {
-                dialer.reset();
-                let connected_at = tokio::time::Instant::now();
-                leader_search.established();
-                failure_log = FailureLog::new(masters.redacted());
-                host.send_if_modified(|host| {
-                    std::mem::replace(host, address.host().to_owned()) != address.host()
-                });
-                let term = stream.term.clone();
-                let heartbeats = Heartbeats::new();
-                let successor = wait_for_successor(&masters, &local, &address, term, &heartbeats);
-                let new_leader = async {
-                    tokio::select! {
-                        leader = successor => leader,
-                        leader = wait_for_announcement(&masters, &local, &leader_search) => leader,
-                    }
-                };
-                let span = tracing::error_span!(parent: None, "agent_link", master = %address, agent = field::Empty);
-                let outcome = forward(
-                    link,
-                    handle,
-                    stream,
-                    &events,
-                    &masters.directory,
-                    &heartbeats,
-                    new_leader,
-                )
-                .instrument(span)
-                .await;
-                masters.directory.disconnect();
-                let Ok(leader) = outcome else {
-                    return;
-                };
-                leader_search.lost(connected_at.elapsed() >= STABLE_LINK_DURATION);
-                leader_search.refused(leader.as_deref());
-            }
+        let (handle, stream) = match opening.await {
+            Ok(opened) => opened,
             Err(error) => {
                 leader_search.refused(error.leader());
-                match &error {
-                    DialError::Connect { source, .. } if source.is_untrusted_peer() => {
-                        failure_log.log_untrusted_peer(&error);
-                    }
-                    DialError::Open { status, .. } if is_refusal(status) => {
-                        failure_log.log_refusal(&error)
-                    }
-                    _ if error.leader().is_some() => {
-                        tracing::debug!(
-                            leader = error.leader(),
-                            "the contacted master is not the leader; following its redirect to \
-                             the leader"
-                        );
-                    }
-                    _ => failure_log.log_failure(&error),
-                }
+                failure_log.log_dial_error(&error);
+                continue;
             }
-        }
+        };
+
+        dialer.reset();
+        let connected_at = tokio::time::Instant::now();
+        leader_search.established();
+        failure_log = FailureLog::new(masters.redacted());
+        host.send_if_modified(|host| {
+            std::mem::replace(host, address.host().to_owned()) != address.host()
+        });
+
+        let term = stream.term.clone();
+        let heartbeats = Heartbeats::new();
+        let successor = wait_for_successor(&masters, &local, &address, term, &heartbeats);
+        let new_leader = async {
+            tokio::select! {
+                leader = successor => leader,
+                leader = wait_for_announcement(&masters, &local, &leader_search) => leader,
+            }
+        };
+
+        let span = tracing::error_span!(parent: None, "agent_link", master = %address, agent = field::Empty);
+        let outcome =
+            forward(link, handle, stream, &events, &masters.directory, &heartbeats, new_leader)
+                .instrument(span)
+                .await;
+
+        masters.directory.disconnect();
+        let Ok(leader) = outcome else {
+            return;
+        };
+        leader_search.lost(connected_at.elapsed() >= STABLE_LINK_DURATION);
+        leader_search.refused(leader.as_deref());
     }
 }
 
@@ -272,6 +257,23 @@ impl FailureLog {
             is_reported: false,
             is_untrusted_peer_reported: false,
             refusal: String::new(),
+        }
+    }
+
+    /// Logs why a link could not be opened.
+    fn log_dial_error(&mut self, error: &DialError) {
+        match error {
+            DialError::Connect { source, .. } if source.is_untrusted_peer() => {
+                self.log_untrusted_peer(error);
+            }
+            DialError::Open { status, .. } if is_refusal(status) => self.log_refusal(error),
+            _ if error.leader().is_some() => {
+                tracing::debug!(
+                    leader = error.leader(),
+                    "the contacted master is not the leader; following its redirect to the leader"
+                );
+            }
+            _ => self.log_failure(error),
         }
     }
 

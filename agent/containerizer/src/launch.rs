@@ -51,7 +51,7 @@ pub(crate) use command::CommandLine;
 pub(crate) use environment::plain_value;
 pub(crate) use error::LaunchError;
 pub use executor::ExecutorSettings;
-use prepare::{ValidatedLaunch, invalid_task};
+use prepare::{PreparedLaunch, ValidatedLaunch, invalid_task};
 use provision::ProvisionJob;
 pub use pull::describe_pull;
 pub(crate) use start::SentRequest;
@@ -79,44 +79,7 @@ pub(crate) async fn launch(
     cancellation: CancellationToken,
 ) -> Result<SentRequest, LaunchError> {
     let spec = Arc::new(spec);
-    let mut request = ContainerRequest::parse(spec.container()).map_err(invalid_task)?;
-    if mezzo_agent_sys::is_rootless() {
-        rootless::check(&spec, &request).map_err(invalid_task)?;
-    }
-    settings::check_privileged(&request, shared.config.allow_privileged).map_err(invalid_task)?;
-    let services = pull::Services {
-        images: shared.provisioner.images(),
-        secrets: &shared.config.secrets,
-        fetcher: &shared.fetcher,
-        fetch_slots: &shared.launch_limits.fetches,
-        events: &shared.events.sender(&spec.container_id),
-    };
-    let images =
-        unless_cancelled(&cancellation, pull::pull_images(&services, &spec, &request)).await??;
-    let join = Box::pin(parent::join(&shared, &spec, &mut request));
-    let (parent, network) = unless_cancelled(&cancellation, join).await??;
-    if let Some(networks) = network.as_ref().map(|own| network_infos(&own.attachment)) {
-        shared
-            .emit(ContainerEvent::Attached { container: spec.container_id.clone(), networks })
-            .await;
-    }
-    let hooks = hooks::run(&shared.config.plugins, &spec, &request);
-    let (plugin_variables, labelled) = unless_cancelled(&cancellation, hooks).await??;
-    if let Some(event) = labelled {
-        shared.emit(event).await;
-    }
-    let attach = Box::pin(external_volumes::attach(&shared.external_volumes, &spec, &request));
-    let external_paths = unless_cancelled(&cancellation, attach).await??;
-    let launch = Arc::new(ValidatedLaunch {
-        is_revocable: spec.is_revocable(),
-        request,
-        images,
-        network,
-        parent,
-        plugin_variables,
-        external_paths,
-        output,
-    });
+    let launch = Arc::new(validate_and_attach(&shared, &spec, output, &cancellation).await?);
     admit_to_disks(&shared, &spec, &launch).await?;
 
     // Wait for the container's GPUs, which a container that is being destroyed may still hold.
@@ -126,6 +89,7 @@ pub(crate) async fn launch(
     let tenant = spec.tenant();
     let context =
         || (Arc::clone(&shared), Arc::clone(&spec), Arc::clone(&launch), cancellation.clone());
+
     // Downloads and secret resolvers have their own limit, so that slow servers delay only the
     // launches that need them.
     let mut prepared = None;
@@ -143,39 +107,101 @@ pub(crate) async fn launch(
         || spec.resources.iter().any(|resource| resource.persistence_id().is_some());
     let permits = || limits.acquire(&spec.framework_id, &tenant, has_volumes);
     let (shared, spec, launch, cancellation) = context();
-    let start = async move {
-        let Shared { cgroups, provisioner, user_namespaces, device_access, .. } = &*shared;
-        let id = &spec.container_id;
-        let services = starting(&shared, &spec);
-        // Create the cgroup in the background only if the agent has already chosen between eBPF and
-        // cgroup v1 for device access control. That choice decides whether the container needs a
-        // cgroup in the v1 devices hierarchy.
-        let cgroups = device_access.chosen_guard().map(|_| cgroups);
-        let mut provisioning =
-            ProvisionJob::start(provisioner, user_namespaces, cgroups, id, &launch);
-        let isolated = async {
-            let prepared = match prepared {
-                Some(prepared) => prepared,
-                None => {
-                    prepare::prepare(&preparing(&shared, &spec), &spec, &launch, &cancellation)?
-                }
-            };
-            let cgroup = provisioning.cgroup().await?;
-            unless_cancelled(&cancellation, start::isolate(&services, &spec, prepared, cgroup))
-                .await?
-        };
-        let isolated = isolated.await;
-        let user_namespace = provisioning.finish().await;
-        if spec.is_pod() {
-            return start::open_pod(&shared.pods, isolated?);
-        }
-        unless_cancelled(
-            &cancellation,
-            start::start(&services, isolated?, user_namespace?, &cancellation),
-        )
+    blocking::run_limited(isolate_and_start(shared, spec, launch, prepared, cancellation), permits)
         .await?
+}
+
+/// Validates the request, and gets its images, its network, its plugins' variables and its external
+/// volumes.
+async fn validate_and_attach(
+    shared: &Arc<Shared>,
+    spec: &Arc<ContainerSpec>,
+    output: Option<OwnedFd>,
+    cancellation: &CancellationToken,
+) -> Result<ValidatedLaunch, LaunchError> {
+    let mut request = ContainerRequest::parse(spec.container()).map_err(invalid_task)?;
+    if mezzo_agent_sys::is_rootless() {
+        rootless::check(spec, &request).map_err(invalid_task)?;
+    }
+    settings::check_privileged(&request, shared.config.allow_privileged).map_err(invalid_task)?;
+
+    let services = pull::Services {
+        images: shared.provisioner.images(),
+        secrets: &shared.config.secrets,
+        fetcher: &shared.fetcher,
+        fetch_slots: &shared.launch_limits.fetches,
+        events: &shared.events.sender(&spec.container_id),
     };
-    blocking::run_limited(start, permits).await?
+    let images =
+        unless_cancelled(cancellation, pull::pull_images(&services, spec, &request)).await??;
+
+    let join = Box::pin(parent::join(shared, spec, &mut request));
+    let (parent, network) = unless_cancelled(cancellation, join).await??;
+    if let Some(networks) = network.as_ref().map(|own| network_infos(&own.attachment)) {
+        shared
+            .emit(ContainerEvent::Attached { container: spec.container_id.clone(), networks })
+            .await;
+    }
+
+    let hooks = hooks::run(&shared.config.plugins, spec, &request);
+    let (plugin_variables, labelled) = unless_cancelled(cancellation, hooks).await??;
+    if let Some(event) = labelled {
+        shared.emit(event).await;
+    }
+
+    let attach = Box::pin(external_volumes::attach(&shared.external_volumes, spec, &request));
+    let external_paths = unless_cancelled(cancellation, attach).await??;
+
+    Ok(ValidatedLaunch {
+        is_revocable: spec.is_revocable(),
+        request,
+        images,
+        network,
+        parent,
+        plugin_variables,
+        external_paths,
+        output,
+    })
+}
+
+/// Provisions and isolates the container, and then starts its command or opens its pod. Prepares
+/// the sandbox meanwhile, unless it is `prepared` already.
+async fn isolate_and_start(
+    shared: Arc<Shared>,
+    spec: Arc<ContainerSpec>,
+    launch: Arc<ValidatedLaunch>,
+    prepared: Option<PreparedLaunch>,
+    cancellation: CancellationToken,
+) -> Result<SentRequest, LaunchError> {
+    let Shared { cgroups, provisioner, user_namespaces, device_access, .. } = &*shared;
+    let id = &spec.container_id;
+    let services = starting(&shared, &spec);
+
+    // Create the cgroup in the background only if the agent has already chosen between eBPF and
+    // cgroup v1 for device access control. That choice decides whether the container needs a
+    // cgroup in the v1 devices hierarchy.
+    let cgroups = device_access.chosen_guard().map(|_| cgroups);
+    let mut provisioning = ProvisionJob::start(provisioner, user_namespaces, cgroups, id, &launch);
+
+    let isolated = async {
+        let prepared = match prepared {
+            Some(prepared) => prepared,
+            None => prepare::prepare(&preparing(&shared, &spec), &spec, &launch, &cancellation)?,
+        };
+        let cgroup = provisioning.cgroup().await?;
+        unless_cancelled(&cancellation, start::isolate(&services, &spec, prepared, cgroup)).await?
+    };
+    let isolated = isolated.await;
+    let user_namespace = provisioning.finish().await;
+
+    if spec.is_pod() {
+        return start::open_pod(&shared.pods, isolated?);
+    }
+    unless_cancelled(
+        &cancellation,
+        start::start(&services, isolated?, user_namespace?, &cancellation),
+    )
+    .await?
 }
 
 /// Registers the container for disk isolation. The directory of its writable layers must get its
@@ -189,6 +215,7 @@ async fn admit_to_disks(
     if launch.images.is_empty() || !shared.disks.has_layer_quotas() {
         return Ok(());
     }
+
     let shared = Arc::clone(shared);
     let id = spec.container_id.clone();
     let create = move || {

@@ -104,37 +104,25 @@ impl Shared {
         config: ContainerizerConfig,
         events: mpsc::Sender<ContainerEvent>,
     ) -> Result<Shared, StartError> {
-        for (directory_kind, path) in
-            [("work directory", &config.work_dir), ("runtime directory", &config.runtime_dir)]
-        {
-            if !path.is_absolute() {
-                return Err(StartError::Relative { directory_kind, path: path.clone() });
-            }
-        }
+        check_absolute_paths(&config)?;
+
         let isolators = Isolators::parse(&config.isolation, &config.isolation_options)
             .map_err(StartError::Isolation)?;
-        let mounts = (!mezzo_agent_sys::is_rootless()).then(CgroupMounts::probe);
-        let mounts = mounts.transpose().map_err(StartError::DetectCgroups)?;
+        let mounts = if mezzo_agent_sys::is_rootless() {
+            None
+        } else {
+            Some(CgroupMounts::probe().map_err(StartError::DetectCgroups)?)
+        };
         let cgroups = match &mounts {
             Some(mounts) => Cgroups::open(mounts, &config.cgroups_root, &isolators.controllers()),
             None => Ok(Cgroups::none()),
         };
         let cgroups = Arc::new(cgroups.map_err(StartError::Cgroups)?);
         cgroups.open_revocable_root(config.lends).map_err(StartError::Cgroups)?;
-        let exits = config.runtime_dir.join(EXITS);
-        for dir in [&config.work_dir, &exits] {
-            fs::create_dir_all(dir)
-                .map_err(|source| StartError::Directory { path: dir.clone(), source })?;
-        }
-        // Create the top directories of sandboxes and volumes now. A container's launch hides them
-        // with mounts, which is possible only for directories that already exist.
+
         let is_confined = isolators.names().contains(&"confinement");
-        let volumes = config.volume_roots.iter().map(VolumeRoot::volumes_directory);
-        for path in volumes.chain([config.work_dir.join(SANDBOXES)]) {
-            if let Err(error) = create_top_directory(&path, is_confined) {
-                tracing::warn!(?path, %error, "could not create a directory for sandboxes or volumes");
-            }
-        }
+        create_directories(&config, is_confined)?;
+
         let problems = Problems::new(config.tolerates_broken_networks);
         let sandboxes = Sandboxes::start(&config.work_dir, config.sandboxes)
             .map_err(|source| StartError::Sandboxes { path: config.work_dir.clone(), source })?;
@@ -146,9 +134,11 @@ impl Shared {
         if !config.plugins.is_empty() {
             isolators = isolators.with(config.plugins.clone());
         }
+
         let null: OwnedFd = fs::File::open("/dev/null").map_err(StartError::Null)?.into();
         let checks = Arc::new(Checks::new().map_err(StartError::Null)?);
         let boot_id = mezzo_agent_sys::boot_id().map_err(StartError::BootId)?;
+
         let launcher_group = cgroups.launcher().map_err(StartError::Cgroups)?;
         let mailboxes = Mailboxes::default();
         let link = LauncherLink::new(&config, &launcher_group, mailboxes.clone());
@@ -159,6 +149,7 @@ impl Shared {
             root = config.cgroups_root,
             "the containerizer is ready"
         );
+
         let images = Images::new(config.images.clone());
         let unfetchable = unfetchable_paths(&config, is_confined);
         let accounts = Accounts::new(config.accounts.clone(), &cgroups);
@@ -255,4 +246,33 @@ impl Shared {
     pub(crate) fn context_path(&self, container: &ContainerId) -> PathBuf {
         self.context_dir().join(container.as_str())
     }
+}
+
+fn check_absolute_paths(config: &ContainerizerConfig) -> Result<(), StartError> {
+    for (directory_kind, path) in
+        [("work directory", &config.work_dir), ("runtime directory", &config.runtime_dir)]
+    {
+        if !path.is_absolute() {
+            return Err(StartError::Relative { directory_kind, path: path.clone() });
+        }
+    }
+    Ok(())
+}
+
+fn create_directories(config: &ContainerizerConfig, is_confined: bool) -> Result<(), StartError> {
+    let exits = config.runtime_dir.join(EXITS);
+    for dir in [&config.work_dir, &exits] {
+        fs::create_dir_all(dir)
+            .map_err(|source| StartError::Directory { path: dir.clone(), source })?;
+    }
+
+    // Create the top directories of sandboxes and volumes now. A container's launch hides them
+    // with mounts, which is possible only for directories that already exist.
+    let volumes = config.volume_roots.iter().map(VolumeRoot::volumes_directory);
+    for path in volumes.chain([config.work_dir.join(SANDBOXES)]) {
+        if let Err(error) = create_top_directory(&path, is_confined) {
+            tracing::warn!(?path, %error, "could not create a directory for sandboxes or volumes");
+        }
+    }
+    Ok(())
 }

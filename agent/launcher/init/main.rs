@@ -49,7 +49,9 @@ use forwarder::Forwarder;
 use input::Input;
 use options::Options;
 use output::Output;
-use protocol::{CHECK_NAME, EXIT_FD, INIT_NAME, KIND_FAILED, KIND_STARTED, STATUS_FD, STEP_EXEC, STEP_INIT};
+use protocol::{
+    CHECK_NAME, EXIT_FD, INIT_NAME, KIND_FAILED, KIND_STARTED, STATUS_FD, STEP_EXEC, STEP_INIT,
+};
 
 const SIGPIPE: i32 = 13;
 const SIGCHLD: i32 = 17;
@@ -64,6 +66,7 @@ const EXIT_NOT_EXECUTED: i32 = 127;
 #[unsafe(no_mangle)]
 unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
     syscall::set_dumpable(false);
+
     // SAFETY: the kernel's ABI guarantees that the initial stack holds argc, argv, 0, envp, 0, in
     // this order.
     let (argc, argv, environment) = unsafe {
@@ -76,17 +79,21 @@ unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
     if argc < 4 {
         syscall::exit(EXIT_NOT_EXECUTED);
     }
+
     // Block all signals, so that the kernel queues them for the signalfd. Otherwise it would
     // discard them, because process 1 of a pid namespace receives no signal for which it has no
     // handler. To cover the time before this line, the launcher has already blocked them before the
     // exec.
     syscall::block_all_signals();
+
     // SAFETY: argv[0] and argv[1] are C strings.
-    let (name, options) = unsafe { (command::bytes(*argv), Options::parse(command::bytes(*argv.add(1)))) };
+    let (name, options) =
+        unsafe { (command::bytes(*argv), Options::parse(command::bytes(*argv.add(1)))) };
     if options.rootless {
         // An agent without root could not otherwise open this process's pipes.
         syscall::set_dumpable(true);
     }
+
     let is_check = name == CHECK_NAME.to_bytes();
     syscall::set_name(if is_check { CHECK_NAME } else { INIT_NAME });
     if syscall::own_pid() != 1 {
@@ -94,15 +101,21 @@ unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
         // as a subreaper.
         syscall::become_subreaper();
     }
+
     syscall::set_close_on_exec(STATUS_FD);
     // Map the exit file, which will receive the command's wait status. The supervisor of a check
     // (such as a health check) has no exit file, because it reports the status on a socket.
     let record = if is_check { Ok(core::ptr::null_mut()) } else { syscall::map_record(EXIT_FD) };
     let record = record.unwrap_or_else(|errno| fail(errno));
-    if options.executable { syscall::set_close_on_exec(EXIT_FD) } else { syscall::close(EXIT_FD) }
+    if options.executable {
+        syscall::set_close_on_exec(EXIT_FD)
+    } else {
+        syscall::close(EXIT_FD)
+    }
     if options.nested_namespace {
         command::move_proc_socket();
     }
+
     // Open the output pipes before the signalfd, because the order determines their descriptor
     // numbers. The agent opens the pipes by those numbers to save the last output of a killed
     // container (see `src/last_output.rs`).
@@ -117,7 +130,8 @@ unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
 
     // SAFETY: argv and environment are null-terminated arrays of C strings that live for ever;
     // argc >= 4.
-    let command = match unsafe { Command::spawn(&input, &output, options, argv.add(1), environment) } {
+    let spawned = unsafe { Command::spawn(&input, &output, options, argv.add(1), environment) };
+    let command = match spawned {
         Ok(pid) => pid,
         Err(errno) => {
             syscall::write(STATUS_FD, &protocol::record(KIND_FAILED, STEP_EXEC, 0, errno));
@@ -134,6 +148,7 @@ unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
     // If the launcher has died, the write raised SIGPIPE. Forwarding that signal would kill the
     // command.
     syscall::discard_signal(SIGPIPE);
+
     output.close_writers();
     input.hand_over(command);
     syscall::change_directory(c"/");
@@ -142,10 +157,23 @@ unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
     }
     syscall::close(STATUS_FD);
 
+    supervise(command, signals, &mut input, &mut output, options, record)
+}
+
+/// Copies the command's input and output, forwards signals and reaps children. Exits with the
+/// command's status once the container has ended.
+fn supervise(
+    command: i32,
+    signals: i32,
+    input: &mut Input,
+    output: &mut Output,
+    options: Options,
+    record: *mut u64,
+) -> ! {
     let mut forwarder = Forwarder::new(command, options);
     let mut command_status = None;
     loop {
-        output.copy_until(&mut input, signals, -1);
+        output.copy_until(input, signals, -1);
         loop {
             match syscall::pending_signal() {
                 SIGCHLD => {
@@ -166,6 +194,7 @@ unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
                 _ => break,
             }
         }
+
         if let Some(status) = command_status
             && !forwarder.is_waiting()
         {

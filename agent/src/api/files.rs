@@ -168,19 +168,13 @@ impl Files {
         if !is_beneath(&request.path) {
             return Err(FileError::Path { path: request.path });
         }
-        let mut location = self.view.locate(caller, framework.as_ref(), &task);
-        if request.follow
-            && let Ok(Some(TaskLocation { container: None, stage, .. })) = &mut location
-        {
-            // A task gets its container only when its pod is ready.
-            stage.wait_for(|stage| *stage != TaskStage::Launching).await.ok();
-            location = self.view.locate(caller, framework.as_ref(), &task);
-        }
-        let location = location.map_err(|_| FileError::Ambiguous { task: task.clone() })?;
+
+        let location = self.locate(caller, framework.as_ref(), &task, request.follow).await?;
         let read_error = |source| FileError::Read { path: request.path.clone(), source };
         let thread_error = |error: JoinError| read_error(io::Error::other(error));
         let files = self.clone();
         let threads = self.threads.of(caller);
+
         let (directory, stage) = match location {
             Some(mut location) => {
                 let container = location.container.as_ref();
@@ -207,10 +201,11 @@ impl Files {
                 (latest.ok_or(FileError::NoTask { task: task.clone() })?, None)
             }
         };
+
         let path = request.path.clone();
         let locks = self.locks.clone();
         let absolute_offsets = request.follow || request.with_rotated;
-        let dropped = self.dropped_output(&directory, &path).filter(|_| absolute_offsets);
+        let dropped = if absolute_offsets { self.dropped_output(&directory, &path) } else { None };
         let is_copy = !absolute_offsets && request.offset == 0;
         let opened = threads.run(move || {
             let source = Source::open(open_run(&directory)?, &path, locks)?;
@@ -226,6 +221,7 @@ impl Files {
             SandboxPathError::Failed(source) => read_error(source),
             reason => FileError::Refused { path: request.path.clone(), task, reason },
         })?;
+
         let min_position = if absolute_offsets { span.oldest } else { span.unrotated };
         let base = if absolute_offsets { 0 } else { span.unrotated };
         let position = match u64::try_from(request.offset) {
@@ -233,15 +229,17 @@ impl Files {
             Ok(offset) => base.saturating_add(offset).min(span.end),
             Err(_) => span.end.saturating_sub(request.offset.unsigned_abs()).max(min_position),
         };
+
         // Start the inotify watch before the first read, so that no later write to the file is
         // missed.
-        let follow = match stage.filter(|_| request.follow) {
-            Some(stage) => {
+        let follow = match stage {
+            Some(stage) if request.follow => {
                 let writes = self.changes.follow(source.file()).map_err(read_error)?;
                 Some(Follow { writes, stage })
             }
-            None => None,
+            _ => None,
         };
+
         // Without `follow`, stop at the file's current end, even if the task appends more during
         // the read.
         let end = (!request.follow).then_some(span.end);
@@ -249,6 +247,23 @@ impl Files {
             Content { source, base, end, skips_holes: absolute_offsets, dropped, fingerprint };
         let cursor = Cursor { position, dropped_bytes: 0 };
         Ok(Reader::new(request.path, content, cursor, follow, threads, permit))
+    }
+
+    /// Looks up a task in the view. With `follow`, waits for a launching task to get its container.
+    async fn locate(
+        &self,
+        caller: &Caller,
+        framework: Option<&FrameworkId>,
+        task: &TaskId,
+        follow: bool,
+    ) -> Result<Option<TaskLocation>, FileError> {
+        let mut location = self.view.locate(caller, framework, task);
+        if follow && let Ok(Some(TaskLocation { container: None, stage, .. })) = &mut location {
+            // A task gets its container only when its pod is ready.
+            stage.wait_for(|stage| *stage != TaskStage::Launching).await.ok();
+            location = self.view.locate(caller, framework, task);
+        }
+        location.map_err(|_| FileError::Ambiguous { task: task.clone() })
     }
 
     fn dropped_output(&self, sandbox: &Path, path: &str) -> Option<DroppedOutput> {

@@ -1,11 +1,11 @@
 //! Carries out the core's effects, such as messages, launches and kills.
 
 use mezzo_access::AgentKey;
-use mezzo_agent_container::{CheckOutcome, ContainerEvent, Workload};
+use mezzo_agent_container::{Check, CheckOutcome, ContainerEvent, ContainerSpec, Workload};
 use mezzo_agent_containerizer::span;
-use mezzo_agent_core::{Effect, Input, ViewChange};
-use mezzo_proto::internal::v1::agent_to_master;
-use mezzo_types::ContainerId;
+use mezzo_agent_core::{Effect, Input, LinkId, ViewChange};
+use mezzo_proto::internal::v1::{AgentToMaster, agent_to_master};
+use mezzo_types::{ContainerId, Resources, Uuid16};
 
 use crate::checkpoint::marker;
 use crate::event_loop::EventLoop;
@@ -25,53 +25,30 @@ pub(super) enum Action {
 
 impl EventLoop {
     pub(super) fn carry_out(&mut self, action: Action) {
-        let effect = match action {
+        match action {
             Action::Forget(container) => {
                 if let Some(shipper) = &mut self.agent.log_shipper {
                     shipper.ended(&container);
                 }
-                return self.agent.containers.forget(&container);
+                self.agent.containers.forget(&container);
             }
             Action::MarkRuntimeDirectory => {
-                return marker::set(self.agent.containers.runtime_dir(), self.agent.id());
+                marker::set(self.agent.containers.runtime_dir(), self.agent.id());
             }
-            Action::Effect(effect) => *effect,
-        };
+            Action::Effect(effect) => self.carry_out_effect(*effect),
+        }
+    }
+
+    fn carry_out_effect(&mut self, effect: Effect) {
         match effect {
             // `process_effects_once` writes the records itself, so there is nothing to do here.
             Effect::Persist(_) => {}
-            Effect::Send { link, message, .. } => {
-                let Some((_, handle)) = self.link.as_ref().filter(|(id, _)| *id == link) else {
-                    return;
-                };
-                mezzo_fault_points::hit!("agent.master.sending");
-                let core = &self.agent.core;
-                if let Err(error) = handle.send(*message, |framework| core.principal_of(framework))
-                {
-                    tracing::warn!(parent: &self.link_span, %error, "closing the link to the master");
-                    self.link = None;
-                }
-            }
+            Effect::Send { link, message, .. } => self.send_to_master(link, *message),
             Effect::CloseLink { link, reason } => {
                 tracing::warn!(parent: &self.link_span, reason, "closing the link to the master");
                 self.link.take_if(|(id, _)| *id == link);
             }
-            Effect::Launch { spec, .. } => {
-                mezzo_fault_points::hit!("agent.launch.recorded");
-                let span = span::of_spec(&spec);
-                tracing::info!(
-                    parent: &span,
-                    custom_executor = matches!(spec.workload, Workload::Executor(_)) && !spec.is_pod(),
-                    "launching a container"
-                );
-                if self.full_disk.mark_launched(&spec.container_id) {
-                    self.outbox.reset_review();
-                }
-                if let Some(shipper) = &mut self.agent.log_shipper {
-                    shipper.launching(&spec);
-                }
-                self.agent.containers.launch(*spec);
-            }
+            Effect::Launch { spec, .. } => self.launch(*spec),
             Effect::Update {
                 container,
                 executor: (framework, executor),
@@ -108,30 +85,8 @@ impl EventLoop {
                 mezzo_fault_points::hit!("agent.destroy.ordered");
                 self.agent.containers.destroy(&container);
             }
-            Effect::Check { container, check } => {
-                let kind = check.kind;
-                if !self.agent.containers.check(&container, *check) {
-                    let outcome =
-                        CheckOutcome::Unavailable("the container does not exist".to_owned());
-                    self.handle_input(Input::Container(ContainerEvent::Checked {
-                        container,
-                        kind,
-                        outcome,
-                    }));
-                    self.needs_poll = true;
-                }
-            }
-            Effect::MakeVolumes { operation, volumes, .. } => {
-                tracing::info!(%operation, %volumes, "creating persistent volumes");
-                let started = self.agent.volumes.allow_creation(&volumes).and_then(|disks| {
-                    let make = move || Ok(disks.create(&volumes)?);
-                    self.volume_creator.start(operation, CREATION_TIMEOUT, make)
-                });
-                if let Err(error) = started {
-                    self.handle_volumes_made(operation, Err(error));
-                    self.needs_poll = true;
-                }
-            }
+            Effect::Check { container, check } => self.start_check(container, *check),
+            Effect::MakeVolumes { operation, volumes, .. } => self.make_volumes(operation, volumes),
             Effect::RemoveVolumes { volumes, .. } => {
                 tracing::info!(%volumes, "removing the data of destroyed persistent volumes");
                 self.agent.volumes.remove(volumes);
@@ -140,6 +95,63 @@ impl EventLoop {
             Effect::Throttle(on) => self.agent.containers.throttle_revocable(on),
             Effect::View(change) => self.apply_view_change(change),
             Effect::Left { reason, .. } => self.left = Some(reason),
+        }
+    }
+
+    fn send_to_master(&mut self, link: LinkId, message: AgentToMaster) {
+        let Some((_, handle)) = self.link.as_ref().filter(|(id, _)| *id == link) else {
+            return;
+        };
+
+        mezzo_fault_points::hit!("agent.master.sending");
+        let core = &self.agent.core;
+        if let Err(error) = handle.send(message, |framework| core.principal_of(framework)) {
+            tracing::warn!(parent: &self.link_span, %error, "closing the link to the master");
+            self.link = None;
+        }
+    }
+
+    fn launch(&mut self, spec: ContainerSpec) {
+        mezzo_fault_points::hit!("agent.launch.recorded");
+        let span = span::of_spec(&spec);
+        tracing::info!(
+            parent: &span,
+            custom_executor = matches!(spec.workload, Workload::Executor(_)) && !spec.is_pod(),
+            "launching a container"
+        );
+
+        if self.full_disk.mark_launched(&spec.container_id) {
+            self.outbox.reset_review();
+        }
+        if let Some(shipper) = &mut self.agent.log_shipper {
+            shipper.launching(&spec);
+        }
+        self.agent.containers.launch(spec);
+    }
+
+    fn start_check(&mut self, container: ContainerId, check: Check) {
+        let kind = check.kind;
+        if !self.agent.containers.check(&container, check) {
+            let outcome = CheckOutcome::Unavailable("the container does not exist".to_owned());
+            self.handle_input(Input::Container(ContainerEvent::Checked {
+                container,
+                kind,
+                outcome,
+            }));
+            self.needs_poll = true;
+        }
+    }
+
+    fn make_volumes(&mut self, operation: Uuid16, volumes: Resources) {
+        tracing::info!(%operation, %volumes, "creating persistent volumes");
+        let started = self.agent.volumes.allow_creation(&volumes).and_then(|disks| {
+            let make = move || Ok(disks.create(&volumes)?);
+            self.volume_creator.start(operation, CREATION_TIMEOUT, make)
+        });
+
+        if let Err(error) = started {
+            self.handle_volumes_made(operation, Err(error));
+            self.needs_poll = true;
         }
     }
 
@@ -169,6 +181,7 @@ impl EventLoop {
             }
             _ => {}
         }
+
         self.agent.view.apply(change);
     }
 }

@@ -54,11 +54,24 @@ pub fn repair(work_dir: &Path, replace: bool) -> Result<RepairReport, SalvageErr
 
 /// Repairs the records that were salvaged from each column family: drops invalid records, and
 /// reconstructs missing data from other records. Adds each loss to `report`.
-fn repair_records(
-    [agent, tasks, containers, operations, executors, updates, descriptions]: &mut [FamilyContents;
-             7],
-    report: &mut RepairReport,
-) {
+fn repair_records(families: &mut [FamilyContents; 7], report: &mut RepairReport) {
+    drop_invalid_records(families, report);
+
+    let [agent, tasks, containers, _, executors, ..] = families;
+    let last_launch = repair_last_launch(agent, tasks, report);
+    repair_identity(agent, tasks, containers, &last_launch, report);
+
+    report.kept = vec![
+        ("tasks", tasks.len()),
+        ("containers", containers.len()),
+        ("executors", executors.len()),
+    ];
+}
+
+/// Drops the records that cannot be decoded, or that do not match their keys.
+fn drop_invalid_records(families: &mut [FamilyContents; 7], report: &mut RepairReport) {
+    let [agent, tasks, containers, operations, executors, updates, descriptions] = families;
+
     let unreadable = |value: &Vec<u8>| ResourcesRecord::decode(value.as_slice()).is_err();
     if agent.get(RESOURCES).is_some_and(unreadable) {
         agent.remove(RESOURCES);
@@ -69,6 +82,7 @@ fn repair_records(
                 .to_owned(),
         );
     }
+
     retain_valid(operations, OPERATIONS, report, |key, value| {
         let record = OperationRecord::decode(value).ok()?;
         (*record.operation_uuid == *key).then_some(())
@@ -102,6 +116,7 @@ fn repair_records(
             || completed_key(CompletedTaskRecord::decode(value).ok()?.number) == key;
         is_valid.then_some(())
     });
+
     if lost_executors > 0 {
         report.consequences.push(
             "tasks whose executor record is lost will fail (TASK_FAILED), and the agent will kill \
@@ -116,51 +131,62 @@ fn repair_records(
                 .to_owned(),
         );
     }
-    let last_launch = agent.get(LAST_LAUNCH).map(|value| LastLaunch::decode(value.as_slice()));
-    let last_launch = match last_launch {
-        Some(Ok(last)) => last.position.unwrap_or_default(),
-        found => {
-            agent.remove(LAST_LAUNCH);
-            if found.is_some() || !tasks.is_empty() {
-                report.lost.push(
-                    "the sequence number of the last launch received from the master".to_owned(),
-                );
-                report.consequences.push(
-                    "the master may report that lost tasks never ran (TASK_DROPPED)".to_owned(),
-                );
-            }
-            LaunchPosition::default()
-        }
-    };
-    let identity = agent.get(IDENTITY).map(|value| AgentIdentity::decode(value.as_slice()));
-    let has_id = |identity: &AgentIdentity| identity.info.as_ref().is_some_and(|i| i.id.is_some());
-    match identity {
-        Some(Ok(identity)) if has_id(&identity) => {}
-        found => {
-            agent.remove(IDENTITY);
-            if let Some(identity) = reconstruct_identity(tasks, containers, &last_launch) {
-                let id =
-                    identity.info.as_ref().and_then(|info| info.id.clone()).unwrap_or_default();
-                agent.insert(IDENTITY.to_vec(), identity.encode_to_vec());
-                report.lost.push(format!(
-                    "the agent's identity, except its id '{}', which was recovered from its tasks",
-                    id.value
-                ));
-            } else if found.is_some() || !tasks.is_empty() {
-                report.lost.push("the agent's identity".to_owned());
-                report.consequences.push(
-                    "the agent joins with a new id and kills its remaining tasks; the master waits for the \
-                     old id and then reports those tasks as unreachable"
-                        .to_owned(),
-                );
-            }
-        }
+}
+
+/// Returns the position of the last launch, or the default if its record is lost.
+fn repair_last_launch(
+    agent: &mut FamilyContents,
+    tasks: &FamilyContents,
+    report: &mut RepairReport,
+) -> LaunchPosition {
+    let found = agent.get(LAST_LAUNCH).map(|value| LastLaunch::decode(value.as_slice()));
+    if let Some(Ok(last)) = found {
+        return last.position.unwrap_or_default();
     }
-    report.kept = vec![
-        ("tasks", tasks.len()),
-        ("containers", containers.len()),
-        ("executors", executors.len()),
-    ];
+
+    agent.remove(LAST_LAUNCH);
+    if found.is_some() || !tasks.is_empty() {
+        report
+            .lost
+            .push("the sequence number of the last launch received from the master".to_owned());
+        report
+            .consequences
+            .push("the master may report that lost tasks never ran (TASK_DROPPED)".to_owned());
+    }
+    LaunchPosition::default()
+}
+
+/// Reconstructs a lost identity from the other records, if that is possible.
+fn repair_identity(
+    agent: &mut FamilyContents,
+    tasks: &FamilyContents,
+    containers: &FamilyContents,
+    last_launch: &LaunchPosition,
+    report: &mut RepairReport,
+) {
+    let found = agent.get(IDENTITY).map(|value| AgentIdentity::decode(value.as_slice()));
+    if let Some(Ok(identity)) = &found
+        && identity.info.as_ref().is_some_and(|info| info.id.is_some())
+    {
+        return;
+    }
+
+    agent.remove(IDENTITY);
+    if let Some(identity) = reconstruct_identity(tasks, containers, last_launch) {
+        let id = identity.info.as_ref().and_then(|info| info.id.clone()).unwrap_or_default();
+        agent.insert(IDENTITY.to_vec(), identity.encode_to_vec());
+        report.lost.push(format!(
+            "the agent's identity, except its id '{}', which was recovered from its tasks",
+            id.value
+        ));
+    } else if found.is_some() || !tasks.is_empty() {
+        report.lost.push("the agent's identity".to_owned());
+        report.consequences.push(
+            "the agent joins with a new id and kills its remaining tasks; the master waits for the \
+             old id and then reports those tasks as unreachable"
+                .to_owned(),
+        );
+    }
 }
 
 /// Removes the records for which `check` returns `None`, and lists them as lost in `report`.

@@ -90,6 +90,7 @@ pub(super) fn environment(
 ) -> Result<Vec<(OsString, OsString)>, EnvironmentError> {
     let mut variables: BTreeMap<String, OsString> = BTreeMap::new();
     let mut set = |name: &str, value: OsString| variables.insert(name.to_owned(), value);
+
     set("PATH", DEFAULT_PATH.into());
     set("HOME", user.home.clone().into());
     set("USER", user.name.clone().into());
@@ -101,6 +102,7 @@ pub(super) fn environment(
     for (name, value) in operator_variables {
         set(name, value.into());
     }
+
     set("MESOS_FRAMEWORK_ID", spec.framework_id.as_str().into());
     set("MESOS_EXECUTOR_ID", spec.executor_id.as_str().into());
     if let Some(task) = spec.task() {
@@ -122,6 +124,7 @@ pub(super) fn environment(
             set(name, value.into());
         }
     }
+
     let ports: Vec<String> = spec
         .resources
         .ports()
@@ -141,9 +144,11 @@ pub(super) fn environment(
             set(&format!("PORT{number}"), port.into());
         }
     }
+
     for (name, value) in added {
         set(name, value.into());
     }
+
     let mut secret_bytes = 0;
     for variable in own_variables {
         let value = match (variable.r#type(), &variable.secret) {
@@ -159,6 +164,7 @@ pub(super) fn environment(
         };
         set(&variable.name, value);
     }
+
     check_size(&variables)?;
     Ok(variables.into_iter().map(|(name, value)| (name.into(), value)).collect())
 }

@@ -7,7 +7,9 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use mezzo_agent_container::{ContainerEvent, ContainerSpec, LaunchStage, SANDBOX_IN_IMAGE};
+use mezzo_agent_container::{
+    ContainerEvent, ContainerSpec, LaunchStage, ProcessSpec, SANDBOX_IN_IMAGE,
+};
 use mezzo_agent_fetcher::Fetcher;
 use mezzo_agent_images::Image;
 use mezzo_types::{ContainerRequest, NetworkMode, SeccompRequest};
@@ -89,41 +91,14 @@ pub(super) fn prepare(
     launch: &ValidatedLaunch,
     cancellation: &CancellationToken,
 ) -> Result<PreparedLaunch, LaunchError> {
-    let (config, request, (image, _)) = (services.config, &launch.request, launch.split_images());
-    let (command, user) = match image {
-        _ if spec.is_pod() => (Ok(CommandLine::default()), Ok(User::of_pod())),
-        Some(image) => (
-            CommandLine::in_image(spec.command(), request, image.config()),
-            User::in_image(spec, request, image),
-        ),
-        None => (
-            CommandLine::from_command_info(spec.command()),
-            services
-                .users
-                .find(&spec.user, Instant::now())
-                .and_then(|user| user.for_task(config.master_user)),
-        ),
-    };
-    let user = match launch.inheritance() {
-        Some(inheritance) => inheritance.user(spec, request, user),
-        None => user,
-    };
-    let command = command.map_err(invalid_task)?;
-    let user = user.map_err(invalid_task)?;
+    let config = services.config;
+    let request = &launch.request;
+    let (image, _) = launch.split_images();
+
+    let (command, user) = command_and_user(services, spec, launch)?;
     let demand = demand(&config.isolation_options.gpus, spec, launch, &user)?;
     let mut plan = services.isolators.prepare(&demand).map_err(invalid_task)?;
-    let process = &mut plan.process;
-    let policy = Policy {
-        allow_privileged: config.allow_privileged,
-        is_root: user.is_root(),
-        uses_cni: launch.network.as_ref().is_some_and(OwnNetwork::uses_cni),
-    };
-    settings::apply(request, policy, process).map_err(invalid_task)?;
-    process.stop_signal = settings::stop_signal(request, image).map_err(invalid_task)?;
-    process.container = spec.container_id.to_string();
-    process.program = command.program.into_vec();
-    process.arguments = command.arguments.into_iter().map(OsStringExt::into_vec).collect();
-    (process.uid, process.gid, process.groups) = (user.uid, user.gid, user.groups.clone());
+    configure_process(config, spec, launch, command, &user, &mut plan.process)?;
     if let Some(network) = &launch.network {
         network::join(config, spec, network, &mut plan);
     }
@@ -135,26 +110,115 @@ pub(super) fn prepare(
         stage: LaunchStage::Sandbox,
         message: format!("could not store the disk limit of the sandbox: {error}"),
     })?;
+
     logs::configure(&request.logs, config.sandboxes.logs, &sandbox);
     if image.is_some() {
-        plan.cdi.warnings.iter().for_each(|warning| logs::warn(&sandbox, warning));
+        for warning in &plan.cdi.warnings {
+            logs::warn(&sandbox, warning);
+        }
         plan.driver = DriverFiles::resolve(&plan.cdi.edits)
             .map_err(LaunchError::at_stage(LaunchStage::Isolate))?;
     }
+
     // Set up the volumes before fetching files. A fetched archive could otherwise put a symbolic
     // link at a volume's path that leads out of the sandbox.
     if !spec.is_pod() {
         add_file_systems(services, spec, launch, &sandbox, owner, &mut plan, cancellation)?;
     }
+
     let visible_path = if image.is_some() { Path::new(SANDBOX_IN_IMAGE) } else { &sandbox.path };
     secret_files::link(request, &sandbox, visible_path, owner).map_err(invalid_task)?;
+    add_environment(config, spec, launch, &user, visible_path, &mut plan, cancellation)?;
+
+    if !spec.uris().is_empty() {
+        let shared = fetch::fetch(services, spec, &user, &sandbox.path, cancellation)?;
+        plan.process.mounts.extend(shared);
+        mezzo_fault_points::hit!("agent.launch.fetched");
+    }
+    Ok(PreparedLaunch { demand, plan, sandbox })
+}
+
+/// Determines the command and the user that runs it.
+fn command_and_user(
+    services: &Services<'_>,
+    spec: &ContainerSpec,
+    launch: &ValidatedLaunch,
+) -> Result<(CommandLine, User), LaunchError> {
+    let request = &launch.request;
+    let (image, _) = launch.split_images();
+    let (command, user) = match image {
+        _ if spec.is_pod() => (Ok(CommandLine::default()), Ok(User::of_pod())),
+        Some(image) => (
+            CommandLine::in_image(spec.command(), request, image.config()),
+            User::in_image(spec, request, image),
+        ),
+        None => (
+            CommandLine::from_command_info(spec.command()),
+            services
+                .users
+                .find(&spec.user, Instant::now())
+                .and_then(|user| user.for_task(services.config.master_user)),
+        ),
+    };
+
+    let user = match launch.inheritance() {
+        Some(inheritance) => inheritance.user(spec, request, user),
+        None => user,
+    };
+    let command = command.map_err(invalid_task)?;
+    let user = user.map_err(invalid_task)?;
+    Ok((command, user))
+}
+
+/// Applies the request's settings, the command and the user to `process`.
+fn configure_process(
+    config: &ContainerizerConfig,
+    spec: &ContainerSpec,
+    launch: &ValidatedLaunch,
+    command: CommandLine,
+    user: &User,
+    process: &mut ProcessSpec,
+) -> Result<(), LaunchError> {
+    let request = &launch.request;
+    let (image, _) = launch.split_images();
+    let policy = Policy {
+        allow_privileged: config.allow_privileged,
+        is_root: user.is_root(),
+        uses_cni: launch.network.as_ref().is_some_and(OwnNetwork::uses_cni),
+    };
+    settings::apply(request, policy, process).map_err(invalid_task)?;
+    process.stop_signal = settings::stop_signal(request, image).map_err(invalid_task)?;
+
+    process.container = spec.container_id.to_string();
+    process.program = command.program.into_vec();
+    process.arguments = command.arguments.into_iter().map(OsStringExt::into_vec).collect();
+    process.uid = user.uid;
+    process.gid = user.gid;
+    process.groups = user.groups.clone();
+    Ok(())
+}
+
+/// Adds the environment variables and the secret files to `plan`. The container sees its sandbox at
+/// `visible_path`.
+fn add_environment(
+    config: &ContainerizerConfig,
+    spec: &ContainerSpec,
+    launch: &ValidatedLaunch,
+    user: &User,
+    visible_path: &Path,
+    plan: &mut IsolationPlan,
+    cancellation: &CancellationToken,
+) -> Result<(), LaunchError> {
+    let request = &launch.request;
+    let (image, _) = launch.split_images();
 
     let added = image.into_iter().flat_map(|image| image_variables(image, &plan.process));
     let added = added.chain(std::mem::take(&mut plan.driver.environment));
     let added = added.chain(plan.environment.iter().chain(&request.overrides.environment).cloned());
     let mut variables =
-        environment(spec, &user, visible_path, config, &Vec::from_iter(added), cancellation)
+        environment(spec, user, visible_path, config, &Vec::from_iter(added), cancellation)
             .map_err(invalid_task)?;
+
     for (name, value) in &launch.plugin_variables {
         variables.retain(|(other, _)| other != name.as_str());
         variables.push((name.into(), value.into()));
@@ -162,6 +226,7 @@ pub(super) fn prepare(
     if let Some(directory) = plan.driver.library_directory {
         add_library_directory(&mut variables, directory);
     }
+
     plan.process.secrets =
         secret_files::contents(spec, request, &config.secrets, &variables, cancellation)
             .map_err(invalid_task)?;
@@ -170,13 +235,7 @@ pub(super) fn prepare(
         .iter()
         .map(|(name, value)| [name.as_bytes(), b"=", value.as_bytes()].concat())
         .collect();
-
-    if !spec.uris().is_empty() {
-        let shared = fetch::fetch(services, spec, &user, &sandbox.path, cancellation)?;
-        plan.process.mounts.extend(shared);
-        mezzo_fault_points::hit!("agent.launch.fetched");
-    }
-    Ok(PreparedLaunch { demand, plan, sandbox })
+    Ok(())
 }
 
 /// Connects the container's process to its input and output, and to the parent of a subcontainer.

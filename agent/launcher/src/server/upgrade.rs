@@ -241,31 +241,10 @@ impl Server {
         let ended = state.ended.iter().cloned().map(container_of);
         let ended = ended.collect::<Option<Vec<_>>>().ok_or(RestoreError::UnknownEndedState)?;
 
-        let connections = state.connections.iter().map(|peer| peer.socket);
-        let pipes = state.live.iter().filter_map(|live| live.status_pipe);
-        let watched: Vec<RawFd> = connections.chain(pipes).collect();
-        let others = state.live.iter().map(|live| live.exit_file).chain(state.port);
-        let mut listed_fds: Vec<RawFd> =
-            watched.iter().copied().chain(others).chain([state.listener, state.lock]).collect();
-        listed_fds.sort_unstable();
-        if listed_fds.windows(2).any(|pair| pair[0] == pair[1]) {
-            return Err(RestoreError::DuplicateDescriptor);
-        }
-        if let Some(number) = listed_fds.iter().find(|number| !inherited.contains_key(*number)) {
-            return Err(RestoreError::ClosedDescriptor(*number));
-        }
-        let poller =
-            Poller::new(inherited[&state.listener].as_fd()).map_err(RestoreError::Epoll)?;
-        for (token, number) in (FIRST_SOURCE_TOKEN..).zip(&watched) {
-            // Register for input only. If a connection has queued packets, the first attempt to
-            // send them adds `EPOLLOUT`.
-            let interest = EpollEvent::new(EpollFlags::EPOLLIN, token);
-            let added = poller.epoll.add(&inherited[number], interest);
-            added.map_err(|errno| RestoreError::Epoll(errno.into()))?;
-        }
+        let poller = Self::restore_poller(&state, inherited)?;
 
-        // No step can fail from here on. In particular `take` succeeds, because the checks above
-        // have shown that all descriptors were inherited and are distinct.
+        // No step can fail from here on. In particular `take` succeeds, because `restore_poller`
+        // has shown that all descriptors were inherited and are distinct.
         let mut take =
             |number: RawFd| inherited.remove(&number).ok_or(RestoreError::ClosedDescriptor(number));
         let endpoint = Endpoint {
@@ -273,12 +252,14 @@ impl Server {
             lock: take(state.lock)?.into(),
             listener: UnixListener::from(take(state.listener)?),
         };
+
         let mut sources = BTreeMap::new();
         let mut tokens = FIRST_SOURCE_TOKEN..;
         for Peer { socket, waiting } in state.connections {
             let connection = Connection::restore(take(socket)?, waiting);
             sources.extend(tokens.next().zip(Some(Source::Connection(connection))));
         }
+
         let mut table = Table::default();
         let mut launching = BTreeMap::new();
         for (container, saved) in live.into_iter().zip(state.live) {
@@ -296,6 +277,7 @@ impl Server {
         for container in ended {
             table.restore_ended(container);
         }
+
         // The previous binary may have had other defaults.
         let open_files = default_limits::apply().unwrap_or((state.soft_files, state.hard_files));
         let mut server = Server {
@@ -316,10 +298,41 @@ impl Server {
             accept_paused: false,
             shutting_down: false,
         };
+
         for token in FIRST_SOURCE_TOKEN..server.next_source {
             server.flush(token);
         }
         Ok(server)
+    }
+
+    /// Checks that all descriptors in `state` were inherited and are distinct, and registers the
+    /// connections and status pipes with a new poller.
+    fn restore_poller(state: &State, inherited: &InheritedFds) -> Result<Poller, RestoreError> {
+        let connections = state.connections.iter().map(|peer| peer.socket);
+        let pipes = state.live.iter().filter_map(|live| live.status_pipe);
+        let watched: Vec<RawFd> = connections.chain(pipes).collect();
+
+        let others = state.live.iter().map(|live| live.exit_file).chain(state.port);
+        let mut listed_fds: Vec<RawFd> =
+            watched.iter().copied().chain(others).chain([state.listener, state.lock]).collect();
+        listed_fds.sort_unstable();
+        if listed_fds.windows(2).any(|pair| pair[0] == pair[1]) {
+            return Err(RestoreError::DuplicateDescriptor);
+        }
+        if let Some(number) = listed_fds.iter().find(|number| !inherited.contains_key(*number)) {
+            return Err(RestoreError::ClosedDescriptor(*number));
+        }
+
+        let poller =
+            Poller::new(inherited[&state.listener].as_fd()).map_err(RestoreError::Epoll)?;
+        for (token, number) in (FIRST_SOURCE_TOKEN..).zip(&watched) {
+            // Register for input only. If a connection has queued packets, the first attempt to
+            // send them adds `EPOLLOUT`.
+            let interest = EpollEvent::new(EpollFlags::EPOLLIN, token);
+            let added = poller.epoll.add(&inherited[number], interest);
+            added.map_err(|errno| RestoreError::Epoll(errno.into()))?;
+        }
+        Ok(poller)
     }
 }
 
