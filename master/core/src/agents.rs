@@ -75,6 +75,7 @@ impl Master {
         if let Some(message) = &message.message {
             self.statistics.agent_message_received(message);
         }
+
         match (message.message, agent) {
             (Some(FromAgent::Register(register)), None) => {
                 if let Err(refusal) = self.register(now, link, peer, principal, *register) {

@@ -24,7 +24,7 @@ pub(crate) use self::inverse::InverseOffers;
 pub(crate) use self::table::{Offer, OfferIds, Offers};
 use crate::agents::Agent;
 use crate::effect::{NewOffer, ViewChange};
-use crate::frameworks::has_capability;
+use crate::frameworks::{Framework, has_capability};
 use crate::master::Master;
 use crate::occupancy::Cluster;
 use crate::timers::Timer;
@@ -66,100 +66,68 @@ struct Batch {
     bytes: usize,
 }
 
+/// The new offers to one framework, divided into OFFERS events.
+#[derive(Default)]
+struct UnsentOffers {
+    /// The log position that the offers must wait for, so that an agent is not offered before its
+    /// registration is committed.
+    after: Position,
+    batches: Vec<Batch>,
+}
+
+impl UnsentOffers {
+    fn push(&mut self, offer: v1::Offer, bytes: usize, after: Position) {
+        self.after = self.after.max(after);
+
+        if self.batches.last().is_none_or(|batch| batch.bytes + bytes > EVENT_BYTES) {
+            self.batches.push(Batch::default());
+        }
+        if let Some(batch) = self.batches.last_mut() {
+            batch.offers.push(offer);
+            batch.bytes += bytes;
+        }
+    }
+}
+
+/// Builds the message that offers `allocation`.
+fn offer_message(
+    id: &OfferId,
+    allocation: &Allocation,
+    agent: &Agent,
+    framework: &Framework,
+    unavailability: Option<v1::Unavailability>,
+) -> v1::Offer {
+    v1::Offer {
+        id: id.into(),
+        framework_id: (&allocation.framework).into(),
+        agent_id: (&allocation.agent).into(),
+        hostname: agent.info().hostname.clone(),
+        url: Some(agent_url(agent)),
+        domain: agent.info().domain.clone(),
+        resources: resources_for_framework(framework.info(), &allocation.resources),
+        attributes: agent.info().attributes.clone(),
+        allocation_info: Some(v1::resource::AllocationInfo {
+            role: Some(allocation.role.to_string()),
+        }),
+        executor_ids: agent
+            .executors_of(&allocation.framework)
+            .map(|(executor, _)| executor.into())
+            .collect(),
+        unavailability,
+        lacks_cluster_network: None,
+        volume_drivers: agent.volume_drivers(&allocation.role),
+    }
+}
+
 impl Master {
     /// Turns allocations into offers, and sends them in as few OFFERS events as their size allows.
     pub(crate) fn make_offers(&mut self, now: Now, allocations: Vec<Allocation>) {
-        // Track the log position that each framework's offers must wait for, so that an agent is
-        // not offered before its registration is committed.
-        let mut by_framework: BTreeMap<FrameworkId, (Position, Vec<Batch>)> = BTreeMap::new();
+        let mut unsent = BTreeMap::new();
         for allocation in allocations {
-            let unavailability = self.unavailability_of(&allocation.agent);
-            let Some(agent) = self.agents.get_mut(&allocation.agent) else { continue };
-            let Some(framework) = self.frameworks.get_mut(&allocation.framework) else { continue };
-            let serial = self.offers.next_serial();
-            let id = self.offers.next_id(&self.config.master_info.id);
-            let offer = v1::Offer {
-                id: (&id).into(),
-                framework_id: (&allocation.framework).into(),
-                agent_id: (&allocation.agent).into(),
-                hostname: agent.info().hostname.clone(),
-                url: Some(agent_url(agent)),
-                domain: agent.info().domain.clone(),
-                resources: resources_for_framework(framework.info(), &allocation.resources),
-                attributes: agent.info().attributes.clone(),
-                allocation_info: Some(v1::resource::AllocationInfo {
-                    role: Some(allocation.role.to_string()),
-                }),
-                executor_ids: agent
-                    .executors_of(&allocation.framework)
-                    .map(|(executor, _)| executor.into())
-                    .collect(),
-                unavailability,
-                lacks_cluster_network: None,
-                volume_drivers: agent.volume_drivers(&allocation.role),
-            };
-            let encoded = offer.encode_to_vec();
-            let excess_bytes = encoded.len().saturating_sub(TYPICAL_OFFER_BYTES);
-            let principal = framework.principal().cloned();
-            if excess_bytes > 0
-                && (framework.offers().excess_bytes() + excess_bytes > EXCESS_BYTES_MAX
-                    || !self.offers.fits_budget(&principal, excess_bytes))
-            {
-                // This offer would take the outstanding offers of the framework or its principal
-                // over their size limit. Return the resources to the allocator as if the framework
-                // had declined the offer.
-                let Allocation { framework, agent, resources, .. } = allocation;
-                self.allocator.offer_ended(now, &agent, &resources);
-                self.allocator.recover(now, &framework, &agent, &resources, Some(DEFAULT_REFUSE));
-                continue;
-            }
-            if unavailability.is_some() {
-                self.inverse_offers.mark_changed(&allocation.agent);
-            }
-            let due_ns = self.config.offer_timeout.map(|timeout| now.plus(timeout));
-            if let Some(due) = due_ns {
-                self.timers.set(due, Timer::OfferTimeout(id.clone()));
-            }
-            let (after, batches) = by_framework.entry(allocation.framework.clone()).or_default();
-            *after = agent.admitted_position().max(*after);
-            let new_offer = NewOffer {
-                id: id.clone(),
-                framework: allocation.framework.clone(),
-                agent: allocation.agent.clone(),
-                resources: allocation.resources.clone(),
-                encoded: encoded.into(),
-            };
-            let bytes = new_offer.encoded.len();
-            if batches.last().is_none_or(|batch| batch.bytes + bytes > EVENT_BYTES) {
-                batches.push(Batch::default());
-            }
-            if let Some(batch) = batches.last_mut() {
-                batch.offers.push(adapt_to_framework(framework.info(), offer));
-                batch.bytes += bytes;
-            }
-            self.offers.insert(
-                agent,
-                framework,
-                id,
-                Offer {
-                    framework: allocation.framework,
-                    principal,
-                    agent: allocation.agent,
-                    role: allocation.role.to_string(),
-                    resources: allocation.resources,
-                    excess_bytes,
-                    serial,
-                    made_ns: now.mono_ns,
-                    due_ns,
-                },
-            );
-            self.statistics.offers_sent += 1;
-            if let Some(counts) = self.statistics.framework(framework.id()) {
-                counts.offers_sent.add(1);
-            }
-            self.output.view(ViewChange::Offer(new_offer));
+            self.make_offer(now, allocation, &mut unsent);
         }
-        for (id, (after, batches)) in by_framework {
+
+        for (id, UnsentOffers { after, batches }) in unsent {
             let Some(stream) = self.frameworks.stream_of(&id) else { continue };
             for Batch { offers, .. } in batches {
                 let event = Event {
@@ -170,6 +138,80 @@ impl Master {
                 self.send_event(stream, event, after);
             }
         }
+    }
+
+    /// Records an offer of `allocation`, and adds it to `unsent`.
+    fn make_offer(
+        &mut self,
+        now: Now,
+        allocation: Allocation,
+        unsent: &mut BTreeMap<FrameworkId, UnsentOffers>,
+    ) {
+        let unavailability = self.unavailability_of(&allocation.agent);
+        let Some(agent) = self.agents.get_mut(&allocation.agent) else { return };
+        let Some(framework) = self.frameworks.get_mut(&allocation.framework) else { return };
+
+        let serial = self.offers.next_serial();
+        let id = self.offers.next_id(&self.config.master_info.id);
+        let offer = offer_message(&id, &allocation, agent, framework, unavailability);
+        let encoded = offer.encode_to_vec();
+
+        let excess_bytes = encoded.len().saturating_sub(TYPICAL_OFFER_BYTES);
+        let principal = framework.principal().cloned();
+        if excess_bytes > 0
+            && (framework.offers().excess_bytes() + excess_bytes > EXCESS_BYTES_MAX
+                || !self.offers.fits_budget(&principal, excess_bytes))
+        {
+            // This offer would take the outstanding offers of the framework or its principal
+            // over their size limit. Return the resources to the allocator as if the framework
+            // had declined the offer.
+            let Allocation { framework, agent, resources, .. } = allocation;
+            self.allocator.offer_ended(now, &agent, &resources);
+            self.allocator.recover(now, &framework, &agent, &resources, Some(DEFAULT_REFUSE));
+            return;
+        }
+
+        if unavailability.is_some() {
+            self.inverse_offers.mark_changed(&allocation.agent);
+        }
+        let due_ns = self.config.offer_timeout.map(|timeout| now.plus(timeout));
+        if let Some(due) = due_ns {
+            self.timers.set(due, Timer::OfferTimeout(id.clone()));
+        }
+
+        let offer = adapt_to_framework(framework.info(), offer);
+        let unsent = unsent.entry(allocation.framework.clone()).or_default();
+        unsent.push(offer, encoded.len(), agent.admitted_position());
+
+        let new_offer = NewOffer {
+            id: id.clone(),
+            framework: allocation.framework.clone(),
+            agent: allocation.agent.clone(),
+            resources: allocation.resources.clone(),
+            encoded: encoded.into(),
+        };
+        self.offers.insert(
+            agent,
+            framework,
+            id,
+            Offer {
+                framework: allocation.framework,
+                principal,
+                agent: allocation.agent,
+                role: allocation.role.to_string(),
+                resources: allocation.resources,
+                excess_bytes,
+                serial,
+                made_ns: now.mono_ns,
+                due_ns,
+            },
+        );
+
+        self.statistics.offers_sent += 1;
+        if let Some(counts) = self.statistics.framework(framework.id()) {
+            counts.offers_sent.add(1);
+        }
+        self.output.view(ViewChange::Offer(new_offer));
     }
 
     /// Allocates specific resources without an offer, on all agents or on no agent, and rescinds

@@ -3,6 +3,7 @@
 
 #![expect(clippy::result_large_err, reason = "the error is the HTTP response, built once")]
 
+use axum::body::Body;
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
@@ -61,11 +62,11 @@ async fn confirmed_json(
     json_or_jsonp(json, parts.uri.query())
 }
 
-#[expect(deprecated, reason = "legacy endpoints map to deprecated calls")]
 async fn answer(context: Context, path: &str, request: Request) -> Result<Response, Response> {
     let (parts, body) = request.into_parts();
     let caller = Caller::of(&parts.extensions);
     let settings = &context.settings;
+
     let call = match (path, &parts.method) {
         ("/flags", _) => {
             let allowed = caller.check(Action::ViewFlags, None);
@@ -89,15 +90,40 @@ async fn answer(context: Context, path: &str, request: Request) -> Result<Respon
             let status = json::to_string(&settings.maintenance_status(&caller));
             return confirmed_json(&context, status, &parts).await;
         }
+        ("/logging/toggle", &Method::GET) => match form::toggle(parts.uri.query())? {
+            Some(call) => call,
+            None => return Ok(form::level().into_response()),
+        },
+        _ => read_call(&context, path, &parts, body).await?,
+    };
+
+    // Respond with 202 to a resource operation, because the agent applies the operation later.
+    let code = if is_operation(&call) { StatusCode::ACCEPTED } else { StatusCode::OK };
+    // The ACLs may have changed while the body arrived.
+    match invoke(&context, call, &caller.refreshed()).await {
+        Ok(_) => Ok(code.into_response()),
+        Err(refusal) => Err(to_http(refusal)),
+    }
+}
+
+/// Translates a request that changes state into the equivalent operator call.
+#[expect(deprecated, reason = "legacy endpoints map to deprecated calls")]
+async fn read_call(
+    context: &Context,
+    path: &str,
+    parts: &Parts,
+    body: Body,
+) -> Result<Call, Response> {
+    let call = match (path, &parts.method) {
         ("/maintenance/status", other) => return Err(not_allowed(&["GET"], other)),
         ("/weights", &Method::PUT) => {
-            let body = receive(&context, &parts.headers, body).await?;
+            let body = receive(context, &parts.headers, body).await?;
             let weights = body.parse(|body| parse_array("weight_infos", "weights", &body)).await;
             Call { update_weights: Some(weights?), ..call_of(Type::UpdateWeights) }
         }
         ("/weights", other) => return Err(not_allowed(&["GET", "PUT"], other)),
         ("/quota", &Method::POST) => {
-            let body = receive(&context, &parts.headers, body).await?;
+            let body = receive(context, &parts.headers, body).await?;
             let quota =
                 body.parse(|body| parse_object::<QuotaRequest>("set quota request", &body)).await;
             let set_quota = Some(call::SetQuota { quota_request: quota? });
@@ -109,7 +135,7 @@ async fn answer(context: Context, path: &str, request: Request) -> Result<Respon
         }
         ("/quota", other) => return Err(not_allowed(&["GET", "POST", "DELETE"], other)),
         ("/maintenance/schedule", &Method::POST) => {
-            let body = receive(&context, &parts.headers, body).await?;
+            let body = receive(context, &parts.headers, body).await?;
             let schedule =
                 body.parse(|body| parse_object::<Schedule>("maintenance schedule", &body));
             let schedule = schedule.await?;
@@ -120,25 +146,25 @@ async fn answer(context: Context, path: &str, request: Request) -> Result<Respon
         }
         ("/maintenance/schedule", other) => return Err(not_allowed(&["GET", "POST"], other)),
         ("/machine/down", &Method::POST) => {
-            let body = receive(&context, &parts.headers, body).await?;
+            let body = receive(context, &parts.headers, body).await?;
             let machines =
                 body.parse(|body| parse_array("machines", "list of machines", &body)).await;
             Call { start_maintenance: Some(machines?), ..call_of(Type::StartMaintenance) }
         }
         ("/machine/up", &Method::POST) => {
-            let body = receive(&context, &parts.headers, body).await?;
+            let body = receive(context, &parts.headers, body).await?;
             let machines =
                 body.parse(|body| parse_array("machines", "list of machines", &body)).await;
             Call { stop_maintenance: Some(machines?), ..call_of(Type::StopMaintenance) }
         }
         ("/teardown", &Method::POST) => {
-            let body = receive(&context, &parts.headers, body).await?;
+            let body = receive(context, &parts.headers, body).await?;
             let value = body.parse(|body| form::required_field(&body, "frameworkId")).await?;
             let framework_id = v1::FrameworkId { value };
             Call { teardown: Some(call::Teardown { framework_id }), ..call_of(Type::Teardown) }
         }
         ("/reserve" | "/unreserve" | "/create-volumes" | "/destroy-volumes", &Method::POST) => {
-            let body = receive(&context, &parts.headers, body).await?;
+            let body = receive(context, &parts.headers, body).await?;
             let path = path.to_owned();
             body.parse(move |body| form::operation(&path, &body)).await?
         }
@@ -149,10 +175,6 @@ async fn answer(context: Context, path: &str, request: Request) -> Result<Respon
         ) => {
             return Err(not_allowed(&["POST"], other));
         }
-        ("/logging/toggle", &Method::GET) => match form::toggle(parts.uri.query())? {
-            Some(call) => call,
-            None => return Ok(form::level().into_response()),
-        },
         ("/logging/toggle", other) => return Err(not_allowed(&["GET"], other)),
         (path, &Method::DELETE) => {
             let role = mezzo_http_server::percent_decoded(
@@ -163,13 +185,7 @@ async fn answer(context: Context, path: &str, request: Request) -> Result<Respon
         }
         (_, other) => return Err(not_allowed(&["DELETE"], other)),
     };
-    // Respond with 202 to a resource operation, because the agent applies the operation later.
-    let code = if is_operation(&call) { StatusCode::ACCEPTED } else { StatusCode::OK };
-    // The ACLs may have changed while the body arrived.
-    match invoke(&context, call, &caller.refreshed()).await {
-        Ok(_) => Ok(code.into_response()),
-        Err(refusal) => Err(to_http(refusal)),
-    }
+    Ok(call)
 }
 
 pub(super) fn call_of(kind: Type) -> Call {

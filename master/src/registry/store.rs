@@ -270,7 +270,9 @@ fn add_command(batch: &mut Batch, kind: &Kind) {
             batch.add_delete(FRAMEWORKS, remove.framework_id.as_str());
         }
         Kind::PlaceTasks(place) => {
-            place.placements.iter().for_each(|placement| add_placement(batch, placement));
+            for placement in &place.placements {
+                add_placement(batch, placement);
+            }
         }
         Kind::ForgetTasks(forget) => {
             for task in &forget.tasks {
@@ -278,11 +280,17 @@ fn add_command(batch: &mut Batch, kind: &Kind) {
             }
         }
         Kind::PutOperations(put) => {
-            put.operations.iter().for_each(|operation| add_operation(batch, operation));
+            for operation in &put.operations {
+                add_operation(batch, operation);
+            }
         }
         Kind::EndResize(end) => {
-            end.operation.iter().for_each(|operation| add_operation(batch, operation));
-            end.placement.iter().for_each(|placement| add_placement(batch, placement));
+            if let Some(operation) = &end.operation {
+                add_operation(batch, operation);
+            }
+            if let Some(placement) = &end.placement {
+                add_placement(batch, placement);
+            }
         }
         Kind::ForgetOperations(forget) => {
             for uuid in &forget.operation_uuids {
@@ -407,11 +415,10 @@ mod tests {
         Kind::PutQuotas(PutQuotas { quotas: quotas.iter().map(config).collect() })
     }
 
-    /// The store must agree with the core's registry after every entry, after reopening, and when
-    /// an entry is applied twice.
-    #[test]
-    fn store_matches_core_registry() {
-        let dir = tempfile::tempdir().expect("a temporary directory");
+    /// Returns log entries that add and remove records of many kinds.
+    fn sample_entries() -> Vec<CommandBatch> {
+        use framework_record::State::{Active, Completed};
+
         let agent = AgentRecord {
             info: Some(v1::AgentInfo {
                 id: Some(v1::AgentId { value: "a".to_owned() }),
@@ -420,8 +427,8 @@ mod tests {
             }),
             ..AgentRecord::default()
         };
-        use framework_record::State::{Active, Completed};
-        let entries = [
+
+        vec![
             entry(vec![Kind::PutCounters(PutCounters {
                 counters: Some(Counters {
                     cluster_id: "c".to_owned(),
@@ -458,17 +465,29 @@ mod tests {
                 masters: vec![MasterRecord { node_id: 1, ..MasterRecord::default() }],
             })]),
             entry(vec![Kind::PutFormat(PutFormat { format: NEWEST_FORMAT })]),
-        ];
+        ]
+    }
+
+    /// The store must agree with the core's registry after every entry, after reopening, and when
+    /// an entry is applied twice.
+    #[test]
+    fn store_matches_core_registry() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let entries = sample_entries();
+
         let mut expected = Registry::default();
         {
             let store = RegistryStore::open(dir.path()).expect("opens");
             for (index, entry) in (1..).zip(&entries) {
-                entry.commands.iter().for_each(|command| expected.apply(command));
+                for command in &entry.commands {
+                    expected.apply(command);
+                }
                 store.apply(index, entry).expect("writes");
                 store.apply(index, entry).expect("applying the entry again should succeed");
                 assert_eq!(store.load().expect("reads"), (expected.clone(), index));
             }
         }
+
         let store = RegistryStore::open(dir.path()).expect("the store should reopen");
         assert_eq!(store.load().expect("reads"), (expected.clone(), entries.len() as u64));
         assert_eq!(
@@ -478,6 +497,7 @@ mod tests {
         );
         let remaining = (expected.operations.len(), expected.weights.len(), expected.quotas.len());
         assert_eq!(remaining, (1, 1, 1), "{expected:?}");
+
         // These keys must never change: they are on disk, and masters of different releases
         // exchange them.
         let keys = REGISTRY.into_iter().flat_map(|family| {

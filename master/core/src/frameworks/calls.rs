@@ -79,7 +79,7 @@ impl Master {
     ) -> Result<(Answer, Position), Refusal> {
         size::call(&call)?;
         let kind = call.r#type.and_then(|number| Type::try_from(number).ok());
-        let accepted = (Answer::Accepted, Position(0));
+
         match kind {
             Some(Type::Accept) => {
                 let accept = call.accept.unwrap_or_default();
@@ -100,10 +100,8 @@ impl Master {
                     *call.resize.unwrap_or_default();
                 let size = v1::TaskSize { resources, limits };
                 let requester = Requester::Framework(operation_id);
-                return Ok((
-                    Answer::Accepted,
-                    self.resize(now, id, &(&task_id).into(), size, requester)?,
-                ));
+                let position = self.resize(now, id, &(&task_id).into(), size, requester)?;
+                return Ok((Answer::Accepted, position));
             }
             Some(Type::Decline) => {
                 let decline = call.decline.unwrap_or_default();
@@ -176,7 +174,7 @@ impl Master {
                 )));
             }
         }
-        Ok(accepted)
+        Ok((Answer::Accepted, Position(0)))
     }
 
     /// Returns whether the framework is subscribed to all `roles`. As in Mesos, a REVIVE or

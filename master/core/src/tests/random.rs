@@ -200,180 +200,237 @@ fn operator_command(agent: &str, kind: u8, amount: u8) -> OperatorCommand {
 
 /// Runs the steps and returns a transcript of the master's outputs.
 fn run_steps(steps: &[Step]) -> String {
-    let mut cluster = Cluster::with(|config| {
-        config.agent_removal_rate_limit =
-            Some(RateLimit { permits: 1, per: Duration::from_secs(120) });
-        config.registry_max_agent_count = 1;
-        config.registry_max_agent_age = Duration::from_secs(3600);
-    });
-    // Number of CPUs of each agent, tracked so that an agent never reregisters with fewer CPUs than
-    // before.
-    let mut agent_cpus = [8u8; 4];
-    let mut frameworks: Vec<(StreamId, mezzo_proto::v1::FrameworkId)> = Vec::new();
-    let mut agents: Vec<(LinkId, String)> = Vec::new();
-    let mut offers: Vec<Vec<mezzo_proto::v1::Offer>> = Vec::new();
-    let mut launched = 0u32;
-    let mut transcript = String::new();
+    let mut run = Run::new();
     for step in steps {
-        match step {
+        if matches!(step, Step::FailOver) {
+            run.cluster = run.cluster.fail_over();
+        }
+        if run.apply(step).is_some() {
+            run.collect_events();
+        }
+    }
+    run.transcript
+}
+
+/// A master with the frameworks and agents that the steps have added.
+struct Run {
+    cluster: Cluster,
+    frameworks: Vec<(StreamId, v1::FrameworkId)>,
+    /// The unanswered offers of each framework.
+    offers: Vec<Vec<v1::Offer>>,
+    agents: Vec<(LinkId, String)>,
+    /// Number of CPUs of each agent, tracked so that an agent never reregisters with fewer CPUs
+    /// than before.
+    agent_cpus: [u8; 4],
+    launched: u32,
+    transcript: String,
+}
+
+impl Run {
+    fn new() -> Self {
+        let cluster = Cluster::with(|config| {
+            config.agent_removal_rate_limit =
+                Some(RateLimit { permits: 1, per: Duration::from_secs(120) });
+            config.registry_max_agent_count = 1;
+            config.registry_max_agent_age = Duration::from_secs(3600);
+        });
+        Self {
+            cluster,
+            frameworks: Vec::new(),
+            offers: Vec::new(),
+            agents: Vec::new(),
+            agent_cpus: [8; 4],
+            launched: 0,
+            transcript: String::new(),
+        }
+    }
+
+    /// Returns `None` if the step is skipped, because its framework, agent or offer is missing.
+    fn apply(&mut self, step: &Step) -> Option<()> {
+        let Self { cluster, frameworks, agents, offers, .. } = self;
+        match *step {
             Step::Framework if frameworks.len() < 4 => {
                 frameworks
                     .push(cluster.framework(framework_info(frameworks.len().is_multiple_of(2))));
                 offers.push(Vec::new());
             }
             Step::Agent if agents.len() < 4 => agents.push(cluster.agent("cpus:8;mem:1024")),
-            Step::Advance(ms) => cluster.advance(Duration::from_millis(u64::from(*ms))),
-            Step::Launch { framework, tasks, cpus } => {
-                let Some((stream, id)) = frameworks.get(*framework) else { continue };
-                let Some(offer) = offers[*framework].pop() else { continue };
-                let names = (0..*tasks).map(|_| {
-                    launched += 1;
-                    format!("t{}", launched % 12)
-                });
-                let agent = offer.agent_id.value.clone();
-                // To cover both kinds of tasks, use a custom executor if `cpus` is a multiple of
-                // three, and a command task otherwise.
-                let tasks = names.map(|n| {
-                    let info = task(&n, &agent, &format!("cpus:{cpus}"));
-                    match cpus % 3 {
-                        0 => for_executor(info),
-                        _ => info,
-                    }
-                });
-                let tasks = tasks.collect();
-                let is_subscribed = cluster.master.frameworks.of_stream(*stream).is_some();
-                if is_subscribed {
-                    cluster.launch(*stream, id, &[&offer], tasks);
-                }
-            }
+            Step::Framework | Step::Agent => {}
+            Step::Advance(ms) => cluster.advance(Duration::from_millis(u64::from(ms))),
+            Step::Wait(minutes) => cluster.advance(Duration::from_secs(u64::from(minutes) * 60)),
+            Step::Launch { framework, tasks, cpus } => self.launch(framework, tasks, cpus)?,
             Step::Decline { framework } => {
-                let Some((stream, id)) = frameworks.get(*framework) else { continue };
-                let offer_ids = offers[*framework].drain(..).map(|o| o.id).collect();
+                let offer_ids = offers.get_mut(framework)?.drain(..).map(|o| o.id).collect();
                 let decline = call::Decline { offer_ids, filters: None };
-                let kind = call::Type::Decline;
-                let result = cluster.call(*stream, id, kind, |c| c.decline = Some(decline));
-                transcript.push_str(&format!("{result:?}\n"));
+                self.call(framework, call::Type::Decline, |c| c.decline = Some(decline))?;
             }
-            Step::Update { framework, task, state } => {
-                let Some((_, id)) = frameworks.get(*framework) else { continue };
-                let state = STATES[usize::from(*state) % STATES.len()];
-                for (link, _) in agents.clone() {
-                    if cluster.master.agents.of_link(link).is_some() {
-                        cluster.update(link, id, &format!("t{task}"), state, *task + 1);
-                    }
-                }
-            }
-            Step::Acknowledge { framework, task } => {
-                let Some((stream, id)) = frameworks.get(*framework) else { continue };
-                if cluster.master.frameworks.of_stream(*stream).is_none() {
-                    continue;
-                }
-                for (_, agent) in agents.clone() {
-                    cluster.acknowledge(*stream, id, &agent, &format!("t{task}"), *task + 1);
-                }
-            }
+            Step::Update { framework, task, state } => self.update(framework, task, state)?,
+            Step::Acknowledge { framework, task } => self.acknowledge(framework, task)?,
             Step::DropStream { framework } => {
-                let Some((stream, _)) = frameworks.get(*framework) else { continue };
+                let (stream, _) = frameworks.get(framework)?;
                 cluster.input(Input::StreamClosed { stream: *stream });
             }
             Step::DropLink { agent } => {
-                let Some((link, _)) = agents.get(*agent) else { continue };
+                let (link, _) = agents.get(agent)?;
                 cluster.input(Input::LinkClosed { link: *link });
             }
-            Step::Suppress { framework } | Step::Revive { framework } => {
-                let Some((stream, id)) = frameworks.get(*framework) else { continue };
-                let kind = match step {
-                    Step::Suppress { .. } => call::Type::Suppress,
-                    _ => call::Type::Revive,
-                };
-                let result = cluster.call(*stream, id, kind, |_| {});
-                transcript.push_str(&format!("{result:?}\n"));
-            }
-            Step::Teardown { framework } => {
-                let Some((stream, id)) = frameworks.get(*framework) else { continue };
-                let result = cluster.call(*stream, id, call::Type::Teardown, |_| {});
-                transcript.push_str(&format!("{result:?}\n"));
-            }
-            Step::Wait(minutes) => cluster.advance(Duration::from_secs(u64::from(*minutes) * 60)),
-            Step::Pong { agent } => {
-                let Some((link, _)) = agents.get(*agent) else { continue };
-                if cluster.master.agents.of_link(*link).is_some() {
-                    cluster.send_from_agent(*link, ToMaster::Pong(Pong {}));
-                }
-            }
+            Step::Suppress { framework } => self.call(framework, call::Type::Suppress, |_| {})?,
+            Step::Revive { framework } => self.call(framework, call::Type::Revive, |_| {})?,
+            Step::Teardown { framework } => self.call(framework, call::Type::Teardown, |_| {})?,
+            Step::Pong { agent } => self.send_if_connected(agent, [ToMaster::Pong(Pong {})])?,
             Step::Reregister { agent, tasks, boot, cpus } => {
-                let Some((link, id)) = agents.get_mut(*agent) else { continue };
-                if cluster.master.agents.is_gone(id.as_str()) {
-                    continue;
-                }
-                let placements = cluster.registry.placements.values();
-                let reported = placements
-                    .filter(|p| *tasks && p.agent_id == *id)
-                    .map(running_agent_task)
-                    .collect();
-                agent_cpus[*agent] += cpus;
-                let resources_text = format!("cpus:{};mem:1024", agent_cpus[*agent]);
-                let last = LaunchPosition { term: 1, sequence: 1 };
-                let boot = format!("boot-{boot}");
-                *link = cluster.register(Some(id), &resources_text, last, reported, &boot).0;
+                self.reregister(agent, tasks, boot, cpus)?;
             }
             Step::Unregister { agent } => {
-                let Some((link, _)) = agents.get(*agent) else { continue };
-                if cluster.master.agents.of_link(*link).is_some() {
-                    cluster.send_from_agent(*link, ToMaster::Unregister(Unregister {}));
-                }
+                self.send_if_connected(agent, [ToMaster::Unregister(Unregister {})])?;
             }
             Step::MarkGone { agent } => {
-                let Some((_, id)) = agents.get(*agent) else { continue };
-                let request = RequestId(u64::MAX);
-                cluster.input(Input::MarkAgentGone { request, agent: id.as_str().into() });
-                let answer = cluster.replies.remove(&request);
-                transcript.push_str(&format!("{answer:?}\n"));
+                let (_, id) = agents.get(agent)?;
+                let agent = id.as_str().into();
+                self.request(|request| Input::MarkAgentGone { request, agent });
             }
-            Step::ExecutorExits { agent, framework } => {
-                let Some((link, _)) = agents.get(*agent) else { continue };
-                let Some((_, id)) = frameworks.get(*framework) else { continue };
-                if cluster.master.agents.of_link(*link).is_some() {
-                    let exited = ExecutorExited {
-                        framework_id: id.value.clone(),
-                        executor_id: "e".to_owned(),
-                        wait_status: 0,
-                    };
-                    cluster.send_from_agent(*link, ToMaster::ExecutorExited(exited));
-                    let ended = FrameworkEnded { framework_id: id.value.clone() };
-                    cluster.send_from_agent(*link, ToMaster::FrameworkEnded(ended));
-                }
-            }
+            Step::ExecutorExits { agent, framework } => self.exit_executor(agent, framework)?,
             Step::Command { agent, kind, amount } => {
-                let Some((_, id)) = agents.get(*agent) else { continue };
-                let request = RequestId(u64::MAX);
-                let command = Box::new(operator_command(id, *kind, *amount));
-                cluster.input(Input::Command { request, command });
-                let answer = cluster.replies.remove(&request);
-                transcript.push_str(&format!("{answer:?}\n"));
+                let (_, id) = agents.get(agent)?;
+                let command = Box::new(operator_command(id, kind, amount));
+                self.request(|request| Input::Command { request, command });
             }
-            Step::FailOver => {
-                cluster = cluster.fail_over();
-                // A failover closes all framework streams and agent connections.
-                for (stream, id) in &mut frameworks {
-                    let framework = cluster.master.frameworks.get(id.value.as_str());
-                    let Some(info) = framework.map(|f| f.info().clone()) else { continue };
-                    *stream = cluster.subscribe(info);
-                }
-                offers.iter_mut().for_each(Vec::clear);
-            }
-            Step::Framework | Step::Agent => {}
+            // `run_steps` has replaced the master, which closes all streams and agent connections.
+            Step::FailOver => self.resubscribe(),
         }
-        for (index, (stream, _)) in frameworks.iter().enumerate() {
-            for event in cluster.take_events(*stream) {
-                transcript.push_str(&format!("{index} {event:?}\n"));
+        Some(())
+    }
+
+    fn launch(&mut self, framework: usize, tasks: u8, cpus: u8) -> Option<()> {
+        let (stream, id) = self.frameworks.get(framework)?;
+        let offer = self.offers[framework].pop()?;
+
+        let mut infos = Vec::new();
+        for _ in 0..tasks {
+            self.launched += 1;
+            let name = format!("t{}", self.launched % 12);
+            let info = task(&name, &offer.agent_id.value, &format!("cpus:{cpus}"));
+            // Cover both kinds of tasks: with a custom executor, and with a command.
+            infos.push(if cpus.is_multiple_of(3) { for_executor(info) } else { info });
+        }
+
+        let is_subscribed = self.cluster.master.frameworks.of_stream(*stream).is_some();
+        if is_subscribed {
+            self.cluster.launch(*stream, id, &[&offer], infos);
+        }
+        Some(())
+    }
+
+    fn update(&mut self, framework: usize, task: u8, state: u8) -> Option<()> {
+        let (_, id) = self.frameworks.get(framework)?;
+        let state = STATES[usize::from(state) % STATES.len()];
+        for (link, _) in self.agents.clone() {
+            if self.cluster.master.agents.of_link(link).is_some() {
+                self.cluster.update(link, id, &format!("t{task}"), state, task + 1);
+            }
+        }
+        Some(())
+    }
+
+    fn acknowledge(&mut self, framework: usize, task: u8) -> Option<()> {
+        let (stream, id) = self.frameworks.get(framework)?;
+        self.cluster.master.frameworks.of_stream(*stream)?;
+
+        for (_, agent) in self.agents.clone() {
+            self.cluster.acknowledge(*stream, id, &agent, &format!("t{task}"), task + 1);
+        }
+        Some(())
+    }
+
+    fn reregister(&mut self, agent: usize, tasks: bool, boot: u8, cpus: u8) -> Option<()> {
+        let (link, id) = self.agents.get_mut(agent)?;
+        if self.cluster.master.agents.is_gone(id.as_str()) {
+            return None;
+        }
+
+        let placements = self.cluster.registry.placements.values();
+        let reported =
+            placements.filter(|p| tasks && p.agent_id == *id).map(running_agent_task).collect();
+
+        self.agent_cpus[agent] += cpus;
+        let resources_text = format!("cpus:{};mem:1024", self.agent_cpus[agent]);
+        let last = LaunchPosition { term: 1, sequence: 1 };
+        let boot = format!("boot-{boot}");
+        *link = self.cluster.register(Some(id), &resources_text, last, reported, &boot).0;
+        Some(())
+    }
+
+    fn exit_executor(&mut self, agent: usize, framework: usize) -> Option<()> {
+        let (_, id) = self.frameworks.get(framework)?;
+        let exited = ExecutorExited {
+            framework_id: id.value.clone(),
+            executor_id: "e".to_owned(),
+            wait_status: 0,
+        };
+        let ended = FrameworkEnded { framework_id: id.value.clone() };
+        self.send_if_connected(
+            agent,
+            [ToMaster::ExecutorExited(exited), ToMaster::FrameworkEnded(ended)],
+        )
+    }
+
+    fn resubscribe(&mut self) {
+        for (stream, id) in &mut self.frameworks {
+            let framework = self.cluster.master.frameworks.get(id.value.as_str());
+            let Some(info) = framework.map(|f| f.info().clone()) else { continue };
+            *stream = self.cluster.subscribe(info);
+        }
+        for offers in &mut self.offers {
+            offers.clear();
+        }
+    }
+
+    /// Sends a framework's call, and records the answer.
+    fn call(
+        &mut self,
+        framework: usize,
+        kind: call::Type,
+        fill: impl FnOnce(&mut v1::scheduler::Call),
+    ) -> Option<()> {
+        let (stream, id) = self.frameworks.get(framework)?;
+        let result = self.cluster.call(*stream, id, kind, fill);
+        self.transcript.push_str(&format!("{result:?}\n"));
+        Some(())
+    }
+
+    /// Sends an operator's request, and records the answer.
+    fn request(&mut self, input: impl FnOnce(RequestId) -> Input) {
+        let request = RequestId(u64::MAX);
+        self.cluster.input(input(request));
+        let answer = self.cluster.replies.remove(&request);
+        self.transcript.push_str(&format!("{answer:?}\n"));
+    }
+
+    fn send_if_connected(
+        &mut self,
+        agent: usize,
+        messages: impl IntoIterator<Item = ToMaster>,
+    ) -> Option<()> {
+        let (link, _) = self.agents.get(agent)?;
+        if self.cluster.master.agents.of_link(*link).is_some() {
+            for message in messages {
+                self.cluster.send_from_agent(*link, message);
+            }
+        }
+        Some(())
+    }
+
+    /// Records the events of all frameworks, and keeps their offers.
+    fn collect_events(&mut self) {
+        for (index, (stream, _)) in self.frameworks.iter().enumerate() {
+            for event in self.cluster.take_events(*stream) {
+                self.transcript.push_str(&format!("{index} {event:?}\n"));
                 if let Some(event_offers) = event.offers {
-                    offers[index].extend(event_offers.offers);
+                    self.offers[index].extend(event_offers.offers);
                 }
             }
         }
     }
-    transcript
 }
 
 proptest! {

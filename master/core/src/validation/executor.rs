@@ -202,6 +202,7 @@ fn executor_resources(
         }
         Type::Custom | Type::Unknown => check_process(executor, context)?,
     };
+
     if let Some(framework_id) = &executor.framework_id
         && framework_id.value != executor_context.framework.as_str()
     {
@@ -229,6 +230,7 @@ fn executor_resources(
             ));
         }
     }
+
     let wanted = task::parse_allocated_resources(
         &format!("executor '{id}'"),
         &executor.resources,
@@ -237,8 +239,8 @@ fn executor_resources(
     if executor_context.existing.is_none() {
         // The ports of a custom executor's tasks do not count, because the mappings outlive the
         // tasks. The agent ends a pod together with the task whose port it maps.
-        let tasks = group.iter().filter(|_| is_pod(executor));
-        let of_tasks = tasks.filter_map(|task| Resources::from_proto(&task.resources).ok());
+        let tasks = if is_pod(executor) { group } else { &[] };
+        let of_tasks = tasks.iter().filter_map(|task| Resources::from_proto(&task.resources).ok());
         let ports = of_tasks.chain([wanted.clone()]).sum::<Resources>().ports();
         network.check_host_ports(&ports).map_err(|error| invalid!("executor '{id}': {error}"))?;
     }
@@ -247,6 +249,7 @@ fn executor_resources(
             "executor '{id}' asks for shared resources: only tasks may have them"
         ));
     }
+
     let normalized = |role: &str| {
         Executor::normalized(executor, executor_context.framework, &wanted.allocate(role))
     };

@@ -93,6 +93,18 @@ impl Model {
             }
         }
     }
+
+    fn complete_framework(&mut self, id: &str) {
+        if self.frameworks.remove(id) {
+            let tasks: Vec<_> = self.tasks.keys().filter(|(f, _)| f == id).cloned().collect();
+            for (framework, task) in tasks {
+                self.complete(&framework, &task);
+            }
+            self.offers.retain(|_, (framework, _)| framework != id);
+            self.executors.retain(|(framework, _, _)| framework != id);
+            self.completed_frameworks.push(id.to_owned());
+        }
+    }
 }
 
 fn apply(view: &View, model: &mut Model, action: &Action) {
@@ -109,15 +121,7 @@ fn apply(view: &View, model: &mut Model, action: &Action) {
         Action::FrameworkGone(index) => {
             let id = FRAMEWORKS[*index];
             view.apply(ViewChange::FrameworkCompleted { id: id.into(), unix_ns: 9 * SECOND });
-            if model.frameworks.remove(id) {
-                let tasks: Vec<_> = model.tasks.keys().filter(|(f, _)| f == id).cloned().collect();
-                for (framework, task) in tasks {
-                    model.complete(&framework, &task);
-                }
-                model.offers.retain(|_, (framework, _)| framework != id);
-                model.executors.retain(|(framework, _, _)| framework != id);
-                model.completed_frameworks.push(id.to_owned());
-            }
+            model.complete_framework(id);
         }
         Action::Agent(index, state) => {
             model.agents.insert(AGENTS[*index].to_owned(), *state);
@@ -128,36 +132,7 @@ fn apply(view: &View, model: &mut Model, action: &Action) {
             view.apply(ViewChange::AgentRemoved(AGENTS[*index].into()));
         }
         Action::Task(framework, id, agent, state) => {
-            let framework = FRAMEWORKS[*framework];
-            let agent = AGENTS[*agent];
-            let state = STATES[*state];
-            let id = format!("t{id}");
-            let full_task = task(framework, &id, agent, state);
-            let existing = model.tasks.get(&(framework.to_owned(), id.clone()));
-            // If the task exists already, send about half of its changes as a `TaskDelta` instead
-            // of the whole task.
-            view.apply(match existing {
-                Some((agent_id, _))
-                    if *agent_id == agent && (id.len() + state as usize).is_multiple_of(2) =>
-                {
-                    ViewChange::TaskDelta(TaskDelta {
-                        framework: framework.into(),
-                        task: id.as_str().into(),
-                        state,
-                        status: full_task.statuses.last().cloned().map(Into::into),
-                        status_update_state: full_task.status_update_state,
-                        status_update_uuid: full_task.status_update_uuid,
-                    })
-                }
-                _ => ViewChange::Task(full_task),
-            });
-            if model.frameworks.contains(framework) {
-                let key = (framework.to_owned(), id.clone());
-                if model.tasks.get(&key).is_some_and(|(other, _)| other != agent) {
-                    model.complete(framework, &id);
-                }
-                model.tasks.insert(key, (agent.to_owned(), state));
-            }
+            put_task(view, model, FRAMEWORKS[*framework], *id, AGENTS[*agent], STATES[*state]);
         }
         Action::TaskGone(framework, id) => {
             let framework = FRAMEWORKS[*framework];
@@ -184,22 +159,7 @@ fn apply(view: &View, model: &mut Model, action: &Action) {
             model.offers.remove(&id);
         }
         Action::Executor(framework, id, agent) => {
-            let framework = FRAMEWORKS[*framework];
-            let agent = AGENTS[*agent];
-            let id = format!("e{id}");
-            let info = v1::ExecutorInfo {
-                executor_id: v1::ExecutorId { value: id.clone() },
-                resources: own_resources(framework),
-                ..v1::ExecutorInfo::default()
-            };
-            view.apply(ViewChange::Executor {
-                framework: framework.into(),
-                agent: agent.into(),
-                info,
-            });
-            if model.frameworks.contains(framework) {
-                model.executors.insert((framework.to_owned(), agent.to_owned(), id));
-            }
+            put_executor(view, model, FRAMEWORKS[*framework], *id, AGENTS[*agent]);
         }
         Action::ExecutorGone(framework, id, agent) => {
             let framework = FRAMEWORKS[*framework];
@@ -213,6 +173,59 @@ fn apply(view: &View, model: &mut Model, action: &Action) {
             model.executors.remove(&(framework.to_owned(), agent.to_owned(), id));
         }
         Action::Read => {}
+    }
+}
+
+fn put_task(
+    view: &View,
+    model: &mut Model,
+    framework: &str,
+    id: u8,
+    agent: &str,
+    state: TaskState,
+) {
+    let id = format!("t{id}");
+    let full_task = task(framework, &id, agent, state);
+    let existing = model.tasks.get(&(framework.to_owned(), id.clone()));
+
+    // If the task exists already, send about half of its changes as a `TaskDelta` instead
+    // of the whole task.
+    view.apply(match existing {
+        Some((agent_id, _))
+            if *agent_id == agent && (id.len() + state as usize).is_multiple_of(2) =>
+        {
+            ViewChange::TaskDelta(TaskDelta {
+                framework: framework.into(),
+                task: id.as_str().into(),
+                state,
+                status: full_task.statuses.last().cloned().map(Into::into),
+                status_update_state: full_task.status_update_state,
+                status_update_uuid: full_task.status_update_uuid,
+            })
+        }
+        _ => ViewChange::Task(full_task),
+    });
+
+    if model.frameworks.contains(framework) {
+        let key = (framework.to_owned(), id.clone());
+        if model.tasks.get(&key).is_some_and(|(other, _)| other != agent) {
+            model.complete(framework, &id);
+        }
+        model.tasks.insert(key, (agent.to_owned(), state));
+    }
+}
+
+fn put_executor(view: &View, model: &mut Model, framework: &str, id: u8, agent: &str) {
+    let id = format!("e{id}");
+    let info = v1::ExecutorInfo {
+        executor_id: v1::ExecutorId { value: id.clone() },
+        resources: own_resources(framework),
+        ..v1::ExecutorInfo::default()
+    };
+    view.apply(ViewChange::Executor { framework: framework.into(), agent: agent.into(), info });
+
+    if model.frameworks.contains(framework) {
+        model.executors.insert((framework.to_owned(), agent.to_owned(), id));
     }
 }
 

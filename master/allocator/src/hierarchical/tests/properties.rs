@@ -177,20 +177,9 @@ impl AllocatorHarness {
     fn apply(&mut self, event: &Event) {
         let now = at_ms(self.ms);
         let agents = self.agents.len().max(1);
+
         match event {
-            Event::AddAgent { cpus, mem } => {
-                let id = AgentId::from(format!("s{}", self.agents_added));
-                self.agents_added += 1;
-                let total = cpus_mem(*cpus, *mem);
-                self.allocator.add_agent(
-                    now,
-                    &id,
-                    total.clone(),
-                    BTreeMap::new(),
-                    AgentOptions::default(),
-                );
-                self.agents.push((id, total));
-            }
+            Event::AddAgent { cpus, mem } => self.add_agent(cpus_mem(*cpus, *mem)),
             Event::RemoveAgent(index) if !self.agents.is_empty() => {
                 let (id, _) = self.agents.remove(index % agents);
                 self.allocator.remove_agent(&id);
@@ -243,32 +232,7 @@ impl AllocatorHarness {
                 self.recover(*allocation, *all, *refuse_ms)
             }
             Event::ConvertAllocated { allocation, unreserve } if !self.allocations.is_empty() => {
-                let index = allocation % self.allocations.len();
-                let held = &mut self.allocations[index];
-                let unallocated = conversion(&held.role, *unreserve);
-                let step = Conversion {
-                    consumed: unallocated.consumed.allocate(held.role.clone()),
-                    converted: unallocated.converted.allocate(held.role.clone()),
-                    last_copy: false,
-                };
-                let steps = std::slice::from_ref(&step);
-                let allocator = &mut self.allocator;
-                // Convert (reserve or unreserve) only if this allocation contains the resources
-                // that `step` consumes. The allocator would also accept the call if the framework
-                // held them through another allocation, but the test could then not update
-                // `self.allocations`.
-                let is_in_allocation = held.resources.convert(steps).is_ok();
-                if is_in_allocation
-                    && allocator.convert_allocated(now, &held.framework, &held.agent, steps).is_ok()
-                {
-                    held.resources = held
-                        .resources
-                        .convert(steps)
-                        .expect("the allocation contains the resource");
-                    let mut agents = self.agents.iter_mut();
-                    let agent = agents.find(|(id, _)| *id == held.agent).expect("known");
-                    agent.1 = agent.1.convert(&[unallocated]).expect("the agent has the resource");
-                }
+                self.convert_allocated(allocation % self.allocations.len(), *unreserve);
             }
             Event::ConvertFree { agent, role, unreserve } if !self.agents.is_empty() => {
                 let (id, total) = &mut self.agents[agent % agents];
@@ -279,6 +243,44 @@ impl AllocatorHarness {
             }
             Event::ConvertAllocated { .. } | Event::ConvertFree { .. } => {}
             Event::Wait { ms } => self.ms += ms,
+        }
+    }
+
+    fn add_agent(&mut self, total: Resources) {
+        let now = at_ms(self.ms);
+        let id = AgentId::from(format!("s{}", self.agents_added));
+        self.agents_added += 1;
+
+        self.allocator.add_agent(now, &id, total.clone(), BTreeMap::new(), AgentOptions::default());
+        self.agents.push((id, total));
+    }
+
+    /// Reserves or unreserves resources of the allocation at `index`.
+    fn convert_allocated(&mut self, index: usize, unreserve: bool) {
+        let now = at_ms(self.ms);
+        let held = &mut self.allocations[index];
+        let unallocated = conversion(&held.role, unreserve);
+        let step = Conversion {
+            consumed: unallocated.consumed.allocate(held.role.clone()),
+            converted: unallocated.converted.allocate(held.role.clone()),
+            last_copy: false,
+        };
+
+        let steps = std::slice::from_ref(&step);
+        let allocator = &mut self.allocator;
+        // Convert (reserve or unreserve) only if this allocation contains the resources
+        // that `step` consumes. The allocator would also accept the call if the framework
+        // held them through another allocation, but the test could then not update
+        // `self.allocations`.
+        let is_in_allocation = held.resources.convert(steps).is_ok();
+        if is_in_allocation
+            && allocator.convert_allocated(now, &held.framework, &held.agent, steps).is_ok()
+        {
+            held.resources =
+                held.resources.convert(steps).expect("the allocation contains the resource");
+            let mut agents = self.agents.iter_mut();
+            let agent = agents.find(|(id, _)| *id == held.agent).expect("known");
+            agent.1 = agent.1.convert(&[unallocated]).expect("the agent has the resource");
         }
     }
 

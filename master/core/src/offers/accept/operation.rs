@@ -68,6 +68,7 @@ impl Master {
         if let Some(id) = &message.id {
             self.check_operation_id(framework, agent, id)?;
         }
+
         let operation = ResourceOperation::from_proto(message).map_err(Refusal::invalid)?;
         let operation = operation.with_volumes_of(agent.total());
         framework.may_apply_operation(&self.acls, &operation, agent.total())?;
@@ -75,6 +76,7 @@ impl Master {
         let operation = operation.map(|resource| {
             resource.allocation_role.get_or_insert_with(|| transaction.role.as_str().into());
         });
+
         let used = self.used_volumes(&transaction.agent, &operation);
         let context = validation::operation::Context {
             caller: validation::operation::Caller::Framework(framework, &transaction.role),
@@ -85,9 +87,11 @@ impl Master {
         validation::operation::check(&operation, &context)?;
         let principal = framework.acl_principal().map(str::to_owned);
         agent.operations().backlog.check(principal.as_deref(), operation.kind())?;
+
         let steps = operation.conversions();
         let unallocated_steps = operation.unallocated().conversions();
         agent.total_after(&unallocated_steps)?;
+
         // As in Mesos, a resized volume is not available to the rest of this ACCEPT.
         let resizes =
             matches!(operation, ResourceOperation::Grow { .. } | ResourceOperation::Shrink { .. });
@@ -115,17 +119,20 @@ impl Master {
             let remaining = transaction.remaining.convert(&steps).map_err(Refusal::conflict)?;
             (remaining, Resources::default())
         };
+
         if matches!(operation, ResourceOperation::Destroy { .. }) {
             self.rescind_volumes(now, &transaction.agent, &operation.consumed().unallocated());
         }
         self.allocator
             .convert_allocated(now, &transaction.framework, &transaction.agent, &steps)
             .map_err(Refusal::conflict)?;
+
         if !resizes {
             transaction.shared = remaining.shared();
         }
         transaction.remaining = remaining;
         transaction.resized += resized;
+
         let begun = self.begin_operation(
             Some(&transaction.framework),
             principal.as_deref(),
