@@ -188,7 +188,8 @@ fn events(
     fixture.add_agents(agents, |_| machine.clone());
     let (offers, _) = fixture.cycle();
     let memory = resident_kib(nix::unistd::getpid().as_raw())? - before;
-    let mut add_measurement = |name, value, unit, goal, note| {
+
+    let mut add_measurement = |name, unit, goal, (value, note)| {
         let conditions = conditions.clone();
         report(Measurement {
             name,
@@ -200,17 +201,20 @@ fn events(
             note,
         });
     };
-    add_measurement(
-        "allocator/memory",
-        memory / agents as f64,
-        "KiB/agent",
-        20.0,
-        format!(
-            "resident memory of the allocator with {agents} agents, all in use, and {frameworks} frameworks, \
-             minus that of an empty allocator"
-        ),
+    let note = format!(
+        "resident memory of the allocator with {agents} agents, all in use, and {frameworks} \
+         frameworks, minus that of an empty allocator"
     );
+    add_measurement("allocator/memory", "KiB/agent", 20.0, (memory / agents as f64, note));
+    add_measurement("allocator/idle", "us", 10.0, idle_cycle_us(&mut fixture, sizes));
+    add_measurement("allocator/freed", "us", 50.0, task_end_us(&mut fixture, sizes, &offers)?);
+    add_measurement("allocator/revived", "ms", 1000.0, revive_ms(&mut fixture, sizes, &machine)?);
+    Ok(())
+}
 
+/// Measures an allocation cycle without changes. Returns the median and its description.
+fn idle_cycle_us(fixture: &mut Fixture, sizes: &Sizes) -> (f64, String) {
+    let agents = fixture.agents.len();
     let now = fixture.now();
     let idle = (0..sizes.rounds * 10).map(|_| {
         let begin = Instant::now();
@@ -218,20 +222,24 @@ fn events(
         begin.elapsed()
     });
     let idle = Times::from_iter(idle);
-    add_measurement(
-        "allocator/idle",
-        idle.quantile_ms(0.5) * 1e3,
-        "us",
-        10.0,
-        format!(
-            "one allocation cycle over {agents} agents when nothing has changed, median; longest {:.1} us",
-            idle.quantile_ms(1.0) * 1e3
-        ),
-    );
 
-    // Simulate the end of one task at a time, and measure how long the allocator takes to offer the
-    // freed resources.
+    let note = format!(
+        "one allocation cycle over {agents} agents when nothing has changed, median; longest {:.1} us",
+        idle.quantile_ms(1.0) * 1e3
+    );
+    (idle.quantile_ms(0.5) * 1e3, note)
+}
+
+/// Ends one task at a time, and measures how long the allocator takes to offer the freed resources.
+/// Returns the median and its description.
+fn task_end_us(
+    fixture: &mut Fixture,
+    sizes: &Sizes,
+    offers: &[Allocation],
+) -> Result<(f64, String)> {
+    let agents = fixture.agents.len();
     let task_resources = Resources::parse("cpus:1;mem:128", "*")?.allocate("role");
+
     let mut freed = Times::default();
     for offer in offers.iter().step_by(offers.len() / sizes.rounds.min(offers.len())) {
         let task = Allocation { resources: task_resources.clone(), ..offer.clone() };
@@ -241,27 +249,29 @@ fn events(
         freed.add(begin.elapsed());
         ensure!(offers.len() == 1, "expected one offer after a task ended, got {}", offers.len());
     }
-    add_measurement(
-        "allocator/freed",
-        freed.quantile_ms(0.5) * 1e3,
-        "us",
-        50.0,
-        format!(
-            "time from the end of one task in a cluster of {agents} agents until its resources are offered, median \
-             of {} tasks; 99th percentile {:.1} us",
-            freed.len(),
-            freed.quantile_ms(0.99) * 1e3
-        ),
-    );
 
-    // Measure the time from a REVIVE until the offers are ready. First suppress offers for all
-    // frameworks and free the resources of all agents. Then revive one framework at a time.
+    let note = format!(
+        "time from the end of one task in a cluster of {agents} agents until its resources are offered, median \
+         of {} tasks; 99th percentile {:.1} us",
+        freed.len(),
+        freed.quantile_ms(0.99) * 1e3
+    );
+    Ok((freed.quantile_ms(0.5) * 1e3, note))
+}
+
+/// Revives one framework at a time in a free cluster, and measures the time until its offers are
+/// ready. Returns the median and its description.
+fn revive_ms(fixture: &mut Fixture, sizes: &Sizes, machine: &Resources) -> Result<(f64, String)> {
+    let agents = fixture.agents.len();
+    let frameworks = fixture.frameworks.len();
+
     for framework in &fixture.frameworks {
         fixture.allocator.suppress(framework, &[]);
     }
     for agent in fixture.agents.clone() {
         fixture.reset_agent(&agent, machine.clone());
     }
+
     let mut revived = Times::default();
     for framework in fixture.frameworks.clone().into_iter().take(sizes.batches) {
         let begin = Instant::now();
@@ -273,21 +283,17 @@ fn events(
             "expected one offer for each of {agents} agents, got {}",
             offers.len()
         );
+
         fixture.allocator.suppress(&framework, &[]);
         fixture.decline(&offers, None);
     }
-    add_measurement(
-        "allocator/revived",
-        revived.quantile_ms(0.5),
-        "ms",
-        1000.0,
-        format!(
-            "time from REVIVE by one of {frameworks} frameworks until it is offered all {agents} free agents, median \
-             of {} calls",
-            revived.len()
-        ),
+
+    let note = format!(
+        "time from REVIVE by one of {frameworks} frameworks until it is offered all {agents} free agents, median \
+         of {} calls",
+        revived.len()
     );
-    Ok(())
+    Ok((revived.quantile_ms(0.5), note))
 }
 
 /// Measures allocation cycles in a cluster where every agent has a unique reservation label or

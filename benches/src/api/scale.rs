@@ -46,187 +46,207 @@ pub async fn measure(size: &Size) -> Result<Vec<Measurement>> {
 
 async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
     let mut load = populate(fixture, size).await?;
-    let master = fixture.master_pid()?;
-    let simulators = fixture.simulators_pid()?;
-    let idle_memory = [counters::resident_kib(master)?, counters::resident_kib(simulators)?];
-    let light_load = measure_light_load(&mut load, master, size).await?;
-    eprintln!("  {} launches/s", size.launches_per_second);
-    load.request_at_rate(size.launches_per_second, Duration::from_secs(size.warm_up_s.into()))
-        .await?;
-    let conditions = Conditions::now()?;
-    let before = load.counts();
-    let cpu_before =
-        [counters::cpu_seconds(master, false)?, counters::cpu_seconds(simulators, false)?];
-    load.start_recording();
-    let mut new_frameworks = JoinSet::new();
-    let time = Duration::from_secs(size.seconds.into());
-    for number in 0..NEW_FRAMEWORKS {
-        let address = fixture.address().to_owned();
-        let wait = time / NEW_FRAMEWORKS / 2 * number;
-        new_frameworks.spawn(run_new_framework(
-            address,
-            wait,
-            NEW_FRAMEWORK_RUN_TIME.min(time / 4),
-        ));
+    let pids = PerProcess { master: fixture.master_pid()?, simulators: fixture.simulators_pid()? };
+    let idle_kib = pids.read(counters::resident_kib)?;
+
+    let light_load = measure_light_load(&mut load, pids.master, size).await?;
+    let full_load = measure_full_load(&mut load, fixture.address(), pids, size).await?;
+
+    let report = Report { size, idle_kib, light_load, full_load };
+    let mut rows = report.throughput_rows();
+    rows.extend(report.latency_rows());
+    rows.extend(report.memory_rows(fixture.empty_kib));
+    rows.push(report.registration_row(fixture.registration_time()));
+    Ok(rows)
+}
+
+/// One value for the master's process, and one for the process of the simulated agents.
+#[derive(Clone, Copy)]
+struct PerProcess<T> {
+    master: T,
+    simulators: T,
+}
+
+impl PerProcess<i32> {
+    /// Reads a counter of both process ids.
+    fn read(self, counter: impl Fn(i32) -> Result<f64>) -> Result<PerProcess<f64>> {
+        Ok(PerProcess { master: counter(self.master)?, simulators: counter(self.simulators)? })
     }
-    let begin = Instant::now();
-    load.request_at_rate(size.launches_per_second, time).await?;
-    let elapsed = begin.elapsed().as_secs_f64();
-    let after = load.counts();
-    let recorded = load.take_latencies();
-    let cpu_used = [
-        counters::cpu_seconds(master, false)? - cpu_before[0],
-        counters::cpu_seconds(simulators, false)? - cpu_before[1],
-    ];
-    let memory = [counters::resident_kib(master)?, counters::resident_kib(simulators)?];
-    let bench_memory = counters::resident_kib(i32::try_from(std::process::id())?)?;
-    let mut new_framework_times = Vec::new();
-    while let Some(joined) = new_frameworks.join_next().await {
-        new_framework_times.push(joined.context("a new framework ended early")??);
+}
+
+/// All results of one run.
+struct Report<'a> {
+    size: &'a Size,
+    /// Resident memory before the first launch.
+    idle_kib: PerProcess<f64>,
+    light_load: LightLoad,
+    full_load: FullLoad,
+}
+
+impl Report<'_> {
+    fn throughput_rows(&self) -> Vec<Measurement> {
+        let Self { size, light_load, .. } = self;
+        let FullLoad { started_per_second: rate, elapsed_s: elapsed, cpu_s, .. } = self.full_load;
+        let agents = size.agents;
+
+        vec![
+            self.row(
+                "api/scale-launches",
+                rate,
+                "tasks/s",
+                Some(Goal::AtLeast(0.98 * f64::from(size.launches_per_second))),
+                format!(
+                    "tasks started per second over {elapsed:.0} s: {agents} simulated agents with at most two tasks \
+                     each, {} frameworks, mean task duration {:.0} s, {} launches/s requested; CPU use in cores: \
+                     master {:.2}, simulated agents {:.2}",
+                    size.frameworks,
+                    size.mean_s,
+                    size.launches_per_second,
+                    cpu_s.master / elapsed,
+                    cpu_s.simulators / elapsed,
+                ),
+            ),
+            self.row(
+                "api/scale-cpu",
+                cpu_s.master * 1e6 / (rate * elapsed),
+                "us/task",
+                None,
+                format!(
+                    "all CPU time of the master divided by the started tasks, at {rate:.0} launches/s"
+                ),
+            ),
+            self.row(
+                LIGHT_LOAD_CPU_ROW,
+                light_load.cpu_us_per_task,
+                "us/task",
+                None,
+                format!("as api/scale-cpu, at {:.0} launches/s", light_load.started_per_second),
+            ),
+        ]
     }
-    let running = times(recorded.to_running);
-    let overhead = times(recorded.overhead);
-    if running.len() == 0 || overhead.len() == 0 {
-        bail!(
-            "no task started or ended during the measurement; counts before: {before:?}, \
-             after: {after:?}"
-        );
+
+    fn latency_rows(&self) -> Vec<Measurement> {
+        let Self { size, light_load, .. } = self;
+        let FullLoad { to_running, overhead, new_framework_times, .. } = &self.full_load;
+
+        vec![
+            self.row(
+                "api/scale-delay",
+                to_running.quantile_ms(0.99),
+                "ms",
+                Some(Goal::AtMost(50.0)),
+                format!(
+                    "time from ACCEPT until the framework receives TASK_RUNNING, 99th percentile of {} tasks; median \
+                     {:.3} ms, longest {:.3} ms; simulated tasks start instantly",
+                    to_running.len(),
+                    to_running.quantile_ms(0.5),
+                    to_running.quantile_ms(1.0),
+                ),
+            ),
+            self.row(
+                "api/scale-delay-calm",
+                light_load.to_running.quantile_ms(0.99),
+                "ms",
+                Some(Goal::AtMost(50.0)),
+                format!(
+                    "as api/scale-delay, with {} launches/s requested and {:.0} achieved; median {:.3} ms, \
+                     longest {:.3} ms",
+                    size.light_load_per_second,
+                    light_load.started_per_second,
+                    light_load.to_running.quantile_ms(0.5),
+                    light_load.to_running.quantile_ms(1.0),
+                ),
+            ),
+            self.row(
+                "api/scale-life",
+                overhead.quantile_ms(0.99),
+                "ms",
+                None,
+                format!(
+                    "time from ACCEPT to TASK_FINISHED minus the task's run time, 99th percentile of {} tasks; median \
+                     {:.3} ms",
+                    overhead.len(),
+                    overhead.quantile_ms(0.5),
+                ),
+            ),
+            self.row(
+                "api/scale-newcomer",
+                new_framework_times.quantile_ms(0.5),
+                "ms",
+                None,
+                format!(
+                    "time that a new framework needs to subscribe and run one task, minus the task's run time of {} s; \
+                     median of {NEW_FRAMEWORKS} frameworks; longest {:.1} ms; the Mesos paper reports less than 1 s, with its \
+                     simulated agents spread over 99 machines",
+                    new_framework_run_time(size).as_secs_f64(),
+                    new_framework_times.quantile_ms(1.0),
+                ),
+            ),
+        ]
     }
-    let new_framework_times = Times::from_iter(new_framework_times);
-    let rate = (after.started - before.started) as f64 / elapsed;
-    let row = |name, value, unit, goal, note: String| Measurement {
-        name,
-        value,
-        unit,
-        goal,
-        baseline: None,
-        conditions: conditions.clone(),
-        note,
-    };
-    let agents = size.agents;
-    let total = memory[0] + memory[1] + bench_memory;
-    Ok(vec![
-        row(
-            "api/scale-launches",
-            rate,
-            "tasks/s",
-            Some(Goal::AtLeast(0.98 * f64::from(size.launches_per_second))),
-            format!(
-                "tasks started per second over {elapsed:.0} s: {agents} simulated agents with at most two tasks \
-                 each, {} frameworks, mean task duration {:.0} s, {} launches/s requested; CPU use in cores: \
-                 master {:.2}, simulated agents {:.2}",
-                size.frameworks,
-                size.mean_s,
-                size.launches_per_second,
-                cpu_used[0] / elapsed,
-                cpu_used[1] / elapsed,
+
+    /// `empty_kib` is the resident memory of a master without agents.
+    fn memory_rows(&self, empty_kib: f64) -> Vec<Measurement> {
+        let Self { size, idle_kib, .. } = self;
+        let FullLoad { resident_kib, bench_kib, .. } = self.full_load;
+        let agents = size.agents;
+        let total = resident_kib.master + resident_kib.simulators + bench_kib;
+
+        vec![
+            self.row(
+                "api/scale-memory",
+                total / MIB / MIB,
+                "GiB",
+                Some(Goal::AtMost(8.0)),
+                format!(
+                    "sum of the resident memory under load: master {:.0} MiB, simulated agents {:.0} MiB, benchmark process with \
+                     the frameworks {:.0} MiB",
+                    resident_kib.master / MIB,
+                    resident_kib.simulators / MIB,
+                    bench_kib / MIB,
+                ),
             ),
-        ),
-        row(
-            "api/scale-cpu",
-            cpu_used[0] * 1e6 / (rate * elapsed),
-            "us/task",
-            None,
-            format!(
-                "all CPU time of the master divided by the started tasks, at {rate:.0} launches/s"
+            self.row(
+                "api/scale-memory-agent",
+                (idle_kib.master - empty_kib) / f64::from(agents),
+                "KiB/agent",
+                Some(Goal::AtMost(20.0)),
+                format!(
+                    "resident memory of the master with {agents} idle agents, all offered to {} frameworks, minus that \
+                     of an empty master; the simulator uses another {:.1} KiB per agent",
+                    size.frameworks,
+                    idle_kib.simulators / f64::from(agents),
+                ),
             ),
-        ),
-        row(
-            LIGHT_LOAD_CPU_ROW,
-            light_load.cpu_us_per_task,
-            "us/task",
-            None,
-            format!("as api/scale-cpu, at {:.0} launches/s", light_load.started_per_second),
-        ),
-        row(
-            "api/scale-delay",
-            running.quantile_ms(0.99),
-            "ms",
-            Some(Goal::AtMost(50.0)),
-            format!(
-                "time from ACCEPT until the framework receives TASK_RUNNING, 99th percentile of {} tasks; median \
-                 {:.3} ms, longest {:.3} ms; simulated tasks start instantly",
-                running.len(),
-                running.quantile_ms(0.5),
-                running.quantile_ms(1.0),
-            ),
-        ),
-        row(
-            "api/scale-delay-calm",
-            light_load.to_running.quantile_ms(0.99),
-            "ms",
-            Some(Goal::AtMost(50.0)),
-            format!(
-                "as api/scale-delay, with {} launches/s requested and {:.0} achieved; median {:.3} ms, \
-                 longest {:.3} ms",
-                size.light_load_per_second,
-                light_load.started_per_second,
-                light_load.to_running.quantile_ms(0.5),
-                light_load.to_running.quantile_ms(1.0),
-            ),
-        ),
-        row(
-            "api/scale-life",
-            overhead.quantile_ms(0.99),
-            "ms",
-            None,
-            format!(
-                "time from ACCEPT to TASK_FINISHED minus the task's run time, 99th percentile of {} tasks; median \
-                 {:.3} ms",
-                overhead.len(),
-                overhead.quantile_ms(0.5),
-            ),
-        ),
-        row(
-            "api/scale-newcomer",
-            new_framework_times.quantile_ms(0.5),
-            "ms",
-            None,
-            format!(
-                "time that a new framework needs to subscribe and run one task, minus the task's run time of {} s; \
-                 median of {NEW_FRAMEWORKS} frameworks; longest {:.1} ms; the Mesos paper reports less than 1 s, with its \
-                 simulated agents spread over 99 machines",
-                NEW_FRAMEWORK_RUN_TIME.min(time / 4).as_secs_f64(),
-                new_framework_times.quantile_ms(1.0),
-            ),
-        ),
-        row(
-            "api/scale-memory",
-            total / MIB / MIB,
-            "GiB",
-            Some(Goal::AtMost(8.0)),
-            format!(
-                "sum of the resident memory under load: master {:.0} MiB, simulated agents {:.0} MiB, benchmark process with \
-                 the frameworks {:.0} MiB",
-                memory[0] / MIB,
-                memory[1] / MIB,
-                bench_memory / MIB,
-            ),
-        ),
-        row(
-            "api/scale-memory-agent",
-            (idle_memory[0] - fixture.empty_kib) / f64::from(agents),
-            "KiB/agent",
-            Some(Goal::AtMost(20.0)),
-            format!(
-                "resident memory of the master with {agents} idle agents, all offered to {} frameworks, minus that \
-                 of an empty master; the simulator uses another {:.1} KiB per agent",
-                size.frameworks,
-                idle_memory[1] / f64::from(agents),
-            ),
-        ),
-        row(
+        ]
+    }
+
+    fn registration_row(&self, time: Duration) -> Measurement {
+        let agents = self.size.agents;
+        self.row(
             "api/scale-join",
-            f64::from(agents) / fixture.registration_time().as_secs_f64(),
+            f64::from(agents) / time.as_secs_f64(),
             "agents/s",
             None,
             format!(
                 "registration rate; time from the start of the simulator until all {agents} agents were \
                  registered: {:.1} s",
-                fixture.registration_time().as_secs_f64(),
+                time.as_secs_f64(),
             ),
-        ),
-    ])
+        )
+    }
+
+    fn row(
+        &self,
+        name: &'static str,
+        value: f64,
+        unit: &'static str,
+        goal: Option<Goal>,
+        note: String,
+    ) -> Measurement {
+        let conditions = self.full_load.conditions.clone();
+        Measurement { name, value, unit, goal, baseline: None, conditions, note }
+    }
 }
 
 /// Subscribes the frameworks and registers the agents.
@@ -252,19 +272,110 @@ async fn measure_light_load(load: &mut Load, master_pid: i32, size: &Size) -> Re
     let rate = size.light_load_per_second;
     eprintln!("  {rate} launches/s");
     load.request_at_rate(rate, Duration::from_secs(size.warm_up_s.into())).await?;
+
     load.start_recording();
     let begin = Instant::now();
     let before = load.counts().started;
     let cpu_before = counters::cpu_seconds(master_pid, false)?;
     load.request_at_rate(rate, Duration::from_secs(size.seconds.into()) / 2).await?;
+
     let cpu_used = counters::cpu_seconds(master_pid, false)? - cpu_before;
     let started = (load.counts().started - before) as f64;
     let started_per_second = started / begin.elapsed().as_secs_f64();
+
     let to_running = times(load.take_latencies().to_running);
     if to_running.len() == 0 {
         bail!("no task started at {rate} launches/s: {:?}", load.counts());
     }
     Ok(LightLoad { started_per_second, cpu_us_per_task: cpu_used * 1e6 / started, to_running })
+}
+
+/// The results at the full launch rate.
+struct FullLoad {
+    conditions: Conditions,
+    elapsed_s: f64,
+    started_per_second: f64,
+    cpu_s: PerProcess<f64>,
+    resident_kib: PerProcess<f64>,
+    /// Resident memory of this process, which runs the frameworks.
+    bench_kib: f64,
+    /// Times from ACCEPT to TASK_RUNNING.
+    to_running: Times,
+    /// Times from ACCEPT to TASK_FINISHED, minus the task's run time.
+    overhead: Times,
+    new_framework_times: Times,
+}
+
+/// Launches tasks at `size.launches_per_second`, while new frameworks subscribe at `address`.
+async fn measure_full_load(
+    load: &mut Load,
+    address: &str,
+    pids: PerProcess<i32>,
+    size: &Size,
+) -> Result<FullLoad> {
+    eprintln!("  {} launches/s", size.launches_per_second);
+    load.request_at_rate(size.launches_per_second, Duration::from_secs(size.warm_up_s.into()))
+        .await?;
+
+    let cpu_seconds = |pid| counters::cpu_seconds(pid, false);
+    let conditions = Conditions::now()?;
+    let before = load.counts();
+    let cpu_before = pids.read(cpu_seconds)?;
+    load.start_recording();
+
+    let mut new_frameworks = JoinSet::new();
+    let time = Duration::from_secs(size.seconds.into());
+    for number in 0..NEW_FRAMEWORKS {
+        let wait = time / NEW_FRAMEWORKS / 2 * number;
+        new_frameworks.spawn(run_new_framework(
+            address.to_owned(),
+            wait,
+            new_framework_run_time(size),
+        ));
+    }
+
+    let begin = Instant::now();
+    load.request_at_rate(size.launches_per_second, time).await?;
+    let elapsed_s = begin.elapsed().as_secs_f64();
+
+    let after = load.counts();
+    let recorded = load.take_latencies();
+    let cpu_after = pids.read(cpu_seconds)?;
+    let resident_kib = pids.read(counters::resident_kib)?;
+    let bench_kib = counters::resident_kib(i32::try_from(std::process::id())?)?;
+
+    let mut new_framework_times = Vec::new();
+    while let Some(joined) = new_frameworks.join_next().await {
+        new_framework_times.push(joined.context("a new framework ended early")??);
+    }
+
+    let to_running = times(recorded.to_running);
+    let overhead = times(recorded.overhead);
+    if to_running.len() == 0 || overhead.len() == 0 {
+        bail!(
+            "no task started or ended during the measurement; counts before: {before:?}, \
+             after: {after:?}"
+        );
+    }
+
+    Ok(FullLoad {
+        conditions,
+        elapsed_s,
+        started_per_second: (after.started - before.started) as f64 / elapsed_s,
+        cpu_s: PerProcess {
+            master: cpu_after.master - cpu_before.master,
+            simulators: cpu_after.simulators - cpu_before.simulators,
+        },
+        resident_kib,
+        bench_kib,
+        to_running,
+        overhead,
+        new_framework_times: Times::from_iter(new_framework_times),
+    })
+}
+
+fn new_framework_run_time(size: &Size) -> Duration {
+    NEW_FRAMEWORK_RUN_TIME.min(Duration::from_secs(size.seconds.into()) / 4)
 }
 
 fn times(micros: Vec<u64>) -> Times {
@@ -277,8 +388,10 @@ async fn run_new_framework(master: String, wait: Duration, run_time: Duration) -
     let begin = Instant::now();
     let connected = Scheduler::connect(&master, Framework::new("newcomer", "nobody")).await;
     let (calls, mut events) = connected.context("a new framework cannot subscribe")?;
+
     let task = Task::command("one", "newcomer").cpus(1.0).mem(1024.0);
     let task = task.shell(format!("sleep {}", run_time.as_secs_f64()));
+
     let mut launched = false;
     loop {
         let event = tokio::time::timeout(TIMEOUT, events.next()).await;
@@ -288,7 +401,8 @@ async fn run_new_framework(master: String, wait: Duration, run_time: Duration) -
         {
             Event::Offers(offers) => {
                 for offer in offers {
-                    let task_info = OfferCapacity::of(&offer).fit(&task).filter(|_| !launched);
+                    let task_info =
+                        if launched { None } else { OfferCapacity::of(&offer).fit(&task) };
                     if task_info.is_some() {
                         launched = true;
                         // This framework needs no more offers, so suppress them. It has the
@@ -303,6 +417,7 @@ async fn run_new_framework(master: String, wait: Duration, run_time: Duration) -
             _ => {}
         }
     }
+
     let overhead = begin.elapsed().saturating_sub(run_time);
     calls.teardown().await.context("cannot tear down a new framework")?;
     Ok(overhead)

@@ -363,6 +363,89 @@ fn send(cluster: &Cluster, call: &Call) -> HttpResponse {
 async fn executor_endpoint_responds_like_mesos() {
     let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut framework = TestFramework::connect(&cluster).await;
+    assert_responses_without_executor(&cluster);
+
+    framework.launch(&executor("sleep 1000"), "t", "wait").await;
+    framework.until("the launch to be sent", |framework| framework.waiting.is_empty()).await;
+    cluster
+        .wait("the agent to list the executor", |c| {
+            let listed = executors(c)["get_executors"]["executors"].clone();
+            (listed[0]["executor_info"]["executor_id"]["value"] == "puppet").then_some(())
+        })
+        .expect("the wait should succeed");
+
+    let message = Call {
+        message: Some(call::Message { data: b"hi".to_vec().into() }),
+        ..raw_call(&framework, call::Type::Message)
+    };
+    let response = send(&cluster, &message);
+    assert_eq!(response.code, 403);
+    assert_eq!(response.body(), "Executor is not subscribed");
+
+    let other =
+        Call { executor_id: v1::ExecutorId { value: "nobody".to_owned() }, ..message.clone() };
+    let response = send(&cluster, &other);
+    assert_eq!((response.code, response.body().as_str()), (400, "Executor cannot be found"));
+
+    let subscribe = Call {
+        subscribe: Some(call::Subscribe::default()),
+        ..raw_call(&framework, call::Type::Subscribe)
+    };
+    let body = subscribe.encode_to_vec();
+    let headers = [PROTOBUF, ("Accept", "application/x-protobuf")];
+    let mut stream = request_to(cluster.agent_address(), "POST", PATH, &headers, &body);
+    assert_subscription_headers(&stream);
+
+    let mut next_event = || {
+        let record = stream.record();
+        let event = ExecutorEvent::decode(record.as_slice()).expect("the event should decode");
+        assert_eq!(record.len(), event.encoded_len(), "no singular field should occur twice");
+        event
+    };
+
+    let first = next_event();
+    assert_eq!(first.r#type(), event::Type::Subscribed);
+    let subscribed = first.subscribed.expect("the event should be SUBSCRIBED");
+    assert_eq!(subscribed.executor_info.name(), "a puppet");
+    assert_eq!(subscribed.framework_info.id.as_ref(), Some(framework.calls.framework_id()));
+    assert!(subscribed.agent_info.id.is_some() && subscribed.container_id.is_some());
+    let second = next_event();
+    assert_eq!(second.launch.expect("the event should be LAUNCH").task.task_id.value, "t");
+
+    assert_eq!(send(&cluster, &message).code, 202);
+    assert_eq!(framework.until_message("hi").await, "hi");
+
+    let mut update = raw_call(&framework, call::Type::Update);
+    let mut status = v1::TaskStatus {
+        task_id: v1::TaskId { value: "t".to_owned() },
+        uuid: Some(vec![7; 16].into()),
+        source: Some(v1::task_status::Source::Executor as i32),
+        ..v1::TaskStatus::default()
+    };
+    status.set_state(TaskState::TaskFinished);
+
+    let mut bad = status.clone();
+    bad.uuid = Some(vec![7; 3].into());
+    update.update = Some(call::Update { status: bad });
+    let response = send(&cluster, &update);
+    assert_eq!(response.code, 400);
+    assert!(response.body().contains("3 bytes"));
+
+    update.update = Some(call::Update { status });
+    let response = send(&cluster, &update);
+    assert_eq!((response.code, response.body().as_str()), (202, ""));
+    let acknowledged = next_event().acknowledged.expect("the event should be ACKNOWLEDGED");
+    assert_eq!((acknowledged.task_id.value.as_str(), acknowledged.uuid[0]), ("t", 7));
+    assert_eq!(framework.until_ended("t").await.state(), TaskState::TaskFinished);
+
+    // A second subscription replaces the first.
+    let second = request_to(cluster.agent_address(), "POST", PATH, &headers, &body);
+    assert_eq!(second.code, 200);
+    assert_eq!(stream.chunk(), b"", "the second subscription should close the first stream");
+}
+
+/// Checks the responses to malformed calls, and to calls of an unknown framework.
+fn assert_responses_without_executor(cluster: &Cluster) {
     let assert_response =
         |headers: &[(&str, &str)], method: &str, body: &str, code: u16, part: &str| {
             for path in [PATH, "/slave(1)/api/v1/executor"] {
@@ -373,6 +456,7 @@ async fn executor_endpoint_responds_like_mesos() {
                 assert!(text.contains(part), "{text:?} lacks {part:?}");
             }
         };
+
     let ids = r#""framework_id":{"value":"f"},"executor_id":{"value":"e"}"#;
     assert_response(&[], "GET", "", 405, "POST");
     assert_response(&[], "POST", "{}", 400, "Expecting 'Content-Type' to be present");
@@ -387,41 +471,14 @@ async fn executor_endpoint_responds_like_mesos() {
         400,
         "Expecting 'subscribe' to be present",
     );
+
     let subscribe = format!(r#"{{"type":"SUBSCRIBE",{ids},"subscribe":{{}}}}"#);
     assert_response(&[JSON, ("Accept", "text/html")], "POST", &subscribe, 406, "Accept");
     assert_response(&[JSON], "POST", &subscribe, 400, "Framework cannot be found");
     assert_response(&[JSON], "POST", &format!(r#"{{"type":"HEARTBEAT",{ids}}}"#), 202, "");
+}
 
-    framework.launch(&executor("sleep 1000"), "t", "wait").await;
-    let mut is_listed = false;
-    while !is_listed {
-        framework.until("the launch to be sent", |framework| framework.waiting.is_empty()).await;
-        is_listed = cluster
-            .wait("the agent to list the executor", |c| {
-                let listed = executors(c)["get_executors"]["executors"].clone();
-                (listed[0]["executor_info"]["executor_id"]["value"] == "puppet").then_some(true)
-            })
-            .expect("the wait should succeed");
-    }
-    let message = Call {
-        message: Some(call::Message { data: b"hi".to_vec().into() }),
-        ..raw_call(&framework, call::Type::Message)
-    };
-    let response = send(&cluster, &message);
-    assert_eq!(response.code, 403);
-    assert_eq!(response.body(), "Executor is not subscribed");
-    let other =
-        Call { executor_id: v1::ExecutorId { value: "nobody".to_owned() }, ..message.clone() };
-    let response = send(&cluster, &other);
-    assert_eq!((response.code, response.body().as_str()), (400, "Executor cannot be found"));
-
-    let subscribe = Call {
-        subscribe: Some(call::Subscribe::default()),
-        ..raw_call(&framework, call::Type::Subscribe)
-    };
-    let body = subscribe.encode_to_vec();
-    let headers = [PROTOBUF, ("Accept", "application/x-protobuf")];
-    let mut stream = request_to(cluster.agent_address(), "POST", PATH, &headers, &body);
+fn assert_subscription_headers(stream: &HttpResponse) {
     assert_eq!(stream.code, 200);
     assert_eq!(stream.header("content-type"), Some("application/x-protobuf"));
     assert_eq!(stream.header("transfer-encoding"), Some("chunked"));
@@ -430,48 +487,6 @@ async fn executor_endpoint_responds_like_mesos() {
         None,
         "an executor's subscription should have no stream id"
     );
-    let mut next_event = || {
-        let record = stream.record();
-        let event = ExecutorEvent::decode(record.as_slice()).expect("the event should decode");
-        assert_eq!(record.len(), event.encoded_len(), "no singular field should occur twice");
-        event
-    };
-    let first = next_event();
-    assert_eq!(first.r#type(), event::Type::Subscribed);
-    let subscribed = first.subscribed.expect("the event should be SUBSCRIBED");
-    assert_eq!(subscribed.executor_info.name(), "a puppet");
-    assert_eq!(subscribed.framework_info.id.as_ref(), Some(framework.calls.framework_id()));
-    assert!(subscribed.agent_info.id.is_some() && subscribed.container_id.is_some());
-    let second = next_event();
-    assert_eq!(second.launch.expect("the event should be LAUNCH").task.task_id.value, "t");
-
-    assert_eq!(send(&cluster, &message).code, 202);
-    assert_eq!(framework.until_message("hi").await, "hi");
-    let mut update = raw_call(&framework, call::Type::Update);
-    let mut status = v1::TaskStatus {
-        task_id: v1::TaskId { value: "t".to_owned() },
-        uuid: Some(vec![7; 16].into()),
-        source: Some(v1::task_status::Source::Executor as i32),
-        ..v1::TaskStatus::default()
-    };
-    status.set_state(TaskState::TaskFinished);
-    let mut bad = status.clone();
-    bad.uuid = Some(vec![7; 3].into());
-    update.update = Some(call::Update { status: bad });
-    let response = send(&cluster, &update);
-    assert_eq!(response.code, 400);
-    assert!(response.body().contains("3 bytes"));
-    update.update = Some(call::Update { status });
-    let response = send(&cluster, &update);
-    assert_eq!((response.code, response.body().as_str()), (202, ""));
-    let acknowledged = next_event().acknowledged.expect("the event should be ACKNOWLEDGED");
-    assert_eq!((acknowledged.task_id.value.as_str(), acknowledged.uuid[0]), ("t", 7));
-    assert_eq!(framework.until_ended("t").await.state(), TaskState::TaskFinished);
-
-    // A second subscription replaces the first.
-    let second = request_to(cluster.agent_address(), "POST", PATH, &headers, &body);
-    assert_eq!(second.code, 200);
-    assert_eq!(stream.chunk(), b"", "the second subscription should close the first stream");
 }
 
 #[tokio::test]

@@ -127,20 +127,7 @@ fn anns_app() -> Value {
 #[test]
 fn caller_sees_and_changes_only_own_group() {
     let secured = Secured::start();
-    for copy in [&secured.leader, &secured.standby] {
-        for (status, caller, path) in [
-            (200, "", "/ping"),
-            (401, "", "/v2/apps"),
-            (401, "guest:wrong", "/v2/apps"),
-            (200, "guest:g1", "/v2/apps"),
-            (403, "guest:g1", "/v2/events"),
-            (403, "ann", "/metrics"),
-        ] {
-            expect(status, &mut secured.curl(copy, caller, path));
-        }
-        let forged = r#"Mezzo-Forwarded: {"token": "", "sender": "Standby"}"#;
-        expect(503, secured.curl(copy, "", "/v2/apps").args(["--header", forged]));
-    }
+    assert_both_copies_check_callers(&secured);
     assert_eq!(secured.expect(200, "ann", "GET", "/v2/info", &Null)["marathon_config"], json!({}));
 
     let streams = ["/v2/events", "/mezzo/v1/endpoints"].map(|path| {
@@ -156,6 +143,7 @@ fn caller_sees_and_changes_only_own_group() {
         assert!(lines.next().is_some_and(|status| status.contains("200")));
         (curl, lines)
     });
+
     // One instance runs, and the other instance keeps the app in the queue and its deployment
     // running.
     let vault = with(sleeper("/bank/vault", 2), json!({ "constraints": [["hostname", "UNIQUE"]] }));
@@ -165,12 +153,44 @@ fn caller_sees_and_changes_only_own_group() {
             .first()
             .cloned()
     });
+
     secured.expect(201, "ann", "POST", "/v2/apps", &anns_app());
     for (mut curl, mut lines) in streams {
         let first = lines.find(|line| line.contains("bank") || line.contains("shop"));
         assert!(first.as_ref().is_some_and(|line| !line.contains("bank")), "{first:?}");
         curl.kill().and_then(|()| curl.wait()).expect("curl should exit");
     }
+
+    assert_ann_cannot_see_bank(&secured);
+    assert_ann_is_forbidden(&secured, &vault, &task, &created["deployments"][0]);
+
+    let flags = tls_flags(&secured.cluster.directory().display().to_string(), "ann");
+    let arguments = Vec::from_iter(flags.iter().map(String::as_str).chain(["app", "ls"]));
+    assert!(
+        succeeded(&secured.cluster.mezzo(&arguments).expect("mezzo should run"))
+            .contains("shop/web")
+    );
+}
+
+fn assert_both_copies_check_callers(secured: &Secured) {
+    for copy in [&secured.leader, &secured.standby] {
+        for (status, caller, path) in [
+            (200, "", "/ping"),
+            (401, "", "/v2/apps"),
+            (401, "guest:wrong", "/v2/apps"),
+            (200, "guest:g1", "/v2/apps"),
+            (403, "guest:g1", "/v2/events"),
+            (403, "ann", "/metrics"),
+        ] {
+            expect(status, &mut secured.curl(copy, caller, path));
+        }
+
+        let forged = r#"Mezzo-Forwarded: {"token": "", "sender": "Standby"}"#;
+        expect(503, secured.curl(copy, "", "/v2/apps").args(["--header", forged]));
+    }
+}
+
+fn assert_ann_cannot_see_bank(secured: &Secured) {
     for path in [
         "/v2/apps",
         "/v2/groups",
@@ -184,6 +204,7 @@ fn caller_sees_and_changes_only_own_group() {
             |caller| secured.expect(200, caller, "GET", path, &Null).to_string().contains("bank");
         assert!(sees_bank("ops") && !sees_bank("ann"), "{path}");
     }
+
     for path in [
         "/v2/apps/bank/vault",
         "/v2/apps/bank/vault/versions",
@@ -194,17 +215,18 @@ fn caller_sees_and_changes_only_own_group() {
     ] {
         secured.expect(404, "ann", "GET", path, &Null);
     }
+}
+
+/// Checks that ann may touch neither the app `vault`, with its task and deployment, nor the
+/// scheduler's own settings.
+fn assert_ann_is_forbidden(secured: &Secured, vault: &Value, task: &Value, deployment: &Value) {
     for (method, path, body) in [
         ("PUT", "/v2/apps", json!([vault])),
         ("POST", "/mezzo/v1/apply", json!({ "definition": vault, "dryRun": true })),
         ("DELETE", "/v2/apps/shop%2F..%2Fbank/vault", Null),
         ("POST", "/v2/tasks/delete", json!({ "ids": [task["id"]] })),
         ("PUT", "/v2/groups", json!({ "groups": [] })),
-        (
-            "DELETE",
-            &format!("/v2/deployments/{}?force=true", text(&created["deployments"][0]["id"])),
-            Null,
-        ),
+        ("DELETE", &format!("/v2/deployments/{}?force=true", text(&deployment["id"])), Null),
         ("DELETE", "/v2/leader", Null),
         ("POST", "/mezzo/v1/rebalance/bank/missing", json!({})),
         ("POST", "/mezzo/v1/restart", json!({ "apps": ["/bank/missing"] })),
@@ -219,12 +241,6 @@ fn caller_sees_and_changes_only_own_group() {
     ] {
         secured.expect(403, "ann", method, path, &body);
     }
-    let flags = tls_flags(&secured.cluster.directory().display().to_string(), "ann");
-    let arguments = Vec::from_iter(flags.iter().map(String::as_str).chain(["app", "ls"]));
-    assert!(
-        succeeded(&secured.cluster.mezzo(&arguments).expect("mezzo should run"))
-            .contains("shop/web")
-    );
 }
 
 #[test]

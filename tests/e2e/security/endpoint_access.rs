@@ -367,6 +367,34 @@ fn framed(message: &impl Message) -> Vec<u8> {
 /// `docs/security/endpoint-access.md`. Read-only calls run first, because the mutating calls would
 /// change their results.
 fn master_table(fixture: &Fixture) -> Vec<String> {
+    let mutations = mutating_calls(fixture);
+    let subscribe = format!(
+        r#"{{"type":"SUBSCRIBE","subscribe":{{"framework_info":{{"user":"root","name":"{MARK}"}}}}}}"#
+    );
+
+    let mut rows = master_http_rows(fixture, &subscribe);
+    rows.extend(master_api_grpc_rows(fixture, &subscribe));
+    rows.extend(master_service_rows(fixture));
+    rows.extend(read_only_call_rows(fixture, &mutations));
+
+    rows.extend(task_mutation_rows(fixture));
+    rows.extend(legacy_requests(fixture, &mutations).iter().map(|(method, path, body)| {
+        fixture.master_row(
+            &format!("{method} {path}"),
+            method,
+            path,
+            ResponseKind::Unary,
+            body.as_bytes(),
+        )
+    }));
+    rows.extend(
+        mutations.iter().map(|(kind, content)| operator_call_row(fixture, *kind, Some(content))),
+    );
+    rows
+}
+
+/// Calls the plain HTTP endpoints. `subscribe` is a scheduler's SUBSCRIBE call in JSON.
+fn master_http_rows(fixture: &Fixture, subscribe: &str) -> Vec<String> {
     let mut rows = Vec::new();
     for path in [
         "/health",
@@ -400,9 +428,7 @@ fn master_table(fixture: &Fixture) -> Vec<String> {
             b"",
         ));
     }
-    let subscribe = format!(
-        r#"{{"type":"SUBSCRIBE","subscribe":{{"framework_info":{{"user":"root","name":"{MARK}"}}}}}}"#
-    );
+
     let scheduler = "/api/v1/scheduler";
     rows.push(fixture.master_row(
         "SUBSCRIBE of schedulers",
@@ -411,17 +437,91 @@ fn master_table(fixture: &Fixture) -> Vec<String> {
         ResponseKind::Stream,
         subscribe.as_bytes(),
     ));
+    rows
+}
 
-    let grpc_row = |service: &str, kind: ResponseKind, message: &[u8]| {
-        fixture.master_row(service, "POST", &format!("/{service}"), kind, message)
-    };
-    let unary_grpc_row =
-        |service: &str, message: &[u8]| grpc_row(service, ResponseKind::Grpc, message);
+/// Calls the standard gRPC services, the scheduler API, and the read-only operator methods.
+fn master_api_grpc_rows(fixture: &Fixture, subscribe: &str) -> Vec<String> {
+    use ResponseKind::{Grpc, GrpcList, GrpcStream};
+
     let subscribe =
         mezzo_proto::json::from_slice(subscribe.as_bytes()).expect("the call should be valid JSON");
     let connect = v1::scheduler::ConnectRequest { call: Some(subscribe), ..Default::default() };
     let flags =
         v1::master::Call { r#type: Some(Type::GetFlags as i32), ..v1::master::Call::default() };
+    let list = v1::master::Call { r#type: Some(Type::GetTasks as i32), ..Default::default() };
+    let page = v1::master::ListPageRequest { call: Some(list.clone()), ..Default::default() };
+    let agent_id = Some(v1::AgentId { value: fixture.agent.clone() });
+    let token = v1::master::IssueAgentTokenRequest { agent_id };
+
+    let row = |method, kind, message: Vec<u8>| master_grpc_row(fixture, method, kind, &message);
+    vec![
+        row("grpc.health.v1.Health/Check", Grpc, framed(&())),
+        row("grpc.reflection.v1.ServerReflection/ServerReflectionInfo", Grpc, framed(&())),
+        row("mezzo.v1.scheduler.Scheduler/Connect", GrpcStream, framed(&connect)),
+        row("mezzo.v1.master.Operator/Subscribe", GrpcStream, framed(&())),
+        row("mezzo.v1.master.Operator/Invoke", Grpc, framed(&flags)),
+        row("mezzo.v1.master.Operator/List", GrpcList, framed(&list)),
+        row("mezzo.v1.master.Operator/ListPage", GrpcList, framed(&page)),
+        row("mezzo.v1.master.Operator/IssueAgentToken", Grpc, framed(&token)),
+    ]
+}
+
+/// Calls the master's remaining services, over gRPC and, where it exists, over HTTP.
+fn master_service_rows(fixture: &Fixture) -> Vec<String> {
+    let role = v1::master::explain_request::Subject::Role(MARK.to_owned());
+    let explain = v1::master::ExplainRequest { subject: Some(role) };
+    let remove_master = v1::master::RemoveMasterRequest { node_id: 99 };
+    let remove_secret = Some(v1::secrets::call::Call::Remove(v1::secrets::Remove::default()));
+    let remove_secret = framed(&v1::secrets::Call { call: remove_secret });
+    let empty_message = framed(&());
+
+    let grpc_row =
+        |method, message: &[u8]| master_grpc_row(fixture, method, ResponseKind::Grpc, message);
+    let post_row = |path: &str, body: &[u8]| {
+        fixture.master_row(&format!("POST {path}"), "POST", path, ResponseKind::Unary, body)
+    };
+    vec![
+        grpc_row("mezzo.v1.master.Masters/List", &empty_message),
+        grpc_row("mezzo.v1.master.Masters/Add", &empty_message),
+        grpc_row("mezzo.v1.master.Masters/Remove", &framed(&remove_master)),
+        grpc_row("mezzo.v1.master.Masters/HandOver", &empty_message),
+        grpc_row("mezzo.v1.master.Masters/Backup", &empty_message),
+        grpc_row("mezzo.v1.master.Allocation/Explain", &framed(&explain)),
+        grpc_row("mezzo.v1.Plugins/List", &empty_message),
+        grpc_row("mezzo.internal.v1.AgentLink/Connect", &empty_message),
+        grpc_row("mezzo.internal.v1.Names/Lookup", &empty_message),
+        grpc_row("mezzo.internal.v1.Names/Watch", &empty_message),
+        grpc_row("mezzo.v1.master.ClusterNetwork/Get", &empty_message),
+        grpc_row("mezzo.v1.master.ClusterNetwork/Update", &empty_message),
+        grpc_row("mezzo.v1.state.State/Invoke", &empty_message),
+        post_row("/api/v1/state", b"{}"),
+        grpc_row("mezzo.v1.secrets.Secrets/Invoke", &remove_secret),
+        post_row("/api/v1/secrets", br#"{"remove": {}}"#),
+        grpc_row("mezzo.replicated_log.v1.ReplicatedLog/Messages", &empty_message),
+        grpc_row("mezzo.replicated_log.v1.ReplicatedLog/State", &empty_message),
+        grpc_row("mezzo.replicated_log.v1.ReplicatedLog/DiskSpace", &empty_message),
+    ]
+}
+
+/// Sends each operator call that is not among `mutations`.
+fn read_only_call_rows(fixture: &Fixture, mutations: &[(Type, serde_json::Value)]) -> Vec<String> {
+    let mut read_only_types: BTreeSet<i32> = (1..=39).collect();
+    for (kind, _) in mutations {
+        read_only_types.remove(&(*kind as i32));
+    }
+
+    let mut rows = Vec::new();
+    let path = serde_json::json!({ "path": "/master/log", "offset": 0 });
+    for kind in read_only_types.into_iter().filter_map(|number| Type::try_from(number).ok()) {
+        let asks_for_file = matches!(kind, Type::ListFiles | Type::ReadFile);
+        rows.push(operator_call_row(fixture, kind, asks_for_file.then_some(&path)));
+    }
+    rows
+}
+
+/// Resizes the fixture's task, and then kills it.
+fn task_mutation_rows(fixture: &Fixture) -> Vec<String> {
     let task_id = Some(v1::TaskId { value: fixture.task.clone() });
     let framework_id = Some(v1::FrameworkId { value: fixture.task_framework.clone() });
     let size = Some(mezzo_sdk::TaskSize::new().cpus(0.2).into());
@@ -431,115 +531,60 @@ fn master_table(fixture: &Fixture) -> Vec<String> {
         size,
     };
     let kill = v1::master::KillTaskRequest { framework_id, task_id, kill_policy: None };
-    let role = v1::master::explain_request::Subject::Role(MARK.to_owned());
-    let explain = v1::master::ExplainRequest { subject: Some(role) };
-    let remove = v1::master::RemoveMasterRequest { node_id: 99 };
-    let empty_message = framed(&());
-    rows.push(unary_grpc_row("grpc.health.v1.Health/Check", &empty_message));
-    rows.push(unary_grpc_row(
-        "grpc.reflection.v1.ServerReflection/ServerReflectionInfo",
-        &empty_message,
-    ));
-    let scheduler = "mezzo.v1.scheduler.Scheduler/Connect";
-    rows.push(grpc_row(scheduler, ResponseKind::GrpcStream, &framed(&connect)));
-    rows.push(grpc_row(
-        "mezzo.v1.master.Operator/Subscribe",
-        ResponseKind::GrpcStream,
-        &empty_message,
-    ));
-    rows.push(unary_grpc_row("mezzo.v1.master.Operator/Invoke", &framed(&flags)));
-    let list = v1::master::Call { r#type: Some(Type::GetTasks as i32), ..Default::default() };
-    rows.push(grpc_row("mezzo.v1.master.Operator/List", ResponseKind::GrpcList, &framed(&list)));
-    let page = v1::master::ListPageRequest { call: Some(list), ..Default::default() };
-    rows.push(grpc_row(
-        "mezzo.v1.master.Operator/ListPage",
-        ResponseKind::GrpcList,
-        &framed(&page),
-    ));
-    let agent_id = Some(v1::AgentId { value: fixture.agent.clone() });
-    let token = v1::master::IssueAgentTokenRequest { agent_id };
-    rows.push(unary_grpc_row("mezzo.v1.master.Operator/IssueAgentToken", &framed(&token)));
-    rows.push(unary_grpc_row("mezzo.v1.master.Masters/List", &empty_message));
-    rows.push(unary_grpc_row("mezzo.v1.master.Masters/Add", &empty_message));
-    rows.push(unary_grpc_row("mezzo.v1.master.Masters/Remove", &framed(&remove)));
-    rows.push(unary_grpc_row("mezzo.v1.master.Masters/HandOver", &empty_message));
-    rows.push(unary_grpc_row("mezzo.v1.master.Masters/Backup", &empty_message));
-    rows.push(unary_grpc_row("mezzo.v1.master.Allocation/Explain", &framed(&explain)));
-    rows.push(unary_grpc_row("mezzo.v1.Plugins/List", &empty_message));
-    rows.push(unary_grpc_row("mezzo.internal.v1.AgentLink/Connect", &empty_message));
-    rows.push(unary_grpc_row("mezzo.internal.v1.Names/Lookup", &empty_message));
-    rows.push(unary_grpc_row("mezzo.internal.v1.Names/Watch", &empty_message));
-    rows.push(unary_grpc_row("mezzo.v1.master.ClusterNetwork/Get", &empty_message));
-    rows.push(unary_grpc_row("mezzo.v1.master.ClusterNetwork/Update", &empty_message));
-    rows.push(unary_grpc_row("mezzo.v1.state.State/Invoke", &empty_message));
-    rows.push(fixture.master_row(
-        "POST /api/v1/state",
-        "POST",
-        "/api/v1/state",
-        ResponseKind::Unary,
-        b"{}",
-    ));
-    let remove = Some(v1::secrets::call::Call::Remove(v1::secrets::Remove::default()));
-    let remove = framed(&v1::secrets::Call { call: remove });
-    rows.push(unary_grpc_row("mezzo.v1.secrets.Secrets/Invoke", &remove));
-    rows.push(fixture.master_row(
-        "POST /api/v1/secrets",
-        "POST",
-        "/api/v1/secrets",
-        ResponseKind::Unary,
-        br#"{"remove": {}}"#,
-    ));
-    rows.push(unary_grpc_row("mezzo.replicated_log.v1.ReplicatedLog/Messages", &empty_message));
-    rows.push(unary_grpc_row("mezzo.replicated_log.v1.ReplicatedLog/State", &empty_message));
-    rows.push(unary_grpc_row("mezzo.replicated_log.v1.ReplicatedLog/DiskSpace", &empty_message));
 
-    let mutations = mutating_calls(fixture);
-    let mut read_only_types: BTreeSet<i32> = (1..=39).collect();
-    read_only_types.extend(mutations.iter().map(|(kind, _)| *kind as i32));
-    for (kind, _) in &mutations {
-        read_only_types.remove(&(*kind as i32));
+    let grpc_row =
+        |method, message: &[u8]| master_grpc_row(fixture, method, ResponseKind::Grpc, message);
+    vec![
+        grpc_row("mezzo.v1.master.Operator/ResizeTask", &framed(&resize)),
+        grpc_row("mezzo.v1.master.Operator/KillTask", &framed(&kill)),
+    ]
+}
+
+fn master_grpc_row(fixture: &Fixture, method: &str, kind: ResponseKind, message: &[u8]) -> String {
+    fixture.master_row(method, "POST", &format!("/{method}"), kind, message)
+}
+
+fn operator_call_row(fixture: &Fixture, kind: Type, content: Option<&serde_json::Value>) -> String {
+    let name = kind.as_str_name();
+    let mut call = serde_json::json!({ "type": name });
+    if let Some(content) = content {
+        call[name.to_lowercase()] = content.clone();
     }
-    let call = |kind: Type, content: Option<&serde_json::Value>| {
-        let name = kind.as_str_name();
-        let mut call = serde_json::json!({ "type": name });
-        if let Some(content) = content {
-            call[name.to_lowercase()] = content.clone();
-        }
-        let response_kind =
-            if kind == Type::Subscribe { ResponseKind::Stream } else { ResponseKind::Unary };
-        fixture.master_row(name, "POST", "/api/v1", response_kind, call.to_string().as_bytes())
-    };
-    let path = serde_json::json!({ "path": "/master/log", "offset": 0 });
-    for kind in read_only_types.into_iter().filter_map(|number| Type::try_from(number).ok()) {
-        let asks_for_file = matches!(kind, Type::ListFiles | Type::ReadFile);
-        rows.push(call(kind, asks_for_file.then_some(&path)));
-    }
-    rows.push(unary_grpc_row("mezzo.v1.master.Operator/ResizeTask", &framed(&resize)));
-    rows.push(unary_grpc_row("mezzo.v1.master.Operator/KillTask", &framed(&kill)));
-    rows.extend(legacy_requests(fixture, &mutations).iter().map(|(method, path, body)| {
-        fixture.master_row(
-            &format!("{method} {path}"),
-            method,
-            path,
-            ResponseKind::Unary,
-            body.as_bytes(),
-        )
-    }));
-    rows.extend(mutations.iter().map(|(kind, content)| call(*kind, Some(content))));
-    rows
+
+    let response_kind =
+        if kind == Type::Subscribe { ResponseKind::Stream } else { ResponseKind::Unary };
+    fixture.master_row(name, "POST", "/api/v1", response_kind, call.to_string().as_bytes())
 }
 
 /// Calls each agent endpoint and returns the rows of the access table in
 /// `docs/security/endpoint-access.md`.
 fn agent_table(fixture: &Fixture) -> Vec<String> {
-    use v1::agent::call::Type;
     let address = fixture.cluster.agent_address();
     let state = request_to(address, "GET", "/state", &[("Authorization", OPS)], b"").json();
     let framework = state["frameworks"][0]["id"].as_str().expect("the id should be a string");
     let container =
         serde_json::json!({ "value": state["frameworks"][0]["executors"][0]["container"] });
-    let child = |name| serde_json::json!({ "container_id": { "value": name, "parent": container }, "command": { "value": "true" } });
     let sandbox = format!("/frameworks/{framework}/executors/{}/runs/latest", fixture.task);
+
+    let mut rows = agent_http_rows(fixture, &sandbox);
+    rows.extend(agent_call_rows(fixture, &sandbox, &container));
+
+    let subscribe = r#"{"type":"SUBSCRIBE","framework_id":{"value":"f"},"executor_id":{"value":"e"},"subscribe":{}}"#;
+    let subscribe = subscribe.as_bytes();
+    rows.push(fixture.row_at(
+        address,
+        "SUBSCRIBE of executors",
+        "POST",
+        "/api/v1/executor",
+        ResponseKind::Unary,
+        subscribe,
+    ));
+    rows.extend(agent_grpc_rows(fixture, subscribe));
+    rows
+}
+
+fn agent_http_rows(fixture: &Fixture, sandbox: &str) -> Vec<String> {
+    let address = fixture.cluster.agent_address();
     let mut rows = Vec::new();
     for path in [
         "/health",
@@ -562,6 +607,7 @@ fn agent_table(fixture: &Fixture) -> Vec<String> {
             b"",
         ));
     }
+
     for (name, file) in [("browse", ""), ("read", "/stdout"), ("download", "/stdout")] {
         let path = format!("/files/{name}?path={sandbox}{file}");
         rows.push(fixture.row_at(
@@ -573,6 +619,19 @@ fn agent_table(fixture: &Fixture) -> Vec<String> {
             b"",
         ));
     }
+    rows
+}
+
+/// Sends the calls of the agent's operator API.
+fn agent_call_rows(fixture: &Fixture, sandbox: &str, container: &serde_json::Value) -> Vec<String> {
+    use v1::agent::call::Type;
+
+    let child = |name| {
+        serde_json::json!({
+            "container_id": { "value": name, "parent": container },
+            "command": { "value": "true" },
+        })
+    };
     let duration = serde_json::json!({ "nanoseconds": 1 });
     let contents = [
         (Type::SetLoggingLevel, serde_json::json!({ "level": 0, "duration": duration })),
@@ -585,6 +644,9 @@ fn agent_table(fixture: &Fixture) -> Vec<String> {
         (Type::RemoveContainer, child("child")),
         (Type::ReadFile, serde_json::json!({ "path": format!("{sandbox}/stdout"), "offset": 0 })),
     ];
+
+    let address = fixture.cluster.agent_address();
+    let mut rows = Vec::new();
     // The other call types are deprecated, take a stream, or are for features that this agent does
     // not have.
     for kind in (1..=13)
@@ -596,6 +658,7 @@ fn agent_table(fixture: &Fixture) -> Vec<String> {
         if let Some((_, content)) = contents.iter().find(|(call_type, _)| *call_type == kind) {
             call[name.to_lowercase()] = content.clone();
         }
+
         let body = call.to_string();
         rows.push(fixture.row_at(
             address,
@@ -606,16 +669,13 @@ fn agent_table(fixture: &Fixture) -> Vec<String> {
             body.as_bytes(),
         ));
     }
-    let subscribe = r#"{"type":"SUBSCRIBE","framework_id":{"value":"f"},"executor_id":{"value":"e"},"subscribe":{}}"#;
-    let subscribe = subscribe.as_bytes();
-    rows.push(fixture.row_at(
-        address,
-        "SUBSCRIBE of executors",
-        "POST",
-        "/api/v1/executor",
-        ResponseKind::Unary,
-        subscribe,
-    ));
+    rows
+}
+
+/// Calls the agent's gRPC methods. `subscribe` is an executor's SUBSCRIBE call in JSON.
+fn agent_grpc_rows(fixture: &Fixture, subscribe: &[u8]) -> Vec<String> {
+    use v1::agent::call::Type;
+
     let subscribe =
         mezzo_proto::json::from_slice(subscribe).expect("the call should be valid JSON");
     let connect = v1::executor::ConnectRequest { seq: 0, call: Some(subscribe) };
@@ -628,6 +688,9 @@ fn agent_table(fixture: &Fixture) -> Vec<String> {
     let attach = v1::agent::SessionRequest {
         message: Some(v1::agent::session_request::Message::Start(start)),
     };
+
+    let address = fixture.cluster.agent_address();
+    let mut rows = Vec::new();
     for (service, message) in [
         ("grpc.health.v1.Health/Check", framed(&())),
         ("grpc.reflection.v1.ServerReflection/ServerReflectionInfo", framed(&())),

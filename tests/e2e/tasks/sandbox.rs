@@ -266,32 +266,49 @@ async fn files_endpoints_behave_like_mesos() {
                   ln -s stdout same; mknod null c 1 3 || true";
     let status = probe.run(task("t").shell(script)).await;
     assert_eq!(status.state(), TaskState::TaskFinished, "{status:?}");
+
     let text: String = (1..=30_000).map(|number| format!("{number}\n")).collect();
     let sandbox = sandboxes(&cluster, "t").pop().expect("a sandbox should exist");
     let framework = framework_id_of(&sandbox);
+    let runs = format!("/frameworks/{framework}/executors/t/runs");
+
+    assert_browse_lists_files(&cluster, &runs, &sandbox, &text);
+    assert_files_are_readable(&cluster, &runs, &text);
+    let debug = get_json(&cluster, "/files/debug");
+    assert_eq!(debug[format!("{runs}/latest")], sandbox.display().to_string().as_str(), "{debug}");
+    assert_invalid_requests_fail(&cluster, &runs);
+    assert_operator_calls_read_files(&cluster, &runs, &text);
+}
+
+fn get_json(cluster: &Cluster, path: &str) -> serde_json::Value {
+    let (code, body) = get(cluster, path);
+    assert_eq!(code, 200, "{path}: {body}");
+    serde_json::from_str(&body).expect("the JSON should parse")
+}
+
+/// Lists `sandbox` by each of its names. `runs` is the virtual path of the executor's runs, and
+/// `text` is the task's output.
+fn assert_browse_lists_files(cluster: &Cluster, runs: &str, sandbox: &Path, text: &str) {
     let container = sandbox
         .file_name()
         .expect("the path should have a file name")
         .to_string_lossy()
         .into_owned();
-    let runs = format!("/frameworks/{framework}/executors/t/runs");
-    let json = |path: &str| -> serde_json::Value {
-        let (code, body) = get(&cluster, path);
-        assert_eq!(code, 200, "{path}: {body}");
-        serde_json::from_str(&body).expect("the JSON should parse")
-    };
+
     for prefix in ["", "/slave(1)"] {
         for directory in
             [format!("{runs}/latest"), format!("{runs}/{container}"), sandbox.display().to_string()]
         {
             for suffix in ["", ".json"] {
-                let listing = json(&format!("{prefix}/files/browse{suffix}?path={directory}"));
+                let listing =
+                    get_json(cluster, &format!("{prefix}/files/browse{suffix}?path={directory}"));
                 let entries = listing.as_array().expect("the JSON value should be an array");
                 let entry_named = |name: &str| {
                     let path = format!("{directory}/{name}");
                     let found = entries.iter().find(|entry| entry["path"] == path.as_str());
                     found.unwrap_or_else(|| panic!("no {path} in {listing}")).clone()
                 };
+
                 let stdout = entry_named("stdout");
                 assert_eq!(stdout["size"], text.len());
                 assert_eq!(stdout["mode"], "-rw-r--r--");
@@ -306,8 +323,11 @@ async fn files_endpoints_behave_like_mesos() {
             }
         }
     }
+}
+
+fn assert_files_are_readable(cluster: &Cluster, runs: &str, text: &str) {
     let stdout = format!("{runs}/latest/stdout");
-    let read = |rest: &str| json(&format!("/files/read?path={stdout}{rest}"));
+    let read = |rest: &str| get_json(cluster, &format!("/files/read?path={stdout}{rest}"));
     assert_eq!(read("&offset=-1"), serde_json::json!({"offset": text.len(), "data": ""}));
     assert_eq!(read(""), serde_json::json!({"offset": text.len(), "data": ""}));
     assert_eq!(read("&offset=2&length=4"), serde_json::json!({"offset": 2, "data": "2\n3\n"}));
@@ -317,15 +337,18 @@ async fn files_endpoints_behave_like_mesos() {
         Some(65536),
         "a read should return at most 16 pages"
     );
-    let (_, script) =
-        get(&cluster, &format!("/files/read?path={stdout}&offset=0&length=2&jsonp=show"));
-    assert!(script.starts_with("show({") && script.ends_with("});"), "{script}");
-    assert_eq!(get(&cluster, &format!("/files/download?path={stdout}")), (200, text.clone()));
-    let inner = format!("/files/download?path={runs}/latest/sub/a%20b");
-    assert_eq!(get(&cluster, &inner), (200, "inner\n".to_owned()));
-    let debug = json("/files/debug");
-    assert_eq!(debug[format!("{runs}/latest")], sandbox.display().to_string().as_str(), "{debug}");
 
+    let (_, script) =
+        get(cluster, &format!("/files/read?path={stdout}&offset=0&length=2&jsonp=show"));
+    assert!(script.starts_with("show({") && script.ends_with("});"), "{script}");
+
+    assert_eq!(get(cluster, &format!("/files/download?path={stdout}")), (200, text.to_owned()));
+    let inner = format!("/files/download?path={runs}/latest/sub/a%20b");
+    assert_eq!(get(cluster, &inner), (200, "inner\n".to_owned()));
+}
+
+fn assert_invalid_requests_fail(cluster: &Cluster, runs: &str) {
+    let stdout = format!("{runs}/latest/stdout");
     for (path, code, fragment) in [
         ("/files/browse".to_owned(), 400, "Expecting 'path=value' in query"),
         (format!("/files/read?path={stdout}&offset=-2"), 400, "Negative offset"),
@@ -347,29 +370,36 @@ async fn files_endpoints_behave_like_mesos() {
         ),
         ("/files/nonsense?path=/".to_owned(), 404, "no endpoint"),
     ] {
-        let (actual_code, body) = get(&cluster, &path);
+        let (actual_code, body) = get(cluster, &path);
         assert!(actual_code == code && body.contains(fragment), "{path}: {actual_code} {body}");
     }
+
     assert_eq!(
-        request(&cluster, "POST", "/files/browse", "").0,
+        request(cluster, "POST", "/files/browse", "").0,
         400,
         "a request without a path should be rejected"
     );
+}
 
+fn assert_operator_calls_read_files(cluster: &Cluster, runs: &str, text: &str) {
+    let stdout = format!("{runs}/latest/stdout");
     let call = |body: String| -> (u16, serde_json::Value) {
-        let (code, body) = request(&cluster, "POST", "/api/v1", &body);
+        let (code, body) = request(cluster, "POST", "/api/v1", &body);
         (code, serde_json::from_slice(&body).unwrap_or_default())
     };
+
     let (code, listing) =
         call(format!(r#"{{"type":"LIST_FILES","list_files":{{"path":"{runs}/latest/sub"}}}}"#));
     assert_eq!(code, 200);
     let infos = &listing["list_files"]["file_infos"];
     assert_eq!(infos[0]["path"], format!("{runs}/latest/sub/a b").as_str(), "{listing}");
+
     let (code, response) = call(format!(
         r#"{{"type":"READ_FILE","read_file":{{"path":"{stdout}","offset":2,"length":4}}}}"#
     ));
     assert_eq!((code, &response["read_file"]["data"]), (200, &"MgozCg==".into()), "{response}");
     assert_eq!(response["read_file"]["size"].as_u64(), Some(text.len() as u64), "{response}");
+
     let (code, _) =
         call(r#"{"type":"READ_FILE","read_file":{"path":"/none","offset":0}}"#.to_owned());
     assert_eq!(code, 404);

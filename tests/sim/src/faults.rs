@@ -105,14 +105,21 @@ impl World {
         self.faults.remaining = remaining;
         let pause = self.faults.rng.skewed(20 * MS, self.faults.pause_max_ns);
         self.queue.push(self.now_ns + pause, SimEvent::Fault);
+
         let Some(index) = self.faults.rng.weighted(&self.faults.weights) else { return };
         let kind = WEIGHTS[index].0;
         self.note(format_args!("fault: {kind:?}"));
+        self.apply_fault(kind);
+    }
+
+    /// Draws the targets and the durations of a fault, and causes it.
+    fn apply_fault(&mut self, kind: Kind) {
         let agent = self.faults.rng.below(self.agents.len() as u64) as usize;
         let framework = self.faults.rng.below(self.frameworks.len() as u64) as usize;
         let rng = &mut self.faults.rng;
         let short_ns = rng.skewed(10 * MS, 3_000 * MS);
         let long_ns = rng.skewed(100 * MS, 90_000 * MS);
+
         match kind {
             Kind::MasterDies => {
                 if let Some(leader) = self.leader {
@@ -120,14 +127,7 @@ impl World {
                     self.queue.push(self.now_ns + short_ns, SimEvent::StartMaster);
                 }
             }
-            Kind::MasterDeposed => {
-                // Depose the leader only if no earlier deposed leader is still running. One at a
-                // time gives enough coverage.
-                if let Some(master) = self.leader.filter(|_| self.masters.len() == 1) {
-                    self.start_master();
-                    self.queue.push(self.now_ns + short_ns, SimEvent::Deposed { master });
-                }
-            }
+            Kind::MasterDeposed => self.depose_leader(short_ns),
             Kind::LogStalls => self.log.stalled_until = self.now_ns + short_ns,
             Kind::AgentDies => {
                 if self.agents[agent].process.is_some() {
@@ -155,13 +155,7 @@ impl World {
                 self.agent_input(agent, agent_disk_space(true));
                 self.queue.push(self.now_ns + long_ns, SimEvent::AgentDiskFreed { agent });
             }
-            Kind::MasterDiskFull => {
-                self.master_disk_full = true;
-                if let Some(leader) = self.leader {
-                    self.master_input(leader, master_disk_space(true));
-                }
-                self.queue.push(self.now_ns + long_ns, SimEvent::MasterDiskFreed);
-            }
+            Kind::MasterDiskFull => self.fill_master_disk(long_ns),
             Kind::AgentGrows => {
                 if self.agents[agent].process.is_some() {
                     self.kill_agent(agent);
@@ -170,20 +164,7 @@ impl World {
                 }
             }
             Kind::LinkBreaks => self.break_connections(Client::Agent(agent)),
-            Kind::LinkHalfBreaks => {
-                let client = if self.faults.rng.chance(70) {
-                    Client::Agent(agent)
-                } else {
-                    Client::Framework(framework)
-                };
-                let to = if self.faults.rng.chance(50) { End::Client } else { End::Master };
-                for conn in self.network.conns_of_client(client) {
-                    self.network.cut(conn, to);
-                    let detection_delay_ns = self.faults.detection_delay_ns();
-                    self.queue
-                        .push(self.now_ns + detection_delay_ns, SimEvent::Closed { conn, end: to });
-                }
-            }
+            Kind::LinkHalfBreaks => self.break_one_direction(agent, framework),
             Kind::AgentCutOff => {
                 self.agents[agent].unreachable_until = self.now_ns + long_ns;
                 self.break_connections(Client::Agent(agent));
@@ -200,24 +181,62 @@ impl World {
                     self.exceed_memory_limit(agent, &container);
                 }
             }
-            Kind::InitKilled => {
-                let mut running = self.running_containers(agent);
-                running.retain(|id| !self.agents[agent].host.containers[id].is_pod);
-                if let Some(container) = self.faults.rng.pick(&running).cloned() {
-                    self.command_ends(agent, &container, CommandExit::Unknown);
-                }
-            }
-            Kind::OperatorKills => {
-                let target = &self.frameworks[framework];
-                let tasks = Vec::from_iter(target.tasks.keys().cloned());
-                if let (Some(id), Some(task)) = (target.id.clone(), self.faults.rng.pick(&tasks)) {
-                    self.operator_kills(id, TaskId::from(task.as_str()));
-                }
-            }
-            Kind::OperatorTearsDown => {
-                self.tear_down(framework);
-            }
+            Kind::InitKilled => self.kill_random_init(agent),
+            Kind::OperatorKills => self.operator_kills_random_task(framework),
+            Kind::OperatorTearsDown => self.tear_down(framework),
             Kind::OperatorMarksGone => self.operator_marks_gone(agent),
+        }
+    }
+
+    /// Starts a new leader, while the old leader keeps running for `overlap_ns`.
+    fn depose_leader(&mut self, overlap_ns: u64) {
+        // Depose the leader only if no earlier deposed leader is still running. One at a time gives
+        // enough coverage.
+        if let Some(master) = self.leader
+            && self.masters.len() == 1
+        {
+            self.start_master();
+            self.queue.push(self.now_ns + overlap_ns, SimEvent::Deposed { master });
+        }
+    }
+
+    fn fill_master_disk(&mut self, duration_ns: u64) {
+        self.master_disk_full = true;
+        if let Some(leader) = self.leader {
+            self.master_input(leader, master_disk_space(true));
+        }
+        self.queue.push(self.now_ns + duration_ns, SimEvent::MasterDiskFreed);
+    }
+
+    /// Cuts one direction of the connections of either `agent` or `framework`.
+    fn break_one_direction(&mut self, agent: usize, framework: usize) {
+        let client = if self.faults.rng.chance(70) {
+            Client::Agent(agent)
+        } else {
+            Client::Framework(framework)
+        };
+        let to = if self.faults.rng.chance(50) { End::Client } else { End::Master };
+
+        for conn in self.network.conns_of_client(client) {
+            self.network.cut(conn, to);
+            let detection_delay_ns = self.faults.detection_delay_ns();
+            self.queue.push(self.now_ns + detection_delay_ns, SimEvent::Closed { conn, end: to });
+        }
+    }
+
+    fn kill_random_init(&mut self, agent: usize) {
+        let mut running = self.running_containers(agent);
+        running.retain(|id| !self.agents[agent].host.containers[id].is_pod);
+        if let Some(container) = self.faults.rng.pick(&running).cloned() {
+            self.command_ends(agent, &container, CommandExit::Unknown);
+        }
+    }
+
+    fn operator_kills_random_task(&mut self, framework: usize) {
+        let target = &self.frameworks[framework];
+        let tasks = Vec::from_iter(target.tasks.keys().cloned());
+        if let (Some(id), Some(task)) = (target.id.clone(), self.faults.rng.pick(&tasks)) {
+            self.operator_kills(id, TaskId::from(task.as_str()));
         }
     }
 

@@ -279,38 +279,14 @@ impl World {
             SimEvent::Flush { agent, boot } => self.flush_agent(agent, boot),
             SimEvent::Dial { agent, starts } => self.dial(agent, starts),
             SimEvent::ToMaster { conn, message } => self.master_receives(conn, message),
-            SimEvent::ToAgent { conn, message } => {
-                let client = self.network.get(conn).map(|conn| conn.client);
-                if let Some(Client::Agent(agent)) =
-                    client.filter(|_| self.reaches(conn, End::Client))
-                {
-                    self.agent_receives(agent, conn, message);
-                }
-            }
+            SimEvent::ToAgent { conn, message } => self.deliver_to_agent(conn, message),
             SimEvent::LinkClosedByAgent { agent, starts, conn } => {
                 if self.agents[agent].starts == starts {
                     self.link_down(agent, conn);
                 }
             }
-            SimEvent::Subscribe { conn, call } => {
-                let master = self.network.get(conn).map(|conn| conn.master);
-                let Some(master) = master.filter(|_| self.reaches(conn, End::Master)) else {
-                    return;
-                };
-                let stream = StreamId(conn);
-                self.note(format_args!("master {master} < SUBSCRIBE on {conn}"));
-                self.master_input(master, Input::Subscribe { stream, call, principal: None });
-            }
-            SimEvent::Event { conn, event } => {
-                let client = self.network.get(conn).map(|conn| conn.client);
-                match client.filter(|_| self.reaches(conn, End::Client)) {
-                    Some(Client::Framework(framework)) => {
-                        self.framework_receives(framework, conn, *event);
-                    }
-                    Some(Client::Apps) => self.app_scheduler_receives(conn, *event),
-                    Some(Client::Agent(_)) | None => {}
-                }
-            }
+            SimEvent::Subscribe { conn, call } => self.deliver_subscription(conn, call),
+            SimEvent::Event { conn, event } => self.deliver_to_scheduler(conn, *event),
             SimEvent::Call { master, framework, stream, call } => {
                 self.note(format_args!(
                     "master {master} < framework {framework}: {}",
@@ -360,6 +336,39 @@ impl World {
             SimEvent::MasterDiskFreed => self.free_master_disk(),
             SimEvent::Apps(event) => self.handle_app_event(event),
             SimEvent::Fault => self.inject_fault(),
+        }
+    }
+
+    fn deliver_to_agent(&mut self, conn: ConnId, message: Box<MasterToAgent>) {
+        let client = self.network.get(conn).map(|conn| conn.client);
+        if let Some(Client::Agent(agent)) = client
+            && self.reaches(conn, End::Client)
+        {
+            self.agent_receives(agent, conn, message);
+        }
+    }
+
+    fn deliver_subscription(&mut self, conn: ConnId, call: Box<Call>) {
+        let Some(master) = self.network.get(conn).map(|conn| conn.master) else { return };
+        if !self.reaches(conn, End::Master) {
+            return;
+        }
+
+        let stream = StreamId(conn);
+        self.note(format_args!("master {master} < SUBSCRIBE on {conn}"));
+        self.master_input(master, Input::Subscribe { stream, call, principal: None });
+    }
+
+    fn deliver_to_scheduler(&mut self, conn: ConnId, event: Event) {
+        let Some(client) = self.network.get(conn).map(|conn| conn.client) else { return };
+        if !self.reaches(conn, End::Client) {
+            return;
+        }
+
+        match client {
+            Client::Framework(framework) => self.framework_receives(framework, conn, event),
+            Client::Apps => self.app_scheduler_receives(conn, event),
+            Client::Agent(_) => {}
         }
     }
 

@@ -71,6 +71,7 @@ impl ContainerRequest {
         };
         let refuse = |rule| Err(invalid(rule));
         let boolean = || parse_boolean(value).ok_or_else(|| invalid("use true or false"));
+
         let overrides = &mut self.overrides;
         match (key, value) {
             _ if value.contains('\0') => return refuse("it must not contain a NUL byte"),

@@ -175,6 +175,7 @@ fn both_reservation_formats_are_equivalent() {
 }
 
 #[test]
+#[expect(clippy::too_many_lines, reason = "a flat table of cases")]
 fn each_rule_has_its_error_message() {
     let cpus = r#"{"name": "cpus", "type": "SCALAR", "scalar": {"value": 1}}"#;
     let disk = |extra_fields: &str| {
@@ -189,6 +190,7 @@ fn each_rule_has_its_error_message() {
                 "volume": {{"mode": "RW", "container_path": "{path}"{extra_fields}}}}}"#
         ))
     };
+
     let create =
         |volumes: &str| format!(r#"{{"type": "CREATE", "create": {{"volumes": [{volumes}]}}}}"#);
     let grow = |volume: &str, addition: &str| {
@@ -203,6 +205,7 @@ fn each_rule_has_its_error_message() {
         )
     };
     let volume_text = "disk(dynamic web)[volume v]:64";
+
     let cases = [
         ("{}".to_owned(), "the operation's type is missing or unknown".to_owned()),
         (
@@ -326,6 +329,7 @@ fn each_rule_has_its_error_message() {
                 .to_owned(),
         ),
     ];
+
     for (text, expected) in cases {
         assert_eq!(error_text(&text), expected, "for {text}");
     }

@@ -12,7 +12,7 @@ use mezzo_agent_container::{ContainerSpec, Workload};
 use mezzo_agent_core::Change;
 use mezzo_proto::internal::v1::master_to_agent::Message as ToAgent;
 use mezzo_proto::storage::v1::command::Command as Kind;
-use mezzo_proto::storage::v1::framework_record;
+use mezzo_proto::storage::v1::{Command, TaskRecord, framework_record};
 use mezzo_proto::v1::TaskState;
 use mezzo_types::{ContainerId, is_terminal};
 
@@ -45,6 +45,44 @@ pub(super) struct TasksSurviveRestarts {
     broken_groups: BTreeSet<Group>,
 }
 
+impl TasksSurviveRestarts {
+    fn note_completed_framework(&mut self, command: &Command) {
+        let Some(Kind::PutFramework(put)) = &command.command else { return };
+        let framework = put.framework.clone().unwrap_or_default();
+        let id = framework.info.as_ref().and_then(|info| info.id.as_ref());
+        if framework.state() == framework_record::State::Completed {
+            self.completed_frameworks.extend(id.map(|id| id.value.clone()));
+        }
+    }
+
+    /// Notes the group of a task in a pod, and whether the task has broken its group by failing.
+    fn note_task_group(&mut self, record: &TaskRecord) {
+        let container = ContainerId::from(record.container_id.as_str());
+        let (Some(pod), Some(launch)) = (container.parent(), record.position) else {
+            return;
+        };
+
+        let group = (pod, launch.term, launch.sequence);
+        let state = record.latest.as_ref().map(|status| status.state());
+        if state.is_some_and(|state| is_terminal(state) && state != TaskState::TaskFinished) {
+            self.broken_groups.insert(group.clone());
+        }
+        self.groups.insert(container, group);
+    }
+
+    fn has_reason_to_kill(&self, agent: usize, container: &ContainerId, key: &TaskKey) -> bool {
+        let container_key = (agent, container.clone());
+        self.kill_sent.contains(&(agent, key.clone()))
+            || self.shutdown_sent.contains(&(agent, key.0.clone()))
+            || self.exceeded_limit.contains(&container_key)
+            || container.parent().is_some_and(|pod| self.exceeded_limit.contains(&(agent, pod)))
+            || self.groups.get(container).is_some_and(|group| self.broken_groups.contains(group))
+            || self.time_limited.contains(&container_key)
+            || self.drained.contains(&agent)
+            || self.leaving.contains(&agent)
+    }
+}
+
 impl Invariant for TasksSurviveRestarts {
     fn name(&self) -> &'static str {
         "tasks-survive-restarts"
@@ -59,14 +97,7 @@ impl Invariant for TasksSurviveRestarts {
             Fact::OperatorKills { key } => {
                 self.kill_requested.insert(key.clone());
             }
-            Fact::Committed { command, .. } => {
-                let Some(Kind::PutFramework(put)) = &command.command else { return Ok(()) };
-                let framework = put.framework.clone().unwrap_or_default();
-                let id = framework.info.as_ref().and_then(|info| info.id.as_ref());
-                if framework.state() == framework_record::State::Completed {
-                    self.completed_frameworks.extend(id.map(|id| id.value.clone()));
-                }
-            }
+            Fact::Committed { command, .. } => self.note_completed_framework(command),
             Fact::AgentReceives { agent, message: ToAgent::KillTask(kill) } => {
                 let key = (kill.framework_id.clone(), kill.task_id.clone());
                 if !self.kill_requested.contains(&key) {
@@ -110,17 +141,7 @@ impl Invariant for TasksSurviveRestarts {
                 self.pods.entry(pod).or_default().remove(*container);
             }
             Fact::Recorded { change: Change::PutTask(_, _, record), .. } => {
-                let container = ContainerId::from(record.container_id.as_str());
-                let (Some(pod), Some(launch)) = (container.parent(), record.position) else {
-                    return Ok(());
-                };
-                let group = (pod, launch.term, launch.sequence);
-                let state = record.latest.as_ref().map(|status| status.state());
-                if state.is_some_and(|state| is_terminal(state) && state != TaskState::TaskFinished)
-                {
-                    self.broken_groups.insert(group.clone());
-                }
-                self.groups.insert(container, group);
+                self.note_task_group(record);
             }
             Fact::StopsContainer { agent, container, key, .. }
                 if let Some(tasks) = self.pods.get(*container)
@@ -137,26 +158,12 @@ impl Invariant for TasksSurviveRestarts {
             Fact::AgentLeft { agent } => {
                 self.leaving.remove(agent);
             }
-            Fact::StopsContainer { agent, container, key, is_running: true } => {
-                let container_key = (*agent, (*container).clone());
-                let has_reason = self.kill_sent.contains(&(*agent, (*key).clone()))
-                    || self.shutdown_sent.contains(&(*agent, key.0.clone()))
-                    || self.exceeded_limit.contains(&container_key)
-                    || container
-                        .parent()
-                        .is_some_and(|pod| self.exceeded_limit.contains(&(*agent, pod)))
-                    || self
-                        .groups
-                        .get(*container)
-                        .is_some_and(|group| self.broken_groups.contains(group))
-                    || self.time_limited.contains(&container_key)
-                    || self.drained.contains(agent)
-                    || self.leaving.contains(agent);
-                if !has_reason {
-                    return Err(format!(
-                        "agent {agent} kills the running task {key:?} without a reason"
-                    ));
-                }
+            Fact::StopsContainer { agent, container, key, is_running: true }
+                if !self.has_reason_to_kill(*agent, container, key) =>
+            {
+                return Err(format!(
+                    "agent {agent} kills the running task {key:?} without a reason"
+                ));
             }
             _ => {}
         }

@@ -92,14 +92,21 @@ impl World {
     pub(crate) fn inject_fault(&mut self) {
         let Some(remaining) = self.faults.remaining.checked_sub(1) else { return };
         self.faults.remaining = remaining;
+
         let rng = &mut self.faults.rng;
         // Inject faults in bursts, with time for an election in between.
         let calm_max_ns = if rng.chance(25) { self.faults.pause_max_ns } else { 0 };
         let pause = rng.skewed(5 * MS, 200 * MS) + rng.below(calm_max_ns);
         self.queue.push(self.now_ns + pause, SimEvent::Fault);
+
         let Some(kind) = rng.weighted(&self.faults.weights).map(|index| KINDS[index].0) else {
             return;
         };
+        self.apply_fault(kind);
+    }
+
+    /// Draws the targets and the durations of a fault, and causes it.
+    fn apply_fault(&mut self, kind: Kind) {
         let all = Vec::from_iter(self.members.keys().copied());
         let alive = self.alive();
         let leaders = self.leaders();
@@ -109,11 +116,13 @@ impl World {
         let Some(target) = rng.pick(candidates).copied() else { return };
         let leader = rng.pick(&leaders).copied().unwrap_or(target);
         let other = rng.pick(&all).copied().unwrap_or(target);
+
         let short_ns = rng.skewed(MS, 2_000 * MS);
         let long_ns = rng.skewed(100 * MS, 10_000 * MS);
         let small_number = rng.below(8) as u32;
         let loses_power = rng.chance(60);
         let other_ids = Vec::from_iter(all.iter().copied().filter(|other| *other != target));
+
         self.note(format_args!("fault: {kind:?}"));
         match kind {
             Kind::Dies | Kind::LosesPower => {
@@ -127,30 +136,15 @@ impl World {
                 }
             }
             Kind::DiesSending | Kind::DiesWriting => {
-                let Some(member) = self.members.get_mut(&target) else { return };
-                let disk = member.disk.simulated();
-                member.crash_loses_power = loses_power && self.disks == Disks::Faulty;
-                if kind == Kind::DiesSending {
-                    member
-                        .process
-                        .iter_mut()
-                        .for_each(|process| process.dies_at_effect = Some(small_number));
-                } else if let Some(disk) = disk {
-                    disk.die_after(Some(small_number));
-                }
+                self.prepare_crash(target, kind, small_number, loses_power);
             }
             Kind::DiskFails => {
-                self.members[&target].disk.simulated().into_iter().for_each(|disk| disk.fail())
-            }
-            Kind::DiskFull | Kind::Stalls => {
-                let until = self.now_ns + if kind == Kind::DiskFull { long_ns } else { short_ns };
-                let Some(member) = self.members.get_mut(&target) else { return };
-                member.stalled_until = until;
-                if let Some(disk) = member.disk.simulated().filter(|_| kind == Kind::DiskFull) {
-                    disk.set_full(true);
-                    self.queue.push(until, SimEvent::DiskSpaceFreed { member: target });
+                if let Some(disk) = self.members[&target].disk.simulated() {
+                    disk.fail();
                 }
             }
+            Kind::DiskFull => self.stall(target, kind, long_ns),
+            Kind::Stalls => self.stall(target, kind, short_ns),
             Kind::CutOff => {
                 let cuts = other_ids.iter().flat_map(|other| [(target, *other), (*other, target)]);
                 self.cut_for(cuts.collect(), long_ns);
@@ -163,23 +157,15 @@ impl World {
                 };
                 self.cut_for(cuts, long_ns);
             }
-            Kind::Partition => {
-                let (left_side, right_side): (Vec<u64>, Vec<u64>) =
-                    all.into_iter().partition(|_| self.faults.rng.chance(50));
-                let cuts = left_side
-                    .iter()
-                    .flat_map(|from| right_side.iter().map(move |other| (*from, *other)));
-                let cuts = cuts.flat_map(|(from, other)| [(from, other), (other, from)]);
-                self.cut_for(cuts.collect(), long_ns);
-            }
+            Kind::Partition => self.partition_randomly(all, long_ns),
             Kind::LosesLeader => {
                 self.queue
                     .push(self.now_ns, SimEvent::ConnectionLost { member: target, peer: leader });
             }
             Kind::NetworkQuality => {
                 let mut percent = || [0, 1, 5, 30][self.faults.rng.below(4) as usize];
-                (self.network.lost_percent, self.network.duplicated_percent) =
-                    (percent(), percent());
+                self.network.lost_percent = percent();
+                self.network.duplicated_percent = percent();
                 self.network.delay_max_ns = short_ns;
             }
             Kind::HandsOver => self.act(leader, |node, _| {
@@ -188,20 +174,62 @@ impl World {
                 let _ = node.transfer_leader(other);
                 Ok(())
             }),
-            Kind::MasterJoins => {
-                let new_id = self.members.len() as u64 + 1;
-                if new_id <= MEMBERS_MAX {
-                    self.add(new_id, &[]);
-                    self.propose_change(leader, MembershipChange::AddLearner(new_id));
-                } else {
-                    self.propose_change(leader, MembershipChange::AddLearner(other));
+            Kind::MasterJoins => self.add_learner(leader, other),
+            Kind::MasterPromoted => {
+                for id in all {
+                    self.propose_change(leader, MembershipChange::Promote(id));
                 }
             }
-            Kind::MasterPromoted => {
-                all.into_iter()
-                    .for_each(|id| self.propose_change(leader, MembershipChange::Promote(id)));
-            }
             Kind::MasterLeaves => self.propose_change(leader, MembershipChange::Remove(other)),
+        }
+    }
+
+    /// Makes `target` die after `countdown` more effects or writes, depending on `kind`.
+    fn prepare_crash(&mut self, target: u64, kind: Kind, countdown: u32, loses_power: bool) {
+        let Some(member) = self.members.get_mut(&target) else { return };
+        let disk = member.disk.simulated();
+        member.crash_loses_power = loses_power && self.disks == Disks::Faulty;
+
+        if kind == Kind::DiesSending {
+            if let Some(process) = &mut member.process {
+                process.dies_at_effect = Some(countdown);
+            }
+        } else if let Some(disk) = disk {
+            disk.die_after(Some(countdown));
+        }
+    }
+
+    /// Stalls `target`. With [`Kind::DiskFull`], its disk is full meanwhile.
+    fn stall(&mut self, target: u64, kind: Kind, duration_ns: u64) {
+        let until = self.now_ns + duration_ns;
+        let Some(member) = self.members.get_mut(&target) else { return };
+        member.stalled_until = until;
+
+        if let Some(disk) = member.disk.simulated()
+            && kind == Kind::DiskFull
+        {
+            disk.set_full(true);
+            self.queue.push(until, SimEvent::DiskSpaceFreed { member: target });
+        }
+    }
+
+    fn partition_randomly(&mut self, members: Vec<u64>, duration_ns: u64) {
+        let (left_side, right_side): (Vec<u64>, Vec<u64>) =
+            members.into_iter().partition(|_| self.faults.rng.chance(50));
+        let cuts =
+            left_side.iter().flat_map(|from| right_side.iter().map(move |other| (*from, *other)));
+        let cuts = cuts.flat_map(|(from, other)| [(from, other), (other, from)]);
+        self.cut_for(cuts.collect(), duration_ns);
+    }
+
+    /// Proposes a new master as a learner, or the master `existing` if no more masters fit.
+    fn add_learner(&mut self, leader: u64, existing: u64) {
+        let new_id = self.members.len() as u64 + 1;
+        if new_id <= MEMBERS_MAX {
+            self.add(new_id, &[]);
+            self.propose_change(leader, MembershipChange::AddLearner(new_id));
+        } else {
+            self.propose_change(leader, MembershipChange::AddLearner(existing));
         }
     }
 
