@@ -349,11 +349,13 @@ mod tests {
         let resources = ResourcesRecord { configured: total.clone(), total };
         let uuid = mezzo_types::Uuid16([1; 16]);
         let other = mezzo_types::Uuid16([2; 16]);
+
         {
             let store = CheckpointStore::open(work.path()).unwrap();
             let mut batch = Batch::new();
             add_change(&mut batch, Change::PutIdentity(Box::new(identity.clone())));
             add_change(&mut batch, Change::PutLastLaunch(position));
+
             add_change(&mut batch, Change::PutTask("f".into(), "t".into(), Box::new(task.clone())));
             add_change(&mut batch, Change::PutTask("f".into(), "u".into(), Box::new(task.clone())));
             for number in [1, 2] {
@@ -365,9 +367,11 @@ mod tests {
                 add_change(&mut batch, Change::PutUpdate(Box::new(record)));
             }
             add_change(&mut batch, Change::DeleteUpdate("f".into(), "t".into(), 1));
+
             add_change(&mut batch, Change::PutContainer(Box::new(container.clone())));
             add_change(&mut batch, Change::PutDrain(Some(DrainRecord::default())));
             add_change(&mut batch, Change::DeleteTask("f".into(), "u".into()));
+
             add_change(
                 &mut batch,
                 Change::PutExecutor("f".into(), "e".into(), Box::new(executor.clone())),
@@ -377,6 +381,7 @@ mod tests {
                 Change::PutExecutor("f".into(), "g".into(), Box::new(executor.clone())),
             );
             add_change(&mut batch, Change::DeleteExecutor("f".into(), "g".into()));
+
             add_change(&mut batch, Change::PutResources(Box::new(resources.clone())));
             for uuid in [uuid, other] {
                 let record = OperationRecord { framework_id: "f".into(), ..Default::default() };
@@ -385,6 +390,7 @@ mod tests {
             add_change(&mut batch, Change::DeleteOperation(other));
             store.write(batch, |_| {}).unwrap();
         }
+
         let found = CheckpointStore::open(work.path()).unwrap().load().unwrap();
         assert_eq!(found.identity, Some(identity));
         assert_eq!(found.last_launch, position);

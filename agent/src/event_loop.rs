@@ -333,6 +333,7 @@ impl EventLoop {
                 self.received_bytes += memory.num_permits();
                 self.bytes_since_write += memory.num_permits();
                 mezzo_fault_points::hit!("agent.master.received");
+
                 self.message_at = Instant::now();
                 self.check_disk_space(&message);
                 self.handle_input(Input::Master { link, message });
@@ -432,6 +433,7 @@ impl EventLoop {
                         let container = spec.container_id.clone();
                         self.agent.launch_times.received_at(container, self.message_at);
                     }
+
                     let has_registered =
                         matches!(effect, Effect::View(ViewChange::Registered(Some(_))));
                     self.outbox.push(effect.after(), Action::Effect(Box::new(effect)));

@@ -361,10 +361,12 @@ async fn connect(
     // Deny the master's port to tasks before connecting, so that the rule is in place before this
     // master can launch a task.
     local.protect(&address).await;
+
     let connect_error = |source| DialError::Connect { address: address.clone(), source };
     let transport_error =
         |error: tonic::transport::Error| connect_error(local_masters::DialError::from_error(error));
     let endpoint = masters.endpoint(&address).map_err(transport_error)?;
+
     let channel: Channel = if masters.identity.is_encrypted() {
         let timeout = masters.connect_timeout();
         let dial = service_fn(move |master| dial(master, timeout).map_ok(TokioIo::new));
@@ -382,11 +384,13 @@ async fn open(channel: AuthChannel, address: &Address) -> Result<(LinkHandle, St
     let mut client = AgentLinkClient::new(channel.clone())
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(usize::MAX);
+
     let connecting = client.connect(messages);
     let response = tokio::time::timeout(ANSWER_TIMEOUT, connecting).await;
     let response = response.map_err(|_| DialError::NoResponse { address: address.clone() })?;
     let response = response
         .map_err(|status| DialError::Open { address: address.clone(), status: Box::new(status) })?;
+
     let term = Term::from_headers(response.metadata().as_ref());
     Ok((handle, Stream { channel, term, incoming: response.into_inner(), closed, link_queue }))
 }
@@ -410,11 +414,13 @@ async fn forward(
         .send(LinkEvent::Up { link, handle, span: Span::current() })
         .await
         .map_err(|_| LoopGone)?;
+
     let memory = Arc::new(Semaphore::new(INCOMING_BYTES_MAX));
     let mut leader = None;
     // The master may confirm a registration repeatedly, and the text log would repeat the field.
     let mut span_without_agent = Some(Span::current());
     let mut new_leader = std::pin::pin!(new_leader);
+
     loop {
         let next_message = async {
             stream.link_queue.wait_for_capacity().await;
@@ -439,6 +445,7 @@ async fn forward(
                         heartbeats.expect_in(registered.heartbeat_interval_ms);
                         directory.connect(stream.channel.clone(), registered.agent_id.clone());
                     }
+
                     let message = Box::new(message);
                     let bytes = message.encoded_len().min(INCOMING_BYTES_MAX) as u32;
                     let memory = memory.clone().acquire_many_owned(bytes).await;
@@ -466,6 +473,7 @@ async fn forward(
             }
         }
     }
+
     events.send(LinkEvent::Down { link }).await.map_err(|_| LoopGone)?;
     Ok(leader)
 }
@@ -584,11 +592,13 @@ mod tests {
     async fn reconnects_after_link_closes() {
         let address = serve(DisconnectingMaster).await;
         let (mut inbox, link_task) = spawn_link(&address);
+
         let mut last_link_id = 0;
         for _ in 0..3 {
             let (link, handle) = expect_link_up(&mut inbox).await;
             assert!(link.0 > last_link_id, "link ids must increase");
             last_link_id = link.0;
+
             handle.send(AgentToMaster::default(), |_| None).unwrap();
             let Some(LinkEvent::Message { link, .. }) = inbox.recv().await else {
                 panic!("the master's answer must arrive")
@@ -598,6 +608,7 @@ mod tests {
                 matches!(inbox.recv().await, Some(LinkEvent::Down { link }) if link.0 == last_link_id)
             );
         }
+
         drop(inbox);
         link_task.await.unwrap();
     }

@@ -49,6 +49,7 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     // measurements it would reuse their freed memory and report too little.
     let (agents, frameworks) = if sizes.quick { (5_000, 100) } else { (50_000, 1_000) };
     events(sizes, agents, frameworks, report)?;
+
     let grid = if sizes.quick { &GRID[..3] } else { &GRID[..] };
     for (agents, frameworks, published) in grid {
         cycles(sizes, *agents, *frameworks, published, report)?;
@@ -56,6 +57,7 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     unique_resources(sizes, report)?;
     quotas(sizes, report)?;
     workload_mix(report)?;
+
     // The published plot shows the times of a release build.
     let is_release = std::env::var("MEZZO_BENCH_PROFILE").is_ok_and(|profile| profile == "release");
     if is_release && !sizes.quick { growth::draw() } else { Ok(()) }
@@ -65,6 +67,7 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
 fn workload_mix(report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let conditions = Conditions::now()?;
     let (shared, partitioned) = mix::draw()?;
+
     report(Measurement {
         name: "allocator/mix",
         value: shared.utilisation * 100.0,
@@ -98,12 +101,14 @@ fn cycles(
     let machine = machine()?;
     fixture.add_agents(agents, |_| machine.clone());
     let mut baseline_allocator = BaselineAllocator::new(agents, frameworks);
+
     let mut times = Vec::new();
     let mut baseline_times = Vec::new();
     for _ in 0..sizes.batches {
         baseline_times.push(ms(baseline_allocator.cycle()));
         times.extend(rounds(&mut fixture, 1, None)?);
     }
+
     let baseline = Baseline::paired(&times, &baseline_times);
     report(Measurement {
         name: format!("allocator/cycle-{agents}x{frameworks}").leak(),
@@ -119,6 +124,7 @@ fn cycles(
         baseline: Some(baseline),
         conditions: conditions.clone(),
     });
+
     declines(sizes, &mut fixture, agents, frameworks, conditions, report)
 }
 
@@ -148,7 +154,8 @@ fn declines(
 /// offer per agent. All offers are then declined, with a filter of duration `refuse` if that is
 /// set.
 fn rounds(fixture: &mut Fixture, count: usize, refuse: Option<Duration>) -> Result<Vec<f64>> {
-    let round = |_| {
+    let mut times = Vec::new();
+    for _ in 0..count {
         let (offers, time) = fixture.cycle();
         let agents = fixture.agents.len();
         ensure!(
@@ -156,10 +163,11 @@ fn rounds(fixture: &mut Fixture, count: usize, refuse: Option<Duration>) -> Resu
             "expected one offer for each of {agents} agents, got {}",
             offers.len()
         );
+
         fixture.decline(&offers, refuse);
-        Ok(ms(time))
-    };
-    (0..count).map(round).collect()
+        times.push(ms(time));
+    }
+    Ok(times)
 }
 
 /// Builds a measurement without a goal.
@@ -308,6 +316,7 @@ fn unique_resources(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Resul
         let part = Resources::parse("cpus:12;mem:2048", "*").unwrap_or_default();
         machine.checked_sub(&part).unwrap_or_default() + part.push_reservation(&reservation)
     };
+
     let volumes = |agent: usize| {
         let json = format!(
             r#"[{{"name":"disk","type":"SCALAR","scalar":{{"value":1024}},"reservations":[{{"type":"DYNAMIC","role":"role"}}],
@@ -315,14 +324,17 @@ fn unique_resources(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Resul
         );
         machine.clone() + Resources::parse(&json, "*").unwrap_or_default()
     };
+
     type Kind<'a> = (&'static str, &'a dyn Fn(usize) -> Resources, &'static str);
     let labels: Kind = ("allocator/labels", &labelled, "a uniquely labelled reservation");
     let volumes: Kind = ("allocator/volumes", &volumes, "a persistent volume");
+
     for (name, total, description) in [labels, volumes] {
         let conditions = Conditions::now()?;
         let mut fixture = Fixture::new(frameworks, |_| "role".to_owned());
         fixture.add_agents(agents, total);
         let times = rounds(&mut fixture, sizes.batches, None)?;
+
         let note = format!(
             "one allocation cycle over {agents} agents, each with {description}, and {frameworks} frameworks, median of \
              {} rounds",
@@ -346,9 +358,11 @@ fn quotas(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
             "published for Mesos 1.9, on other hardware: 15300 ms, and 12900 ms for a cycle that allocates nothing",
         ),
     ];
+
     for (roles, name, published) in if sizes.quick { &cases[..2] } else { &cases[..] } {
         let conditions = Conditions::now()?;
         let machine = machine()?;
+
         let mut times = Vec::new();
         let mut offer_count = 0;
         let mut idle = Duration::ZERO;
@@ -357,13 +371,11 @@ fn quotas(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
             for role in 0..*roles {
                 let machines = if role % 10 == 0 { 5 } else { 1 };
                 let amounts = machine.quantities();
-                let guarantees = std::iter::repeat_n(amounts, machines).fold(
-                    mezzo_types::Quantities::new(),
-                    |mut sum, quantities| {
-                        sum.add_all(&quantities);
-                        sum
-                    },
-                );
+                let mut guarantees = mezzo_types::Quantities::new();
+                for _ in 0..machines {
+                    guarantees.add_all(&amounts);
+                }
+
                 let limits = BTreeMap::from_iter(
                     guarantees.iter().map(|(name, amount)| (name.clone(), amount)),
                 );
@@ -373,12 +385,14 @@ fn quotas(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
                     Quota { guarantees, limits, preemptible: false },
                 );
             }
+
             fixture.add_agents(*roles, |_| machine.clone());
             let (offers, time) = fixture.cycle();
             offer_count = offers.len();
             times.push(ms(time));
             idle = fixture.cycle_now().1;
         }
+
         let note = format!(
             "one allocation cycle that makes {offer_count} offers, with {roles} agents and {roles} roles that each have a \
              quota; median of {} rounds; the next cycle, with nothing left to offer, takes {:.1} us; {published}",

@@ -24,12 +24,14 @@ fn run_dist(arguments: &[&str], output: &Path, suffix: &str) -> PathBuf {
     let mut command = Command::new(cargo);
     command.args(["run", "--quiet", "--locked", "--package", "xtask", "--", "dist"]);
     command.arg("--profile=dev").args(arguments).arg("--output").arg(output);
+
     let root = Path::new(env!("CARGO_MANIFEST_DIR"))
         .ancestors()
         .nth(2)
         .expect("the crate should be inside the repository");
     let result = command.current_dir(root).output().expect("cargo should run");
     assert!(result.status.success(), "{}{}", text(&result.stdout), text(&result.stderr));
+
     let stdout = text(&result.stdout);
     let path = stdout.lines().rfind(|line| line.ends_with(suffix));
     path.expect("`cargo xtask dist` should print the path").into()

@@ -26,7 +26,8 @@
 //!             | child failed: report errno, exit 127        |
 //!             v child runs:   report started                v
 //!    copy output until a signal comes <------------- the command
-//!             | SIGCHLD: reap; the command ended: write the exit file, wait for terminating processes, exit
+//!             | SIGCHLD: reap; the command ended: write the exit file, wait for terminating
+//!             |          processes, exit
 //!             | other:   forward to the command
 //! ```
 
@@ -227,6 +228,7 @@ fn write_exit_status(record: *mut u64, status: i32) {
             break;
         }
     }
+
     // SAFETY: `record` is the mapped start of the exit file, which the launcher has checked to be
     // long enough.
     unsafe { record.write_volatile(text.to_le()) };

@@ -120,6 +120,7 @@ impl Files {
     ) -> Result<Reader, FileError> {
         let permit = self.open_files.open(caller)?;
         let read_error = |source| FileError::Read { path: name.to_owned(), source };
+
         let threads = self.threads.of(caller);
         let locks = self.locks.clone();
         let dropped = self.dropped_output(&sandbox, name);
@@ -143,6 +144,7 @@ impl Files {
             .await
             .unwrap_or_else(|error| Err(io::Error::other(error)))
             .map_err(read_error)?;
+
         let writes = self.changes.follow(content.source.file()).map_err(read_error)?;
         let follow = Some(Follow { writes, stage });
         Ok(Reader::new(name.to_owned(), content, cursor, follow, threads, permit))
@@ -297,6 +299,7 @@ impl Files {
         // A sandbox directory is named after its container.
         let name = sandbox.as_deref().and_then(Path::file_name).and_then(|name| name.to_str());
         let container = name.map(ContainerId::from).or(container);
+
         let Err(denied) = self.view.check_sandbox(caller, framework, executor, container.as_ref())
         else {
             return Ok(sandbox);
@@ -324,6 +327,7 @@ impl Files {
         let entries = std::fs::read_dir(self.work_dir.join("slaves")).into_iter().flatten();
         let earlier = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
         let earlier = earlier.map(|id| AgentId::from(id.as_str()));
+
         current.into_iter().chain(earlier).find_map(|agent| {
             let sandbox_id = |container| SandboxId {
                 agent: agent.clone(),
@@ -339,6 +343,7 @@ impl Files {
                     newest.to_str()?.into()
                 }
             };
+
             let path = sandbox_path(&self.work_dir, &sandbox_id(container)).ok()?;
             std::fs::symlink_metadata(&path).is_ok_and(|metadata| metadata.is_dir()).then_some(path)
         })
@@ -470,6 +475,7 @@ mod tests {
             file.set_len(1 << 40).unwrap();
             file.write_all_at(b"b", 1 << 40).unwrap();
             file.set_len(2 << 40).unwrap();
+
             for follow in [false, true] {
                 let request = ReadFileRequest { with_rotated: true, follow, ..request(name) };
                 let mut text = fixture.read(request).await.unwrap();
@@ -496,6 +502,7 @@ mod tests {
             File::open(&path).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
             let mut reader = fixture.files.read(&anonymous(), request("data")).await.unwrap();
             let mut last = reader.next().await.unwrap();
+
             std::fs::write(&path, vec![byte; new_length]).unwrap();
             while let Some(chunk) = reader.next().await {
                 last = chunk;
@@ -521,6 +528,7 @@ mod tests {
     async fn a_follower_gets_everything_until_the_task_ends() {
         let fixture = Fixture::new();
         fixture.put_task(TaskStage::Launching);
+
         let follow = ReadFileRequest { follow: true, ..request("stdout") };
         let files = fixture.files.clone();
         let (length_sender, mut lengths) = mpsc::channel(16);
@@ -533,14 +541,17 @@ mod tests {
             }
             contents
         });
+
         let mut file = File::create(fixture.sandbox().join("stdout")).unwrap();
         file.write_all(b"one").unwrap();
         fixture.put_task(TaskStage::Running);
         assert_eq!(lengths.recv().await, Some(3));
+
         // The task's stage does not change here, so only inotify can wake the reader that follows
         // the file.
         file.write_all(b"two").unwrap();
         assert_eq!(lengths.recv().await, Some(6));
+
         file.write_all(b"three").unwrap();
         fixture.put_task(TaskStage::Ended);
         let contents =
@@ -565,10 +576,12 @@ mod tests {
             let fixture = Fixture::new();
             // Without a sandbox, a read ends right after the lookup.
             std::fs::remove_dir(fixture.sandbox()).unwrap();
+
             // Block the lookups by occupying the only thread.
             let (_unblock, unblocked) = std::sync::mpsc::channel::<()>();
             let _blocker = spawn_blocking(move || unblocked.recv().is_ok());
             assert!(fixture.read(request("stdout")).now_or_never().is_none());
+
             fixture.put_task(TaskStage::Launching);
             assert!(fixture.read(request("stdout")).now_or_never().is_none());
         });
@@ -578,6 +591,7 @@ mod tests {
     async fn nothing_outside_the_sandbox_is_read() {
         let fixture = Fixture::new();
         fixture.put_task(TaskStage::Running);
+
         let sandbox = fixture.sandbox();
         std::fs::write(sandbox.with_file_name("secret"), b"secret").unwrap();
         symlink("/etc/passwd", sandbox.join("absolute")).unwrap();
@@ -585,6 +599,7 @@ mod tests {
         std::fs::write(sandbox.join("stdout"), b"out").unwrap();
         symlink("stdout", sandbox.join("inside")).unwrap();
         nix::unistd::mkfifo(&sandbox.join("pipe"), Mode::S_IRWXU).unwrap();
+
         assert_eq!(fixture.read(request("inside")).await.unwrap(), b"out");
         for path in ["absolute", "up", "pipe", "."] {
             let error = fixture.read(request(path)).await.unwrap_err();
@@ -594,6 +609,7 @@ mod tests {
             let error = fixture.read(request(path)).await.unwrap_err();
             assert!(matches!(error, FileError::Path { .. }), "{path}: {error}");
         }
+
         let error = fixture.read(request("none")).await.unwrap_err();
         assert_eq!(error.to_string(), "there is no file 'none' in the sandbox of task 't'");
     }
@@ -624,6 +640,7 @@ mod tests {
         let fixture = Fixture::new();
         let rules = r#"[{"principals": {"type": "NONE"}, "users": {"values": ["bob"]}}]"#;
         let hides_bob = format!(r#"{{"view_tasks": {rules}, "access_sandboxes": {rules}}}"#);
+
         // The second framework makes the task id ambiguous.
         for framework in ["f", "g"] {
             let info = v1::FrameworkInfo { user: "bob".into(), ..Default::default() };
@@ -633,6 +650,7 @@ mod tests {
                 assert_eq!(errors(&fixture, acls).await, errors(&empty, acls).await, "{acls}");
             }
         }
+
         let shows_bob = errors(&fixture, &format!(r#"{{"access_sandboxes": {rules}}}"#)).await;
         assert!(shows_bob[0].contains("with users 'bob'"), "{shows_bob:?}");
     }
@@ -669,16 +687,19 @@ mod tests {
                 status: None,
             })));
         };
+
         run_as("root", "c");
         run_as("ann", "d");
         std::fs::create_dir(fixture.sandbox().with_file_name("d")).unwrap();
         // The `latest` symlink still points to root's earlier sandbox, as it does while the new
         // task is being launched.
         symlink("c", fixture.sandbox().with_file_name("latest")).unwrap();
+
         let acls = r#"{"permissive": false, "access_sandboxes":
             [{"principals": {"values": ["ann"]}, "users": {"values": ["ann"]}}]}"#;
         let principal = mezzo_access::Principal("ann".into());
         let ann = Caller::new(Some(principal), Arc::new(acls.parse().unwrap()));
+
         for (run, code) in [("c", Some(403)), ("latest", Some(403)), ("d", None)] {
             let path = format!("/frameworks/f/executors/t/runs/{run}");
             let listed = fixture.files.list(&ann, &path, |infos| infos).await;

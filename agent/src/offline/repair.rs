@@ -38,6 +38,7 @@ pub fn repair(work_dir: &Path, replace: bool) -> Result<RepairReport, SalvageErr
         dir: dir.clone(),
         ..RepairReport::default()
     };
+
     let mut salvaged =
         FAMILIES.map(|family| salvage.family(family).map(std::mem::take).unwrap_or_default());
     repair_records(&mut salvaged, &mut report);
@@ -46,6 +47,7 @@ pub fn repair(work_dir: &Path, replace: bool) -> Result<RepairReport, SalvageErr
             *slot = records;
         }
     }
+
     if replace && !report.is_intact() {
         report.replaced = Some(salvage.replace(&dir, &layout())?);
     }
@@ -222,6 +224,7 @@ fn reconstruct_identity(
             Some(info.agent_id)
         })
     })?;
+
     let mut container_records =
         containers.values().filter_map(|value| ContainerRecord::decode(value.as_slice()).ok());
     let info = v1::AgentInfo { id: Some(id), ..v1::AgentInfo::default() };
@@ -268,6 +271,7 @@ mod tests {
     fn does_not_change_undamaged_store() {
         let work = tempfile::tempdir().expect("a directory");
         assert!(matches!(repair(work.path(), true), Err(SalvageError::NoStore { .. })));
+
         write_to_store(
             work.path(),
             Batch::new().put(TASKS, &b"f\0t"[..], task("t", "1").encode_to_vec()),
@@ -277,6 +281,7 @@ mod tests {
         // reports both as lost.
         let first = repair(work.path(), true).expect("repairs");
         assert_eq!(first.lost.len(), 2, "{first}");
+
         let second = repair(work.path(), true).expect("the repair should succeed");
         assert_eq!(second.kept, [("tasks", 1), ("containers", 0), ("executors", 0)]);
         assert!(second.replaced.is_none() || !second.is_intact(), "{second}");
@@ -302,6 +307,7 @@ mod tests {
             boot_id: "boot".to_owned(),
             ..ContainerRecord::default()
         };
+
         let batch = Batch::new()
             .put(AGENT, IDENTITY, &b"\xff\xff"[..])
             .put(AGENT, LAST_LAUNCH, launch.encode_to_vec())
@@ -310,8 +316,10 @@ mod tests {
             .put(TASKS, &b"f\0other"[..], task("stranger", "2").encode_to_vec())
             .put(CONTAINERS, &b"1"[..], container.encode_to_vec());
         write_to_store(work.path(), batch);
+
         let dry_run = repair(work.path(), false).expect("the repair should succeed");
         assert!(dry_run.replaced.is_none());
+
         let report = repair(work.path(), true).expect("repairs");
         assert_eq!(report.lost, dry_run.lost);
         let text = report.to_string();
@@ -320,6 +328,7 @@ mod tests {
             assert!(text.contains(part), "{part} is missing in: {text}");
         }
         assert!(report.replaced.is_some_and(|backup| backup.is_dir()));
+
         let store = Store::open(store_path(work.path()), &layout()).expect("opens");
         let identity =
             store.get(AGENT, IDENTITY).expect("reads").expect("the identity should exist");

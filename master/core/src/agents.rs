@@ -194,14 +194,17 @@ impl Master {
         let interval = self.config.agent_ping_timeout;
         let limit = self.config.max_agent_ping_timeouts;
         let Some(agent) = self.agents.get_mut(&id) else { return };
+
         if !std::mem::take(&mut agent.received_since_ping) {
             agent.silent_intervals = agent.silent_intervals.saturating_add(1);
         }
         let has_timed_out = agent.silent_intervals >= limit;
+
         agent.ping_due_ns = now.plus(interval);
         let due = agent.ping_due_ns;
         self.timers.set(due, Timer::Ping(link));
         self.output.send_agent(link, master_to_agent::Message::Ping(Ping {}), Position(0));
+
         if has_timed_out {
             self.schedule_removal(now, &id);
         }
@@ -263,6 +266,7 @@ impl Master {
         state: agent_record::State,
     ) -> Position {
         let Some(agent) = self.agents.get(id) else { return Position(0) };
+
         let drain = agent.drain;
         let record = AgentRecord {
             info: Some(agent.info.clone()),

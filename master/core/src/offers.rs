@@ -229,6 +229,7 @@ impl Master {
             .allocator
             .allocate_agents(now, &Vec::from_iter(demands.iter().map(|(agent, _)| *agent)));
         self.make_offers(now, pending);
+
         let requests = Vec::from_iter(demands.iter().map(|&(agent, resources)| {
             let offers =
                 self.agents.get(agent).into_iter().flat_map(|agent| self.offers.outstanding(agent));
@@ -237,6 +238,7 @@ impl Master {
         for offer in self.allocator.can_allocate(framework, role, &requests)? {
             self.rescind_offer(now, &offer);
         }
+
         for (agent, resources) in demands {
             self.allocator.charge(framework, agent, resources);
         }
@@ -267,6 +269,7 @@ impl Master {
         if let Some(counts) = self.statistics.framework(&offer.framework) {
             counts.offers_rescinded.add(1);
         }
+
         self.allocator.recover(now, &offer.framework, &offer.agent, &offer.resources, refuse);
         let stream = self.frameworks.stream_of(&offer.framework);
         let Some(stream) = stream else { return };
@@ -292,11 +295,13 @@ impl Master {
             if self.offers.get(&id).is_none_or(|offer| offer.framework != *framework) {
                 continue;
             }
+
             if let Some(offer) = self.take_offer(now, &id) {
                 self.statistics.offers_declined += 1;
                 if let Some(counts) = self.statistics.framework(framework) {
                     counts.offers_declined.add(1);
                 }
+
                 let answer = OfferAnswer {
                     agent: &offer.agent,
                     offered: &offer.resources,
@@ -389,7 +394,9 @@ fn resources_for_framework(info: &v1::FrameworkInfo, resources: &Resources) -> V
 fn adapt_to_framework(info: &v1::FrameworkInfo, mut offer: v1::Offer) -> v1::Offer {
     if !has_capability(info, Capability::MultiRole) {
         offer.allocation_info = None;
-        offer.resources.iter_mut().for_each(|resource| resource.allocation_info = None);
+        for resource in &mut offer.resources {
+            resource.allocation_info = None;
+        }
     }
     offer
 }

@@ -46,6 +46,7 @@ impl Registry {
     /// command changes nothing.
     pub fn apply(&mut self, command: &Command) {
         let Some(kind) = &command.command else { return };
+
         match kind {
             Kind::PutAgent(put) => {
                 let Some(agent) = &put.agent else { return };

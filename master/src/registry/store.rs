@@ -169,6 +169,7 @@ impl RegistryStore {
             }
         }
         self.check_format(&registry)?;
+
         let applied = match self.store.get(META, APPLIED_KEY).map_err(RegistryError::Read)? {
             Some(value) => u64::from_be_bytes(
                 value
@@ -192,10 +193,11 @@ impl RegistryStore {
             marker_batch.add_format(KIND, found);
             self.store.write_derived(marker_batch).map_err(RegistryError::Write)?;
         }
-        match found > self.max_format {
-            true => Err(RegistryError::TooNew { found, supported: self.max_format }),
-            false => Ok(()),
+
+        if found > self.max_format {
+            return Err(RegistryError::TooNew { found, supported: self.max_format });
         }
+        Ok(())
     }
 
     /// Returns the total size of all keys and values in bytes. Scans the whole registry.
@@ -533,18 +535,21 @@ mod tests {
         let open = |max_format| RegistryStore::open_up_to(dir.path(), max_format);
         let older_layout = Layout::new(KIND, 1, layout().families);
         let open_raw = || Store::open(store_path(dir.path()), &older_layout);
+
         {
             open(2).expect("a new store").load().expect("reads");
             let store = open_raw().expect("a store begins with the first format");
             let format = PutFormat { format: 2 }.encode_to_vec();
             store.write_and_sync(Batch::new().put(META, FORMAT_KEY, format)).expect("writes");
         }
+
         let error = open(1).expect("the store should open").load().expect_err("refused");
         assert!(matches!(error, RegistryError::TooNew { found: 2, supported: 1 }), "{error}");
         let error = open_raw().expect_err("marked").to_string();
         assert!(error.contains("has format 2, written by a newer Mezzo"), "{error}");
         let error = open(1).expect_err("refused").to_string();
         assert!(error.contains("--cluster-format-max=1 is too low"), "{error}");
+
         assert_eq!(open(2).expect("opens").load().expect("reads").0.format(), 2);
     }
 }

@@ -171,6 +171,7 @@ impl State {
 
     pub(super) fn apply(&mut self, change: ViewChange) {
         self.unchanged = None;
+
         match change {
             ViewChange::Framework {
                 info,
@@ -256,12 +257,14 @@ impl State {
         if !self.has_subscribers {
             return;
         }
+
         self.last_event += 1;
         if self.events.len() >= EVENTS_MAX || self.events_bytes >= EVENTS_BYTES_MAX {
             // Drop the unpublished events. Subscribers notice the gap in the sequence numbers and
             // are disconnected.
             self.take_events();
         }
+
         let cell = EventCell::new(event_data);
         self.events_bytes += cell.excess_bytes;
         self.events.push(Arc::new(cell));

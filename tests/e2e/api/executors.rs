@@ -95,6 +95,7 @@ impl TestFramework {
         let executor_info = executor_info.clone();
         let id = id.to_owned();
         let behavior = behavior.to_owned();
+
         self.waiting.push_back(Box::new(move |agent| {
             let info =
                 v1::TaskInfo { executor: Some(executor_info), ..task(&id, &behavior, agent) };
@@ -104,6 +105,7 @@ impl TestFramework {
                 ..offer::Operation::default()
             }
         }));
+
         self.calls.revive(Vec::new()).await.expect("REVIVE should succeed");
     }
 
@@ -124,6 +126,7 @@ impl TestFramework {
                 ..offer::Operation::default()
             }
         }));
+
         self.calls.revive(Vec::new()).await.expect("REVIVE should succeed");
     }
 
@@ -140,6 +143,7 @@ impl TestFramework {
                             let operations = self.waiting.pop_front_if(|_| has_room);
                             let operations = operations.map(|build| build(&offer.agent_id));
                             let operations: Vec<_> = operations.into_iter().collect();
+
                             // If there is nothing to launch, decline the offer for an hour. The
                             // next launch sends REVIVE to get offers again.
                             let idle = operations.is_empty() && self.waiting.is_empty();
@@ -164,6 +168,7 @@ impl TestFramework {
                 }
             }
         };
+
         if tokio::time::timeout(scaled_timeout(TIMEOUT_S), run).await.is_err() {
             panic!(
                 "timed out waiting for {description}; updates: {:#?}; messages: {:?}; failures: {:?}",
@@ -235,11 +240,13 @@ async fn pymesos_executor_runs_tasks_and_survives_agent_restart() {
     let mut cluster =
         Cluster::start(long_reregistration_timeout()).expect("the cluster should start");
     let mut framework = TestFramework::connect(&cluster).await;
+
     framework.launch(&executor_info, "quick", "finish").await;
     let registered = framework.until_message("registered puppet").await;
     let status = framework.until_ended("quick").await;
     assert_eq!(status.state(), TaskState::TaskFinished, "{status:?}");
     assert_eq!(status.executor_id.as_ref().map(|id| id.value.as_str()), Some("puppet"));
+
     // The executor and all its tasks share one container.
     framework.launch(&executor_info, "long", "wait").await;
     framework.launch(&executor_info, "longer", "wait").await;
@@ -248,6 +255,7 @@ async fn pymesos_executor_runs_tasks_and_survives_agent_restart() {
     assert_eq!(containers_of(&cluster).len(), 1);
     framework.send_message("hello there").await;
     framework.until_message("heard hello there").await;
+
     // `/containers` shows the executor's name and resources.
     let containers =
         cluster.get(cluster.agent_address(), "/containers").expect("GET should succeed");
@@ -259,19 +267,23 @@ async fn pymesos_executor_runs_tasks_and_survives_agent_restart() {
         .as_u64()
         .expect("the memory limit should be a number");
     assert_eq!(limit >> 20, 192, "the memory limit should cover the executor and two tasks");
+
     // The executor and its tasks survive a kill and restart of the agent.
     cluster.kill_agent().expect("the agent should be killed");
     cluster.start_agent().expect("the agent should restart");
     let reregistered = framework.until_message("reregistered").await;
     let pid = |message: &str| message.rsplit(' ').next().map(str::to_owned);
     assert_eq!(pid(&reregistered), pid(&registered), "the executor should be the same process");
+
     framework.send_message("finish long").await;
     let status = framework.until_ended("long").await;
     assert_eq!(status.state(), TaskState::TaskFinished, "{status:?}");
+
     let longer = v1::TaskId { value: "longer".to_owned() };
     framework.calls.kill(longer, None, None).await.expect("the kill should succeed");
     let status = framework.until_ended("longer").await;
     assert_eq!(status.state(), TaskState::TaskKilled, "{status:?}");
+
     let ended: Vec<_> =
         framework.updates.iter().filter(|status| is_terminal(status.state())).collect();
     assert_eq!(ended.len(), 3, "each task should end once: {ended:#?}");
@@ -283,10 +295,12 @@ async fn pymesos_executor_receives_task_group_in_one_event() {
     let executor_info = test_executor();
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut framework = TestFramework::connect(&cluster).await;
+
     framework.launch_group(&executor_info, &["left", "right"]).await;
     assert_eq!(framework.until_message("group").await, "group left right");
     framework.until_state("left", TaskState::TaskRunning).await;
     framework.until_state("right", TaskState::TaskRunning).await;
+
     // The executor exits on shutdown, and the framework is notified.
     let agent = framework.agent.clone().expect("an agent should have been offered");
     let id = v1::ExecutorId { value: "puppet".to_owned() };
@@ -306,6 +320,7 @@ async fn executor_crash_fails_its_tasks() {
     let mut framework = TestFramework::connect(&cluster).await;
     framework.launch(&executor_info, "bystander", "wait").await;
     framework.until_state("bystander", TaskState::TaskRunning).await;
+
     framework.launch(&executor_info, "culprit", "crash").await;
     for task in ["bystander", "culprit"] {
         let status = framework.until_ended(task).await;
@@ -315,6 +330,7 @@ async fn executor_crash_fails_its_tasks() {
     }
     framework.until("the executor to exit", |framework| !framework.failures.is_empty()).await;
     assert_eq!(framework.failures, [("puppet".to_owned(), Some(7 << 8))]);
+
     // The same executor id can be launched again.
     framework.launch(&executor_info, "next", "finish").await;
     assert_eq!(framework.until_ended("next").await.state(), TaskState::TaskFinished);
@@ -328,11 +344,13 @@ async fn kills_executor_that_never_subscribes() {
     };
     let mut cluster = Cluster::start(options).expect("the cluster should start");
     let mut framework = TestFramework::connect(&cluster).await;
+
     framework.launch(&executor("sleep 1000"), "unheard", "wait").await;
     let status = framework.until_ended("unheard").await;
     assert_eq!(status.state(), TaskState::TaskFailed);
     assert_eq!(status.reason(), Reason::ExecutorRegistrationTimeout);
     assert_eq!(status.message(), "Executor did not register within 500ms");
+
     let gone = |cluster: &Cluster| containers_of(cluster).is_empty().then_some(());
     let gone = cluster.wait("the executor's container to be removed", gone);
     gone.expect("the executor's container should be removed");
@@ -493,9 +511,11 @@ fn assert_subscription_headers(stream: &HttpResponse) {
 async fn executor_sandbox_has_mesos_layout() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut framework = TestFramework::connect(&cluster).await;
+
     framework.launch(&executor("echo $MESOS_DIRECTORY; exit 3"), "t", "wait").await;
     let status = framework.until_ended("t").await;
     assert_eq!(status.reason(), Reason::ExecutorTerminated, "{status:?}");
+
     let agent = framework.agent.clone().expect("an agent should have been offered").value;
     let framework_id = &framework.calls.framework_id().value;
     let runs = format!("slaves/{agent}/frameworks/{framework_id}/executors/puppet/runs/latest");
@@ -511,11 +531,13 @@ async fn cli_lists_and_prints_files_of_a_custom_executors_task() {
     let mut framework = TestFramework::connect(&cluster).await;
     framework.launch(&executor("echo hello > greeting; exit 3"), "t", "wait").await;
     framework.until_ended("t").await;
+
     let stdout = |arguments: &[&str]| {
         let output = cluster.mezzo(arguments).expect("mezzo should run");
         assert!(output.status.success(), "{arguments:?}: {output:?}");
         String::from_utf8_lossy(&output.stdout).into_owned()
     };
+
     let listing = stdout(&["fs", "t"]);
     assert!(listing.contains("greeting"), "{listing}");
     assert_eq!(stdout(&["fs", "t", "greeting"]), "hello\n");
@@ -538,15 +560,18 @@ async fn executor_api_works_over_grpc() {
     let mut framework = TestFramework::connect(&cluster).await;
     framework.launch(&executor("sleep 1000"), "t", "wait").await;
     framework.until("the launch to be sent", |framework| framework.waiting.is_empty()).await;
+
     let address = format!("http://{}", cluster.agent_address());
     let endpoint =
         tonic::transport::Endpoint::from_shared(address).expect("the address should be valid");
     let mut client = ExecutorClient::new(endpoint.connect().await.expect("connect should succeed"));
+
     let subscribe = Call {
         subscribe: Some(call::Subscribe::default()),
         ..raw_call(&framework, call::Type::Subscribe)
     };
     let request = |seq, call: &Call| ConnectRequest { seq, call: Some(call.clone()) };
+
     // Retry: the subscription fails until the launch has reached the agent.
     let mut opened = None;
     for _ in 0..scaled_timeout(TIMEOUT_S).as_secs() * 10 {
@@ -562,6 +587,7 @@ async fn executor_api_works_over_grpc() {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     let (calls, mut stream) = opened.expect("the executor should subscribe");
+
     let mut results = Vec::new();
     let mut events = Vec::new();
     while results.is_empty() || events.len() < 2 {
@@ -576,6 +602,7 @@ async fn executor_api_works_over_grpc() {
         events[1].launch.as_ref().expect("the event should be LAUNCH").task.task_id.value,
         "t"
     );
+
     let mut bad = raw_call(&framework, call::Type::Update);
     bad.update = Some(call::Update::default());
     calls.send(request(2, &bad)).await.expect("the call should be sent");
@@ -584,6 +611,7 @@ async fn executor_api_works_over_grpc() {
     };
     assert_eq!((result.seq, result.code), (2, 400));
     assert!(result.message.contains("'uuid'"), "{}", result.message);
+
     let mut good = raw_call(&framework, call::Type::Update);
     let mut status = v1::TaskStatus {
         task_id: v1::TaskId { value: "t".to_owned() },
@@ -594,6 +622,7 @@ async fn executor_api_works_over_grpc() {
     status.set_state(TaskState::TaskFailed);
     good.update = Some(call::Update { status });
     calls.send(request(3, &good)).await.expect("the call should be sent");
+
     let mut acknowledged = false;
     let mut answered = false;
     while !(acknowledged && answered) {

@@ -24,6 +24,7 @@ impl Secured {
         let mut cluster =
             Cluster::prepare(Options::default()).expect("the cluster should be set up");
         let directory = cluster.directory().display().to_string();
+
         for name in ["master", "agent", "marathon", "ops", "ann"] {
             succeeded(
                 &cluster
@@ -31,17 +32,20 @@ impl Secured {
                     .expect("mezzo should run"),
             );
         }
+
         let credentials = format!("{directory}/credentials");
         let known = json!({ "credentials": [{ "principal": "guest", "secret": "g1" }] });
         std::fs::write(&credentials, known.to_string()).expect("the write should succeed");
         std::fs::set_permissions(&credentials, PermissionsExt::from_mode(0o600))
             .expect("chmod should succeed");
+
         let flags =
             |name| [tls_flags(&directory, name), vec![format!("--acls={}", acls())]].concat();
         cluster.options().master_flags = flags("master");
         cluster.options().agent_flags = flags("agent");
         cluster.start_master().expect("the master should start");
         cluster.start_agent_alone().expect("the agent should start");
+
         let flags = flags("marathon");
         let flags = Vec::from_iter(
             flags.iter().map(String::as_str).chain(["--http-credentials", &credentials]),
@@ -257,11 +261,14 @@ fn developer_cannot_route_names_of_the_masters_or_of_another_role() {
             json!({ "instances": 0, "portDefinitions": [{}], "mezzo": { "routes": [host] } });
         secured.expect(status, "ann", "POST", "/v2/apps", &with(anns_app(), fields)).to_string()
     };
+
     assert!(create(422, "127.0.0.1").contains("is a name or address of the masters"));
+
     domain(&["assign", "bank.test", "bank/web+1"]);
     assert!(create(422, "pay.bank.test").contains("assigned to another role"));
     assert!(domain(&["ls"]).contains("bank/web+1"));
     assert_eq!(secured.expect(200, "ann", "GET", "/mezzo/v1/domains", &Null), json!([]));
+
     domain(&["rm", "bank.test"]);
     create(201, "pay.bank.test");
 }
@@ -284,6 +291,7 @@ fn users_see_only_their_routes_and_cannot_act_as_routers() {
 #[test]
 fn caller_gains_no_user_role_or_privilege() {
     let secured = Secured::start();
+
     let volume = json!({ "containerPath": "data", "mode": "RW", "persistent": { "size": 32 } });
     for (fields, action) in [
         (json!({ "user": "root" }), "run_tasks"),
@@ -301,6 +309,7 @@ fn caller_gains_no_user_role_or_privilege() {
             "{refusal}"
         );
     }
+
     // The scheduler itself lacks this role.
     secured.expect(
         403,
@@ -323,6 +332,7 @@ fn caller_gains_no_user_role_or_privilege() {
     for path in ["/v2/apps/shop/web?force=true", "/v2/groups/shop?force=true"] {
         secured.expect(403, "ann", "PUT", path, &json!({ "version": as_root["version"] }));
     }
+
     wait("the permitted app", || {
         (secured.expect(200, "ann", "GET", "/v2/apps/shop/web", &Null)["app"]["tasksRunning"] == 1)
             .then_some(())
@@ -338,6 +348,7 @@ fn open_scheduler_follows_rules_of_daemons() {
         ..Options::default()
     };
     let fixture = Fixture::start_with(options, &[]);
+
     for flag in ["--ip=0.0.0.0", "--credential=/dev/null"] {
         let refused = fixture.cluster.mezzo(&["marathon", flag]).expect("mezzo should run");
         assert!(
@@ -345,6 +356,7 @@ fn open_scheduler_follows_rules_of_daemons() {
             "{refused:?}"
         );
     }
+
     let url = format!("http://{}/v2/apps", fixture.marathon.address());
     for header in
         ["Host: evil.example", "Origin: http://evil.example", "Sec-Fetch-Site: cross-site"]
@@ -364,6 +376,7 @@ fn open_scheduler_follows_rules_of_daemons() {
     ] {
         fixture.expect(201, "POST", "/v2/apps", &app);
     }
+
     wait("the refusal", || {
         fixture.get("/v2/apps/root")["app"]["lastTaskFailure"]["message"]
             .as_str()?

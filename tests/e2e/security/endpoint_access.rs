@@ -53,6 +53,7 @@ impl Fixture {
                 .expect("chmod should succeed");
             path.display().to_string()
         };
+
         let credentials = serde_json::json!({ "credentials": [
             { "principal": "ops", "secret": "o1" }, { "principal": "guest", "secret": "g1" },
         ] });
@@ -63,6 +64,7 @@ impl Fixture {
                 { "principals": { "values": ["ops"] }, objects: { "type": "ANY" } },
             ]);
         }
+
         let credentials = write("known", credentials.to_string());
         let agent_credentials = format!("--http-credentials={credentials}");
         let credentials = format!("--credentials={credentials}");
@@ -70,6 +72,7 @@ impl Fixture {
         let acls = format!("--acls={}", write("acls", acls.to_string()));
         let ops = serde_json::json!({ "principal": "ops", "secret": "o1" }).to_string();
         let ops = format!("--credential={}", write("ops", ops));
+
         let mut masters = Masters::prepare(1).expect("the master should be set up");
         masters.set_flags(&[&credentials, &acls, &ops, "--root-submissions"]);
         masters.start(0, &[]).expect("the process should start");
@@ -83,6 +86,7 @@ impl Fixture {
         let mut cluster = Cluster::prepare(options).expect("the cluster should be set up");
         cluster.set_master(&masters.addresses());
         cluster.start_agent_alone().expect("the agent should start");
+
         for command in
             [&["weights", "set", "marker=2"][..], &["quota", "set", MARK, "--limit", "cpus:100"]]
         {
@@ -90,6 +94,7 @@ impl Fixture {
                 masters.mezzo(&[command, &[ops.as_str()]].concat()).expect("mezzo should run");
             assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         }
+
         let post = |path: &str, call: &serde_json::Value| {
             let headers = [JSON, ("Authorization", OPS)];
             request_to(masters.address(0), "POST", path, &headers, call.to_string().as_bytes())
@@ -102,6 +107,7 @@ impl Fixture {
             "update_maintenance_schedule": { "schedule": schedule } });
         let response = post("/api/v1", &update);
         assert_eq!((response.code, response.body()), (200, String::new()));
+
         // Create frameworks for the teardown calls to remove. They disconnect right after
         // subscribing, and their failover timeout keeps them registered.
         let info = serde_json::json!({ "user": "root", "name": "away", "failover_timeout": 1000 });
@@ -129,6 +135,7 @@ impl Fixture {
             task: String::new(),
             agent: String::new(),
         };
+
         let address = fixture.masters.address(0).to_owned();
         let running = move |_: &Cluster| {
             let tasks =
@@ -178,17 +185,20 @@ impl Fixture {
             headers.extend(authorization.map(|authorization| ("Authorization", authorization)));
             outcome(request_to(address, method, path, &headers, body), kind)
         };
+
         // The executor API accepts only executor tokens, so its authorized caller is an executor
         // instead of `ops`.
         let is_executor_api =
             path == "/api/v1/executor" || path.starts_with("/mezzo.v1.executor.Executor/");
         let authorized = if is_executor_api { EXECUTOR_TOKEN } else { OPS };
+
         // The authorized caller goes last, because its request succeeds and may change the
         // cluster's state.
         let anonymous = send(None);
         let guest = send(Some(GUEST));
         let ops = send(Some(authorized));
         assert!(ops.refusal.is_none(), "{label}: {}", ops.text);
+
         let cell = |result: &Outcome| match &result.refusal {
             Some(refusal) => refusal.clone(),
             None if ops.text.contains(MARK) && !result.text.contains(MARK) => "nothing".to_owned(),
@@ -230,6 +240,7 @@ fn outcome(mut response: HttpResponse, kind: ResponseKind) -> Outcome {
         (403, _) | (_, Some("7")) => Some("403"),
         _ => None,
     };
+
     let text = match kind {
         ResponseKind::Stream if response.code == 200 => response.chunk(),
         ResponseKind::GrpcStream if status_refusal.is_none() => {
@@ -249,6 +260,7 @@ fn outcome(mut response: HttpResponse, kind: ResponseKind) -> Outcome {
         ResponseKind::Unary | ResponseKind::Stream => response.body().into_bytes(),
     };
     let text = String::from_utf8_lossy(&text).into_owned();
+
     // The master refuses a framework with an error message on its stream, not with a status code.
     let message_refusal = text.contains("Not authorized").then_some("403");
     Outcome { refusal: status_refusal.or(message_refusal).map(str::to_owned), text }
@@ -268,6 +280,7 @@ fn mutating_calls(fixture: &Fixture) -> Vec<(Type, serde_json::Value)> {
         }
         cpu
     };
+
     let volume = serde_json::json!({
         "name": "disk", "type": "SCALAR", "scalar": { "value": 1 },
         "reservations": [{ "type": "DYNAMIC", "role": MARK, "principal": "ops" }],
@@ -277,6 +290,7 @@ fn mutating_calls(fixture: &Fixture) -> Vec<(Type, serde_json::Value)> {
     let machines = serde_json::json!({ "machines": [{ "hostname": "elsewhere" }] });
     let agent_body = serde_json::json!({ "agent_id": agent_id });
     let quota = serde_json::json!({ "role": MARK, "limits": {} });
+
     #[expect(deprecated, reason = "old clients set quotas so")]
     let mutations = vec![
         (
@@ -341,6 +355,7 @@ fn legacy_requests(
     let form = |call_type: Type, name: &str| {
         format!("slaveId=nobody&{name}={}", field_json(call_type, name))
     };
+
     vec![
         ("PUT", "/weights", field_json(Type::UpdateWeights, "weight_infos")),
         ("POST", "/quota", field_json(Type::SetQuota, "quota_request")),
@@ -762,6 +777,7 @@ fn endpoint_access_matches_documented_tables() {
     let output = output.expect("the command should run");
     let expected = "no: no rule of run_tasks matches, and permissive is false\n";
     assert_eq!((output.status.code(), &*output.stdout), (Some(1), expected.as_bytes()));
+
     let log = fixture.masters.logs();
     let is_audit_line = |line: &&str| {
         ["request{id=", "mezzo::audit", "guest", "MARK_AGENT_GONE"]

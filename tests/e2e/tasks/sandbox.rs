@@ -45,6 +45,7 @@ fn request(cluster: &Cluster, method: &str, path: &str, body: &str) -> (u16, Vec
         body.len()
     )
     .expect("the request should be sent");
+
     let mut response = Vec::new();
     stream.read_to_end(&mut response).expect("the stream should be read to its end");
     let head_end = response
@@ -79,6 +80,7 @@ async fn rotation_does_not_lose_or_duplicate_lines() {
     let flags = ["--task-log-max-size", "256KB", "--task-log-files", "100"];
     let mut cluster = Cluster::start(options(&flags)).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
+
     let go_file = cluster.directory().join("go");
     let script = format!(
         "while [ ! -e {} ]; do sleep 0.02; done; i=0; while [ $i -lt 60 ]; do \
@@ -87,6 +89,7 @@ async fn rotation_does_not_lose_or_duplicate_lines() {
     );
     probe.launch(task("writer").shell(&script));
     probe.until_running("writer").await;
+
     let follower =
         cluster.mezzo_in_background(&["logs", "-f", "writer"]).expect("mezzo should start");
     let follower = tokio::task::spawn_blocking(move || output_of(follower));
@@ -97,6 +100,7 @@ async fn rotation_does_not_lose_or_duplicate_lines() {
     let expected: Vec<u8> =
         (1..=1_200_000).flat_map(|number| format!("line {number}\n").into_bytes()).collect();
     let sandbox = sandboxes(&cluster, "writer").pop().expect("a sandbox should exist");
+
     // Poll until the files are complete. On a slow disk, log rotation may still be creating and
     // renaming them.
     let complete = |_: &Cluster| {
@@ -111,6 +115,7 @@ async fn rotation_does_not_lose_or_duplicate_lines() {
         .wait("the files to have every line once", complete)
         .expect("the wait should succeed");
     assert!(rotated_files >= 10, "expected at least 10 log files, found {rotated_files}");
+
     let follower_output =
         follower.await.expect("the log follower should not panic").expect("mezzo logs should exit");
     let stderr = String::from_utf8_lossy(&follower_output.stderr).into_owned();
@@ -119,6 +124,7 @@ async fn rotation_does_not_lose_or_duplicate_lines() {
         "`mezzo logs -f` printed wrong output, {} bytes: {stderr}",
         follower_output.stdout.len()
     );
+
     let later = cluster.mezzo(&["logs", "writer"]).expect("mezzo should run");
     assert!(later.stdout == expected, "{}", String::from_utf8_lossy(&later.stderr));
     let tail = cluster.mezzo(&["logs", "--tail", "5", "writer"]).expect("mezzo should run");
@@ -131,6 +137,7 @@ async fn output_is_bounded_and_follower_survives_agent_restart() {
     let flags = ["--task-log-max-size", "64KB", "--task-log-files", "2"];
     let mut cluster = Cluster::start(options(&flags)).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
+
     let go_file = cluster.directory().join("go");
     // Before each write, the task waits for a file that the test creates once `mezzo logs -f` has
     // caught up. Log rotation therefore only deletes output that was already read.
@@ -142,6 +149,7 @@ async fn output_is_bounded_and_follower_survives_agent_restart() {
     );
     probe.launch(task("chatty").shell(&script));
     probe.until_running("chatty").await;
+
     let mut follower =
         cluster.mezzo_in_background(&["logs", "-f", "chatty"]).expect("mezzo should start");
     let mut output = follower.stdout.take().expect("the output should be piped");
@@ -151,11 +159,13 @@ async fn output_is_bounded_and_follower_survives_agent_restart() {
             .expect("the write should succeed");
         output.read_exact(chunk).expect("the task's output should arrive");
     }
+
     let sandbox = sandboxes(&cluster, "chatty").pop().expect("a sandbox should exist");
     let rotated = |_: &Cluster| sandbox.join("stdout.2").exists().then_some(());
     cluster.wait("two rotations", rotated).expect("the wait should succeed");
     cluster.kill_agent().expect("the agent should be killed");
     cluster.start_agent().expect("the agent should restart");
+
     std::fs::write(&go_file, "").expect("the write should succeed");
     probe.until_ended("chatty").await;
     output.read_to_end(&mut received).expect("the stream should be read to its end");
@@ -164,6 +174,7 @@ async fn output_is_bounded_and_follower_survives_agent_restart() {
     let mut expected = vec![b'a'; 300_000];
     expected.extend(b"end\n");
     assert!(received == expected, "{} bytes: {stderr}", received.len());
+
     // A rotation removes the oldest file last.
     assert_becomes("the existence of stdout.3", false, || sandbox.join("stdout.3").exists());
     let size =
@@ -177,6 +188,7 @@ async fn gc_removes_only_sandboxes_of_ended_tasks() {
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("stays").shell("echo here; sleep 1000"));
     probe.until_running("stays").await;
+
     for name in ["one", "two"] {
         probe.run(task(name).shell("mkdir -p deep/er; ln -s / root; echo out")).await;
         assert_eq!(
@@ -185,6 +197,7 @@ async fn gc_removes_only_sandboxes_of_ended_tasks() {
             "the sandbox should be kept until the GC delay has passed"
         );
     }
+
     // Poll, because the agent schedules a sandbox for removal only after it has sent the task's
     // terminal update.
     let scheduled =
@@ -194,6 +207,7 @@ async fn gc_removes_only_sandboxes_of_ended_tasks() {
         .expect("the wait should succeed");
     let max_age_secs = metric(&cluster, "slave/executor_directory_max_allowed_age_secs");
     assert!(max_age_secs > 0.0 && max_age_secs < 0.9 * 604_800.0 + 1.0, "{max_age_secs}");
+
     // A restarted agent rediscovers the sandboxes and knows which are still in use.
     cluster.kill_agent().expect("the agent should be killed");
     cluster.set_agent_flags(&IMMEDIATE_GC);
@@ -205,6 +219,7 @@ async fn gc_removes_only_sandboxes_of_ended_tasks() {
             })
             .expect("the wait should succeed");
     }
+
     // Retry: a launch on an offer from before the restart never runs.
     let mut state = TaskState::TaskLost;
     for attempt in 0..10 {
@@ -217,6 +232,7 @@ async fn gc_removes_only_sandboxes_of_ended_tasks() {
         }
     }
     assert_eq!(state, TaskState::TaskFinished);
+
     cluster
         .wait("the removals to be counted in the metrics", |cluster| {
             (metric(cluster, "gc/path_removals_succeeded") >= 3.0).then_some(())
@@ -235,8 +251,10 @@ async fn files_of_earlier_agent_id_are_readable_until_gc() {
     let mut probe = Probe::connect(&cluster).await;
     probe.run(task("old").shell("echo from before")).await;
     let sandbox = sandboxes(&cluster, "old").pop().expect("a sandbox should exist");
+
     cluster.end_agent(Signal::SIGUSR1).expect("the agent should exit");
     cluster.start_agent().expect("the agent should join as a new agent");
+
     let framework = sandbox
         .ancestors()
         .nth(4)
@@ -249,6 +267,7 @@ async fn files_of_earlier_agent_id_are_readable_until_gc() {
         let (code, body) = get(&cluster, &format!("/files/download?path={path}"));
         assert_eq!((code, body.as_str()), (200, "from before\n"), "{path}");
     }
+
     cluster.kill_agent().expect("the agent should be killed");
     cluster.set_agent_flags(&IMMEDIATE_GC);
     cluster.start_agent().expect("the agent should restart");
@@ -419,11 +438,13 @@ async fn cli_lists_prints_and_copies_files() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     probe.run(task("t").shell("echo out; mkdir sub; echo inner > sub/file; mkfifo pipe")).await;
+
     let mezzo = |arguments: &[&str]| {
         let output = cluster.mezzo(arguments).expect("mezzo should run");
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         (output.status.code(), text(&output.stdout), text(&output.stderr))
     };
+
     let (code, listing, error) = mezzo(&["fs", "t"]);
     assert_eq!(code, Some(0), "{error}");
     assert!(listing.contains("-rw-r--r--") && listing.contains("sub"), "{listing}");
@@ -431,6 +452,7 @@ async fn cli_lists_prints_and_copies_files() {
     let rows: serde_json::Value = serde_json::from_str(&rows).expect("the JSON should parse");
     assert_eq!((&rows[0]["name"], &rows[0]["size_bytes"]), (&"file".into(), &6.into()));
     assert_eq!(mezzo(&["fs", "t", "sub/file"]).1, "inner\n");
+
     let directory = cluster.directory().display().to_string();
     let (code, _, stderr) = mezzo(&["cp", "t:sub/file", &directory]);
     assert_eq!(code, Some(0), "{stderr}");
@@ -439,6 +461,7 @@ async fn cli_lists_prints_and_copies_files() {
         std::fs::read(cluster.directory().join("file")).expect("the file should be readable");
     assert_eq!(copied, b"inner\n");
     assert_eq!(mezzo(&["cp", "t:stdout", "-"]).1, "out\n");
+
     for (arguments, fragment) in [
         (["fs", "t", "none"], "no such file or directory"),
         (["fs", "t", "pipe"], "a pipe"),
@@ -460,6 +483,7 @@ fn no_mode_depends_on_umask_of_daemons() {
         let script = "umask > f; cat $MESOS_SANDBOX/f";
         let printed = mezzo(&cluster, &["run", "--user=nobody", "--", "sh", "-c", script]);
         assert!(printed.starts_with("0022\n"), "{umask}: {printed}");
+
         // Names differ between runs, so compare the modes by depth and file type.
         let mut find = Command::new("find");
         find.args([cluster.agent_work_dir(), cluster.master_work_dir()]);
@@ -467,6 +491,7 @@ fn no_mode_depends_on_umask_of_daemons() {
         let found = find.output().expect("find should run").stdout;
         BTreeSet::from_iter(String::from_utf8_lossy(&found).lines().map(str::to_owned))
     };
+
     let usual = modes("022");
     assert!(!usual.is_empty());
     for umask in ["000", "027"] {

@@ -271,6 +271,7 @@ impl World {
         self.note(format_args!("fault injection has ended"));
         self.settling = true;
         self.declines_until = self.now_ns + DECLINE_PERIOD_NS;
+
         // In some runs, tear down a framework after the faults have ended. This checks that
         // connected agents learn of the teardown.
         if self.faults.rng.chance(30) {
@@ -279,12 +280,16 @@ impl World {
             self.queue.push(at, SimEvent::TearDown { framework });
             self.frameworks[framework].teardown_scheduled = true;
         }
+
         self.log.stalled_until = 0;
         self.free_master_disk();
-        (0..self.agents.len()).for_each(|agent| self.free_agent_disk(agent));
+        for agent in 0..self.agents.len() {
+            self.free_agent_disk(agent);
+        }
         if self.leader.is_none() {
             self.queue.push(self.now_ns + MS, SimEvent::StartMaster);
         }
+
         for agent in &mut self.agents {
             agent.unreachable_until = 0;
             agent.disk_fails = false;
@@ -294,6 +299,7 @@ impl World {
                 self.start_agent_later(number, MS);
             }
         }
+
         for number in 0..self.frameworks.len() {
             self.frameworks[number].unreachable_until = 0;
             if self.frameworks[number].stream.is_none() {

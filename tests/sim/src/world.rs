@@ -381,6 +381,7 @@ impl World {
         if !self.reaches(conn, End::Master) {
             return;
         }
+
         if let Some(message) = &message.message {
             let text = describe::to_master(message);
             self.note(format_args!("master {master} < link {conn}: {text}"));
@@ -422,10 +423,12 @@ impl World {
         let Some(connection) = self.network.get(conn) else { return };
         let client = connection.client;
         let master = connection.master;
+
         self.note(format_args!(
             "{end:?} notices that connection {conn} between {client:?} and master {master} is closed"
         ));
         self.close(conn, end);
+
         match (end, client) {
             (End::Client, Client::Agent(agent)) => self.link_down(agent, conn),
             (End::Client, Client::Framework(framework)) => self.stream_down(framework, conn),

@@ -201,18 +201,20 @@ fn check_size(variables: &BTreeMap<String, OsString>) -> Result<(), EnvironmentE
     else {
         return Ok(());
     };
+
     let name = name.clone();
     if longest > VARIABLE_BYTES_MAX + 1 {
         return Err(EnvironmentError::LongVariable { name, bytes: longest - 1 });
     }
+
     // The kernel counts a pointer for each variable, too.
     let bytes: usize = variables.iter().map(|variable| size(variable) + size_of::<usize>()).sum();
     let (stack, _) = getrlimit(Resource::RLIMIT_STACK).unwrap_or((u64::MAX, u64::MAX));
     let limit = usize::try_from(stack / 4).unwrap_or(usize::MAX).min(TOTAL_BYTES_MAX);
-    match bytes > limit {
-        true => Err(EnvironmentError::LongEnvironment { bytes, limit, name, longest }),
-        false => Ok(()),
+    if bytes > limit {
+        return Err(EnvironmentError::LongEnvironment { bytes, limit, name, longest });
     }
+    Ok(())
 }
 
 fn resolve(
@@ -225,18 +227,19 @@ fn resolve(
     let unresolved_error = |source| EnvironmentError::Unresolved { name: name.to_owned(), source };
     let recipient = Recipient { framework: &spec.framework, role: &spec.role() };
     let value = secrets.resolve(secret, recipient, cancellation).map_err(unresolved_error)?;
+
     check_name(name)?;
-    match value.contains(&0) {
-        true => Err(EnvironmentError::ZeroByte { name: name.to_owned() }),
-        false => Ok(OsString::from_vec(value)),
+    if value.contains(&0) {
+        return Err(EnvironmentError::ZeroByte { name: name.to_owned() });
     }
+    Ok(OsString::from_vec(value))
 }
 
 fn check_name(name: &str) -> Result<(), EnvironmentError> {
-    match name.is_empty() || name.contains(['=', '\0']) {
-        true => Err(EnvironmentError::BadName { name: name.to_owned() }),
-        false => Ok(()),
+    if name.is_empty() || name.contains(['=', '\0']) {
+        return Err(EnvironmentError::BadName { name: name.to_owned() });
     }
+    Ok(())
 }
 
 pub(crate) fn plain_value(variable: &v1::environment::Variable) -> Result<&str, EnvironmentError> {
@@ -247,6 +250,7 @@ pub(crate) fn plain_value(variable: &v1::environment::Variable) -> Result<&str, 
         Type::Secret => return Err(EnvironmentError::Secret { name: name() }),
         Type::Unknown => return Err(EnvironmentError::UnknownType { name: name() }),
     }
+
     let value =
         variable.value.as_deref().ok_or_else(|| EnvironmentError::NoValue { name: name() })?;
     if value.contains('\0') {
@@ -301,6 +305,7 @@ mod tests {
             user: "root".to_owned(),
             resources: Resources::from_proto(&[ports]).expect("ports").allocate("web"),
         };
+
         let user = User {
             name: "root".to_owned(),
             uid: 0,
@@ -308,6 +313,7 @@ mod tests {
             groups: vec![0],
             home: "/root".to_owned(),
         };
+
         let operator_variables = [("LANG".to_owned(), "C.UTF-8".to_owned())];
         let text = |text: OsString| text.into_string().expect("utf-8");
         let added_variables =
@@ -318,6 +324,7 @@ mod tests {
             task_environment: operator_variables.to_vec(),
             ..ContainerizerConfig::new("/work", "/run", "/launcher")
         };
+
         let variables = environment(
             &spec,
             &user,
@@ -335,6 +342,7 @@ mod tests {
             vec![variable("A", None, Some("1")), variable("HOME", Some(Type::Value), Some("/h"))];
         let variables = build_environment(command_variables, &[(31000, 31001), (31005, 31005)])
             .expect("environment");
+
         for (name, value) in [
             ("MESOS_TASK_ID", "t"),
             ("MESOS_SLAVE_ID", "a"),
@@ -397,8 +405,10 @@ mod tests {
         );
         assert!(error_message(variable("A=B", None, Some(""))).contains("'A=B'"));
         assert!(error_message(variable("Z", None, Some("\0"))).contains("'Z' holds a zero byte"));
+
         let long_variable_error = error_message(variable("LONG", None, Some(&"x".repeat(131_067))));
         assert!(long_variable_error.contains("'LONG' has 131072 bytes"), "{long_variable_error}");
+
         let build_with_count = |count: usize| {
             let value = "x".repeat(100_000);
             let variables = (0..count).map(|n| variable(&format!("V{n:02}"), None, Some(&value)));

@@ -249,6 +249,7 @@ fn connect(launch: &ValidatedLaunch, plan: &mut IsolationPlan) -> Result<(), Lau
         plan.output = Some(socket.try_clone().map_err(&io_error)?);
         plan.process.output_packets = true;
     }
+
     let Some(inheritance) = launch.inheritance() else { return Ok(()) };
     inheritance.restrict(&launch.request, &mut plan.process).map_err(invalid_task)?;
     inheritance.join_namespaces(plan).map_err(io_error)
@@ -266,6 +267,7 @@ fn demand(
     let demand = ContainerDemand::new(spec.resources.clone(), &limits)
         .and_then(|demand| demand.with_gpus(gpus.gpus_of(&spec.container_id)))
         .map_err(invalid_task)?;
+
     let gpu_ids = match parent {
         Some(Parent { container, inheritance: Some(_) }) => container.demand.gpu_ids.clone(),
         _ => demand.gpu_ids,
@@ -279,6 +281,7 @@ fn demand(
         SeccompRequest::Unconfined => SystemCalls::AllButEnteringTasks,
         SeccompRequest::Profile(name) => SystemCalls::Profile(name.clone()),
     };
+
     Ok(ContainerDemand {
         gpu_ids,
         system_calls,
@@ -322,13 +325,16 @@ fn add_file_systems(
     cancellation: &CancellationToken,
 ) -> Result<(), LaunchError> {
     let Services { config, provisioner, proc_mounts, .. } = *services;
-    let (id, request, (image, images)) =
-        (&spec.container_id, &launch.request, launch.split_images());
+    let id = &spec.container_id;
+    let request = &launch.request;
+    let (image, images) = launch.split_images();
+
     let persistent_volumes =
         volumes::claim(&config.work_dir, &spec.resources, owner).map_err(sandbox_error)?;
     let network_files =
         network::file_mounts(services, id, launch, plan.process.hostname.as_deref())
             .map_err(LaunchError::at_stage(LaunchStage::Network))?;
+
     match (image, &mut plan.process.confinement) {
         (Some(image), _) => {
             // Without confinement, the parent or a sibling may need the directory that this step
@@ -353,9 +359,7 @@ fn add_file_systems(
             }
         }
     }
-    let persistent_volumes = &persistent_volumes;
-    let devices = &plan.grant.devices;
-    let groups = &plan.process.groups;
+
     let sources = Sources {
         external_paths: &launch.external_paths,
         parent: launch.parent.as_ref().map(|parent| &*parent.container),
@@ -367,10 +371,10 @@ fn add_file_systems(
         cancellation,
         image,
         images,
-        persistent_volumes,
-        devices,
+        persistent_volumes: &persistent_volumes,
+        devices: &plan.grant.devices,
         owner,
-        groups,
+        groups: &plan.process.groups,
     };
     let mounts = sources.mounts().map_err(invalid_task)?;
     rootfs::add_volumes(&mut plan.process.mounts, mounts);

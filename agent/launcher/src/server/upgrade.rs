@@ -94,8 +94,10 @@ impl Server {
         if self.shutting_down {
             return refuse("the launcher is shutting down");
         }
+
         log_line(format_args!("upgrading in place"));
         let Err(error) = self.exec_new_binary(requester, sequence, program.as_fd());
+
         let errno = error
             .raw_os_error()
             .map_or(nix::errno::Errno::UnknownErrno, nix::errno::Errno::from_raw);
@@ -115,8 +117,10 @@ impl Server {
         let (state, mut kept) = self.save_state(requester, sequence, current_binary.as_fd());
         let memfd = sealed_memfd(c"mezzo-launcher-state", &state.encode_to_vec())?;
         kept.extend([current_binary.as_fd(), memfd.as_fd()]);
+
         let arguments = resume_arguments(&self.endpoint.socket, memfd.as_fd(), None)?;
         let outcome = execute_keeping(program, &arguments, &kept);
+
         // The exec failed. Restore close-on-exec, so that no descriptor leaks into a container.
         for descriptor in kept {
             fcntl(descriptor, FcntlArg::F_SETFD(FdFlag::FD_CLOEXEC))?;
@@ -136,6 +140,7 @@ impl Server {
         let lock = self.endpoint.lock.as_fd();
         let mut kept = vec![listener, lock];
         kept.extend(self.held_port.as_ref().map(AsFd::as_fd));
+
         let mut state = State {
             format: FORMAT,
             program: program.as_raw_fd(),
@@ -147,16 +152,19 @@ impl Server {
             port: self.held_port.as_ref().map(AsRawFd::as_raw_fd),
             ..State::default()
         };
+
         for (token, source) in &self.sources {
             let Source::Connection(connection) = source else { continue };
             if *token == requester {
                 state.requester = u32::try_from(state.connections.len()).unwrap_or(u32::MAX);
             }
+
             let socket = connection.as_fd();
             kept.push(socket);
             let waiting = connection.queued_packets().cloned().collect();
             state.connections.push(Peer { socket: socket.as_raw_fd(), waiting });
         }
+
         for LiveEntry { container, exit_file, failure, context } in self.table.live_containers() {
             kept.push(exit_file);
             let pipe =
@@ -165,6 +173,7 @@ impl Server {
                     _ => None,
                 });
             kept.extend(pipe);
+
             let failure = failure.map(|failure| {
                 let state = ContainerState::Failed(failure);
                 Record::from(&Container { state, ..container.clone() })
@@ -177,6 +186,7 @@ impl Server {
                 context: context.cloned(),
             });
         }
+
         state.ended = self.table.ended_containers().map(Record::from).collect();
         (state, kept)
     }
@@ -224,6 +234,7 @@ impl Server {
                 self.send(token, Body::Refused(refused));
             }
         }
+
         self.reap()
     }
 

@@ -65,16 +65,19 @@ impl Kernel {
             let (before, seconds) = before?;
             Some(counter(current)?.saturating_sub(counter(before)?) as f64 / seconds)
         };
+
         let network = current.network.as_ref();
         let scheduler = current.scheduler.as_ref();
         let block = current.block.as_ref();
         let processes = current.processes.as_ref();
         let ports = current.ports.as_ref();
+
         let delays = scheduler.map_or_else(Vec::new, |scheduler| scheduler.run_delays.clone());
         let latest_p99_ns = before
             .and_then(|(before, _)| before.scheduler.as_ref())
             .and_then(|before| histogram_delta(&delays, &before.run_delays))
             .and_then(|delays| quantile_ns(&delays, 0.99));
+
         Kernel {
             net_in_bytes: received(current),
             net_in_packets: network.map(|network| sum(network, |traffic| traffic.packets_in)),
@@ -299,10 +302,12 @@ fn flows(network: Option<&NetworkStatistics>) -> BTreeMap<String, Option<u64>> {
         ("out_bytes", |traffic| traffic.bytes_out),
         ("out_packets", |traffic| traffic.packets_out),
     ];
+
     let families = [
         ("ipv4", network.and_then(|network| network.ipv4.as_ref())),
         ("ipv6", network.and_then(|network| network.ipv6.as_ref())),
     ];
+
     let mut flows = BTreeMap::new();
     for (family, family_traffic) in families {
         for (protocol, select) in PROTOCOLS {
@@ -333,6 +338,7 @@ fn quantile_ns(buckets: &[DelayBucket], quantile: f64) -> Option<u64> {
     if total == 0 {
         return None;
     }
+
     let rank = (total as f64 * quantile).ceil().max(1.0) as u64;
     let mut cumulative = 0;
     let mut bound = 0;
@@ -389,6 +395,7 @@ mod tests {
         let family = FamilyTraffic { udp: Some(udp), ..FamilyTraffic::default() };
         let bounds = [Some(1024), Some(2048), None];
         let bucket = |(below_ns, count)| DelayBucket { below_ns, count };
+
         KernelStatistics {
             network: Some(NetworkStatistics { ipv4: Some(family), ..Default::default() }),
             scheduler: Some(SchedulerStatistics {
@@ -429,6 +436,7 @@ mod tests {
     fn lines_show_measured_values() {
         let kernel = Kernel::new(&statistics(5096, 8192, [100, 0, 1]), None);
         let lines = Vec::from_iter(kernel.lines().iter().map(|line| line.cells().join(": ")));
+
         for line in [
             "network in: 5.0 KiB in 2 packets",
             "network, ipv4 udp in: 5.0 KiB in 2 packets",

@@ -25,6 +25,7 @@ fn reserved(text: &str, role: &str) -> Resources {
 fn volume(id: &str, role: &str, mb: u32) -> Resource {
     let disk = reserved(&format!("disk:{mb}"), role);
     let mut volume = disk.iter().next().unwrap().clone();
+
     let mount = v1::Volume {
         container_path: "data".to_owned(),
         mode: v1::volume::Mode::Rw as i32,
@@ -54,22 +55,26 @@ fn error_text(text: &str) -> String {
 #[test]
 fn volume_lifecycle_restores_original_resources() {
     let agent = parse("cpus:2;disk:100");
+
     let reserve = ResourceOperation::Reserve {
         source: parse("disk:60"),
         resources: reserved("disk:60", "web"),
     };
     let agent = agent.convert(&reserve.conversions()).unwrap();
     assert_eq!(agent.to_string(), "cpus:2; disk:40; disk(dynamic web):60");
+
     let create = ResourceOperation::Create { volumes: volume("v", "web", 50).into() };
     let agent = agent.convert(&create.conversions()).unwrap();
     assert_eq!(
         agent.to_string(),
         "cpus:2; disk:40; disk(dynamic web):10; disk(dynamic web)[volume v]:50"
     );
+
     let addition = reserved("disk:10", "web").iter().next().unwrap().clone();
     let grow = ResourceOperation::Grow { volume: volume("v", "web", 50), addition };
     let agent = agent.convert(&grow.conversions()).unwrap();
     assert_eq!(agent.to_string(), "cpus:2; disk:40; disk(dynamic web)[volume v]:60");
+
     let shrink = ResourceOperation::Shrink {
         volume: volume("v", "web", 60),
         subtract: Scalar::from_units(20),
@@ -79,6 +84,7 @@ fn volume_lifecycle_restores_original_resources() {
         agent.to_string(),
         "cpus:2; disk:40; disk(dynamic web):20; disk(dynamic web)[volume v]:40"
     );
+
     let destroy = ResourceOperation::Destroy { volumes: volume("v", "web", 40).into() };
     let agent = agent.convert(&destroy.conversions()).unwrap();
     let unreserve = ResourceOperation::Unreserve { resources: reserved("disk:60", "web") };
@@ -169,6 +175,7 @@ fn both_reservation_formats_are_equivalent() {
             "scalar": {"value": 1},
             "reservations": [{"type": "DYNAMIC", "role": "web", "principal": "p"}]}]}}"#,
     );
+
     assert_eq!(older, newer);
     let Ok(ResourceOperation::Reserve { source, .. }) = newer else { panic!("{newer:?}") };
     assert_eq!(source, parse("cpus:1"), "the source should default to one reservation level less");
@@ -344,6 +351,7 @@ fn valid_operation() -> impl Strategy<Value = (Resources, ResourceOperation)> {
             let large = first.max(second) + 1;
             let role = if refined { "web/inner" } else { "web" };
             let base = if refined { "disk(web):" } else { "disk:" };
+
             let disk =
                 |mb: u32| parse(&format!("{base}{mb}")).push_reservation(&dynamic(role, Some("p")));
             let plain = |mb: u32| parse(&format!("{base}{mb}"));
@@ -353,6 +361,7 @@ fn valid_operation() -> impl Strategy<Value = (Resources, ResourceOperation)> {
                 resource.shared = shared;
                 resource
             };
+
             let operation = match kind {
                 0 => ResourceOperation::Reserve { source: plain(small), resources: disk(small) },
                 1 => ResourceOperation::Unreserve { resources: disk(small) },
@@ -383,10 +392,13 @@ proptest! {
         let steps = operation.conversions();
         let after = agent.convert(&steps).unwrap();
         prop_assert_eq!(after.quantities(), agent.quantities());
+
         let undo_steps: Vec<Conversion> = steps.iter().rev().map(Conversion::reversed).collect();
         prop_assert_eq!(after.convert(&undo_steps).unwrap(), agent.clone());
+
         let decoded = ResourceOperation::from_proto(&operation.to_proto()).unwrap();
         prop_assert_eq!(&decoded, &operation);
+
         let allocated = operation.map(|resource| resource.allocation_role = Some("web".into()));
         prop_assert_eq!(
             agent.allocate("web").convert(&allocated.conversions()).unwrap(),

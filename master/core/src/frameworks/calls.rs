@@ -48,6 +48,7 @@ impl Master {
         validation::scheduler_call(call)?;
         let id = call.framework_id.as_ref().ok_or_else(|| Refusal::missing("framework_id"))?;
         let id = FrameworkId::from(id);
+
         let Some(framework) = self.frameworks.get(&id) else {
             return Err(invalid!("Framework cannot be found: no framework has the id '{id}'"));
         };
@@ -57,6 +58,7 @@ impl Master {
                 MesosPhrase::FrameworkNotSubscribed
             )));
         };
+
         match stream {
             Some(requested) if requested == current_stream => Ok(id),
             Some(_) => Err(invalid!(
@@ -193,6 +195,7 @@ impl Master {
     ) -> Result<Position, Refusal> {
         self.check_disk_space()?;
         self.availability.check_room(&update.framework_info)?;
+
         let mut info = update.framework_info;
         let principal = self.frameworks.get(id).and_then(|framework| framework.principal());
         put_principal(&mut info, principal.map(|principal| &**principal))?;
@@ -202,15 +205,18 @@ impl Master {
             &update.suppressed_roles,
             &roles_of(&info),
         )?;
+
         let constraints = update.offer_constraints.as_ref();
         let constraints =
             validation::offer_constraints("update_framework", constraints, &roles_of(&info))?;
+
         if let Some(framework) = self.frameworks.get(id) {
             validation::framework_update(framework.info(), &info, false)?;
             framework.may_use_roles(&self.acls, &roles_of(&info))?;
             let bytes = FrameworkBytes::new(&info, &constraints);
             self.frameworks.check_budget(Some(framework), None, bytes)?;
         }
+
         Ok(self.replace_info(now, id, info, &update.suppressed_roles, constraints))
     }
 
@@ -226,6 +232,7 @@ impl Master {
         {
             return;
         }
+
         let is_known = self.request_kill(id, &task, kill.kill_policy);
         let found = self.frameworks.task(id, &task);
         if !is_known || found.is_some_and(|task| task.unreachable_since_unix_ns.is_some()) {
@@ -249,6 +256,7 @@ impl Master {
         if mezzo_types::is_terminal(task.state) {
             return true;
         }
+
         task.kill = Some(policy);
         let Some(agent) = self.agents.get(&task.agent) else { return true };
         // Send the kill without waiting for a log commit. If the task's launch is still waiting for

@@ -164,6 +164,7 @@ fn operator_command(agent: &str, kind: u8, amount: u8) -> OperatorCommand {
         quotas: vec![quota],
         force: amount.is_multiple_of(2),
     };
+
     match kind {
         0 => OperatorCommand::Drain { agent, config: v1::DrainConfig::default() },
         1 => OperatorCommand::Drain {

@@ -48,11 +48,13 @@ pub(crate) fn executor_task(
              CUSTOM and provide the executor's command"
         ));
     }
+
     let wanted = executor_resources(executor, &[], context, executor_context)?;
     let mut remaining = context.remaining.clone();
     if let Some(wanted) = &wanted {
         remaining = subtract(&remaining, wanted, || format!("executor '{executor_id}' asks for"))?;
     }
+
     let tasks = vec![task::for_executor(info, &Context { remaining: &remaining, ..*context })?];
     task::check_share_cgroups(info)?;
     check_uniform_revocability(executor_id, &tasks, wanted.as_ref())?;
@@ -76,6 +78,7 @@ pub(crate) fn task_group(
             "executor '{executor_id}' has no 'type': with LAUNCH_GROUP it must be DEFAULT or CUSTOM"
         ));
     }
+
     let wanted = executor_resources(executor, tasks, context, executor_context)?;
     let requested = Resources::from_proto(&executor.resources).unwrap_or_default();
     for (name, amount, minimum) in [
@@ -94,15 +97,18 @@ pub(crate) fn task_group(
             "executor '{executor_id}' asks for no disk: a task group's executor must ask for disk"
         ));
     }
+
     let mut remaining = context.remaining.clone();
     if let Some(wanted) = &wanted {
         remaining = subtract(&remaining, wanted, || format!("executor '{executor_id}' asks for"))?;
     }
+
     let normalized = |info: &v1::ExecutorInfo| {
         let resources = Resources::from_proto(&info.resources).unwrap_or_default().unallocated();
         Executor::normalized(info, executor_context.framework, &resources)
     };
     let group_executor = LazyCell::new(|| normalized(executor));
+
     let mut seen = BTreeSet::new();
     let mut task_resources = Vec::new();
     for info in tasks {
@@ -119,6 +125,7 @@ pub(crate) fn task_group(
                 "task '{id}' has a different 'executor' than its group: omit it, or use the group's executor"
             ));
         }
+
         let context = Context { remaining: &remaining, id_taken: id_taken(id), ..*context };
         let resources = if is_pod(executor) {
             task::in_pod(info, &context)?
@@ -128,6 +135,7 @@ pub(crate) fn task_group(
         remaining = subtract(&remaining, &resources, || format!("task '{id}' asks for"))?;
         task_resources.push(resources);
     }
+
     check_uniform_revocability(executor_id, &task_resources, wanted.as_ref())?;
     Ok(RequiredResources { tasks: task_resources, executor: wanted })
 }
@@ -140,7 +148,9 @@ fn check_uniform_revocability(
     executor: Option<&Resources>,
 ) -> Result<(), Refusal> {
     let mut all = executor.cloned().unwrap_or_default();
-    tasks.iter().for_each(|task| all += task);
+    for task in tasks {
+        all += task;
+    }
     task::check_uniform_revocability(&format!("executor '{id}' with its tasks"), &all)
 }
 
@@ -170,6 +180,7 @@ fn check_process(
             "executor '{id}' has no 'command': set it to the program that runs the executor"
         ));
     };
+
     let network = super::container::check(
         &format!("executor '{id}'"),
         command,

@@ -48,6 +48,7 @@ fn action() -> impl Strategy<Value = Action> {
         1 => Just(AgentState::Unreachable),
         1 => Just(AgentState::Gone),
     ];
+
     prop_oneof![
         4 => framework.clone().prop_map(Action::Framework),
         1 => framework.clone().prop_map(Action::FrameworkGone),
@@ -271,6 +272,7 @@ fn check(view: &View, model: &Model) {
         .partition(|(_, (_, state))| *state == TaskState::TaskUnreachable);
     assert_eq!(tasks_by_id(&tasks.tasks), live);
     assert_eq!(tasks_by_id(&tasks.unreachable_tasks), unreachable);
+
     let mut completed: Vec<_> = tasks
         .completed_tasks
         .iter()
@@ -295,6 +297,7 @@ fn check(view: &View, model: &Model) {
         let matching = model.agents.iter().filter(|(_, state)| wanted.contains(state));
         matching.map(|(id, _)| id.clone()).collect()
     };
+
     let registered = model_ids(&[AgentState::Active, AgentState::Disconnected]);
     assert_eq!(ids(&mut agents.agents.iter().map(|a| &a.agent_info)), registered);
     assert_eq!(ids(&mut agents.recovered_agents.iter()), model_ids(&[AgentState::Recovered]));
@@ -307,6 +310,7 @@ fn check(view: &View, model: &Model) {
     for agent in &agents.agents {
         check_agent(agent, model);
     }
+
     let frameworks = read(view, Read::Frameworks).get_frameworks.expect("frameworks");
     let framework_ids: BTreeSet<String> = frameworks.frameworks.iter().map(framework_id).collect();
     assert_eq!(framework_ids, model.frameworks);
@@ -316,6 +320,7 @@ fn check(view: &View, model: &Model) {
     for framework in &frameworks.frameworks {
         check_framework(framework, model);
     }
+
     check_roles(view, model);
     check_summary(view, model);
 }
@@ -339,6 +344,7 @@ fn check_agent(agent: &get_agents::Agent, model: &Model) {
     let expected =
         sum(task_resources.chain(executor_resources(model, |(_, agent_id, _)| agent_id == id)));
     assert_eq!(parsed(&agent.allocated_resources), expected, "allocated on {id}");
+
     let offers = model.offers.iter().filter(|(_, (_, agent_id))| agent_id == id);
     let expected =
         sum(offers.map(|(offer_id, (f, agent_id))| offer(offer_id, f, agent_id).resources));
@@ -353,6 +359,7 @@ fn check_framework(framework: &get_frameworks::Framework, model: &Model) {
         active_tasks.map(|((f, t), (agent_id, state))| task(f, t, agent_id, *state).resources);
     let expected = sum(task_resources.chain(executor_resources(model, |(f, _, _)| *f == id)));
     assert_eq!(parsed(&framework.allocated_resources), expected, "allocated to {id}");
+
     let expected_offers: BTreeSet<String> =
         model.offers.iter().filter(|(_, (f, _))| *f == id).map(|(id, _)| id.clone()).collect();
     let actual_offers: BTreeSet<String> =
@@ -372,6 +379,7 @@ fn check_roles(view: &View, model: &Model) {
         let executors = executor_resources(model, |(f, _, _)| f == id).count() as f64;
         let cpus = 0.5 * tasks.count() as f64 + offers.count() as f64 + 0.25 * executors;
         assert_eq!(parsed(&role.resources).cpus().to_f64(), cpus, "{}", role.name);
+
         let subscribed: Vec<&str> = role.frameworks.iter().map(|id| id.value.as_str()).collect();
         assert_eq!(subscribed, Vec::from_iter(model.frameworks.contains(id).then_some(id)));
     }
@@ -388,6 +396,7 @@ fn check_summary(view: &View, model: &Model) {
         );
         (live + ended.count()) as u64
     };
+
     for entry in summary["frameworks"].as_array().expect("frameworks") {
         let id = entry["id"].as_str().expect("an id");
         for state in STATES {
@@ -395,6 +404,7 @@ fn check_summary(view: &View, model: &Model) {
             assert_eq!(actual, count(&|f, _| f == id, state), "{} of {id}", state.as_str_name());
         }
     }
+
     for entry in summary["slaves"].as_array().expect("slaves") {
         let id = entry["id"].as_str().expect("an id");
         for state in STATES {
@@ -416,6 +426,7 @@ proptest! {
         };
         let view = View::new(memory, 10);
         let mut model = Model::default();
+
         for act in &acts {
             apply(&view, &mut model, act);
             if matches!(act, Action::Read) {

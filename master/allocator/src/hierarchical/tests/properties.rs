@@ -123,6 +123,7 @@ fn conversion(role: &str, unreserve: bool) -> Conversion {
         principal: None,
         labels: Default::default(),
     };
+
     let unreserved = cpus_mem(1, 0);
     let step = Conversion {
         converted: unreserved.push_reservation(&dynamic),
@@ -288,6 +289,7 @@ impl AllocatorHarness {
         if self.allocations.is_empty() {
             return;
         }
+
         let index = allocation % self.allocations.len();
         let held = &mut self.allocations[index];
         let part = cpus_mem(1, 64).allocate(held.role.clone());
@@ -298,6 +300,7 @@ impl AllocatorHarness {
             }
             _ => std::mem::take(&mut held.resources),
         };
+
         let released = Allocation { resources: recovered.clone(), ..held.clone() };
         self.allocations.retain(|allocation| !allocation.resources.is_empty());
         let refuse_for = refuse_ms.map(Duration::from_millis);
@@ -308,6 +311,7 @@ impl AllocatorHarness {
             &recovered,
             refuse_for,
         );
+
         if let Some(ms) = refuse_ms {
             let framework = self.allocator.frameworks.get(&released.framework);
             if framework.is_some_and(|f| f.active && f.options.roles.contains(&*released.role)) {
@@ -326,8 +330,10 @@ impl AllocatorHarness {
     fn allocate(&mut self) -> Result<(), TestCaseError> {
         let allocations = self.allocator.allocate(at_ms(self.ms));
         prop_assert_eq!(self.allocator.check_invariants(), Ok(()));
+
         for new in allocations {
             self.log.push(format!("{} {}", self.ms, line(&new)));
+
             let total = self.agents.iter().find(|(id, _)| *id == new.agent).map(|(_, total)| total);
             let before = self.allocations.iter().filter(|allocation| allocation.agent == new.agent);
             let before: Resources =
@@ -337,6 +343,7 @@ impl AllocatorHarness {
                 let total = total.map(|total| total.quantities().get(name)).unwrap_or_default();
                 prop_assert!(sum <= total, "{name} of {}: {sum} of {total}", new.agent);
             }
+
             for (refused, until) in &self.refused {
                 let same = (&refused.framework, &refused.role, &refused.agent)
                     == (&new.framework, &new.role, &new.agent);
@@ -344,6 +351,7 @@ impl AllocatorHarness {
                     same && *until > self.ms && refused.resources.contains(&new.resources);
                 prop_assert!(!blocked, "{} was refused until {until}", line(&new));
             }
+
             self.allocations.push(new);
         }
         Ok(())
@@ -358,6 +366,7 @@ proptest! {
         let mut harness = AllocatorHarness::new(Sorter::Fair);
         let mut reference = Reference::default();
         let mut known = BTreeSet::new();
+
         for event in &events {
             // Skip adding a framework a second time, because that could remove it from a role. The
             // allocator would then reset the framework's allocation count, and the reference
@@ -368,6 +377,7 @@ proptest! {
             {
                 continue;
             }
+
             let before = harness.allocations.clone();
             harness.apply(event);
             match event {
@@ -391,15 +401,19 @@ proptest! {
                     let sum = |allocations: &[Allocation]| -> Resources {
                         allocations.iter().filter(is_same_client).map(|allocation| allocation.resources.unallocated()).sum()
                     };
+
                     let recovered = sum(&before).checked_sub(&sum(&harness.allocations)).unwrap();
-                    let (role, framework) = (&affected.role, affected.framework.as_str());
+                    let role = &affected.role;
+                    let framework = affected.framework.as_str();
                     reference.recover(role, framework, affected.agent.as_str(), &recovered);
                 }
                 _ => {}
             }
+
             if let Event::Wait { .. } = event {
                 let from = harness.log.len();
                 harness.allocate()?;
+
                 let time = format!("{} ", harness.ms);
                 // The allocator may visit agents in any order, but each agent must go to the same
                 // framework as in the reference implementation.

@@ -41,10 +41,12 @@ impl Master {
             audit_description(&message, &transaction.agent),
             outcome.as_ref().copied(),
         );
+
         if let Err(error) = outcome {
             self.statistics.operations_refused += 1;
             let state = v1::OperationState::OperationError;
             self.statistics.operations.count_new(message.r#type(), state);
+
             let Some(id) = &message.id else { return };
             let name = message.r#type().as_str_name();
             let error_message = format!("{name} on agent '{}': {error}", transaction.agent);
@@ -162,6 +164,7 @@ impl Master {
                  operations: acknowledge their terminal statuses first"
             ));
         }
+
         for (owner_kind, bytes, limit) in [
             ("framework", framework.operations().bytes(), FRAMEWORK_BYTES_MAX),
             (
@@ -179,6 +182,7 @@ impl Master {
             }
         }
         self.frameworks.check_operation_budget(framework)?;
+
         if framework.operations().get(&id.value).is_some() {
             return Err(invalid!(
                 "operation id '{}' is in use: the framework already has an operation with this \
@@ -207,14 +211,17 @@ impl Master {
     pub(crate) fn used_volumes(&self, agent: &AgentId, operation: &ResourceOperation) -> Resources {
         let ResourceOperation::Destroy { volumes } = operation else { return Resources::new() };
         let Some(agent) = self.agents.get(agent) else { return Resources::new() };
+
         let tasks = agent.tasks().iter().filter_map(|(f, task)| self.frameworks.task(f, task));
         let held = tasks.filter(|task| task.holds_resources).flat_map(|task| task.resources.iter());
+
         // Compare only keys, because thousands of tasks can share volumes that have thousands of
         // labels.
         let mut unused: BTreeSet<_> = volumes.iter().filter_map(Resource::volume_key).collect();
         for key in held.filter_map(Resource::volume_key) {
             unused.remove(&key);
         }
+
         let is_used =
             |volume: &Resource| volume.volume_key().is_some_and(|key| !unused.contains(&key));
         volumes.filter(is_used).unallocated()
