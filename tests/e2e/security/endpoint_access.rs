@@ -57,19 +57,11 @@ impl Fixture {
         let credentials = serde_json::json!({ "credentials": [
             { "principal": "ops", "secret": "o1" }, { "principal": "guest", "secret": "g1" },
         ] });
-        let mut acls = serde_json::json!({ "permissive": false });
-        for action in Action::ALL {
-            let objects = action.objects();
-            acls[action.name()] = serde_json::json!([
-                { "principals": { "values": ["ops"] }, objects: { "type": "ANY" } },
-            ]);
-        }
-
         let credentials = write("known", credentials.to_string());
         let agent_credentials = format!("--http-credentials={credentials}");
         let credentials = format!("--credentials={credentials}");
         let signing_key = format!("--jwt-secret-key={}", write("signs", "secret".to_owned()));
-        let acls = format!("--acls={}", write("acls", acls.to_string()));
+        let acls = format!("--acls={}", write("acls", acls_for_ops().to_string()));
         let ops = serde_json::json!({ "principal": "ops", "secret": "o1" }).to_string();
         let ops = format!("--credential={}", write("ops", ops));
 
@@ -95,32 +87,8 @@ impl Fixture {
             assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         }
 
-        let post = |path: &str, call: &serde_json::Value| {
-            let headers = [JSON, ("Authorization", OPS)];
-            request_to(masters.address(0), "POST", path, &headers, call.to_string().as_bytes())
-        };
-        let schedule = serde_json::json!({ "windows": [{
-            "machine_ids": [{ "hostname": MARK }],
-            "unavailability": { "start": { "nanoseconds": i64::MAX } },
-        }] });
-        let update = serde_json::json!({ "type": "UPDATE_MAINTENANCE_SCHEDULE",
-            "update_maintenance_schedule": { "schedule": schedule } });
-        let response = post("/api/v1", &update);
-        assert_eq!((response.code, response.body()), (200, String::new()));
-
-        // Create frameworks for the teardown calls to remove. They disconnect right after
-        // subscribing, and their failover timeout keeps them registered.
-        let info = serde_json::json!({ "user": "root", "name": "away", "failover_timeout": 1000 });
-        let subscribe =
-            serde_json::json!({ "type": "SUBSCRIBE", "subscribe": { "framework_info": info } });
-        let disconnected_framework = || {
-            let subscribed = post("/api/v1/scheduler", &subscribe).record();
-            let event: serde_json::Value =
-                serde_json::from_slice(&subscribed).expect("the JSON should parse");
-            let framework = event["subscribed"]["framework_id"]["value"].as_str();
-            framework.expect("the framework should have an id").to_owned()
-        };
-        let frameworks = [disconnected_framework(), disconnected_framework()];
+        schedule_maintenance(&masters);
+        let frameworks = [disconnected_framework(&masters), disconnected_framework(&masters)];
 
         let run = ["run", &ops, "--role", MARK, "--name", MARK, "--", "sleep", "1000"];
         let run_process = cluster.mezzo_in_background(&run).expect("mezzo should start");
@@ -206,6 +174,48 @@ impl Fixture {
         };
         format!("| `{label}` | {} | {} | {} |", cell(&anonymous), cell(&guest), cell(&ops))
     }
+}
+
+/// Returns ACLs that allow `ops` every action, and deny all other principals.
+fn acls_for_ops() -> serde_json::Value {
+    let mut acls = serde_json::json!({ "permissive": false });
+    for action in Action::ALL {
+        let objects = action.objects();
+        acls[action.name()] = serde_json::json!([
+            { "principals": { "values": ["ops"] }, objects: { "type": "ANY" } },
+        ]);
+    }
+    acls
+}
+
+fn post_as_ops(masters: &Masters, path: &str, call: &serde_json::Value) -> HttpResponse {
+    let headers = [JSON, ("Authorization", OPS)];
+    request_to(masters.address(0), "POST", path, &headers, call.to_string().as_bytes())
+}
+
+fn schedule_maintenance(masters: &Masters) {
+    let schedule = serde_json::json!({ "windows": [{
+        "machine_ids": [{ "hostname": MARK }],
+        "unavailability": { "start": { "nanoseconds": i64::MAX } },
+    }] });
+    let update = serde_json::json!({ "type": "UPDATE_MAINTENANCE_SCHEDULE",
+        "update_maintenance_schedule": { "schedule": schedule } });
+    let response = post_as_ops(masters, "/api/v1", &update);
+    assert_eq!((response.code, response.body()), (200, String::new()));
+}
+
+/// Creates a framework for a teardown call to remove, and returns its id. The framework disconnects
+/// right after subscribing, and its failover timeout keeps it registered.
+fn disconnected_framework(masters: &Masters) -> String {
+    let info = serde_json::json!({ "user": "root", "name": "away", "failover_timeout": 1000 });
+    let subscribe =
+        serde_json::json!({ "type": "SUBSCRIBE", "subscribe": { "framework_info": info } });
+
+    let subscribed = post_as_ops(masters, "/api/v1/scheduler", &subscribe).record();
+    let event: serde_json::Value =
+        serde_json::from_slice(&subscribed).expect("the JSON should parse");
+    let framework = event["subscribed"]["framework_id"]["value"].as_str();
+    framework.expect("the framework should have an id").to_owned()
 }
 
 impl Drop for Fixture {
