@@ -79,9 +79,9 @@ fn workload_mix(report: &mut dyn FnMut(Measurement)) -> Result<()> {
         }),
         conditions,
         note: format!(
-            "share of CPU cores in use in a simulated cluster of four frameworks with different workloads; baseline: \
-             each framework owns a fixed quarter of the cluster; tasks wait {:.0} s on average to start, and {:.0} s \
-             in the baseline",
+            "share of CPU cores in use in a simulated cluster of four frameworks with different \
+             workloads; baseline: each framework owns a fixed quarter of the cluster; tasks wait \
+             {:.0} s on average to start, and {:.0} s in the baseline",
             shared.wait, partitioned.wait
         ),
     });
@@ -116,8 +116,8 @@ fn cycles(
         unit: "ms",
         goal: Some(Goal::AtMost(rounded(GOAL_RATIO * baseline.value))),
         note: format!(
-            "one allocation cycle that offers {agents} free agents to {frameworks} framework{}, median of {} rounds; \
-             {published}",
+            "one allocation cycle that offers {agents} free agents to {frameworks} framework{}, \
+             median of {} rounds; {published}",
             plural(frameworks),
             times.len()
         ),
@@ -141,8 +141,8 @@ fn declines(
     let times = rounds(fixture, sizes.batches.min(frameworks), Some(LONG_FILTER))?;
     let name = format!("allocator/declined-{agents}x{frameworks}").leak();
     let note = format!(
-        "one allocation cycle, median of {} round{}; after each round the frameworks decline their offers permanently, \
-         so decline filters accumulate",
+        "one allocation cycle, median of {} round{}; after each round the frameworks decline their \
+         offers permanently, so decline filters accumulate",
         times.len(),
         plural(times.len())
     );
@@ -232,7 +232,8 @@ fn idle_cycle_us(fixture: &mut Fixture, sizes: &Sizes) -> (f64, String) {
     let idle = Times::from_iter(idle);
 
     let note = format!(
-        "one allocation cycle over {agents} agents when nothing has changed, median; longest {:.1} us",
+        "one allocation cycle over {agents} agents when nothing has changed, median; longest {:.1} \
+         us",
         idle.quantile_ms(1.0) * 1e3
     );
     (idle.quantile_ms(0.5) * 1e3, note)
@@ -259,8 +260,8 @@ fn task_end_us(
     }
 
     let note = format!(
-        "time from the end of one task in a cluster of {agents} agents until its resources are offered, median \
-         of {} tasks; 99th percentile {:.1} us",
+        "time from the end of one task in a cluster of {agents} agents until its resources are \
+         offered, median of {} tasks; 99th percentile {:.1} us",
         freed.len(),
         freed.quantile_ms(0.99) * 1e3
     );
@@ -297,8 +298,8 @@ fn revive_ms(fixture: &mut Fixture, sizes: &Sizes, machine: &Resources) -> Resul
     }
 
     let note = format!(
-        "time from REVIVE by one of {frameworks} frameworks until it is offered all {agents} free agents, median \
-         of {} calls",
+        "time from REVIVE by one of {frameworks} frameworks until it is offered all {agents} free \
+         agents, median of {} calls",
         revived.len()
     );
     Ok((revived.quantile_ms(0.5), note))
@@ -336,8 +337,8 @@ fn unique_resources(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Resul
         let times = rounds(&mut fixture, sizes.batches, None)?;
 
         let note = format!(
-            "one allocation cycle over {agents} agents, each with {description}, and {frameworks} frameworks, median of \
-             {} rounds",
+            "one allocation cycle over {agents} agents, each with {description}, and {frameworks} \
+             frameworks, median of {} rounds",
             times.len()
         );
         report(time_measurement(name, &times, conditions, note));
@@ -355,7 +356,8 @@ fn quotas(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
         (
             3_000,
             "allocator/quota-3000",
-            "published for Mesos 1.9, on other hardware: 15300 ms, and 12900 ms for a cycle that allocates nothing",
+            "published for Mesos 1.9, on other hardware: 15300 ms, and 12900 ms for a cycle that \
+             allocates nothing",
         ),
     ];
 
@@ -394,8 +396,9 @@ fn quotas(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
         }
 
         let note = format!(
-            "one allocation cycle that makes {offer_count} offers, with {roles} agents and {roles} roles that each have a \
-             quota; median of {} rounds; the next cycle, with nothing left to offer, takes {:.1} us; {published}",
+            "one allocation cycle that makes {offer_count} offers, with {roles} agents and {roles} \
+             roles that each have a quota; median of {} rounds; the next cycle, with nothing left \
+             to offer, takes {:.1} us; {published}",
             times.len(),
             idle.as_secs_f64() * 1e6
         );

@@ -96,9 +96,9 @@ impl Report<'_> {
                 "tasks/s",
                 Some(Goal::AtLeast(0.98 * f64::from(size.launches_per_second))),
                 format!(
-                    "tasks started per second over {elapsed:.0} s: {agents} simulated agents with at most two tasks \
-                     each, {} frameworks, mean task duration {:.0} s, {} launches/s requested; CPU use in cores: \
-                     master {:.2}, simulated agents {:.2}",
+                    "tasks started per second over {elapsed:.0} s: {agents} simulated agents with \
+                     at most two tasks each, {} frameworks, mean task duration {:.0} s, {} \
+                     launches/s requested; CPU use in cores: master {:.2}, simulated agents {:.2}",
                     size.frameworks,
                     size.mean_s,
                     size.launches_per_second,
@@ -112,7 +112,8 @@ impl Report<'_> {
                 "us/task",
                 None,
                 format!(
-                    "all CPU time of the master divided by the started tasks, at {rate:.0} launches/s"
+                    "all CPU time of the master divided by the started tasks, at {rate:.0} \
+                     launches/s"
                 ),
             ),
             self.row(
@@ -136,8 +137,9 @@ impl Report<'_> {
                 "ms",
                 Some(Goal::AtMost(50.0)),
                 format!(
-                    "time from ACCEPT until the framework receives TASK_RUNNING, 99th percentile of {} tasks; median \
-                     {:.3} ms, longest {:.3} ms; simulated tasks start instantly",
+                    "time from ACCEPT until the framework receives TASK_RUNNING, 99th percentile \
+                     of {} tasks; median {:.3} ms, longest {:.3} ms; simulated tasks start \
+                     instantly",
                     to_running.len(),
                     to_running.quantile_ms(0.5),
                     to_running.quantile_ms(1.0),
@@ -149,8 +151,8 @@ impl Report<'_> {
                 "ms",
                 Some(Goal::AtMost(50.0)),
                 format!(
-                    "as api/scale-delay, with {} launches/s requested and {:.0} achieved; median {:.3} ms, \
-                     longest {:.3} ms",
+                    "as api/scale-delay, with {} launches/s requested and {:.0} achieved; median \
+                     {:.3} ms, longest {:.3} ms",
                     size.light_load_per_second,
                     light_load.started_per_second,
                     light_load.to_running.quantile_ms(0.5),
@@ -163,8 +165,8 @@ impl Report<'_> {
                 "ms",
                 None,
                 format!(
-                    "time from ACCEPT to TASK_FINISHED minus the task's run time, 99th percentile of {} tasks; median \
-                     {:.3} ms",
+                    "time from ACCEPT to TASK_FINISHED minus the task's run time, 99th percentile \
+                     of {} tasks; median {:.3} ms",
                     overhead.len(),
                     overhead.quantile_ms(0.5),
                 ),
@@ -175,9 +177,10 @@ impl Report<'_> {
                 "ms",
                 None,
                 format!(
-                    "time that a new framework needs to subscribe and run one task, minus the task's run time of {} s; \
-                     median of {NEW_FRAMEWORKS} frameworks; longest {:.1} ms; the Mesos paper reports less than 1 s, with its \
-                     simulated agents spread over 99 machines",
+                    "time that a new framework needs to subscribe and run one task, minus the \
+                     task's run time of {} s; median of {NEW_FRAMEWORKS} frameworks; longest {:.1} \
+                     ms; the Mesos paper reports less than 1 s, with its simulated agents spread \
+                     over 99 machines",
                     new_framework_run_time(size).as_secs_f64(),
                     new_framework_times.quantile_ms(1.0),
                 ),
@@ -199,8 +202,8 @@ impl Report<'_> {
                 "GiB",
                 Some(Goal::AtMost(8.0)),
                 format!(
-                    "sum of the resident memory under load: master {:.0} MiB, simulated agents {:.0} MiB, benchmark process with \
-                     the frameworks {:.0} MiB",
+                    "sum of the resident memory under load: master {:.0} MiB, simulated agents \
+                     {:.0} MiB, benchmark process with the frameworks {:.0} MiB",
                     resident_kib.master / MIB,
                     resident_kib.simulators / MIB,
                     bench_kib / MIB,
@@ -212,8 +215,9 @@ impl Report<'_> {
                 "KiB/agent",
                 Some(Goal::AtMost(20.0)),
                 format!(
-                    "resident memory of the master with {agents} idle agents, all offered to {} frameworks, minus that \
-                     of an empty master; the simulator uses another {:.1} KiB per agent",
+                    "resident memory of the master with {agents} idle agents, all offered to {} \
+                     frameworks, minus that of an empty master; the simulator uses another {:.1} \
+                     KiB per agent",
                     size.frameworks,
                     idle_kib.simulators / f64::from(agents),
                 ),
@@ -229,8 +233,8 @@ impl Report<'_> {
             "agents/s",
             None,
             format!(
-                "registration rate; time from the start of the simulator until all {agents} agents were \
-                 registered: {:.1} s",
+                "registration rate; time from the start of the simulator until all {agents} agents \
+                 were registered: {:.1} s",
                 time.as_secs_f64(),
             ),
         )

@@ -219,7 +219,8 @@ fn warn_about_access(flags: &DevFlags) {
         warn(rootless::WARNING);
     } else if !flags.tls {
         warn(
-            "every user of this machine can now run tasks as root; on a shared machine, add --tls, or run without root",
+            "every user of this machine can now run tasks as root; on a shared machine, add --tls, \
+             or run without root",
         );
     }
 }
