@@ -20,7 +20,7 @@ mod native;
 mod network;
 mod permissions;
 mod pods;
-pub(crate) mod response;
+mod response;
 mod routes;
 mod secrets;
 pub(crate) mod selector;
@@ -72,7 +72,7 @@ impl Api for Node {
     }
 
     fn metrics_json(&self) -> String {
-        self.metrics.to_json().to_string()
+        self.metrics.to_json()
     }
 
     fn observe(&self, state: Option<&State>) {

@@ -162,7 +162,7 @@ impl Apps {
             Effect::Event(event) => {
                 state.node.metrics.count(&event);
                 if state.subscribers.want_events() {
-                    state.events.extend(view::events(&event));
+                    state.events.extend(view::events(event));
                 }
             }
         }

@@ -8,7 +8,7 @@
 //! | `leader` | the core's effects: storage, calls to the master, events, DNS names |
 //! | `embedded_router` | the router in this process |
 //! | `api` | handlers of `/v2` and of Mezzo's own API, and their permissions |
-//! | `view` | Marathon's JSON |
+//! | `view`, `json` | Marathon's JSON, and helpers that write it |
 //! | `endpoints` | addresses of instances |
 //! | `routers` | the routers' reports, and waiting for them |
 //! | `tls` | certificates of routes, from ACME and from secrets |
@@ -20,6 +20,7 @@ mod embedded_router;
 mod endpoints;
 mod error;
 mod flags;
+mod json;
 mod leader;
 mod master_hosts;
 mod metrics;

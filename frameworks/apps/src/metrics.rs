@@ -5,7 +5,9 @@ use mezzo_apps_model::PathId;
 use mezzo_apps_model::certificates::{CertificateState, CertificateStatus};
 use mezzo_sdk::v1::TaskState;
 use mezzo_telemetry::{Counter, Metrics, Timer};
-use serde_json::{Value, json};
+use serde::Serialize;
+
+use crate::json::{self, EmptyObject, Object};
 
 pub(crate) struct Instruments {
     pub(crate) registry: Metrics,
@@ -72,19 +74,35 @@ impl Instruments {
         }
     }
 
-    /// Returns all values as gauges in the format of Dropwizard Metrics, which Marathon uses.
-    pub(crate) fn to_json(&self) -> Value {
-        let gauges = self.registry.snapshot().into_iter();
-        let gauges = gauges.map(|(name, value)| {
-            (name.replace(['/', '_'], ".") + ".gauge", json!({ "value": value }))
-        });
-        json!({
-            "version": "4.0.0",
-            "counters": {},
-            "gauges": Value::from_iter(gauges),
-            "histograms": {},
-            "meters": {},
-            "timers": {},
+    /// Returns all values as gauges, in Marathon's JSON.
+    pub(crate) fn to_json(&self) -> String {
+        let values = self.registry.snapshot().into_iter();
+        let gauges =
+            values.map(|(name, value)| (name.replace(['/', '_'], ".") + ".gauge", Gauge { value }));
+
+        json::to_string(&Snapshot {
+            version: "4.0.0",
+            counters: EmptyObject {},
+            gauges: Object(gauges.collect()),
+            histograms: EmptyObject {},
+            meters: EmptyObject {},
+            timers: EmptyObject {},
         })
     }
+}
+
+/// Metrics in the format of Dropwizard Metrics, which Marathon uses.
+#[derive(Serialize)]
+struct Snapshot {
+    version: &'static str,
+    counters: EmptyObject,
+    gauges: Object<String, Gauge>,
+    histograms: EmptyObject,
+    meters: EmptyObject,
+    timers: EmptyObject,
+}
+
+#[derive(Serialize)]
+struct Gauge {
+    value: f64,
 }

@@ -1,32 +1,31 @@
 //! The JSON of Marathon 1.10. Strict clients fail on unknown keys, so nothing is added unless a
 //! request asks for it.
+//!
+//! The fields of each type are in the order of the wire. Marathon omits most unset fields; an
+//! `Option` without `skip_serializing_if` is written as `null` on purpose.
 
 mod app;
 mod deployment;
+mod envelope;
 mod event;
 mod group;
+mod info;
+mod offer;
 mod pod;
 mod queue;
 mod route;
+mod statistics;
 mod task;
 mod traefik;
 
-use serde_json::Value;
-
-pub(crate) use self::app::{Embeds, app};
-pub(crate) use self::deployment::{deployment, steps};
-pub(crate) use self::event::{Audience, Notification, events};
+pub(crate) use self::app::{AppView, Embeds};
+pub(crate) use self::deployment::{DeploymentRef, StartedDeployment, deployment, steps};
+pub(crate) use self::envelope::Envelope;
+pub(crate) use self::event::{Audience, Notification, PodChange, events};
 pub(crate) use self::group::GroupTree;
-pub(crate) use self::pod::{pod_instance, pod_status};
-pub(crate) use self::queue::queue_entry;
+pub(crate) use self::info::Info;
+pub(crate) use self::pod::{InstanceStatus, PodStatus};
+pub(crate) use self::queue::QueueItem;
 pub(crate) use self::route::RouteView;
-pub(crate) use self::task::{task, tasks_as_text};
-pub(crate) use self::traefik::traefik;
-
-/// Removes the unset fields of an object, which Marathon omits.
-fn without_nulls(mut object: Value) -> Value {
-    if let Value::Object(fields) = &mut object {
-        fields.retain(|_, value| !value.is_null());
-    }
-    object
-}
+pub(crate) use self::task::{TaskView, tasks_as_text};
+pub(crate) use self::traefik::TraefikConfig;

@@ -6,12 +6,13 @@ use http::Method;
 use mezzo_apps_core::{Change, Error};
 use mezzo_apps_model::{App, Definitions, Invalid, PathId, requested_version};
 use mezzo_scheduler_shell::DispatchError;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::selector::LabelSelector;
 use super::{ApiError, Call, Permissions, Reply, changes, pods, response};
+use crate::json::Lazy;
 use crate::leader::State;
-use crate::view::{self, Embeds, Notification};
+use crate::view::{AppView, Embeds, Envelope, Notification, PodChange};
 
 /// Maximum number of apps in a bulk update. An app takes a hundred times the memory of its shortest
 /// JSON.
@@ -30,24 +31,25 @@ pub(super) fn list(state: &State, call: &Call) -> Reply {
             && selector.matches(&app.labels)
     });
     let embeds = Embeds::SUMMARY.and(&call.parameters("embed"));
-    Ok(response::list("apps", apps.into_iter().map(|app| view::app(state, app, embeds))))
+    let views = apps.into_iter().map(|app| AppView::new(state, app, embeds));
+    Ok(response::json(&Envelope::Apps(Lazy::new(views))))
 }
 
 pub(super) fn list_in_group(state: &State, call: &Call) -> Reply {
     let embeds = Embeds::DETAILS.and(&call.parameters("embed"));
-    Ok(response::list(
-        "*",
-        call.listed_apps(state)?.into_iter().map(|app| view::app(state, app, embeds)),
-    ))
+    let views = call.listed_apps(state)?.into_iter().map(|app| AppView::new(state, app, embeds));
+    Ok(response::json(&Envelope::AppsInGroup(Lazy::new(views))))
 }
 
 pub(super) fn show(state: &State, call: &Call) -> Reply {
     let embeds = Embeds::DETAILS.and(&call.parameters("embed"));
-    Ok(response::json(&json!({ "app": view::app(state, call.visible_app(state)?, embeds) })))
+    let view = AppView::new(state, call.visible_app(state)?, embeds);
+    Ok(response::json(&Envelope::App(view)))
 }
 
 pub(super) fn versions(state: &State, call: &Call) -> Reply {
-    Ok(response::list("versions", state.core.catalog().versions(&call.visible_app(state)?.id)))
+    let versions = state.core.catalog().versions(&call.visible_app(state)?.id);
+    Ok(response::json(&Envelope::Versions(Lazy::new(versions))))
 }
 
 pub(super) fn version(state: &State, call: &Call) -> Reply {
@@ -58,7 +60,9 @@ pub(super) fn version(state: &State, call: &Call) -> Reply {
         .catalog()
         .app_version(id, version)
         .ok_or_else(|| Error::UnknownVersion(id.clone(), version))?;
-    Ok(response::json(&view::app(state, &app, Embeds::NONE.and(&call.parameters("embed")))))
+
+    let embeds = Embeds::NONE.and(&call.parameters("embed"));
+    Ok(response::json(&AppView::new(state, &app, embeds)))
 }
 
 pub(super) fn create(state: &mut State, call: &mut Call) -> Reply {
@@ -72,10 +76,10 @@ pub(super) fn create(state: &mut State, call: &mut Call) -> Reply {
     let plan = changes::deploy(state, call, define(vec![app]))?;
     announce(state, call, &id);
     let app = state.core.catalog().app(&id).ok_or(DispatchError::Internal)?;
-    let mut body = view::app(state, app, Embeds::SUMMARY.and(&call.parameters("embed")));
+    let embeds = Embeds::SUMMARY.and(&call.parameters("embed"));
     // The deployment of an app without instances has already ended.
-    body["deployments"] = json!([{ "id": plan.id.to_string() }]);
-    Ok(response::created(location(state, &id), response::with_deployment(&plan, &body)))
+    let view = AppView::new(state, app, embeds).with_deployment(plan.id);
+    Ok(response::created(location(state, &id), response::with_deployment(&plan, &view)))
 }
 
 /// Handles `PUT` and `PATCH` of one app.
@@ -174,9 +178,14 @@ pub(super) fn announce(state: &mut State, call: &Call, id: &PathId) {
         && let Some(app) = state.core.catalog().app(id)
     {
         if app.is_pod() {
-            return pods::announce(state, call, id, "pod_updated_event");
+            pods::announce(state, call, id, PodChange::Updated);
+        } else {
+            state.events.push(Notification::ApiPost {
+                app_id: id.clone(),
+                client_ip: call.ip,
+                uri: call.uri.path().to_owned(),
+                app_definition: app.to_json(false),
+            });
         }
-        let fields = json!({ "clientIp": call.ip, "uri": call.uri.path(), "appDefinition": app.to_json(false) });
-        state.events.push(Notification::of_app("api_post_event", id, fields));
     }
 }

@@ -7,11 +7,10 @@ use mezzo_access::Caller;
 use mezzo_apps_core::{Change, Deployment, Plan};
 use mezzo_apps_model::{App, Parser, PathId, Stored};
 use mezzo_authorization::Action;
-use serde_json::json;
 
 use super::{ApiError, Call, Permissions, certificates, secrets};
 use crate::leader::State;
-use crate::view::{Audience, Notification};
+use crate::view::Notification;
 
 /// Maximum number of apps that the log names for a deployment, which may have thousands.
 const LOGGED_APPS_MAX: usize = 10;
@@ -144,23 +143,29 @@ pub(super) fn start(
             call.caller.check_manage(id)?;
         }
     }
-    let group = enclosing_group(&plan);
-    let mut fields = json!({ "groupId": group, "version": plan.version });
-    let outcome = state.core.deploy(state.now(), plan, force);
-    let kind = match &outcome {
+
+    let group_id = enclosing_group(&plan);
+    let version = plan.version;
+    match state.core.deploy(state.now(), plan, force) {
         Ok(plan) => {
             certificates::accept(state, call);
+
             let apps = plan.apps.keys().take(LOGGED_APPS_MAX).map(PathId::as_str);
-            tracing::info!(id = %plan.id, principal = call.caller.name(), apps = ?Vec::from_iter(apps), "deployment started");
-            "group_change_success"
+            tracing::info!(
+                id = %plan.id,
+                principal = call.caller.name(),
+                apps = ?Vec::from_iter(apps),
+                "deployment started"
+            );
+            state.events.push(Notification::GroupChanged { group_id, version });
+            Ok(plan)
         }
         Err(error) => {
-            fields["reason"] = json!(error.to_string());
-            "group_change_failed"
+            let reason = error.to_string();
+            state.events.push(Notification::GroupChangeFailed { group_id, version, reason });
+            Err(error.into())
         }
-    };
-    state.events.push(Notification { kind, audience: Audience::Group(group), fields });
-    Ok(outcome?)
+    }
 }
 
 /// Returns the innermost group that contains all apps of a plan.

@@ -5,8 +5,9 @@ use http::StatusCode;
 use mezzo_apps_core::{Change, Command, DeploymentId};
 
 use super::{ApiError, Call, Permissions, Reply, changes, response};
+use crate::json::Lazy;
 use crate::leader::State;
-use crate::view::{self, Audience};
+use crate::view::{self, Audience, Envelope, QueueItem};
 
 pub(super) fn list(state: &State, call: &Call) -> Reply {
     let visible = state.core.deployments().filter(|deployment| {
@@ -36,10 +37,9 @@ pub(super) fn cancel(state: &mut State, call: &mut Call) -> Reply {
 pub(super) fn queue(state: &State, call: &Call) -> Reply {
     let with_offers = call.parameters("embed").iter().any(|name| name == "lastUnusedOffers");
     let visible = state.core.queue(state.now()).filter(|entry| call.caller.may_view(&entry.app.id));
-    Ok(response::list(
-        "queue",
-        visible.map(|entry| view::queue_entry(&entry, &state.settings.default_role, with_offers)),
-    ))
+    let items =
+        visible.map(|entry| QueueItem::new(&entry, &state.settings.default_role, with_offers));
+    Ok(response::json(&Envelope::Queue(Lazy::new(items))))
 }
 
 pub(super) fn reset_delay(state: &mut State, call: &mut Call) -> Reply {

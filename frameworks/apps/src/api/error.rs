@@ -8,17 +8,18 @@ use http::StatusCode;
 use http::header::ALLOW;
 use mezzo_apps_certificates::{Obstacle, SecretId, SettingsError};
 use mezzo_apps_core::{DomainError, Error, SecretQuery};
-use mezzo_apps_model::{Invalid, PathId, TimestampError};
+use mezzo_apps_model::{Detail, Invalid, PathId, TimestampError};
 use mezzo_authorization::AccessDenied;
 use mezzo_http_server::BodyError;
 use mezzo_scheduler_shell::DispatchError;
 use mezzo_telemetry::chain;
-use serde_json::json;
+use serde::Serialize;
 
 use super::response;
 use super::secrets::LookupError;
 use super::selector::SelectorError;
 use crate::tls::{AcmeError, LoadError, Registration};
+use crate::view::DeploymentRef;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ApiError {
@@ -164,18 +165,37 @@ fn core_status(error: &Error) -> StatusCode {
 
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
-        let mut body = json!({ "message": self.to_string() });
-        let mut headers = None;
-        match &self {
-            Self::Core(Error::Invalid(invalid)) => {
-                body = json!({ "message": "Object is not valid", "details": invalid.details })
+        let headers = match &self {
+            Self::Method { allowed } => Some([(ALLOW, allowed.clone())]),
+            _ => None,
+        };
+        (self.status(), headers, response::json(&ErrorBody::new(&self))).into_response()
+    }
+}
+
+/// The JSON of a refusal.
+#[derive(Serialize)]
+#[serde(untagged)]
+enum ErrorBody<'a> {
+    /// A definition breaks the rules in `details`.
+    Invalid { message: &'static str, details: &'a [Detail] },
+    /// Running deployments have locked an app.
+    Locked { message: String, deployments: Vec<DeploymentRef> },
+    /// All other errors.
+    Plain { message: String },
+}
+
+impl<'a> ErrorBody<'a> {
+    fn new(error: &'a ApiError) -> Self {
+        match error {
+            ApiError::Core(Error::Invalid(invalid)) => {
+                Self::Invalid { message: "Object is not valid", details: &invalid.details }
             }
-            Self::Core(Error::Locked(ids)) => {
-                body["deployments"] = ids.iter().map(|id| json!({ "id": id.to_string() })).collect()
-            }
-            Self::Method { allowed } => headers = Some([(ALLOW, allowed.clone())]),
-            _ => {}
+            ApiError::Core(Error::Locked(ids)) => Self::Locked {
+                message: error.to_string(),
+                deployments: ids.iter().copied().map(DeploymentRef::new).collect(),
+            },
+            _ => Self::Plain { message: error.to_string() },
         }
-        (self.status(), headers, response::json(&body)).into_response()
     }
 }

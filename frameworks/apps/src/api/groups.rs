@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::{ApiError, Call, Permissions, Reply, changes, response};
 use crate::leader::State;
-use crate::view::{self, Embeds, GroupTree};
+use crate::view::{self, AppView, Embeds, Envelope, GroupTree};
 
 pub(super) fn show(state: &State, call: &Call) -> Reply {
     tree(state, call, call.visible_apps(state)?, None)
@@ -16,9 +16,8 @@ pub(super) fn show(state: &State, call: &Call) -> Reply {
 
 pub(super) fn apps(state: &State, call: &Call) -> Reply {
     let embeds = Embeds::NONE.and(&call.parameters("embed"));
-    Ok(response::array(
-        call.listed_apps(state)?.into_iter().map(|app| view::app(state, app, embeds)),
-    ))
+    let apps = call.listed_apps(state)?;
+    Ok(response::array(apps.into_iter().map(|app| AppView::new(state, app, embeds))))
 }
 
 pub(super) fn versions(state: &State, call: &Call) -> Reply {
@@ -105,9 +104,8 @@ fn update_with(state: &mut State, call: &Call, body: Value) -> Reply {
         GroupUpdate::Define(definitions) => Change::Define(definitions),
     };
     if call.flag("dryRun") {
-        return Ok(response::json(
-            &json!({ "steps": view::steps(&changes::plan(state, call, change)?) }),
-        ));
+        let plan = changes::plan(state, call, change)?;
+        return Ok(response::json(&Envelope::Steps(view::steps(&plan))));
     }
     Ok(response::deployment(&*changes::deploy(state, call, change)?))
 }

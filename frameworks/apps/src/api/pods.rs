@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use axum::response::IntoResponse;
 use http::StatusCode;
-use mezzo_apps_core::{Change, Command, Error, InstanceId};
+use mezzo_apps_core::{Change, Command, Error, Instance, InstanceId};
 use mezzo_apps_model::{App, Invalid, PathId};
 use mezzo_scheduler_shell::DispatchError;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::{ApiError, Call, Permissions, Reply, apps, changes, response};
 use crate::leader::State;
-use crate::view::{self, Embeds, Notification};
+use crate::view::{Embeds, InstanceStatus, Notification, PodChange, PodStatus};
 
 pub(super) fn list(state: &State, call: &Call) -> Reply {
     Ok(response::array(visible_pods(state, call)?.map(|pod| definition(call, pod))))
@@ -23,11 +23,12 @@ pub(super) fn show(state: &State, call: &Call) -> Reply {
 }
 
 pub(super) fn statuses(state: &State, call: &Call) -> Reply {
-    Ok(response::array(visible_pods(state, call)?.map(|pod| view::pod_status(state, pod))))
+    let pods = visible_pods(state, call)?;
+    Ok(response::array(pods.map(|pod| PodStatus::new(state, pod, Embeds::NONE))))
 }
 
 pub(super) fn status(state: &State, call: &Call) -> Reply {
-    Ok(response::json(&view::pod_status(state, visible_pod(state, call)?)))
+    Ok(response::json(&PodStatus::new(state, visible_pod(state, call)?, Embeds::NONE)))
 }
 
 pub(super) fn versions(state: &State, call: &Call) -> Reply {
@@ -50,7 +51,7 @@ pub(super) fn create(state: &mut State, call: &mut Call) -> Reply {
         return Err(ApiError::AppExists(pod.id));
     }
     let location = format!("{}/v2/pods{}", state.node.replica.url(), pod.id);
-    Ok(response::created(location, deploy(state, call, pod, "pod_created_event")?))
+    Ok(response::created(location, deploy(state, call, pod, PodChange::Created)?))
 }
 
 pub(super) fn update(state: &mut State, call: &mut Call) -> Reply {
@@ -59,36 +60,38 @@ pub(super) fn update(state: &mut State, call: &mut Call) -> Reply {
     if pod.id != path {
         return Err(ApiError::DifferentIds { path, body: pod.id });
     }
-    deploy(state, call, pod, "pod_updated_event")
+    deploy(state, call, pod, PodChange::Updated)
 }
 
 pub(super) fn remove(state: &mut State, call: &mut Call) -> Reply {
     let id = managed_pod(state, call)?;
     let plan = changes::deploy(state, call, Change::RemoveApp(id.clone()))?;
-    announce(state, call, &id, "pod_deleted_event");
+    announce(state, call, &id, PodChange::Deleted);
     Ok((StatusCode::ACCEPTED, response::deployment(&plan)).into_response())
 }
 
 pub(super) fn kill_one(state: &mut State, call: &mut Call) -> Reply {
-    let unknown = || ApiError::UnknownTask(call.item().to_owned());
     let killed = kill(state, call, &[call.item().to_owned()])?;
-    Ok(response::json(killed.first().ok_or_else(unknown)?))
+    let instance = killed.first().ok_or_else(|| ApiError::UnknownTask(call.item().to_owned()))?;
+    Ok(response::json(&InstanceStatus::new(instance)))
 }
 
 pub(super) fn kill_listed(state: &mut State, call: &mut Call) -> Reply {
     let ids: Vec<String> = serde_json::from_value(call.take_body()?)?;
-    Ok(response::json(&kill(state, call, &ids)?))
+    let killed = kill(state, call, &ids)?;
+    Ok(response::array(killed.iter().map(InstanceStatus::new)))
 }
 
-/// Returns the last statuses of the instances. Ignores ids that are not instances of the pod.
-fn kill(state: &mut State, call: &Call, ids: &[String]) -> Result<Vec<Value>, ApiError> {
+/// Returns the instances as they were before. Ignores ids that are not instances of the pod.
+fn kill(state: &mut State, call: &Call, ids: &[String]) -> Result<Vec<Instance>, ApiError> {
     let pod = managed_pod(state, call)?;
     let ids = BTreeSet::from_iter(ids.iter().filter_map(|id| InstanceId::parse(id)));
     let known = ids.iter().filter(|id| id.app == pod).filter_map(|id| state.core.instance(id));
-    let (instances, statuses) =
-        known.map(|instance| (instance.id.clone(), view::pod_instance(instance))).unzip();
+    let killed = Vec::from_iter(known.cloned());
+
+    let instances = killed.iter().map(|instance| instance.id.clone()).collect();
     state.core.execute(state.now(), Command::Kill { instances, wipe: call.flag("wipe") })?;
-    Ok(statuses)
+    Ok(killed)
 }
 
 fn read(state: &State, call: &mut Call) -> Result<App, ApiError> {
@@ -101,17 +104,21 @@ fn read(state: &State, call: &mut Call) -> Result<App, ApiError> {
     Ok(pod)
 }
 
-fn deploy(state: &mut State, call: &Call, pod: App, event: &'static str) -> Reply {
+fn deploy(state: &mut State, call: &Call, pod: App, change: PodChange) -> Reply {
     let id = pod.id.clone();
     let plan = changes::deploy(state, call, apps::define(vec![pod]))?;
-    announce(state, call, &id, event);
+    announce(state, call, &id, change);
     let stored = state.core.catalog().app(&id).ok_or(DispatchError::Internal)?;
     Ok(response::with_deployment(&plan, &definition(call, stored)))
 }
 
-pub(super) fn announce(state: &mut State, call: &Call, id: &PathId, event: &'static str) {
-    let fields = json!({ "clientIp": call.ip, "uri": call.uri.path() });
-    state.events.push(Notification::of_app(event, id, fields));
+pub(super) fn announce(state: &mut State, call: &Call, id: &PathId, change: PodChange) {
+    state.events.push(Notification::PodChanged {
+        pod_id: id.clone(),
+        change,
+        client_ip: call.ip,
+        uri: call.uri.path().to_owned(),
+    });
 }
 
 fn definition(call: &Call, pod: &App) -> Value {

@@ -1,32 +1,15 @@
 //! Builds successful responses.
 
-use std::cell::Cell;
-use std::collections::BTreeMap;
-
 use axum::response::{IntoResponse, Response};
 use http::header::{CONTENT_TYPE, LOCATION, WARNING};
 use http::{HeaderValue, StatusCode};
 use mezzo_apps_core::Plan;
-use serde::{Serialize, Serializer};
-use serde_json::json;
+use serde::Serialize;
+
+use crate::json::Lazy;
+use crate::view::StartedDeployment;
 
 pub(crate) const EVENT_STREAM: &str = "text/event-stream";
-
-/// A list that builds each item only when it is written, because a tree of values takes ten times
-/// the memory of its JSON. It can be serialized once.
-pub(crate) struct Lazy<I>(Cell<Option<I>>);
-
-impl<I> Lazy<I> {
-    pub(crate) fn new(items: I) -> Self {
-        Self(Cell::new(Some(items)))
-    }
-}
-
-impl<I: Iterator<Item: Serialize>> Serialize for Lazy<I> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_seq(self.0.take().into_iter().flatten())
-    }
-}
 
 pub(crate) fn json(value: &impl Serialize) -> Response {
     match serde_json::to_vec(value) {
@@ -40,13 +23,8 @@ pub(super) fn array(items: impl Iterator<Item: Serialize>) -> Response {
     json(&Lazy::new(items))
 }
 
-/// Returns `{key: [items]}`.
-pub(super) fn list(key: &str, items: impl Iterator<Item: Serialize>) -> Response {
-    json(&BTreeMap::from([(key, Lazy::new(items))]))
-}
-
 pub(super) fn deployment(plan: &Plan) -> Response {
-    with_deployment(plan, &json!({ "version": plan.version, "deploymentId": plan.id.to_string() }))
+    with_deployment(plan, &StartedDeployment::new(plan))
 }
 
 pub(super) fn with_deployment(plan: &Plan, body: &impl Serialize) -> Response {

@@ -20,7 +20,7 @@ use crate::endpoints;
 use crate::leader::{Handle, State};
 use crate::routers::Fleet;
 use crate::server::Node;
-use crate::view::{self, RouteView};
+use crate::view::{RouteView, TraefikConfig};
 
 /// Maximum size of a router's report; enough for traffic on 40,000 routes.
 const REPORT_BYTES_MAX: usize = 8 << 20;
@@ -62,7 +62,7 @@ pub(super) fn traefik(state: &State, call: &Call) -> Reply {
     }
     let apps = call.visible_apps(state)?;
     let apps = apps.iter().map(|app| endpoints::of_routes(&state.core, &app.id));
-    Ok(response::json(&view::traefik(apps, call.parameter("certResolver").as_deref())))
+    Ok(response::json(&TraefikConfig::new(apps, call.parameter("certResolver").as_deref())))
 }
 
 /// Needs no permission, because the errors of definitions name the allowed ports too.

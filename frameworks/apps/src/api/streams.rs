@@ -7,7 +7,6 @@ use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use mezzo_apps_model::PathId;
 use mezzo_authorization::Action;
 use mezzo_router_protocol::{CertificateSet, Update};
-use serde_json::json;
 
 use super::response::EVENT_STREAM;
 use super::{Call, Permissions, Reply};
@@ -22,10 +21,7 @@ const EVENT_TYPES_MAX: usize = 64;
 pub(super) fn events(state: &mut State, call: &Call) -> Reply {
     let kinds = call.parameters("event_type").drain(..).take(EVENT_TYPES_MAX).collect();
     let response = open(state, call, Topic::Events(kinds), Vec::new())?;
-    state.events.push(Notification::restricted(
-        "event_stream_attached",
-        json!({ "remoteAddress": call.ip }),
-    ));
+    state.events.push(Notification::StreamAttached { remote_address: call.ip });
     Ok(response)
 }
 

@@ -7,11 +7,11 @@ use axum::response::{IntoResponse, Response};
 use mezzo_apps_core::{Change, Command, Instance, InstanceId};
 use mezzo_apps_model::{App, Invalid};
 use mezzo_sdk::v1::TaskState;
-use serde_json::{Value, json};
 
 use super::{ApiError, Call, Permissions, Reply, changes, response};
+use crate::json::Lazy;
 use crate::leader::State;
-use crate::view;
+use crate::view::{self, Envelope, TaskView};
 
 pub(super) fn list_in_group(state: &State, call: &Call) -> Reply {
     Ok(list(state, call, &call.listed_apps(state)?))
@@ -37,7 +37,7 @@ fn list(state: &State, call: &Call, apps: &[&Arc<App>]) -> Response {
         .flat_map(|app| state.core.instances(&app.id).chain(state.core.reservations(&app.id)));
     let selected =
         instances.filter(|instance| states.is_empty() || states.contains(&instance.task.state));
-    response::list("tasks", selected.map(view::task))
+    response::json(&Envelope::Tasks(Lazy::new(selected.map(TaskView::new))))
 }
 
 pub(super) fn kill_of_app(state: &mut State, call: &mut Call) -> Reply {
@@ -48,7 +48,7 @@ pub(super) fn kill_of_app(state: &mut State, call: &mut Call) -> Reply {
     let instances =
         state.core.instances(&app.id).chain(state.core.reservations(&app.id)).filter(is_selected);
     let ids = instances.map(|instance| instance.id.clone()).collect();
-    kill(state, call, ids, |tasks| json!({ "tasks": tasks }))
+    kill(state, call, ids, |tasks| response::json(&Envelope::Tasks(tasks)))
 }
 
 pub(super) fn kill_one(state: &mut State, call: &mut Call) -> Reply {
@@ -56,7 +56,7 @@ pub(super) fn kill_one(state: &mut State, call: &mut Call) -> Reply {
     let id = InstanceId::parse(call.item())
         .filter(|id| id.app == app.id && state.core.instance(id).is_some());
     let id = id.ok_or_else(|| ApiError::UnknownTask(call.item().to_owned()))?;
-    kill(state, call, vec![id], |tasks| json!({ "task": tasks[0] }))
+    kill(state, call, vec![id], |tasks| response::json(&Envelope::Task(tasks.first())))
 }
 
 /// Ignores tasks that have already ended, as Marathon does.
@@ -75,28 +75,28 @@ pub(super) fn kill_listed(state: &mut State, call: &mut Call) -> Reply {
             ids.insert(id);
         }
     }
-    kill(state, call, Vec::from_iter(ids), |tasks| json!({ "tasks": tasks }))
+    kill(state, call, Vec::from_iter(ids), |tasks| response::json(&Envelope::Tasks(tasks)))
 }
 
-/// `wrap` builds the response from the list of killed tasks.
+/// `respond` builds the response from the tasks, as they were before the kill.
 fn kill(
     state: &mut State,
     call: &Call,
     instances: Vec<InstanceId>,
-    wrap: fn(Value) -> Value,
+    respond: fn(&[TaskView<'_>]) -> Response,
 ) -> Reply {
-    match (call.flag("scale"), call.flag("wipe")) {
-        (true, true) => Err(ApiError::ScaleAndWipe),
-        (true, false) => Ok(response::deployment(&*changes::deploy(
-            state,
-            call,
-            Change::KillAndScale(instances),
-        )?)),
-        (false, wipe) => {
-            let tasks =
-                instances.iter().filter_map(|id| state.core.instance(id)).map(view::task).collect();
-            state.core.execute(state.now(), Command::Kill { instances, wipe })?;
-            Ok(response::json(&wrap(tasks)))
+    let wipe = call.flag("wipe");
+    if call.flag("scale") {
+        if wipe {
+            return Err(ApiError::ScaleAndWipe);
         }
+        let plan = changes::deploy(state, call, Change::KillAndScale(instances))?;
+        return Ok(response::deployment(&plan));
     }
+
+    let known = instances.iter().filter_map(|id| state.core.instance(id));
+    let response = respond(&Vec::from_iter(known.map(TaskView::new)));
+
+    state.core.execute(state.now(), Command::Kill { instances, wipe })?;
+    Ok(response)
 }

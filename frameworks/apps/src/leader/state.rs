@@ -13,7 +13,6 @@ use mezzo_sdk::state::{Entry, StateError};
 use mezzo_sdk::{Event, v1};
 use mezzo_telemetry::chain;
 use mezzo_types::Now;
-use serde_json::json;
 use tokio::time::Instant;
 
 use super::subscribers::Subscribers;
@@ -125,17 +124,15 @@ impl State {
         let input = match event {
             Event::Subscribed { framework_id, master } => {
                 let region = master.as_ref().and_then(region_of);
-                self.master = Some(master.and_then(address_of).unwrap_or_default());
-                self.events.push(Notification::public(
-                    "scheduler_reregistered_event",
-                    json!({ "master": self.master }),
-                ));
+                let master = master.and_then(address_of).unwrap_or_default();
+                self.master = Some(master.clone());
+                self.events.push(Notification::SchedulerReregistered { master });
                 Input::Subscribed { id: (&framework_id).into(), region }
             }
             Event::Disconnected { reason } => {
                 tracing::warn!(reason, "the app scheduler lost its connection to the master");
                 self.master = None;
-                self.events.push(Notification::public("scheduler_disconnected_event", json!({})));
+                self.events.push(Notification::SchedulerDisconnected {});
                 Input::Disconnected
             }
             Event::Offers(offers) => Input::Offers(offers),
@@ -147,10 +144,12 @@ impl State {
                 Input::AgentRemoved((&id).into())
             }
             Event::Message { agent_id, executor_id, data } => {
-                let fields = json!({ "executorId": executor_id.value, "slaveId": agent_id.value, "message": data });
-                return self
-                    .events
-                    .push(Notification::restricted("framework_message_event", fields));
+                self.events.push(Notification::FrameworkMessage {
+                    executor_id: executor_id.value,
+                    slave_id: agent_id.value,
+                    message: data,
+                });
+                return;
             }
             _ => return,
         };
@@ -204,7 +203,7 @@ impl State {
         let time = self.now().into();
         let detached = self.subscribers.remove_closed();
         for event in std::mem::take(&mut self.events).into_iter().chain(detached) {
-            self.subscribers.send_event(event, time);
+            self.subscribers.send_event(&event, time);
         }
         self.subscribers.send_change();
     }

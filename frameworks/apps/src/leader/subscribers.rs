@@ -12,11 +12,11 @@ use mezzo_access::{Caller, Principal};
 use mezzo_apps_model::{PathId, Timestamp};
 use mezzo_limits::Budget;
 use mezzo_router_protocol::{CONFIRMATION, CertificateUpdate, GREETING, KEEP_ALIVE, Update};
-use serde_json::json;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::timeout;
 
 use crate::api::{ApiError, Permissions};
+use crate::json;
 use crate::view::{Audience, Notification};
 
 /// Maximum number of streams, in total and for one principal. The loop checks each event against
@@ -116,10 +116,7 @@ impl Subscribers {
         {
             self.counts.release(&closed.caller.name().map(Principal::new), 1);
             if let Topic::Events(_) = closed.topic {
-                events.push(Notification::restricted(
-                    "event_stream_detached",
-                    json!({ "remoteAddress": closed.ip }),
-                ));
+                events.push(Notification::StreamDetached { remote_address: closed.ip });
             }
         }
         events
@@ -129,13 +126,11 @@ impl Subscribers {
         self.all.iter().any(|subscriber| matches!(subscriber.topic, Topic::Events(_)))
     }
 
-    pub(super) fn send_event(&self, event: Notification, time: Timestamp) {
-        let Notification { kind, audience, mut fields } = event;
-        let frame = LazyCell::new(|| {
-            fields["eventType"] = json!(kind);
-            fields["timestamp"] = json!(time);
-            Bytes::from(format!("event: {kind}\ndata: {fields}\n\n"))
-        });
+    pub(super) fn send_event(&self, event: &Notification, time: Timestamp) {
+        let kind = event.kind();
+        let audience = event.audience();
+        let frame = LazyCell::new(|| Bytes::from(event.to_frame(time)));
+
         for subscriber in &self.all {
             if let Topic::Events(kinds) = &subscriber.topic
                 && (kinds.is_empty() || kinds.iter().any(|wanted| wanted == kind))
@@ -205,7 +200,7 @@ impl Subscribers {
 }
 
 fn endpoints_frame(update: &Update) -> String {
-    format!("data: {}\n\n", json!(update))
+    format!("data: {}\n\n", json::to_string(update))
 }
 
 #[cfg(test)]

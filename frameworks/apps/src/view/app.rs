@@ -1,12 +1,13 @@
 //! An app with its current state.
 
-use mezzo_apps_core::{Failure, Instance};
-use mezzo_apps_model::{App, PathId, Timestamp};
-use mezzo_sdk::v1::TaskState;
-use serde_json::{Value, json};
+use mezzo_apps_core::{DeploymentId, Failure};
+use mezzo_apps_model::{App, PathId, ReadinessResult, Timestamp};
+use serde::Serialize;
+use serde_json::{Map, Value};
 
 use super::deployment::readiness;
-use super::{task, without_nulls};
+use super::statistics::{StatisticsByVersion, TaskCounts};
+use super::{DeploymentRef, TaskView};
 use crate::leader::State;
 
 /// The optional parts of an app's JSON.
@@ -51,95 +52,108 @@ impl Embeds {
     }
 }
 
-pub(crate) fn app(state: &State, app: &App, embeds: Embeds) -> Value {
-    let core = &state.core;
-    let id = &app.id;
-    let instances = Vec::from_iter(core.instances(id));
-    let mut fields = Value::Object(app.to_json(embeds.mezzo));
-    if embeds.readiness {
-        fields["readinessCheckResults"] = json!(readiness(core, id));
+/// An app's definition, followed by the parts that [`Embeds`] selects.
+#[derive(Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct AppView<'a> {
+    #[serde(flatten)]
+    definition: Map<String, Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    readiness_check_results: Option<Vec<ReadinessResult>>,
+    #[serde(flatten)]
+    counts: Option<AppCounts>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    deployments: Option<Vec<DeploymentRef>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tasks: Option<Vec<TaskView<'a>>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_task_failure: Option<TaskFailure<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tasks_stats: Option<StatisticsByVersion>,
+}
+
+impl<'a> AppView<'a> {
+    pub(crate) fn new(state: &'a State, app: &'a App, embeds: Embeds) -> Self {
+        let core = &state.core;
+        let id = &app.id;
+        let instances = Vec::from_iter(core.instances(id));
+
+        let mut view = Self { definition: app.to_json(embeds.mezzo), ..Self::default() };
+        if embeds.readiness {
+            view.readiness_check_results = Some(readiness(core, id));
+        }
+        if embeds.counts {
+            view.counts = Some(TaskCounts::new(&instances).into());
+        }
+        if embeds.deployments {
+            let running = core.deployment_of(id).map(|deployment| deployment.plan().id);
+            view.deployments = Some(running.into_iter().map(DeploymentRef::new).collect());
+        }
+        if embeds.tasks {
+            view.tasks = Some(instances.iter().copied().map(TaskView::new).collect());
+        }
+        if embeds.last_failure {
+            view.last_task_failure = core.last_failure(id).map(|last| TaskFailure::new(id, last));
+        }
+        if embeds.statistics {
+            view.tasks_stats = Some(StatisticsByVersion::new(app, &instances, state.now().into()));
+        }
+
+        view
     }
-    if embeds.counts {
-        for (key, count) in ["tasksStaged", "tasksRunning", "tasksHealthy", "tasksUnhealthy"]
-            .into_iter()
-            .zip(counts(&instances))
-        {
-            fields[key] = count.into();
+
+    /// Lists the deployment `id` instead of the running deployment.
+    pub(crate) fn with_deployment(self, id: DeploymentId) -> Self {
+        Self { deployments: Some(vec![DeploymentRef::new(id)]), ..self }
+    }
+}
+
+/// [`TaskCounts`] with the keys that they have directly in an app.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct AppCounts {
+    tasks_staged: usize,
+    tasks_running: usize,
+    tasks_healthy: usize,
+    tasks_unhealthy: usize,
+}
+
+impl From<TaskCounts> for AppCounts {
+    fn from(counts: TaskCounts) -> Self {
+        Self {
+            tasks_staged: counts.staged,
+            tasks_running: counts.running,
+            tasks_healthy: counts.healthy,
+            tasks_unhealthy: counts.unhealthy,
         }
     }
-    if embeds.deployments {
-        fields["deployments"] = core
-            .deployment_of(id)
-            .iter()
-            .map(|deployment| json!({ "id": deployment.plan().id.to_string() }))
-            .collect();
-    }
-    if embeds.tasks {
-        fields["tasks"] = instances.iter().copied().map(task).collect();
-    }
-    if embeds.last_failure
-        && let Some(last) = core.last_failure(id)
-    {
-        fields["lastTaskFailure"] = failure(id, last);
-    }
-    if embeds.statistics {
-        fields["tasksStats"] = statistics_by_version(app, &instances, state.now().into());
-    }
-    fields
 }
 
-/// Counts the staged, running, healthy and unhealthy tasks.
-fn counts(instances: &[&Instance]) -> [usize; 4] {
-    let tasks = || instances.iter().map(|instance| &instance.task);
-    [
-        tasks()
-            .filter(|task| matches!(task.state, TaskState::TaskStaging | TaskState::TaskStarting))
-            .count(),
-        tasks().filter(|task| task.state == TaskState::TaskRunning).count(),
-        tasks().filter(|task| task.health.healthy == Some(true)).count(),
-        tasks().filter(|task| task.health.healthy == Some(false)).count(),
-    ]
+/// The last task of an app that failed.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct TaskFailure<'a> {
+    app_id: &'a PathId,
+    host: &'a str,
+    message: &'a str,
+    state: &'static str,
+    task_id: &'a str,
+    timestamp: Timestamp,
+    version: Timestamp,
+    slave_id: &'a str,
 }
 
-fn failure(app: &PathId, failure: &Failure) -> Value {
-    json!({
-        "appId": app,
-        "host": failure.host,
-        "message": failure.message,
-        "state": failure.state.as_str_name(),
-        "taskId": failure.task_id,
-        "timestamp": failure.time,
-        "version": failure.version,
-        "slaveId": failure.agent_id,
-    })
-}
-
-fn statistics_by_version(app: &App, instances: &[&Instance], now: Timestamp) -> Value {
-    let of = |is_selected: &dyn Fn(Timestamp) -> bool| {
-        let selected = Vec::from_iter(
-            instances.iter().copied().filter(|instance| is_selected(instance.app.version)),
-        );
-        (!selected.is_empty()).then(|| json!({ "stats": statistics(&selected, now) }))
-    };
-    without_nulls(json!({
-        "startedAfterLastScaling": of(&|version| version >= app.version),
-        "withLatestConfig": of(&|version| version >= app.config_version()),
-        "withOutdatedConfig": of(&|version| version < app.config_version()),
-        "totalSummary": of(&|_| true),
-    }))
-}
-
-fn statistics(instances: &[&Instance], now: Timestamp) -> Value {
-    let [staged, running, healthy, unhealthy] = counts(instances);
-    let starts = instances.iter().filter_map(|instance| instance.task.started_at);
-    let mut ages = Vec::from_iter(starts.map(|start| now.since(start).as_secs_f64()));
-    ages.sort_by(f64::total_cmp);
-    let life_time = ages.get(ages.len() / 2).map(|median| {
-        let average = ages.iter().sum::<f64>() / ages.len() as f64;
-        json!({ "averageSeconds": average, "medianSeconds": median })
-    });
-    without_nulls(json!({
-        "counts": { "staged": staged, "running": running, "healthy": healthy, "unhealthy": unhealthy },
-        "lifeTime": life_time,
-    }))
+impl<'a> TaskFailure<'a> {
+    fn new(app_id: &'a PathId, failure: &'a Failure) -> Self {
+        Self {
+            app_id,
+            host: &failure.host,
+            message: &failure.message,
+            state: failure.state.as_str_name(),
+            task_id: &failure.task_id,
+            timestamp: failure.time,
+            version: failure.version,
+            slave_id: &failure.agent_id,
+        }
+    }
 }

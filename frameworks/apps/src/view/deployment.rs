@@ -1,11 +1,53 @@
 //! Deployments and their plans.
 
-use mezzo_apps_core::{Action, Deployment, Plan, Scheduler};
+use mezzo_apps_core::{Action, Deployment, DeploymentId, Plan, Scheduler};
 use mezzo_apps_model::{
     CurrentAction, DeploymentAction, DeploymentPlan, DeploymentStep, PathId, ReadinessResult,
+    Timestamp,
 };
-use serde_json::{Value, json};
+use serde::Serialize;
 
+/// A reference to a deployment, in an app or an error.
+#[derive(Serialize)]
+pub(crate) struct DeploymentRef {
+    id: String,
+}
+
+impl DeploymentRef {
+    pub(crate) fn new(id: DeploymentId) -> Self {
+        Self { id: id.to_string() }
+    }
+}
+
+/// The response to a request that starts a deployment.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct StartedDeployment {
+    version: Timestamp,
+    deployment_id: String,
+}
+
+impl StartedDeployment {
+    pub(crate) fn new(plan: &Plan) -> Self {
+        Self { version: plan.version, deployment_id: plan.id.to_string() }
+    }
+}
+
+/// The plan in an event.
+#[derive(Serialize)]
+pub(super) struct PlanView {
+    id: String,
+    steps: Vec<DeploymentStep>,
+    version: Timestamp,
+}
+
+impl PlanView {
+    pub(super) fn new(plan: &Plan) -> Self {
+        Self { id: plan.id.to_string(), steps: steps(plan), version: plan.version }
+    }
+}
+
+/// Returns an entry of `/v2/deployments`.
 pub(crate) fn deployment(core: &Scheduler, deployment: &Deployment) -> DeploymentPlan {
     let plan = deployment.plan();
     let current = plan.steps.get(deployment.step()).into_iter().flatten();
@@ -24,10 +66,6 @@ pub(crate) fn deployment(core: &Scheduler, deployment: &Deployment) -> Deploymen
         current_step: deployment.step() + 1,
         total_steps: plan.steps.len(),
     }
-}
-
-pub(super) fn plan(plan: &Plan) -> Value {
-    json!({ "id": plan.id.to_string(), "steps": steps(plan), "version": plan.version })
 }
 
 pub(crate) fn steps(plan: &Plan) -> Vec<DeploymentStep> {

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_apps_model::{App, PathId, Timestamp};
-use serde::ser::{Serialize, SerializeMap, Serializer};
+use serde::{Serialize, Serializer};
 
-use super::{Embeds, app, pod_status};
-use crate::api::response::Lazy;
+use super::{AppView, Embeds, PodStatus};
+use crate::json::Lazy;
 use crate::leader::State;
 
 /// The apps and groups of a response, by their parent.
@@ -63,6 +63,7 @@ impl<'a> GroupTree<'a> {
     }
 }
 
+/// A node of the tree. Its members are built only while they are written.
 struct Group<'a> {
     tree: &'a GroupTree<'a>,
     id: &'a PathId,
@@ -71,31 +72,38 @@ struct Group<'a> {
 impl Serialize for Group<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let Group { tree, id } = *self;
-        let stored = tree.state.core.catalog().group(id);
+        let GroupTree { state, embeds, .. } = *tree;
+
         let members = || tree.apps.get(id).into_iter().flatten();
-        let pods = members().filter(|member| member.is_pod()).map(|pod| {
-            let mut status = pod_status(tree.state, pod);
-            if tree.embeds.mezzo {
-                status["spec"] = pod.to_pod_json(true);
-            }
-            status
-        });
-        let apps = members()
-            .filter(|member| !member.is_pod())
-            .map(|member| app(tree.state, member, tree.embeds));
-        let groups = tree.groups.get(id).into_iter().flatten().map(|id| Group { tree, id });
-        let dependencies = stored.into_iter().flat_map(|group| &group.settings.dependencies);
-        let mut fields = serializer.serialize_map(None)?;
-        fields.serialize_entry("id", id)?;
-        fields.serialize_entry("apps", &Lazy::new(apps))?;
-        fields.serialize_entry("pods", &Lazy::new(pods))?;
-        fields.serialize_entry("groups", &Lazy::new(groups))?;
-        fields.serialize_entry("dependencies", &Lazy::new(dependencies))?;
-        fields.serialize_entry("version", &tree.version.or(stored.map(|group| group.version())))?;
-        // The Python client fails on this key, so the default is omitted.
-        if stored.is_some_and(|group| group.settings.enforce_role) {
-            fields.serialize_entry("enforceRole", &true)?;
-        }
-        fields.end()
+        let apps = members().filter(|member| !member.is_pod());
+        let pods = members().filter(|member| member.is_pod());
+        let groups = tree.groups.get(id).into_iter().flatten();
+        let stored = state.core.catalog().group(id);
+
+        let view = GroupView {
+            id,
+            apps: Lazy::new(apps.map(|app| AppView::new(state, app, embeds))),
+            pods: Lazy::new(pods.map(|pod| PodStatus::new(state, pod, embeds))),
+            groups: Lazy::new(groups.map(|id| Group { tree, id })),
+            dependencies: stored.iter().flat_map(|group| &group.settings.dependencies).collect(),
+            version: tree.version.or(stored.map(|group| group.version())),
+            enforce_role: stored.is_some_and(|group| group.settings.enforce_role),
+        };
+        view.serialize(serializer)
     }
+}
+
+/// The JSON of a [`Group`]. The type parameters are [`Lazy`] lists.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct GroupView<'a, Apps, Pods, Groups> {
+    id: &'a PathId,
+    apps: Apps,
+    pods: Pods,
+    groups: Groups,
+    dependencies: Vec<&'a PathId>,
+    version: Option<Timestamp>,
+    /// The Python client fails on this key, so the default is omitted.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    enforce_role: bool,
 }

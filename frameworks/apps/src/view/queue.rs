@@ -1,11 +1,11 @@
 //! Apps that wait for offers.
 
 use mezzo_apps_core::{OfferStatistics, QueueEntry, UnusedOffer};
-use mezzo_sdk::v1::value::{Ranges, Set};
-use mezzo_sdk::v1::{Attribute, Resource};
-use serde_json::{Value, json};
+use mezzo_apps_model::Timestamp;
+use serde::Serialize;
+use serde_json::{Map, Value};
 
-use super::without_nulls;
+use super::offer::OfferView;
 
 /// Reasons for declining an offer, in the order of Marathon's summaries.
 const REASONS: [&str; 10] = [
@@ -21,93 +21,128 @@ const REASONS: [&str; 10] = [
     "DeclinedScarceResources",
 ];
 
-pub(crate) fn queue_entry(entry: &QueueEntry<'_>, default_role: &str, with_offers: bool) -> Value {
-    let QueueEntry { app, count, delay, offers } = entry;
-    without_nulls(json!({
-        "count": count,
-        // The Python client fails on this key, so the default is omitted.
-        "role": (app.role != default_role).then_some(&app.role),
-        "delay": { "timeLeftSeconds": delay.as_secs(), "overdue": delay.is_zero() },
-        "since": offers.since,
-        "processedOffersSummary": summary(offers),
-        "lastUnusedOffers": with_offers.then(|| Value::from_iter(offers.last_unused.iter().map(unused_offer))),
-        "app": (!app.is_pod()).then(|| app.to_json(false)),
-        "pod": app.is_pod().then(|| app.to_pod_json(false)),
-    }))
+/// An entry of `/v2/queue`.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct QueueItem<'a> {
+    count: u32,
+    /// The Python client fails on this key, so the default role is omitted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    role: Option<&'a str>,
+    delay: Delay,
+    since: Timestamp,
+    processed_offers_summary: OffersSummary,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_unused_offers: Option<Vec<DeclinedOffer<'a>>>,
+    #[serde(flatten)]
+    definition: Definition,
 }
 
-fn summary(offers: &OfferStatistics) -> Value {
-    let latest = offers.rejections.iter().filter_map(|(_, rejection)| rejection.mismatches.first());
-    let latest = Vec::from_iter(latest.map(|mismatch| mismatch.marathon_reason()));
-    let last_offers = funnel(latest.len() as u64, |reason| {
-        latest.iter().filter(|found| **found == reason).count() as u64
-    });
-    let all_offers =
-        funnel(offers.processed, |reason| offers.declined.get(reason).copied().unwrap_or(0));
-    without_nulls(json!({
-        "processedOffersCount": offers.processed,
-        "unusedOffersCount": offers.unused,
-        "lastUnusedOfferAt": offers.last_unused_at,
-        "lastUsedOfferAt": offers.last_used_at,
-        "rejectSummaryLastOffers": last_offers,
-        "rejectSummaryLaunchAttempt": all_offers,
-    }))
+impl<'a> QueueItem<'a> {
+    pub(crate) fn new(entry: &QueueEntry<'a>, default_role: &str, with_offers: bool) -> Self {
+        let QueueEntry { app, count, delay, offers } = *entry;
+        let declined = offers.last_unused.iter().map(DeclinedOffer::new);
+        let definition = if app.is_pod() {
+            Definition::Pod(app.to_pod_json(false))
+        } else {
+            Definition::App(app.to_json(false))
+        };
+
+        Self {
+            count,
+            role: (app.role != default_role).then_some(&app.role),
+            delay: Delay { time_left_seconds: delay.as_secs(), overdue: delay.is_zero() },
+            since: offers.since,
+            processed_offers_summary: OffersSummary::new(offers),
+            last_unused_offers: with_offers.then(|| declined.collect()),
+            definition,
+        }
+    }
 }
 
-/// Lists for each reason how many offers were left after the previous reasons, and how many of them
-/// were declined.
-fn funnel(mut remaining: u64, count: impl Fn(&str) -> u64) -> Value {
+/// The waiting app or pod, under the key `app` or `pod`.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+enum Definition {
+    App(Map<String, Value>),
+    Pod(Value),
+}
+
+/// The backoff before the next launch.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Delay {
+    time_left_seconds: u64,
+    overdue: bool,
+}
+
+/// The offers that an app has seen while it waits.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct OffersSummary {
+    processed_offers_count: u64,
+    unused_offers_count: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_unused_offer_at: Option<Timestamp>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_used_offer_at: Option<Timestamp>,
+    reject_summary_last_offers: Vec<FunnelStep>,
+    reject_summary_launch_attempt: Vec<FunnelStep>,
+}
+
+impl OffersSummary {
+    fn new(offers: &OfferStatistics) -> Self {
+        let latest =
+            offers.rejections.iter().filter_map(|(_, rejection)| rejection.mismatches.first());
+        let latest = Vec::from_iter(latest.map(|mismatch| mismatch.marathon_reason()));
+        let last_offers = funnel(latest.len() as u64, |reason| {
+            latest.iter().filter(|found| **found == reason).count() as u64
+        });
+        let all_offers =
+            funnel(offers.processed, |reason| offers.declined.get(reason).copied().unwrap_or(0));
+
+        Self {
+            processed_offers_count: offers.processed,
+            unused_offers_count: offers.unused,
+            last_unused_offer_at: offers.last_unused_at,
+            last_used_offer_at: offers.last_used_at,
+            reject_summary_last_offers: last_offers,
+            reject_summary_launch_attempt: all_offers,
+        }
+    }
+}
+
+/// The offers that were declined for one reason.
+#[derive(Serialize)]
+struct FunnelStep {
+    reason: &'static str,
+    declined: u64,
+    /// Number of offers that were left after the previous reasons.
+    processed: u64,
+}
+
+/// Returns a step for each of the [`REASONS`]. `count` returns the number of declined offers.
+fn funnel(mut remaining: u64, count: impl Fn(&str) -> u64) -> Vec<FunnelStep> {
     let mut steps = Vec::new();
     for reason in REASONS {
         let declined = count(reason);
-        steps.push(json!({ "reason": reason, "declined": declined, "processed": remaining }));
+        steps.push(FunnelStep { reason, declined, processed: remaining });
         remaining = remaining.saturating_sub(declined);
     }
-    Value::Array(steps)
+    steps
 }
 
-fn unused_offer(UnusedOffer { offer, reasons, time }: &UnusedOffer) -> Value {
-    json!({
-        "offer": {
-            "id": offer.id.value,
-            "hostname": offer.hostname,
-            "agentId": offer.agent_id.value,
-            "resources": Value::from_iter(offer.resources.iter().map(resource)),
-            "attributes": Value::from_iter(offer.attributes.iter().map(attribute)),
-        },
-        "reason": reasons,
-        "timestamp": time,
-    })
+/// An entry of `lastUnusedOffers`.
+#[derive(Serialize)]
+struct DeclinedOffer<'a> {
+    offer: OfferView<'a>,
+    #[serde(rename = "reason")]
+    reasons: &'a [&'static str],
+    timestamp: Timestamp,
 }
 
-fn resource(resource: &Resource) -> Value {
-    without_nulls(json!({
-        "name": resource.name,
-        "role": resource.reservations.last().map_or("*", |reservation| reservation.role()),
-        "scalar": resource.scalar.map(|scalar| scalar.value),
-        "ranges": ranges(resource.ranges.as_ref()),
-        "set": items(resource.set.as_ref()),
-    }))
-}
-
-fn attribute(attribute: &Attribute) -> Value {
-    without_nulls(json!({
-        "name": attribute.name,
-        "text": attribute.text.as_ref().map(|text| &text.value),
-        "scalar": attribute.scalar.map(|scalar| scalar.value),
-        "ranges": ranges(attribute.ranges.as_ref()),
-        "set": items(attribute.set.as_ref()),
-    }))
-}
-
-fn ranges(ranges: Option<&Ranges>) -> Value {
-    ranges
-        .into_iter()
-        .flat_map(|ranges| &ranges.range)
-        .map(|range| json!({ "begin": range.begin, "end": range.end }))
-        .collect()
-}
-
-fn items(set: Option<&Set>) -> &[String] {
-    set.map_or(&[], |set| &set.item)
+impl<'a> DeclinedOffer<'a> {
+    fn new(UnusedOffer { offer, reasons, time }: &'a UnusedOffer) -> Self {
+        Self { offer: OfferView::new(offer), reasons, timestamp: *time }
+    }
 }
