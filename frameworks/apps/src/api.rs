@@ -92,6 +92,7 @@ async fn answer(
     let (head, body) = request.into_parts();
     let (handler, captures) = table::find(&head.method, head.uri.path())?;
     let mut call = Call::new(caller, ip, &head, captures);
+
     match handler {
         Handler::Read(read) => leader.read(move |state| read(state, &call)).await?,
         Handler::Stream(open) => leader.in_round(move |state| open(state, &call)).await?,
@@ -113,6 +114,7 @@ async fn answer(
                 write(leader, call, masters, change).await
             };
             let reply = writing.await;
+
             // Dropping the guard logs that the outcome is unknown.
             if !matches!(&reply, Err(ApiError::Dispatch(error)) if error.is_interruption()) {
                 audit.log_outcome(&reply);
@@ -133,6 +135,7 @@ async fn write(
 ) -> Reply {
     let mut lookups = 0;
     let mut settings = None;
+
     loop {
         let mut hosts = masters.clone();
         let newer_settings = settings.clone();
@@ -140,13 +143,16 @@ async fn write(
             let Some(leading) = &state.master else {
                 return (Err(DispatchError::NoMaster.into()), call);
             };
+
             hosts.extend(master_hosts::host_of(leading));
             state.core.set_master_hosts(hosts);
             if newer_settings.is_some() {
                 state.core.set_cluster_network(newer_settings);
             }
+
             (change(state, &mut call), call)
         });
+
         match attempt.await? {
             (Err(ApiError::SecretsNeeded(query)), returned) if lookups < LOOKUPS_MAX => {
                 lookups += 1;

@@ -36,6 +36,7 @@ pub(crate) async fn bind(
         Some(port) => Some(into_std(listen(ip, port, choice, "--router-https-port").await?)?),
         None => None,
     };
+
     let limits = Limits {
         // The router has half of the descriptors, and needs two for each client.
         connections: CONNECTIONS_MAX.min(raise_open_files() / 4) as usize,
@@ -60,6 +61,7 @@ pub(crate) async fn bind(
         work_dir: None,
         drain_timeout: DRAIN_TIMEOUT,
     };
+
     let daemon = Daemon::new(settings, metrics)?;
     let router = daemon.router().clone();
     metrics.gauge_fn("marathon/routes_age_seconds", move || router.table_age().as_secs_f64());

@@ -55,12 +55,14 @@ pub(crate) fn rules(core: &Scheduler, id: &PathId) -> Vec<Rule> {
         Some(app) if !routes.is_empty() => app,
         _ => return Vec::new(),
     };
+
     let mut rules = Vec::from_iter(routes.iter().map(|route| Rule {
         key: route.key(),
         protocol: route.protocol,
         timeout: route.timeout.map(|seconds| Timeout(seconds.0)),
         backends: Vec::new(),
     }));
+
     let mut by_version = BTreeMap::new();
     for instance in core.instances(id).filter(|instance| instance.is_routed()) {
         let former = by_version
@@ -72,6 +74,7 @@ pub(crate) fn rules(core: &Scheduler, id: &PathId) -> Vec<Rule> {
             rule.backends.extend(addresses.get(index).cloned().flatten());
         }
     }
+
     rules
 }
 

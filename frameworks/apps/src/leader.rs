@@ -80,15 +80,18 @@ impl Framework for Apps {
         {
             state.handle(event);
         }
+
         self.decide_labels(state, term).await;
         state.wake_apps();
         if let Some(usage) = state.usage_reader.take() {
             state.core.handle(state.now(), Input::Usage(usage));
         }
         state.core.handle_timeout(state.now());
+
         while let Some(effect) = state.core.poll_effect() {
             self.carry_out(state, effect, term).await?;
         }
+
         self.update_recovery(state);
         state.update_certificates(term).await?;
         state.finish_round();
@@ -209,20 +212,27 @@ impl Apps {
         let inventory = match timeout(INVENTORY_TIMEOUT, term.master.state()).await {
             Ok(Ok(inventory)) => inventory,
             Ok(Err(error)) => {
-                return tracing::warn!(error = %chain(&error), "could not list the running tasks");
+                tracing::warn!(error = %chain(&error), "could not list the running tasks");
+                return;
             }
-            Err(_) => return tracing::warn!("the master did not list the running tasks in time"),
+            Err(_) => {
+                tracing::warn!("the master did not list the running tasks in time");
+                return;
+            }
         };
+
         let agents = inventory.get_agents.iter().flat_map(|list| &list.agents);
         let connected = agents.filter(|agent| agent.disconnected_time.is_none());
         let mut hosts =
             BTreeSet::from_iter(connected.map(|agent| agent.agent_info.hostname.clone()));
+
         // Backends have IP addresses, which the master does not list.
         for agent in state.core.all_instances().map(|instance| &instance.agent) {
             if hosts.contains(&agent.hostname) {
                 hosts.extend(agent.ip.map(|ip| ip.to_string()));
             }
         }
+
         self.new_hosts.extend(hosts.difference(&state.verified_hosts).cloned());
         state.core.handle(state.now(), Input::Inventory(Box::new(inventory)));
     }
@@ -231,17 +241,15 @@ impl Apps {
     /// confirmed.
     fn update_recovery(&mut self, state: &mut State) {
         let hosts = std::mem::take(&mut self.new_hosts);
-        let update = match state.core.is_recovering(state.now()) {
-            false if state.is_recovering => {
-                state.is_recovering = false;
-                Update::Recovered
-            }
-            true if !hosts.is_empty() => {
+
+        if state.core.is_recovering(state.now()) {
+            if !hosts.is_empty() {
                 state.verified_hosts.extend(hosts.iter().cloned());
-                Update::Verified { hosts }
+                state.subscribers.send_recovery(&Update::Verified { hosts });
             }
-            _ => return,
-        };
-        state.subscribers.send_recovery(&update);
+        } else if state.is_recovering {
+            state.is_recovering = false;
+            state.subscribers.send_recovery(&Update::Recovered);
+        }
     }
 }

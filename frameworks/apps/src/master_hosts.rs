@@ -51,6 +51,7 @@ impl MasterHosts {
             }
             members.asked_at = Some(Instant::now());
         }
+
         &self.configured | &members.hosts
     }
 }

@@ -47,6 +47,7 @@ impl Instruments {
         let set = |name, read: fn(&Scheduler) -> usize| {
             self.registry.gauge(name).set(core.map_or(0, read) as f64)
         };
+
         set("marathon/elected", |_| 1);
         set("marathon/apps_active", |core| core.catalog().apps(&PathId::root()).count());
         set("marathon/apps_held", |core| core.held().count());

@@ -50,6 +50,7 @@ impl Routers {
             fleet.borrow_and_update().blocked_until(Instant::now(), wanted, &backends)
         };
         blocked_until(&mut fleet)?;
+
         let waiting = async move {
             while let Some(deadline) = blocked_until(&mut fleet) {
                 if let Ok(Err(_closed)) = timeout_at(deadline, fleet.changed()).await {

@@ -50,18 +50,20 @@ impl Server {
         if !(1..=max).contains(&min) {
             return Err(MarathonError::ServicePorts { min, max });
         }
+
         let kind = SchedulerKind::APPS;
         let name = &flags.framework_name;
         let shell =
             shell::Server::bind(kind, name, flags.shell.clone(), flags.port, choice).await?;
+
         let metrics = Instruments::new();
-        let router = match flags.no_router {
-            true => None,
-            false => Some(
-                embedded_router::bind(&mut flags, choice, shell.replica(), &metrics.registry)
-                    .await?,
-            ),
+        let router = if flags.no_router {
+            None
+        } else {
+            let registry = &metrics.registry;
+            Some(embedded_router::bind(&mut flags, choice, shell.replica(), registry).await?)
         };
+
         let master_hosts = MasterHosts::new(&flags.shell.master);
         let node = Node {
             routers: Routers::default(),
@@ -101,15 +103,18 @@ impl Server {
         let Server { node, shell, router } = self;
         let apps = Apps { node: Arc::clone(&node), new_hosts: Default::default() };
         let scheduling = shell.run(apps, node, heartbeat, ready, shutdown);
+
         // The boxes make rustc compile this daemon once, in its own crate
         // (docs/decisions/0002-two-profiles.md).
         Box::pin(async move {
             let Some(router) = router else { return Ok(scheduling.await?) };
+
             let (stop, stopped) = oneshot::channel::<()>();
             // In a task of its own, the router follows and reports during long rounds of the
             // scheduler.
             let mut routing =
                 tokio::spawn(router.run(async { stopped.await.unwrap_or(()) }, || {}));
+
             let routed = tokio::select! {
                 routed = &mut routing => routed,
                 scheduled = scheduling => {

@@ -24,15 +24,22 @@ pub(super) fn show(state: &State, call: &Call) -> Reply {
 pub(super) fn enable(state: &mut State, call: &mut Call) -> Reply {
     call.caller.check_all(Action::ManageApps)?;
     check_storage(state)?;
+
     let Some(account) = call.account.take() else {
         let settings = serde_json::from_value(call.take_body()?)?;
         validate_settings(&settings)?;
         let former = state.certificates.account().cloned();
         return Err(ApiError::AccountNeeded(Box::new(Registration { settings, former })));
     };
+
     let settings = &account.settings;
     let principal = call.caller.name();
-    tracing::info!(principal, directory = settings.directory, domains = ?settings.domains, "ACME is on");
+    tracing::info!(
+        principal,
+        directory = settings.directory,
+        domains = ?settings.domains,
+        "ACME is on"
+    );
     state.certificates.enable_acme(account);
     show(state, call)
 }

@@ -24,12 +24,14 @@ pub(super) fn list(state: &State, call: &Call) -> Reply {
     let contains = |text: Option<&str>, part: &Option<String>| {
         part.as_ref().is_none_or(|part| text.is_some_and(|text| text.to_lowercase().contains(part)))
     };
+
     let mut apps = call.listed_apps(state)?;
     apps.retain(|app| {
         contains(Some(app.id.as_str()), &id)
             && contains(app.cmd.as_deref(), &cmd)
             && selector.matches(&app.labels)
     });
+
     let embeds = Embeds::SUMMARY.and(&call.parameters("embed"));
     let views = apps.into_iter().map(|app| AppView::new(state, app, embeds));
     Ok(response::json(&Envelope::Apps(Lazy::new(views))))
@@ -68,13 +70,16 @@ pub(super) fn version(state: &State, call: &Call) -> Reply {
 pub(super) fn create(state: &mut State, call: &mut Call) -> Reply {
     let body = call.take_body()?;
     let app = changes::parse(state, call, |parser| parser.replace(None, body))?;
+
     let id = app.id.clone();
     call.caller.check_manage(&id)?;
     if state.core.catalog().app(&id).is_some() {
         return Err(ApiError::AppExists(id));
     }
+
     let plan = changes::deploy(state, call, define(vec![app]))?;
     announce(state, call, &id);
+
     let app = state.core.catalog().app(&id).ok_or(DispatchError::Internal)?;
     let embeds = Embeds::SUMMARY.and(&call.parameters("embed"));
     // The deployment of an app without instances has already ended.
@@ -86,10 +91,12 @@ pub(super) fn create(state: &mut State, call: &mut Call) -> Reply {
 pub(super) fn update(state: &mut State, call: &mut Call) -> Reply {
     let id = call.id()?;
     let body = call.take_body()?;
+
     let exists = state.core.catalog().app(&id).is_some();
     let app = read_update(state, call, &id, body)?;
     let plan = changes::deploy(state, call, define(vec![app]))?;
     announce(state, call, &id);
+
     let response = response::deployment(&plan);
     Ok(if exists { response } else { response::created(location(state, &id), response) })
 }
@@ -104,6 +111,7 @@ pub(super) fn update_many(state: &mut State, call: &mut Call) -> Reply {
             );
         }
     };
+
     let mut ids = BTreeSet::new();
     let mut read = |body: Value| {
         let id =
@@ -114,14 +122,20 @@ pub(super) fn update_many(state: &mut State, call: &mut Call) -> Reply {
         }
         read_update(state, call, &id, body)
     };
-    let apps = bodies.into_iter().enumerate().map(|(index, body)| match read(body) {
-        Err(ApiError::Core(Error::Invalid(invalid))) => {
-            Err(invalid.below(format!("/({index})")).into())
+
+    let mut apps = Vec::new();
+    for (index, body) in bodies.into_iter().enumerate() {
+        match read(body) {
+            Ok(app) => apps.push(app),
+            Err(ApiError::Core(Error::Invalid(invalid))) => {
+                return Err(invalid.below(format!("/({index})")).into());
+            }
+            Err(error) => return Err(error),
         }
-        outcome => outcome,
-    });
-    let change = define(apps.collect::<Result<_, _>>()?);
-    Ok(response::deployment(&*changes::deploy(state, call, change)?))
+    }
+
+    let plan = changes::deploy(state, call, define(apps))?;
+    Ok(response::deployment(&plan))
 }
 
 pub(super) fn restart(state: &mut State, call: &mut Call) -> Reply {
@@ -139,6 +153,7 @@ pub(super) fn remove(state: &mut State, call: &mut Call) -> Reply {
 /// rolls back.
 fn read_update(state: &State, call: &Call, id: &PathId, body: Value) -> Result<App, ApiError> {
     call.caller.check_manage(id)?;
+
     let catalog = state.core.catalog();
     let is_patch = call.method == Method::PATCH;
     let is_partial = match catalog.app(id) {
@@ -150,6 +165,7 @@ fn read_update(state: &State, call: &Call, id: &PathId, body: Value) -> Result<A
     if !is_partial {
         return Ok(changes::parse(state, call, |parser| parser.replace(Some(id), body))?);
     }
+
     match requested_version(&body)? {
         None => Ok(changes::parse(state, call, |parser| parser.update(Some(id), body))?),
         Some(version) => {

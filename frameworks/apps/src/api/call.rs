@@ -62,13 +62,12 @@ impl Call {
         let wants_text = accepted.contains("text/plain")
             && !accepted.contains("json")
             && !accepted.contains("*/*");
-        let method = head.method.clone();
-        let uri = head.uri.clone();
+
         Self {
             caller,
             ip,
-            method,
-            uri,
+            method: head.method.clone(),
+            uri: head.uri.clone(),
             wants_text,
             is_confidential: Confidential::marks(&head.extensions),
             secrets: None,
@@ -90,6 +89,7 @@ impl Call {
         let text =
             read_body(headers, body, BODY_BYTES_MAX, &node.replica.limits, &node.replica.budget)
                 .await?;
+
         let budget = node.replica.budget.clone();
         let parsing = text.parse(move |bytes| {
             let values = bytes.iter().filter(|byte| matches!(byte, b',' | b'[' | b'{')).count();
@@ -98,6 +98,7 @@ impl Call {
                 .map(|memory| (memory, Some(serde_json::from_slice(&bytes))))
         });
         let (memory, body) = parsing.await?;
+
         self._memory = memory;
         self.body = body;
         self.text = Some(text);

@@ -42,6 +42,7 @@ pub(super) fn list(state: &State, call: &Call) -> Reply {
 pub(super) fn reload(state: &mut State, call: &mut Call) -> Reply {
     let role = call.parameter("role").unwrap_or_else(|| state.settings.default_role.clone());
     call.caller.check(Action::RegisterFrameworks, Some(&role))?;
+
     let id = SecretId::new(&role, &call.parameter("secret").unwrap_or_default());
     let hosts = Vec::from_iter(
         state.certificates.routes_with_secrets().map(|(_, host, id)| (host, id.clone())),
@@ -49,6 +50,7 @@ pub(super) fn reload(state: &mut State, call: &mut Call) -> Reply {
     if hosts.iter().all(|(_, used)| *used != id) {
         return Err(ApiError::UnusedCertificate);
     }
+
     check_secrets(state, call, [id].into(), &hosts)?;
     if !call.flag("dryRun") {
         accept(state, call);
@@ -66,14 +68,17 @@ pub(super) fn check_plan(state: &State, call: &Call, plan: &mut Plan) -> Result<
         let Some(app) = &transition.new else { continue };
         let before = transition.old.as_deref().map(secrets_of).unwrap_or_default();
         let after = secrets_of(app);
+
         // A running deployment can always be undone.
         if !plan.is_rollback() {
             added.extend(after.difference(&before).map(|(_, id)| id.clone()));
         }
+
         hosts.extend(after);
         let routes = app.mezzo.routes.iter().filter(|route| route.protocol.uses_tls());
         without_secret.extend(routes.map(|route| &route.host));
     }
+
     if !without_secret.is_empty() {
         let others = state
             .certificates
@@ -82,6 +87,7 @@ pub(super) fn check_plan(state: &State, call: &Call, plan: &mut Plan) -> Result<
         hosts.extend(others.map(|(_, host, id)| (host, id.clone())));
     }
     check_secrets(state, call, added, &hosts)?;
+
     for (host, _) in hosts {
         without_secret.remove(host);
     }
@@ -118,9 +124,11 @@ fn check_secrets(
         check_storage(state)?;
         state.certificates.check_room(&ids).map_err(|error| refusal(first, error.into()))?;
     }
+
     if !call.certificates.keys().eq(&ids) {
         return Err(ApiError::CertificatesNeeded(ids));
     }
+
     for (host, id) in hosts {
         if let Some(copy) = call.certificates.get(id) {
             copy.check_host(host).map_err(|error| refusal(id, error.into()))?;

@@ -51,6 +51,7 @@ pub(super) fn plan_with_secrets(
     pending: &BTreeSet<String>,
 ) -> Result<Plan, ApiError> {
     let caller = &call.caller;
+
     // The plan omits unchanged apps, so a caller could otherwise test guesses about a foreign
     // definition.
     if let Change::Define(definitions) = &change {
@@ -61,7 +62,9 @@ pub(super) fn plan_with_secrets(
             caller.check_manage(id)?;
         }
     }
+
     let mut plan = state.core.plan(state.now(), change)?;
+
     // The missing parents of a new app need no permission.
     for (id, _) in plan.groups.iter().filter(|(_, group)| group.old.is_some()) {
         caller.check_manage_group(id)?;
@@ -75,6 +78,7 @@ pub(super) fn plan_with_secrets(
             }
         }
     }
+
     secrets::pin(call, &mut plan, pending)?;
     certificates::check_plan(state, call, &mut plan)?;
     Ok(plan)

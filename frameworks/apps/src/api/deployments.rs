@@ -26,10 +26,12 @@ pub(super) fn cancel(state: &mut State, call: &mut Call) -> Reply {
     for app in plan.apps.keys() {
         call.caller.check_manage(app)?;
     }
+
     if call.flag("force") {
         state.core.execute(state.now(), Command::Cancel(plan.id))?;
         return Ok(StatusCode::ACCEPTED.into_response());
     }
+
     let rollback = changes::plan(state, call, Change::RollBack(plan.id))?;
     Ok(response::deployment(&*changes::start(state, call, rollback, true)?))
 }

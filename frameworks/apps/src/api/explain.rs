@@ -18,12 +18,14 @@ pub(super) async fn explain(leader: &Handle, call: Call) -> Reply {
         let explanation = core
             .explain(state.now(), &app.id, |other| call.caller.may_view(other))
             .ok_or(DispatchError::Internal)?;
+
         let asks_master = core.waits_for_offers(&app.id) && state.master.is_some();
         let framework =
             if asks_master { core.framework_id().map(ToString::to_string) } else { None };
         Ok::<_, ApiError>((explanation, framework, app.role.clone()))
     });
     let (mut explanation, framework, role) = reading.await??;
+
     // The masters' ACLs may deny the question; the core's explanation is then all there is.
     if let Some(framework) = framework
         && let Ok(answer) = leader.master.explain(Subject::FrameworkId(framework)).await
@@ -42,18 +44,23 @@ pub(super) async fn explain(leader: &Handle, call: Call) -> Reply {
             explanation.summary = format!("{}; {holders}", explanation.summary);
         }
     }
+
     Ok(response::json(&explanation))
 }
 
 fn obstacles(answer: &ExplainResponse, claim: &Claim, holders: Option<String>) -> String {
     let counts = claim.agents.iter().map(|verdict| (verdict.agents, describe(verdict.obstacle())));
     let counts = counts.chain([(answer.inactive_agents, "deactivated, draining or disconnected")]);
+
     let mut phrases = Vec::from_iter(holders);
-    phrases.extend(counts.filter_map(|(count, state)| match count {
-        0 => None,
-        1 => Some(format!("1 agent is {state}")),
-        _ => Some(format!("{count} agents are {state}")),
-    }));
+    for (count, state) in counts {
+        match count {
+            0 => {}
+            1 => phrases.push(format!("1 agent is {state}")),
+            _ => phrases.push(format!("{count} agents are {state}")),
+        }
+    }
+
     if phrases.is_empty() {
         "no connected agent has free resources".to_owned()
     } else {

@@ -44,12 +44,14 @@ fn tree(state: &State, call: &Call, apps: Vec<&Arc<App>>, version: Option<Timest
     for app in apps {
         tree.add_app(app);
     }
+
     for group in state.core.catalog().groups(&id) {
         let existed = version.is_none_or(|version| group.versions.first() <= Some(&version));
         if existed && call.caller.may_view_group(&group.id) {
             tree.add_group(&group.id);
         }
     }
+
     Ok(response::json(&tree.group(&id)))
 }
 
@@ -61,6 +63,7 @@ pub(super) fn create(state: &mut State, call: &mut Call) -> Reply {
     else {
         return Err(Invalid::at("/", "version and scaleBy are allowed only with PUT").into());
     };
+
     let id = definitions.groups.first().map_or(base, |group| group.id.clone());
     call.caller.check_manage_group(&id)?;
     if state.core.catalog().group(&id).is_some() {
@@ -69,6 +72,7 @@ pub(super) fn create(state: &mut State, call: &mut Call) -> Reply {
     if state.core.catalog().app(&id).is_some() {
         return Err(ApiError::AppExists(id));
     }
+
     let plan = changes::deploy(state, call, Change::Define(definitions))?;
     Ok(response::created(
         format!("{}/v2/groups{id}", state.node.replica.url()),
@@ -98,11 +102,13 @@ fn update_with(state: &mut State, call: &Call, body: Value) -> Reply {
         body["id"].as_str().filter(|id| id.parse().as_ref() != Ok(&base)).unwrap_or_default();
     let id = base.join(named).map_err(|error| Invalid::at("/id", error))?;
     call.caller.check_manage_group(&id)?;
+
     let change = match changes::parse(state, call, |parser| parser.group(&base, body))? {
         GroupUpdate::Rollback(version) => Change::RevertGroup(id, version),
         GroupUpdate::Scale(factor) => Change::ScaleGroup(id, factor),
         GroupUpdate::Define(definitions) => Change::Define(definitions),
     };
+
     if call.flag("dryRun") {
         let plan = changes::plan(state, call, change)?;
         return Ok(response::json(&Envelope::Steps(view::steps(&plan))));

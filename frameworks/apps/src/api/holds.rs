@@ -16,13 +16,16 @@ pub(super) fn adopt(state: &mut State, call: &mut Call) -> Reply {
     let Adopt { dry_run } = serde_json::from_value(call.take_body()?)?;
     let id = call.id()?;
     call.caller.check_manage(&id)?;
+
     let effects = state.core.plan_adoption(&id)?;
     changes::check_run(state, call, &*call.managed_app(state)?)?;
+
     let mut deployment_id = None;
     if !dry_run {
         state.core.execute(state.now(), Command::Adopt(id.clone()))?;
         deployment_id = state.core.deployment_of(&id).map(|running| running.plan().id.to_string());
     }
+
     Ok(response::json(&Plan {
         roles: Default::default(),
         deployment_id,

@@ -20,6 +20,7 @@ pub(super) fn apply(state: &mut State, call: &mut Call) -> Reply {
     if !dry_run {
         pending_secrets.clear();
     }
+
     // Report a missing or existing app first, because it can cause misleading errors in the parser.
     if mode != ApplyMode::Replace
         && definition.get("apps").or(definition.get("pods")).or(definition.get("groups")).is_none()
@@ -27,12 +28,14 @@ pub(super) fn apply(state: &mut State, call: &mut Call) -> Reply {
     {
         check_mode(state, call, &id, mode)?;
     }
+
     let mut definitions = changes::parse(state, call, |parser| parser.apply(definition, mode))?;
     definitions.removed = remove;
     let ids = Vec::from_iter(definitions.apps.iter().map(|app| app.id.clone()));
     for id in &ids {
         check_mode(state, call, id, mode)?;
     }
+
     let plan =
         changes::plan_with_secrets(state, call, Change::Define(definitions), &pending_secrets)?;
     deploy(state, call, plan, ids, force, dry_run)
@@ -70,6 +73,7 @@ fn deploy(
     let force = force
         || locked.all(|(_, transition)| transition.new.is_none())
         || state.core.replaces_only_stalled_deployments(&plan);
+
     let planned = |id: &PathId| plan.apps.get(id)?.new.as_ref();
     let definitions = ids.iter().filter_map(|id| planned(id).or(state.core.catalog().app(id)));
     let mut result = api::Plan {
@@ -78,6 +82,7 @@ fn deploy(
         changes: ids.into_iter().map(|id| describe(&plan, id)).collect(),
         effects: state.core.effects(&plan, force),
     };
+
     let is_empty = plan.apps.is_empty() && plan.groups.is_empty();
     if !dry_run && !is_empty {
         let plan = changes::start(state, call, plan, force)?;
@@ -86,6 +91,7 @@ fn deploy(
         }
         result.deployment_id = Some(plan.id.to_string());
     }
+
     Ok(response::json(&result))
 }
 
@@ -102,6 +108,7 @@ fn describe(plan: &Plan, id: PathId) -> AppChange {
     let Some(Transition { old, new: Some(new), .. }) = plan.apps.get(&id) else {
         return AppChange { id, kind: ChangeKind::Unchanged, fields: Vec::new() };
     };
+
     let mut change = AppChange::between(old.as_deref(), new);
     let config = new.config_version();
     if config < new.version && old.as_ref().is_some_and(|old| old.config_version() != config) {
@@ -131,6 +138,7 @@ pub(super) fn page(state: &State, call: &Call) -> Reply {
     let wants_jobs = call.parameter("kind").map(|kind| kind == "job");
     let text = call.parameter("text").unwrap_or_default().to_lowercase();
     let first = call.parameter("first").and_then(|first| first.parse().ok()).unwrap_or(0);
+
     let mut matches = call.visible_apps(state)?;
     matches.retain(|app| {
         wants_jobs.is_none_or(|jobs| jobs == app.mezzo.job.is_some())
@@ -140,6 +148,7 @@ pub(super) fn page(state: &State, call: &Call) -> Reply {
         matches
             .sort_by_cached_key(|app| Reverse((state.core.needs_attention(&app.id), app.version)));
     }
+
     let routes = RouteView::new(state);
     let apps = matches.iter().skip(first).take(AppPage::SIZE).filter_map(|app| {
         Some(AppStatus { instances: Vec::new(), ..status(state, call, &routes, &app.id)? })
@@ -189,6 +198,7 @@ pub(super) fn promote(state: &mut State, call: &mut Call) -> Reply {
     for app in plan.apps.keys() {
         call.caller.check_manage(app)?;
     }
+
     state.core.execute(state.now(), Command::Promote(id))?;
     Ok(response::json(&state.core.deployment_status(plan.id)))
 }

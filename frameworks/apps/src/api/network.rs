@@ -24,11 +24,13 @@ pub(super) async fn status(leader: &Handle, call: Call) -> Reply {
         Ok::<_, ApiError>(NetworkStatus { enabled, isolate_roles: false, names })
     });
     let mut status = reading.await??;
+
     let published = status.names.iter().filter(|entry| entry.problem.is_none());
     let names = published.map(|entry| entry.name.clone()).collect();
     if let Some(answer) = ask_master(&leader.master, names).await {
         status.enabled = answer.settings.is_some();
         status.isolate_roles = answer.settings.is_some_and(|settings| settings.isolate_roles);
+
         for entry in status.names.iter_mut().filter(|entry| entry.problem.is_none()) {
             if let Some(known) = answer.names.iter().find(|known| known.name == entry.name) {
                 entry.address = known.address.parse().ok();
@@ -36,6 +38,7 @@ pub(super) async fn status(leader: &Handle, call: Call) -> Reply {
             }
         }
     }
+
     Ok(response::json(&status))
 }
 

@@ -66,6 +66,7 @@ impl Permissions for Caller {
             }
             None => self.check_on(Action::RunTasks, Object::new("root", &app.role))?,
         }
+
         for &action in SchedulerKind::role_actions(app.is_resident()) {
             self.check(action, Some(&app.role))?;
         }

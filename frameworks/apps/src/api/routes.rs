@@ -86,6 +86,7 @@ fn usable_ports(state: &State, ranges: &str) -> Result<PortRanges, PortRangesErr
     if state.node.flags.is_dev {
         return Ok(ports);
     }
+
     let master = state.master.as_ref().and_then(|address| address.parse::<Authority>().ok());
     let mut reserved = Vec::from(RESERVED_PORTS);
     reserved.push(state.node.replica.socket_address().port());
@@ -94,6 +95,7 @@ fn usable_ports(state: &State, ranges: &str) -> Result<PortRanges, PortRangesErr
     {
         reserved.extend(router.http_ports.into_iter().chain(router.https_port));
     }
+
     for port in reserved {
         ports.remove(port)?;
     }

@@ -64,6 +64,7 @@ async fn find(master: &Master, query: &SecretQuery) -> Result<FoundSecrets, Look
             }
         }
     }
+
     // An update may stop an instance before the launch of its replacement fails for lack of the
     // key.
     if !found.versions.is_empty() {
@@ -72,6 +73,7 @@ async fn find(master: &Master, query: &SecretQuery) -> Result<FoundSecrets, Look
             return Err(LookupError::Key(status.problem));
         }
     }
+
     Ok(found)
 }
 
@@ -86,10 +88,12 @@ pub(super) fn pin(
     if query.is_empty() {
         return Ok(());
     }
+
     // Another request may have changed the apps since the lookup.
     let Some(lookup) = call.secrets.as_ref().filter(|lookup| lookup.query == query) else {
         return Err(ApiError::SecretsNeeded(query));
     };
+
     match &lookup.outcome {
         Ok(found) => {
             let mut found = found.clone();
@@ -116,6 +120,7 @@ pub(super) fn pin(
 pub(super) fn uses(state: &State, call: &Call) -> Reply {
     let role = call.parameter("role").unwrap_or_else(|| state.settings.default_role.clone());
     let may_remove = call.caller.may(Action::ManageSecrets, Some(&role));
+
     let mut visible = Vec::new();
     for entry in
         state.core.secret_uses(&role).into_iter().chain(state.certificates.secret_uses(&role))
@@ -126,5 +131,6 @@ pub(super) fn uses(state: &State, call: &Call) -> Reply {
             visible.push(SecretUse { app: None, ..entry });
         }
     }
+
     Ok(response::json(&visible))
 }

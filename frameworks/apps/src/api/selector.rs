@@ -113,6 +113,7 @@ mod tests {
     fn evaluates_each_operator() {
         let labels = Labels::from([("tier".into(), "web".into()), ("a b".into(), "ü".into())]);
         let matches = |text: &str| text.parse::<LabelSelector>().unwrap().matches(&labels);
+
         for text in [
             "",
             " tier ",
@@ -123,6 +124,7 @@ mod tests {
         ] {
             assert!(matches(text), "{text}");
         }
+
         for text in ["zone", "zone!=a", "tier==db", "tier in ()", "tier notin (web)", "tier,zone"] {
             assert!(!matches(text), "{text}");
         }

@@ -41,17 +41,23 @@ pub(super) fn endpoints(state: &mut State, call: &Call) -> Reply {
 
 fn for_router(state: &mut State, call: &Call) -> Reply {
     call.check_router(&state.node)?;
+
     let apps = all_apps(state);
     let mut snapshot = Vec::from_iter(apps.iter().map(|id| state.update_for_routers(id)));
     add_recovery(state, &mut snapshot);
+
     let is_confidential = call.is_confidential;
     let certificates = state.certificates.published();
     if is_confidential {
         let updates = certificates.updates_since(&CertificateSet::default());
         snapshot.extend(updates.into_iter().map(|update| Update::Tls { update }));
     } else if !certificates.hosts.is_empty() {
-        tracing::warn!(ip = ?call.ip, "a router gets no certificates, because its connection is unencrypted or indirect");
+        tracing::warn!(
+            ip = ?call.ip,
+            "a router gets no certificates, because its connection is unencrypted or indirect"
+        );
     }
+
     snapshot.push(Update::Synced);
     snapshot.push(Update::Checkpoint(state.node.routers.read(Fleet::checkpoint)));
     subscribe(state, call, Topic::Router { is_confidential }, snapshot)

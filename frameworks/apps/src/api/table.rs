@@ -136,6 +136,7 @@ pub(super) fn find(method: &Method, path: &str) -> Result<(Handler, Captures), A
     let path = percent_decoded(path).replace("::", "/::");
     // Clients append absolute ids, as in `/v2/apps//web`.
     let segments = Vec::from_iter(path.split('/').filter(|segment| !segment.is_empty()));
+
     let mut allowed = Vec::new();
     for (accepted, pattern, handler) in ENDPOINTS {
         match capture(pattern, &segments) {
@@ -144,10 +145,12 @@ pub(super) fn find(method: &Method, path: &str) -> Result<(Handler, Captures), A
             _ => {}
         }
     }
-    Err(match allowed[..] {
-        [] => ApiError::UnknownEndpoint,
-        _ => ApiError::Method { allowed: allowed.join(", ") },
-    })
+
+    if allowed.is_empty() {
+        Err(ApiError::UnknownEndpoint)
+    } else {
+        Err(ApiError::Method { allowed: allowed.join(", ") })
+    }
 }
 
 fn capture(pattern: &str, mut segments: &[&str]) -> Option<Captures> {
@@ -166,6 +169,7 @@ fn capture(pattern: &str, mut segments: &[&str]) -> Option<Captures> {
             _ => return None,
         }
     }
+
     segments.is_empty().then_some(captures)
 }
 

@@ -26,12 +26,14 @@ fn list(state: &State, call: &Call, apps: &[&Arc<App>]) -> Response {
         return String::from_iter(apps.iter().map(|app| view::tasks_as_text(&state.core, app)))
             .into_response();
     }
+
     let names = [call.parameters("status"), call.parameters("status[]")].concat();
     let states = BTreeSet::from_iter(
         names
             .iter()
             .filter_map(|name| TaskState::from_str_name(&format!("TASK_{}", name.to_uppercase()))),
     );
+
     let instances = apps
         .iter()
         .flat_map(|app| state.core.instances(&app.id).chain(state.core.reservations(&app.id)));
@@ -64,6 +66,7 @@ pub(super) fn kill_listed(state: &mut State, call: &mut Call) -> Reply {
     let body = call.take_body()?;
     let listed =
         body["ids"].as_array().ok_or_else(|| Invalid::at("/ids", "must be a list of task ids"))?;
+
     let mut ids = BTreeSet::new();
     for (index, id) in listed.iter().enumerate() {
         let id = id.as_str().and_then(InstanceId::parse);
@@ -75,6 +78,7 @@ pub(super) fn kill_listed(state: &mut State, call: &mut Call) -> Reply {
             ids.insert(id);
         }
     }
+
     kill(state, call, Vec::from_iter(ids), |tasks| response::json(&Envelope::Tasks(tasks)))
 }
 

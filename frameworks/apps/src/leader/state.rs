@@ -58,6 +58,7 @@ impl State {
     ) -> Result<Self, RestoreError> {
         let (certificate_driver, certificates) =
             Driver::restore(&mut entries, disk_shortage.as_deref());
+
         let flags = &node.flags;
         let tcp_ports = if flags.is_dev { PortRanges::all() } else { PortRanges::default() };
         let config = Config {
@@ -80,6 +81,7 @@ impl State {
             default_network_name: flags.default_network_name.clone(),
             new_group_enforce_role: config.new_group_enforce_role,
         };
+
         let clock = Clock::start();
         let seed = uuid::Uuid::new_v4().as_u64_pair().into();
         let records = entries.into_iter().map(|entry| (entry.key, entry.value.into()));
@@ -88,9 +90,11 @@ impl State {
             tracing::error!(error = %chain(error), "the app scheduler continues without a record");
         }
         let is_recovering = core.is_recovering(clock.now());
+
         let term = uuid::Uuid::new_v4().as_u64_pair().0;
         let has_routes = core.catalog().all_routes().next().is_some();
         node.routers.change(|fleet| *fleet = Fleet::new(Instant::now(), term, has_routes));
+
         Ok(Self {
             needs_checkpoint: false,
             is_recovering,
@@ -153,6 +157,7 @@ impl State {
             }
             _ => return,
         };
+
         self.core.handle(self.now(), input);
     }
 
@@ -162,6 +167,7 @@ impl State {
         if is_sleeping || !self.core.can_wake(id) {
             self.wake_states.remove(id);
         }
+
         let routers = &self.node.routers;
         let keys = Vec::from_iter(self.core.catalog().published_routes(id).map(Route::key));
         if !keys.is_empty() || routers.read(|fleet| fleet.counters.has_routes(id)) {
@@ -171,6 +177,7 @@ impl State {
             });
             self.needs_checkpoint = true;
         }
+
         self.subscribers.send_to_routers(&self.update_for_routers(id));
         self.subscribers.send_endpoints(id, || endpoints::update(&self.core, id));
     }

@@ -91,10 +91,12 @@ impl Subscribers {
         if !self.counts.try_take(&caller.name().map(Principal::new), 1) {
             return Err(ApiError::TooManyStreams);
         }
+
         let (queue, frames) = mpsc::unbounded_channel();
         let room = Arc::new(Semaphore::new(BACKLOG_BYTES));
         let greeting = if topic.has_routes() { format!("{GREETING}\n\n") } else { String::new() };
         self.all.push(Subscriber { caller: caller.clone(), ip, topic, queue, room });
+
         let updates = snapshot.into_iter().map(|update| endpoints_frame(&update));
         let snapshot = greeting + &String::from_iter(updates);
         let frames = stream::unfold(frames, |mut frames| async move {

@@ -58,8 +58,10 @@ impl UsageReader {
         if self.running.is_some() {
             return;
         }
+
         let (sender, receiver) = oneshot::channel();
         self.running = Some(receiver);
+
         let mut agents = take(&mut self.agents);
         let master = term.master.clone();
         let wakeup = Arc::clone(&term.wakeup);
@@ -91,6 +93,7 @@ impl Agents {
         wanted: BTreeSet<AgentId>,
     ) -> Usage {
         self.update_list(master, &wanted).await;
+
         let mut connections = take(&mut self.connections);
         let mut readings = Vec::new();
         for id in wanted {
@@ -114,7 +117,11 @@ impl Agents {
                 }
                 Err(error) => {
                     if !failed_before.contains(&id) {
-                        tracing::warn!(agent = %id, error = %chain(&error), "could not read the usage for autoscaling");
+                        tracing::warn!(
+                            agent = %id,
+                            error = %chain(&error),
+                            "could not read the usage for autoscaling"
+                        );
                     }
                     self.failed.insert(id);
                 }
@@ -132,6 +139,7 @@ impl Agents {
         if !is_needed {
             return;
         }
+
         let Ok(Ok(answer)) = timeout(READ_TIMEOUT, master.agents()).await else { return };
         self.listed_at = Some(Instant::now());
         self.listed.clear();
@@ -166,10 +174,12 @@ fn counters(task: &TaskStatistics, framework: &FrameworkId) -> Option<(TaskId, T
     if task.framework_id.as_ref()?.value != framework.as_str() {
         return None;
     }
+
     let seconds = |seconds| Duration::try_from_secs_f64(seconds).ok();
     let statistics = task.statistics.as_ref()?;
     let cpu_times = statistics.cpus_user_time_secs.zip(statistics.cpus_system_time_secs);
     let scheduler = task.kernel.as_ref().and_then(|kernel| kernel.scheduler.as_ref());
+
     let usage = TaskUsage {
         time: seconds(statistics.timestamp)?,
         cpu_time: cpu_times.and_then(|(user, system)| seconds(user + system)),

@@ -80,12 +80,14 @@ impl Fleet {
 
     pub(crate) fn record(&mut self, now: Instant, principal: Option<&str>, mut report: Report) {
         self.counters.record(now, &report.traffic);
+
         let mut concurrency = BTreeMap::new();
         for active in std::mem::take(&mut report.traffic) {
             let apps = self.counters.apps_of(&active.route);
             self.woken.extend(apps.filter(|app| self.sleeping.contains(*app)).cloned());
             concurrency.insert(active.route, active.concurrency.clamp(0.0, CONCURRENCY_MAX));
         }
+
         self.processes.retain(|_, processes| {
             processes.retain(|process| {
                 now < process.reported_at + LISTED_MAX
@@ -93,6 +95,7 @@ impl Fleet {
             });
             !processes.is_empty()
         });
+
         let processes = self.processes.entry(principal.map(str::to_owned)).or_default();
         processes.retain(|process| {
             let has_crashed = process.report.router == report.router && !process.is_live(now);
@@ -150,6 +153,7 @@ mod tests {
         let wanted = Checkpoint { term: 7, number: 2 };
         let backends = ["a:1".to_owned()];
         let mut fleet = Fleet::new(now, 7, false);
+
         for (term, number, draining, busy, is_blocked) in [
             (7, 1, false, "b:1", true),
             (7, 2, false, "b:1", false),
@@ -162,6 +166,7 @@ mod tests {
             let busy = [busy.to_owned()].into();
             let report = Report { applied, draining, busy, ..Report::default() };
             fleet.record(now, None, report.clone());
+
             assert_eq!(
                 fleet.blocked_until(now, wanted, &backends).is_some(),
                 is_blocked,
@@ -187,9 +192,11 @@ mod tests {
             let router = RouterInfo { name: name.to_owned(), embedded, ..RouterInfo::default() };
             Report { process, router, ..Report::default() }
         };
+
         let mut fleet = Fleet::default();
         fleet.record(start, Some("marathon"), report(1, "a", true));
         fleet.record(start, Some("marathon"), report(2, "b", true));
+
         for (now, expected) in [(start, vec![3, 1, 2]), (start + SILENCE_MAX, vec![3, 2])] {
             fleet.record(now, Some("router/a"), report(3, "a", false));
             let listed = fleet.routers(now).into_iter().map(|(report, _)| report.process);

@@ -29,6 +29,7 @@ impl History {
             // Times without a counted response would inflate the mean.
             added.traffic.latency_micros = 0;
         }
+
         match self.0.back_mut() {
             Some((number, interval)) if *number == current => interval.merge(&added),
             _ => {
@@ -45,12 +46,14 @@ impl History {
     ) -> TrafficHistory {
         let current = elapsed.as_secs() / INTERVAL_SECS;
         let first = current.saturating_sub(INTERVALS_MAX);
+
         let mut sums = vec![Interval::default(); (current - first) as usize];
         for (number, interval) in routes.into_iter().flat_map(|route| &route.0) {
             if (first..current).contains(number) {
                 sums[(number - first) as usize].merge(interval);
             }
         }
+
         TrafficHistory {
             interval_seconds: INTERVAL_SECS,
             samples: sums.iter().map(Interval::sample).collect(),

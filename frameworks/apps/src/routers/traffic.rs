@@ -39,6 +39,7 @@ impl Counters {
         for key in &keys {
             self.by_route.entry(key.clone()).or_default().apps.insert(app.clone());
         }
+
         for key in self.by_app.remove(app).unwrap_or_default() {
             if !keys.contains(&key)
                 && let Entry::Occupied(mut counter) = self.by_route.entry(key)
@@ -49,6 +50,7 @@ impl Counters {
                 }
             }
         }
+
         if !keys.is_empty() {
             self.by_app.insert(app.clone(), keys);
         }
@@ -97,6 +99,7 @@ mod tests {
         let route = RouteKey::Tcp { port: 1 };
         let apps = ["/blue", "/green"].map(|id| id.parse::<PathId>().unwrap());
         let mut counters = Counters::default();
+
         for app in [&apps[0], &apps[0], &apps[1]] {
             let traffic = Traffic { requests: 1, ..Traffic::default() };
             let change = RouteTraffic {
@@ -108,6 +111,7 @@ mod tests {
             counters.record(Instant::now(), &[change]);
             counters.set_routes(app, vec![route.clone()]);
         }
+
         for (app, requests) in apps.iter().zip([2, 0]) {
             counters.set_routes(app, Vec::new());
             assert_eq!(counters.of(&route).requests, requests);

@@ -32,6 +32,7 @@ impl Registration {
         if !directory.parse::<Uri>().is_ok_and(|url| url.scheme_str() == Some("https")) {
             return Err(AcmeError::Directory(directory.clone()));
         }
+
         let status = master.secrets_status().await?;
         if status.key() != KeyState::Ready {
             return Err(AcmeError::MasterKey(status.problem));
@@ -39,6 +40,7 @@ impl Registration {
         if !status.confidential {
             return Err(AcmeError::Plaintext);
         }
+
         let registering = timeout(REGISTRATION_TIMEOUT, self.register());
         registering.await.unwrap_or(Err(AcmeError::Timeout(REGISTRATION_TIMEOUT)))
     }
@@ -47,6 +49,8 @@ impl Registration {
         let Registration { settings, former } = self;
         let address = format!("mailto:{}", settings.email);
         let contact = &[address.as_str()];
+
+        // Keep the former account, unless the directory no longer accepts it.
         if let Some(former) =
             former.filter(|former| former.settings.directory == settings.directory)
         {
@@ -59,6 +63,7 @@ impl Registration {
                 Err(error) => return Err(error.into()),
             }
         }
+
         let new = NewAccount {
             contact,
             terms_of_service_agreed: settings.agree_tos,

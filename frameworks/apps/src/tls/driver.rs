@@ -47,8 +47,10 @@ impl Driver {
         if let Some(first) = core.unreadable_records().first() {
             tracing::error!(first, key_problem, "could not read some records of certificates");
         }
+
         let next_check = (key_problem.is_some() && disk_shortage.is_none()).then(Instant::now);
         core.set_suspension(disk_shortage.map(str::to_owned).or(key_problem));
+
         let (sender, outcomes) = mpsc::unbounded_channel();
         (Driver { jobs: JoinSet::new(), outcomes, sender, next_check }, core)
     }
@@ -68,9 +70,11 @@ impl Driver {
         while let Ok(outcome) = self.outcomes.try_recv() {
             core.handle(now, outcome);
         }
+
         if self.next_check.is_some_and(|time| time <= Instant::now()) {
             self.try_resume(core, term).await?;
         }
+
         let updates = core.handle_timeout(now);
         match store(core, term).await {
             // Ending the term would stop all apps' deployments, and the next leader would fail in
@@ -82,6 +86,7 @@ impl Driver {
             }
             result => result?,
         }
+
         while let Some(job) = core.poll_job() {
             self.start(job, term);
         }
@@ -107,11 +112,13 @@ impl Driver {
             self.next_check = Some(Instant::now() + CHECK_INTERVAL);
             return Ok(());
         }
+
         for entry in term.lease.list_including_unreadable(RECORD_PREFIX).await? {
             if core.unreadable_records().contains(&entry.key) {
                 core.restore(entry.key, &entry.value);
             }
         }
+
         core.set_suspension(None);
         self.next_check = None;
         Ok(())
@@ -130,6 +137,7 @@ async fn store(core: &mut Certificates, term: &mut Term) -> Result<(), StateErro
         if batch.is_empty() {
             return Ok(());
         }
+
         term.write(batch).await?;
         core.mark_stored();
     }

@@ -52,6 +52,7 @@ fn failure(host: String, error: &AcmeError) -> Outcome {
 async fn create(host: &str, account: &Account) -> Result<Order, AcmeError> {
     let identifiers = [Identifier::Dns(host.to_owned())];
     let mut order = log_in(account).await?.new_order(&NewOrder::new(&identifiers)).await?;
+
     let mut challenge = None;
     let mut authorizations = order.authorizations();
     if let Some(mut authorization) = authorizations.next().await.transpose()?
@@ -62,6 +63,7 @@ async fn create(host: &str, account: &Account) -> Result<Order, AcmeError> {
         let answer = offered.key_authorization().as_str().to_owned();
         challenge = Some(Challenge { token: offered.token.clone(), answer });
     }
+
     let key = KeyPair::generate()?.serialize_pem().into();
     Ok(Order { url: order.url().to_owned(), key, challenge })
 }
@@ -90,12 +92,14 @@ async fn download(
         }
         order.poll_ready(&POLLING).await?;
     }
+
     if order.state().status == OrderStatus::Ready {
         let mut parameters = CertificateParams::new([host.to_owned()])?;
         parameters.distinguished_name = DistinguishedName::new();
         let request = parameters.serialize_request(&KeyPair::from_pem(stored.key.expose())?)?;
         order.finalize_csr(request.der()).await?;
     }
+
     Ok(order.poll_certificate(&POLLING).await?)
 }
 

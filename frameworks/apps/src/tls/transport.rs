@@ -49,8 +49,10 @@ pub(super) async fn account_builder(settings: &AcmeSettings) -> Result<AccountBu
             return Err(AcmeError::DirectoryCa);
         }
     }
+
     let loading = tokio::task::spawn_blocking(move || mezzo_tls::https_config(&roots, None));
     let tls = loading.await.map_err(other)?.map_err(|_| AcmeError::DirectoryCa)?;
+
     let builder = Client::builder().tls_backend_preconfigured(tls).https_only(true);
     let client = builder.timeout(REQUEST_TIMEOUT).build().map_err(other)?;
     Ok(instant_acme::Account::builder_with_http(Box::new(Transport(client))))

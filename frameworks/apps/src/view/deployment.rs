@@ -56,6 +56,7 @@ pub(crate) fn deployment(core: &Scheduler, deployment: &Deployment) -> Deploymen
         readiness_check_results: readiness(core, &current.app),
     });
     let (affected_pods, affected_apps) = plan.apps.keys().cloned().partition(|id| is_pod(plan, id));
+
     DeploymentPlan {
         id: plan.id.to_string(),
         version: plan.version,
@@ -97,6 +98,7 @@ pub(super) fn readiness(core: &Scheduler, app: &PathId) -> Vec<ReadinessResult> 
     if core.deployment_of(app).is_none() {
         return Vec::new();
     }
+
     let results = core.instances(app).filter_map(|instance| {
         let name = &instance.app.readiness_checks.first()?.name;
         Some(ReadinessResult {

@@ -36,6 +36,7 @@ impl RouteView<'_> {
             if problems.iter().any(|problem| problem.route.is_some()) {
                 general.push("does not serve all routes".to_owned());
             }
+
             for problem in problems {
                 match problem.route {
                     Some(key) if connected => {
@@ -47,13 +48,16 @@ impl RouteView<'_> {
                     None => general.push(problem.message),
                 }
             }
+
             routers.push(RouterStatus { router, connected, problems: general });
         }
+
         let best = routers.iter().min_by_key(|status| (!status.connected, status.router.embedded));
         let example = best.map(|status| status.router.clone()).unwrap_or_else(|| RouterInfo {
             http_ports: Vec::from_iter(state.node.router_port()),
             ..RouterInfo::default()
         });
+
         let moved_ports = moved_ports(&state.node.flags, &state.node.replica);
         RouteView { state, routers, failures, example, moved_ports }
     }
@@ -91,6 +95,7 @@ impl RouteView<'_> {
                     unpublished.push(RouteStatus { apps: vec![id.clone()], ..status });
                 }
             }
+
             for rule in endpoints::rules(&self.state.core, id) {
                 if let Some(status) = published.get_mut(&rule.key) {
                     status.backends.extend(rule.backends);
@@ -100,6 +105,7 @@ impl RouteView<'_> {
                 }
             }
         }
+
         published.into_values().chain(unpublished).collect()
     }
 
@@ -108,13 +114,15 @@ impl RouteView<'_> {
         let catalog = self.state.core.catalog();
         let mut statuses = Vec::new();
         for route in catalog.published_routes(id) {
-            let certificate = match route.protocol.uses_tls() {
-                true => self.state.certificates.status(&route.host, self.state.now().into()),
-                false => None,
+            let certificate = if route.protocol.uses_tls() {
+                self.state.certificates.status(&route.host, self.state.now().into())
+            } else {
+                None
             };
             let problems = self.problems(route, certificate.as_ref());
             statuses.push(self.status(route, certificate, problems));
         }
+
         for (route, reason) in catalog.unpublished_routes(id) {
             let problems = vec![format!("the route is not published, because it {reason}")];
             statuses.push(RouteStatus { published: false, ..self.status(&route, None, problems) });
@@ -173,18 +181,21 @@ impl RouteView<'_> {
         if self.connected().next().is_none() {
             problems.push("no router is connected to the app scheduler".to_owned());
         }
+
         if let Some(port) = self.moved_address(route).map(|address| address.port()) {
             problems.push(format!(
                 "use this address, because `mezzo dev` itself has localhost:{port}; its flags, such \
                  as --app-port, free that port"
             ));
         }
+
         if let Some(CertificateStatus { state, problem, .. }) = certificate {
             problems.extend(problem.clone());
             if *state == CertificateState::Pending {
                 problems.push("the certificate has not been issued yet".to_owned());
             }
         }
+
         problems
     }
 }
@@ -200,6 +211,7 @@ fn url(route: &Route, router: &RouterInfo, has_certificate: bool) -> String {
         RouteProtocol::Grpc => http_port,
         RouteProtocol::Tcp => route.port,
     };
+
     let host = if host.is_empty() { &router.name } else { host };
     let authority = port.map_or_else(|| host.clone(), |port| join_host_port(host, port));
     format!("{}://{authority}{path}", protocol.scheme())

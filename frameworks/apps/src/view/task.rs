@@ -170,12 +170,14 @@ impl<'a> LocalVolume<'a> {
 pub(crate) fn tasks_as_text(core: &Scheduler, app: &App) -> String {
     let running =
         || core.instances(&app.id).filter(|instance| instance.task.state == TaskState::TaskRunning);
+
     let mut text = String::new();
     let mut add_line = |port: &str, addresses: Vec<String>| {
         let addresses = String::from_iter(addresses.into_iter().map(|address| address + "\t"));
         // Writing to a string cannot fail.
         let _ = writeln!(text, "{}\t{port}\t{addresses}", app.id.safe_name());
     };
+
     let by_task = Vec::from_iter(running().map(endpoints::addresses));
     for (index, port) in app.ports().enumerate() {
         add_line(
@@ -186,6 +188,7 @@ pub(crate) fn tasks_as_text(core: &Scheduler, app: &App) -> String {
     if app.ports().next().is_none() {
         add_line(" ", running().map(|instance| instance.agent.hostname.clone()).collect());
     }
+
     text
 }
 

@@ -211,11 +211,13 @@ fn merge(apps: impl Iterator<Item = Endpoints>) -> Vec<Rule> {
             rules.entry(rule.key.clone()).or_insert(rule).backends.extend(backends);
         }
     }
+
     for Rule { backends, .. } in rules.values_mut() {
         if !backends.iter().all(|backend| suspects.contains(backend)) {
             backends.retain(|backend| !suspects.contains(backend));
         }
     }
+
     rules.into_values().collect()
 }
 

@@ -36,11 +36,13 @@ impl Fleet {
     ) -> RequestLoad {
         let is_complete = self.is_complete(now);
         let weight = |app: &PathId| backends(app).max(1) as f64;
+
         let mut load = RequestLoad { concurrency: 0.0, idle_for: Duration::MAX, is_complete };
         for key in self.counters.routes_of(app) {
             if let Some(active_at) = self.counters.active_at(key) {
                 load.idle_for = load.idle_for.min(now - active_at);
             }
+
             let share = weight(app) / self.counters.apps_of(key).map(weight).sum::<f64>();
             for process in self.processes.values().flatten() {
                 if let Some(concurrency) = process.concurrency.get(key)
@@ -99,8 +101,10 @@ mod tests {
         let start = Instant::now();
         let mut fleet = Fleet::new(start, 1, true);
         assert!(!fleet.is_complete(start + SILENCE_MAX));
+
         fleet.record(start, None, report(1, None));
         assert!(!fleet.is_complete(start), "further routers may still find this leader");
+
         let now = start + SILENCE_MAX;
         for (report, is_complete) in
             [(report(2, None), false), (Report { process: 3, ..report(1, None) }, true)]
@@ -127,6 +131,7 @@ mod tests {
         let mut fleet = Fleet::default();
         let [blue, _green] = ["/blue", "/green"].map(|id| add_app(&mut fleet, id));
         let later = now + Duration::from_secs(2);
+
         for (report, concurrency, idle_seconds) in [
             (report(1, Some(4.0)), 3.0, 0),
             (Report { draining: true, ..report(2, Some(8.0)) }, 9.0, 0),
