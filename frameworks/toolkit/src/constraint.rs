@@ -36,6 +36,23 @@ pub enum Operator {
     Is(String),
 }
 
+impl Operator {
+    /// Returns Marathon's notation of this test of `field`, such as `["rack", "GROUP_BY", "3"]`.
+    pub fn to_words(&self, field: &str) -> Vec<String> {
+        let (name, value) = match self {
+            Operator::Unique => ("UNIQUE", None),
+            Operator::Cluster(value) => ("CLUSTER", value.clone()),
+            Operator::GroupBy(groups) => ("GROUP_BY", groups.map(|count| count.to_string())),
+            Operator::Like(pattern) => ("LIKE", Some(pattern.as_str().to_owned())),
+            Operator::Unlike(pattern) => ("UNLIKE", Some(pattern.as_str().to_owned())),
+            Operator::MaxPer(max) => ("MAX_PER", Some(max.to_string())),
+            Operator::Is(value) => ("IS", Some(value.clone())),
+        };
+
+        [field.to_owned(), name.to_owned()].into_iter().chain(value).collect()
+    }
+}
+
 /// The reason why a constraint is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConstraintError {
@@ -143,17 +160,6 @@ impl FromStr for Constraint {
 
 impl fmt::Display for Constraint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:", self.field)?;
-        match &self.operator {
-            Operator::Unique => write!(f, "UNIQUE"),
-            Operator::Cluster(None) => write!(f, "CLUSTER"),
-            Operator::Cluster(Some(value)) => write!(f, "CLUSTER:{value}"),
-            Operator::GroupBy(None) => write!(f, "GROUP_BY"),
-            Operator::GroupBy(Some(groups)) => write!(f, "GROUP_BY:{groups}"),
-            Operator::Like(pattern) => write!(f, "LIKE:{}", pattern.as_str()),
-            Operator::Unlike(pattern) => write!(f, "UNLIKE:{}", pattern.as_str()),
-            Operator::MaxPer(max) => write!(f, "MAX_PER:{max}"),
-            Operator::Is(value) => write!(f, "IS:{value}"),
-        }
+        f.write_str(&self.operator.to_words(&self.field).join(":"))
     }
 }

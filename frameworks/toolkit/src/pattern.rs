@@ -35,7 +35,8 @@ pub enum PatternError {
 }
 
 impl Pattern {
-    pub(crate) fn new(text: &str) -> Result<Self, PatternError> {
+    /// Compiles an expression.
+    pub fn new(text: &str) -> Result<Self, PatternError> {
         if text.len() > TEXT_BYTES_MAX {
             return Err(PatternError::TooLarge);
         }
