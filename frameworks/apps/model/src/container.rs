@@ -116,6 +116,37 @@ pub struct Volume {
     pub mode: Option<VolumeMode>,
 }
 
+impl Volume {
+    /// Returns a mount of a path of the agent or of the sandbox.
+    pub fn host(container_path: &str, host_path: &str, mode: VolumeMode) -> Volume {
+        Volume {
+            host_path: Some(host_path.to_owned()),
+            mode: Some(mode),
+            ..Volume::at(container_path)
+        }
+    }
+
+    /// Returns a persistent volume, which lies in the sandbox under `name`.
+    pub fn persistent(name: &str, size_mb: u64) -> Volume {
+        let persistent = PersistentVolume { size: size_mb, ..PersistentVolume::default() };
+        Volume { persistent: Some(persistent), ..Volume::at(name) }
+    }
+
+    /// Returns a mount of a plugin's volume.
+    pub fn external(container_path: &str, external: ExternalVolume, mode: VolumeMode) -> Volume {
+        Volume { external: Some(external), mode: Some(mode), ..Volume::at(container_path) }
+    }
+
+    /// Returns a file with the entry `key` of the app's `secrets`.
+    pub fn secret(container_path: &str, key: &str) -> Volume {
+        Volume { secret: Some(key.to_owned()), ..Volume::at(container_path) }
+    }
+
+    fn at(container_path: &str) -> Volume {
+        Volume { container_path: container_path.to_owned(), ..Volume::default() }
+    }
+}
+
 /// Access to a volume: read and write, or read-only.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]

@@ -11,7 +11,7 @@
 //! The [`Parser`] translates old notations, fills in defaults and validates, so an [`App`] has only
 //! one form. Rules that involve several apps, such as cycles of dependencies, belong to the
 //! scheduler's core. Features that Marathon lacks are in [`Extensions`], and the requests for them
-//! in [`api`].
+//! in [`api`]. A client builds its request as an [`AppDefinition`].
 
 pub mod api;
 mod app;
@@ -20,6 +20,7 @@ pub mod certificates;
 mod change;
 mod check;
 mod container;
+mod definition;
 mod demand;
 mod deployment;
 mod extensions;
@@ -57,6 +58,10 @@ pub use check::{
 pub use container::{
     Container, DiskType, Docker, Engine, ExternalVolume, IpcInfo, IpcMode, LinuxInfo, Parameter,
     PersistentVolume, Seccomp, Volume, VolumeMode,
+};
+pub use definition::{
+    AppDefinition, AutoscaleFields, ContainerFields, DockerFields, ExtensionFields, JobFields,
+    LimitFields, Patch, ScheduleFields, TargetFields, UpgradeFields, apply_merge_patch,
 };
 pub use deployment::{
     CurrentAction, DeploymentAction, DeploymentPlan, DeploymentStep, ReadinessResult,

@@ -23,6 +23,21 @@ pub struct Network {
 }
 
 impl Network {
+    /// Returns the network of the agent's host.
+    pub fn host() -> Network {
+        Network { mode: NetworkMode::Host, ..Network::default() }
+    }
+
+    /// Returns the agent's bridge.
+    pub fn bridge() -> Network {
+        Network { mode: NetworkMode::Bridge, ..Network::default() }
+    }
+
+    /// Returns the cluster network or the CNI network with this name.
+    pub fn named(name: &str) -> Network {
+        Network { name: Some(name.to_owned()), mode: NetworkMode::Container, labels: Labels::new() }
+    }
+
     pub(crate) fn is_cluster(&self) -> bool {
         self.name.as_deref().is_some_and(is_cluster_network)
     }

@@ -19,7 +19,7 @@ use self::findings::Findings;
 pub use self::group::{Definitions, GroupDefinition, GroupUpdate};
 pub use self::ignored::{ignored_settings, similar_key};
 use self::old_notation::OldNotation;
-use crate::{App, Invalid, PathId, Timestamp};
+use crate::{App, Invalid, PathId, Timestamp, apply_merge_patch};
 
 /// Maximum size of an app's JSON. The masters store each version, and each task repeats most of the
 /// definition.
@@ -257,7 +257,7 @@ fn merged(old: Option<&App>, mut body: Value, merge: Merge) -> Result<Value, Inv
     }
     for (key, value) in body.as_object_mut().map(std::mem::take).unwrap_or_default() {
         match merge {
-            Merge::Patch => json::patch(fields.entry(key).or_insert(Value::Null), value),
+            Merge::Patch => apply_merge_patch(fields.entry(key).or_insert(Value::Null), value),
             _ if value.is_null() => {}
             _ => _ = fields.insert(key, value),
         }

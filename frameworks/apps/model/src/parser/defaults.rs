@@ -48,7 +48,7 @@ pub(super) fn fill_in(app: &mut App, request: &Value, old: Option<&App>, setting
 
 fn networks(app: &mut App, settings: &Settings) {
     if app.networks.is_empty() {
-        app.networks.push(Network { mode: NetworkMode::Host, ..Network::default() });
+        app.networks.push(Network::host());
     }
     for network in &mut app.networks {
         if network.mode == NetworkMode::Container && network.name.is_none() {

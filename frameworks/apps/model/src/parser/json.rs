@@ -108,18 +108,6 @@ pub(super) fn reject_arrays_for_objects(request: &Value, result: &Value) -> Resu
     Ok(())
 }
 
-/// Applies a JSON merge patch. Removed fields stay as `null`.
-pub(super) fn patch(target: &mut Value, change: Value) {
-    match (target, change) {
-        (Value::Object(target), Value::Object(changes)) => {
-            for (key, change) in changes {
-                patch(target.entry(key).or_insert(Value::Null), change);
-            }
-        }
-        (target, change) => *target = change,
-    }
-}
-
 /// Brings the values of an app that have several spellings into the spelling of responses.
 pub(super) fn unify_spelling(app: &mut Value) {
     drop_nulls_and_zero_fractions(app);

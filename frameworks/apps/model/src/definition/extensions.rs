@@ -1,0 +1,113 @@
+//! The key `mezzo` of an [`AppDefinition`](super::AppDefinition).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::Serialize;
+
+use super::{Patch, is_default};
+use crate::{
+    AllowFrom, ConfigFile, FileMode, Instances, OnFailure, Overlap, PreStop, Promote,
+    RestartPolicy, Route, Seconds,
+};
+
+/// The fields of the [`Extensions`](crate::Extensions) that a request sets.
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ExtensionFields {
+    #[serde(skip_serializing_if = "is_default")]
+    pub instances: Option<Instances>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub autoscale: Patch<AutoscaleFields>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub routes: Vec<Route>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub allow_from: Patch<AllowFrom>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub aliases: Option<BTreeSet<String>>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub files: Option<Vec<ConfigFile>>,
+    /// `None` removes the stored mode of a path.
+    #[serde(skip_serializing_if = "is_default")]
+    pub secret_file_modes: BTreeMap<String, Option<FileMode>>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub restart: Option<RestartPolicy>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub spare: Option<bool>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub pre_stop: PreStop,
+    #[serde(skip_serializing_if = "is_default")]
+    pub canary: Option<u32>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub resize_in_place: Option<bool>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub promote: Option<Promote>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub min_healthy_time: Option<Seconds>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub progress_deadline: Option<Seconds>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub on_failure: Option<OnFailure>,
+    /// Makes the definition a job, even if no field is set.
+    #[serde(skip_serializing_if = "is_default")]
+    pub job: Option<JobFields>,
+}
+
+/// The fields of [`Autoscale`](crate::Autoscale) that a request sets.
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct AutoscaleFields {
+    #[serde(skip_serializing_if = "is_default")]
+    pub min: Option<u32>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub max: Option<u32>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub target: TargetFields,
+    #[serde(skip_serializing_if = "is_default")]
+    pub idle_after: Patch<Seconds>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub scale_down_after: Option<Seconds>,
+}
+
+/// The fields of an [`AutoscaleTarget`](crate::AutoscaleTarget) that a request sets.
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct TargetFields {
+    #[serde(skip_serializing_if = "is_default")]
+    pub cpu: Patch<f64>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub concurrency: Patch<f64>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub run_queue_delay: Patch<f64>,
+}
+
+/// The fields of a [`Job`](crate::Job) that a request sets.
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct JobFields {
+    #[serde(skip_serializing_if = "is_default")]
+    pub completions: Option<u32>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub parallelism: Option<u32>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub retries: Option<u32>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub timeout: Option<Seconds>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub schedule: ScheduleFields,
+    #[serde(skip_serializing_if = "is_default")]
+    pub run_on_deploy: Option<bool>,
+}
+
+/// The fields of a [`Schedule`](crate::Schedule) that a request sets.
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ScheduleFields {
+    #[serde(skip_serializing_if = "is_default")]
+    pub cron: Option<String>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub time_zone: Option<String>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub overlap: Option<Overlap>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub suspended: Option<bool>,
+}
