@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::Result;
-use mezzo_apps_compose::{Options, Translation, translate, yaml_documents};
+use mezzo_apps_compose::{Options, ServiceDefinition, Translation, translate, yaml_documents};
 use mezzo_tests_harness::{installed, output};
 use mezzo_types::ADDRESS_VARIABLES_SWITCH;
 use serde_json::{Value, json};
@@ -56,7 +56,7 @@ fn reading_agrees_with_docker_compose() -> Result<()> {
         }
 
         let reference: Value = serde_json::from_str(&json.replace("$$", "$"))?;
-        for app in &ours.definitions {
+        for app in ours.definitions.iter().map(ServiceDefinition::json) {
             let name = app["labels"]["com.docker.compose.service"].as_str().unwrap_or_default();
             compare(app, &reference["services"][name]);
         }

@@ -12,6 +12,7 @@
 //! | `node`, `report` | Typed access to the document. An error is recorded with its path, and reading continues |
 //! | `project`, `volume`, `content` | The top-level keys |
 //! | `service` | One definition for each service |
+//! | `definition` | A definition together with the unchecked settings of `x-mezzo` |
 //! | `local` | Files and directories of the user's machine |
 //! | `translation`, `stored` | The result, and its comparison with the apps that exist |
 //!
@@ -19,6 +20,7 @@
 //! `docs/decisions/0004-compose-reader.md` explains why no existing crate reads the format.
 
 mod content;
+mod definition;
 mod env_file;
 mod local;
 mod node;
@@ -33,6 +35,7 @@ mod variables;
 mod volume;
 mod yaml;
 
+pub use definition::ServiceDefinition;
 pub use project::{Options, is_compose, translate};
 pub use report::{Message, Messages};
 pub use translation::Translation;

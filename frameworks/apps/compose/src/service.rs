@@ -28,9 +28,9 @@ mod unsupported;
 mod updates;
 mod volumes;
 
-use mezzo_apps_model::PathId;
-use serde::Serialize;
-use serde_json::{Value, json};
+use std::collections::BTreeSet;
+
+use mezzo_apps_model::{AppDefinition, ConfigFile, Network, Patch, PathId, Volume};
 
 use crate::Translation;
 use crate::node::Node;
@@ -41,7 +41,7 @@ struct Service<'a> {
     project: &'a Project<'a>,
     name: &'a str,
     node: &'a Node<'a>,
-    definition: Value,
+    definition: AppDefinition,
     output: &'a mut Translation,
     /// True if an instance has a port or data that its replacement cannot use at the same time.
     is_exclusive: bool,
@@ -57,12 +57,15 @@ pub(crate) fn translate<'a>(
 ) {
     // Without these empty fields, the scheduler would keep the stored `mezzo`, and add a default
     // port.
-    let definition = json!({
-        "id": id, "mezzo": {}, "portDefinitions": [], "container": { "portMappings": [] },
-    });
+    let mut definition = AppDefinition::new(id.clone());
+    definition.mezzo.aliases = Some(BTreeSet::new());
+    definition.port_definitions = Patch::Set(Vec::new());
+    definition.container.port_mappings = Some(Vec::new());
     let mut service = Service { project, name, node, definition, output, is_exclusive: false };
+
     // The project has already selected the service.
     node.get("profiles");
+
     // Later parts read the fields of earlier parts.
     let parts = [
         unsupported::report,
@@ -77,56 +80,45 @@ pub(crate) fn translate<'a>(
         volumes::write,
         secrets::write,
         updates::write,
-        extension::write,
     ];
     for write in parts {
         write(&mut service);
     }
-    service.output.definitions.push(service.definition);
+
+    let definition = extension::merge(&service);
+    service.output.definitions.push(definition);
 }
 
 impl Service<'_> {
-    /// Returns the field at a path such as `container/docker`, and creates it if necessary.
-    fn field(&mut self, path: &str) -> &mut Value {
-        path.split('/').fold(&mut self.definition, |value, key| &mut value[key])
+    fn add_volume(&mut self, volume: Volume) {
+        push_unique(self.definition.container.volumes.get_or_insert_default(), volume);
     }
 
-    /// Sets a field, unless `value` is `None`.
-    fn set(&mut self, path: &str, value: impl Serialize) {
-        let value = json!(value);
-        if !value.is_null() {
-            *self.field(path) = value;
-        }
-    }
-
-    /// Adds an item to a list, unless the list has it. Returns the item's index.
-    fn push(&mut self, path: &str, item: impl Serialize) -> usize {
-        let item = json!(item);
-        let field = self.field(path);
-        let Some(items) = field.as_array_mut() else {
-            *field = json!([item]);
-            return 0;
-        };
-        items.iter().position(|other| *other == item).unwrap_or_else(|| {
-            items.push(item);
-            items.len() - 1
-        })
+    fn add_file(&mut self, file: ConfigFile) {
+        push_unique(self.definition.mezzo.files.get_or_insert_default(), file);
     }
 
     fn is_job(&self) -> bool {
-        self.definition["mezzo"]["job"].is_object()
+        self.definition.mezzo.job.is_some()
     }
 
     fn is_global(&self) -> bool {
-        self.definition["mezzo"]["instances"].is_string()
+        self.definition.mezzo.instances.is_some()
     }
 
-    fn replicas(&self) -> u64 {
-        let of_job = self.definition["mezzo"]["job"]["parallelism"].as_u64();
-        of_job.or(self.definition["instances"].as_u64()).unwrap_or(1)
+    fn replicas(&self) -> u32 {
+        let of_job = self.definition.mezzo.job.as_ref().and_then(|job| job.parallelism);
+        of_job.or(self.definition.instances).unwrap_or(1)
     }
 
     fn uses_host_network(&self) -> bool {
-        self.definition["networks"][0]["mode"] == "host"
+        self.definition.networks == [Network::host()]
+    }
+}
+
+/// Adds an item to a list, unless the list has it.
+fn push_unique<T: PartialEq>(list: &mut Vec<T>, item: T) {
+    if !list.contains(&item) {
+        list.push(item);
     }
 }

@@ -4,9 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use mezzo_apps_model::{Detail, PathId};
-use serde_json::{Value, json};
 
-use crate::{Message, Messages};
+use crate::{Message, Messages, ServiceDefinition};
 
 /// The label that marks the apps of Compose files. Its value is the service's name.
 pub(crate) const SERVICE_LABEL: &str = "com.docker.compose.service";
@@ -16,8 +15,8 @@ pub(crate) const SERVICE_LABEL: &str = "com.docker.compose.service";
 #[derive(Default)]
 pub struct Translation {
     pub group: PathId,
-    /// A definition in Marathon's notation for each service of the active profiles.
-    pub definitions: Vec<Value>,
+    /// A definition for each service of the active profiles.
+    pub definitions: Vec<ServiceDefinition>,
     /// The values to store before the deployment, by the names that the definitions use.
     pub secrets: BTreeMap<String, Vec<u8>>,
     /// The local files whose content leaves the machine.
@@ -30,23 +29,16 @@ pub struct Translation {
 impl Translation {
     /// Returns the names in [`secrets`](Self::secrets) that the app `id` uses.
     pub fn secrets_of(&self, id: &PathId) -> Vec<String> {
-        let definition = self.definitions.iter().find(|definition| definition["id"] == id.as_str());
-        let entries = definition.and_then(|definition| definition["secrets"].as_object());
-        let sources =
-            entries.into_iter().flatten().filter_map(|(_, entry)| entry["source"].as_str());
+        let definition = self.definitions.iter().find(|definition| definition.id == *id);
+        let sources = definition.into_iter().flat_map(ServiceDefinition::secret_sources);
         sources.filter(|name| self.secrets.contains_key(*name)).map(str::to_owned).collect()
     }
 
     /// Writes the version of a secret into the app `id`, so that a new value changes the
     /// definition.
     pub fn pin_secret(&mut self, id: &PathId, name: &str, version: u64) {
-        let definition =
-            self.definitions.iter_mut().find(|definition| definition["id"] == id.as_str());
-        let entries = definition.and_then(|definition| definition["secrets"].as_object_mut());
-        for (_, entry) in entries.into_iter().flatten() {
-            if entry["source"] == name {
-                entry["source"] = json!(format!("{name}@{version}"));
-            }
+        if let Some(definition) = self.definitions.iter_mut().find(|other| other.id == *id) {
+            definition.pin_secret(name, version);
         }
     }
 
@@ -65,6 +57,6 @@ impl Translation {
     fn service_of<'a>(&self, path: &'a str) -> Option<(&str, &'a str)> {
         let (index, field) = path.strip_prefix("/(")?.split_once(')')?;
         let definition = self.definitions.get(index.parse::<usize>().ok()?)?;
-        Some((definition["labels"][SERVICE_LABEL].as_str()?, field))
+        Some((definition.service_name()?, field))
     }
 }

@@ -1,8 +1,9 @@
 //! `healthcheck`. As in Swarm, an unhealthy instance is replaced.
 
-use mezzo_apps_model::{HealthCheck, HealthCommand, HealthProtocol};
+use mezzo_apps_model::{HealthCheck, HealthCommand, HealthProtocol, Patch};
 
-use super::{Service, extension};
+use super::Service;
+use crate::definition::routed_ports;
 use crate::node::Node;
 use crate::report::EXTENSION;
 
@@ -49,7 +50,8 @@ pub(super) fn write(service: &mut Service<'_>) {
         return service.node.ignore(&["healthcheck"], "the service runs to completion");
     }
     if let Some(command) = command(&test) {
-        service.push("healthChecks", HealthCheck { command: Some(command), ..check });
+        let check = HealthCheck { command: Some(command), ..check };
+        service.definition.health_checks = Patch::Set(vec![check]);
     }
 }
 
@@ -81,17 +83,16 @@ fn command(test: &Node<'_>) -> Option<HealthCommand> {
 /// this check, so it kills nothing.
 fn check_routed_port(service: &mut Service<'_>) {
     let extension = &service.node.value[EXTENSION];
-    let routed =
-        [&service.definition["mezzo"], extension, &extension["mezzo"]].map(extension::routed_ports);
-    let Some(index) = routed.into_iter().flatten().min() else { return };
-    let Some(port) =
-        service.definition["container"]["portMappings"][index]["containerPort"].as_u64()
-    else {
-        return;
-    };
     if !extension["healthChecks"].is_null() {
         return;
     }
+
+    let published = service.definition.mezzo.routes.iter().map(|route| route.port_index);
+    let added = [extension, &extension["mezzo"]].into_iter().flat_map(routed_ports);
+    let Some(index) = published.chain(added).min() else { return };
+    let mappings = service.definition.container.port_mappings.as_deref().unwrap_or_default();
+    let Some(port) = mappings.get(index).map(|mapping| mapping.container_port) else { return };
+
     service.node.note(format!(
         "has no healthcheck, so it is ready when its port {port} accepts connections"
     ));
@@ -104,5 +105,5 @@ fn check_routed_port(service: &mut Service<'_>) {
         max_consecutive_failures: 0,
         ..HealthCheck::default()
     };
-    service.push("healthChecks", check);
+    service.definition.health_checks = Patch::Set(vec![check]);
 }

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::{Value, json};
+use mezzo_apps_model::{GiveUp, Instances, JobFields, RestartPolicy, Seconds};
+use serde_json::Value;
 
 use super::Service;
 use crate::node::Node;
@@ -54,34 +55,39 @@ pub(super) fn write(service: &mut Service<'_>) {
     let count = replicas.count().unwrap_or(1);
     let Policy { origin, restart, attempts } = Policy::read(service.node);
     let swarm = deploy.get("restart_policy");
-    service.set("backoffSeconds", swarm.get("delay").seconds());
+    service.definition.backoff_seconds = swarm.get("delay").seconds();
     let window = swarm.get("window").seconds().filter(|seconds| *seconds > 0);
     if is_job(service.project, service.name, service.node) {
         if restart == Some(Restart::Always) {
             origin.error("must be \"no\" or on-failure in a service that runs to completion");
         }
         let retries = attempts.unwrap_or(if restart.is_some() { JOB_RETRIES } else { 0 });
-        let job = json!({
-            "runOnDeploy": true, "completions": count, "parallelism": count, "retries": retries,
+        service.definition.mezzo.job = Some(JobFields {
+            completions: Some(count),
+            parallelism: Some(count),
+            retries: Some(retries),
+            run_on_deploy: Some(true),
+            ..JobFields::default()
         });
-        service.set("mezzo/job", job);
     } else {
-        service.set("instances", count);
+        service.definition.instances = Some(count);
         if let Some(attempts) = attempts {
-            service.set("mezzo/restart", json!({ "attempts": attempts, "within": window }));
+            let within = window.map(|seconds| Seconds::new(seconds.into()));
+            service.definition.mezzo.restart =
+                Some(RestartPolicy { attempts, within, then: GiveUp::Stop });
         }
         if restart == Some(Restart::OnFailure) {
             origin.note("the service is also restarted after it exits with 0");
         }
     }
-    if service.definition["mezzo"]["restart"].is_null() {
+    if service.definition.mezzo.restart.is_none() {
         swarm.ignore(
             &["window"],
             "it applies only to the max_attempts of a service that keeps running",
         );
     }
     if mode == Some("global") {
-        service.set("mezzo/instances", "every");
+        service.definition.mezzo.instances = Some(Instances::Every);
         if count > 1 {
             replicas.error("cannot be combined with `mode: global`");
         }
@@ -150,5 +156,5 @@ fn dependencies(service: &mut Service<'_>) {
             None => entry.error(format!("the file has no service '{name}'")),
         }
     }
-    service.set("dependencies", ids);
+    service.definition.dependencies = ids;
 }

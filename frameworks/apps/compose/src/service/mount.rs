@@ -1,5 +1,7 @@
 //! Reads an item of a service's `volumes`, in the short or the long notation.
 
+use mezzo_apps_model::VolumeMode;
+
 use crate::node::Node;
 
 /// The modes by which no mount of a container reaches the host.
@@ -110,8 +112,7 @@ impl<'a> Mount<'a> {
         matches!(&self.source, Source::Named(name) if name == volume)
     }
 
-    /// Returns the access in Marathon's notation.
-    pub fn mode(&self) -> &'static str {
-        if self.is_read_only { "RO" } else { "RW" }
+    pub fn mode(&self) -> VolumeMode {
+        if self.is_read_only { VolumeMode::Ro } else { VolumeMode::Rw }
     }
 }

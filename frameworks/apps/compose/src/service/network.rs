@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use mezzo_apps_model::Network;
 use mezzo_types::CLUSTER_NETWORK;
-use serde_json::json;
 
 use super::Service;
 use crate::node::Node;
@@ -37,13 +37,14 @@ pub(super) fn write(service: &mut Service<'_>) {
                 &["networks", "container_name"],
                 "the service is not on the cluster network",
             );
-            return service.set("networks", [json!({ "mode": "host" })]);
+            service.definition.networks = vec![Network::host()];
+            return;
         }
         Some(other) => mode.error(format!(
             "'{other}' is not supported; connect by name, or run both containers as a pod"
         )),
     }
-    service.set("networks", [json!({ "mode": "container", "name": CLUSTER_NETWORK })]);
+    service.definition.networks = vec![Network::named(CLUSTER_NETWORK)];
     let project = service.project;
     if project.services.values().any(|other| joined(other) != joined(node))
         || joined(node).len() > 1
@@ -88,7 +89,7 @@ fn aliases(service: &mut Service<'_>) {
         }
     }
     own_names(service, &aliases);
-    service.set("mezzo/aliases", aliases);
+    service.definition.mezzo.aliases = Some(aliases);
 }
 
 /// Lets an instance reach itself by name. DNS answers with the stable address, on which a server

@@ -2,7 +2,7 @@
 
 use mezzo_apps_model::{App, Container, Docker, Parameter};
 
-use super::Service;
+use super::{Service, push_unique};
 use crate::node::Node;
 
 /// Keys with one value, and their parameters.
@@ -50,7 +50,7 @@ impl Service<'_> {
                 if request.is_root_equivalent() {
                     origin.warn("needs the permission to run tasks as root of the machine");
                 }
-                self.push("container/docker/parameters", parameter);
+                push_unique(&mut self.definition.container.docker.parameters, parameter);
             }
             Ok(_) => origin
                 .warn("has no effect, because logs are always files, which `mezzo app logs` reads"),

@@ -1,29 +1,36 @@
 //! Swarm's `deploy.placement`. The labels of nodes are the attributes of agents.
 
-use super::Service;
+use mezzo_toolkit::{Operator, Pattern};
+
+use super::{Service, push_unique};
 use crate::node::Node;
 
 pub(super) fn write(service: &mut Service<'_>) {
     let placement = service.node.get("deploy").get("placement");
     for item in placement.get("constraints").items() {
-        if let Some(constraint) = constraint(&item) {
-            service.push("constraints", constraint);
+        if let Some((field, operator)) = constraint(&item) {
+            constrain(service, &field, &operator);
         }
     }
     for item in placement.get("preferences").items() {
         let spread = item.get("spread").required();
         if let Some(field) = spread.text().and_then(|key| field(&key, &spread)) {
             spread.note(format!("only agents with the attribute '{field}' can run the service"));
-            service.push("constraints", [field.as_str(), "GROUP_BY"]);
+            constrain(service, &field, &Operator::GroupBy(None));
         }
     }
     if let Some(max @ 1..) = placement.get("max_replicas_per_node").count() {
-        service.push("constraints", ["hostname", "MAX_PER", &max.to_string()]);
+        constrain(service, "hostname", &Operator::MaxPer(max));
         service.is_exclusive = true;
     }
 }
 
-fn constraint(item: &Node<'_>) -> Option<[String; 3]> {
+fn constrain(service: &mut Service<'_>, field: &str, operator: &Operator) {
+    push_unique(&mut service.definition.constraints, operator.to_words(field));
+}
+
+/// Returns the agents' field that a constraint tests, and the test.
+fn constraint(item: &Node<'_>) -> Option<(String, Operator)> {
     let text = item.text()?;
     let is_equal = text.contains("==");
     let Some((key, value)) = text.split_once("==").or(text.split_once("!=")) else {
@@ -35,10 +42,11 @@ fn constraint(item: &Node<'_>) -> Option<[String; 3]> {
         ("node.role", true, "worker")
         | ("node.role", false, "manager")
         | ("node.platform.os", true, "linux") => None,
-        (key, true, value) => Some([field(key, item)?, "IS".to_owned(), value.to_owned()]),
-        (key, false, value) => {
-            Some([field(key, item)?, "UNLIKE".to_owned(), literal_pattern(value)])
-        }
+        (key, true, value) => Some((field(key, item)?, Operator::Is(value.to_owned()))),
+        (key, false, value) => match Pattern::new(&literal_pattern(value)) {
+            Ok(pattern) => Some((field(key, item)?, Operator::Unlike(pattern))),
+            Err(error) => item.fail(error),
+        },
     }
 }
 

@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 use mezzo_apps_model::routing::RESERVED_PORTS;
 use mezzo_apps_model::{PortMapping, Protocol, Route};
 
-use super::Service;
+use super::{Service, push_unique};
 use crate::Options;
 use crate::node::Node;
 
@@ -50,7 +50,7 @@ pub(super) fn write(service: &mut Service<'_>) {
             expose(&entry, &mut mappings);
         }
     }
-    service.set("container/portMappings", mappings);
+    service.definition.container.port_mappings = Some(mappings);
 }
 
 fn publish(
@@ -90,7 +90,7 @@ fn publish(
                 if let Some(refusal) = refusal(service.project.options, port, target) {
                     origin.error(refusal);
                 } else {
-                    service.push("mezzo/routes", route);
+                    push_unique(&mut service.definition.mezzo.routes, route);
                 }
             }
             Some(port) => {

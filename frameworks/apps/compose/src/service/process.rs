@@ -1,6 +1,6 @@
 //! The image, the command, the variables and the labels.
 
-use mezzo_apps_model::Labels;
+use mezzo_apps_model::{EnvValue, Labels};
 use mezzo_types::ADDRESS_VARIABLES_SWITCH;
 
 use super::Service;
@@ -29,11 +29,11 @@ pub(super) fn write(service: &mut Service<'_>) {
         ),
         words => arguments.extend(words.unwrap_or_default()),
     }
-    service.set("args", arguments);
-    service.set(
-        "taskKillGracePeriodSeconds",
-        node.get("stop_grace_period").seconds().unwrap_or(GRACE_SECONDS),
-    );
+    service.definition.args = Some(arguments);
+
+    let grace_seconds = node.get("stop_grace_period").seconds().unwrap_or(GRACE_SECONDS);
+    service.definition.task_kill_grace_period_seconds = Some(grace_seconds);
+
     environment(service);
     labels(service);
 }
@@ -53,10 +53,11 @@ fn image(service: &mut Service<'_>) {
         (None, true) => node.get("image").error("is missing"),
     }
     // With a placeholder, the scheduler can check the other settings.
-    service.set("container/docker/image", image.as_deref().unwrap_or("missing"));
+    let docker = &mut service.definition.container.docker;
+    docker.image = Some(image.unwrap_or_else(|| "missing".to_owned()));
     match node.get("pull_policy").text().as_deref() {
         None | Some("missing" | "if_not_present") => {}
-        Some("always") => service.set("container/docker/forcePullImage", true),
+        Some("always") => docker.force_pull_image = Some(true),
         Some(_) => node.ignore(&["pull_policy"], "agents know only 'always' and 'missing'"),
     }
 }
@@ -100,7 +101,8 @@ fn environment(service: &mut Service<'_>) {
         };
     }
     variables.entry(ADDRESS_VARIABLES_SWITCH.to_owned()).or_insert(false.to_string());
-    service.set("env", variables);
+    service.definition.env =
+        variables.into_iter().map(|(name, value)| (name, EnvValue::Text(value))).collect();
 }
 
 fn read_env_file(
@@ -137,5 +139,5 @@ fn labels(service: &mut Service<'_>) {
         }
     }
     labels.insert(SERVICE_LABEL.to_owned(), service.name.to_owned());
-    service.set("labels", labels);
+    service.definition.labels = labels;
 }

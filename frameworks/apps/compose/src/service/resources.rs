@@ -1,5 +1,7 @@
 //! CPUs, memory and GPUs.
 
+use mezzo_apps_model::{Limit, Patch};
+
 use super::Service;
 use crate::node::Node;
 
@@ -24,7 +26,8 @@ pub(super) fn write(service: &mut Service<'_>) {
     let reserved = reservations.get("memory").or(node.get("mem_reservation"));
     memory(service, &reserved, &limits.get("memory").or(node.get("mem_limit")));
     let devices = [node.get("gpus").items(), reservations.get("devices").items()].concat();
-    service.set("gpus", devices.iter().filter_map(gpu_count).fold(0, u32::saturating_add));
+    service.definition.gpus =
+        Some(devices.iter().filter_map(gpu_count).fold(0, u32::saturating_add));
 }
 
 fn cpus(service: &mut Service<'_>, reservation: &Node<'_>, limit: &Node<'_>) {
@@ -34,11 +37,11 @@ fn cpus(service: &mut Service<'_>, reservation: &Node<'_>, limit: &Node<'_>) {
         node.parse("a number such as 0.5", parse).filter(|cpus| *cpus > 0.0)
     };
     let limit = amount(limit);
-    service.set("cpus", amount(reservation).unwrap_or(DEFAULT_CPUS.min(limit.unwrap_or(f64::MAX))));
-    match limit {
-        Some(limit) => service.set("resourceLimits/cpus", limit),
-        None => service.set("resourceLimits/cpus", "unlimited"),
-    }
+    let reserved = amount(reservation).unwrap_or(DEFAULT_CPUS.min(limit.unwrap_or(f64::MAX)));
+
+    service.definition.cpus = Some(reserved);
+    service.definition.resource_limits.cpus =
+        Patch::Set(limit.map_or(Limit::Unlimited, Limit::Amount));
 }
 
 fn memory(service: &mut Service<'_>, reservation: &Node<'_>, limit: &Node<'_>) {
@@ -50,9 +53,9 @@ fn memory(service: &mut Service<'_>, reservation: &Node<'_>, limit: &Node<'_>) {
         ));
         max
     });
-    service.set("mem", reserved);
+    service.definition.mem = Some(reserved as f64);
     if max > reserved {
-        service.set("resourceLimits/mem", max);
+        service.definition.resource_limits.mem = Some(Limit::Amount(max as f64));
     } else if max < reserved {
         reservation.error(format!("is {reserved} MiB, but must be at most the limit of {max} MiB"));
     }

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use mezzo_apps_model::{ConfigFile, FileMode};
+use mezzo_apps_model::{ConfigFile, FileMode, Volume};
 use mezzo_types::{FileRequest, SECRET_BYTES_MAX, SecretName};
-use serde_json::json;
 
 use super::Service;
 use crate::content::{Content, Source};
@@ -93,10 +92,10 @@ fn secret_name(service: &mut Service<'_>, reference: &Reference<'_>) -> Option<S
 }
 
 fn mount_secret(service: &mut Service<'_>, key: &str, name: &str, reference: &Reference<'_>) {
-    service.field("secrets")[key] = json!({ "source": name });
-    service.push("container/volumes", json!({ "containerPath": reference.target, "secret": key }));
+    service.definition.add_secret(key, name);
+    service.add_volume(Volume::secret(&reference.target, key));
     if let Some(mode) = reference.mode {
-        service.field("mezzo/secretFileModes")[&reference.target] = json!(mode);
+        service.definition.mezzo.secret_file_modes.insert(reference.target.clone(), Some(mode));
     }
 }
 
@@ -115,9 +114,7 @@ fn mount_config(service: &mut Service<'_>, reference: &Reference<'_>) {
         }
     };
     match file {
-        Ok(file) => {
-            service.push("mezzo/files", ConfigFile { mode: mode.or(file.mode), ..file });
-        }
+        Ok(file) => service.add_file(ConfigFile { mode: mode.or(file.mode), ..file }),
         Err(error) => content.node.error(error),
     }
 }

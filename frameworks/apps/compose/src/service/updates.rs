@@ -1,6 +1,6 @@
 //! Swarm's `deploy.update_config`.
 
-use serde_json::json;
+use mezzo_apps_model::{OnFailure, Seconds, UpgradeFields};
 
 use super::Service;
 
@@ -15,11 +15,11 @@ pub(super) fn write(service: &mut Service<'_>) {
     }
     let config = deploy.get("update_config");
     config.ignore(&["max_failure_ratio"], "x-mezzo.maxFailures decides when an update fails");
-    service.set("mezzo/onFailure", config.get("failure_action").choice(&["rollback", "pause"]));
-    service.set(
-        "mezzo/minHealthyTime",
-        config.get("monitor").seconds().max(config.get("delay").seconds()),
-    );
+
+    let settings = &mut service.definition.mezzo;
+    settings.on_failure = config.get("failure_action").parse("'rollback' or 'pause'", on_failure);
+    let healthy_seconds = config.get("monitor").seconds().max(config.get("delay").seconds());
+    settings.min_healthy_time = healthy_seconds.map(|seconds| Seconds::new(seconds.into()));
 
     let order = config.get("order").choice(&["start-first", "stop-first"]);
     let parallelism = config.get("parallelism").count();
@@ -30,7 +30,7 @@ pub(super) fn write(service: &mut Service<'_>) {
         );
     }
     let stops_first = service.is_exclusive || order == Some("stop-first");
-    let replicas = service.replicas().max(1) as f64;
+    let replicas = f64::from(service.replicas().max(1));
     let share = |count: u32| (f64::from(count) / replicas + TINY_SHARE).min(1.0);
     // A new strategy replaces all instances, so it depends on the number of replicas only where it
     // must.
@@ -47,8 +47,14 @@ pub(super) fn write(service: &mut Service<'_>) {
         (true, None) if replicas > 1.0 => (0.5, 0.0),
         (true, count) => (1.0 - share(count.unwrap_or(1)), 0.0),
     };
-    service.set(
-        "upgradeStrategy",
-        json!({ "minimumHealthCapacity": minimum, "maximumOverCapacity": over }),
-    );
+    service.definition.upgrade_strategy =
+        UpgradeFields { minimum_health_capacity: Some(minimum), maximum_over_capacity: Some(over) };
+}
+
+fn on_failure(action: &str) -> Option<OnFailure> {
+    match action {
+        "rollback" => Some(OnFailure::Rollback),
+        "pause" => Some(OnFailure::Pause),
+        _ => None,
+    }
 }

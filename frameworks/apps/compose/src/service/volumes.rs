@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use mezzo_apps_model::ExternalVolume;
-use serde_json::{Value, json};
+use mezzo_apps_model::{ExternalVolume, UnreachableStrategy, Volume};
+use serde_json::Value;
 
 use super::Service;
 use super::mount::{Mount, Source};
@@ -11,8 +11,6 @@ use crate::local::Tree;
 use crate::node::Node;
 use crate::report::Report;
 use crate::volume::NamedVolume;
-
-const FIELD: &str = "container/volumes";
 
 pub(super) fn write(service: &mut Service<'_>) {
     let mounts = Mount::all(service.node);
@@ -26,7 +24,7 @@ pub(super) fn write(service: &mut Service<'_>) {
             Source::Anonymous => anonymous_volume(service, mount),
             Source::Named(key) => named_volume(service, mount, key),
             Source::Tmpfs(options) => {
-                let mode = mount.mode().to_lowercase();
+                let mode = if mount.is_read_only { "ro" } else { "rw" };
                 service.parameter("tmpfs", format!("{target}:{mode}{options}"), origin);
             }
             Source::Path(path) if path.ends_with("docker.sock") => origin.error(
@@ -62,7 +60,7 @@ fn host_path(service: &mut Service<'_>, mount: &Mount<'_>, path: &str) {
          --allowed-host-paths"
     ));
     service.is_exclusive |= !mount.is_read_only;
-    service.push(FIELD, entry(mount, "hostPath", json!(path)));
+    service.add_volume(Volume::host(&mount.target, path, mount.mode()));
 }
 
 fn local_copy(service: &mut Service<'_>, mount: &Mount<'_>, path: &str, all: &[Mount<'_>]) {
@@ -91,7 +89,7 @@ fn local_copy(service: &mut Service<'_>, mount: &Mount<'_>, path: &str, all: &[M
             origin.warn(format!("{} looks confidential; pass it in `secrets`", source.display()));
         }
         service.output.uploads.insert(source);
-        service.push("mezzo/files", file);
+        service.add_file(file);
     }
 }
 
@@ -134,11 +132,10 @@ fn persistent_volume(
         mount.origin.warn("each replica gets a separate volume");
     }
     service.is_exclusive = true;
-    service
-        .push(FIELD, json!({ "containerPath": key, "persistent": { "size": volume.size_mb() } }));
+    service.add_volume(Volume::persistent(key, volume.size_mb()));
     // Only one user may enter the volume itself. A subdirectory gets the permissions that the image
     // expects.
-    service.push(FIELD, entry(mount, "hostPath", json!(format!("{key}/_data"))));
+    service.add_volume(Volume::host(&mount.target, &format!("{key}/_data"), mount.mode()));
 }
 
 fn plugin_volume(
@@ -158,9 +155,11 @@ fn plugin_volume(
     // A database must not run twice, even if its backup shares the volume.
     if writes && !is_replicated {
         service.is_exclusive = true;
-        service.set("unreachableStrategy", volume.shared.then_some("disabled"));
+        if volume.shared {
+            service.definition.unreachable_strategy = Some(UnreachableStrategy::Disabled);
+        }
     }
-    service.push(FIELD, entry(mount, "external", json!(volume)));
+    service.add_volume(Volume::external(&mount.target, volume, mount.mode()));
 }
 
 /// Counts the services that write to a volume. All profiles count, so that `--profile` restarts no
@@ -171,9 +170,4 @@ fn writers(services: &Value, key: &str) -> usize {
     let services = Node { value: services, path: String::new(), report }.entries();
     let writes = |mount: &Mount<'_>| mount.is_of(key) && !mount.is_read_only;
     services.iter().filter(|(_, node)| Mount::all(node).iter().any(writes)).count()
-}
-
-/// Returns an item of `container.volumes`.
-fn entry(mount: &Mount<'_>, kind: &str, source: Value) -> Value {
-    json!({ "containerPath": mount.target, kind: source, "mode": mount.mode() })
 }

@@ -1,0 +1,123 @@
+//! The finished definition of a service.
+
+use mezzo_apps_model::{AppDefinition, PathId, Route};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::translation::SERVICE_LABEL;
+
+/// The definition of a service, merged with its `x-mezzo`.
+///
+/// That key may hold any field, in any notation, with valid or invalid values. Only the scheduler's
+/// parser can judge them, so the result is JSON. The methods skip values that they cannot read.
+#[derive(Debug, PartialEq, Serialize)]
+#[serde(transparent)]
+pub struct ServiceDefinition {
+    #[serde(skip)]
+    pub(crate) id: PathId,
+    json: Value,
+}
+
+impl ServiceDefinition {
+    pub(crate) fn new(definition: &AppDefinition) -> ServiceDefinition {
+        ServiceDefinition { id: definition.id.clone(), json: definition.to_json() }
+    }
+
+    /// Returns the definition in Marathon's notation.
+    pub fn json(&self) -> &Value {
+        &self.json
+    }
+
+    /// Merges the user's fields into the definition.
+    pub(crate) fn merge(&mut self, fields: Value) {
+        merge(&mut self.json, fields);
+    }
+
+    /// Merges the user's settings into the key `mezzo`.
+    pub(crate) fn merge_settings(&mut self, settings: Value) {
+        merge(&mut self.json["mezzo"], settings);
+    }
+
+    /// Removes the settings of routes whose value is an empty string.
+    pub(crate) fn remove_empty_route_settings(&mut self) {
+        let Some(Value::Array(routes)) = self.json.pointer_mut("/mezzo/routes") else { return };
+        for route in routes.iter_mut().filter_map(Value::as_object_mut) {
+            route.retain(|_, value| *value != "");
+        }
+    }
+
+    /// Gives each routed port a host port. Returns false if a route leads to a missing port.
+    pub(crate) fn publish_routed_ports(&mut self) -> bool {
+        let uses_host_network = self.json["networks"][0]["mode"] == "host";
+
+        let mut has_all_ports = true;
+        for index in routed_ports(&self.json["mezzo"]) {
+            let path = format!("/container/portMappings/{index}");
+            if let Some(Value::Object(mapping)) = self.json.pointer_mut(&path) {
+                mapping.entry("hostPort").or_insert(0.into());
+            } else if !uses_host_network {
+                has_all_ports = false;
+            }
+        }
+        has_all_ports
+    }
+
+    pub(crate) fn service_name(&self) -> Option<&str> {
+        self.json["labels"][SERVICE_LABEL].as_str()
+    }
+
+    pub(crate) fn dependencies(&self) -> impl Iterator<Item = &str> {
+        self.json["dependencies"].as_array().into_iter().flatten().filter_map(Value::as_str)
+    }
+
+    pub(crate) fn secret_sources(&self) -> impl Iterator<Item = &str> {
+        let entries = self.json["secrets"].as_object().into_iter().flatten();
+        entries.filter_map(|(_, entry)| entry["source"].as_str())
+    }
+
+    /// Appends `version` to each reference to the secret `name`.
+    pub(crate) fn pin_secret(&mut self, name: &str, version: u64) {
+        for (_, entry) in self.json["secrets"].as_object_mut().into_iter().flatten() {
+            if entry["source"] == name {
+                entry["source"] = format!("{name}@{version}").into();
+            }
+        }
+    }
+
+    pub(crate) fn has_volume_at(&self, path: &str) -> bool {
+        self.volumes().any(|volume| volume["containerPath"] == path)
+    }
+
+    /// Returns whether the service writes to the external volume `name`.
+    pub(crate) fn writes_to(&self, name: &str) -> bool {
+        self.volumes().any(|volume| volume["mode"] == "RW" && volume["external"]["name"] == name)
+    }
+
+    fn volumes(&self) -> impl Iterator<Item = &Value> {
+        self.json["container"]["volumes"].as_array().into_iter().flatten()
+    }
+}
+
+/// Returns the indexes of the ports that the `routes` of `settings` lead to. The scheduler reports
+/// invalid routes.
+pub(crate) fn routed_ports(settings: &Value) -> Vec<usize> {
+    let routes = settings["routes"].as_array().into_iter().flatten();
+    let parse = |route: &Value| match route {
+        Value::String(url) => url.parse().ok(),
+        _ => Route::deserialize(route).ok(),
+    };
+    routes.filter_map(parse).map(|route: Route| route.port_index).collect()
+}
+
+/// Merges mappings, appends to lists, and replaces other values.
+fn merge(target: &mut Value, addition: Value) {
+    match (target, addition) {
+        (Value::Object(fields), Value::Object(additions)) => {
+            for (key, value) in additions {
+                merge(fields.entry(key).or_insert(Value::Null), value);
+            }
+        }
+        (Value::Array(items), Value::Array(additions)) => items.extend(additions),
+        (target, addition) => *target = addition,
+    }
+}
