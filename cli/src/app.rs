@@ -219,7 +219,7 @@ impl<F: clap::Args> Definition<F> {
     ) -> Result<(), Failure> {
         let id = self.app.id(client)?;
         let mut draft = match mode {
-            ApplyMode::Update => Draft::update(&client.status(&id).await?.app),
+            ApplyMode::Update => Draft::update(client.status(&id).await?.app),
             _ => self.task.defaults(&id, &client.global)?,
         };
         self.task.write(&mut draft)?;
@@ -228,11 +228,11 @@ impl<F: clap::Args> Definition<F> {
             draft.prefers_cluster_network() && client.network(&PathId::root()).await?.enabled;
         write(&self.specific, &mut draft);
         self.network.check_update(&draft)?;
-        let definition = match mode {
-            ApplyMode::Update => draft.into_json(),
-            _ => Defaults::of(&client.global).complete(draft.into_json()),
-        };
-        deploy::apply(client, definition, mode, &self.deploy).await
+
+        if mode != ApplyMode::Update {
+            Defaults::of(&client.global).fill_in(&mut draft.changes);
+        }
+        deploy::apply(client, draft.into_json(), mode, &self.deploy).await
     }
 }
 

@@ -5,8 +5,8 @@
 
 use std::str::FromStr;
 
-use mezzo_apps_model::{PathId, PathIdError};
-use serde_json::{Value, json};
+use mezzo_apps_model::{AppDefinition, PathId, PathIdError};
+use serde_json::Value;
 
 use crate::arguments::Global;
 use crate::output::failure::Failure;
@@ -42,8 +42,18 @@ impl<'a> Defaults<'a> {
         Self { role: global.default_role.as_deref(), user: global.default_user.as_deref() }
     }
 
-    /// Completes an app, a group, or a list of these. Invalid parts stay unchanged, for the
-    /// scheduler to report.
+    /// Completes a new definition from flags.
+    pub(super) fn fill_in(&self, definition: &mut AppDefinition) {
+        if definition.role.is_none() {
+            definition.role = self.role_of(&definition.id).map(str::to_owned);
+        }
+        if definition.user.is_none() && definition.container.docker.image.is_none() {
+            definition.user = self.user.map(str::to_owned);
+        }
+    }
+
+    /// Completes a user's document: an app, a group, or a list of these. Unknown and invalid parts
+    /// stay unchanged, for the scheduler to report.
     pub(super) fn complete(&self, mut definition: Value) -> Value {
         if self.role.is_some() || self.user.is_some() {
             self.complete_member(&mut definition, &self.group());
@@ -55,6 +65,11 @@ impl<'a> Defaults<'a> {
     /// `*`.
     pub(super) fn group(&self) -> PathId {
         self.role.and_then(|role| role.parse().ok()).unwrap_or_default()
+    }
+
+    /// Returns the context's role if the app lies in that role's group.
+    fn role_of(&self, id: &PathId) -> Option<&str> {
+        if id.top_level_group() == Some(self.group()) { self.role } else { None }
     }
 
     fn complete_member(&self, member: &mut Value, parent: &PathId) {
@@ -87,18 +102,20 @@ impl<'a> Defaults<'a> {
                 make_absolute(path, parent);
             }
         }
-        if app["role"].is_null() && id.top_level_group() == Some(self.group()) {
-            app["role"] = json!(self.role);
+        if app["role"].is_null()
+            && let Some(role) = self.role_of(id)
+        {
+            app["role"] = role.into();
         }
         if app["user"].is_null() && self.user.is_some() && !has_image(app) {
-            app["user"] = json!(self.user);
+            app["user"] = self.user.into();
         }
     }
 }
 
 fn make_absolute(path: &mut Value, group: &PathId) -> Option<PathId> {
     let id = group.join(path.as_str()?).ok()?;
-    *path = json!(id);
+    *path = id.as_str().into();
     Some(id)
 }
 
@@ -111,6 +128,8 @@ fn has_image(app: &Value) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]

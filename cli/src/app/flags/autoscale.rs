@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use mezzo_apps_model::{LoadMetric, Seconds};
+use mezzo_apps_model::{AutoscaleFields, LoadMetric, Patch, Seconds, TargetFields};
 use mezzo_types::parse_seconds;
-use serde_json::{Value, json};
 
 use super::Draft;
 use crate::output::failure::warn;
@@ -41,34 +40,52 @@ impl AutoscaleFlags {
     pub(super) fn write(&self, draft: &mut Draft) {
         let has_settings =
             !self.target.is_empty() || self.idle_after.or(self.scale_down_after).is_some();
+        let mut fields = AutoscaleFields {
+            target: self.targets(),
+            scale_down_after: self.scale_down_after.map(Seconds),
+            ..AutoscaleFields::default()
+        };
+
         match self.autoscale {
             Some(Bounds::Range { min, max }) => {
-                draft.set("mezzo/autoscale", json!({ "min": min, "max": max }));
+                fields.min = Some(min);
+                fields.max = Some(max);
                 if min > 0 {
-                    *draft.field("mezzo/autoscale/idleAfter") = Value::Null;
+                    fields.idle_after = Patch::Remove;
                 }
             }
             Some(Bounds::Off) => {
-                *draft.field("mezzo/autoscale") = Value::Null;
+                draft.changes.mezzo.autoscale = Patch::Remove;
                 if has_settings {
                     warn("with `--autoscale off`, the other autoscaling flags have no effect");
                 }
                 return;
             }
-            None if has_settings && draft.get("mezzo/autoscale").is_null() => {
-                warn("the autoscaling flags need `--autoscale MIN-MAX`");
-            }
-            None => {}
+            None if !has_settings => return,
+            None if draft.has_stored_autoscaling() => {}
+            None => warn("the autoscaling flags need `--autoscale MIN-MAX`"),
         }
-        if !self.target.is_empty() {
-            for metric in LoadMetric::ALL {
-                let given = self.target.iter().rfind(|(named, _)| *named == metric);
-                draft.field("mezzo/autoscale/target")[metric.field()] =
-                    json!(given.map(|(_, value)| value));
-            }
+
+        if let Some(time) = self.idle_after {
+            fields.idle_after = Patch::Set(Seconds(time));
         }
-        draft.set("mezzo/autoscale/idleAfter", self.idle_after.map(Seconds));
-        draft.set("mezzo/autoscale/scaleDownAfter", self.scale_down_after.map(Seconds));
+        draft.changes.mezzo.autoscale = Patch::Set(fields);
+    }
+
+    fn targets(&self) -> TargetFields {
+        if self.target.is_empty() {
+            return TargetFields::default();
+        }
+
+        let target = |metric| match self.target.iter().rfind(|(named, _)| *named == metric) {
+            Some((_, value)) => Patch::Set(*value),
+            None => Patch::Remove,
+        };
+        TargetFields {
+            cpu: target(LoadMetric::Cpu),
+            concurrency: target(LoadMetric::Concurrency),
+            run_queue_delay: target(LoadMetric::RunQueueDelay),
+        }
     }
 }
 

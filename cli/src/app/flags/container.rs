@@ -1,13 +1,15 @@
 //! The flags for the image and the volumes.
 
-use mezzo_apps_model::ExternalVolume;
-use serde_json::{Value, json};
+use mezzo_apps_model::{Engine, ExternalVolume, Parameter, SecretRef, Volume, VolumeMode};
 
 use super::Draft;
 use crate::arguments::external_volume::{ExternalVolumeError, ExternalVolumeFlag};
 use crate::arguments::local_file::check_volume_source;
 use crate::output::failure::Failure;
 use crate::task::run::parse_docker_option;
+
+/// The key of `--pull-secret` in the definition's `secrets`.
+const PULL_SECRET_KEY: &str = "pull-config";
 
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Container")]
@@ -41,38 +43,39 @@ pub(super) struct ContainerFlags {
     /// volume of a plugin; opt=KEY=VALUE passes an option to the plugin, and shared allows several
     /// writers at once.
     #[arg(short, long, value_name = "SOURCE:TARGET[:OPTIONS]", value_parser = parse_volume)]
-    volume: Vec<Value>,
+    volume: Vec<Volume>,
 }
 
 impl ContainerFlags {
     /// Refuses a local file as a volume, unless the app fetches files into its sandbox.
     pub(super) fn check_volumes(&self, draft: &Draft) -> Result<(), Failure> {
-        if !draft.get("fetch")[0].is_null() {
+        if draft.fetches_files() {
             return Ok(());
         }
         for volume in &self.volume {
-            let path = |key: &str| volume[key].as_str().unwrap_or_default();
-            check_volume_source(path("hostPath"), path("containerPath"))?;
+            let source = volume.host_path.as_deref().unwrap_or_default();
+            check_volume_source(source, &volume.container_path)?;
         }
         Ok(())
     }
 
     pub(super) fn write(&self, draft: &mut Draft) {
-        if self.image.is_some() && draft.get("container/docker").is_null() {
-            draft.set("container/type", "DOCKER");
+        if self.image.is_some() && !draft.has_docker() {
+            draft.changes.container.engine = Some(Engine::Docker);
         }
-        draft.set("container/docker/image", &self.image);
-        draft.set("container/docker/forcePullImage", self.always_pull.then_some(true));
-        draft.set(
-            "container/docker/pullConfig/secret",
-            self.pull_secret.as_ref().and(Some("pull-config")),
-        );
-        draft.set("secrets/pull-config/source", &self.pull_secret);
+
+        let docker = &mut draft.changes.container.docker;
+        docker.image.clone_from(&self.image);
+        docker.force_pull_image = self.always_pull.then_some(true);
+        if let Some(source) = &self.pull_secret {
+            docker.pull_config = Some(SecretRef { secret: PULL_SECRET_KEY.to_owned() });
+            draft.changes.add_secret(PULL_SECRET_KEY, source);
+        }
+
         let entrypoint = self.entrypoint.clone().map(|program| ("entrypoint".to_owned(), program));
-        let options = self.docker_option.iter().chain(&entrypoint);
-        let parameters = options.map(|(key, value)| json!({ "key": key, "value": value }));
-        draft.merge_list("container/docker/parameters", "key", parameters.collect());
-        draft.merge_list("container/volumes", "containerPath", self.volume.clone());
+        let options = self.docker_option.iter().cloned().chain(entrypoint);
+        draft.add_parameters(options.map(|(key, value)| Parameter { key, value }).collect());
+        draft.add_volumes(self.volume.clone());
     }
 }
 
@@ -88,20 +91,20 @@ enum VolumeError {
     External(#[from] ExternalVolumeError),
 }
 
-fn parse_volume(text: &str) -> Result<Value, VolumeError> {
+fn parse_volume(text: &str) -> Result<Volume, VolumeError> {
     if let Some(flag) = ExternalVolumeFlag::parse(text)? {
         let mut external = ExternalVolume::new(flag.name, flag.driver, flag.options);
         external.shared = flag.shared;
-        let mode = if flag.read_only { "RO" } else { "RW" };
-        return Ok(json!({ "external": external, "containerPath": flag.target, "mode": mode }));
+        let mode = if flag.read_only { VolumeMode::Ro } else { VolumeMode::Rw };
+        return Ok(Volume::external(flag.target, external, mode));
     }
     let (source, target, mode) = match Vec::from_iter(text.split(':'))[..] {
-        [source, target] | [source, target, "rw"] => (source, target, "RW"),
-        [source, target, "ro"] => (source, target, "RO"),
+        [source, target] | [source, target, "rw"] => (source, target, VolumeMode::Rw),
+        [source, target, "ro"] => (source, target, VolumeMode::Ro),
         _ => return Err(VolumeError::Syntax),
     };
     if !source.starts_with(['/', '.']) {
         return Err(VolumeError::NoDriver);
     }
-    Ok(json!({ "hostPath": source, "containerPath": target, "mode": mode }))
+    Ok(Volume::host(target, source, mode))
 }

@@ -1,14 +1,10 @@
 //! The flags for configuration files.
 
 use mezzo_apps_model::ConfigFile;
-use serde::Deserialize;
-use serde_json::{Value, json};
 
 use super::Draft;
 use crate::arguments::local_file::read_file_flag;
 use crate::output::failure::Failure;
-
-const FIELD: &str = "mezzo/files";
 
 #[derive(Debug, clap::Args)]
 pub(super) struct FileFlags {
@@ -32,10 +28,10 @@ impl FileFlags {
         if self.file.is_empty() && self.file_rm.is_empty() {
             return Ok(());
         }
-        let stored = Option::<Vec<ConfigFile>>::deserialize(draft.get(FIELD));
-        let mut files = stored.map_err(|error| Failure::of(&error))?.unwrap_or_default();
+
+        let mut files = draft.files().to_vec();
         for path in &self.file_rm {
-            if !files.iter().any(|file| file.path == *path) && !remove_secret_file(draft, path) {
+            if !files.iter().any(|file| file.path == *path) && !draft.remove_secret_file(path) {
                 let problem = format!("invalid --file-rm {path}: the definition has no such file");
                 return Err(Failure::new(problem).hint("`mezzo app show NAME` lists the files"));
             }
@@ -54,62 +50,43 @@ impl FileFlags {
                 None => files.push(new.clone()),
             }
         }
-        *draft.field(FIELD) = json!(files);
+        draft.changes.mezzo.files = Some(files);
         Ok(())
     }
 }
 
-/// Returns false if no secret is mounted at `path`.
-fn remove_secret_file(draft: &mut Draft, path: &str) -> bool {
-    let mut volumes = draft.get("container/volumes").as_array().cloned().unwrap_or_default();
-    let is_file = |volume: &Value| volume["containerPath"] == path && volume["secret"].is_string();
-    let Some(position) = volumes.iter().position(is_file) else { return false };
-    volumes.remove(position);
-    *draft.field("container/volumes") = json!(volumes);
-    if !draft.stored["mezzo"]["secretFileModes"][path].is_null() {
-        draft.field("mezzo/secretFileModes")[path] = Value::Null;
-    }
-    true
-}
-
 #[cfg(test)]
 mod tests {
+    use mezzo_apps_model::App;
+
     use super::*;
 
     fn file(path: &str, content: &str) -> ConfigFile {
         ConfigFile { path: path.to_owned(), content: content.to_owned(), ..ConfigFile::default() }
     }
 
-    fn update(sent: Vec<ConfigFile>, removed: &[&str]) -> Option<Value> {
-        let stored = json!({ "mezzo": { "files": [file("a", "1"), file("b", "1")] } });
-        let mut draft = Draft { stored, ..Draft::new(json!({})) };
+    fn update(sent: Vec<ConfigFile>, removed: &[&str]) -> Option<Vec<ConfigFile>> {
+        let mut stored = App::default();
+        stored.mezzo.files = vec![file("a", "1"), file("b", "1")];
+        let mut draft = Draft::update(stored);
+
         let file_rm = removed.iter().map(|&path| path.to_owned()).collect();
         FileFlags { file: sent, file_rm }.write(&mut draft).ok()?;
-        Some(draft.get(FIELD).clone())
-    }
-
-    #[test]
-    fn removes_secret_files_but_no_other_volumes() {
-        let data = json!({ "containerPath": "data", "persistent": { "size": 1 } });
-        let volumes = json!([data, { "containerPath": "key", "secret": "file:key" }]);
-        let stored = json!({ "container": { "volumes": volumes } });
-        let mut draft = Draft { stored, ..Draft::new(json!({})) };
-        assert!(remove_secret_file(&mut draft, "key") && !remove_secret_file(&mut draft, "data"));
-        assert_eq!(*draft.get("container/volumes"), json!([data]));
+        draft.changes.mezzo.files
     }
 
     #[test]
     fn new_content_keeps_the_options() {
         let script =
             |content| ConfigFile { template: true, mode: "755".parse().ok(), ..file("a", content) };
-        assert_eq!(update(vec![script("2"), file("a", "3")], &["b"]), Some(json!([script("3")])));
+        assert_eq!(update(vec![script("2"), file("a", "3")], &["b"]), Some(vec![script("3")]));
     }
 
     #[test]
     fn replaces_adds_and_removes_files() {
-        let expected = json!([file("a", "2"), file("b", "1"), file("c", "2")]);
+        let expected = vec![file("a", "2"), file("b", "1"), file("c", "2")];
         assert_eq!(update(vec![file("c", "2"), file("a", "2")], &[]), Some(expected));
-        assert_eq!(update(Vec::new(), &["a", "b"]), Some(json!([])));
+        assert_eq!(update(Vec::new(), &["a", "b"]), Some(Vec::new()));
         assert_eq!(update(Vec::new(), &["c"]), None);
     }
 }

@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
-use mezzo_apps_model::Seconds;
+use mezzo_apps_model::{JobFields, Overlap, ScheduleFields, Seconds};
 use mezzo_sdk::Port;
-use serde_json::json;
 
-use super::{Draft, network, ports};
+use super::{Draft, network, one_of, ports};
 use crate::arguments::values::positive_duration;
 use crate::task::run::parse_published_port;
+
+const OVERLAPS: &[(&str, Overlap)] =
+    &[("forbid", Overlap::Forbid), ("allow", Overlap::Allow), ("replace", Overlap::Replace)];
 
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Job")]
@@ -42,8 +44,8 @@ pub(crate) struct JobFlags {
     time_zone: Option<String>,
 
     /// Treatment of a scheduled run while an earlier run is active [default: forbid]
-    #[arg(long, value_name = "RULE", value_parser = ["forbid", "allow", "replace"])]
-    overlap: Option<String>,
+    #[arg(long, value_name = "RULE", value_parser = one_of(OVERLAPS))]
+    overlap: Option<Overlap>,
 
     /// Start no runs by the schedule.
     #[arg(long)]
@@ -60,17 +62,22 @@ impl JobFlags {
         if !self.publish.is_empty() {
             ports::publish(&self.publish, draft);
         }
-        draft.set("mezzo/job", draft.is_new().then(|| json!({})));
-        draft.set("mezzo/job/completions", self.completions);
-        draft.set("mezzo/job/parallelism", self.parallelism);
-        draft.set("mezzo/job/retries", self.retries);
-        draft.set("mezzo/job/timeout", self.timeout.map(Seconds));
-        draft.set("mezzo/job/schedule/cron", &self.schedule);
-        draft.set("mezzo/job/schedule/timeZone", &self.time_zone);
-        draft.set("mezzo/job/schedule/overlap", &self.overlap);
-        draft.set(
-            "mezzo/job/schedule/suspended",
-            (self.suspend || self.resume).then_some(self.suspend),
-        );
+
+        let job = JobFields {
+            completions: self.completions,
+            parallelism: self.parallelism,
+            retries: self.retries,
+            timeout: self.timeout.map(Seconds),
+            schedule: ScheduleFields {
+                cron: self.schedule.clone(),
+                time_zone: self.time_zone.clone(),
+                overlap: self.overlap,
+                suspended: (self.suspend || self.resume).then_some(self.suspend),
+            },
+            run_on_deploy: None,
+        };
+        if draft.is_new() || job != JobFields::default() {
+            draft.changes.mezzo.job = Some(job);
+        }
     }
 }

@@ -1,8 +1,7 @@
 //! The flags for the network and its allowed clients, and the default network of new apps.
 
-use mezzo_apps_model::AllowFrom;
-use mezzo_types::{BRIDGE_NETWORK, CLUSTER_NETWORK, HOST_NETWORK, is_cluster_network};
-use serde_json::{Value, json};
+use mezzo_apps_model::{AllowFrom, Network, Patch};
+use mezzo_types::{BRIDGE_NETWORK, CLUSTER_NETWORK, HOST_NETWORK};
 
 use super::Draft;
 use crate::output::failure::Failure;
@@ -41,37 +40,26 @@ impl NetworkFlags {
             // on.
             join(CLUSTER_NETWORK, draft);
         }
-        draft.set("mezzo/allowFrom", &self.allow_from);
-        draft.set("mezzo/allowFrom", self.allow_from_all.then_some(AllowFrom::All));
-        if self.allow_from_default {
-            *draft.field("mezzo/allowFrom") = Value::Null;
-        }
+
+        draft.changes.mezzo.allow_from = if self.allow_from_default {
+            Patch::Remove
+        } else if self.allow_from_all {
+            Patch::Set(AllowFrom::All)
+        } else if self.allow_from.is_empty() {
+            Patch::Keep
+        } else {
+            Patch::Set(AllowFrom::Roles(self.allow_from.iter().cloned().collect()))
+        };
     }
 
     /// Refuses an update in which `--publish` has chosen a network, because the app's clients would
     /// lose its other ports.
     pub(in crate::app) fn check_update(&self, draft: &Draft) -> Result<(), Failure> {
-        if draft.is_new() || self.network.is_some() || draft.changes["networks"].is_null() {
+        if draft.is_new() || self.network.is_some() || draft.changes.networks.is_empty() {
             return Ok(());
         }
         Err(Failure::new("--publish does not work on the host's network, which this app uses")
             .hint("add --network cluster or --network bridge"))
-    }
-}
-
-impl Draft {
-    /// Returns whether this is a new definition with an image, for which no flag has chosen a
-    /// network.
-    pub(in crate::app) fn prefers_cluster_network(&self) -> bool {
-        let mut options = self.get("container/docker/parameters").as_array().into_iter().flatten();
-        self.is_new()
-            && self.get("container/docker/image").is_string()
-            && self.get("networks").is_null()
-            && !options.any(|option| option["key"] == "network" || option["key"] == "net")
-    }
-
-    pub(super) fn joins_cluster(&self) -> bool {
-        self.get("networks/0/name").as_str().is_some_and(is_cluster_network)
     }
 }
 
@@ -84,14 +72,15 @@ pub(super) fn join_default(draft: &mut Draft) {
 
 fn join(name: &str, draft: &mut Draft) {
     let network = match name {
-        HOST_NETWORK => json!({ "mode": "host" }),
-        BRIDGE_NETWORK => json!({ "mode": "container/bridge" }),
-        name => json!({ "mode": "container", "name": name }),
+        HOST_NETWORK => Network::host(),
+        BRIDGE_NETWORK => Network::bridge(),
+        name => Network::named(name),
     };
-    draft.set("networks", [network]);
+    draft.changes.networks = vec![network];
+
     // Without the list, the scheduler adds Marathon's default port.
-    if draft.joins_cluster() && draft.get("container/portMappings").is_null() {
-        *draft.field("container/portMappings") = json!([]);
+    if draft.joins_cluster() && draft.port_mappings().is_none() {
+        draft.changes.container.port_mappings = Some(Vec::new());
     }
 }
 
@@ -99,7 +88,8 @@ fn join(name: &str, draft: &mut Draft) {
 mod tests {
     use clap::Parser as _;
     use mezzo_apps_model::api::ApplyMode;
-    use mezzo_apps_model::{App, Parser, Settings};
+    use mezzo_apps_model::{App, AppDefinition, Parser, Settings};
+    use serde_json::{Value, json};
 
     use super::*;
     use crate::app::flags::{ServiceFlags, TaskFlags};
@@ -119,8 +109,12 @@ mod tests {
     fn define(old: Option<App>, line: &str) -> Option<App> {
         let flags = Flags::parse_from(["app"].into_iter().chain(line.split(' ')));
         let (mut draft, mode) = match &old {
-            Some(old) => (Draft::update(old), ApplyMode::Update),
-            None => (Draft::new(json!({ "id": "/a", "portDefinitions": [] })), ApplyMode::Create),
+            Some(old) => (Draft::update(old.clone()), ApplyMode::Update),
+            None => {
+                let mut definition = AppDefinition::new("/a".parse().unwrap());
+                definition.port_definitions = Patch::Set(Vec::new());
+                (Draft::new(definition), ApplyMode::Create)
+            }
         };
         flags.task.write(&mut draft).ok()?;
         flags.network.write(&mut draft);

@@ -43,12 +43,12 @@ impl RouteFlags {
         if self.route.is_empty() && !has_settings {
             return;
         }
-        let stored = serde_json::from_value(draft.get("mezzo/routes").clone()).unwrap_or_default();
-        let routes = self.apply(stored);
+
+        let routes = self.apply(draft.routes().to_vec());
         if routes.is_empty() {
             warn("the certificate and the timeout have no effect, because the app has no --route");
         }
-        draft.set("mezzo/routes", routes);
+        draft.changes.mezzo.routes = routes;
     }
 
     fn apply(&self, stored: Vec<Route>) -> Vec<Route> {

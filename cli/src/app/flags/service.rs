@@ -2,17 +2,24 @@
 
 use std::time::Duration;
 
-use mezzo_apps_model::{HealthCheck, HealthCommand, HealthProtocol, Seconds};
+use mezzo_apps_model::{
+    AppDefinition, GiveUp, HealthCheck, HealthCommand, HealthProtocol, Instances, OnFailure, Patch,
+    PortDefinition, PreStop, Promote, Protocol, RestartPolicy, Seconds, UpgradeFields, Volume,
+    VolumeMode,
+};
 use mezzo_sdk::{CheckPort, Port};
 use mezzo_types::parse_seconds;
-use serde_json::{Value, json};
 
 use super::autoscale::AutoscaleFlags;
 use super::routes::RouteFlags;
-use super::{Draft, network, ports, whole_seconds};
+use super::{Draft, network, one_of, ports, whole_seconds};
 use crate::arguments::values::{positive_duration, positive_megabytes};
 use crate::output::failure::warn;
 use crate::task::run::{HealthArguments, parse_published_port};
+
+const PROMOTIONS: &[(&str, Promote)] = &[("manual", Promote::Manual), ("auto", Promote::Auto)];
+const FAILURE_ACTIONS: &[(&str, OnFailure)] =
+    &[("rollback", OnFailure::Rollback), ("pause", OnFailure::Pause)];
 
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Service")]
@@ -22,7 +29,7 @@ use crate::task::run::{HealthArguments, parse_published_port};
 pub(crate) struct ServiceFlags {
     /// Number of instances, or `every` for one instance on each agent [default: 1]
     #[arg(long, value_name = "N", value_parser = parse_instances)]
-    instances: Option<Instances>,
+    instances: Option<InstancesFlag>,
 
     /// Port to open to routers and to clients outside the cluster; may be repeated. Without
     /// HOSTPORT, each instance gets any free port of its agent. With IP, the port is open on only
@@ -87,8 +94,8 @@ struct UpdateFlags {
     resize_in_place: Option<bool>,
 
     /// Promotion of canaries: by `mezzo app promote`, or when they are healthy [default: manual]
-    #[arg(long, value_name = "MODE", value_parser = ["manual", "auto"])]
-    promote: Option<String>,
+    #[arg(long, value_name = "MODE", value_parser = one_of(PROMOTIONS))]
+    promote: Option<Promote>,
 
     /// Time for which a new instance must stay ready before it replaces an old instance [default:
     /// 10s]
@@ -108,51 +115,62 @@ struct UpdateFlags {
     progress_deadline: Option<Duration>,
 
     /// Reaction to a failed update [default: rollback]
-    #[arg(long, value_name = "ACTION", value_parser = ["rollback", "pause"])]
-    on_failure: Option<String>,
+    #[arg(long, value_name = "ACTION", value_parser = one_of(FAILURE_ACTIONS))]
+    on_failure: Option<OnFailure>,
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Instances {
+enum InstancesFlag {
     Count(u32),
     Every,
 }
 
 impl ServiceFlags {
     pub(in crate::app) fn write(&self, draft: &mut Draft) {
-        match self.instances {
-            Some(Instances::Count(count)) => draft.set("instances", count),
-            Some(Instances::Every) => draft.set("mezzo/instances", "every"),
-            None => {}
-        }
+        self.write_lifecycle(&mut draft.changes);
         self.autoscale.write(draft);
         self.routes.write(draft);
-        draft.set("mezzo/restart/attempts", self.max_restarts);
-        draft.set("mezzo/spare", self.spare);
-        draft.set("mezzo/preStop/command", &self.pre_stop);
-        draft.set("mezzo/preStop/wait", self.pre_stop_wait.map(Seconds));
+
         let volumes = self
             .persistent_volume
             .iter()
             .flat_map(|(target, size)| persistent_volume(target, *size));
-        draft.merge_list("container/volumes", "containerPath", volumes.collect());
-        let had_port = !first_port(draft).is_null();
+        draft.add_volumes(volumes.collect());
+
+        let had_port = draft.first_protocol().is_some();
         self.write_ports(draft);
-        if let Some(address) = first_port(draft)["hostIp"].as_str()
-            && !draft.get("mezzo/routes").is_null()
-        {
-            warn(&format!(
-                "the router reaches the app only if {address} is the address that its agent advertises"
-            ));
+        warn_about_routed_address(draft);
+        self.write_health_check(draft, had_port);
+
+        // These flags override the strategy that fixed host ports imply.
+        self.updates.write(&mut draft.changes);
+    }
+
+    fn write_lifecycle(&self, changes: &mut AppDefinition) {
+        match self.instances {
+            Some(InstancesFlag::Count(count)) => changes.instances = Some(count),
+            Some(InstancesFlag::Every) => changes.mezzo.instances = Some(Instances::Every),
+            None => {}
         }
-        let is_listening = !first_port(draft).is_null() && first_port(draft)["protocol"] != "udp";
-        let needs_check = is_listening && !had_port && draft.get("healthChecks").is_null();
+
+        let settings = &mut changes.mezzo;
+        if let Some(attempts) = self.max_restarts {
+            settings.restart = Some(RestartPolicy { attempts, within: None, then: GiveUp::Stop });
+        }
+        settings.spare = self.spare;
+        settings.pre_stop =
+            PreStop { wait: self.pre_stop_wait.map(Seconds), command: self.pre_stop.clone() };
+    }
+
+    fn write_health_check(&self, draft: &mut Draft, had_port: bool) {
+        let is_listening = draft.first_protocol().is_some_and(|protocol| protocol != Protocol::Udp);
+        let needs_check = is_listening && !had_port && !draft.has_health_checks();
+
         if self.no_health_check {
-            *draft.field("healthChecks") = Value::Null;
-        } else {
-            draft.set("healthChecks", health_check(&self.health, needs_check).as_slice());
+            draft.changes.health_checks = Patch::Remove;
+        } else if let Some(check) = health_check(&self.health, needs_check) {
+            draft.changes.health_checks = Patch::Set(vec![check]);
         }
-        self.updates.write(draft);
     }
 
     fn write_ports(&self, draft: &mut Draft) {
@@ -166,15 +184,15 @@ impl ServiceFlags {
         let needed_by_routes = routed.iter().max().map_or(0, |index| index.saturating_add(1));
         let needed = self.health.ports_needed().max(needed_by_routes);
         let implied =
-            (needed > 0 && first_port(draft).is_null()).then_some(needed.min(u8::MAX.into()));
-        if self.ports.is_none() && implied.is_some() && !draft.get("container/docker").is_null() {
+            (needed > 0 && draft.first_protocol().is_none()).then_some(needed.min(u8::MAX.into()));
+        if self.ports.is_none() && implied.is_some() && draft.has_docker() {
             warn("without --publish, the image must listen on the port in $PORT0");
         }
         let count = self.ports.map(usize::from).or(implied);
         if draft.joins_cluster() {
             ports::number_on_cluster(count, &routed, draft);
         } else if let Some(count) = count {
-            *draft.field("portDefinitions") = vec![json!({}); count].into();
+            draft.changes.port_definitions = Patch::Set(vec![PortDefinition::default(); count]);
         }
     }
 
@@ -182,28 +200,44 @@ impl ServiceFlags {
         ports::publish(&self.publish, draft);
         // A new instance may have to wait for the host port of an old instance.
         if self.publish.iter().any(|port| port.host_port().is_some()) {
-            let has_several = draft.get("instances").as_u64().is_some_and(|count| count > 1);
-            draft.set("upgradeStrategy/minimumHealthCapacity", if has_several { 0.5 } else { 0.0 });
-            draft.set("upgradeStrategy/maximumOverCapacity", 0.0);
+            let has_several = draft.instances().is_some_and(|count| count > 1);
+            draft.changes.upgrade_strategy = UpgradeFields {
+                minimum_health_capacity: Some(if has_several { 0.5 } else { 0.0 }),
+                maximum_over_capacity: Some(0.0),
+            };
         }
     }
 }
 
 impl UpdateFlags {
-    fn write(&self, draft: &mut Draft) {
-        draft.set("mezzo/canary", self.canary);
-        draft.set("mezzo/resizeInPlace", self.resize_in_place);
-        draft.set("mezzo/promote", &self.promote);
-        draft.set("mezzo/minHealthyTime", self.min_healthy_time.map(Seconds));
-        draft.set("mezzo/progressDeadline", self.progress_deadline.map(Seconds));
-        draft.set("mezzo/onFailure", &self.on_failure);
-        draft.set("upgradeStrategy/minimumHealthCapacity", self.min_capacity);
-        draft.set("upgradeStrategy/maximumOverCapacity", self.max_surge);
+    fn write(&self, changes: &mut AppDefinition) {
+        let settings = &mut changes.mezzo;
+        settings.canary = self.canary;
+        settings.resize_in_place = self.resize_in_place;
+        settings.promote = self.promote;
+        settings.min_healthy_time = self.min_healthy_time.map(Seconds);
+        settings.progress_deadline = self.progress_deadline.map(Seconds);
+        settings.on_failure = self.on_failure;
+
+        // JSON would turn NaN and infinity into `null`, which removes the stored share.
+        if self.min_capacity.is_some_and(f64::is_finite) {
+            changes.upgrade_strategy.minimum_health_capacity = self.min_capacity;
+        }
+        if self.max_surge.is_some_and(f64::is_finite) {
+            changes.upgrade_strategy.maximum_over_capacity = self.max_surge;
+        }
     }
 }
 
-fn first_port(draft: &Draft) -> &Value {
-    draft.get("container/portMappings").get(0).unwrap_or(&draft.get("portDefinitions")[0])
+fn warn_about_routed_address(draft: &Draft) {
+    if let Some([mapping, ..]) = draft.port_mappings()
+        && let Some(address) = mapping.host_ip
+        && !draft.routes().is_empty()
+    {
+        warn(&format!(
+            "the router reaches the app only if {address} is the address that its agent advertises"
+        ));
+    }
 }
 
 /// Returns the check that the flags describe. Without flags, `by_default` gives a TCP check, which
@@ -246,10 +280,12 @@ pub(crate) fn persistent_volume_name(target: &str) -> String {
 
 /// Returns Marathon's notation: the volume lies in the sandbox, and a second entry mounts it at the
 /// target.
-fn persistent_volume(target: &str, size: u64) -> Vec<Value> {
+fn persistent_volume(target: &str, size: u64) -> Vec<Volume> {
     let name = persistent_volume_name(target);
-    let mut entries = vec![json!({ "containerPath": name, "persistent": { "size": size } })];
-    entries.extend((name != target).then(|| json!({ "containerPath": target, "hostPath": name })));
+    let mut entries = vec![Volume::persistent(&name, size)];
+    if name != target {
+        entries.push(Volume::host(target, &name, VolumeMode::Rw));
+    }
     entries
 }
 
@@ -258,9 +294,11 @@ fn parse_persistent_volume(text: &str) -> Result<(String, u64), String> {
     Ok((target.to_owned(), positive_megabytes(size)?.ceil() as u64))
 }
 
-fn parse_instances(text: &str) -> Result<Instances, &'static str> {
+fn parse_instances(text: &str) -> Result<InstancesFlag, &'static str> {
     match text {
-        "every" => Ok(Instances::Every),
-        _ => text.parse().map(Instances::Count).map_err(|_| "must be a whole number or 'every'"),
+        "every" => Ok(InstancesFlag::Every),
+        _ => {
+            text.parse().map(InstancesFlag::Count).map_err(|_| "must be a whole number or 'every'")
+        }
     }
 }

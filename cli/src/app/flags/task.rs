@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use mezzo_apps_model::PathId;
-use serde_json::{Value, json};
+use mezzo_apps_model::{
+    AppDefinition, Artifact, EnvValue, Limit, Patch, PathId, SecretRef, Volume,
+};
 
 use super::container::ContainerFlags;
 use super::files::FileFlags;
@@ -98,67 +99,87 @@ impl TaskFlags {
                 Failure::new("nothing to run").hint("pass --image IMAGE, or a command after --")
             );
         }
-        let user = (!has_image && self.user.is_none()).then(|| global.task_user()).transpose()?;
-        let limits = json!({ "cpus": "unlimited" });
-        let changes = json!({ "id": id, "user": user, "cpus": DEFAULT_CPUS, "resourceLimits": limits, "portDefinitions": [] });
-        Ok(Draft::new(changes))
+
+        let mut definition = AppDefinition::new(id.clone());
+        definition.cpus = Some(DEFAULT_CPUS);
+        definition.resource_limits.cpus = Patch::Set(Limit::Unlimited);
+        definition.port_definitions = Patch::Set(Vec::new());
+        if !has_image && self.user.is_none() {
+            definition.user = Some(global.task_user()?);
+        }
+
+        Ok(Draft::new(definition))
     }
 
     pub(in crate::app) fn write(&self, draft: &mut Draft) -> Result<(), Failure> {
-        self.unset.iter().try_for_each(|field| unset(draft, field))?;
-        if self.cpus.is_some() && draft.get("resourceLimits/cpus") == "unlimited" {
-            *draft.field("resourceLimits/cpus") = Value::Null;
-        }
-        if !self.command.is_empty() {
-            *draft.field("cmd") = Value::Null;
-        }
-        draft.set("args", &self.command);
-        draft.set("cpus", self.cpus);
-        draft.set("mem", self.mem);
-        draft.set("disk", self.disk);
-        draft.set("gpus", self.gpus);
-        draft.set("user", &self.user);
-        draft.set("role", &self.role);
-        draft.set("taskKillGracePeriodSeconds", self.grace.map(whole_seconds));
-        draft.set("fetch", Vec::from_iter(self.uri.iter().map(|uri| json!({ "uri": uri }))));
-        let constraints = self.constraint.iter().map(|text| Vec::from_iter(text.splitn(3, ':')));
-        draft.set("constraints", Vec::from_iter(constraints));
-        for (field, pairs) in [("env", &self.env), ("labels", &self.label)] {
-            pairs.iter().for_each(|(name, value)| draft.field(field)[name] = json!(value));
-        }
-        for (name, secret) in &self.secret {
-            draft.field("env")[name] = json!({ "secret": name });
-            draft.field("secrets")[name] = json!({ "source": secret });
-        }
+        draft.unset(&self.unset)?;
+
+        self.write_resources(draft);
+        self.write_process(&mut draft.changes);
+        self.write_variables(&mut draft.changes);
+
         self.files.write(draft)?;
-        for SecretFile { secret, path, mode } in &self.secret_file {
-            // The prefix separates these entries from those of variables.
-            let key = format!("file:{path}");
-            draft.field("secrets")[&key] = json!({ "source": secret });
-            let volume = json!({ "containerPath": path, "secret": key });
-            draft.merge_list("container/volumes", "containerPath", vec![volume]);
-            if let Some(mode) = mode {
-                draft.field("mezzo/secretFileModes")[path] = json!(mode);
-            }
-        }
+        self.write_secret_files(draft);
+
         self.container.check_volumes(draft)?;
         self.container.write(draft);
         Ok(())
     }
-}
 
-fn unset(draft: &mut Draft, field: &str) -> Result<(), Failure> {
-    let keys = match field.split_once('.') {
-        // The names of labels, variables and secrets may contain dots.
-        Some((map @ ("labels" | "env" | "secrets"), name)) => vec![map, name],
-        _ => field.split('.').collect(),
-    };
-    if keys.iter().try_fold(&draft.stored, |value, key| value.get(key)).is_none() {
-        return Err(Failure::new(format!(
-            "invalid --unset {field}: the definition has no such field"
-        ))
-        .hint("`mezzo app show NAME --definition` prints the fields"));
+    fn write_resources(&self, draft: &mut Draft) {
+        if self.cpus.is_some() && draft.has_unlimited_cpus() {
+            draft.changes.resource_limits.cpus = Patch::Remove;
+        }
+
+        let changes = &mut draft.changes;
+        changes.cpus = self.cpus.or(changes.cpus);
+        changes.mem = self.mem;
+        changes.disk = self.disk;
+        changes.gpus = self.gpus;
+        changes.role.clone_from(&self.role);
+
+        for constraint in &self.constraint {
+            changes.constraints.push(constraint.splitn(3, ':').map(str::to_owned).collect());
+        }
     }
-    *keys.iter().fold(&mut draft.changes, |value, key| &mut value[key]) = Value::Null;
-    Ok(())
+
+    fn write_process(&self, changes: &mut AppDefinition) {
+        if !self.command.is_empty() {
+            changes.cmd = Patch::Remove;
+            changes.args = Some(self.command.clone());
+        }
+        if let Some(user) = &self.user {
+            changes.user = Some(user.clone());
+        }
+
+        changes.task_kill_grace_period_seconds = self.grace.map(whole_seconds);
+        changes.labels.extend(self.label.iter().cloned());
+        for uri in &self.uri {
+            changes.fetch.push(Artifact { uri: uri.clone(), ..Artifact::default() });
+        }
+    }
+
+    fn write_variables(&self, changes: &mut AppDefinition) {
+        for (name, value) in &self.env {
+            changes.env.insert(name.clone(), EnvValue::Text(value.clone()));
+        }
+
+        for (name, source) in &self.secret {
+            changes.add_secret(name, source);
+            changes.env.insert(name.clone(), EnvValue::Secret(SecretRef { secret: name.clone() }));
+        }
+    }
+
+    fn write_secret_files(&self, draft: &mut Draft) {
+        for SecretFile { secret, path, mode } in &self.secret_file {
+            // The prefix separates these entries from those of variables.
+            let key = format!("file:{path}");
+            draft.changes.add_secret(&key, secret);
+            draft.add_volumes(vec![Volume::secret(path, &key)]);
+
+            if mode.is_some() {
+                draft.changes.mezzo.secret_file_modes.insert(path.clone(), *mode);
+            }
+        }
+    }
 }
