@@ -1,9 +1,11 @@
 //! Requests to the app scheduler.
 
-use hyper::Uri;
+use hyper::{Method, Uri};
 use mezzo_access::SchedulerKind;
 use mezzo_apps_model::PathId;
-use mezzo_apps_model::api::{AppStatus, NetworkStatus, PREFIX};
+use mezzo_apps_model::api::{AppStatus, NetworkStatus, PREFIX, Plan};
+use serde::Serialize;
+use serde_json::json;
 
 use crate::arguments::Global;
 pub(super) use crate::client::scheduler::{Client, RequestError};
@@ -35,6 +37,15 @@ impl SchedulerFlag {
 impl Client {
     pub(super) async fn for_apps(global: &Global, flag: SchedulerFlag) -> Result<Client, Failure> {
         Client::new(global, SchedulerKind::APPS, flag.scheduler).await
+    }
+
+    /// Sends a request that is answered with a plan.
+    pub(super) async fn plan(
+        &self,
+        path: &str,
+        request: impl Serialize,
+    ) -> Result<Plan, RequestError> {
+        self.call(Method::POST, path, Some(json!(request))).await
     }
 
     pub(super) async fn status(&self, id: &PathId) -> Result<AppStatus, RequestError> {

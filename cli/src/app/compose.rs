@@ -5,12 +5,11 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use hyper::Method;
 use mezzo_apps_compose::{Message, Options, Translation, translate};
 use mezzo_apps_model::api::{self, Apply, PREFIX, Plan};
 use mezzo_apps_model::routing::RouterSettings;
 use mezzo_apps_model::{App, PathId};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::client::{Client, RequestError};
 use super::defaults::Defaults;
@@ -54,16 +53,17 @@ pub(super) async fn apply(
     translation.check_volumes(&stored);
     let remove = pruned_apps(stored, &translation, flags.prune);
     let request = |translation: &Translation, dry_run: bool| {
-        let definition = Defaults::of(&client.global).complete(json!(translation.definitions));
+        let services = translation.definitions.iter().map(|service| service.json().clone());
+        let definition = Defaults::of(&client.global).complete(services.collect());
         let pending_secrets = translation.secrets.keys().cloned().collect();
-        json!(Apply {
+        Apply {
             definition,
             dry_run,
             force: deploy.force,
             remove: remove.clone(),
             pending_secrets,
             ..Apply::default()
-        })
+        }
     };
     let plan = check(client, request(&translation, true), &mut translation).await?;
     for message in &translation.messages.notes {
@@ -144,10 +144,10 @@ fn pruned_apps(stored: Vec<App>, translation: &Translation, prune: bool) -> BTre
 /// Sends a dry run, and fails with the errors of both the file and the scheduler.
 async fn check(
     client: &Client,
-    request: Value,
+    request: Apply,
     translation: &mut Translation,
 ) -> Result<Plan, Failure> {
-    let outcome = client.call(Method::POST, &format!("{PREFIX}/apply"), Some(request)).await;
+    let outcome = client.plan(&format!("{PREFIX}/apply"), request).await;
     if let Err(RequestError::Refused(_, refusal)) = &outcome {
         for detail in &refusal.details {
             translation.add_error(detail);

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use hyper::Method;
 use mezzo_apps_model::api::{Apply, ApplyMode, Deployment, PREFIX, Plan, Restart, VolumeState};
-use mezzo_apps_model::{AppChange, ChangeKind, FieldChange, PathId};
-use serde_json::{Value, json};
+use mezzo_apps_model::{AppChange, AppDefinition, ChangeKind, FieldChange, PathId, Timestamp};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use super::client::Client;
 use super::{holds, progress, show, volumes};
@@ -62,13 +63,8 @@ pub(super) async fn apply(
     mode: ApplyMode,
     flags: &DeployFlags,
 ) -> Result<(), Failure> {
-    let body = json!(Apply {
-        definition,
-        mode,
-        force: flags.force,
-        dry_run: flags.dry_run,
-        ..Apply::default()
-    });
+    let body =
+        Apply { definition, mode, force: flags.force, dry_run: flags.dry_run, ..Apply::default() };
     request(client, &format!("{PREFIX}/apply"), body, flags).await
 }
 
@@ -76,10 +72,10 @@ pub(super) async fn apply(
 pub(super) async fn request(
     client: &Client,
     path: &str,
-    body: Value,
+    body: impl Serialize,
     flags: &DeployFlags,
 ) -> Result<(), Failure> {
-    let plan: Plan = client.call(Method::POST, path, Some(body)).await?;
+    let plan = client.plan(path, body).await?;
     let effects = plan.effects.iter().map(|effect| format!("{effect}\n"));
     show::print(
         client,
@@ -144,7 +140,9 @@ pub(super) async fn scale(
         return Err(Failure::new(format!("{id} runs one instance on each agent"))
             .hint("0 stops the app, and 1 starts it again"));
     }
-    apply(client, json!({ "id": id, "instances": instances }), ApplyMode::Update, flags).await
+
+    let changes = AppDefinition { instances: Some(instances), ..AppDefinition::new(id.clone()) };
+    apply(client, changes.to_json(), ApplyMode::Update, flags).await
 }
 
 pub(super) async fn restart(
@@ -173,7 +171,7 @@ pub(super) async fn restart_all(
     apps: BTreeSet<PathId>,
     flags: &DeployFlags,
 ) -> Result<(), Failure> {
-    let body = json!(Restart { apps, force: flags.force, dry_run: flags.dry_run });
+    let body = Restart { apps, force: flags.force, dry_run: flags.dry_run };
     request(client, &format!("{PREFIX}/restart"), body, flags).await
 }
 
@@ -233,6 +231,15 @@ pub(super) async fn promote(
     flags.run(progress::deployment(client, &deployment.id)).await
 }
 
+/// The answer of `/v2` to a request that starts a deployment. A dry run has neither value.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Started {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    version: Option<Timestamp>,
+    deployment_id: Option<String>,
+}
+
 /// Starts a deployment through `/v2`, and prints `action`.
 async fn start(
     client: &Client,
@@ -241,17 +248,12 @@ async fn start(
     action: &str,
     flags: &DeployFlags,
 ) -> Result<(), Failure> {
-    let started = if flags.dry_run {
-        json!({ "deploymentId": null })
-    } else {
-        client.call(method, path, None).await?
-    };
+    let started =
+        if flags.dry_run { Started::default() } else { client.call(method, path, None).await? };
     show::print(client, &started, &format!("{action}\n"))?;
-    finish(
-        flags,
-        progress::deployment(client, started["deploymentId"].as_str().unwrap_or_default()),
-    )
-    .await
+
+    let id = started.deployment_id.unwrap_or_default();
+    finish(flags, progress::deployment(client, &id)).await
 }
 
 async fn finish(

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use mezzo_apps_model::PathId;
+use serde::Deserialize;
 use serde_json::Value;
 
 use super::client::Client;
@@ -16,15 +17,16 @@ pub(super) async fn follow(client: &Client, scope: &PathId) -> Result<(), Failur
     note("waiting for events; Ctrl-C stops");
     loop {
         for data in events.next().await? {
-            let event: Value = serde_json::from_str(&data).unwrap_or_default();
-            let apps = apps(&event);
+            let json: Value = serde_json::from_str(&data).unwrap_or_default();
+            let event = Event::deserialize(&json).unwrap_or_default();
+            let apps = event.apps();
             if !scope.is_root() && !apps.iter().any(|app| app.is_within(scope)) {
                 continue;
             }
             if client.global.output == Format::Json {
-                output::print_raw(&terminal::escape_json(&format!("{event}\n")))?;
-            } else if let Some(sentence) = describe(&event) {
-                let time = event["timestamp"].as_str().unwrap_or_default();
+                output::print_raw(&terminal::escape_json(&format!("{json}\n")))?;
+            } else if let Some(sentence) = event.describe() {
+                let time = &event.timestamp;
                 let apps = Vec::from_iter(apps.iter().map(PathId::as_str)).join(",");
                 output::print_text(&format!(
                     "{time}  {apps}  {}\n",
@@ -35,35 +37,94 @@ pub(super) async fn follow(client: &Client, scope: &PathId) -> Result<(), Failur
     }
 }
 
-/// Returns the apps that an event concerns.
-fn apps(event: &Value) -> BTreeSet<PathId> {
-    let steps = event["plan"]["steps"].as_array().into_iter().flatten();
-    let planned = steps
-        .filter_map(|step| step["actions"].as_array())
-        .flatten()
-        .map(|action| action.get("pod").unwrap_or(&action["app"]));
-    let ids = planned.chain([&event["appId"], &event["runSpecId"], &event["appDefinition"]["id"]]);
-    ids.filter_map(|id| id.as_str()?.parse().ok()).collect()
+/// The fields of Marathon's events that the command reads. Each type of event has only some.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Event {
+    event_type: EventType,
+    timestamp: String,
+    app_id: Option<PathId>,
+    run_spec_id: Option<PathId>,
+    app_definition: Option<PostedApp>,
+    plan: Plan,
+    task_id: Option<String>,
+    instance_id: Option<String>,
+    task_status: Option<String>,
+    host: Option<String>,
+    alive: bool,
+    message: Option<String>,
+    reason: Option<String>,
 }
 
-fn describe(event: &Value) -> Option<String> {
-    let field = |name| event.get(name).and_then(Value::as_str).filter(|text| !text.is_empty());
-    let task = field("taskId").or(field("instanceId")).map(short_task_id);
-    let sentence = match field("eventType")? {
-        "api_post_event" => "definition received".to_owned(),
-        "app_terminated_event" => "removed".to_owned(),
-        "deployment_success" => "deployment succeeded".to_owned(),
-        "deployment_failed" => "deployment failed".to_owned(),
-        "health_status_changed_event" if event["alive"] == true => format!("{} is healthy", task?),
-        "health_status_changed_event" => format!("{} is unhealthy", task?),
-        "status_update_event" => {
-            let state = field("taskStatus")?.trim_start_matches("TASK_").to_lowercase();
-            format!("{} {state} on {}", task?, field("host")?)
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum EventType {
+    ApiPostEvent,
+    AppTerminatedEvent,
+    DeploymentSuccess,
+    DeploymentFailed,
+    HealthStatusChangedEvent,
+    StatusUpdateEvent,
+    #[default]
+    #[serde(other)]
+    Other,
+}
+
+#[derive(Deserialize)]
+struct PostedApp {
+    id: PathId,
+}
+
+#[derive(Default, Deserialize)]
+struct Plan {
+    steps: Vec<Step>,
+}
+
+#[derive(Deserialize)]
+struct Step {
+    actions: Vec<Action>,
+}
+
+#[derive(Deserialize)]
+struct Action {
+    #[serde(alias = "pod")]
+    app: PathId,
+}
+
+impl Event {
+    /// Returns the apps that the event concerns.
+    fn apps(&self) -> BTreeSet<PathId> {
+        let actions = self.plan.steps.iter().flat_map(|step| &step.actions);
+        let planned = actions.map(|action| &action.app);
+        let posted = self.app_definition.as_ref().map(|app| &app.id);
+
+        planned.chain(posted).chain(&self.app_id).chain(&self.run_spec_id).cloned().collect()
+    }
+
+    /// Returns a sentence about the event, or `None` for a minor event.
+    fn describe(&self) -> Option<String> {
+        let task = non_empty(&self.task_id).or(non_empty(&self.instance_id)).map(short_task_id);
+        let sentence = match self.event_type {
+            EventType::ApiPostEvent => "definition received".to_owned(),
+            EventType::AppTerminatedEvent => "removed".to_owned(),
+            EventType::DeploymentSuccess => "deployment succeeded".to_owned(),
+            EventType::DeploymentFailed => "deployment failed".to_owned(),
+            EventType::HealthStatusChangedEvent if self.alive => format!("{} is healthy", task?),
+            EventType::HealthStatusChangedEvent => format!("{} is unhealthy", task?),
+            EventType::StatusUpdateEvent => {
+                let state = non_empty(&self.task_status)?.trim_start_matches("TASK_");
+                format!("{} {} on {}", task?, state.to_lowercase(), non_empty(&self.host)?)
+            }
+            EventType::Other => return None,
+        };
+
+        match non_empty(&self.message).or(non_empty(&self.reason)) {
+            Some(cause) => Some(format!("{sentence}: {cause}")),
+            None => Some(sentence),
         }
-        _ => return None,
-    };
-    Some(match field("message").or(field("reason")) {
-        Some(cause) => format!("{sentence}: {cause}"),
-        None => sentence,
-    })
+    }
+}
+
+fn non_empty(field: &Option<String>) -> Option<&str> {
+    field.as_deref().filter(|text| !text.is_empty())
 }

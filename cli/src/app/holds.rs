@@ -3,7 +3,6 @@
 use hyper::{Method, StatusCode};
 use mezzo_apps_model::PathId;
 use mezzo_apps_model::api::{Adopt, Held, PREFIX};
-use serde_json::json;
 
 use super::client::{Client, RequestError};
 use super::deploy::{self, DeployFlags};
@@ -15,7 +14,7 @@ pub(super) async fn adopt(
     id: &PathId,
     flags: &DeployFlags,
 ) -> Result<(), Failure> {
-    let request = json!(Adopt { dry_run: flags.dry_run });
+    let request = Adopt { dry_run: flags.dry_run };
     deploy::request(client, &format!("{PREFIX}/adopt{id}"), request, flags).await
 }
 

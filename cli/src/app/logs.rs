@@ -4,7 +4,7 @@ use mezzo_apps_model::PathId;
 use mezzo_apps_model::api::InstanceState;
 use mezzo_sdk::is_terminal;
 use mezzo_sdk::v1::Task;
-use serde_json::Value;
+use serde::Deserialize;
 
 use super::client::Client;
 use super::progress;
@@ -16,6 +16,14 @@ use crate::task::logs::{LogOptions, print_instances};
 /// Number of characters of the UUID in a short task id.
 const UUID_CHARS: usize = 8;
 
+/// A part of the answer to `/v2/info`.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct SchedulerInfo {
+    /// `None` until the scheduler has registered.
+    framework_id: Option<String>,
+}
+
 pub(super) async fn print(
     client: &Client,
     id: &PathId,
@@ -26,13 +34,13 @@ pub(super) async fn print(
     if status.sleeping && options.follow && !failed {
         wait_for_instance(client, id).await?;
     }
-    let info: Value = client.get("/v2/info").await?;
+    let info: SchedulerInfo = client.get("/v2/info").await?;
     let master = client.global.connect().await?;
     let all = master.tasks().await?;
     let name = id.safe_name();
     let is_own = |task: &&Task| {
         let app = instance_of(&task.task_id.value).map(|(app, _)| app);
-        info["frameworkId"] == task.framework_id.value && app == Some(&name)
+        info.framework_id.as_ref() == Some(&task.framework_id.value) && app == Some(&name)
     };
     let own = all.tasks.iter().chain(&all.completed_tasks).filter(is_own);
     let (mut ended, mut tasks): (Vec<_>, Vec<_>) = own.partition(|task| is_terminal(task.state()));

@@ -12,9 +12,11 @@ mod role;
 pub(crate) mod service_references;
 mod uses;
 
+use std::collections::BTreeMap;
+
 use mezzo_apps_model::role_flag;
 use mezzo_types::{SecretName, UNRESERVED_ROLE, normalize_registry_host};
-use serde_json::json;
+use serde::Serialize;
 
 use self::role::RoleSecrets;
 pub(crate) use self::uses::default_role_of_apps;
@@ -149,12 +151,27 @@ pub(crate) async fn secret(global: &Global, arguments: SecretArguments) -> Resul
     }
 }
 
+/// Docker's `config.json`.
+#[derive(Serialize)]
+struct DockerConfig<'a> {
+    /// The logins by the host of their registry.
+    auths: BTreeMap<&'a str, Login<'a>>,
+}
+
+#[derive(Serialize)]
+struct Login<'a> {
+    username: &'a str,
+    password: String,
+}
+
 async fn log_in(secrets: &RoleSecrets<'_>, host: &str, username: &str) -> Result<(), Failure> {
     let password = input::read(&format!("Password of {username} at {host}"), false).await?;
     let password = String::from_utf8(password)
         .map_err(|_| Failure::new("invalid password: must be text in UTF-8"))?;
-    let config = json!({ "auths": { host: { "username": username, "password": password } } });
-    secrets.set(&SecretName::of_registry_login(host).name, config.to_string().into_bytes()).await
+
+    let config = DockerConfig { auths: BTreeMap::from([(host, Login { username, password })]) };
+    let value = serde_json::to_vec(&config).map_err(|error| Failure::of(&error))?;
+    secrets.set(&SecretName::of_registry_login(host).name, value).await
 }
 
 async fn reset_key(global: &Global, force: bool) -> Result<(), Failure> {

@@ -3,8 +3,8 @@
 use std::net::IpAddr;
 
 use mezzo_apps_model::api::{
-    AgentReason, AppStatus, AutoscaleStatus, Explanation, Instance, NetworkStatus, PREFIX,
-    Rebalance, ScalingDecision,
+    AgentReason, AppStatus, AutoscaleStatus, Explanation, Instance, NameStatus, NetworkStatus,
+    PREFIX, Rebalance, ScalingDecision,
 };
 use mezzo_apps_model::{App, PathId};
 use serde::Serialize;
@@ -16,6 +16,14 @@ use super::logs::short_task_id;
 use super::{holds, network};
 use crate::output::failure::Failure;
 use crate::output::{self, Format, Row, terminal};
+
+/// The JSON of `mezzo app show`.
+#[derive(Serialize)]
+struct StatusWithNames<'a> {
+    #[serde(flatten)]
+    status: &'a AppStatus,
+    names: &'a [NameStatus],
+}
 
 /// Prints `text`, or `value` with `--output json`.
 pub(super) fn print(client: &Client, value: &impl Serialize, text: &str) -> Result<(), Failure> {
@@ -39,8 +47,8 @@ pub(super) async fn status(client: &Client, id: &PathId) -> Result<(), Failure> 
         let value = value.filter(|value| !value.is_empty())?;
         Some(format!("{label:<14}{}\n", terminal::escape_name(&value)))
     });
-    let mut value = json!(status);
-    value["names"] = json!(network.names);
+
+    let value = StatusWithNames { status: &status, names: &network.names };
     print(client, &value, &with_table(lines.collect(), &status.instances))
 }
 

@@ -3,7 +3,6 @@
 use mezzo_apps_model::api::{PREFIX, Rollback};
 use mezzo_apps_model::{App, AppChange, PathId, Timestamp};
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
 use super::client::{Client, RequestError};
 use super::deploy::{self, DeployFlags};
@@ -52,7 +51,7 @@ pub(super) async fn roll_back(
     version: Option<Timestamp>,
     flags: DeployFlags,
 ) -> Result<(), Failure> {
-    let request = json!(Rollback { version, force: flags.force, dry_run: flags.dry_run });
+    let request = Rollback { version, force: flags.force, dry_run: flags.dry_run };
     deploy::request(client, &format!("{PREFIX}/rollback{id}"), request, &flags).await
 }
 

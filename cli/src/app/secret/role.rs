@@ -7,7 +7,6 @@ use mezzo_apps_model::{MissingSecret, role_flag};
 use mezzo_sdk::Master;
 use mezzo_types::{SecretName, UNRESERVED_ROLE};
 use serde::Serialize;
-use serde_json::json;
 
 use super::uses::{self, app_names, default_role_of_apps, find_scheduler};
 use crate::app::client::{Client, SchedulerFlag};
@@ -16,6 +15,14 @@ use crate::arguments::Global;
 use crate::output::failure::{Failure, note, warn};
 use crate::output::findings::in_time;
 use crate::output::{self, Format};
+
+/// An item in the JSON of `mezzo secret rm`.
+#[derive(Serialize)]
+struct RemovedVersion<'a> {
+    role: &'a str,
+    name: &'a str,
+    version: u64,
+}
 
 pub(super) struct RoleSecrets<'a> {
     global: &'a Global,
@@ -146,7 +153,7 @@ impl<'a> RoleSecrets<'a> {
         let role = &self.role;
         let mut rows = Vec::new();
         for version in self.master.remove_secret(role, &secret.to_string()).await? {
-            rows.push(json!({ "role": role, "name": secret.name, "version": version }));
+            rows.push(RemovedVersion { role, name: &secret.name, version });
         }
         self.print(&format!("removed {secret} of the role {role}"), &rows)
     }
