@@ -222,6 +222,7 @@ impl<F: clap::Args> Definition<F> {
             ApplyMode::Update => Draft::update(client.status(&id).await?.app),
             _ => self.task.defaults(&id, &client.global)?,
         };
+
         self.task.write(&mut draft)?;
         self.network.write(&mut draft);
         draft.defaults_to_cluster =
@@ -245,6 +246,7 @@ pub(crate) async fn app(global: &Global, arguments: AppArguments) -> Result<u8, 
             Failure::new("`exec` does not accept --scheduler").hint("set MEZZO_SCHEDULER instead")
         );
     }
+
     let client = &Client::for_apps(global, arguments.scheduler).await?;
     let result = match arguments.command {
         AppCommand::Exec(arguments) => return session::exec(global, arguments).await,

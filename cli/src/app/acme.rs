@@ -69,6 +69,7 @@ impl Changes {
                 Failure::new("ACME is off, so --email and --domains are required").hint(TURN_ON)
             );
         }
+
         let mut settings = current.unwrap_or_else(|| AcmeSettings {
             directory: LETS_ENCRYPT.to_owned(),
             ..AcmeSettings::default()
@@ -76,11 +77,13 @@ impl Changes {
         if let Some(directory) = self.directory.filter(|new| *new != settings.directory) {
             settings = AcmeSettings { directory, agree_tos: false, directory_ca: None, ..settings };
         }
+
         if let Some(path) = self.directory_ca {
             let failure =
                 |error| Failure::from_error(format!("could not read {}", path.display()), &error);
             settings.directory_ca = Some(std::fs::read_to_string(&path).map_err(failure)?);
         }
+
         settings.email = self.email.unwrap_or(settings.email);
         settings.domains = self.domains.unwrap_or(settings.domains);
         settings.agree_tos |= self.agree_tos;
@@ -92,6 +95,7 @@ pub(crate) async fn acme(global: &Global, arguments: AcmeArguments) -> Result<()
     let AcmeArguments { changes, retry, off, scheduler } = arguments;
     let client = Client::for_apps(global, scheduler).await?;
     let path = format!("{PREFIX}/acme");
+
     let mut settings: Option<AcmeSettings> = match client.get(&path).await {
         Err(error @ RequestError::Refused(StatusCode::FORBIDDEN, _)) => {
             return Err(Failure::from(error)
@@ -99,6 +103,7 @@ pub(crate) async fn acme(global: &Global, arguments: AcmeArguments) -> Result<()
         }
         answer => answer?,
     };
+
     if off {
         client.call::<()>(Method::DELETE, &path, None).await?;
         note("the issued certificates keep serving, but are not renewed");
@@ -110,6 +115,7 @@ pub(crate) async fn acme(global: &Global, arguments: AcmeArguments) -> Result<()
         settings = client.call(Method::PUT, &path, Some(json!(changes.apply(settings)?))).await?;
         note("https:// routes in these domains get certificates; `mezzo routes` shows their state");
     }
+
     match (&settings, global.output) {
         (None, Format::Table) => output::print_text(&format!("ACME is off; {TURN_ON}\n")),
         _ => output::print(global.output, settings.as_slice()),
@@ -141,7 +147,9 @@ mod tests {
             let changes = Changes { directory: Some(url.to_owned()), ..Changes::default() };
             changes.apply(Some(current.clone())).unwrap()
         };
+
         assert_eq!(with("https://a"), current);
+
         let moved = with("https://b");
         assert!(
             !moved.agree_tos && moved.directory_ca.is_none() && moved.domains == current.domains

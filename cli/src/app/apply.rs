@@ -33,6 +33,7 @@ pub(super) async fn run(client: &Client, arguments: ApplyArguments) -> Result<()
     {
         return compose::apply(client, path, document, &compose, &deploy).await;
     }
+
     if is_compose(&document)
         || document.as_array().is_some_and(|documents| documents.iter().any(is_compose))
     {
@@ -50,9 +51,11 @@ pub(super) async fn run(client: &Client, arguments: ApplyArguments) -> Result<()
              the key `services`",
         ));
     }
+
     for detail in ignored_settings(&document) {
         warn(&detail.to_string());
     }
+
     let definition = Defaults::of(&client.global).complete(document);
     deploy::apply(client, definition, ApplyMode::Replace, &deploy).await
 }

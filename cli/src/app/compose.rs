@@ -46,12 +46,15 @@ pub(super) async fn apply(
 ) -> Result<(), Failure> {
     let statuses = client.statuses(&PathId::root()).await?;
     let stored = Vec::from_iter(statuses.into_iter().map(|status| status.app));
+
     let mut translation = translate(document, &options(client, path, flags, &stored).await?);
     for warning in &translation.messages.warnings {
         warn(&warning.to_string());
     }
+
     translation.check_volumes(&stored);
     let remove = pruned_apps(stored, &translation, flags.prune);
+
     let request = |translation: &Translation, dry_run: bool| {
         let services = translation.definitions.iter().map(|service| service.json().clone());
         let definition = Defaults::of(&client.global).complete(services.collect());
@@ -65,10 +68,13 @@ pub(super) async fn apply(
             ..Apply::default()
         }
     };
+
+    // A dry run comes first, so that an invalid file stores no secret.
     let plan = check(client, request(&translation, true), &mut translation).await?;
     for message in &translation.messages.notes {
         note(&format!("note: {message}"));
     }
+
     if deploy.dry_run {
         for file in &translation.uploads {
             note(&format!("would upload {}", file.display()));
@@ -79,9 +85,11 @@ pub(super) async fn apply(
             ));
         }
     }
+
     if !translation.secrets.is_empty() {
         pin_secrets(client, &mut translation, &plan, deploy.dry_run).await?;
     }
+
     deploy::request(
         client,
         &format!("{PREFIX}/apply"),
@@ -102,8 +110,10 @@ async fn options(
     })?;
     let environment = std::env::vars_os()
         .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+
     let routers: RouterSettings = client.get(&format!("{PREFIX}/router/settings")).await?;
     let routes = stored.iter().flat_map(|app| &app.mezzo.routes);
+
     Ok(Options {
         is_dev: client.get::<api::Defaults>(&format!("{PREFIX}/defaults")).await?.dev,
         allowed_ports: Some(routers.tcp_ports),
@@ -153,10 +163,12 @@ async fn check(
             translation.add_error(detail);
         }
     }
+
     let errors = Vec::from_iter(translation.messages.errors.iter().map(Message::to_string));
     if errors.is_empty() {
         return Ok(outcome?);
     }
+
     let failure = Failure::new(format!(
         "the file is invalid, so nothing was changed\n  {}",
         errors.join("\n  ")
@@ -191,6 +203,7 @@ async fn pin_secrets(
                 }
                 Some(stored.version)
             };
+
             if let Some(version) = version {
                 translation.pin_secret(id, &name, version);
             }

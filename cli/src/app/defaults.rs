@@ -74,13 +74,19 @@ impl<'a> Defaults<'a> {
 
     fn complete_member(&self, member: &mut Value, parent: &PathId) {
         if let Some(items) = member.as_array_mut() {
-            return items.iter_mut().for_each(|item| self.complete_member(item, parent));
+            for item in items {
+                self.complete_member(item, parent);
+            }
+            return;
         }
+
         // Responses wrap an app in `app`, and a pod in `spec`.
         let wrapper = if member["spec"]["containers"].is_null() { "app" } else { "spec" };
         if let Some(app) = member.get_mut(wrapper) {
-            return self.complete_member(app, parent);
+            self.complete_member(app, parent);
+            return;
         }
+
         let id = member.get_mut("id").and_then(|id| make_absolute(id, parent));
         let mut is_group = false;
         for field in MEMBERS {
@@ -89,7 +95,8 @@ impl<'a> Defaults<'a> {
                 is_group = true;
             }
         }
-        if let Some(id) = id.filter(|_| !is_group) {
+
+        if !is_group && let Some(id) = id {
             self.complete_app(member, &id, parent);
         }
     }
@@ -102,6 +109,7 @@ impl<'a> Defaults<'a> {
                 make_absolute(path, parent);
             }
         }
+
         if app["role"].is_null()
             && let Some(role) = self.role_of(id)
         {
@@ -152,6 +160,7 @@ mod tests {
             { "id": "Invalid" },
             7,
         ]);
+
         assert_eq!(
             Defaults { role: Some("shop"), user: Some("nobody") }.complete(given),
             completed

@@ -91,6 +91,7 @@ async fn wait_for_plan(client: &Client, plan: &Plan) -> Result<(), Failure> {
     if let Some(id) = &plan.deployment_id {
         progress::deployment(client, id).await?;
     }
+
     let mut awaited = BTreeSet::new();
     for change in &plan.changes {
         let status = client.status(&change.id).await?;
@@ -155,12 +156,14 @@ pub(super) async fn restart(
     if !status.app.secret_versions.is_empty() {
         return restart_all(client, BTreeSet::from([id.clone()]), flags).await;
     }
+
     let mut action = format!("{id}: replace all instances");
     if status.deployment.is_some() {
         let outcome =
             if flags.force { "ends" } else { "prevents this change, unless the change is forced" };
         action.push_str(&format!("\nthe running deployment of {id} {outcome}"));
     }
+
     let path = format!("/v2/apps{id}/restart?force={}", flags.force);
     start(client, Method::POST, &path, &action, flags).await
 }
@@ -204,12 +207,14 @@ pub(super) async fn remove(
                 .await;
         }
     };
+
     if status.app.is_resident() && !flags.force {
         return Err(Failure::new(format!(
             "removing {id} would delete the data in its persistent volumes"
         ))
         .hint(format!("confirm with --force, or keep the data with `mezzo app scale {id} 0`")));
     }
+
     let mut lines = vec![format!("{id}: remove")];
     if status.deployment.is_some() {
         lines.push(format!("the running deployment of {id} ends"));
@@ -217,6 +222,7 @@ pub(super) async fn remove(
     let volumes = volumes::of_app(client, id).await?;
     let deleted = volumes.iter().filter(|volume| volume.state != VolumeState::Kept);
     lines.extend(deleted.map(volumes::deletion));
+
     start(client, Method::DELETE, &format!("/v2/apps{id}"), &lines.join("\n"), flags).await
 }
 

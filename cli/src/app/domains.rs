@@ -44,6 +44,7 @@ enum DomainCommand {
 
 pub(crate) async fn domain(global: &Global, arguments: DomainArguments) -> Result<(), Failure> {
     let client = Client::for_apps(global, arguments.scheduler).await?;
+
     match arguments.command {
         DomainCommand::Assign { domain, role } => {
             let path = format!("{}?role={}", path_of(&domain), percent_encoded(&role));
@@ -69,6 +70,7 @@ pub(crate) async fn domain(global: &Global, arguments: DomainArguments) -> Resul
             }
         }
     }
+
     Ok(())
 }
 

@@ -30,6 +30,7 @@ pub(crate) async fn warn_about_quota_limits(global: &Global, master: &Master) {
 
 async fn print_warnings(global: &Global) -> Result<(), Failure> {
     let client = Client::new(global, SchedulerKind::APPS, None).await?;
+
     let mut printed = BTreeSet::new();
     watch(&client, async |client| {
         for status in client.statuses(&PathId::root()).await? {

@@ -15,6 +15,7 @@ use crate::output::{self, Format, terminal};
 pub(super) async fn follow(client: &Client, scope: &PathId) -> Result<(), Failure> {
     let mut events = client.events("/v2/events?plan-format=light").await?;
     note("waiting for events; Ctrl-C stops");
+
     loop {
         for data in events.next().await? {
             let json: Value = serde_json::from_str(&data).unwrap_or_default();
@@ -23,6 +24,7 @@ pub(super) async fn follow(client: &Client, scope: &PathId) -> Result<(), Failur
             if !scope.is_root() && !apps.iter().any(|app| app.is_within(scope)) {
                 continue;
             }
+
             if client.global.output == Format::Json {
                 output::print_raw(&terminal::escape_json(&format!("{json}\n")))?;
             } else if let Some(sentence) = event.describe() {

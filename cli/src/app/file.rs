@@ -23,6 +23,7 @@ pub(super) fn read(paths: &[PathBuf]) -> Result<Value, Failure> {
             }
         }
     }
+
     match definitions.len() {
         0 => Err(Failure::new("the file contains no definition")),
         1 => Ok(definitions.remove(0)),
@@ -38,6 +39,7 @@ fn documents(path: &Path) -> Result<Vec<Value>, Box<dyn Error>> {
     };
     // Programs on Windows may start a file with a byte order mark.
     let text = text.trim_start_matches('\u{feff}');
+
     // YAML accepts many mistakes in JSON, and gives them another meaning.
     let is_yaml = path.extension().is_some_and(|ending| ending == "yaml" || ending == "yml");
     if !is_yaml && text.trim_start().starts_with(['{', '[']) {

@@ -54,6 +54,7 @@ enum JobCommand {
 
 pub(crate) async fn job(global: &Global, arguments: JobArguments) -> Result<(), Failure> {
     let client = &Client::for_apps(global, arguments.scheduler).await?;
+
     match arguments.command {
         JobCommand::Create(flags) => flags.apply(client, ApplyMode::Create, JobFlags::write).await,
         JobCommand::Update(flags) => flags.apply(client, ApplyMode::Update, JobFlags::write).await,

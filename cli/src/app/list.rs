@@ -48,6 +48,7 @@ impl AppRow {
             None if *ready < *target as usize => "degraded",
             None => "running",
         };
+
         let routes = Some(urls(status).join(" ")).filter(|urls| !urls.is_empty());
         AppRow {
             id: app.id.clone(),

@@ -34,9 +34,11 @@ pub(super) async fn print(
     if status.sleeping && options.follow && !failed {
         wait_for_instance(client, id).await?;
     }
+
     let info: SchedulerInfo = client.get("/v2/info").await?;
     let master = client.global.connect().await?;
     let all = master.tasks().await?;
+
     let name = id.safe_name();
     let is_own = |task: &&Task| {
         let app = instance_of(&task.task_id.value).map(|(app, _)| app);
@@ -44,6 +46,7 @@ pub(super) async fn print(
     };
     let own = all.tasks.iter().chain(&all.completed_tasks).filter(is_own);
     let (mut ended, mut tasks): (Vec<_>, Vec<_>) = own.partition(|task| is_terminal(task.state()));
+
     if failed {
         let failure = status
             .last_failure
@@ -55,6 +58,7 @@ pub(super) async fn print(
         ended.sort_by(|left, right| last_status_time(left).total_cmp(&last_status_time(right)));
         tasks.splice(..0, ended.split_off(ended.len().saturating_sub(count)));
     }
+
     if tasks.is_empty() {
         return Err(Failure::new(format!("the master knows no such task of {id}"))
             .hint(format!("`mezzo app explain {id}` says why no task starts")));

@@ -11,6 +11,7 @@ pub(super) fn facts(app: &App, status: &NetworkStatus) -> Vec<(&'static str, Opt
         NetworkMode::Bridge => BRIDGE_NETWORK,
         NetworkMode::Container => network.name.as_deref().unwrap_or_default(),
     });
+
     let clients = app.mezzo.allow_from.as_ref().map(|clients| match clients {
         AllowFrom::All => "all roles".to_owned(),
         AllowFrom::Roles(roles) if roles.is_empty() => "no role".to_owned(),
@@ -18,6 +19,7 @@ pub(super) fn facts(app: &App, status: &NetworkStatus) -> Vec<(&'static str, Opt
     });
     let is_isolated = status.isolate_roles && app.joins_cluster();
     let clients = clients.or(is_isolated.then(|| format!("{} (the cluster's default)", app.role)));
+
     let mut facts =
         vec![("Network:", Some(Vec::from_iter(networks).join(", "))), ("Allow from:", clients)];
     for name in &status.names {

@@ -28,16 +28,19 @@ const SINGLE_READS_MAX: usize = 8;
 pub(super) async fn deployment(client: &Client, id: &str) -> Result<(), Failure> {
     let mut lines = Lines::new();
     let (ended, statuses) = follow(client, id, &mut lines).await?;
+
     if let Some(held) = statuses.iter().find(|status| status.held) {
         let id = &held.app.id;
         return Err(Failure::new(format!("the deployment waits, because {id} is held"))
             .hint(format!("continue with `mezzo app adopt {id}`")));
     }
+
     let name = if let [id] = &ended.apps[..] { id.as_str() } else { "NAME" };
     let choice = format!(
         "continue with `mezzo app promote {name}`, or undo with `mezzo app rollback {name}`"
     );
     let reason = ended.reason.as_deref().unwrap_or("it was cancelled");
+
     let outcome = match (ended.state, &ended.rollback_id) {
         (DeploymentState::Succeeded | DeploymentState::Running, _) => {
             if !lines.printed.is_empty() {
@@ -65,6 +68,7 @@ pub(super) async fn deployment(client: &Client, id: &str) -> Result<(), Failure>
             }
         }
     };
+
     let hint = format!("see `mezzo app logs {name} --failed` and `mezzo app explain {name}`");
     Err(Failure::new(format!("the deployment {outcome}: {reason}")).hint(hint))
 }
@@ -80,10 +84,12 @@ async fn follow(
         if deployment.rollback_id.is_some() {
             return Ok(Some((deployment, Vec::new())));
         }
+
         let statuses = statuses(client, &deployment.apps).await?;
         for status in statuses.iter().filter(|status| status.app.mezzo.job.is_none()) {
             lines.report(status, deployment.version, instance_counts(status));
         }
+
         let is_waiting = statuses.iter().any(|status| status.held);
         let has_ended = deployment.state != DeploymentState::Running;
         // A removed app has no status that could explain the wait.
@@ -94,6 +100,7 @@ async fn follow(
         {
             lines.print(printed_reason.insert(reason.clone()));
         }
+
         Ok((has_ended || is_waiting).then_some((deployment, statuses)))
     })
     .await
@@ -107,6 +114,7 @@ pub(super) async fn run(client: &Client, id: &PathId, number: u64) -> Result<(),
         let Some(run) = runs.iter().find(|run| run.number == number) else {
             return Ok(Some(RunState::Stopped));
         };
+
         let status = client.status(id).await?;
         let wanted = status.app.mezzo.job.as_ref().map_or(0, |job| job.completions);
         let silent =
@@ -116,6 +124,7 @@ pub(super) async fn run(client: &Client, id: &PathId, number: u64) -> Result<(),
             (silent, "unknown"),
             (run.failed as usize, "failed"),
         ]);
+
         lines.report(
             &status,
             run.started_at,
@@ -123,6 +132,7 @@ pub(super) async fn run(client: &Client, id: &PathId, number: u64) -> Result<(),
         );
         Ok(Some(run.state).filter(|state| *state != RunState::Active))
     });
+
     let outcome = match ended.await? {
         RunState::Succeeded | RunState::Active => return Ok(()),
         RunState::Failed => "failed",
@@ -151,6 +161,7 @@ pub(super) async fn watch<T>(
                 changes.next().await?;
             }
         };
+
         match session.await {
             Err(error) if error.is_temporary() && lost_at.is_none() => {
                 note("lost the connection to the app scheduler; reconnecting");
@@ -161,6 +172,7 @@ pub(super) async fn watch<T>(
                     && lost_at.is_some_and(|time| time.elapsed() < RECONNECT_TIMEOUT) => {}
             result => return Ok(result?),
         }
+
         sleep(RECONNECT_INTERVAL).await;
         client.relocate().await;
     }
@@ -173,6 +185,7 @@ async fn statuses(client: &Client, ids: &[PathId]) -> Result<Vec<AppStatus>, Req
         let all = client.statuses(&PathId::root()).await?;
         return Ok(all.into_iter().filter(|status| ids.contains(&status.app.id)).collect());
     }
+
     let mut statuses = Vec::new();
     for id in ids {
         match client.status(id).await {
@@ -189,6 +202,7 @@ fn instance_counts(status: &AppStatus) -> String {
         instance.outdated
             && !matches!(instance.state, InstanceState::Stopping | InstanceState::Unknown)
     });
+
     let count = |state| others.iter().filter(|instance| instance.state == state).count();
     let rest = counts([
         (count(InstanceState::Starting), "starting"),
@@ -198,6 +212,7 @@ fn instance_counts(status: &AppStatus) -> String {
         (old.len(), "old"),
         (count(InstanceState::Stopping), "stopping"),
     ]);
+
     let ready = count(InstanceState::Ready);
     let target = status.target as usize;
     match status.app.mezzo.min_healthy_time.filter(|time| !time.0.is_zero()) {
@@ -237,9 +252,10 @@ impl Lines {
         let failure = status.last_failure.as_ref().filter(|failure| failure.time >= since);
         // After a failure the reason for waiting is the launch delay, whose countdown would fill
         // the screen.
-        let waiting = status.waiting.clone().filter(|_| failure.is_none());
+        let waiting = if failure.is_none() { status.waiting.clone() } else { None };
         let failure = failure
             .map(|failure| format!("a task failed on {}: {}", failure.host, failure.message));
+
         let mut printed = self.printed.remove(id).unwrap_or_default();
         for (old, new) in printed.iter_mut().zip([failure, Some(progress), waiting]) {
             if let Some(text) = new.filter(|text| old.as_ref() != Some(text)) {
@@ -248,6 +264,7 @@ impl Lines {
             }
         }
         self.printed.insert(id.clone(), printed);
+
         for agent in &status.silent_agents {
             if self.silent_since.get(&agent.host).is_none_or(|reported| *reported < agent.since) {
                 self.silent_since.insert(agent.host.clone(), agent.since);

@@ -22,12 +22,14 @@ async fn follow(client: &Client, id: &PathId) -> Result<(), Failure> {
         let Some(rebalance) = client.status(id).await?.rebalance else {
             return Ok(Some(Some("the app has changed".to_owned())));
         };
+
         if rebalance.summary != printed {
             note(&rebalance.summary);
             printed = rebalance.summary;
         }
         Ok((!rebalance.active).then_some(rebalance.problem))
     });
+
     match problem.await? {
         None => Ok(()),
         Some(problem) => Err(Failure::new(format!("{id} is not fully rebalanced: {problem}"))

@@ -116,11 +116,13 @@ enum SecretCommand {
 pub(crate) async fn secret(global: &Global, arguments: SecretArguments) -> Result<(), Failure> {
     let SecretArguments { command, role, scheduler } = arguments;
     let open = || RoleSecrets::open(global, role.as_deref(), &scheduler);
+
     match command {
         SecretCommand::Set { name, raw, deploy, force, wait } => {
             let name = name_without_version(&name)?;
             let secrets = open().await?;
             let value = input::read(&format!("Value of {name}"), raw).await?;
+
             if deploy {
                 let flags = DeployFlags { wait, force, dry_run: false };
                 secrets.set_and_deploy(&name, value, &flags).await
@@ -139,6 +141,7 @@ pub(crate) async fn secret(global: &Global, arguments: SecretArguments) -> Resul
         SecretCommand::Login { registry, username } => {
             let secrets = open().await?;
             log_in(&secrets, &registry, &username).await?;
+
             if secrets.role != global.default_role.as_deref().unwrap_or(UNRESERVED_ROLE) {
                 note(&format!(
                     "`mezzo run` uses this login only with {}",

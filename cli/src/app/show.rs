@@ -60,11 +60,13 @@ pub(super) async fn explain(client: &Client, id: &PathId) -> Result<(), Failure>
             Explanation { summary, agents: Vec::new(), autoscale: None }
         }
     };
+
     let mut text = format!("{}\n", explanation.summary);
     if let Some(autoscale) = &explanation.autoscale {
         text += &format!("autoscaling: {}\n", autoscale.summary);
         text.extend(last_decision(autoscale).map(|decision| format!("scaled {decision}\n")));
     }
+
     print(client, &explanation, &with_table(text, &explanation.agents))
 }
 
@@ -93,6 +95,7 @@ fn facts(status: &AppStatus, network: &NetworkStatus) -> Vec<(&'static str, Opti
         Some(_) => readiness(status),
         None => format!("{}, {}", AppRow::new(status).state, readiness(status)),
     };
+
     let secrets = app.secret_sources().into_iter().map(|source| app.secret_reference(source));
     let files = Vec::from_iter(app.mezzo.files.iter().map(|file| file.path.as_str()));
     let constraints = Vec::from_iter(app.constraints.iter().map(|words| words.join(":")));
@@ -103,6 +106,7 @@ fn facts(status: &AppStatus, network: &NetworkStatus) -> Vec<(&'static str, Opti
         format!("{} on {}: {}", relative(failure.time), failure.host, failure.message)
     });
     let total = app.instance_resources();
+
     let mut facts = vec![
         ("Name:", Some(app.id.to_string())),
         ("State:", Some(state)),
@@ -122,6 +126,7 @@ fn facts(status: &AppStatus, network: &NetworkStatus) -> Vec<(&'static str, Opti
         ("Files:", Some(files.join(" "))),
         ("Constraints:", Some(constraints.join(" "))),
     ];
+
     facts.extend(network::facts(app, network));
     facts.extend([
         ("Published:", Some(published_ports(app).join(" "))),
@@ -131,6 +136,7 @@ fn facts(status: &AppStatus, network: &NetworkStatus) -> Vec<(&'static str, Opti
         let problem = route.problem.as_ref().map(|problem| format!("{}: {problem}", route.url));
         facts.push(("Problem:", problem));
     }
+
     facts.extend([
         ("Schedule:", job.as_ref().and_then(|job| job.schedule.clone())),
         ("Next run:", job.and_then(|job| job.next_run_at).map(relative)),
@@ -143,8 +149,12 @@ fn facts(status: &AppStatus, network: &NetworkStatus) -> Vec<(&'static str, Opti
 
 /// Returns the port mappings in the notation of `--publish`.
 fn published_ports(app: &App) -> Vec<String> {
+    if app.uses_host_network() {
+        return Vec::new();
+    }
+
     let mut published = Vec::new();
-    for port in app.ports().filter(|_| !app.uses_host_network()) {
+    for port in app.ports() {
         let Some(host_port) = port.host_port else { continue };
         let number = if host_port == 0 { String::new() } else { host_port.to_string() };
         let host = match port.host_ip {
@@ -153,6 +163,7 @@ fn published_ports(app: &App) -> Vec<String> {
             None if host_port == 0 => String::new(),
             None => format!("{number}:"),
         };
+
         for protocol in port.protocol.names() {
             published.push(format!("{host}{}/{protocol}", port.container_port));
         }

@@ -54,10 +54,12 @@ impl<'a> AppTasks<'a> {
         if readings.is_empty() {
             return Ok(None);
         }
+
         let frameworks = master.frameworks().await?;
         let [scheduler] = scheduler_candidates(SchedulerKind::APPS, &frameworks)[..] else {
             return Ok(None);
         };
+
         for (id, index) in readings {
             let name = id.safe_name();
             let mut tasks = Vec::from_iter(find::listed_tasks(all, None));
@@ -65,11 +67,13 @@ impl<'a> AppTasks<'a> {
                 Some(&task.framework_id) == scheduler.framework_info.id.as_ref()
                     && instance_of(&task.task_id.value).is_some_and(|(app, _)| app == name)
             });
+
             // The master forgets the ended tasks of an app that sleeps or is stopped.
             let is_app = !tasks.is_empty() || (scheduler.connected && exists(global, &id).await);
             if !is_app {
                 continue;
             }
+
             if !word.starts_with('/')
                 && let Some(other) = find::rival(all, word, &tasks)
             {
@@ -79,8 +83,10 @@ impl<'a> AppTasks<'a> {
                 return Err(Failure::new(message)
                     .hint(format!("write {id} for the app, or `{task} --framework {framework}`")));
             }
+
             return Ok(Some(AppTasks { global, word, id, index, tasks }));
         }
+
         Ok(None)
     }
 
@@ -160,6 +166,7 @@ impl<'a> AppTasks<'a> {
         let instances = instances(self.global, id)
             .await
             .map_err(|failure| failure.hint("give a task's id instead, which `mezzo ps` shows"))?;
+
         let chosen = choose(&instances, self.index).ok_or_else(|| match self.index {
             Some(index) => Failure::new(format!("{id} has no instance {index}"))
                 .hint(format!("`mezzo app show {id}` lists the instances")),
@@ -169,6 +176,7 @@ impl<'a> AppTasks<'a> {
             let index = chosen.index;
             note(&format!("using instance {index} of {id}; {word}.INDEX selects another instance"));
         }
+
         self.tasks.retain(|task| instance_of(&task.task_id.value) == instance_of(&chosen.task_id));
         if self.tasks.is_empty() {
             let message = format!("instance {} of {id} has no task yet", chosen.index);
@@ -252,6 +260,7 @@ mod tests {
             });
             from_value(instance).unwrap()
         });
+
         let chosen = |index| choose(&instances, index).map(|instance| instance.task_id.as_str());
         assert_eq!(chosen(None), Some("1 ready"));
         assert_eq!(chosen(Some(0)), Some("0 starting"));

@@ -65,6 +65,7 @@ async fn remove(client: &Client, id: &PathId, force: bool, dry_run: bool) -> Res
             "`mezzo app rm {id} --force` deletes an app with the volumes that it uses"
         )));
     }
+
     if dry_run {
         note("dry run: nothing was changed");
     } else if force {
@@ -75,6 +76,7 @@ async fn remove(client: &Client, id: &PathId, force: bool, dry_run: bool) -> Res
         ))
         .hint("confirm with --force, or list the volumes with --dry-run"));
     }
+
     let lines = volumes.iter().map(|volume| deletion(volume) + "\n");
     show::print(client, &volumes, &String::from_iter(lines))
 }

@@ -98,6 +98,7 @@ fn parse_volume(text: &str) -> Result<Volume, VolumeError> {
         let mode = if flag.read_only { VolumeMode::Ro } else { VolumeMode::Rw };
         return Ok(Volume::external(flag.target, external, mode));
     }
+
     let (source, target, mode) = match Vec::from_iter(text.split(':'))[..] {
         [source, target] | [source, target, "rw"] => (source, target, VolumeMode::Rw),
         [source, target, "ro"] => (source, target, VolumeMode::Ro),

@@ -31,12 +31,14 @@ impl FileFlags {
 
         let mut files = draft.files().to_vec();
         for path in &self.file_rm {
-            if !files.iter().any(|file| file.path == *path) && !draft.remove_secret_file(path) {
+            if files.iter().any(|file| file.path == *path) {
+                files.retain(|file| file.path != *path);
+            } else if !draft.remove_secret_file(path) {
                 let problem = format!("invalid --file-rm {path}: the definition has no such file");
                 return Err(Failure::new(problem).hint("`mezzo app show NAME` lists the files"));
             }
-            files.retain(|file| file.path != *path);
         }
+
         // A file keeps its position, so that sending the same content again restarts nothing.
         for new in &self.file {
             match files.iter_mut().find(|old| old.has_same_target(new)) {
@@ -50,6 +52,7 @@ impl FileFlags {
                 None => files.push(new.clone()),
             }
         }
+
         draft.changes.mezzo.files = Some(files);
         Ok(())
     }

@@ -116,11 +116,13 @@ mod tests {
                 (Draft::new(definition), ApplyMode::Create)
             }
         };
+
         flags.task.write(&mut draft).ok()?;
         flags.network.write(&mut draft);
         draft.defaults_to_cluster = draft.prefers_cluster_network();
         flags.service.write(&mut draft);
         flags.network.check_update(&draft).ok()?;
+
         Parser::new(&Settings::default(), &old).apply(draft.into_json(), mode).ok()?.apps.pop()
     }
 

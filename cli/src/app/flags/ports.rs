@@ -26,6 +26,7 @@ pub(super) fn number_on_cluster(count: Option<usize>, routed: &[usize], draft: &
         Some(count) => vec![PortMapping::default(); count],
         None => draft.port_mappings().unwrap_or_default().to_vec(),
     };
+
     let mut has_changed = count.is_some();
     for (index, mapping) in mappings.iter_mut().enumerate() {
         if routed.contains(&index) && mapping.host_port.is_none() {
@@ -33,6 +34,7 @@ pub(super) fn number_on_cluster(count: Option<usize>, routed: &[usize], draft: &
             has_changed = true;
         }
     }
+
     if has_changed {
         draft.changes.container.port_mappings = Some(mappings);
     }

@@ -57,16 +57,19 @@ impl RouteFlags {
         } else {
             self.route.iter().map(|route| with_settings_of(&stored, route)).collect()
         };
+
         if self.certificate.is_some() || self.no_certificate {
             for route in fitting(&mut routes, RouteProtocol::uses_tls) {
                 route.certificate.clone_from(&self.certificate);
             }
         }
+
         if let Some(timeout) = self.route_timeout {
             for route in fitting(&mut routes, |protocol| protocol != RouteProtocol::Tcp) {
                 route.timeout = (!timeout.is_zero()).then_some(Seconds(timeout));
             }
         }
+
         routes
     }
 }
@@ -116,6 +119,7 @@ mod tests {
             ("--route plain --certificate c", 1, 0),
         ] {
             routes = Flags::parse_from(format!("app {line}").split(' ')).routes.apply(routes);
+
             assert_eq!(
                 routes.iter().flat_map(|route| &route.certificate).count(),
                 certificates,

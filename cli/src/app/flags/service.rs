@@ -178,8 +178,11 @@ impl ServiceFlags {
             network::join_default(draft);
         }
         if !self.publish.is_empty() {
-            return self.write_mappings(draft);
+            self.write_mappings(draft);
+            return;
         }
+
+        // An app without ports gets the ports that its routes and its health check name.
         let routed = self.routes.port_indexes();
         let needed_by_routes = routed.iter().max().map_or(0, |index| index.saturating_add(1));
         let needed = self.health.ports_needed().max(needed_by_routes);
@@ -188,6 +191,7 @@ impl ServiceFlags {
         if self.ports.is_none() && implied.is_some() && draft.has_docker() {
             warn("without --publish, the image must listen on the port in $PORT0");
         }
+
         let count = self.ports.map(usize::from).or(implied);
         if draft.joins_cluster() {
             ports::number_on_cluster(count, &routed, draft);
@@ -253,11 +257,13 @@ fn health_check(flags: &HealthArguments, by_default: bool) -> Option<HealthCheck
             }
             _ => return None,
         };
+
     let (port, port_index) = match port {
         Some(CheckPort::Number(number)) => (Some(number), None),
         Some(CheckPort::Own(index)) => (None, Some(index)),
         None => (None, None),
     };
+
     Some(HealthCheck {
         protocol,
         path,

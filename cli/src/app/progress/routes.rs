@@ -39,6 +39,7 @@ async fn wait_for_certificates(client: &Client, ids: &[PathId]) -> Result<(), Fa
         else {
             return Ok(Some(()));
         };
+
         if pending.host != announced {
             announced = pending.host;
             note(&format!("waiting for the certificate of {announced}"));
@@ -64,6 +65,7 @@ fn report_routes(statuses: &[AppStatus]) -> Result<(), Failure> {
             }
         }
     }
+
     if unserved.is_empty() {
         return Ok(());
     }

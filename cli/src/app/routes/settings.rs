@@ -54,11 +54,13 @@ async fn allow(
         return Err(Failure::new(format!("the routers would close {}", closing.join(", ")))
             .hint("add these ports to --tcp-ports, or confirm with --force"));
     }
+
     let settings: RouterSettings =
         client.call(Method::PUT, &format!("{path}?tcpPorts={ports}"), None).await?;
     if settings.tcp_ports != *ports {
         warn("the ports of SSH and of Mezzo's daemons stay closed for routes");
     }
+
     for (port, app) in open_ports(client).await? {
         if !before.contains_key(&port) {
             note(&format!("port {port} now leads to {app}, which had asked for it"));

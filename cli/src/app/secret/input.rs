@@ -44,6 +44,7 @@ pub(super) async fn read(prompt: &str, keeps_line_break: bool) -> Result<Vec<u8>
 async fn read_value(prompt: &str, keeps_line_break: bool) -> Result<Vec<u8>, InputError> {
     let mut stdin = BufReader::new(platform::stdin()?).take(INPUT_BYTES_MAX);
     let mut value = Vec::new();
+
     if io::stdin().is_terminal() {
         let hidden = RawMode::enter()?;
         write!(io::stderr(), "{prompt}: ")?;
@@ -57,6 +58,7 @@ async fn read_value(prompt: &str, keeps_line_break: bool) -> Result<Vec<u8>, Inp
             value = line.into();
         }
     }
+
     match value.len() {
         0 => Err(InputError::Empty),
         1..=SECRET_BYTES_MAX => Ok(value),
@@ -86,6 +88,7 @@ async fn read_typed_line(mut keys: impl AsyncRead + Unpin) -> Result<Vec<u8>, In
             byte => line.push(byte),
         }
     }
+
     // Consume the other lines of a pasted key, which the shell would otherwise run and store in its
     // history.
     let mut has_more = false;

@@ -66,6 +66,7 @@ async fn served_versions(
     let Some(client) = uses::find_scheduler(global, master, scheduler).await? else {
         return Ok(served);
     };
+
     for role in BTreeSet::from_iter(secrets.iter().map(|secret| &secret.role)) {
         for SecretUse { name, version, kind, .. } in uses::of_role(&client, role).await? {
             if let (SecretUseKind::Certificate, Some(version)) = (kind, version) {
@@ -85,9 +86,11 @@ pub(super) async fn print(
 ) -> Result<(), Failure> {
     let master = global.connect().await?;
     let secrets = master.list_secrets(role).await?;
+
     // The list must also work while the app scheduler is down.
     let served = timeout(USES_TIMEOUT, served_versions(global, &master, scheduler, &secrets)).await;
     let served = served.ok().and_then(Result::ok).unwrap_or_default();
+
     let mut rows = Vec::new();
     for secret in secrets.iter().filter(|secret| name.is_none_or(|name| secret.name == name)) {
         let count = if name.is_some() { secret.versions.len() } else { 1 };
@@ -103,6 +106,7 @@ pub(super) async fn print(
             });
         }
     }
+
     match name {
         Some(name) if rows.is_empty() => Err(Failure::new(format!("found no secret '{name}'"))
             .hint("`mezzo secret ls` lists the names, and `mezzo secret set` stores a secret")),

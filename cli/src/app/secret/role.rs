@@ -76,6 +76,7 @@ impl<'a> RoleSecrets<'a> {
     pub(super) async fn set(&self, name: &str, value: Vec<u8>) -> Result<(), Failure> {
         let stored = self.store(name, value).await?;
         self.print(&stored.to_string(), &[&stored])?;
+
         match self.uses(name).await {
             Ok(uses) => {
                 let mut older = outdated(&uses, SecretUseKind::Pinned, stored.version);
@@ -118,12 +119,14 @@ impl<'a> RoleSecrets<'a> {
         let client = Client::for_apps(self.global, self.scheduler.clone()).await?;
         let uses = uses::of_secret(&client, &self.role, name).await?;
         self.warn_about_unpinned_apps(name, &uses, latest);
+
         let routed = uses.iter().filter(|entry| entry.kind == SecretUseKind::Certificate);
         if let Some(apps) = app_names(routed) {
             uses::reload_certificate(&client, &self.role, name, flags.dry_run).await?;
             let verb = if flags.dry_run { "would serve" } else { "now serve" };
             note(&format!("the routes of {apps} {verb} the certificate {name}@{latest}"));
         }
+
         let pinned = outdated(&uses, SecretUseKind::Pinned, latest);
         if pinned.is_empty() {
             note(&format!("no app needs a new deployment for {name}@{latest}"));
@@ -132,6 +135,7 @@ impl<'a> RoleSecrets<'a> {
                 "apps that you may not view keep an older value; ask their owners to restart them",
             );
         }
+
         let apps = pinned.iter().filter_map(|entry| entry.app.clone()).collect();
         if let Err(failure) = deploy::restart_all(&client, apps, flags).await {
             // A user cannot correct the endpoint of a service with `secret set`.
@@ -140,6 +144,7 @@ impl<'a> RoleSecrets<'a> {
             }
             return Err(failure);
         }
+
         // An interrupted command can be repeated, and must not report success while its deployment
         // still runs.
         let unfinished = outdated(&uses, SecretUseKind::Earlier, latest);
@@ -164,6 +169,7 @@ impl<'a> RoleSecrets<'a> {
             failure.hint("--force removes the secret without checking whether apps use it")
         })?;
         uses.retain(|entry| secret.version.is_none() || entry.version.or(latest) == secret.version);
+
         match app_names(&uses) {
             None => Ok(()),
             Some(apps) if uses.iter().all(|entry| entry.kind == SecretUseKind::Certificate) => {
@@ -209,6 +215,7 @@ impl<'a> RoleSecrets<'a> {
                 "an older version is named with '@' by {apps}; change it with `mezzo app update`"
             ));
         }
+
         let unpinned = uses
             .iter()
             .filter(|entry| entry.kind == SecretUseKind::Pinned && entry.version.is_none());

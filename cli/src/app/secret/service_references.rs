@@ -26,6 +26,7 @@ pub(crate) async fn warn_of_deletion(global: &Global, service: &ServiceStatus) {
 pub(crate) async fn note_outdated_apps(global: &Global, service: &ServiceStatus) {
     let role = role_of_apps(service);
     let name = format!("{SERVICE_SCHEME}{}/password", service.name);
+
     let lookup = async {
         let master = global.connect().await?;
         let mut uses = references(global, &master, service).await?;
@@ -33,9 +34,11 @@ pub(crate) async fn note_outdated_apps(global: &Global, service: &ServiceStatus)
         if uses.is_empty() {
             return Ok(None);
         }
+
         let latest = master.find_secrets(role, std::slice::from_ref(&name)).await?.versions.pop();
         Ok(latest.and_then(|latest| app_names(outdated(&uses, SecretUseKind::Pinned, latest))))
     };
+
     if let Ok(Some(apps)) = in_time("the app scheduler", lookup).await {
         let command = format!("mezzo secret deploy {name} {}", role_flag(role));
         note(&format!("{apps} may still use an older password; run `{command}`"));

@@ -27,6 +27,7 @@ impl<'a> Content<'a> {
         node.ignore(&["labels"], "secrets and files have no labels");
         node.refuse(&["driver", "driver_opts"], "use `external: true` and `mezzo secret set`");
         node.refuse(&["template_driver"], "use x-mezzo.files with `template: true`");
+
         let (is_external, name) = external_and_name(&node);
         Content {
             file: node.get("file").text(),

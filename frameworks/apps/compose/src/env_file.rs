@@ -27,16 +27,22 @@ pub(crate) fn read(
 ) {
     let text = match local::read_text(file) {
         Ok(text) => text.trim_start_matches('\u{feff}').replace("\r\n", "\n"),
-        Err(error) => return origin.error(error),
+        Err(error) => {
+            origin.error(error);
+            return;
+        }
     };
+
     let mut visible = target.clone();
     visible.extend(outer.clone());
+
     let mut lines = text.lines().zip(1..);
     while let Some((line, number)) = lines.next() {
         let line = line.trim_start();
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
+
         let path = &format!("{}:{number}", file.display());
         let line = line.strip_prefix("export ").unwrap_or(line);
         let (name, value) = line.split_once(['=', ':']).unzip();
@@ -46,6 +52,7 @@ pub(crate) fn read(
             scope.report.error(path, "must have the form NAME=VALUE");
             continue;
         }
+
         let value = match value {
             None => outer.get(name).cloned(),
             Some(value) if format == Format::Raw => Some(value.to_owned()),
@@ -69,12 +76,14 @@ fn parse_value<'a>(
     let Some(quote @ ('"' | '\'')) = start.chars().next() else {
         return scope.expand(start.split_once(" #").map_or(start, |(value, _)| value).trim_end());
     };
+
     let mut value = String::new();
     for line in [&start[1..]].into_iter().chain(lines) {
         let Some(rest) = unescape(line, quote, &mut value).map(str::trim) else {
             value.push('\n');
             continue;
         };
+
         if !rest.is_empty() && !rest.starts_with('#') {
             scope.report.error(
                 scope.path,
@@ -84,6 +93,7 @@ fn parse_value<'a>(
         }
         return if quote == '"' { scope.expand(&value) } else { Some(value) };
     }
+
     scope.report.error(scope.path, "lacks a closing quote");
     None
 }

@@ -52,6 +52,7 @@ impl Tree {
             }
             root => root.map_err(unreadable(source))?,
         };
+
         let mut tree = Tree::default();
         let mut pending = vec![(source.to_owned(), target.to_owned())];
         let mut count = 0;
@@ -59,20 +60,24 @@ impl Tree {
             if is_covered(&target) {
                 continue;
             }
+
             // A link in a cloned repository must not upload the user's private files.
             if !path.canonicalize().map_err(unreadable(&path))?.starts_with(&root) {
                 return Err(LocalError::ForeignLink(path));
             }
+
             if !path.is_dir() {
                 let file = config_file(&path, target)?;
                 tree.files.push((path, file));
                 continue;
             }
+
             let names = list(&path)?;
             count += names.len();
             if count > FILES_MAX {
                 return Err(LocalError::TooManyEntries(source.to_owned()));
             }
+
             pending.extend(
                 names.iter().rev().map(|name| (path.join(name), format!("{target}/{name}"))),
             );
@@ -80,6 +85,7 @@ impl Tree {
                 tree.directories.push(target);
             }
         }
+
         // Git cannot store an empty directory, so a directory for data often has a placeholder.
         let is_placeholder = |path: &Path| {
             [".gitkeep", ".gitignore", ".keep"].iter().any(|name| path.ends_with(name))
@@ -123,11 +129,13 @@ pub(crate) fn read(path: &Path) -> Result<Vec<u8>, LocalError> {
     if !path.metadata().map_err(unreadable(path))?.is_file() {
         return Err(LocalError::NotAFile(path.to_owned()));
     }
+
     let mut content = Vec::new();
     let file = File::open(path).map_err(unreadable(path))?;
     file.take(ConfigFile::BYTES_MAX as u64 + 1)
         .read_to_end(&mut content)
         .map_err(unreadable(path))?;
+
     if content.len() > ConfigFile::BYTES_MAX {
         return Err(LocalError::TooLarge { path: path.to_owned() });
     }

@@ -80,6 +80,7 @@ pub fn translate(mut document: Value, options: &Options) -> Translation {
     root.refuse(&["models"], "run the model as a service");
     // The specification gives the version no meaning.
     root.get("version");
+
     let services = root.get("services");
     let project = Project {
         group: group(&name, options, &root.get("name")),
@@ -93,6 +94,7 @@ pub fn translate(mut document: Value, options: &Options) -> Translation {
         name,
         variables,
     };
+
     let translation = translate_services(&project, &services);
     Translation { messages: report.finish(), ..translation }
 }
@@ -109,11 +111,13 @@ fn translate_services(project: &Project<'_>, services: &Node<'_>) -> Translation
         } else {
             node.error(format!("another service also gets the id {id}; rename this service"));
         }
+
         // A service without a usable id is read only for its errors.
         if project.services.contains_key(&name) {
             service::translate(project, &name, &id, &node, output);
         }
     }
+
     if project.services.is_empty() {
         services.error("has no active service; add a service, or pass --profile");
     }
@@ -148,6 +152,7 @@ fn read_variables(options: &Options, report: &Report) -> Variables {
     if files.is_empty() && default.is_file() {
         files.push(default);
     }
+
     let origin = Node { value: &Value::Null, path: "--env-file".to_owned(), report };
     let mut variables = Variables::new();
     for file in files {
@@ -196,6 +201,7 @@ fn active_services<'a>(
     {
         wanted.extend(list.split(',').map(str::trim).filter(|name| !name.is_empty()));
     }
+
     let mut unused = wanted.clone();
     let mut active = BTreeMap::new();
     for (name, node) in services.entries() {
@@ -206,6 +212,7 @@ fn active_services<'a>(
             ..node
         }
         .texts();
+
         let selects = |name: &&str| *name == "*" || profiles.iter().any(|profile| profile == name);
         unused.retain(|name| !selects(name));
         match profiles.first() {
@@ -217,6 +224,7 @@ fn active_services<'a>(
             }
         }
     }
+
     for name in unused {
         services.warn(format!("no service has the profile '{name}'"));
     }
@@ -232,6 +240,7 @@ fn network(node: Node<'_>) -> Node<'_> {
     if !matches!(node.get("driver").text().as_deref(), None | Some("bridge" | "overlay")) {
         node.refuse(&["driver"], "use bridge or overlay, or `network_mode: host`");
     }
+
     node.get("attachable");
     node.get("name");
     node.ignore(&["internal"], "all services can reach the internet");

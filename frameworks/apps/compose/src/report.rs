@@ -90,6 +90,7 @@ impl Report {
                 }
             }
         }
+
         self.messages.take()
     }
 }

@@ -71,6 +71,7 @@ impl Translation {
         let mut seen = BTreeSet::new();
         let mut found = Vec::new();
         let mut pending = vec![definition];
+
         while let Some(next) = pending.pop() {
             for id in next.dependencies() {
                 if seen.insert(id)
@@ -82,6 +83,7 @@ impl Translation {
                 }
             }
         }
+
         found
     }
 }

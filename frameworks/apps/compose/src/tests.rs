@@ -56,6 +56,7 @@ fn reports_all_errors_with_their_paths() {
             x-mezzo: {route: [a.example]}
         "#,
     );
+
     assert_eq!(
         paths(&translation.messages.errors),
         "a.build a.cap_add[0] a.enviroment a.ports[1] b.command b.depends_on[0] \
@@ -201,6 +202,7 @@ fn refuses_directories_that_cannot_be_copied() {
     fs::write(path("large/file"), vec![0; 1 << 20]).unwrap();
     std::os::unix::fs::symlink("/etc/passwd", path("leak/link")).unwrap();
     std::os::unix::fs::symlink(".", path("loop/link")).unwrap();
+
     for (name, reason) in
         [("data", "empty"), ("leak", "leads out"), ("loop", "links"), ("large", "larger")]
     {
@@ -229,6 +231,7 @@ fn refuses_changes_that_would_leave_data_behind_or_never_end() {
         let file = |services| {
             read(&format!("volumes: {{up: {{driver: {driver}}}}}\nservices: {{{services}}}"))
         };
+
         let mut changed = file(services);
         changed.check_volumes(&apps(&file("a: {image: a, volumes: ['up:/a']}")));
         assert_eq!(paths(&changed.messages.errors), path);

@@ -44,6 +44,7 @@ impl Scope<'_> {
         let mut parts = Vec::new();
         while let Some((before, after)) = text.split_once('$') {
             parts.push(Some(before.to_owned()));
+
             let (name, rest) = split_name(after);
             if let Some(inner) = after.strip_prefix('{') {
                 let Some(end) = closing_brace(inner) else { return self.syntax_error() };
@@ -57,6 +58,7 @@ impl Scope<'_> {
                 text = rest;
             }
         }
+
         parts.push(Some(text.to_owned()));
         parts.into_iter().collect()
     }
@@ -67,6 +69,7 @@ impl Scope<'_> {
         let needs_content = rest.starts_with(':');
         let value = self.variables.get(name).filter(|value| !(needs_content && value.is_empty()));
         let operation = rest.strip_prefix(':').unwrap_or(rest).split_at_checked(1);
+
         match (operation, value) {
             _ if name.is_empty() => self.syntax_error(),
             (_, Some(value)) if rest.is_empty() => Some(value.clone()),

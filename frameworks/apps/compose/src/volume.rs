@@ -25,6 +25,7 @@ impl<'a> NamedVolume<'a> {
     pub fn read(node: Node<'a>) -> NamedVolume<'a> {
         node.ignore(&["labels"], "volumes have no labels");
         let extension = node.get(EXTENSION);
+
         // Docker does not allow the key `driver` in an external volume.
         let driver =
             extension.get("driver").or(node.get("driver")).text().filter(|name| name != "local");
@@ -41,12 +42,14 @@ impl<'a> NamedVolume<'a> {
                  new, empty volume",
             );
         }
+
         let size = extension
             .get("size")
             .parse("a size with a unit, such as 10G", |text| parse_size(text).ok());
         let options = node.get("driver_opts").pairs().into_iter();
         let options = options.map(|(key, value)| (key, value.unwrap_or_default())).collect();
         let (is_external, name) = external_and_name(&node);
+
         NamedVolume {
             node,
             driver,
@@ -67,6 +70,7 @@ impl<'a> NamedVolume<'a> {
             }
             return None;
         };
+
         let text = format!(
             "has the data of Docker's volume '{name}' only if an administrator lists that name in \
              the driver's existingVolumes"
@@ -76,6 +80,7 @@ impl<'a> NamedVolume<'a> {
         } else {
             self.node.note(text);
         }
+
         Some(ExternalVolume::new(name, driver.trim_end_matches(":latest"), self.options.clone()))
     }
 

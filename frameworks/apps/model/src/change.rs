@@ -59,6 +59,7 @@ impl AppChange {
                 fields.extend(previous.and_then(|previous| changed_lines(previous, file)));
             }
         }
+
         let kind = match old {
             None => ChangeKind::Create,
             Some(_) if fields.is_empty() => ChangeKind::Unchanged,
@@ -93,12 +94,14 @@ fn changed_lines(old: &ConfigFile, new: &ConfigFile) -> Option<FieldChange> {
     if old.content == new.content {
         return None;
     }
+
     let mut removed = Vec::from_iter(old.content.split('\n'));
     let mut added = Vec::from_iter(new.content.split('\n'));
     while !removed.is_empty() && removed.last() == added.last() {
         removed.pop();
         added.pop();
     }
+
     let first = removed.iter().zip(&added).take_while(|(old, new)| old == new).count();
     Some(FieldChange {
         path: format!("mezzo.files[{}]:{}", new.path, first + 1),

@@ -78,6 +78,7 @@ impl App {
         if !has_parameter && declared().all(|external| external.driver().is_none()) {
             return Vec::new();
         }
+
         let request = self.container_request().unwrap_or_default();
         let volumes = request.external_volumes().map(|(mount, volume)| {
             let is_shared = declared().any(|external| {
@@ -85,6 +86,7 @@ impl App {
                     && external.name == volume.name
                     && external.driver() == Some(volume.driver.as_str())
             });
+
             let access = match (mount.read_only, is_shared) {
                 (true, _) => VolumeAccess::Reader,
                 (false, true) => VolumeAccess::SharedWriter,

@@ -77,6 +77,7 @@ impl App {
             }
             Some(group) => translation.add_ports(group),
         }
+
         for label in self.ports().flat_map(|port| port.labels.keys()) {
             if label.starts_with(PREFIX) && !self.labels.contains_key(label) {
                 translation.result.ignored.insert(label.clone(), IgnoredLabel::OnPort);
@@ -97,6 +98,7 @@ impl<'a> Translation<'a> {
     fn add_ports(&mut self, group: &str) {
         let app = self.app;
         let port_count = app.ports().count();
+
         // `None` stands for all ports, because a protection without an index could mean any port.
         let mut protected = BTreeSet::new();
         for (label, value) in app.labels.iter().filter(|(label, _)| label.starts_with(PREFIX)) {
@@ -107,6 +109,7 @@ impl<'a> Translation<'a> {
                 protected.insert(parts.map(|(index, _)| index));
                 self.ignore(label, IgnoredLabel::Protected);
             }
+
             match parts {
                 Some((index, _)) if index >= port_count => {
                     self.ignore(label, IgnoredLabel::UnknownPort)
@@ -115,6 +118,7 @@ impl<'a> Translation<'a> {
                 _ => self.ignore(label, IgnoredLabel::Unsupported),
             }
         }
+
         let mut last_reason = IgnoredLabel::UnknownPort;
         for (index, port) in app.ports().enumerate() {
             let is_protected = protected.contains(&None) || protected.contains(&Some(index));
@@ -126,9 +130,11 @@ impl<'a> Translation<'a> {
                 self.add_hosts(index);
                 self.add_service_port(index, &port);
             }
+
             // This label has its effect with any value.
             self.result.ignored.remove(&label_of(index, "ENABLED"));
         }
+
         if self.result.routes.is_empty() {
             self.ignore(GROUP, last_reason);
         }
@@ -152,6 +158,7 @@ impl<'a> Translation<'a> {
         if is_protected {
             return Err(IgnoredLabel::Protected);
         }
+
         let has_address =
             port.host_port.is_some() || (!app.joins_cluster() && app.has_routable_address());
         let is_local = port.host_ip.is_some_and(|address| address.is_loopback());
@@ -166,6 +173,7 @@ impl<'a> Translation<'a> {
         if !matches!(mode, None | Some("http" | "tcp")) {
             self.ignore(&label_of(index, "MODE"), IgnoredLabel::Mode);
         }
+
         let hosts = self.setting(index, "VHOST").unwrap_or_default();
         if hosts.is_empty() || mode == Some("tcp") {
             for name in ["VHOST", "PATH", "REDIRECT_TO_HTTPS"] {
@@ -173,12 +181,14 @@ impl<'a> Translation<'a> {
             }
             return;
         }
+
         let redirect = self.setting(index, "REDIRECT_TO_HTTPS").unwrap_or("false");
         let redirects = is_true(redirect);
         if !redirects && !redirect.eq_ignore_ascii_case("false") {
             self.ignore(&label_of(index, "REDIRECT_TO_HTTPS"), IgnoredLabel::Boolean);
         }
         let protocol = if redirects { RouteProtocol::Https } else { RouteProtocol::Http };
+
         let label = label_of(index, "VHOST");
         let paths = self.paths(index);
         for host in
@@ -188,12 +198,14 @@ impl<'a> Translation<'a> {
                 self.ignore(&label, IgnoredLabel::Host);
                 continue;
             }
+
             let whole_host = Route { host, port_index: index, protocol, ..Route::default() };
             for &path in &paths {
                 match self.add(Route { path: path.to_owned(), ..whole_host.clone() }) {
                     Ok(()) => {}
                     Err(IgnoredLabel::TooMany) => {
-                        return self.ignore(&label, IgnoredLabel::TooMany);
+                        self.ignore(&label, IgnoredLabel::TooMany);
+                        return;
                     }
                     Err(reason) => self.ignore(&label, reason),
                 }
@@ -219,9 +231,11 @@ impl<'a> Translation<'a> {
         for name in ["BIND_ADDR", "BIND_OPTIONS", "SSL_CERT"] {
             if !matches!(self.setting(index, name), None | Some("*" | "0.0.0.0")) {
                 self.result.ignored.insert(label_of(index, name), IgnoredLabel::ProtectedListener);
-                return self.ignore(&label_of(index, "PORT"), IgnoredLabel::ProtectedListener);
+                self.ignore(&label_of(index, "PORT"), IgnoredLabel::ProtectedListener);
+                return;
             }
         }
+
         let added = match self.setting(index, "PORT").map_or(Ok(port.service_port), str::parse) {
             // The service ports of pods are 0.
             Ok(0) | Err(_) => Err(IgnoredLabel::Port),
@@ -242,6 +256,7 @@ impl<'a> Translation<'a> {
         if self.app.mezzo.routes.iter().any(|defined| defined.key() == key) {
             return Ok(());
         }
+
         if self.keys.len() >= ROUTES_MAX {
             return Err(IgnoredLabel::TooMany);
         }
@@ -333,6 +348,7 @@ mod tests {
         ] {
             assert_eq!(translate(labels, Some("external")), [routes, ignored], "{labels}");
         }
+
         assert_eq!(translate("0_VHOST=a", None), ["", "0_VHOST GROUP"]);
     }
 

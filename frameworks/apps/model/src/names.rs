@@ -33,6 +33,7 @@ impl AppNames {
         let domain = cluster_domain(framework);
         let labels = Vec::from_iter(id.segments().rev().map(|segment| segment.replace('.', "_")));
         let (own, groups) = labels.split_first()?;
+
         // If top-level apps searched the whole domain, a tenant with the group `/com` could answer
         // for `example.com`.
         let group = if groups.is_empty() { ROOT_LABEL.to_owned() } else { groups.join(".") };
@@ -42,6 +43,7 @@ impl AppNames {
             search_domain: format!("{group}.{domain}"),
             alias: groups.is_empty().then(|| format!("{own}.{group}.{domain}")),
         };
+
         let is_valid = cluster_name_zone(&names.instance(u32::MAX)).is_some();
         is_valid.then_some(names)
     }

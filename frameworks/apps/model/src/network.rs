@@ -202,6 +202,7 @@ impl App {
             service_port: definition.port,
             network_names: &[],
         });
+
         let mapped = self.port_mappings().iter().map(|mapping| Port {
             name: mapping.name.as_deref(),
             protocol: mapping.protocol,
@@ -212,6 +213,7 @@ impl App {
             service_port: mapping.service_port,
             network_names: &mapping.network_names,
         });
+
         let endpoints = self.containers.iter().flat_map(|container| &container.endpoints);
         defined.chain(mapped).chain(endpoints.map(Endpoint::port))
     }

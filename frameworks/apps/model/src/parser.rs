@@ -146,6 +146,7 @@ impl<'a> Parser<'a> {
         if !body.is_object() {
             return Err(Invalid::at("/", "must be an object"));
         }
+
         let mut findings = Findings::default();
         let id = match (id, merge) {
             (Some(id), _) => Some(id.clone()),
@@ -154,9 +155,11 @@ impl<'a> Parser<'a> {
             (None, _) => Some(member_id(group, &body)?),
         };
         let old = id.as_ref().and_then(|id| self.stored.app(id));
+
         let sets_instances = !body["instances"].is_null();
         let mut keys = body.as_object().into_iter().flat_map(serde_json::Map::keys);
         let only_scales = sets_instances && keys.all(|key| key == "id" || key == "instances");
+
         let mut body = merged(old, body, merge)?;
         body["id"] = id.as_ref().map_or("/", PathId::as_str).into();
         let dependencies = findings.read::<Paths>(&mut body)?.dependencies.unwrap_or_default();
@@ -168,6 +171,7 @@ impl<'a> Parser<'a> {
         let old_notation: OldNotation = findings.read(&mut body)?;
         findings.take(old_notation.translate(&mut app));
         defaults::fill_in(&mut app, &body, old, self.settings);
+
         if let Some(count) = self.stored.autoscaled_count(&app.id)
             && let Some(old) = old.filter(|old| old.autoscale().is_some())
             && !matches!(merge, Merge::Nothing)
@@ -181,6 +185,7 @@ impl<'a> Parser<'a> {
                 findings.check(Err(Invalid::at("/instances", MANUAL_SCALING_RULE)));
             }
         }
+
         if body["role"].is_null() {
             app.role.clone_from(&self.settings.default_role);
         }
@@ -205,6 +210,7 @@ impl<'a> Parser<'a> {
         {
             findings.check(app.validate_change(old));
         }
+
         findings.into_result()?;
         Ok(app)
     }
@@ -224,6 +230,7 @@ impl<'a> Parser<'a> {
         }
         allowed.extend(group.iter().flat_map(PathId::segments));
         allowed.dedup();
+
         let chosen = allowed.iter().find(|role| requested.is_none_or(|name| name == **role));
         chosen.map(|role| (*role).to_owned()).ok_or_else(|| {
             let allowed = allowed.join("' or '");
@@ -255,6 +262,7 @@ fn merged(old: Option<&App>, mut body: Value, merge: Merge) -> Result<Value, Inv
     for field in old_notation::replaced_fields(&body) {
         fields.remove(field);
     }
+
     for (key, value) in body.as_object_mut().map(std::mem::take).unwrap_or_default() {
         match merge {
             Merge::Patch => apply_merge_patch(fields.entry(key).or_insert(Value::Null), value),
@@ -262,12 +270,14 @@ fn merged(old: Option<&App>, mut body: Value, merge: Merge) -> Result<Value, Inv
             _ => _ = fields.insert(key, value),
         }
     }
+
     // Clients write back whole responses, whose list of tasks can be long.
     fields.retain(|key, _| !matches!(key.as_str(), "version" | "versionInfo" | "tasks"));
     // Marathon ignores this field in an app.
     if fields.get("containers").is_none_or(|containers| containers[0].is_null()) {
         fields.shift_remove("volumes");
     }
+
     let mut body = Value::Object(fields);
     let bytes = body.to_string().len();
     if bytes > APP_BYTES_MAX {
@@ -276,6 +286,7 @@ fn merged(old: Option<&App>, mut body: Value, merge: Merge) -> Result<Value, Inv
         );
         return Err(Invalid::at("/", rule));
     }
+
     json::unify_spelling(&mut body);
     Ok(body)
 }
@@ -302,6 +313,7 @@ fn resolve_dependencies<'a>(
         let rule = format!("may have at most {DEPENDENCIES_MAX} entries; name a group instead");
         return Err(Invalid::at("/dependencies", rule));
     }
+
     let mut ids = BTreeSet::new();
     let mut errors = Invalid::default();
     errors.each("/dependencies", paths, |path, errors| match base(path).join(path) {

@@ -16,6 +16,7 @@ impl App {
         for container in &self.containers {
             variables.extend(container.environment.values());
         }
+
         let mut keys = Vec::new();
         for value in variables {
             if let EnvValue::Secret(reference) = value {
@@ -25,6 +26,7 @@ impl App {
         keys.extend(self.images_with_configs().filter_map(|(_, config)| Some(&config?.secret)));
         keys.extend(self.volumes().iter().filter_map(|volume| volume.secret.as_ref()));
         keys.extend(self.pod_volumes.iter().filter_map(|volume| volume.secret.as_ref()));
+
         keys.into_iter().filter_map(|key| Some(self.secrets.get(key)?.source.as_str())).collect()
     }
 
@@ -106,6 +108,7 @@ impl fmt::Display for MissingSecret<'_> {
                  and offers no password but `password`; `mezzo secret ls {flag}` lists the references"
             );
         }
+
         match reference.parse() {
             Ok(SecretName { name, version: None }) => write!(
                 formatter,

@@ -65,6 +65,7 @@ impl App {
             (self.upgrade_strategy.maximum_over_capacity <= 0.0, NoSpares::NoOverCapacity),
             (has_own_strategy, NoSpares::UnreachableStrategy),
         ];
+
         for (applies, reason) in reasons {
             let is_overridden = self.mezzo.spare == Some(true) && reason.can_be_overridden();
             if applies && !is_overridden {

@@ -49,6 +49,7 @@ impl App {
         };
         let grace = grace.map(|seconds| duration(Duration::from_secs(seconds.into())));
         let timeout = self.mezzo.job.as_ref().and_then(|job| job.timeout);
+
         let mut task = v1::TaskInfo {
             name: self.id.discovery_name(),
             task_id: v1::TaskId { value: launch.task_id.clone() },
@@ -66,6 +67,7 @@ impl App {
             discovery: Some(discovery(self, &ports)),
             ..v1::TaskInfo::default()
         };
+
         files::add(self, &mut task.container);
         checks::add(self, &ports, &mut task);
         if let Some(path) = self.custom_executor() {
@@ -108,6 +110,7 @@ fn executor(app: &App, path: &str, task: &mut v1::TaskInfo) -> v1::ExecutorInfo 
         arguments: Vec::new(),
         ..task.command.take().unwrap_or_default()
     };
+
     let share = app.executor_demand();
     let amounts = [("cpus", share.cpus), ("mem", share.mem), ("disk", share.disk)];
     v1::ExecutorInfo {
@@ -129,9 +132,11 @@ fn split_off(resources: &mut Vec<v1::Resource>, name: &str, amount: f64) -> Vec<
         if resource.name != name || resource.disk.is_some() || missing.is_zero() {
             return true;
         }
+
         let available = scalar(resource.scalar.unwrap_or_default().value);
         let part = available.min(missing);
         missing = missing.saturating_sub(part);
+
         resource.scalar = Some(v1::value::Scalar { value: part.to_f64() });
         taken.push(resource.clone());
         resource.scalar =
@@ -148,6 +153,7 @@ fn discovery(app: &App, ports: &[Port<'_>]) -> v1::DiscoveryInfo {
             let scope = if port.host_port.is_some() { "host" } else { "container" };
             port_labels.insert("network-scope".to_owned(), scope.to_owned());
         }
+
         port.protocol.names().iter().map(move |&protocol| v1::Port {
             number: port.host_port.unwrap_or(port.container_port).into(),
             name: port.name.map(str::to_owned),
@@ -156,6 +162,7 @@ fn discovery(app: &App, ports: &[Port<'_>]) -> v1::DiscoveryInfo {
             visibility: None,
         })
     });
+
     v1::DiscoveryInfo {
         visibility: v1::discovery_info::Visibility::Framework as i32,
         name: Some(app.id.discovery_name()),

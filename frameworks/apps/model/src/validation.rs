@@ -35,6 +35,7 @@ impl App {
         errors.require(!self.id.is_root(), "/id", "must not be the root group");
         let is_independent = !self.dependencies.contains(&self.id);
         errors.require(is_independent, "/dependencies", "must not contain the app itself");
+
         let parts = [
             command,
             environment,
@@ -54,6 +55,7 @@ impl App {
             container::validate,
             files::paths,
         ];
+
         for validate in parts {
             validate(self, &mut errors);
         }
@@ -68,12 +70,14 @@ impl App {
         errors.require(self.mezzo.job.is_some() == old.mezzo.job.is_some(), "/mezzo/job", rule);
         errors.require(self.mezzo.instances == old.mezzo.instances, "/mezzo/instances", rule);
         errors.require(self.is_pod() == old.is_pod(), "/containers", rule);
+
         errors.require(
             fixed_volume_settings(self) == fixed_volume_settings(old),
             self.volumes_path(),
             "persistent volumes cannot be added or removed, and only the size of a volume of the type 'root' or 'path' can change; \
              create a new app, or remove this app first",
         );
+
         let keeps_role = !old.is_resident() || self.role == old.role;
         errors.require(keeps_role, "/role", "cannot change in an app with persistent volumes");
         errors.require(
@@ -109,6 +113,7 @@ fn command(app: &App, errors: &mut Invalid) {
     } else if app.args.is_empty() && app.image().is_none() && !app.is_pod() {
         errors.add("/cmd", "is missing; an app needs cmd, args or container.docker.image");
     }
+
     errors.each("/args", &app.args, |argument, errors| no_zero_byte(errors, "", argument));
     errors.each("/fetch", &app.fetch, |artifact, errors| text(errors, "/uri", &artifact.uri));
     if let Some(user) = &app.user {
@@ -126,9 +131,11 @@ fn environment(app: &App, errors: &mut Invalid) {
             EnvValue::Secret(reference) => secret(app, errors, &path, &reference.secret),
         }
     }
+
     for (name, value) in &app.labels {
         no_zero_byte(errors, &format!("/labels/{name}"), value);
     }
+
     for (name, secret) in &app.secrets {
         let path = format!("/secrets/{name}/source");
         text(errors, &path, &secret.source);
@@ -148,6 +155,7 @@ fn expansion(app: &App, errors: &mut Invalid) {
 
 fn resources(app: &App, errors: &mut Invalid) {
     in_range(errors, "/instances", app.instances, 0.0..=INSTANCES_MAX);
+
     let executor = app.executor_resources.unwrap_or_default();
     for (path, amount, minimum) in [
         ("/cpus", app.cpus, if app.is_pod() { 0.0 } else { 0.001 }),
@@ -159,10 +167,12 @@ fn resources(app: &App, errors: &mut Invalid) {
     ] {
         in_range(errors, path, amount, minimum..=AMOUNT_MAX);
     }
+
     for (name, limit) in app.limits().filter(|(_, limit)| limit.is_finite()) {
         let request = if name == "cpus" { app.cpus } else { app.mem };
         in_range(errors, &format!("/resourceLimits/{name}"), limit, request..=AMOUNT_MAX);
     }
+
     if let Some(roles) = &app.accepted_resource_roles {
         let is_usable = |role: &String| role == UNRESERVED_ROLE || *role == app.role;
         let rule = format!("must list '*', the app's role '{}', or both", app.role);
@@ -178,11 +188,13 @@ fn constraints(app: &App, errors: &mut Invalid) {
     let of_volumes: usize =
         app.persistent_volumes().map(|(_, volume)| volume.constraints.len()).sum();
     if app.constraints.len() + of_volumes > CONSTRAINTS_MAX {
-        return errors.add(
+        errors.add(
             "/constraints",
             format!("an app and its volumes may have at most {CONSTRAINTS_MAX} constraints"),
         );
+        return;
     }
+
     let parse = |words: &Vec<String>, errors: &mut Invalid| {
         errors.append(parse_constraint(words).err().unwrap_or_default())
     };
@@ -195,6 +207,7 @@ fn constraints(app: &App, errors: &mut Invalid) {
 
 fn strategies(app: &App, errors: &mut Invalid) {
     in_range(errors, "/backoffFactor", app.backoff_factor, 1.0..=f64::MAX);
+
     let strategy = app.upgrade_strategy;
     in_range(
         errors,
@@ -208,6 +221,7 @@ fn strategies(app: &App, errors: &mut Invalid) {
         strategy.minimum_health_capacity,
         0.0..=1.0,
     );
+
     if let UnreachableStrategy::Enabled { inactive_after_seconds, expunge_after_seconds } =
         app.unreachable_strategy
     {
@@ -218,6 +232,7 @@ fn strategies(app: &App, errors: &mut Invalid) {
             "must not exceed expungeAfterSeconds",
         );
     }
+
     if app.is_single_instance() {
         let reason = "because of the label MARATHON_SINGLE_INSTANCE_APP";
         errors.require(app.instances <= 1, "/instances", format!("must be 0 or 1 {reason}"));
@@ -231,10 +246,12 @@ fn residency(app: &App, errors: &mut Invalid) {
     if !app.is_resident() {
         return;
     }
+
     let can_reserve =
         app.accepted_resource_roles.as_ref().is_none_or(|roles| roles.contains(UNRESERVED_ROLE));
     let waits = app.unreachable_strategy == UnreachableStrategy::Disabled;
     let stops_first = app.upgrade_strategy.maximum_over_capacity == 0.0;
+
     for (holds, path, rule) in [
         (waits, "/unreachableStrategy", "must be \"disabled\""),
         (stops_first, "/upgradeStrategy/maximumOverCapacity", "must be 0"),

@@ -69,10 +69,12 @@ impl FromStr for Vip {
         let text = text.strip_prefix("tcp://").unwrap_or(text);
         let (host, port) = text.split_once(':').ok_or(VipError::Syntax)?;
         let port = port.parse().map(NonZeroU16::get).map_err(|_| VipError::Syntax)?;
+
         if host.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.') {
             let address = host.parse().map_err(|_| VipError::Syntax)?;
             return Ok(Vip { host: VipHost::Address(address), port });
         }
+
         if host.len() > NAME_BYTES_MAX {
             return Err(VipError::TooLong);
         }
@@ -130,9 +132,11 @@ mod tests {
             let vip: Vip = text.parse().unwrap();
             assert_eq!((vip.host.qualified("marathon").as_str(), vip.port), (host, 80));
         }
+
         for text in ["/db", "/db:0", ":80", "/:80", "a..b:80", "1.2.3.400:80", "[fd00::1]:80"] {
             assert_eq!(text.parse::<Vip>(), Err(VipError::Syntax), "{text}");
         }
+
         assert_eq!(["VIP_12", "vip", "VIP_USER"].map(is_vip_key), [true, true, false]);
     }
 }

@@ -35,20 +35,26 @@ pub(super) fn write(service: &mut Service<'_>) {
             .unwrap_or(3),
         ..HealthCheck::default()
     };
+
     let test = node.get("test");
     if node.get("disable").is_true() || test.value[0] == "NONE" {
         return;
     }
+
     if !test.is_set() {
         service
             .node
             .ignore(&["healthcheck"], "it has no `test`, and an image's HEALTHCHECK is not run");
-        return check_routed_port(service);
+        check_routed_port(service);
+        return;
     }
+
     // A one-off service often inherits the check of a server through an anchor.
     if service.is_job() {
-        return service.node.ignore(&["healthcheck"], "the service runs to completion");
+        service.node.ignore(&["healthcheck"], "the service runs to completion");
+        return;
     }
+
     if let Some(command) = command(&test) {
         let check = HealthCheck { command: Some(command), ..check };
         service.definition.health_checks = Patch::Set(vec![check]);
@@ -58,6 +64,7 @@ pub(super) fn write(service: &mut Service<'_>) {
 fn command(test: &Node<'_>) -> Option<HealthCommand> {
     let words = test.texts();
     let words = Vec::from_iter(words.iter().map(String::as_str));
+
     match &words[..] {
         [line] if test.value.is_string() => {
             Some(HealthCommand { value: (*line).to_owned(), shell: None })

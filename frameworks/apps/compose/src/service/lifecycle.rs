@@ -42,6 +42,7 @@ impl<'a> Policy<'a> {
                 _ => (Restart::OnFailure, Some(text.strip_prefix("on-failure:")?.parse().ok()?)),
             })
         });
+
         let (restart, attempts) = parsed.unzip();
         let max_attempts = swarm.get("max_attempts").count().filter(|count| *count > 0);
         Policy { origin, restart, attempts: attempts.flatten().or(max_attempts) }
@@ -53,14 +54,17 @@ pub(super) fn write(service: &mut Service<'_>) {
     let mode = deploy.get("mode").choice(&["replicated", "global", "replicated-job"]);
     let replicas = deploy.get("replicas").or(service.node.get("scale"));
     let count = replicas.count().unwrap_or(1);
+
     let Policy { origin, restart, attempts } = Policy::read(service.node);
     let swarm = deploy.get("restart_policy");
     service.definition.backoff_seconds = swarm.get("delay").seconds();
     let window = swarm.get("window").seconds().filter(|seconds| *seconds > 0);
+
     if is_job(service.project, service.name, service.node) {
         if restart == Some(Restart::Always) {
             origin.error("must be \"no\" or on-failure in a service that runs to completion");
         }
+
         let retries = attempts.unwrap_or(if restart.is_some() { JOB_RETRIES } else { 0 });
         service.definition.mezzo.job = Some(JobFields {
             completions: Some(count),
@@ -80,18 +84,21 @@ pub(super) fn write(service: &mut Service<'_>) {
             origin.note("the service is also restarted after it exits with 0");
         }
     }
+
     if service.definition.mezzo.restart.is_none() {
         swarm.ignore(
             &["window"],
             "it applies only to the max_attempts of a service that keeps running",
         );
     }
+
     if mode == Some("global") {
         service.definition.mezzo.instances = Some(Instances::Every);
         if count > 1 {
             replicas.error("cannot be combined with `mode: global`");
         }
     }
+
     dependencies(service);
 }
 
@@ -107,6 +114,7 @@ fn is_job(project: &Project<'_>, name: &str, node: &Node<'_>) -> bool {
     if conditions.contains(&COMPLETED) || node.value["deploy"]["mode"] == "replicated-job" {
         return true;
     }
+
     let policy = Policy::read(node);
     if !is_server && policy.restart.is_none() {
         node.note("is restarted whenever it exits; `restart: \"no\"` runs it once");
@@ -114,6 +122,7 @@ fn is_job(project: &Project<'_>, name: &str, node: &Node<'_>) -> bool {
     if is_server || policy.restart != Some(Restart::Never) {
         return false;
     }
+
     policy
         .origin
         .note("the deployment waits for the service's exit; remove the key if it never exits");
@@ -134,11 +143,13 @@ fn dependencies(service: &mut Service<'_>) {
     for (link, origin) in service.node.get("links").names() {
         entries.push((link.split(':').next().unwrap_or_default().to_owned(), origin));
     }
+
     let mut ids = BTreeSet::new();
     for (name, entry) in entries {
         let condition = entry.get("condition").choice(&[STARTED, HEALTHY, COMPLETED]);
         let is_optional = entry.get("required").boolean() == Some(false);
         entry.ignore(&["restart"], "an update replaces only the services that have changed");
+
         match project.services.get(&name) {
             Some(other) => {
                 if condition == Some(HEALTHY) && other.value["healthcheck"]["test"].is_null() {
@@ -156,5 +167,6 @@ fn dependencies(service: &mut Service<'_>) {
             None => entry.error(format!("the file has no service '{name}'")),
         }
     }
+
     service.definition.dependencies = ids;
 }

@@ -58,9 +58,11 @@ impl<'a> Mount<'a> {
         let Some((colon, _)) = text.match_indices(':').nth(usize::from(has_drive)) else {
             return Mount::new(item, Source::Anonymous, &text, false);
         };
+
         let name = text[..colon].to_owned();
         let rest = &text[colon + 1..];
         let (target, options) = rest.split_once(':').unwrap_or((rest, "rw"));
+
         let mut is_read_only = false;
         for option in options.split(',') {
             if option == "ro" {
@@ -69,6 +71,7 @@ impl<'a> Mount<'a> {
                 return item.fail(format!("the option '{option}' is not supported; use ro or rw"));
             }
         }
+
         let is_path = has_drive || name.starts_with(['.', '/', '~', '\\']);
         Mount::new(
             item,
@@ -87,6 +90,7 @@ impl<'a> Mount<'a> {
             bind.get("create_host_path")
                 .warn("has no effect on a path of the agent, which is created if it is missing");
         }
+
         let volume = item.get("volume");
         volume.get("nocopy").boolean();
         volume.ignore(&["labels"], "volumes have no labels");
@@ -97,6 +101,7 @@ impl<'a> Mount<'a> {
         let tmpfs = item.get("tmpfs");
         let size = tmpfs.get("size").bytes().map(|bytes| format!(",size={bytes}"));
         let mode = tmpfs.get("mode").mode(0o7777).map(|mode| format!(",mode={mode:o}"));
+
         let target = item.get("target").required().text();
         let is_read_only = item.get("read_only").is_true();
         let name = item.get("source");

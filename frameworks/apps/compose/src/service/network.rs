@@ -23,6 +23,7 @@ pub(super) fn write(service: &mut Service<'_>) {
             "instances.SERVICE.GROUP.mezzo.internal always lists the instances",
         );
     }
+
     let mode = node.get("network_mode");
     match mode.text().as_deref() {
         None | Some(DEFAULT_NETWORK | "bridge") => {}
@@ -33,6 +34,7 @@ pub(super) fn write(service: &mut Service<'_>) {
                 mode.note("the service cannot listen on ports below 1024");
                 service.is_exclusive = true;
             }
+
             node.ignore(
                 &["networks", "container_name"],
                 "the service is not on the cluster network",
@@ -44,6 +46,7 @@ pub(super) fn write(service: &mut Service<'_>) {
             "'{other}' is not supported; connect by name, or run both containers as a pod"
         )),
     }
+
     service.definition.networks = vec![Network::named(CLUSTER_NETWORK)];
     let project = service.project;
     if project.services.values().any(|other| joined(other) != joined(node))
@@ -53,6 +56,7 @@ pub(super) fn write(service: &mut Service<'_>) {
             "do not isolate services from each other; x-mezzo.allowFrom keeps other roles out";
         node.report.warn("networks", text);
     }
+
     aliases(service);
 }
 
@@ -74,6 +78,7 @@ fn aliases(service: &mut Service<'_>) {
         if name == label(service.name) {
             continue;
         }
+
         if !name.chars().all(is_name_character) {
             origin.warn(format!(
                 "other services cannot resolve '{name}'; use '{}'",
@@ -88,6 +93,7 @@ fn aliases(service: &mut Service<'_>) {
             aliases.insert(name);
         }
     }
+
     own_names(service, &aliases);
     service.definition.mezzo.aliases = Some(aliases);
 }
@@ -98,11 +104,13 @@ fn own_names(service: &mut Service<'_>, aliases: &BTreeSet<String>) {
     let node = service.node;
     let own = label(service.name);
     let mut host_name = node.get("hostname").text();
+
     // Replicas keep their distinct host names.
     if host_name.is_none() && service.replicas() <= 1 && !service.is_global() {
         service.parameter("hostname", own.clone(), node);
         host_name = Some(own.clone());
     }
+
     let test = node.value["healthcheck"]["test"].to_string().to_ascii_lowercase();
     let words = Vec::from_iter(test.split(|c| !is_name_character(c)));
     for name in aliases.iter().chain([&own]) {
@@ -130,6 +138,7 @@ fn names<'a>(project: &Project<'a>, key: &str, service: &Node<'a>) -> Vec<(Strin
         entry.ignore(&INTERFACE_SETTINGS, "a service has one interface, on the cluster network");
         origins.extend(entry.get("aliases").items());
     }
+
     let mut names = vec![(key.to_owned(), service.clone())];
     names.extend(origins.into_iter().filter_map(|origin| Some((origin.text()?, origin))));
     for (link, origin) in project.services.values().flat_map(|other| other.get("links").names()) {
@@ -139,6 +148,7 @@ fn names<'a>(project: &Project<'a>, key: &str, service: &Node<'a>) -> Vec<(Strin
             names.push((alias.to_owned(), origin));
         }
     }
+
     names.retain(|(name, _)| !name.is_empty());
     names.into_iter().map(|(name, origin)| (name.to_ascii_lowercase(), origin)).collect()
 }

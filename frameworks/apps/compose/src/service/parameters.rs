@@ -45,6 +45,7 @@ impl Service<'_> {
             ..Docker::default()
         };
         let container = Some(Container { docker: Some(docker), ..Container::default() });
+
         match (App { container, ..App::default() }).container_request() {
             Ok(request) if request.logs.ignored.is_empty() => {
                 if request.is_root_equivalent() {
@@ -71,6 +72,7 @@ pub(super) fn write(service: &mut Service<'_>) {
     for (key, parameter) in SCALARS {
         service.copy_parameter(parameter, "", &node.get(key));
     }
+
     for (key, parameter) in LISTS {
         if matches!(key, "dns" | "dns_search") && node.value["network_mode"] != "host" {
             node.ignore(&[key], "the names of services need the agent's DNS settings");
@@ -80,21 +82,25 @@ pub(super) fn write(service: &mut Service<'_>) {
             service.copy_parameter(parameter, "", &item);
         }
     }
+
     for (key, parameter) in SWITCHES {
         if node.get(key).is_true() {
             service.parameter(parameter, true.to_string(), &node.get(key));
         }
     }
+
     // As in Docker, the command is PID 1 by default. Images with s6-overlay depend on that.
     service.parameter("init", node.get("init").is_true().to_string(), node);
     if let Some(bytes) = node.get("shm_size").bytes() {
         service.parameter("shm-size", bytes.to_string(), &node.get("shm_size"));
     }
+
     let logging = node.get("logging");
     service.copy_parameter("log-driver", "", &logging.get("driver"));
     for (name, option) in logging.get("options").entries() {
         service.copy_parameter("log-opt", &format!("{name}="), &option);
     }
+
     for (name, limit) in node.get("ulimits").entries() {
         if limit.value.is_object() {
             let soft = limit.get("soft").required().text().unwrap_or_default();
@@ -107,11 +113,13 @@ pub(super) fn write(service: &mut Service<'_>) {
             service.copy_parameter("ulimit", &format!("{name}="), &limit);
         }
     }
+
     for entry in node.get("devices").items() {
         if let Some(device) = device(&entry) {
             service.parameter("device", device, &entry);
         }
     }
+
     extra_hosts(service, &node.get("extra_hosts"));
 }
 
@@ -141,6 +149,7 @@ fn extra_hosts(service: &mut Service<'_>, hosts: &Node<'_>) {
         }
         return;
     }
+
     for item in hosts.items() {
         if let Some(text) = item.text() {
             service.parameter("add-host", text.replacen([':', '='], "=", 1), &item);

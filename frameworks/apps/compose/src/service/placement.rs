@@ -12,6 +12,7 @@ pub(super) fn write(service: &mut Service<'_>) {
             constrain(service, &field, &operator);
         }
     }
+
     for item in placement.get("preferences").items() {
         let spread = item.get("spread").required();
         if let Some(field) = spread.text().and_then(|key| field(&key, &spread)) {
@@ -19,6 +20,7 @@ pub(super) fn write(service: &mut Service<'_>) {
             constrain(service, &field, &Operator::GroupBy(None));
         }
     }
+
     if let Some(max @ 1..) = placement.get("max_replicas_per_node").count() {
         constrain(service, "hostname", &Operator::MaxPer(max));
         service.is_exclusive = true;
@@ -37,6 +39,7 @@ fn constraint(item: &Node<'_>) -> Option<(String, Operator)> {
         return item
             .fail(format!("is '{text}', but must have the form KEY == VALUE or KEY != VALUE"));
     };
+
     match (key.trim(), is_equal, value.trim()) {
         // All agents meet these constraints.
         ("node.role", true, "worker")

@@ -31,8 +31,10 @@ struct Entry {
 pub(super) fn write(service: &mut Service<'_>) {
     let node = service.node;
     if service.uses_host_network() {
-        return node.ignore(&["ports", "expose"], "of network_mode");
+        node.ignore(&["ports", "expose"], "of network_mode");
+        return;
     }
+
     let mut mappings = Vec::new();
     for item in node.get("ports").items() {
         let entry = if item.value.is_object() {
@@ -44,12 +46,14 @@ pub(super) fn write(service: &mut Service<'_>) {
             publish(service, &entry, &item, &mut mappings);
         }
     }
+
     for item in node.get("expose").items() {
         let parse = |text: &str| if text.contains(':') { None } else { Entry::short(text) };
         if let Some(entry) = item.parse("a port or a range, such as 80 or 7000-7010/udp", parse) {
             expose(&entry, &mut mappings);
         }
     }
+
     service.definition.container.port_mappings = Some(mappings);
 }
 
@@ -69,18 +73,23 @@ fn publish(
         origin.warn(
             "is not published, because it names a loopback address; use `mezzo port-forward`",
         );
-        return expose(entry, mappings);
+        expose(entry, mappings);
+        return;
     }
+
     if entry.published.as_ref().is_some_and(|published| published.len() != entry.targets.len()) {
-        return origin.error(
+        origin.error(
             "needs exactly one published port for each target; the replicas share that port",
         );
+        return;
     }
+
     let host_ip = entry.address.filter(|address| !address.is_unspecified());
     let is_routed = entry.protocol == Protocol::Tcp
         && host_ip.is_none()
         && !entry.is_host_mode
         && !service.is_job();
+
     let mut published = entry.published.clone().into_iter().flatten();
     for target in entry.targets.clone() {
         let mapping = PortMapping { host_port: Some(0), host_ip, ..entry.mapping(target) };
@@ -150,6 +159,7 @@ fn add(mappings: &mut Vec<PortMapping>, new: PortMapping) -> usize {
             return index;
         }
     }
+
     mappings.push(new);
     mappings.len() - 1
 }

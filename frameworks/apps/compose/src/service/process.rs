@@ -15,6 +15,7 @@ const GRACE_SECONDS: u32 = 10;
 pub(super) fn write(service: &mut Service<'_>) {
     let node = service.node;
     image(service);
+
     let mut arguments = Vec::new();
     let entrypoint = node.get("entrypoint");
     if let Some(words) = words(&entrypoint) {
@@ -22,6 +23,7 @@ pub(super) fn write(service: &mut Service<'_>) {
         service.parameter("entrypoint", words.next().unwrap_or_default(), &entrypoint);
         arguments.extend(words);
     }
+
     let command = node.get("command");
     match words(&command) {
         Some(words) if words.is_empty() && entrypoint.value.is_null() => command.warn(
@@ -52,6 +54,7 @@ fn image(service: &mut Service<'_>) {
         (None, true) if node.get("extends").is_set() => {}
         (None, true) => node.get("image").error("is missing"),
     }
+
     // With a placeholder, the scheduler can check the other settings.
     let docker = &mut service.definition.container.docker;
     docker.image = Some(image.unwrap_or_else(|| "missing".to_owned()));
@@ -67,10 +70,12 @@ fn words(node: &Node<'_>) -> Option<Vec<String>> {
     if node.value.is_array() {
         return Some(node.texts());
     }
+
     // Hide `#` from shlex, because it starts no comment in Compose.
     let Some(words) = shlex::split(&node.text()?.replace('#', "\0")) else {
         return node.fail("lacks a closing quote");
     };
+
     // Docker drops the rest of such a command without a word.
     if let Some(operator) = words
         .iter()
@@ -80,6 +85,7 @@ fn words(node: &Node<'_>) -> Option<Vec<String>> {
             "contains '{operator}', but no shell runs it; use `sh -c '…'`, or a list of words"
         ));
     }
+
     Some(words.iter().map(|word| word.replace('\0', "#")).collect())
 }
 
@@ -90,16 +96,19 @@ fn environment(service: &mut Service<'_>) {
     let mut outer =
         Variables::from_iter(own.iter().cloned().filter_map(|(name, value)| Some((name, value?))));
     outer.extend(project.variables.clone());
+
     let mut variables = Variables::new();
     for entry in service.node.get("env_file").items() {
         read_env_file(service, &entry, &outer, &mut variables);
     }
+
     for (name, value) in own {
         match value.or_else(|| project.variables.get(&name).cloned()) {
             Some(value) => variables.insert(name, value),
             None => variables.remove(&name),
         };
     }
+
     variables.entry(ADDRESS_VARIABLES_SWITCH.to_owned()).or_insert(false.to_string());
     service.definition.env =
         variables.into_iter().map(|(name, value)| (name, EnvValue::Text(value))).collect();
@@ -116,6 +125,7 @@ fn read_env_file(
     let is_raw = is_long && entry.get("format").choice(&["raw"]).is_some();
     let path = if is_long { entry.get("path").required().text() } else { entry.text() };
     let Some(file) = path.map(|path| service.project.local_path(&path)) else { return };
+
     if !is_optional || file.exists() {
         env_file::read(
             &file,

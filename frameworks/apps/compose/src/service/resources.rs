@@ -22,9 +22,11 @@ pub(super) fn write(service: &mut Service<'_>) {
         &["generic_resources"],
         "request GPUs with `devices`, or select agents with `placement`",
     );
+
     cpus(service, &reservations.get("cpus"), &limits.get("cpus").or(node.get("cpus")));
     let reserved = reservations.get("memory").or(node.get("mem_reservation"));
     memory(service, &reserved, &limits.get("memory").or(node.get("mem_limit")));
+
     let devices = [node.get("gpus").items(), reservations.get("devices").items()].concat();
     service.definition.gpus =
         Some(devices.iter().filter_map(gpu_count).fold(0, u32::saturating_add));
@@ -53,6 +55,7 @@ fn memory(service: &mut Service<'_>, reservation: &Node<'_>, limit: &Node<'_>) {
         ));
         max
     });
+
     service.definition.mem = Some(reserved as f64);
     if max > reserved {
         service.definition.resource_limits.mem = Some(Limit::Amount(max as f64));

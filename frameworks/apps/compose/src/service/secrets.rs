@@ -27,6 +27,7 @@ pub(super) fn write(service: &mut Service<'_>) {
             mount_secret(service, &reference.key, &name, &reference);
         }
     }
+
     for item in service.node.get("configs").items() {
         if let Some(reference) = Reference::read(&item, &project.configs, "") {
             mount_config(service, &reference);
@@ -53,10 +54,12 @@ impl<'a> Reference<'a> {
                 .and_then(|bits| format!("{bits:o}").parse().ok());
             source = item.get("source").required();
         }
+
         let key = source.text()?;
         let Some(content) = section.get(&key) else {
             return source.fail(format!("'{key}' must be declared at the top level of the file"));
         };
+
         let target = target.unwrap_or_else(|| key.clone());
         let target = if target.starts_with('/') { target } else { format!("{directory}/{target}") };
         Some(Reference { key, content, target, mode })
@@ -77,16 +80,19 @@ fn secret_name(service: &mut Service<'_>, reference: &Reference<'_>) -> Option<S
             Err(error) => return origin.fail(error),
         },
     };
+
     if !(1..=SECRET_BYTES_MAX).contains(&value.len()) {
         return origin
             .fail(format!("has {} bytes, but must have 1 to {SECRET_BYTES_MAX}", value.len()));
     }
+
     // The prefix keeps a file from overwriting a secret that a user has stored.
     let Ok(SecretName { name, version: None }) =
         format!("compose{}/{}", service.project.group, reference.key).parse()
     else {
         return origin.fail("the name must consist of letters, digits, '-', '_' and '.'");
     };
+
     service.output.secrets.insert(name.clone(), value);
     Some(name)
 }
@@ -105,7 +111,8 @@ fn mount_config(service: &mut Service<'_>, reference: &Reference<'_>) {
         None => return,
         // Only the store of secrets holds content outside a definition.
         Some(Source::External(name)) => {
-            return mount_secret(service, &format!("config:{key}"), &name, reference);
+            mount_secret(service, &format!("config:{key}"), &name, reference);
+            return;
         }
         Some(Source::Text(text)) => Ok(ConfigFile::new(target.clone(), text.into_bytes())),
         Some(Source::File(path)) => {
@@ -113,6 +120,7 @@ fn mount_config(service: &mut Service<'_>, reference: &Reference<'_>) {
             local::config_file(&path, target.clone())
         }
     };
+
     match file {
         Ok(file) => service.add_file(ConfigFile { mode: mode.or(file.mode), ..file }),
         Err(error) => content.node.error(error),

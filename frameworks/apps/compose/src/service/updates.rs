@@ -11,8 +11,10 @@ pub(super) fn write(service: &mut Service<'_>) {
     let deploy = service.node.get("deploy");
     deploy.ignore(&["rollback_config"], "a rollback follows update_config");
     if service.is_job() {
-        return deploy.ignore(&["update_config"], "the service runs to completion");
+        deploy.ignore(&["update_config"], "the service runs to completion");
+        return;
     }
+
     let config = deploy.get("update_config");
     config.ignore(&["max_failure_ratio"], "x-mezzo.maxFailures decides when an update fails");
 
@@ -29,16 +31,18 @@ pub(super) fn write(service: &mut Service<'_>) {
             "a new instance needs the volume, port or agent of the old instance",
         );
     }
+
     let stops_first = service.is_exclusive || order == Some("stop-first");
     let replicas = f64::from(service.replicas().max(1));
     let share = |count: u32| (f64::from(count) / replicas + TINY_SHARE).min(1.0);
+
     // A new strategy replaces all instances, so it depends on the number of replicas only where it
     // must.
     let (minimum, over) = match (stops_first, parallelism) {
         (_, Some(0)) if stops_first || service.is_global() => (0.0, 0.0),
         (_, Some(2..)) if service.is_global() => {
-            return config
-                .ignore(&["parallelism"], "a global service is updated on one agent at a time");
+            config.ignore(&["parallelism"], "a global service is updated on one agent at a time");
+            return;
         }
         _ if service.is_global() => return,
         (false, None | Some(0)) => return,
@@ -47,6 +51,7 @@ pub(super) fn write(service: &mut Service<'_>) {
         (true, None) if replicas > 1.0 => (0.5, 0.0),
         (true, count) => (1.0 - share(count.unwrap_or(1)), 0.0),
     };
+
     service.definition.upgrade_strategy =
         UpgradeFields { minimum_health_capacity: Some(minimum), maximum_over_capacity: Some(over) };
 }

@@ -20,6 +20,7 @@ pub(super) fn write(service: &mut Service<'_>) {
             origin.error(format!("the target {target} is used twice"));
             continue;
         }
+
         match &mount.source {
             Source::Anonymous => anonymous_volume(service, mount),
             Source::Named(key) => named_volume(service, mount, key),
@@ -53,7 +54,8 @@ fn is_on_agent(path: &str, project: &Path) -> bool {
 
 fn host_path(service: &mut Service<'_>, mount: &Mount<'_>, path: &str) {
     if matches!(path, "/etc/localtime" | "/etc/timezone") {
-        return mount.origin.warn("is skipped, because agents may differ; set the variable TZ");
+        mount.origin.warn("is skipped, because agents may differ; set the variable TZ");
+        return;
     }
     mount.origin.warn(format!(
         "{path} is a path on whichever agent runs the instance, and must be in that agent's \
@@ -73,13 +75,18 @@ fn local_copy(service: &mut Service<'_>, mount: &Mount<'_>, path: &str, all: &[M
     };
     let tree = match Tree::read(&project.local_path(path), &mount.target, is_covered) {
         Ok(tree) => tree,
-        Err(error) => return origin.error(error),
+        Err(error) => {
+            origin.error(error);
+            return;
+        }
     };
+
     origin.note(format!("{path} becomes a read-only copy, which all viewers of the app can read"));
     // Like a bind mount, a directory hides the image's files.
     for directory in tree.directories {
         service.parameter("tmpfs", format!("{directory}:ro,mode=755"), origin);
     }
+
     for (source, file) in tree.files {
         let mut secrets = project.secrets.values().filter_map(|secret| secret.file.as_ref());
         if file.content.contains("PRIVATE KEY-----")
@@ -88,6 +95,7 @@ fn local_copy(service: &mut Service<'_>, mount: &Mount<'_>, path: &str, all: &[M
         {
             origin.warn(format!("{} looks confidential; pass it in `secrets`", source.display()));
         }
+
         service.output.uploads.insert(source);
         service.add_file(file);
     }
@@ -96,9 +104,10 @@ fn local_copy(service: &mut Service<'_>, mount: &Mount<'_>, path: &str, all: &[M
 fn named_volume(service: &mut Service<'_>, mount: &Mount<'_>, key: &str) {
     let project = service.project;
     let Some(volume) = project.volumes.get(key) else {
-        return mount.origin.error(format!(
+        mount.origin.error(format!(
             "the top-level key `volumes` has no entry '{key}'; a local path begins with ./"
         ));
+        return;
     };
     match volume.of_plugin(key, &project.name) {
         Some(external) => plugin_volume(service, mount, key, external),
@@ -116,21 +125,25 @@ fn persistent_volume(
     let users = services.filter(|(_, node)| Mount::all(node).iter().any(|mount| mount.is_of(key)));
     let users = Vec::from_iter(users.map(|(name, _)| name.as_str()));
     if users.len() > 1 {
-        return volume.node.error(format!(
+        volume.node.error(format!(
             "is shared by {}, which may run on different machines; give it the driver of a volume \
              plugin, or give each service its own volume",
             users.join(" and ")
         ));
+        return;
     }
+
     if service.is_job() || service.is_global() {
-        return mount.origin.error(
+        mount.origin.error(
             "a one-off or global service cannot have a persistent volume; give the volume a \
              driver, or mount an absolute path of the agents",
         );
+        return;
     }
     if service.replicas() > 1 {
         mount.origin.warn("each replica gets a separate volume");
     }
+
     service.is_exclusive = true;
     service.add_volume(Volume::persistent(key, volume.size_mb()));
     // Only one user may enter the volume itself. A subdirectory gets the permissions that the image
@@ -146,12 +159,14 @@ fn plugin_volume(
 ) {
     let is_replicated = service.replicas() > 1 || service.is_global();
     volume.shared = is_replicated || writers(service.project.all_services, key) > 1;
+
     let writes = !mount.is_read_only;
     if writes && volume.shared {
         mount.origin.warn(format!(
             "several instances can write to '{key}' at once, which its driver must support"
         ));
     }
+
     // A database must not run twice, even if its backup shares the volume.
     if writes && !is_replicated {
         service.is_exclusive = true;
@@ -159,6 +174,7 @@ fn plugin_volume(
             service.definition.unreachable_strategy = Some(UnreachableStrategy::Disabled);
         }
     }
+
     service.add_volume(Volume::external(&mount.target, volume, mount.mode()));
 }
 

@@ -17,6 +17,7 @@ pub(super) fn fill_in(app: &mut App, request: &Value, old: Option<&App>, setting
     {
         app.mezzo = old.mezzo.clone();
     }
+
     // Marathon's clients remove a volume without knowing of its mode.
     for path in old.iter().flat_map(|old| old.mezzo.secret_file_modes.keys()) {
         if !app.may_mount_secret_at(path) {
@@ -24,10 +25,12 @@ pub(super) fn fill_in(app: &mut App, request: &Value, old: Option<&App>, setting
         }
     }
     app.secret_versions = old.map(|old| old.secret_versions.clone()).unwrap_or_default();
+
     if app.mezzo.job.is_some() {
         app.instances = 0;
     }
     app.user.take_if(|user| user.is_empty());
+
     networks(app, settings);
     if app.is_pod() {
         pod(app, request)
@@ -37,10 +40,12 @@ pub(super) fn fill_in(app: &mut App, request: &Value, old: Option<&App>, setting
     if let Some(old) = old.filter(|old| old.require_ports == app.require_ports) {
         keep_service_ports(app, old);
     }
+
     strategies(app, request);
     for check in &mut app.health_checks {
         health_check(check);
     }
+
     for volume in app.container.iter_mut().flat_map(|container| &mut container.volumes) {
         volume.mode = volume.secret.is_none().then(|| volume.mode.unwrap_or_default());
     }
@@ -62,11 +67,13 @@ fn pod(pod: &mut App, request: &Value) {
     pod.cpus = request["cpus"].as_f64().unwrap_or(0.0);
     pod.mem = request["mem"].as_f64().unwrap_or(0.0);
     pod.executor_resources.get_or_insert_default();
+
     // Marathon accepts these two values only in pods.
     pod.accepted_resource_roles.take_if(|roles| roles.is_empty());
     if (0.0..1.0).contains(&pod.backoff_factor) {
         pod.backoff_factor = 1.0;
     }
+
     let needs_host_port = pod.networks.iter().any(|network| network.mode != NetworkMode::Container);
     for endpoint in pod.containers.iter_mut().flat_map(|container| &mut container.endpoints) {
         if needs_host_port {
@@ -90,13 +97,16 @@ fn ports(app: &mut App) {
         }
         return;
     }
+
     app.require_ports = false;
     let container =
         app.container.get_or_insert(Container { engine: Engine::Mesos, ..Container::default() });
     let default = default_name.map(|name| PortMapping { name: Some(name), ..Default::default() });
     let mappings = container.port_mappings.get_or_insert_with(|| Vec::from_iter(default));
+
     let defined = app.port_definitions.take().unwrap_or_default().len();
     mappings.resize_with(defined.max(mappings.len()), PortMapping::default);
+
     if app.networks.iter().any(|network| network.mode == NetworkMode::Bridge) {
         for mapping in mappings {
             mapping.host_port.get_or_insert(0);
@@ -136,6 +146,7 @@ fn health_check(check: &mut HealthCheck) {
     }
     check.ignore_http1xx =
         (is_http && check.protocol.is_legacy()).then(|| check.ignore_http1xx.unwrap_or(false));
+
     if check.protocol == HealthProtocol::Command {
         check.port = None;
         check.port_index = None;

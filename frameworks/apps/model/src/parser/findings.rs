@@ -48,11 +48,13 @@ impl Findings {
                 Ok(value) => return Ok(value),
                 Err(error) => error,
             };
+
             let path = self.original_path(error.path());
             self.add_dropped(Invalid::at(&path, json::describe(error.inner())));
             if self.dropped.len() > REMOVALS_MAX || remove(body, error.path()).is_none() {
                 return Err(self.errors.clone());
             }
+
             if let Some(Segment::Seq { .. }) = error.path().iter().next_back() {
                 *self.removed_items.entry(enclosing(&path).to_owned()).or_default() += 1;
             }
@@ -128,6 +130,7 @@ fn remove(body: &mut Value, path: &Path) -> Option<Value> {
             key => parent.get_mut(key.to_string())?,
         };
     }
+
     match (parent, last) {
         (Value::Array(items), Segment::Seq { index }) if *index < items.len() => {
             Some(items.remove(*index))

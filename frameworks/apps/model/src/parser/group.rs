@@ -67,6 +67,7 @@ impl Parser<'_> {
         if let Some(version) = requested_version(&body)? {
             return Ok(GroupUpdate::Rollback(version));
         }
+
         match json::read_sole_field::<f64>(&body, "scaleBy")? {
             Some(factor) if factor < 0.0 => Err(Invalid::at("/scaleBy", "must be at least 0")),
             Some(factor) => Ok(GroupUpdate::Scale(factor)),
@@ -90,18 +91,21 @@ impl Parser<'_> {
             }
             _ => collector.app_or_group(definition)?,
         }
+
         let Definitions { mut groups, mut apps, removed } = collector.definitions;
         groups.retain(|group| !group.id.is_root());
         for group in &mut groups {
             group.replaces_apps = false;
             group.replaces_groups = false;
         }
+
         for app in apps.iter_mut().filter(|app| app.mezzo.job.is_none()) {
             let is_untouched = |old: &App| !app.needs_restart(old) && app.mezzo == old.mezzo;
             if !self.stored.app(&app.id).is_some_and(is_untouched) {
                 app.mezzo.default_to_rollback();
             }
         }
+
         Ok(Definitions { groups, apps, removed })
     }
 }
@@ -164,6 +168,7 @@ impl<'a> Collector<'a> {
         let Outline { enforce_role, apps, groups, pods } = findings.read(&mut body)?;
         let paths =
             findings.take(json::read_object::<Paths>(&body)).and_then(|paths| paths.dependencies);
+
         if let Some(enforce) = enforce_role {
             self.parser.enforce_role.insert(id.clone(), enforce);
         }
@@ -175,6 +180,7 @@ impl<'a> Collector<'a> {
             replaces_apps: apps.is_some(),
             replaces_groups: groups.is_some(),
         });
+
         let mut errors = Invalid::default();
         errors.include(findings.into_result());
         errors.append(each("/apps", body["apps"].take(), |app| self.app(id, app)));

@@ -79,12 +79,14 @@ fn member(body: &Value, path: &str, details: &mut Vec<Detail>) {
         settings.retain(|key, _| key != "mezzo" && !READ_ONLY.contains(&key.as_str()));
         let mut app = Value::Object(settings);
         json::unify_spelling(&mut app);
+
         let is_pod = !app["containers"].is_null();
         unknown_keys(&app, &[], is_pod, &mut warnings);
         if !app["id"].is_null() {
             ineffective::find(&app, is_pod, &mut warnings);
         }
     }
+
     details.extend(warnings.below(path).details);
 }
 
@@ -93,6 +95,7 @@ fn unknown_keys(value: &Value, parents: &[&str], is_pod: bool, warnings: &mut In
     if let Value::Array(items) = value {
         warnings.each("", items, |item, warnings| unknown_keys(item, parents, is_pod, warnings));
     }
+
     let Value::Object(fields) = value else { return };
     let known = schema::known_keys(parents, is_pod);
     for (key, field) in fields {

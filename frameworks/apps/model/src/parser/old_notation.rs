@@ -83,12 +83,14 @@ impl OldNotation {
     /// Moves the old fields into `app`, which was read from the same request.
     pub(super) fn translate(self, app: &mut App) -> Result<(), Invalid> {
         self.validate(app)?;
+
         app.networks.extend(self.network());
         app.fetch.extend(self.uris.into_iter().map(artifact));
         if let Some(ports) = self.ports {
             let define = |port| PortDefinition { port, ..PortDefinition::default() };
             app.port_definitions.get_or_insert_with(|| ports.into_iter().map(define).collect());
         }
+
         let announced = self.ip_address.unwrap_or_default().discovery.ports;
         let mappings = if announced.is_empty() {
             self.container.docker.port_mappings
@@ -113,6 +115,7 @@ impl OldNotation {
         let has_mappings = !app.port_mappings().is_empty();
         let has_old_mappings = docker.port_mappings.as_ref().is_some_and(|list| !list.is_empty());
         let announces = self.ip_address.as_ref().is_some_and(|ip| !ip.discovery.ports.is_empty());
+
         let conflicts = [
             (ports_differ, "/ports", "different portDefinitions"),
             (!self.uris.is_empty() && !app.fetch.is_empty(), "/uris", "fetch"),
@@ -130,10 +133,12 @@ impl OldNotation {
                 "container.portMappings",
             ),
         ];
+
         let mut errors = Invalid::default();
         for (conflicts, path, other) in conflicts {
             errors.require(!conflicts, path, format_args!("cannot be combined with {other}"));
         }
+
         let rule = "is not supported; use container.docker.pullConfig";
         errors.require(docker.credential.is_none(), "/container/docker/credential", rule);
         let rule = "is not supported; use container.docker.image";
@@ -150,6 +155,7 @@ impl OldNotation {
             None if address?.network_name.as_deref() == Some("mesos-bridge") => NetworkMode::Bridge,
             None => NetworkMode::Container,
         };
+
         let name = match address {
             Some(address) if mode == NetworkMode::Container => address.network_name.clone(),
             _ => None,

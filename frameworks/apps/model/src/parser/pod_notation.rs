@@ -51,6 +51,7 @@ pub(super) fn translate(pod: &mut Value) -> impl Fn(Invalid) -> Invalid + use<> 
             moved.push((format!("/{field}"), path));
         }
     }
+
     for rule in constraints(pod).filter(|rule| rule.is_object()) {
         *rule = CONSTRAINT_KEYS
             .iter()
@@ -58,10 +59,12 @@ pub(super) fn translate(pod: &mut Value) -> impl Fn(Invalid) -> Invalid + use<> 
             .filter(|word| !word.is_null())
             .collect();
     }
+
     // Marathon allows any name here, and its examples use `http`.
     replace_texts(pod, "containers/endpoints/protocol", |name| {
         Value::from(if is_transport(name) { name } else { "tcp" })
     });
+
     move |invalid| invalid.renamed(&moved)
 }
 
@@ -83,13 +86,19 @@ impl App {
         for (rule, words) in constraints(&mut app).zip(&self.constraints) {
             *rule = CONSTRAINT_KEYS.into_iter().zip(words.clone()).collect();
         }
+
         let mut take = |field: &str| app.get_mut(field).map(Value::take);
         let mut pod =
             Value::from_iter(COMMON.into_iter().filter_map(|field| Some((field, take(field)?))));
         pod["scaling"] = json!({ "kind": "fixed" });
+
         for (path, field) in RENAMED {
             if let Some(value) = take(field) {
-                *path.split('/').skip(1).fold(&mut pod, |object, key| &mut object[key]) = value;
+                let mut target = &mut pod;
+                for key in path.split('/').skip(1) {
+                    target = &mut target[key];
+                }
+                *target = value;
             }
         }
         pod

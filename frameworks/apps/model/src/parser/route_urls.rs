@@ -7,6 +7,7 @@ use crate::{Invalid, Route};
 /// Replaces each URL with an object, and removes the final slashes of paths.
 pub(super) fn expand(app: &mut Value) -> Result<(), Invalid> {
     let Some(Value::Array(routes)) = app.pointer_mut("/mezzo/routes") else { return Ok(()) };
+
     let mut errors = Invalid::default();
     for (index, route) in routes.iter_mut().enumerate() {
         if let Some(url) = route.as_str() {

@@ -47,6 +47,7 @@ fn health(app: &App, check: &HealthCheck, ports: &[Port<'_>]) -> v1::HealthCheck
         let mapped = |number| ports.iter().find(|port| port.host_port == Some(number));
         number = number.map(|number| mapped(number).map_or(number, |port| port.container_port));
     }
+
     let mut message = v1::HealthCheck {
         delay_seconds: Some(delay.into()),
         startup_delay_seconds: startup_delay(app, delay.into()),
@@ -59,6 +60,7 @@ fn health(app: &App, check: &HealthCheck, ports: &[Port<'_>]) -> v1::HealthCheck
         }),
         ..v1::HealthCheck::default()
     };
+
     let port = port(ports, number, check.port_index);
     let protocol = (check.ip_protocol == IpProtocol::IPv6).then_some(Protocol::IPv6 as i32);
     if let Some(given) = &check.command {
@@ -76,6 +78,7 @@ fn health(app: &App, check: &HealthCheck, ports: &[Port<'_>]) -> v1::HealthCheck
         message.set_type(Type::Tcp);
         message.tcp = Some(TcpCheckInfo { protocol, port });
     }
+
     message
 }
 

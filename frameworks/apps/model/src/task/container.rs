@@ -49,6 +49,7 @@ pub(super) fn build(app: &App, launch: &Launch, ports: &[Port<'_>]) -> Option<v1
         None if has_terminal || app.is_pod() => &Container::default(),
         None => return None,
     };
+
     let networks = app.networks.iter().filter(|network| network.mode != NetworkMode::Host);
     // A persistent volume is one of the task's resources.
     let volumes = container.volumes.iter().filter(|volume| volume.persistent.is_none());
@@ -62,6 +63,7 @@ pub(super) fn build(app: &App, launch: &Launch, ports: &[Port<'_>]) -> Option<v1
         tty_info: has_terminal.then(v1::TtyInfo::default),
         ..v1::ContainerInfo::default()
     };
+
     match (container.engine, &container.docker) {
         (Engine::Docker, Some(docker)) => {
             info.set_type(Type::Docker);
@@ -99,6 +101,7 @@ fn docker_info(app: &App, docker: &Docker, networks: &mut Vec<v1::NetworkInfo>) 
             protocol,
         })
         .collect();
+
     let network = match app.networks.first().map(|network| network.mode) {
         Some(NetworkMode::Container) => docker_info::Network::User,
         Some(NetworkMode::Bridge) => docker_info::Network::Bridge,
@@ -107,6 +110,7 @@ fn docker_info(app: &App, docker: &Docker, networks: &mut Vec<v1::NetworkInfo>) 
     if network != docker_info::Network::User {
         networks.clear();
     }
+
     let parameters = docker.parameters.iter().cloned();
     DockerInfo {
         image: docker.image.clone(),
@@ -124,6 +128,7 @@ fn docker_info(app: &App, docker: &Docker, networks: &mut Vec<v1::NetworkInfo>) 
 
 fn network(app: &App, network: &Network, launch: &Launch, ports: &[Port<'_>]) -> v1::NetworkInfo {
     let name = network.name.clone().unwrap_or_else(|| BRIDGE_NETWORK.to_owned());
+
     let mut port_mappings = Vec::new();
     for port in ports {
         if !port.network_names.is_empty() && !port.network_names.contains(&name) {
@@ -136,6 +141,7 @@ fn network(app: &App, network: &Network, launch: &Launch, ports: &[Port<'_>]) ->
             protocol: Some(mezzo_types::PortMapping::protocol_field(protocol, port.host_ip)),
         }));
     }
+
     let mut info = v1::NetworkInfo {
         name: Some(name),
         labels: labels(&network.labels),

@@ -22,9 +22,11 @@ pub(super) fn build(app: &App, launch: &Launch, ports: &[Port<'_>]) -> v1::Envir
         addresses = of_ports(app, ports);
         addresses.insert("HOST".to_owned(), launch.host.clone());
     }
+
     let generated = [of_instance(app, launch), addresses, of_labels(&app.labels)];
     let generated = generated.into_iter().flatten().filter(|(name, _)| !app.env.contains_key(name));
     let all = generated.map(|(name, value)| (name, EnvValue::Text(value))).chain(app.env.clone());
+
     let variables = all.map(|(name, value)| match value {
         EnvValue::Text(value) => Variable { name, value: Some(value), ..Variable::default() },
         EnvValue::Secret(reference) => Variable {
@@ -50,6 +52,7 @@ fn of_instance(app: &App, launch: &Launch) -> Variables {
         ("MARATHON_APP_ENFORCE_GROUP_ROLE", launch.enforce_role.to_string().to_uppercase()),
         ("MEZZO_INSTANCE_INDEX", launch.index.to_string()),
     ];
+
     let image = app.image().map(|image| ("MARATHON_APP_DOCKER_IMAGE", image.to_owned()));
     let run = launch.run.map(|run| ("MEZZO_JOB_RUN", run.to_string()));
     always
@@ -70,6 +73,7 @@ pub(super) fn of_container(pod: &App, container: &PodContainer, ports: &[Port<'_
         variables.insert(format!("MARATHON_CONTAINER_RESOURCE_{name}"), format!("{amount:?}"));
     }
     variables.insert("MARATHON_CONTAINER_RESOURCE_GPUS".to_owned(), own.gpus.to_string());
+
     for port in ports {
         let inner = if pod.uses_host_network() { None } else { Some(port.container_port) };
         for (prefix, number) in [
@@ -92,6 +96,7 @@ fn of_ports(app: &App, ports: &[Port<'_>]) -> Variables {
         let number = port.host_port.unwrap_or(port.container_port).to_string();
         let has_service_port = app.uses_host_network() && port.service_port != 0;
         let requested = if has_service_port { port.service_port } else { port.container_port };
+
         let by_name = port.name.map(|name| format!("PORT_{}", name.to_uppercase()));
         // A shell cannot read Marathon's `PORT_HTTP-API`.
         let for_shells = by_name.as_deref().map(variable_name);
@@ -99,10 +104,12 @@ fn of_ports(app: &App, ports: &[Port<'_>]) -> Variables {
         variables.extend(
             names.into_iter().chain(by_name).chain(for_shells).map(|name| (name, number.clone())),
         );
+
         if port.host_port.is_some() || defined.container_port == 0 {
             assigned.push(number);
         }
     }
+
     if let Some(first) = assigned.first() {
         variables.insert("PORT".to_owned(), first.clone());
     }

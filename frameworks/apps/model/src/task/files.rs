@@ -25,6 +25,7 @@ impl App {
         if self.is_pod() {
             return self.container_apps().find_map(|container| container.template_warning());
         }
+
         let own = environment::build(self, &Launch::default(), &self.placeholder_ports());
         let mut names = BTreeSet::from_iter(own.variables.iter().map(|entry| entry.name.as_str()));
         names.extend(AGENT_VARIABLES);
@@ -33,6 +34,7 @@ impl App {
                 || AGENT_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
             is_set.then_some(b"".as_slice())
         };
+
         templates.into_iter().find_map(|ConfigFile { path, content, .. }| {
             let error = render_template(content, variable, content.len()).err()?;
             Some(format!(

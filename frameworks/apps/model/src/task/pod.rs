@@ -28,9 +28,11 @@ impl App {
             for (name, amount) in amounts {
                 resources.extend(split_off(&mut remaining, name, amount));
             }
+
             let launch = Launch { task_id: task_id(&container.name), resources, ..launch.clone() };
             tasks.push(task(self, container, &ports, &launch));
         }
+
         // Ports and volumes stay with the executor, so that they outlive a container that finishes.
         let executor = v1::ExecutorInfo {
             r#type: Some(v1::executor_info::Type::Default as i32),
@@ -57,18 +59,21 @@ fn task(pod: &App, container: &PodContainer, ports: &[Port<'_>], launch: &Launch
     let mut task = as_app(pod, container, ports).task_info(launch);
     task.name = format!("{}.{}", container.name, task.name);
     task.discovery = None;
+
     if let Some(command) = &mut task.command
         && let Some(exec) = &container.exec
         && exec.override_entrypoint == Some(true)
     {
         command.value = checks::command(&exec.command).value;
     }
+
     if let Some(message) = &mut task.health_check
         && let Some(check) = &container.health_check
     {
         message.startup_delay_seconds = checks::startup_delay(pod, message.delay_seconds());
         message.command = check.exec.as_ref().map(|exec| checks::command(&exec.command));
     }
+
     for volume in task.container.iter_mut().flat_map(|container| &mut container.volumes) {
         if let Some(path) = volume.host_path.take_if(|path| !path.starts_with('/')) {
             let r#type = Some(source::sandbox_path::Type::Parent as i32);
@@ -79,12 +84,14 @@ fn task(pod: &App, container: &PodContainer, ports: &[Port<'_>], launch: &Launch
             });
         }
     }
+
     task
 }
 
 fn as_app(pod: &App, container: &PodContainer, ports: &[Port<'_>]) -> App {
     let generated = environment::of_container(pod, container, ports).into_iter();
     let generated = generated.map(|(name, value)| (name, EnvValue::Text(value)));
+
     let own = container.clone();
     let PodResources { cpus, mem, disk, gpus } = own.resources;
     let (cmd, args) = match own.exec.map(|exec| exec.command) {
@@ -92,17 +99,20 @@ fn as_app(pod: &App, container: &PodContainer, ports: &[Port<'_>]) -> App {
         Some(CommandLine::Argv(words)) => (None, words),
         None => (None, Vec::new()),
     };
+
     let docker = own.image.map(|image| Docker {
         image: image.id,
         pull_config: image.pull_config,
         force_pull_image: image.force_pull == Some(true),
         ..Docker::default()
     });
+
     let volumes = own.volume_mounts.into_iter().map(|mount| volume(pod, mount)).collect();
     let mut secret_file_modes = pod.mezzo.secret_file_modes.clone();
     secret_file_modes
         .retain(|path, _| container.volume_mounts.iter().any(|mount| mount.mount_path == *path));
     let grace = own.lifecycle.and_then(|lifecycle| lifecycle.kill_grace_period_seconds);
+
     App {
         id: pod.id.clone(),
         version: pod.version,

@@ -34,11 +34,13 @@ impl App {
     /// A task, its executor, or a part of either is too large.
     pub fn check_launch(&self) -> Result<(), SizeError> {
         self.check_expansion()?;
+
         let host_ports = vec![u16::MAX; self.ports().count()];
         let launch = Launch { host_ports, ..Launch::default() };
         if !self.is_pod() {
             return check_task(&self.task_info(&launch));
         }
+
         let group = self.task_group(&launch, str::to_owned);
         check_executor(&group.executor)?;
         for task in &group.task_group.tasks {
@@ -64,11 +66,13 @@ fn pod_bytes(pod: &App) -> usize {
     for port in pod.ports() {
         inherited += VARIABLES_PER_ENDPOINT * (ENTRY_BYTES + port.name.map_or(0, str::len));
     }
+
     let mut volumes = BTreeMap::new();
     for volume in &pod.pod_volumes {
         let path = volume.host.as_ref().map_or(0, String::len);
         volumes.insert(&volume.name, path + source_bytes(pod, volume.secret.as_ref()));
     }
+
     let mut bytes = 0;
     for container in &pod.containers {
         let pull_config = container.image.as_ref().and_then(|image| image.pull_config.as_ref());

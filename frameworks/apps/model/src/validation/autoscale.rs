@@ -9,7 +9,8 @@ const TARGET_MAX: f64 = 1e6;
 pub(super) fn validate(app: &App, errors: &mut Invalid) {
     let Some(settings) = &app.mezzo.autoscale else { return };
     if let Some(other) = conflict(app) {
-        return errors.add("/mezzo/autoscale", format!("cannot be combined with {other}"));
+        errors.add("/mezzo/autoscale", format!("cannot be combined with {other}"));
+        return;
     }
     errors.within("/mezzo/autoscale", |errors| {
         numbers(settings, errors);
@@ -33,6 +34,7 @@ fn numbers(settings: &Autoscale, errors: &mut Invalid) {
     let Autoscale { min, max, target, idle_after, .. } = *settings;
     in_range(errors, "/max", max, 1.0..=INSTANCES_MAX);
     errors.require(min <= max, "/min", format!("must not exceed the maximum of {max}"));
+
     errors.require(
         max <= min.max(1) || !target.is_empty(),
         "/target",
@@ -41,6 +43,7 @@ fn numbers(settings: &Autoscale, errors: &mut Invalid) {
     for (metric, value) in target.metrics() {
         in_range(errors, &format!("/target/{}", metric.field()), value, 1.0..=TARGET_MAX);
     }
+
     if let Some(time) = idle_after {
         errors.require(min == 0, "/idleAfter", "needs a minimum of 0 instances");
         errors.require(time >= Seconds::new(1), "/idleAfter", "must be at least 1 second");

@@ -9,12 +9,14 @@ const HEALTH_CHECKS_MAX: usize = 8;
 pub(super) fn validate(app: &App, errors: &mut Invalid) {
     let checks = &app.health_checks;
     if checks.len() > HEALTH_CHECKS_MAX {
-        return errors
-            .add("/healthChecks", format!("may have at most {HEALTH_CHECKS_MAX} entries"));
+        errors.add("/healthChecks", format!("may have at most {HEALTH_CHECKS_MAX} entries"));
+        return;
     }
     if app.readiness_checks.len() > 1 {
-        return errors.add("/readinessChecks", "may have at most one entry");
+        errors.add("/readinessChecks", "may have at most one entry");
+        return;
     }
+
     errors.each("/healthChecks", checks, |check, errors| health(app, check, errors));
     errors.each("/readinessChecks", &app.readiness_checks, |check, errors| {
         readiness(app, check, errors)
@@ -22,6 +24,7 @@ pub(super) fn validate(app: &App, errors: &mut Invalid) {
     if let Some(check) = &app.check {
         errors.within("/check", |errors| general(app, check, errors));
     }
+
     if app.custom_executor().is_some() {
         let rule =
             "a custom executor can run one health check, but no readiness check or preStop command";
@@ -45,12 +48,14 @@ fn readiness(app: &App, check: &ReadinessCheck, errors: &mut Invalid) {
     let name = check.port_name.as_str();
     let exists = app.ports().any(|port| port.name == Some(name));
     errors.require(exists, "/portName", format_args!("the app has no port with the name '{name}'"));
+
     let is_shorter = (1..check.interval_seconds).contains(&check.timeout_seconds);
     errors.require(
         is_shorter,
         "/timeoutSeconds",
         "must be at least 1, and less than intervalSeconds",
     );
+
     let codes = &check.http_status_codes_for_ready;
     let are_codes = !codes.is_empty() && codes.iter().all(|code| (100..=999).contains(code));
     errors.require(are_codes, "/httpStatusCodesForReady", "must list codes from 100 to 999");
@@ -59,6 +64,7 @@ fn readiness(app: &App, check: &ReadinessCheck, errors: &mut Invalid) {
 fn general(app: &App, check: &Check, errors: &mut Invalid) {
     let kinds = [check.http.is_some(), check.tcp.is_some(), check.exec.is_some()];
     errors.require(is_exactly_one(kinds), "", "needs exactly one of http, tcp and exec");
+
     if let Some(http) = &check.http {
         errors.within("/http", |errors| port(app, http.port, http.port_index, errors));
     }

@@ -19,6 +19,7 @@ pub(super) fn validate(app: &App, errors: &mut Invalid) {
     if let Some(container) = &app.container {
         fields(app, container, errors);
     }
+
     if can_translate(errors)
         && let Err(error) = app.container_request()
     {
@@ -27,6 +28,7 @@ pub(super) fn validate(app: &App, errors: &mut Invalid) {
     if can_translate(errors) && app.is_sole_writer() {
         sole_writer(app, errors);
     }
+
     if errors.details.is_empty() && !app.has_routable_address() {
         errors.each("/mezzo/routes", &app.mezzo.routes, |route, errors| {
             let host_port = app.ports().nth(route.port_index).and_then(|port| port.host_port);
@@ -42,6 +44,7 @@ fn fields(app: &App, container: &Container, errors: &mut Invalid) {
         if let Some(config) = &docker.pull_config {
             secret(app, errors, "/container/docker/pullConfig", &config.secret);
         }
+
         let has_effect = docker.parameters.is_empty() || container.engine == Engine::Docker;
         errors.require(
             has_effect,
@@ -58,12 +61,14 @@ fn fields(app: &App, container: &Container, errors: &mut Invalid) {
     } else if container.engine == Engine::Docker {
         errors.add("/container/docker", "is missing; without an image, use the type MESOS");
     }
+
     if app.persistent_volumes().count() > PERSISTENT_VOLUMES_MAX {
         errors.add(
             "/container/volumes",
             format!("at most {PERSISTENT_VOLUMES_MAX} volumes may be persistent"),
         );
     }
+
     let mut paths = BTreeSet::new();
     errors.each("/container/volumes", &container.volumes, |entry, errors| {
         errors.require(paths.insert(&entry.container_path), "/containerPath", "is used twice");
@@ -75,18 +80,21 @@ fn volume(app: &App, volume: &Volume, errors: &mut Invalid) {
     let Volume { container_path: path, host_path, persistent, external, secret: name, mode } =
         volume;
     text(errors, "/containerPath", path);
+
     let sources = [host_path.is_some(), persistent.is_some(), external.is_some(), name.is_some()];
     errors.require(
         is_exactly_one(sources),
         "",
         "needs exactly one of hostPath, persistent, external and secret",
     );
+
     if let Some(path) = host_path {
         text(errors, "/hostPath", path);
     }
     if let Some(name) = name {
         secret(app, errors, "", name);
     }
+
     if let Some(persistent) = persistent {
         let is_name = !path.contains(['/', '#']) && !matches!(path.as_str(), "." | "..");
         let rule =
@@ -99,6 +107,7 @@ fn volume(app: &App, volume: &Volume, errors: &mut Invalid) {
         );
         errors.within("/persistent", |errors| persistent_volume(persistent, errors));
     }
+
     if let Some(external) = external {
         errors.within("/external", |errors| external_volume(app, external, errors));
     }
@@ -120,11 +129,13 @@ pub(super) fn persistent_volume(volume: &PersistentVolume, errors: &mut Invalid)
 fn external_volume(app: &App, volume: &ExternalVolume, errors: &mut Invalid) {
     text(errors, "/name", &volume.name);
     errors.require(volume.provider == "dvdi", "/provider", "must be 'dvdi'");
+
     let has_driver = volume.options.get(DRIVER_OPTION).is_some_and(|driver| !driver.is_empty());
     errors.require(has_driver, "/options", "must name the volume plugin in 'dvdi/driver'");
     for key in volume.options.keys().filter(|key| !key.starts_with(OPTION_PREFIX)) {
         errors.add("/options", format!("the key '{key}' must begin with '{OPTION_PREFIX}'"));
     }
+
     if volume.driver().is_some() || !has_driver {
         return;
     }
@@ -140,6 +151,7 @@ fn sole_writer(app: &App, errors: &mut Invalid) {
     let parallelism = mezzo.job.as_ref().map_or(1, |job| job.parallelism);
     let reason = "because an external volume has one writer at a time; if the volume tolerates \
                   several writers, declare it as `external` and `shared`";
+
     for (holds, path, rule) in [
         (app.instances <= 1, "/instances", "must be 0 or 1"),
         (mezzo.canary.unwrap_or(0) == 0, "/mezzo/canary", "must be 0"),

@@ -24,12 +24,14 @@ pub(super) fn validate(app: &App, errors: &mut Invalid) {
 fn deployment(app: &App, errors: &mut Invalid) {
     let mezzo = &app.mezzo;
     in_range(errors, "/canary", mezzo.canary.unwrap_or(0), 0.0..=INSTANCES_MAX);
+
     let is_resizable = !app.is_resident() && !app.is_pod() && mezzo.job.is_none();
     errors.require(
         is_resizable || mezzo.resize_in_place != Some(true),
         "/resizeInPlace",
         "is not supported for jobs, pods or persistent volumes",
     );
+
     errors.require(mezzo.max_failures != Some(0), "/maxFailures", "must be at least 1");
     let healthy_time = mezzo.min_healthy_time.unwrap_or_default();
     in_range(errors, "/minHealthyTime", healthy_time.0.as_secs_f64(), 0.0..=86_400.0);
@@ -48,6 +50,7 @@ fn conflicts(app: &App, errors: &mut Invalid) {
     {
         errors.add("/spare", format!("cannot be true, because {reason}"));
     }
+
     let settings = [
         (mezzo.canary.is_some_and(|count| count > 0), "canary"),
         (mezzo.instances.is_some(), "instances"),
@@ -55,6 +58,7 @@ fn conflicts(app: &App, errors: &mut Invalid) {
     ];
     let mut used = settings.into_iter().filter_map(|(is_used, name)| is_used.then_some(name));
     let Some(first) = used.next() else { return };
+
     let other = match used.next() {
         Some(second) => second,
         None if app.is_resident() => "persistent volumes",
@@ -68,6 +72,7 @@ fn conflicts(app: &App, errors: &mut Invalid) {
 fn job(job: &Job, errors: &mut Invalid) {
     in_range(errors, "/completions", job.completions, 1.0..=INSTANCES_MAX);
     in_range(errors, "/parallelism", job.parallelism, 1.0..=INSTANCES_MAX);
+
     let Some(schedule) = &job.schedule else { return };
     let Schedule { cron, time_zone, .. } = schedule;
     if schedule.zone().is_none() {

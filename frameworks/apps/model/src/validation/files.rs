@@ -13,15 +13,19 @@ const TOTAL_BYTES_MAX: usize = 192 << 10;
 pub(super) fn contents(app: &App, errors: &mut Invalid) {
     let files = &app.mezzo.files;
     if files.len() > FILES_MAX {
-        return errors.add("/mezzo/files", format!("may have at most {FILES_MAX} entries"));
+        errors.add("/mezzo/files", format!("may have at most {FILES_MAX} entries"));
+        return;
     }
+
     let total = files.iter().map(|file| file.content.len()).sum();
     size(errors, "/mezzo/files", total, TOTAL_BYTES_MAX);
+
     errors.each("/mezzo/files", files, |file, errors| {
         match file.bytes() {
             Some(bytes) => size(errors, "/content", bytes.len(), ConfigFile::BYTES_MAX),
             None => errors.add("/content", "must be Base64 without line breaks"),
         }
+
         errors.require(
             !file.base64 || !file.template,
             "/template",
@@ -32,6 +36,7 @@ pub(super) fn contents(app: &App, errors: &mut Invalid) {
         {
             errors.add("/content", error);
         }
+
         if let Some(name) = &file.container {
             errors.require(
                 app.containers.iter().any(|container| container.name == *name),
@@ -45,9 +50,10 @@ pub(super) fn contents(app: &App, errors: &mut Invalid) {
 pub(super) fn secret_modes(app: &App, errors: &mut Invalid) {
     let modes = &app.mezzo.secret_file_modes;
     if modes.len() > FILES_MAX {
-        return errors
-            .add("/mezzo/secretFileModes", format!("may have at most {FILES_MAX} entries"));
+        errors.add("/mezzo/secretFileModes", format!("may have at most {FILES_MAX} entries"));
+        return;
     }
+
     for path in modes.keys() {
         errors.require(
             app.may_mount_secret_at(path),

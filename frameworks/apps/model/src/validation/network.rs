@@ -18,8 +18,10 @@ const ALIASES_MAX: usize = 4;
 
 pub(super) fn validate(app: &App, errors: &mut Invalid) {
     if app.networks.len() > NETWORKS_MAX {
-        return errors.add("/networks", format!("may have at most {NETWORKS_MAX} entries"));
+        errors.add("/networks", format!("may have at most {NETWORKS_MAX} entries"));
+        return;
     }
+
     errors.each("/networks", &app.networks, |network, errors| {
         if network.mode == NetworkMode::Container {
             let rule = "must not be empty";
@@ -42,6 +44,7 @@ pub(super) fn validate(app: &App, errors: &mut Invalid) {
             );
         }
     });
+
     each_port(app, errors, |mapping, errors| {
         let is_joined =
             |name| app.networks.iter().any(|network| network.name.as_ref() == Some(name));
@@ -51,12 +54,14 @@ pub(super) fn validate(app: &App, errors: &mut Invalid) {
             "/networkNames",
             "must name networks of the app",
         );
+
         let is_clear = app.networks.len() == 1 || mapping.host_port.is_none() || names.len() == 1;
         errors.require(
             is_clear,
             "/networkNames",
             "must name the one network that gets the host port",
         );
+
         if let Some(address) = mapping.host_ip {
             let is_mapped = mapping.host_port.is_some() && !app.uses_host_network();
             errors.require(
@@ -69,6 +74,7 @@ pub(super) fn validate(app: &App, errors: &mut Invalid) {
             }
         }
     });
+
     errors.require(
         app.mezzo.allow_from.is_none() || app.joins_cluster(),
         "/mezzo/allowFrom",
@@ -79,6 +85,7 @@ pub(super) fn validate(app: &App, errors: &mut Invalid) {
     {
         errors.add("/mezzo/allowFrom", error);
     }
+
     ports(app, errors);
     aliases(app, errors);
 }
@@ -98,8 +105,10 @@ fn aliases(app: &App, errors: &mut Invalid) {
 
 fn ports(app: &App, errors: &mut Invalid) {
     if app.ports().count() > PORTS_MAX {
-        return errors.add(ports_path(app), format!("may have at most {PORTS_MAX} entries"));
+        errors.add(ports_path(app), format!("may have at most {PORTS_MAX} entries"));
+        return;
     }
+
     let mut names = BTreeSet::new();
     let mut numbers = BTreeSet::new();
     each_port(app, errors, |port, errors| {
@@ -116,6 +125,7 @@ fn ports(app: &App, errors: &mut Invalid) {
             );
             errors.require(names.insert(name), "/name", format_args!("'{name}' is used twice"));
         }
+
         let mut unique = |field: &'static str, number: u16| {
             let is_new = number == 0 || numbers.insert((field, number));
             errors.require(

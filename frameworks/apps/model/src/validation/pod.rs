@@ -39,17 +39,21 @@ pub(super) fn validate(pod: &App, errors: &mut Invalid) {
     if !pod.is_pod() {
         return;
     }
+
     for (path, length) in
         [("/containers", pod.containers.len()), ("/volumes", pod.pod_volumes.len())]
     {
         if length > ENTRIES_MAX {
-            return errors.add(path, format!("may have at most {ENTRIES_MAX} entries"));
+            errors.add(path, format!("may have at most {ENTRIES_MAX} entries"));
+            return;
         }
     }
+
     fields_of_apps(pod, errors);
     names(errors, "/containers", pod.containers.iter().map(|container| &container.name));
     names(errors, "/volumes", pod.pod_volumes.iter().map(|volume| &volume.name));
     errors.each("/containers", &pod.containers, |entry, errors| container(pod, entry, errors));
+
     if can_translate(errors) {
         errors.each("/volumes", &pod.pod_volumes, |entry, errors| volume(pod, entry, errors));
     }
@@ -112,8 +116,10 @@ fn container(pod: &App, container: &PodContainer, errors: &mut Invalid) {
         "/name",
         format_args!("may have at most {NAMES_BYTES_MAX} characters, together with the pod's id"),
     );
+
     let can_run = container.exec.is_some() || container.image.is_some();
     errors.require(can_run, "/exec", "is missing; a container needs exec or image");
+
     errors.each("/endpoints", &container.endpoints, |endpoint, errors| {
         if pod.uses_host_network() {
             errors.require(
@@ -131,6 +137,7 @@ fn container(pod: &App, container: &PodContainer, errors: &mut Invalid) {
             );
         }
     });
+
     errors.each("/volumeMounts", &container.volume_mounts, |mount, errors| {
         let exists = pod.pod_volumes.iter().any(|volume| volume.name == mount.name);
         errors.require(
@@ -139,6 +146,7 @@ fn container(pod: &App, container: &PodContainer, errors: &mut Invalid) {
             format_args!("'{}' is not an entry of 'volumes'", mount.name),
         );
     });
+
     for (path, entry) in [("/healthCheck", &container.health_check), ("/check", &container.check)] {
         if let Some(entry) = entry {
             errors.within(path, |errors| check(pod, entry, errors));
@@ -163,6 +171,7 @@ fn volume(pod: &App, volume: &PodVolume, errors: &mut Invalid) {
         "",
         "may have only one of host, persistent and secret",
     );
+
     if let Some(path) = &volume.host {
         text(errors, "/host", path);
         let has_name = path.starts_with('/') || !path.trim_matches(['.', '/']).is_empty();
@@ -171,6 +180,7 @@ fn volume(pod: &App, volume: &PodVolume, errors: &mut Invalid) {
     if let Some(name) = &volume.secret {
         secret(pod, errors, "", name);
     }
+
     if let Some(persistent) = &volume.persistent {
         errors.within("/persistent", |errors| persistent_volume(persistent, errors));
         errors.each("/persistent/constraints", &persistent.constraints, |words, errors| {

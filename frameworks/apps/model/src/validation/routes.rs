@@ -14,18 +14,22 @@ const TIMEOUT_MAX: f64 = 86_400.0;
 
 pub(super) fn validate(app: &App, errors: &mut Invalid) {
     if app.mezzo.routes.len() > ROUTES_MAX {
-        return errors.add("/mezzo/routes", format!("may have at most {ROUTES_MAX} entries"));
+        errors.add("/mezzo/routes", format!("may have at most {ROUTES_MAX} entries"));
+        return;
     }
+
     let mut keys = BTreeSet::new();
     errors.each("/mezzo/routes", &app.mezzo.routes, |route, errors| {
         match route.protocol {
             RouteProtocol::Tcp => tcp(route, errors),
             _ => http(route, errors),
         }
+
         if let Some(key) = keys.replace(route.key()) {
             let field = if route.port.is_some() { "/port" } else { "/host" };
             errors.add(field, format!("'{key}' is used twice"));
         }
+
         if let Some(secret) = &route.certificate {
             let rule = "needs a route that begins with https:// or grpc://";
             errors.require(route.protocol.uses_tls(), "/certificate", rule);
@@ -36,6 +40,7 @@ pub(super) fn validate(app: &App, errors: &mut Invalid) {
                 );
             }
         }
+
         target(app, route.port_index, errors);
     });
 }
@@ -64,6 +69,7 @@ fn http(route: &Route, errors: &mut Invalid) {
              digits and '-._~', and without the segments '.' and '..'"
         ),
     );
+
     let rule = "is only for TCP routes; select the app's port with portIndex";
     errors.require(route.port.is_none(), "/port", rule);
     if let Some(timeout) = route.timeout {

@@ -40,6 +40,7 @@ fn invalid_files_name_the_field() {
     let largest = "x".repeat(ConfigFile::BYTES_MAX);
     let half = &largest[..largest.len() / 2];
     app(&[file("a", &largest), file("b", half)]).unwrap().check_launch().unwrap();
+
     for (files, path) in [
         (vec![file("a", &largest), file("b", half), file("c", "x")], ""),
         (vec![file("a", &format!("{largest}x"))], "(0)/content"),
@@ -62,6 +63,7 @@ fn changed_file_restarts_and_shows_only_the_changed_lines() {
         assert_eq!(change.kind, ChangeKind::Restart);
         json!(change.fields)
     };
+
     assert_eq!(
         change(&[file("a", "one\n2\nthree\n")]),
         json!([{ "path": "mezzo.files[a]:2", "old": "two", "new": "2" }])
@@ -70,6 +72,7 @@ fn changed_file_restarts_and_shows_only_the_changed_lines() {
         change(&[file("a", "one\ntwo\n")]),
         json!([{ "path": "mezzo.files[a]:3", "old": "three", "new": null }])
     );
+
     let long = "é".repeat(10_000);
     assert!(change(&[file("a", &long), file("b", &long)]).to_string().len() < 1000);
 }

@@ -30,6 +30,7 @@ fn errors_of_all_members_are_reported() {
     let inner =
         json!({ "id": "eu", "enforceRole": true, "apps": [{ "id": "b" }, 7], "pods": [{}] });
     let body = json!({ "apps": [app("a"), app("a"), app("/bank/a")], "groups": [inner] });
+
     let expected = [
         "/apps(1)/id",
         "/apps(2)/id",

@@ -41,6 +41,7 @@ pods:
     scheduling: {placement: {constraints: [{fieldName: hostname, operator: UNIQUE}]}}
 "#,
     );
+
     assert_eq!(ignored_settings(&export), []);
     assert_eq!(apply(export).unwrap().apps[1].instances, 2);
 }
@@ -104,6 +105,7 @@ fn all_errors_are_reported_without_their_consequences() {
 - {id: f, scaling: {instances: 200000}, containers: [{name: a, image: {id: a}, resources: {cpus: 0}}]}
 ",
     );
+
     let expected = [
         "/(0)/id",
         "/(0)/args(0)",

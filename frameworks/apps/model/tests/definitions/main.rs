@@ -59,6 +59,7 @@ fn minimal_app_gets_the_defaults_of_marathon() {
     app.version = version.parse().unwrap();
     app.version_info =
         Some(VersionInfo { last_scaling_at: app.version, last_config_change_at: app.version });
+
     let expected = json!({
         "id": "/shop/app", "backoffFactor": 1.15, "backoffSeconds": 1, "cmd": "serve", "cpus": 1.0, "disk": 0.0,
         "executor": "", "instances": 1, "labels": {}, "maxLaunchDelaySeconds": 300, "mem": 128.0, "gpus": 0,

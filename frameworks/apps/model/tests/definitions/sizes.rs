@@ -30,6 +30,7 @@ fn rejects_definitions_that_expand_too_far() {
         json!({ "volumeMounts": list(50, |path| json!({ "name": "v", "mountPath": path })) });
     let volumes = list(2000, |path| json!({ "containerPath": path, "secret": "s" }));
     let container = json!({ "type": "MESOS", "volumes": volumes });
+
     let definitions = [
         pod(&plain, json!({ "secrets": secrets, "environment": references })),
         pod(&mounts, json!({ "secrets": secrets, "volumes": [{ "name": "v", "secret": "s" }] })),
@@ -39,6 +40,7 @@ fn rejects_definitions_that_expand_too_far() {
         json!({ "id": "/app", "cmd": "serve", "secrets": secrets, "env": references }),
         json!({ "id": "/app", "cmd": "serve", "secrets": secrets, "container": container }),
     ];
+
     for (index, definition) in definitions.into_iter().enumerate() {
         let message = replace(None, definition).map(drop).unwrap_err().to_string();
         assert!(message.contains("may have at most 4194304"), "{index}: {message}");
@@ -70,6 +72,7 @@ fn launch_must_keep_the_limits_of_the_master() {
     let long = "x".repeat(200_000);
     let port = json!({ "protocol": "udp,tcp", "labels": { "a": long } });
     let check = json!({ "protocol": "COMMAND", "command": { "value": long } });
+
     for (fields, part) in [
         (json!({ "portDefinitions": [port] }), "the labels, ports"),
         (json!({ "healthChecks": [check] }), "the command of a check"),

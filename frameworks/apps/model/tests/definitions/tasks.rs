@@ -24,6 +24,7 @@ fn environment_describes_ports_labels_and_secrets() {
     let variables = web_task().command.unwrap().environment.unwrap().variables;
     let by_name = BTreeMap::from_iter(variables.iter().map(|variable| (&*variable.name, variable)));
     assert_eq!(by_name.len(), variables.len());
+
     for (name, value) in [
         ("HOST", "mine"),
         ("PORT", "31000"),
@@ -40,6 +41,7 @@ fn environment_describes_ports_labels_and_secrets() {
     ] {
         assert_eq!(by_name[name].value(), value, "{name}");
     }
+
     assert_eq!(by_name["KEY"].secret.clone().unwrap().reference.unwrap().name, "shop/key");
 }
 
@@ -62,6 +64,7 @@ fn container_has_mappings_volumes_and_an_indexed_host_name() {
     let request = ContainerRequest::parse(web_task().container.as_ref()).unwrap();
     assert_eq!(request.hostname.unwrap(), "web-2");
     assert!(request.image.unwrap().credentials.is_some());
+
     let mappings = request.network.networks()[0].port_mappings.iter();
     let mappings =
         mappings.map(|port| (port.host_port, port.container_port, port.protocol.as_str()));
@@ -69,6 +72,7 @@ fn container_has_mappings_volumes_and_an_indexed_host_name() {
         Vec::from_iter(mappings),
         [(31000, 80, "tcp"), (31053, 31053, "udp"), (31053, 31053, "tcp")]
     );
+
     let volumes =
         Vec::from_iter(request.volumes.into_iter().map(|volume| (volume.source, volume.read_only)));
     assert!(matches!(
@@ -122,6 +126,7 @@ fn route_cannot_lead_to_a_foreign_address() {
             "container": {"type": "MESOS", "portMappings": [{"containerPort": 5051}]},
             "mezzo": {"routes": ["localhost"]},
         });
+
         let errors = replace(None, definition).err().map(crate::paths).unwrap_or_default();
         assert_eq!(errors, Vec::from_iter((!is_valid).then_some("/mezzo/routes(0)/portIndex")));
     }

@@ -18,6 +18,7 @@ pub(super) fn find(app: &Value, is_pod: bool, warnings: &mut Invalid) {
         strategies(app, warnings);
         warnings.within("/container", |warnings| container(&app["container"], warnings));
     }
+
     let reason = "without the Admin Router of DC/OS; use mezzo.routes";
     warn_if_set(app, "/labels/DCOS_SERVICE_NAME", reason, warnings);
     warn_if_set(app, "/labels/VIP_0", "here; move it to the labels of a port", warnings);
@@ -26,10 +27,12 @@ pub(super) fn find(app: &Value, is_pod: bool, warnings: &mut Invalid) {
 fn pod(pod: &Value, warnings: &mut Invalid) {
     warn_if_set(pod, "/linuxInfo", "on a pod; set it in each container", warnings);
     warn_if_set(pod, "/legacySharedCgroups", "because each container has its own limits", warnings);
+
     let factor = "/scheduling/backoff/backoffFactor";
     if pod.pointer(factor).and_then(Value::as_f64).is_some_and(|factor| factor < 1.0) {
         warnings.add(factor, "counts as 1, because a launch delay never shrinks");
     }
+
     warnings.each("/containers", items(&pod["containers"]), |container, warnings| {
         warn_if_set(container, "/image/labels", "on Docker images", warnings);
         general_check(container, warnings);
@@ -61,6 +64,7 @@ fn ports(app: &Value, warnings: &mut Invalid) {
                 && items(&app["networks"]).iter().all(|network| network["mode"] == "host")
         }
     };
+
     if uses_host_network {
         let reason = "on the host's network; use portDefinitions, or set networks";
         for path in ["/container/portMappings", "/container/docker/portMappings"] {
@@ -72,6 +76,7 @@ fn ports(app: &Value, warnings: &mut Invalid) {
             warn_if_set(app, path, reason, warnings);
         }
     }
+
     warn_if_set(app, "/ipAddress/groups", "since Marathon 1.5; use mezzo.allowFrom", warnings);
 }
 
@@ -86,6 +91,7 @@ fn checks(app: &Value, warnings: &mut Invalid) {
 fn health_check(check: &Value, warnings: &mut Invalid) {
     let protocol = check["protocol"].as_str().unwrap_or("HTTP");
     let reason = format!("with the protocol {protocol}");
+
     if matches!(protocol, "TCP" | "MESOS_TCP" | "COMMAND") {
         warn_if_set(check, "/path", &reason, warnings);
     }
@@ -97,6 +103,7 @@ fn health_check(check: &Value, warnings: &mut Invalid) {
     if protocol == "COMMAND" {
         warn_if_set(check, "/port", &reason, warnings);
     }
+
     port_index(check, warnings);
     warn_if_set(check, "/ignoreHttp1xx", "because checks wait for the final status", warnings);
 }
@@ -125,6 +132,7 @@ fn strategies(app: &Value, warnings: &mut Invalid) {
     if !candidate.is_sole_writer() {
         return;
     }
+
     for path in ["/unreachableStrategy/expungeAfterSeconds", "/upgradeStrategy/maximumOverCapacity"]
     {
         if app.pointer(path).and_then(Value::as_f64) > Some(0.0) {
@@ -138,6 +146,7 @@ fn container(container: &Value, warnings: &mut Invalid) {
     if container["type"] == "MESOS" {
         warn_if_set(container, "/docker/privileged", "with the type MESOS; use DOCKER", warnings);
     }
+
     warnings.each("/docker/parameters", items(&docker["parameters"]), |parameter, warnings| {
         if let Some(key) = parameter["key"].as_str()
             && let Some(value) = parameter["value"].as_str()
@@ -146,6 +155,7 @@ fn container(container: &Value, warnings: &mut Invalid) {
             warnings.add("", format_args!("'{key}' has no effect; see docs/tasks/images.md"));
         }
     });
+
     warnings.each("/volumes", items(&container["volumes"]), |volume, warnings| {
         if !volume["secret"].is_null() && volume["mode"] == "RW" {
             warn_if_set(volume, "/mode", "because secrets are read-only", warnings);
