@@ -1,8 +1,8 @@
 //! Balances connections to stable addresses, and keeps tasks away from the tunnel's port.
 //!
-//! `connect` replaces a stable address by a backend before the first packet is sent. The connection is then an ordinary
-//! connection to that backend, and needs neither NAT nor the maps. UDP is not translated, because a connected UDP socket
-//! would stay with a backend that has ended.
+//! `connect` replaces a stable address by a backend before the first packet is sent. The connection
+//! is then an ordinary connection to that backend, and needs neither NAT nor the maps. UDP is not
+//! translated, because a connected UDP socket would stay with a backend that has ended.
 
 use aya_ebpf::macros::cgroup_sock_addr;
 use aya_ebpf::programs::SockAddrContext;
@@ -16,7 +16,8 @@ const TCP: u32 = 6;
 /// The third word of an IPv4-mapped IPv6 address, `::ffff:a.b.c.d`.
 const MAPPED: u32 = 0xffff_u32.to_be();
 
-/// Reads a field of the context. The verifier rejects the wider or indirect accesses that the optimizer could choose.
+/// Reads a field of the context. The verifier rejects the wider or indirect accesses that the
+/// optimizer could choose.
 macro_rules! read {
     ($ctx:ident.$($field:tt)+) => {
         // SAFETY: the pointer refers to the program's context, which the verifier checks.
@@ -82,7 +83,8 @@ fn connect(ctx: &SockAddrContext, family: Family) -> i32 {
     ALLOW
 }
 
-/// Reports the address that the socket asked for, because some clients compare it or use it for their next connection.
+/// Reports the address that the socket asked for, because some clients compare it or use it for
+/// their next connection.
 #[inline(always)]
 fn getpeername(ctx: &SockAddrContext, family: Family) -> i32 {
     // SAFETY: the context is the program's own, and the result is null or refers to a map value.
@@ -98,7 +100,8 @@ fn getpeername(ctx: &SockAddrContext, family: Family) -> i32 {
 
 /// Denies datagrams to the tunnel's port, which other machines would accept as packets of any task.
 ///
-/// The rule also covers tasks with their own network, because a task on the host's network can pass a socket to them.
+/// The rule also covers tasks with their own network, because a task on the host's network can pass
+/// a socket to them.
 #[inline(always)]
 fn guard_tunnel(ctx: &SockAddrContext) -> i32 {
     let Some(network) = CLUSTER_NETWORK.get(0) else { return ALLOW };
@@ -106,7 +109,8 @@ fn guard_tunnel(ctx: &SockAddrContext) -> i32 {
     if port != 0 && port == network.tunnel_port { DENY } else { ALLOW }
 }
 
-/// Returns the address of the system call if it is an IPv4 address. Java passes such addresses to IPv6 sockets.
+/// Returns the address of the system call if it is an IPv4 address. Java passes such addresses to
+/// IPv6 sockets.
 #[inline(always)]
 fn peer(ctx: &SockAddrContext, family: Family) -> Option<Endpoint> {
     let address = match family {

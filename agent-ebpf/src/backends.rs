@@ -6,11 +6,13 @@ use mezzo_agent_ebpf_common::{ANY_PORT, Backend, Slot, policy};
 use crate::maps::{BACKENDS, CLUSTER_NETWORK, PORTS};
 use crate::scope;
 
-/// Maximum number of times that a slot is read again. One update of the slot spoils at most two comparisons.
+/// Maximum number of times that a slot is read again. One update of the slot spoils at most two
+/// comparisons.
 const REREADS_MAX: usize = 4;
 /// The first byte of a loopback address.
 const LOOPBACK: u8 = 127;
-/// No socket can listen on port 0, so the client gets ECONNREFUSED at once. A denial by the hook would give EPERM.
+/// No socket can listen on port 0, so the client gets ECONNREFUSED at once. A denial by the hook
+/// would give EPERM.
 const CLOSED_PORT: Endpoint =
     Endpoint { address: u32::from_ne_bytes([LOOPBACK, 0, 0, 1]), port: 0 };
 
@@ -33,11 +35,13 @@ pub fn choose(requested: Endpoint) -> Option<Endpoint> {
             read(&slot)?
         }
     };
+
     // SAFETY: the helper takes no arguments.
     let random = unsafe { bpf_get_prandom_u32() };
     slot.index = random.checked_rem(u32::from(first.count))? as u16;
     // The slot is missing if the list has just become shorter.
     let backend = if slot.index == 0 { first } else { read(&slot).unwrap_or(first) };
+
     if backend.address == 0 {
         return Some(CLOSED_PORT);
     }
@@ -45,8 +49,8 @@ pub fn choose(requested: Endpoint) -> Option<Endpoint> {
     Some(Endpoint { address: seen_from_task(backend.address), port })
 }
 
-/// Reads a slot until two results agree. A lookup can miss an entry that is being replaced, and the kernel can reuse the
-/// memory of the old entry for another address at once.
+/// Reads a slot until two results agree. A lookup can miss an entry that is being replaced, and the
+/// kernel can reuse the memory of the old entry for another address at once.
 #[inline(always)]
 fn read(slot: &Slot) -> Option<Backend> {
     let mut word = read_word(slot);
@@ -57,6 +61,7 @@ fn read(slot: &Slot) -> Option<Backend> {
         }
         word = again;
     }
+
     if word == 0 {
         return None;
     }
@@ -72,7 +77,8 @@ fn read_word(slot: &Slot) -> u64 {
     unsafe { backend.cast::<u64>().read_volatile() }
 }
 
-/// Replaces the address of an agent on loopback by the gateway, if the current task has its own loopback interface.
+/// Replaces the address of an agent on loopback by the gateway, if the current task has its own
+/// loopback interface.
 #[inline(always)]
 fn seen_from_task(address: u32) -> u32 {
     if address.to_ne_bytes()[0] != LOOPBACK {
@@ -83,6 +89,7 @@ fn seen_from_task(address: u32) -> u32 {
     if unsafe { (*ports).policy } != policy::OWN_NETWORK {
         return address;
     }
+
     match CLUSTER_NETWORK.get(0) {
         Some(network) if network.gateway != 0 => network.gateway,
         _ => address,

@@ -1,8 +1,8 @@
 //! Block I/O, attributed to the submitting task.
 //!
-//! Reads and direct writes are counted exactly. Buffered writes count only if the task flushes them (`fsync`);
-//! background writeback is not attributed to any task. On stacked devices (LVM, dm-crypt, RAID), a request is counted
-//! once per layer.
+//! Reads and direct writes are counted exactly. Buffered writes count only if the task flushes them
+//! (`fsync`); background writeback is not attributed to any task. On stacked devices (LVM,
+//! dm-crypt, RAID), a request is counted once per layer.
 
 use aya_ebpf::macros::raw_tracepoint;
 use aya_ebpf::programs::RawTracePointContext;
@@ -22,6 +22,7 @@ pub fn bio_queue(ctx: RawTracePointContext) -> i32 {
     let Some(bio) = Pointer::new(ctx.arg(0)) else { return 0 };
     let Some(operation) = bio.read::<u32>(BIO_OPERATION.load()) else { return 0 };
     let Some(size) = bio.read::<u32>(BIO_SIZE.load()) else { return 0 };
+
     // SAFETY: the pointer refers to a map value.
     unsafe {
         let (bytes, operations) = match operation & 0xff {

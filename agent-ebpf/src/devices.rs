@@ -16,8 +16,10 @@ pub fn device(ctx: DeviceContext) -> i32 {
     if task == 0 {
         return ALLOW;
     }
+
     let Some(state) = TASKS.get_ptr(task) else { return ALLOW };
-    // SAFETY: the pointers refer to a map value and to the program's context, which the verifier checks.
+    // SAFETY: the pointers refer to a map value and to the program's context, which the verifier
+    // checks.
     let (wanted, device_kind, major, minor) = unsafe {
         if (*state).guard_devices != 1 {
             return ALLOW;
@@ -25,6 +27,7 @@ pub fn device(ctx: DeviceContext) -> i32 {
         let request = &*ctx.device;
         (request.access_type >> 16, request.access_type & 0xffff, request.major, request.minor)
     };
+
     let allowed = |task: u64, minor: u32| {
         let key = DeviceKey { task, kind: device_kind, major, minor, reserved: 0 };
         // SAFETY: entries are not freed while a program runs.
@@ -37,6 +40,7 @@ pub fn device(ctx: DeviceContext) -> i32 {
     {
         return ALLOW;
     }
+
     if let Some(counters) = scope::counters(task) {
         let values =
             [u64::from(device_kind), u64::from(major), u64::from(minor), u64::from(wanted)];

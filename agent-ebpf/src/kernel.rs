@@ -54,7 +54,8 @@ impl Pointer {
     #[inline(always)]
     pub fn read<T>(self, offset: u32) -> Option<T> {
         let address = (self.0 + u64::from(offset)) as *const T;
-        // SAFETY: the helper checks the address; T is a number or an array of bytes wherever this is called.
+        // SAFETY: the helper checks the address; T is a number or an array of bytes wherever this
+        // is called.
         unsafe { bpf_probe_read_kernel(address) }.ok()
     }
 

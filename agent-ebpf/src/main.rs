@@ -7,12 +7,14 @@
 //! - `addresses`, `backends`: stable addresses, for every process in the agent's cgroup;
 //! - `report`: sends events to the agent.
 //!
-//! Each program is attached once, to the agent's cgroup or to a tracepoint, and identifies the task by its ancestor
-//! cgroup at the tasks' level. Processes outside the agent's cgroup or missing from the maps are neither counted nor
-//! restricted, with one exception: a cgroup that is missing from the maps counts as an ended task, and its sockets
-//! receive no new connections or datagrams at the ports that the agent offers.
+//! Each program is attached once, to the agent's cgroup or to a tracepoint, and identifies the task
+//! by its ancestor cgroup at the tasks' level. Processes outside the agent's cgroup or missing from
+//! the maps are neither counted nor restricted, with one exception: a cgroup that is missing from
+//! the maps counts as an ended task, and its sockets receive no new connections or datagrams at the
+//! ports that the agent offers.
 //!
-//! The loader reads field offsets from the kernel's BTF, because rustc cannot emit CO-RE relocations.
+//! The loader reads field offsets from the kernel's BTF, because rustc cannot emit CO-RE
+//! relocations.
 #![no_std]
 #![no_main]
 // `core` has no atomic addition for this target, so it needs inline assembly.

@@ -17,9 +17,11 @@ use crate::addresses::Translation;
 const TASKS_MAX: u32 = 4096;
 const DEVICES_MAX: u32 = 65_536;
 const BACKENDS_MAX: u32 = 65_536;
-/// Size of the ring buffer for denials; a power of two. Events that do not fit are dropped and counted.
+/// Size of the ring buffer for denials; a power of two. Events that do not fit are dropped and
+/// counted.
 const DENIALS_BYTES: u32 = 256 * 1024;
-/// Size of the ring buffer for exits and OOM kills; a power of two. It is separate so that denials cannot fill it.
+/// Size of the ring buffer for exits and OOM kills; a power of two. It is separate so that denials
+/// cannot fill it.
 const ENDINGS_BYTES: u32 = 256 * 1024;
 
 #[map]
@@ -35,12 +37,13 @@ pub static DELAYS: PerCpuHashMap<u64, Delays> = PerCpuHashMap::pinned(TASKS_MAX,
 #[map]
 pub static PORTS: HashMap<u64, Ports> = HashMap::pinned(TASKS_MAX, BPF_F_NO_PREALLOC);
 
-/// Ports of the agent and of masters on this machine. No task may bind them, whatever its policy is.
+/// Ports of the agent and of masters on this machine. No task may bind them, whatever its policy
+/// is.
 #[map]
 pub static DAEMON_PORTS: Array<PortSet> = Array::pinned(1, 0);
 
-/// Ports that the agent offers. Only the task that holds such a port receives traffic at it. The set is empty unless
-/// the policy is `enforce`.
+/// Ports that the agent offers. Only the task that holds such a port receives traffic at it. The
+/// set is empty unless the policy is `enforce`.
 #[map]
 pub static OFFERED_PORTS: Array<PortSet> = Array::pinned(1, 0);
 
@@ -57,7 +60,8 @@ pub static CLUSTER_NETWORK: Array<ClusterNetwork> = Array::pinned(1, 0);
 #[btf_map]
 pub static TRANSLATIONS: SkStorage<Translation> = SkStorage::new();
 
-/// The name of this map is fixed, because an agent reads the record that an earlier release has pinned.
+/// The name of this map is fixed, because an agent reads the record that an earlier release has
+/// pinned.
 #[map]
 pub static ABOUT: Array<Provenance> = Array::pinned(1, 0);
 

@@ -14,8 +14,8 @@ const SHARED: u64 = 3;
 
 /// Counts and reports a process that the OOM killer has chosen as its victim.
 ///
-/// Tracepoint arguments: `(struct task_struct *, uid_t)` since Linux 6.9. Older kernels pass only a pid, so the loader
-/// skips this program there.
+/// Tracepoint arguments: `(struct task_struct *, uid_t)` since Linux 6.9. Older kernels pass only a
+/// pid, so the loader skips this program there.
 #[raw_tracepoint(tracepoint = "mark_victim")]
 pub fn mark_victim(ctx: RawTracePointContext) -> i32 {
     let Some(victim) = Pointer::new(ctx.arg(0)) else { return 0 };
@@ -23,6 +23,7 @@ pub fn mark_victim(ctx: RawTracePointContext) -> i32 {
     let Some(counters) = scope::counters(task) else { return 0 };
     // SAFETY: the pointer refers to a map value.
     unsafe { scope::add(&raw mut (*counters).oom_kills, 1) };
+
     let memory = victim.follow(TASK_MM.load());
     let pages = |counter: u64| {
         let address = memory.map(|memory| memory.plus(counter * u64::from(MM_COUNT_STRIDE.load())));
@@ -31,6 +32,7 @@ pub fn mark_victim(ctx: RawTracePointContext) -> i32 {
         if pages < 0 { 0 } else { pages as u64 }
     };
     let total: u64 = memory.and_then(|memory| memory.read(MM_TOTAL.load())).unwrap_or(0);
+
     report::ending(&Event {
         task,
         time_ns: report::now(),

@@ -29,9 +29,11 @@ pub fn ingress(ctx: SkBuffContext) -> i32 {
     if is_traffic_of_other_task(task, socket) {
         return DROP;
     }
+
     let Some(counters) = scope::counters(task) else { return PASS };
     let protocol = protocol_of(socket);
-    // SAFETY: `counters` points to a map value, `packet` is the program's context, and `socket` is not null.
+    // SAFETY: `counters` points to a map value, `packet` is the program's context, and `socket` is
+    // not null.
     unsafe {
         if let Some(socket) = socket {
             if protocol == UDP || (*socket).state == LISTENING {
@@ -44,6 +46,7 @@ pub fn ingress(ctx: SkBuffContext) -> i32 {
                 sample_round_trip(packet, counters);
             }
         }
+
         if let Some(flows) = family_of(packet, counters) {
             let flow = match protocol {
                 TCP => &raw mut (*flows).tcp_in,
@@ -62,6 +65,7 @@ pub fn egress(ctx: SkBuffContext) -> i32 {
     let packet = ctx.skb.skb;
     let Some(counters) = scope::counters(scope::of_packet(packet)) else { return PASS };
     let protocol = protocol_of(socket_of(packet));
+
     // SAFETY: `counters` points to a map value, and `packet` is the program's context.
     unsafe {
         if let Some(flows) = family_of(packet, counters) {
@@ -89,20 +93,23 @@ pub fn tcp_retransmit(ctx: RawTracePointContext) -> i32 {
     0
 }
 
-/// Returns whether the socket would receive a datagram or a new connection that is meant for another task, and counts
-/// the packet if so. Established connections pass, so that an ended task's last data is still delivered.
+/// Returns whether the socket would receive a datagram or a new connection that is meant for
+/// another task, and counts the packet if so. Established connections pass, so that an ended task's
+/// last data is still delivered.
 #[inline(always)]
 fn is_traffic_of_other_task(task: u64, socket: Option<*mut bpf_sock>) -> bool {
     let Some(socket) = socket else { return false };
     // SAFETY: `socket_of` has checked that the pointer is not null.
     let (protocol, state, port) =
         unsafe { ((*socket).protocol, (*socket).state, (*socket).src_port as u16) };
+
     // A connecting socket accepts its peer's SYN too (simultaneous open).
     let accepts_syn = protocol == TCP && (state == LISTENING || state == SYN_SENT);
     let is_new = accepts_syn || protocol == UDP;
     if !is_new || !ports::is_for_other_tasks(task, port) {
         return false;
     }
+
     if let Some(counters) = scope::counters(task) {
         // SAFETY: the pointer refers to a map value.
         unsafe {
@@ -116,8 +123,8 @@ fn is_traffic_of_other_task(task: u64, socket: Option<*mut bpf_sock>) -> bool {
     true
 }
 
-/// Returns whether a packet may be delivered to this local port. Catches sockets that the kernel bound implicitly;
-/// explicit binds were checked already.
+/// Returns whether a packet may be delivered to this local port. Catches sockets that the kernel
+/// bound implicitly; explicit binds were checked already.
 ///
 /// # Safety
 /// `counters` must point to a map value.
@@ -128,6 +135,7 @@ unsafe fn may_receive(task: u64, counters: *mut Counters, protocol: u32, port: u
         unsafe { scope::add(&raw mut (*counters).listen_drops, 1) };
         return false;
     }
+
     let Some(ports) = PORTS.get_ptr(task) else { return true };
     // SAFETY: this pointer and `counters` refer to map values.
     unsafe {
@@ -142,6 +150,7 @@ unsafe fn may_receive(task: u64, counters: *mut Counters, protocol: u32, port: u
         if protocol != TCP {
             return true;
         }
+
         scope::add(&raw mut (*counters).listen_drops, 1);
         (*ports).policy != policy::ENFORCE
     }
@@ -163,7 +172,9 @@ unsafe fn sample_round_trip(packet: *mut __sk_buff, counters: *mut Counters) {
         if connection.is_null() {
             return;
         }
-        // The kernel stores the smoothed round-trip time multiplied by 8; it is 0 before the first measurement.
+
+        // The kernel stores the smoothed round-trip time multiplied by 8; it is 0 before the first
+        // measurement.
         let scaled_rtt_us = (*connection).srtt_us;
         if scaled_rtt_us != 0 {
             scope::add(&raw mut (*counters).tcp_rtt_sum_us, u64::from(scaled_rtt_us >> 3));
@@ -191,7 +202,8 @@ fn protocol_of(socket: Option<*mut bpf_sock>) -> u32 {
     socket.map_or(0, |socket| unsafe { (*socket).protocol })
 }
 
-/// Returns the counters for the packet's address family, or `None` if the packet is neither IPv4 nor IPv6.
+/// Returns the counters for the packet's address family, or `None` if the packet is neither IPv4
+/// nor IPv6.
 ///
 /// # Safety
 /// `packet` must be the program's context, and `counters` must point to a map value.

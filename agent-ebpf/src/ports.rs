@@ -1,10 +1,10 @@
 //! Restricts the ports that a task may bind.
 //!
-//! An explicit port is checked before the bind, an ephemeral port afterwards. There is no hook to reject `listen` on an
-//! unbound socket: it is reported here, and `network` drops its packets.
+//! An explicit port is checked before the bind, an ephemeral port afterwards. There is no hook to
+//! reject `listen` on an unbound socket: it is reported here, and `network` drops its packets.
 //!
-//! On the host's network, the ports of the agent and of local masters are always denied. Otherwise a task could take
-//! such a port during a restart and impersonate the daemon.
+//! On the host's network, the ports of the agent and of local masters are always denied. Otherwise
+//! a task could take such a port during a restart and impersonate the daemon.
 
 use aya_ebpf::macros::{cgroup_sock, cgroup_sock_addr, raw_tracepoint};
 use aya_ebpf::programs::{RawTracePointContext, SockAddrContext, SockContext};
@@ -52,11 +52,13 @@ fn bind(ctx: &SockAddrContext) -> i32 {
         // `post_bind` checks the port that the kernel chooses.
         return ALLOW;
     }
+
     let task = scope::of_current();
     if is_reserved_for_daemon(task, port) {
         let values = [denial::BIND, u64::from(protocol), u64::from(port), u64::from(family)];
         return deny(task, policy::ENFORCE, values);
     }
+
     let Some(ports) = PORTS.get_ptr(task) else { return ALLOW };
     // SAFETY: the pointer refers to a map value.
     let (policy, ephemeral, allowed) =
@@ -65,6 +67,7 @@ fn bind(ctx: &SockAddrContext) -> i32 {
         // An observed violation is counted only once, in `post_bind`.
         return ALLOW;
     }
+
     deny(task, policy, [denial::BIND, u64::from(protocol), u64::from(port), u64::from(family)])
 }
 
@@ -75,6 +78,7 @@ fn post_bind(ctx: &SockContext) -> i32 {
         let socket = &*ctx.sock;
         (socket.src_port as u16, socket.protocol, socket.family)
     };
+
     let task = scope::of_current();
     if is_reserved_for_daemon(task, port) {
         // `bind` has already rejected explicit ports.
@@ -82,6 +86,7 @@ fn post_bind(ctx: &SockContext) -> i32 {
         let values = [operation, u64::from(protocol), u64::from(port), u64::from(family)];
         return deny(task, policy::ENFORCE, values);
     }
+
     let Some(ports) = PORTS.get_ptr(task) else { return ALLOW };
     // SAFETY: the pointer refers to a map value.
     let (policy, allowed) =
@@ -89,6 +94,7 @@ fn post_bind(ctx: &SockContext) -> i32 {
     if allowed || policy == policy::OFF {
         return ALLOW;
     }
+
     // Under `enforce`, `bind` has already rejected explicit ports.
     let operation = if policy == policy::ENFORCE { denial::BIND_EPHEMERAL } else { denial::BIND };
     deny(task, policy, [operation, u64::from(protocol), u64::from(port), u64::from(family)])
@@ -106,6 +112,7 @@ pub fn set_state(ctx: RawTracePointContext) -> i32 {
     let Some(port) = socket.read::<u16>(SOCK_NUMBER.load()) else { return 0 };
     // As for packets, the socket belongs to the task that created it.
     let task = scope::of_socket(socket).unwrap_or(0);
+
     let Some(ports) = PORTS.get_ptr(task) else { return 0 };
     // SAFETY: the pointer refers to a map value.
     let (policy, ephemeral) = unsafe { ((*ports).policy, (*ports).ephemeral) };
@@ -128,7 +135,8 @@ pub fn is_reserved_for_daemon(task: u64, port: u16) -> bool {
     }
 }
 
-/// Returns whether the agent offers the port and the task does not hold it. An ended task holds no ports.
+/// Returns whether the agent offers the port and the task does not hold it. An ended task holds no
+/// ports.
 #[inline(always)]
 pub fn is_for_other_tasks(task: u64, port: u16) -> bool {
     // SAFETY: both pointers refer to map values.

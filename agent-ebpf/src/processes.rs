@@ -36,6 +36,7 @@ pub fn fork(ctx: RawTracePointContext) -> i32 {
 pub fn exec(_ctx: RawTracePointContext) -> i32 {
     let task = scope::of_current();
     let Some(counters) = scope::counters(task) else { return 0 };
+
     // SAFETY: the pointers refer to map values.
     unsafe {
         scope::add(&raw mut (*counters).execs, 1);
@@ -57,6 +58,7 @@ pub fn exit(ctx: RawTracePointContext) -> i32 {
     let task = scope::of_current();
     let Some(counters) = scope::counters(task) else { return 0 };
     let Some(status) = Pointer::new(ctx.arg(0)).and_then(ended_process) else { return 0 };
+
     // SAFETY: the pointers refer to map values.
     unsafe {
         scope::add(&raw mut (*counters).exits, 1);

@@ -47,7 +47,8 @@ pub unsafe fn denial(
 ) {
     let time_ns = now();
     let Some(state) = TASKS.get_ptr_mut(task) else { return };
-    // SAFETY: both pointers refer to map values. A race between two CPUs only allows an extra report.
+    // SAFETY: both pointers refer to map values. A race between two CPUs only allows an extra
+    // report.
     unsafe {
         let until = (*state).reported_until_ns;
         let until = if until > time_ns { until } else { time_ns };
@@ -57,6 +58,7 @@ pub unsafe fn denial(
         }
         (*state).reported_until_ns = until + DENIAL_INTERVAL_NS;
     }
+
     let event = Event {
         task,
         time_ns,

@@ -79,7 +79,8 @@ pub unsafe fn add(counter: *mut u64, amount: u64) {
         );
     }
     #[cfg(not(target_arch = "bpf"))]
-    // SAFETY: guaranteed by the caller. This branch for non-BPF targets is compiled only for linting.
+    // SAFETY: guaranteed by the caller. This branch for non-BPF targets is compiled only for
+    // linting.
     unsafe {
         *counter += amount;
     }

@@ -1,6 +1,7 @@
 //! Stable addresses and their backends. All addresses and ports are in network byte order.
 
-/// As the port of a [`Slot`], matches every port. As the port of a [`Backend`], keeps the port that the client chose.
+/// As the port of a [`Slot`], matches every port. As the port of a [`Backend`], keeps the port that
+/// the client chose.
 pub const ANY_PORT: u16 = 0;
 
 /// A position in the list of backends of a stable address and port.
@@ -14,7 +15,8 @@ pub struct Slot {
     pub index: u16,
 }
 
-/// The content of a [`Slot`]. It fits into one word, so that a program reads it with one instruction.
+/// The content of a [`Slot`]. It fits into one word, so that a program reads it with one
+/// instruction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(C)]
 #[cfg_attr(feature = "bytes", derive(zerocopy::FromBytes, zerocopy::IntoBytes))]

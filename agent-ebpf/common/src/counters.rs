@@ -7,7 +7,8 @@
 #[cfg_attr(feature = "bytes", derive(zerocopy::Immutable, zerocopy::KnownLayout))]
 pub struct Flow {
     pub bytes: u64,
-    /// Packets as the kernel sees them: an offloaded packet counts once, even if it is segmented on the wire.
+    /// Packets as the kernel sees them: an offloaded packet counts once, even if it is segmented on
+    /// the wire.
     pub packets: u64,
 }
 
@@ -35,10 +36,12 @@ pub struct Counters {
     pub ipv6: Flows,
     /// TCP segments that were sent again.
     pub tcp_retransmits: u64,
-    /// Sum of the smoothed round-trip times, one sample per received packet of a TCP connection, in microseconds.
+    /// Sum of the smoothed round-trip times, one sample per received packet of a TCP connection, in
+    /// microseconds.
     pub tcp_rtt_sum_us: u64,
     pub tcp_rtt_samples: u64,
-    /// CPU time of completed slices in nanoseconds; a cross-check for the cgroup controller's exact figure.
+    /// CPU time of completed slices in nanoseconds; a cross-check for the cgroup controller's exact
+    /// figure.
     pub on_cpu_ns: u64,
     /// Time between being runnable and running, in nanoseconds.
     pub run_delay_ns: u64,
@@ -59,9 +62,11 @@ pub struct Counters {
     pub oom_kills: u64,
     /// Refused `bind` calls; under `observe`, those that `enforce` would have refused.
     pub port_denials: u64,
-    /// Connection attempts that were dropped because the listener's port is not allocated to the task.
+    /// Connection attempts that were dropped because the listener's port is not allocated to the
+    /// task.
     pub listen_drops: u64,
-    /// Datagrams that arrived at ports not allocated to the task, whether they were delivered or dropped.
+    /// Datagrams that arrived at ports not allocated to the task, whether they were delivered or
+    /// dropped.
     pub udp_unassigned: u64,
     /// Refused `open` and `mknod` calls on devices.
     pub device_denials: u64,
@@ -74,8 +79,8 @@ pub const DELAY_BUCKETS: usize = 24;
 
 /// Histogram of the run-queue delays of one task on one CPU.
 ///
-/// Bucket 0 counts the delays below 1.024 µs. Each further bucket ends at twice the upper bound of the previous bucket.
-/// The last bucket has no upper bound.
+/// Bucket 0 counts the delays below 1.024 µs. Each further bucket ends at twice the upper bound of
+/// the previous bucket. The last bucket has no upper bound.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[repr(C)]
 #[cfg_attr(feature = "bytes", derive(zerocopy::FromBytes, zerocopy::IntoBytes))]
@@ -84,7 +89,8 @@ pub struct Delays {
     pub buckets: [u64; DELAY_BUCKETS],
 }
 
-/// Returns the bucket of a delay, below [`DELAY_BUCKETS`]. Uses comparisons, as eBPF cannot count leading zeros.
+/// Returns the bucket of a delay, below [`DELAY_BUCKETS`]. Uses comparisons, as eBPF cannot count
+/// leading zeros.
 #[inline(always)]
 pub fn delay_bucket(delay_ns: u64) -> usize {
     let mut units = delay_ns >> 10;
@@ -94,6 +100,8 @@ pub fn delay_bucket(delay_ns: u64) -> usize {
     if units >> (DELAY_BUCKETS - 2) != 0 {
         return DELAY_BUCKETS - 1;
     }
+
+    // Find the highest set bit by binary search.
     let mut bucket = 1;
     if units >> 16 != 0 {
         units >>= 16;

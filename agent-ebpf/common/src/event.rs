@@ -2,13 +2,14 @@
 
 /// Kinds of events, with the meaning of [`Event::values`].
 pub mod kind {
-    /// A task was denied a port. The values are `[operation, protocol number, port or 0, address family]`, where the
-    /// operation is a constant of [`denial`](super::denial).
+    /// A task was denied a port. The values are
+    /// `[operation, protocol number, port or 0, address family]`, where the operation is a constant
+    /// of [`denial`](super::denial).
     pub const PORT_DENIED: u32 = 1;
     /// A task was denied a device. The values are `[device kind, major, minor, access bits]`.
     pub const DEVICE_DENIED: u32 = 2;
-    /// The OOM killer killed the event's process. The values are the memory of that process in pages:
-    /// `[anonymous, file, shared, total virtual]`.
+    /// The OOM killer killed the event's process. The values are the memory of that process in
+    /// pages: `[anonymous, file, shared, total virtual]`.
     pub const OOM_KILL: u32 = 3;
     /// The first process of a container ended. The values are `[wait status, 0, 0, 0]`.
     pub const FIRST_EXIT: u32 = 4;

@@ -6,11 +6,11 @@
 //! - [`Slot`], [`Backend`], [`ClusterNetwork`]: stable addresses;
 //! - [`Event`]: an entry of a ring buffer.
 //!
-//! A task is identified by the id of its v2 cgroup one level below the agent's root. Nested cgroups that the task
-//! creates belong to the same task.
+//! A task is identified by the id of its v2 cgroup one level below the agent's root. Nested cgroups
+//! that the task creates belong to the same task.
 //!
-//! Every record is `repr(C)`, has no padding, and is a multiple of 8 bytes long. Increase [`LAYOUT`] when you change a
-//! record or the meaning of a field.
+//! Every record is `repr(C)`, has no padding, and is a multiple of 8 bytes long. Increase
+//! [`LAYOUT`] when you change a record or the meaning of a field.
 #![no_std]
 
 mod addresses;
@@ -29,6 +29,6 @@ pub use task::{
     DENIAL_BURST, DENIAL_INTERVAL_NS, Provenance, Running, Settings, Task, UNKNOWN_PROCESS,
 };
 
-/// Version of all records together. Different layouts share only the maps of stable addresses, so rename such a map
-/// when you change its records.
+/// Version of all records together. Different layouts share only the maps of stable addresses, so
+/// rename such a map when you change its records.
 pub const LAYOUT: u32 = 1;

@@ -8,7 +8,8 @@ pub mod policy {
     pub const OBSERVE: u32 = 1;
     /// Count and report the bind, and fail it with EPERM.
     pub const ENFORCE: u32 = 2;
-    /// Allow even the daemons' ports, because the task has its own network namespace. Such a task is granted all ports.
+    /// Allow even the daemons' ports, because the task has its own network namespace. Such a task
+    /// is granted all ports.
     pub const OWN_NETWORK: u32 = 3;
 }
 
@@ -29,7 +30,8 @@ impl PortSet {
 
     #[inline(always)]
     pub fn contains(&self, port: u16) -> bool {
-        // Derive the index from a 16-bit number, so that the verifier can prove that it is in range.
+        // Derive the index from a 16-bit number, so that the verifier can prove that it is in
+        // range.
         let word = usize::from(port >> 6);
         self.words[word] >> (port & 63) & 1 == 1
     }

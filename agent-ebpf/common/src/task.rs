@@ -19,8 +19,8 @@ pub struct Task {
     pub first_process: u32,
     /// 1 if the task may use only the devices in the device map.
     pub guard_devices: u32,
-    /// Rate limiter for denial reports: the theoretical arrival time of the generic cell rate algorithm, in
-    /// `CLOCK_MONOTONIC` nanoseconds.
+    /// Rate limiter for denial reports: the theoretical arrival time of the generic cell rate
+    /// algorithm, in `CLOCK_MONOTONIC` nanoseconds.
     pub reported_until_ns: u64,
 }
 
@@ -58,7 +58,8 @@ pub struct Settings {
 #[cfg_attr(feature = "bytes", derive(zerocopy::FromBytes, zerocopy::IntoBytes))]
 #[cfg_attr(feature = "bytes", derive(zerocopy::Immutable, zerocopy::KnownLayout))]
 pub struct Running {
-    /// Address of the current thread, or 0 if unknown. Detects stale entries after a program was replaced or paused.
+    /// Address of the current thread, or 0 if unknown. Detects stale entries after a program was
+    /// replaced or paused.
     pub thread: u64,
     /// Time at which the thread was scheduled.
     pub since_ns: u64,
