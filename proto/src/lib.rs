@@ -44,7 +44,8 @@ pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "
 /// Mesos' v1 API: the common types and, per module, the calls and events of each endpoint.
 #[allow(
     clippy::allow_attributes_without_reason,
-    reason = "generated code silences lints without saying why"
+    clippy::too_many_lines,
+    reason = "generated code has long functions, and silences lints without saying why"
 )]
 pub mod v1 {
     include!(concat!(env!("OUT_DIR"), "/mezzo.v1.rs"));
@@ -94,7 +95,8 @@ pub mod v1 {
 /// Services that plugins implement for masters and agents.
 #[allow(
     clippy::allow_attributes_without_reason,
-    reason = "generated code silences lints without saying why"
+    clippy::too_many_lines,
+    reason = "generated code has long functions, and silences lints without saying why"
 )]
 pub mod plugin {
     /// Version 1 of the plugin services: agent plugins, allocation policy, authorizer and secret
@@ -107,7 +109,8 @@ pub mod plugin {
 /// Protocols between Mezzo's own processes; they change with the release.
 #[allow(
     clippy::allow_attributes_without_reason,
-    reason = "generated code silences lints without saying why"
+    clippy::too_many_lines,
+    reason = "generated code has long functions, and silences lints without saying why"
 )]
 pub mod internal {
     /// Version 1 of the protocol between an agent and the leading master.
@@ -119,7 +122,8 @@ pub mod internal {
 /// Records in the replicated log and in the stores. Their field numbers must never change.
 #[allow(
     clippy::allow_attributes_without_reason,
-    reason = "generated code silences lints without saying why"
+    clippy::too_many_lines,
+    reason = "generated code has long functions, and silences lints without saying why"
 )]
 pub mod storage {
     /// Version 1 of the stored records, so far the only version.

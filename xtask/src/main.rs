@@ -12,6 +12,7 @@
 //! - `web`, `screenshots`: build, check and photograph the web interface.
 //! - `digest`: hashes the sources of committed build results.
 //! - `dependency_rules`: checks the dependencies between crates (`cargo xtask law`).
+//! - `style`: checks the width of comments, paragraphs and plain statements.
 //! - `verify`: runs the static checks.
 //! - `test`: runs the tests and the named suites.
 //! - `fresh`: runs the commands of the README on a minimal Debian.
@@ -52,6 +53,7 @@ mod scope;
 mod screenshots;
 mod sim;
 mod steps;
+mod style;
 mod test;
 mod upgrade;
 mod verify;
@@ -88,6 +90,8 @@ enum Command {
     Fix,
     /// Check the dependency rules between crates
     Law,
+    /// Check the width of comments, paragraphs and plain statements
+    Style,
     /// Run the deterministic simulation (docs/development/simulation.md)
     Sim {
         /// 1: the cores of masters and agents; 2: groups of masters with their replicated log; 3:
@@ -143,6 +147,7 @@ fn main() -> ExitCode {
         Command::Verify => verify::run(),
         Command::Fix => verify::fix(),
         Command::Law => dependency_rules::run(),
+        Command::Style => style::run(),
         Command::Sim { tier, seed, count, steps, trace } => {
             sim::run(tier, seed, count, steps, trace)
         }

@@ -1,10 +1,10 @@
-//! Static checks: formatting, dependency rules, lints and rustdoc.
+//! Static checks: formatting, style, dependency rules, lints and rustdoc.
 
 use anyhow::Result;
 
 use crate::preflight::{Preflight, Requirement};
 use crate::steps::Steps;
-use crate::{cargo, dependency_rules, ebpf, host, prebuilt, web};
+use crate::{cargo, dependency_rules, ebpf, host, prebuilt, style, web};
 
 /// The scripts that run as root on users' machines.
 const INSTALLATION_SCRIPTS: [&str; 4] = [
@@ -30,6 +30,7 @@ pub fn run() -> Result<()> {
         let ebpf = ["fmt", "--manifest-path", "agent-ebpf/Cargo.toml", "--check"];
         cargo::run(cargo::command(ebpf))
     });
+    steps.run("style", style::run);
     steps.run("law", dependency_rules::run);
     steps.run("ebpf hash", ebpf::verify);
     steps.run("web hash", web::verify);

@@ -21,7 +21,8 @@ mod service;
 
 #[allow(
     clippy::allow_attributes_without_reason,
-    reason = "generated code silences lints without saying why"
+    clippy::too_many_lines,
+    reason = "generated code has long functions, and silences lints without saying why"
 )]
 mod proto {
     tonic::include_proto!("mezzo.replicated_log.v1");
