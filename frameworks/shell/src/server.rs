@@ -1,5 +1,6 @@
 //! Starts one copy of the scheduler: [`Server`].
 
+use std::convert::Infallible;
 use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -70,6 +71,39 @@ impl Replica {
 
     pub fn url(&self) -> String {
         format!("{}://{}", self.scheme(), self.address())
+    }
+
+    /// Returns the future that serves `api` within this copy's limits.
+    fn serve_api(
+        &self,
+        listener: TcpListener,
+        api: axum::Router,
+        acceptor: Option<Acceptor>,
+    ) -> impl Future<Output = Infallible> + use<> {
+        let limiter = ConnectionLimiter::new(self.limits.connections, self.flags.authenticates());
+
+        let dns_name = format!("{}.mesos", dns_label(&self.name));
+        let pages = self.flags.pages.rules(self.flags.ip, [&*self.flags.host(), &dns_name]);
+
+        serve(listener, api, self.limits, limiter, self.budget.clone(), acceptor, pages)
+    }
+
+    /// Calls `ready` when the first leader is known, and then keeps [`leaders`](Self::leaders)
+    /// current.
+    async fn publish_leaders<S>(
+        &self,
+        mut roles: watch::Receiver<Role<S>>,
+        ready: impl FnOnce(SocketAddr),
+    ) -> Infallible {
+        if roles.wait_for(Role::is_known).await.is_ok() {
+            ready(self.socket_address());
+        }
+
+        roles.mark_changed();
+        while roles.changed().await.is_ok() {
+            self.leader.send_replace(roles.borrow_and_update().leader());
+        }
+        std::future::pending().await
     }
 }
 
@@ -144,40 +178,16 @@ impl Server {
         ready: impl FnOnce(SocketAddr),
         shutdown: impl Future<Output = ()>,
     ) -> Result<(), ShellError> {
-        let address = self.replica.socket_address();
         let Server { replica, verifiers, acceptor, listener, upkeep } = self;
         register_expiry(api.metrics(), &replica.identity);
-        let (role, mut roles) = watch::channel(Role::Unknown);
+        let (role, roles) = watch::channel(Role::Unknown);
 
         // Dropping the set closes the port.
         let mut ports = JoinSet::new();
         let api = dispatcher::router(Arc::clone(&replica), api, verifiers, roles.clone());
-        let limiter =
-            ConnectionLimiter::new(replica.limits.connections, replica.flags.authenticates());
-        let dns_name = format!("{}.mesos", dns_label(&replica.name));
-        let pages =
-            replica.flags.pages.rules(replica.flags.ip, [&*replica.flags.host(), &dns_name]);
-        ports.spawn(serve(
-            listener,
-            api,
-            replica.limits,
-            limiter,
-            replica.budget.clone(),
-            acceptor,
-            pages,
-        ));
+        ports.spawn(replica.serve_api(listener, api, acceptor));
 
         let mut candidate = Candidate::new(Arc::clone(&replica), role, framework);
-        let running = async {
-            if roles.wait_for(Role::is_known).await.is_ok() {
-                ready(address);
-            }
-            roles.mark_changed();
-            while roles.changed().await.is_ok() {
-                replica.leader.send_replace(roles.borrow_and_update().leader());
-            }
-            std::future::pending().await
-        };
         let campaigning = async {
             if let Some(upkeep) = &upkeep {
                 upkeep.valid_certificate().await;
@@ -189,7 +199,7 @@ impl Server {
         let outcome = tokio::select! {
             Err(error) = Box::pin(campaigning) => Err(error),
             () = shutdown => Ok(()),
-            never = running => never,
+            never = replica.publish_leaders(roles, ready) => match never {},
             never = async { loop { heartbeat.due().await } } => never,
         };
         candidate.resign().await;
