@@ -181,7 +181,9 @@ impl Directory for MasterDirectory {
         Box::pin(async move {
             let (channel, agent_id) = registrations.borrow_and_update().clone()?;
             tokio::select! {
-                response = look_up(channel, LookupRequest { agent_id, ..request.clone() }) => return response,
+                response = look_up(channel, LookupRequest { agent_id, ..request.clone() }) => {
+                    return response
+                }
                 // A leader that has lost power never answers, so ask its successor.
                 _ = registrations.changed() => {}
             }

@@ -219,7 +219,8 @@ impl Agent {
                 // Cancel-safe.
                 Ok(()) = problems.changed() => event_loop.handle_problems(&mut problems),
                 () = sleep_until(event_loop.agent.clock, timeout) => event_loop.handle_timeout(),
-                () = tokio::time::sleep(FULL_DISK_CHECK_DELAY), if event_loop.outbox.needs_review() => {}
+                () = tokio::time::sleep(FULL_DISK_CHECK_DELAY),
+                    if event_loop.outbox.needs_review() => {}
                 () = heartbeat.due() => {}
                 // `shutdown_requested` keeps this future from being polled again after it has
                 // resolved.

@@ -432,13 +432,17 @@ async fn forward(
             _ = &mut stream.closed => break,
             // Cancel-safe: a message is either returned or stays in the stream.
             message = next_message => match message {
-                Ok(Some(MasterToAgent { message: Some(master_to_agent::Message::Heartbeat(heartbeat)) })) => {
+                Ok(Some(MasterToAgent {
+                    message: Some(master_to_agent::Message::Heartbeat(heartbeat)),
+                })) => {
                     heartbeats.expect_in(heartbeat.interval_ms);
                     stream.link_queue.answer_heartbeat();
                 }
                 Ok(Some(message)) => {
                     heartbeats.message_received();
-                    if let Some(master_to_agent::Message::Registered(registered)) = &message.message {
+                    if let Some(master_to_agent::Message::Registered(registered)) =
+                        &message.message
+                    {
                         if let Some(span) = span_without_agent.take() {
                             span.record("agent", field::display(&registered.agent_id));
                         }
@@ -604,9 +608,10 @@ mod tests {
                 panic!("the master's answer must arrive")
             };
             assert_eq!(link.0, last_link_id);
-            assert!(
-                matches!(inbox.recv().await, Some(LinkEvent::Down { link }) if link.0 == last_link_id)
-            );
+            assert!(matches!(
+                inbox.recv().await,
+                Some(LinkEvent::Down { link }) if link.0 == last_link_id
+            ));
         }
 
         drop(inbox);

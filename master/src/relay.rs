@@ -112,6 +112,11 @@ async fn admit(
 }
 
 async fn wait_for_replacement(mut role: watch::Receiver<Role>, current: String) {
-    let is_current = |role: &Role| matches!(role, Role::Following { leader: Some(leader) } if *leader == current);
+    let is_current = |role: &Role| {
+        matches!(
+            role,
+            Role::Following { leader: Some(leader) } if *leader == current
+        )
+    };
     role.wait_for(|role| !is_current(role)).await.ok();
 }

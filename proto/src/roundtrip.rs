@@ -147,7 +147,10 @@ proptest! {
     #[test]
     fn mutated_messages_do_not_panic(
         tape in tape(),
-        damage in proptest::collection::vec((any::<prop::sample::Index>(), any::<u8>(), 0u8..3), 1..6),
+        damage in proptest::collection::vec(
+            (any::<prop::sample::Index>(), any::<u8>(), 0u8..3),
+            1..6,
+        ),
     ) {
         let (valid, _) = DESCRIPTORS.generate(".mezzo.v1.scheduler.Call", SPARSE, &tape);
         let text = json::to_vec(&scheduler::Call::decode(valid.as_slice()).unwrap());

@@ -190,11 +190,15 @@ impl<'a> Attempts<'a> {
         let transfer = self.transfer;
         let connection = tokio::select! {
             biased;
-            result = hold(transfer.client.shared(), self.route, transfer.active_at(), error) => result?,
+            result = hold(transfer.client.shared(), self.route, transfer.active_at(), error) => {
+                result?
+            }
             // Clients that have left must not fill the queue, and they look like clients that only
             // half-close.
             () = transfer.half_closed() => {
-                return Err(ProxyError::NotStarted("the client has closed its side of the connection"));
+                return Err(ProxyError::NotStarted(
+                    "the client has closed its side of the connection",
+                ));
             }
         };
 

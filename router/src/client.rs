@@ -170,7 +170,11 @@ impl Client {
         };
         tokio::select! {
             biased;
-            input = poll_fn(|context| socket.poll_read_ahead(context)), if Instant::now() < deadline => input,
+            input = poll_fn(|context| socket.poll_read_ahead(context)),
+                if Instant::now() < deadline =>
+            {
+                input
+            }
             () = sleep_until(deadline) => Ok(false),
             () = drained, if socket.unread().is_empty() => Ok(false),
         }

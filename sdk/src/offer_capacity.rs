@@ -398,14 +398,16 @@ mod tests {
 
     proptest! {
         #[test]
-        fn taken_and_left_add_up(parts in prop::collection::vec(0i64..5000, 1..5), wanted in 0i64..12000) {
+        fn taken_and_left_add_up(
+            parts in prop::collection::vec(0i64..5000, 1..5),
+            wanted in 0i64..12000,
+        ) {
             let total: i64 = parts.iter().sum();
             let resources = parts.iter().map(|p| scalar("cpus", *p as f64 / 1000.0)).collect();
             let mut capacity = OfferCapacity::of(&offer(resources));
             let fitted = capacity.fit(&task(wanted as f64 / 1000.0, 0.0));
             prop_assert_eq!(fitted.is_some(), wanted <= total);
-            let taken: i64 =
-                fitted.iter().flat_map(|info| &info.resources).map(amount_of).sum();
+            let taken: i64 = fitted.iter().flat_map(|info| &info.resources).map(amount_of).sum();
             prop_assert_eq!(taken + thousandths(capacity.scalar("cpus")), total);
         }
     }

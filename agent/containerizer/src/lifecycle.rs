@@ -126,11 +126,20 @@ impl ContainerTask {
                     Some(message) => self.handle(message).await,
                 },
                 limitation = &mut self.breach => self.report_limitation(limitation).await,
-                Some(limitation) = self.shared.disks.wait_for_breach(&self.id), if may_stop && !self.limitation_reported => {
+                Some(limitation) = self.shared.disks.wait_for_breach(&self.id),
+                    if may_stop && !self.limitation_reported =>
+                {
                     is_stopping = true;
-                    self.shared.emit(ContainerEvent::StopRequested { container: self.id.clone(), limitation }).await;
+                    self.shared
+                        .emit(ContainerEvent::StopRequested {
+                            container: self.id.clone(),
+                            limitation,
+                        })
+                        .await;
                 }
-                () = self.exit_watch.wait_for_exit() => self.handle_exit(self.recorded_exit()).await,
+                () = self.exit_watch.wait_for_exit() => {
+                    self.handle_exit(self.recorded_exit()).await
+                }
             }
         }
 

@@ -112,7 +112,12 @@ impl Dns {
                     if let Ok((length, peer)) = received
                         && let Some(slot) = admit(peer, Transport::Udp)
                     {
-                        queries.push(self.serve_datagram(&udp, peer, buffer[..length].to_vec(), slot));
+                        queries.push(self.serve_datagram(
+                            &udp,
+                            peer,
+                            buffer[..length].to_vec(),
+                            slot,
+                        ));
                     }
                 }
                 accepted = tcp.accept() => match accepted {

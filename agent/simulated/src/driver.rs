@@ -173,7 +173,9 @@ impl ConnectionDriver {
 
             // All arms are cancel-safe: streams, timers and the watch lose nothing.
             tokio::select! {
-                Some((agent, link, message)) = self.incoming.next(), if !self.incoming.is_empty() => {
+                Some((agent, link, message)) = self.incoming.next(),
+                    if !self.incoming.is_empty() =>
+                {
                     self.receive(agent, link, message);
                     for _ in 1..MESSAGES_PER_ROUND {
                         let Some(Some((agent, link, message))) = self.incoming.next().now_or_never()

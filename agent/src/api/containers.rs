@@ -123,7 +123,9 @@ impl ContainerApi {
         let containerizer = self.nested.containerizer.clone();
         tokio::spawn(async move {
             tokio::select! {
-                () = containerizer.destroy_requested(&id) => sender.send_modify(|stage| *stage = TaskStage::Ended),
+                () = containerizer.destroy_requested(&id) => {
+                    sender.send_modify(|stage| *stage = TaskStage::Ended)
+                }
                 () = sender.closed() => {}
             }
         });

@@ -99,7 +99,9 @@ impl Sender {
             biased;
             // A collector sends no data, but only a read notices that an idle connection was
             // closed.
-            read = io::copy(&mut reader, &mut discarded) => read.err().map_or(SinkError::Closed, SinkError::from),
+            read = io::copy(&mut reader, &mut discarded) => {
+                read.err().map_or(SinkError::Closed, SinkError::from)
+            }
             Err(error) = self.send(writer, &connection.socket, &mut window) => error.into(),
         };
 

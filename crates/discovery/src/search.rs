@@ -322,7 +322,9 @@ mod tests {
         /// Checks that every round (one pass over the candidate masters) ends, and tries each
         /// address at most once.
         #[test]
-        fn every_round_ends_and_tries_each_address_once(steps in prop::collection::vec((0u8..5, 0usize..6), 1..200)) {
+        fn every_round_ends_and_tries_each_address_once(
+            steps in prop::collection::vec((0u8..5, 0usize..6), 1..200),
+        ) {
             let names = ["a", "b", "c", "d", "e", "f"].map(address);
             let mut search = search();
             let mut this_round = Vec::new();
@@ -334,8 +336,15 @@ mod tests {
                         match kind {
                             0 => search.refused(None),
                             1 => search.refused(Some(names[index].clone())),
-                            2 => { search.established(); search.lost(true); this_round.clear(); }
-                            3 => { search.candidates_changed(); this_round.clear(); }
+                            2 => {
+                                search.established();
+                                search.lost(true);
+                                this_round.clear();
+                            }
+                            3 => {
+                                search.candidates_changed();
+                                this_round.clear();
+                            }
                             _ => {}
                         }
                     }

@@ -311,15 +311,19 @@ mod tests {
             actions in prop::collection::vec((0usize..4, 0u8..3, any::<bool>()), 0..60),
             leader in 0usize..4,
         ) {
-            let mut ensemble =
-                Ensemble { nodes: Vec::new(), next: 0, announcements: vec![Announcement::default(); 4] };
+            let mut ensemble = Ensemble {
+                nodes: Vec::new(),
+                next: 0,
+                announcements: vec![Announcement::default(); 4],
+            };
             let mut now = at(0);
             for (master, desired, expires) in actions {
                 now = now.advanced(Duration::from_millis(10));
                 if expires {
                     ensemble.nodes.retain(|(_, owner)| *owner != master);
                 }
-                let desired = [DesiredState::Absent, DesiredState::Listed, DesiredState::First][usize::from(desired)];
+                let desired = [DesiredState::Absent, DesiredState::Listed, DesiredState::First]
+                    [usize::from(desired)];
                 ensemble.step(now, master, desired);
             }
 
@@ -327,7 +331,8 @@ mod tests {
             for _ in 0..20 {
                 now = now.advanced(Duration::from_millis(200));
                 for master in 0..4 {
-                    let desired = if master == leader { DesiredState::First } else { DesiredState::Listed };
+                    let desired =
+                        if master == leader { DesiredState::First } else { DesiredState::Listed };
                     ensemble.step(now, master, desired);
                 }
             }
@@ -336,7 +341,8 @@ mod tests {
 
             let before = ensemble.nodes.clone();
             for master in 0..4 {
-                let desired = if master == leader { DesiredState::First } else { DesiredState::Listed };
+                let desired =
+                    if master == leader { DesiredState::First } else { DesiredState::Listed };
                 prop_assert_eq!(ensemble.step(now, master, desired), WAIT);
             }
             prop_assert_eq!(ensemble.nodes, before);

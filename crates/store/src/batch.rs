@@ -145,8 +145,10 @@ mod tests {
 
     proptest! {
         #[test]
-        fn prefix_end_bounds_exactly_the_prefixed_keys(prefix in prop::collection::vec(any::<u8>(), 0..6),
-                                key in prop::collection::vec(any::<u8>(), 0..8)) {
+        fn prefix_end_bounds_exactly_the_prefixed_keys(
+            prefix in prop::collection::vec(any::<u8>(), 0..6),
+            key in prop::collection::vec(any::<u8>(), 0..8),
+        ) {
             match prefix_end(&prefix) {
                 Some(end) => prop_assert_eq!(key.starts_with(&prefix), key >= prefix && key < end),
                 None => prop_assert!(prefix.iter().all(|byte| *byte == 0xff)),

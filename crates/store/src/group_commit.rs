@@ -353,8 +353,12 @@ impl GroupCommit {
     /// Records the first failure. Every later write is rejected with that failure.
     fn record_failure(&self, state: &mut State, error: WriteError) -> WriteError {
         if state.failure.is_none() {
-            tracing::error!(store = %self.dir.display(), error = %error, source = ?std::error::Error::source(&error),
-                "the store failed and rejects all further writes");
+            tracing::error!(
+                store = %self.dir.display(),
+                error = %error,
+                source = ?std::error::Error::source(&error),
+                "the store failed and rejects all further writes"
+            );
             state.failure = Some(error.clone());
             self.wake.notify_all();
         }

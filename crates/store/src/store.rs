@@ -219,7 +219,10 @@ impl Store {
     /// readers immediately, unless it is queued in memory because the disk is full or slow. An
     /// error means that the batch was not written.
     pub fn write_unsynced(&self, batch: Batch) -> Result<UnsyncedWrite, WriteError> {
-        simulated!(self, disk => disk.write(batch).map(|()| UnsyncedWrite::simulated(disk.clone())));
+        simulated!(
+            self,
+            disk => disk.write(batch).map(|()| UnsyncedWrite::simulated(disk.clone()))
+        );
         let (ticket, complete) = ticket::ticket();
         let logged = self.group().log(batch, WriteNotification::Synced(Box::new(complete)))?;
         Ok(UnsyncedWrite::new(
@@ -278,7 +281,10 @@ impl Store {
 
     /// Iterates in key order over the records in `from..to` (`to` excluded).
     pub fn range(&self, family: &str, from: impl AsRef<[u8]>, to: impl AsRef<[u8]>) -> Scan<'_> {
-        simulated!(self, disk => disk.tables().range(family, from.as_ref(), Some(to.as_ref())).into());
+        simulated!(
+            self,
+            disk => disk.tables().range(family, from.as_ref(), Some(to.as_ref())).into()
+        );
         view::scan(
             &self.group().db,
             self.dir(),

@@ -235,7 +235,8 @@ fn unsynced_writes_are_flushed_once_and_soon() {
 #[test]
 fn a_callback_may_hold_the_last_handle() {
     thread_local! {
-        static OPEN_UNTIL_THREAD_EXITS: Cell<Option<mpsc::Sender<bool>>> = const { Cell::new(None) };
+        static OPEN_UNTIL_THREAD_EXITS: Cell<Option<mpsc::Sender<bool>>> =
+            const { Cell::new(None) };
     }
 
     let dir = TempDir::new().expect("a directory");
@@ -725,11 +726,15 @@ proptest! {
                 }
             }
 
-            let found: Vec<(u8, u8)> = store.scan(NUMBERS, "")
+            let found: Vec<(u8, u8)> = store
+                .scan(NUMBERS, "")
                 .map(|item| item.expect("reads"))
                 .map(|(key, value)| (key[0], value[0]))
                 .collect();
-            prop_assert_eq!(&found, &model.iter().map(|(key, value)| (*key, *value)).collect::<Vec<_>>());
+            prop_assert_eq!(
+                &found,
+                &model.iter().map(|(key, value)| (*key, *value)).collect::<Vec<_>>()
+            );
         }
     }
 }

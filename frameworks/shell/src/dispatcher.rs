@@ -113,7 +113,9 @@ impl<A: Api> Dispatcher<A> {
         });
         let response = tokio::select! {
             biased;
-            response = peer::forward(client, &peer, sender, request) => response.map_err(DispatchError::Forward)?,
+            response = peer::forward(client, &peer, sender, request) => {
+                response.map_err(DispatchError::Forward)?
+            }
             () = &mut replaced => return Err(DispatchError::Interrupted),
         };
 

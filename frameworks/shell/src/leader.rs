@@ -155,7 +155,9 @@ impl<'a, F: Framework> Leader<'a, F> {
             let (event, job) = tokio::select! {
                 event = self.term.connection.events.next() => (Some(event?), None),
                 Some(job) = self.jobs.recv() => (None, Some(job)),
-                () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => (None, None),
+                () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {
+                    (None, None)
+                }
                 () = self.term.wakeup.notified() => (None, None),
                 () = self.term.lease.renewed() => {
                     self.framework.lease_renewed(&self.shared.read().await.state);

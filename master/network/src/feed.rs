@@ -106,7 +106,10 @@ mod tests {
     proptest! {
         #[test]
         fn reader_at_the_end_has_the_map_whatever_its_pace(
-            steps in prop::collection::vec((0..12_u8, prop::option::of(0..3_u8), 0..40_usize), 0..200),
+            steps in prop::collection::vec(
+                (0..12_u8, prop::option::of(0..3_u8), 0..40_usize),
+                0..200,
+            ),
         ) {
             let mut feed = Feed::default();
             let mut cursor = feed.start();

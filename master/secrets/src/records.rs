@@ -28,7 +28,12 @@ pub(crate) enum Change {
 
 /// Returns the call that stores `changes` atomically.
 pub(crate) fn write_call(changes: &[Change]) -> Call {
-    let adds_value = |change: &Change| matches!(change, Change::Put(Record::Version(record)) if record.ciphertext.is_some());
+    let adds_value = |change: &Change| {
+        matches!(
+            change,
+            Change::Put(Record::Version(record)) if record.ciphertext.is_some()
+        )
+    };
     let write = Write {
         changes: changes.iter().map(encode).collect(),
         // A leaked value must be removable while the disk is full.

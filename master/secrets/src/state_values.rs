@@ -23,7 +23,10 @@ impl<'a> StateValues<'a> {
             secrets,
             principal: principal.unwrap_or_default(),
             namespace: call.namespace.clone(),
-            includes_unreadable: matches!(&call.call, Some(Kind::List(list)) if list.include_unreadable),
+            includes_unreadable: matches!(
+                &call.call,
+                Some(Kind::List(list)) if list.include_unreadable
+            ),
         }
     }
 

@@ -116,7 +116,9 @@ impl Leader for Term {
 
         let departed = membership::departures_finished(&self.masters, &self.membership);
         tokio::select! {
-            done = timeout(DEPARTURE_TIMEOUT, departed) => done.map_err(|_| AuthorityError::StillInGroup),
+            done = timeout(DEPARTURE_TIMEOUT, departed) => {
+                done.map_err(|_| AuthorityError::StillInGroup)
+            }
             // A leaving leader hands over, and the caller then repeats the request at the next
             // leader.
             () = self.handle.gone() => Err(AuthorityError::NoLeader),

@@ -286,7 +286,8 @@ mod tests {
     fn action() -> impl Strategy<Value = Action> {
         prop_oneof![
             4 => any::<u32>().prop_map(Action::Push),
-            2 => (any::<usize>(), any::<u32>()).prop_map(|(index, value)| Action::Set(index, value)),
+            2 => (any::<usize>(), any::<u32>())
+                .prop_map(|(index, value)| Action::Set(index, value)),
             3 => any::<usize>().prop_map(Action::Remove),
             1 => Just(Action::Read),
         ]

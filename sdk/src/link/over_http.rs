@@ -116,7 +116,9 @@ impl<A: Api> Incoming<A> {
                     Some(outcome) => Ok(ServerMessage::Outcome(outcome)),
                     None => Err(LinkError::CallsBroken),
                 },
-                () = sleep_until(linger_deadline.unwrap_or_else(Instant::now)), if linger_deadline.is_some() => {
+                () = sleep_until(linger_deadline.unwrap_or_else(Instant::now)),
+                    if linger_deadline.is_some() =>
+                {
                     return Err(LinkError::EventsClosed(A::SERVER));
                 }
             }

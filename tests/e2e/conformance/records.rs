@@ -38,12 +38,14 @@ macro_rules! records {
 }
 
 records! {
-    AgentIdentity LastLaunch TaskRecord UpdateRecord ContainerRecord ResourcesRecord OperationRecord ExecutorRecord DrainRecord
-    CommandBatch Command PutAgent RemoveAgent PutFramework RemoveFramework PlaceTasks ForgetTasks PutCounters AgentRecord
-    FrameworkRecord TaskKey Placement Counters PutOperations ForgetOperations OperationPlacement PutWeights PutQuotas
-    PutMaintenance PutMasters RemoveMaster MasterRecord PutFormat DescriptionRecord LimitationRecord CompletedTaskRecord
-    PutState StateRecord EntryRecord LeaseRecord ZoneRecord NameRecord EndResize PropertyNames LogStreamRecord
-    SecretRecord DataKeyRecord SecretVersionRecord VersionFloorRecord SubnetRecord StableAddressRecord TaskAddressRecord
+    AgentIdentity LastLaunch TaskRecord UpdateRecord ContainerRecord ResourcesRecord OperationRecord
+    ExecutorRecord DrainRecord CommandBatch Command PutAgent RemoveAgent PutFramework
+    RemoveFramework PlaceTasks ForgetTasks PutCounters AgentRecord FrameworkRecord TaskKey Placement
+    Counters PutOperations ForgetOperations OperationPlacement PutWeights PutQuotas PutMaintenance
+    PutMasters RemoveMaster MasterRecord PutFormat DescriptionRecord LimitationRecord
+    CompletedTaskRecord PutState StateRecord EntryRecord LeaseRecord ZoneRecord NameRecord EndResize
+    PropertyNames LogStreamRecord SecretRecord DataKeyRecord SecretVersionRecord VersionFloorRecord
+    SubnetRecord StableAddressRecord TaskAddressRecord
 }
 
 struct Case {

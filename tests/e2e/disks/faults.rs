@@ -234,7 +234,9 @@ async fn check_disk_failure(
         // Keep the framework handling events, so that it sends the launch. The agent notices the
         // broken disk when it stores that task.
         () = probe.until("nothing", |_| false) => unreachable!(),
-        status = tokio::task::spawn_blocking(move || (cluster.wait_for_agent_exit(), cluster)) => status,
+        status = tokio::task::spawn_blocking(move || (cluster.wait_for_agent_exit(), cluster)) => {
+            status
+        }
     };
     let (status, mut cluster) = status.expect("the waiting thread should not panic");
     assert_eq!(status.expect("the agent should exit").code(), Some(1));

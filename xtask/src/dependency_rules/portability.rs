@@ -47,8 +47,11 @@ pub(super) fn violations() -> Result<Vec<String>> {
             cargo::command(["tree", "--target", target, "--edges", "normal,no-proc-macro"]);
         tree.args(SELECTION).args(["--prefix", "none", "--format", "{p} {f}"]);
         violations.extend(unportable(&cargo::read(tree)?, target).iter().map(|name| {
-format!("the client for {target} must not depend on {name}; put it behind the feature `daemons`")
-}));
+            format!(
+                "the client for {target} must not depend on {name}; put it behind the feature \
+                 `daemons`"
+            )
+        }));
     }
     Ok(violations)
 }

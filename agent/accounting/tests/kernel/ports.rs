@@ -102,7 +102,12 @@ fn ports_that_the_kernel_chooses_are_guarded_unless_granted() {
         .filter(|event| matches!(event.kind, EventKind::PortDenied { .. }));
     let reported = Vec::from_iter(reported);
     let count_denials = |denial, task| {
-        let has_denial = |event: &&mezzo_agent_accounting::Event| matches!(event.kind, EventKind::PortDenied { denial: found, .. } if found == denial);
+        let has_denial = |event: &&mezzo_agent_accounting::Event| {
+            matches!(
+                event.kind,
+                EventKind::PortDenied { denial: found, .. } if found == denial
+            )
+        };
         reported.iter().filter(|event| event.task == task).filter(has_denial).count()
     };
     assert_eq!(count_denials(Denial::BindEphemeral, strict.id), 4);

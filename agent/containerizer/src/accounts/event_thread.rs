@@ -212,7 +212,8 @@ fn log_denial(owner: &AccountOwner, event: &Event) {
     let Event { process, command, .. } = event;
     match &event.kind {
         EventKind::PortDenied { denial, transport, port, ipv6, enforced } => tracing::warn!(
-            %framework, %task, %container, process, command, port, ?transport, ipv6, ?denial, enforced,
+            %framework, %task, %container, process, command, port, ?transport, ipv6, ?denial,
+            enforced,
             "a task tried to use a port that it was not allocated"
         ),
         EventKind::DeviceDenied(device) => tracing::warn!(

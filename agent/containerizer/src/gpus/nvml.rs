@@ -97,5 +97,8 @@ fn gpu(library: &Nvml, index: u32, nodes: &Path) -> Result<Option<Gpu>, NvmlErro
 fn is_absent(error: &NvmlError, path: &OsStr) -> bool {
     let missing_message =
         format!("{}: cannot open shared object file: No such file", path.to_string_lossy());
-    matches!(error, NvmlError::LibloadingError(error) if error.to_string().starts_with(&missing_message))
+    matches!(
+        error,
+        NvmlError::LibloadingError(error) if error.to_string().starts_with(&missing_message)
+    )
 }

@@ -226,7 +226,9 @@ proptest! {
     /// Live containers never share a GPU, and assignments are all or nothing, in any order of
     /// events.
     #[test]
-    fn live_containers_never_share_gpu(steps in proptest::collection::vec((0..3, 0..6usize, 1..4usize), 1..60)) {
+    fn live_containers_never_share_gpu(
+        steps in proptest::collection::vec((0..3, 0..6usize, 1..4usize), 1..60),
+    ) {
         let mut gpus = assignments(&["a", "b", "c", "d"]);
         let ids: Vec<ContainerId> = (0..6).map(|n| format!("c{n}").as_str().into()).collect();
         let mut ending = [false; 6];
@@ -235,11 +237,22 @@ proptest! {
             let held_before = gpus.gpus_of(&ids[n]).len();
             match step {
                 0 if !ending[n] => match gpus.assign(&ids[n], wanted) {
-                    Ok(assigned) => prop_assert_eq!(assigned.len(), if held_before > 0 { held_before } else { wanted }),
-                    Err(error) => prop_assert!(error.free < wanted && gpus.gpus_of(&ids[n]).is_empty()),
+                    Ok(assigned) => prop_assert_eq!(
+                        assigned.len(),
+                        if held_before > 0 { held_before } else { wanted }
+                    ),
+                    Err(error) => {
+                        prop_assert!(error.free < wanted && gpus.gpus_of(&ids[n]).is_empty())
+                    }
                 },
-                1 => { gpus.mark_ending(&ids[n]); ending[n] = held_before > 0; }
-                2 => { gpus.release(&ids[n]); ending[n] = false; }
+                1 => {
+                    gpus.mark_ending(&ids[n]);
+                    ending[n] = held_before > 0;
+                }
+                2 => {
+                    gpus.release(&ids[n]);
+                    ending[n] = false;
+                }
                 _ => {}
             }
 

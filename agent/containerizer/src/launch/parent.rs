@@ -61,9 +61,12 @@ async fn running(
     let container = shared.containers.get(id).ok_or_else(|| not_running(id))?;
     let process = container.process.ok_or_else(|| not_running(id))?;
     let context = shared.read_context(id).await.map_err(|error| LaunchError {
-stage: LaunchStage::Task,
-message: format!("could not read the user and restrictions of the parent container: {error}; launch its task again"),
-})?;
+        stage: LaunchStage::Task,
+        message: format!(
+            "could not read the user and restrictions of the parent container: {error}; \
+             launch its task again"
+        ),
+    })?;
     let inheritance =
         Inheritance::new(&container, process, context, request).map_err(invalid_task)?;
     Ok(Parent { container, inheritance: Some(inheritance) })

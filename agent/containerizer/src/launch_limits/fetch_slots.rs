@@ -222,13 +222,16 @@ mod tests {
                 match step {
                     Step::Enter(framework) => {
                         let principal = principal(framework).to_string();
-                        queue.enqueue(&(framework.to_string().into(), String::new()), &principal, ticket);
+                        queue.enqueue(
+                            &(framework.to_string().into(), String::new()),
+                            &principal,
+                            ticket,
+                        );
                         launches.push((ticket, framework, false));
                     }
                     Step::Leave(_) if launches.is_empty() => {}
                     Step::Leave(index) => {
-                        let (ticket, framework, _) =
-                            launches.remove(index.index(launches.len()));
+                        let (ticket, framework, _) = launches.remove(index.index(launches.len()));
                         queue.remove(&(framework.to_string().into(), String::new()), ticket);
                     }
                 }
@@ -243,9 +246,10 @@ mod tests {
                     oldest.2 = true;
 
                     let now_running = launches.iter().filter(|(.., runs)| *runs);
-                    let framework_running = now_running.clone().filter(|(_, owner, _)| *owner == framework);
-                    let principal_running =
-                        now_running.filter(|(_, owner, _)| principal(*owner) == principal(framework));
+                    let framework_running =
+                        now_running.clone().filter(|(_, owner, _)| *owner == framework);
+                    let principal_running = now_running
+                        .filter(|(_, owner, _)| principal(*owner) == principal(framework));
                     prop_assert!(running < SHARED_SLOTS || framework_running.count() == 1);
                     prop_assert!(running < ROLE_SLOTS || principal_running.count() == 1);
                 }

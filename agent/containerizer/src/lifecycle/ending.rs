@@ -182,7 +182,12 @@ impl ContainerTask {
             tokio::select! {
                 message = self.mailbox.recv() => match message {
                     None => return,
-                    Some(Message::Signal(_) | Message::Update(_) | Message::Resize(_) | Message::Destroy) => {}
+                    Some(
+                        Message::Signal(_)
+                        | Message::Update(_)
+                        | Message::Resize(_)
+                        | Message::Destroy,
+                    ) => {}
                     Some(message) => self.handle(message).await,
                 },
                 () = self.exit_watch.wait_for_exit() => match self.recorded_exit() {

@@ -179,7 +179,8 @@ mod tests {
             prop_assert!((age.as_secs_f64() - expected).abs() <= 1e-6 + expected * 1e-9);
             prop_assert!(age <= delay);
             let fuller = Retention { delay, headroom }.allowed_age(usage.max(other_fraction));
-            let more_headroom = Retention { delay, headroom: headroom.max(other_fraction) }.allowed_age(usage);
+            let more_headroom =
+                Retention { delay, headroom: headroom.max(other_fraction) }.allowed_age(usage);
             prop_assert!(fuller <= age && more_headroom <= age);
         }
 
@@ -202,7 +203,8 @@ mod tests {
             }
 
             let is_expired = |end: &i64| 1000 + elapsed_s as i64 - end >= allowed_s as i64;
-            let mut expected: Vec<usize> = (0..ends.len()).filter(|run| is_expired(&ends[*run])).collect();
+            let mut expected: Vec<usize> =
+                (0..ends.len()).filter(|run| is_expired(&ends[*run])).collect();
             expected.sort_by_key(|run| (ends[*run], *run));
             prop_assert_eq!(&taken, &expected);
             prop_assert_eq!(runs.len(), ends.len() - taken.len());

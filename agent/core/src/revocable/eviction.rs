@@ -107,7 +107,10 @@ impl Core {
         let Some(owner) = self.live_owner(id) else { return };
 
         // A task that is ending for another reason keeps that reason, and only has less time.
-        let is_killed = matches!(&owner, ContainerOwner::Task(key) if self.tasks.get(key).is_some_and(Task::is_being_killed));
+        let is_killed = matches!(
+            &owner,
+            ContainerOwner::Task(key) if self.tasks.get(key).is_some_and(Task::is_being_killed)
+        );
         if !is_killed && self.containers.limitation(id).is_none() {
             let limitation = Limitation {
                 reason: Reason::ContainerPreempted,

@@ -611,18 +611,25 @@ proptest! {
 
             if choice == 0 {
                 // Restart the agent while the check runs, so that its result is lost.
-                let alive = ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None };
+                let alive =
+                    ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None };
                 world.restart(config(), &[(&container, alive)]);
                 world.register(super::LINK, super::TERM);
                 continue;
             }
 
             let passes = choice > 4;
-            finish_check(&mut world, &container, CheckKind::Health, if passes { PASS } else { FAIL });
+            finish_check(
+                &mut world,
+                &container,
+                CheckKind::Health,
+                if passes { PASS } else { FAIL },
+            );
             let elapsed_s = world.now.since(started_at.mono_ns).as_secs_f64();
             let (expected, killed) = reference.result(elapsed_s, passes);
 
-            let reported_health: Vec<Option<bool>> = take_updates(&mut world).iter().map(|status| status.1).collect();
+            let reported_health: Vec<Option<bool>> =
+                take_updates(&mut world).iter().map(|status| status.1).collect();
             prop_assert_eq!(reported_health, expected.map(Some).into_iter().collect::<Vec<_>>());
             prop_assert_eq!(world.transcript().contains("signal 15"), killed);
             if killed {

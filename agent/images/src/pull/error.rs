@@ -81,7 +81,10 @@ impl PullError {
             PullError::DiskFull { .. } => true,
             PullError::Store(StoreError::Io { source, .. }) => is_full(source),
             PullError::Layer { source, .. } => {
-                matches!(&**source, UnpackError::Entry { source, .. } | UnpackError::Read(source) if is_full(source))
+                matches!(
+                    &**source,
+                    UnpackError::Entry { source, .. } | UnpackError::Read(source) if is_full(source)
+                )
             }
             _ => false,
         }

@@ -136,14 +136,17 @@ proptest! {
     ) {
         let host = Host::new();
         let mut archive = host.archive(&layer);
-        let nonzero_positions = Vec::from_iter((0..archive.len()).filter(|position| archive[*position] != 0));
+        let nonzero_positions =
+            Vec::from_iter((0..archive.len()).filter(|position| archive[*position] != 0));
         for (position, byte) in changes {
             archive[*position.get(&nonzero_positions)] = byte;
         }
 
         // Correct the header checksums, so that the corrupted headers get past the checksum test
         // and reach the unpacker.
-        for block in archive.chunks_exact_mut(512).filter(|block| block[257..].starts_with(b"ustar")) {
+        for block in
+            archive.chunks_exact_mut(512).filter(|block| block[257..].starts_with(b"ustar"))
+        {
             let mut header = tar::Header::from_byte_slice(block).clone();
             header.set_cksum();
             block.copy_from_slice(header.as_bytes());

@@ -62,7 +62,10 @@ impl RegistryFixture {
         self.filter_layer_responses(|_, response| response.deliver(Delivery::Stall(30_000)));
         let (sender, mut progress) = watch::channel(Progress::default());
         tokio::select! {
-            result = agent.send(PullRequest { progress: Some(sender), ..request(&self.reference) }) => {
+            result = agent.send(PullRequest {
+                progress: Some(sender),
+                ..request(&self.reference)
+            }) => {
                 panic!("{result:?}");
             }
             _ = progress.wait_for(|progress| progress.downloaded_bytes == 30_000) => {}

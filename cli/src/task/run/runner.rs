@@ -167,7 +167,9 @@ impl<'r> Runner<'r> {
                     }
                     self.next_warning_at = Instant::now() + WARNING_INTERVAL;
                 }
-                () = sleep_until(self.kill_retry_at.unwrap_or(fallback_deadline)), if self.kill_retry_at.is_some() => {
+                () = sleep_until(self.kill_retry_at.unwrap_or(fallback_deadline)),
+                    if self.kill_retry_at.is_some() =>
+                {
                     self.kill_all().await;
                 }
             }

@@ -132,7 +132,9 @@ async fn run(console: Console, session: (SessionInput, SessionOutput)) -> Result
     // Cancelling the console restores the terminal, which the default action of a signal would not
     // do.
     let exited = tokio::select! {
-        ended = console.run(session, platform::stdout()?, platform::stderr()?) => ended.map(|(exited, _raw_mode)| exited)?,
+        ended = console.run(session, platform::stdout()?, platform::stderr()?) => {
+            ended.map(|(exited, _raw_mode)| exited)?
+        }
         signal = interrupts.next() => return Ok(128 + signal),
     };
     if !exited.message.is_empty() {

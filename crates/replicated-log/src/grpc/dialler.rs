@@ -198,7 +198,9 @@ impl Dialler {
                         }
                         peer_hello = hello;
                     }
-                    Err(status) if status.code() == Code::FailedPrecondition => return status.into(),
+                    Err(status) if status.code() == Code::FailedPrecondition => {
+                        return status.into()
+                    }
                     Ok(None) | Err(_) => return DialOutcome::Broken,
                 },
                 // This node has just learned its group id, so check the peer's handshake again

@@ -316,7 +316,9 @@ proptest! {
         let VolumeRequest { target, source, .. } = &request.volumes[0];
         let source = match source {
             VolumeSource::HostPath(path) if path == "/" => target,
-            VolumeSource::HostPath(path) | VolumeSource::Device(path) | VolumeSource::Named { name: path, .. } => path,
+            VolumeSource::HostPath(path)
+            | VolumeSource::Device(path)
+            | VolumeSource::Named { name: path, .. } => path,
             _ => target,
         };
         for path in [target, source] {

@@ -152,10 +152,16 @@ impl Definition {
         });
 
         context! {
-            service => context! { name => self.name.clone(), id => self.id.to_string(), domain => self.domain() },
+            service => context! {
+                name => self.name.clone(),
+                id => self.id.to_string(),
+                domain => self.domain(),
+            },
             parameters => Serde(&self.parameters),
             passwords => Serde(self.accepted_passwords()),
-            nodes => Serde(Value::from_iter(self.package.types.iter().map(|kind| (kind, of_type(kind.as_str()))))),
+            nodes => Serde(Value::from_iter(
+                self.package.types.iter().map(|kind| (kind, of_type(kind.as_str()))),
+            )),
             uses => Serde(Value::from_iter(uses)),
         }
     }
@@ -164,7 +170,11 @@ impl Definition {
     pub fn focus(&self, scope: &Scope, node: &Node) -> Scope {
         let mut parameters = self.parameters.clone();
         parameters.extend(node.settings.clone());
-        context! { node => Serde(self.view(node)), parameters => Serde(parameters), ..scope.clone() }
+        context! {
+            node => Serde(self.view(node)),
+            parameters => Serde(parameters),
+            ..scope.clone()
+        }
     }
 
     /// Returns a node's ports. A port that an update adds is 0 until the node starts with that

@@ -24,7 +24,8 @@ fn step() -> impl Strategy<Value = Step> {
         3 => (id(), id()).prop_map(|(agent, host)| Step::Join { agent, host }),
         1 => id().prop_map(|agent| Step::Silence { agent }),
         1 => id().prop_map(|agent| Step::Remove { agent }),
-        6 => (id(), id(), 0..3_u8).prop_map(|(task, agent, subnet)| Step::Run { task, agent, subnet }),
+        6 => (id(), id(), 0..3_u8)
+            .prop_map(|(task, agent, subnet)| Step::Run { task, agent, subnet }),
         1 => id().prop_map(|task| Step::End { task }),
         3 => (id(), names).prop_map(|(key, names)| Step::Publish { key, names }),
         1 => (5000..6000_u16).prop_map(Step::SetPort),
@@ -69,11 +70,17 @@ proptest! {
             apply(world, step);
 
             let machines = world.details().machines;
-            let subnets = Vec::from_iter(machines.iter().filter_map(|it| it.subnet.parse::<Ipv4Net>().ok()));
+            let subnets =
+                Vec::from_iter(machines.iter().filter_map(|it| it.subnet.parse::<Ipv4Net>().ok()));
             prop_assert_eq!(subnets.len(), world.heard.peers.len());
-            prop_assert_eq!(BTreeSet::from_iter(&subnets), BTreeSet::from_iter(world.heard.peers.keys()));
+            prop_assert_eq!(
+                BTreeSet::from_iter(&subnets),
+                BTreeSet::from_iter(world.heard.peers.keys())
+            );
             for (_, address) in world.heard.roles.keys() {
-                prop_assert!(subnets.iter().any(|subnet| subnet.contains(&Ipv4Addr::from(*address))));
+                prop_assert!(
+                    subnets.iter().any(|subnet| subnet.contains(&Ipv4Addr::from(*address)))
+                );
             }
 
             for entry in world.heard.addresses.values() {

@@ -56,12 +56,14 @@ fn action() -> impl Strategy<Value = Action> {
         1 => agent.clone().prop_map(Action::AgentGone),
         20 => (framework.clone(), 0..12_u8, agent.clone(), 0..STATES.len())
             .prop_map(|(framework, id, agent, state)| Action::Task(framework, id, agent, state)),
-        10 => (framework.clone(), 0..12_u8).prop_map(|(framework, id)| Action::TaskGone(framework, id)),
+        10 => (framework.clone(), 0..12_u8)
+            .prop_map(|(framework, id)| Action::TaskGone(framework, id)),
         3 => (framework.clone(), 0..3_u8, agent.clone())
             .prop_map(|(framework, id, agent)| Action::Executor(framework, id, agent)),
         3 => (framework.clone(), 0..3_u8, agent.clone())
             .prop_map(|(framework, id, agent)| Action::ExecutorGone(framework, id, agent)),
-        6 => (0..8_u8, framework, agent).prop_map(|(id, framework, agent)| Action::Offer(id, framework, agent)),
+        6 => (0..8_u8, framework, agent)
+            .prop_map(|(id, framework, agent)| Action::Offer(id, framework, agent)),
         4 => (0..8_u8).prop_map(Action::OfferGone),
         2 => Just(Action::Read),
     ]

@@ -313,7 +313,10 @@ impl Service {
             _ => line.as_str().into(),
         };
         if let Some(condition) = &task.expect {
-            let scope = context! { output => Serde(&output), ..self.task_scope(plan, step, self.nodes.get(host), cx) };
+            let scope = context! {
+                output => Serde(&output),
+                ..self.task_scope(plan, step, self.nodes.get(host), cx)
+            };
             if !self.definition.package.holds(condition, &scope).unwrap_or(false) {
                 return Outcome::Interrupted(format!("expected {condition}, got {line}"));
             }

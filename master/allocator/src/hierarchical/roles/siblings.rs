@@ -137,7 +137,10 @@ mod tests {
                     plain.remove(&rank);
                 }
 
-                prop_assert_eq!(Vec::from_iter(siblings.iter()), Vec::from_iter(plain.values().copied()));
+                prop_assert_eq!(
+                    Vec::from_iter(siblings.iter()),
+                    Vec::from_iter(plain.values().copied())
+                );
                 prop_assert_eq!(siblings.len(), plain.len());
                 prop_assert_eq!(siblings.is_empty(), plain.is_empty());
                 let only = if plain.len() == 1 { plain.values().next().copied() } else { None };

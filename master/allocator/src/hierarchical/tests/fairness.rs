@@ -81,8 +81,11 @@ proptest! {
         for (user, demand) in demands.iter().enumerate() {
             // Tasks are indivisible, so every other user may hold one task more than its fair
             // share. Subtract the resources of these tasks from this user's 1/n of the cluster.
-            let ahead = |component: fn(&Demand) -> u32| demands.iter().map(component).sum::<u32>() - component(demand);
-            let part = |total: u32, ahead: u32| (total / demands.len() as u32).saturating_sub(ahead);
+            let ahead = |component: fn(&Demand) -> u32| {
+                demands.iter().map(component).sum::<u32>() - component(demand)
+            };
+            let part =
+                |total: u32, ahead: u32| (total / demands.len() as u32).saturating_sub(ahead);
             let part = (part(TOTAL.0, ahead(|d| d.0)), part(TOTAL.1, ahead(|d| d.1)));
             prop_assert!(tasks[user] + 1 >= tasks_that_fit(part, *demand), "{user} has {tasks:?}");
         }
@@ -95,8 +98,14 @@ proptest! {
         for (user, demand) in demands.iter().enumerate() {
             for (other, other_demand) in demands.iter().enumerate() {
                 // Allow one task of slack, because tasks are indivisible.
-                let other_allocation = (tasks[other].saturating_sub(1) * other_demand.0, tasks[other].saturating_sub(1) * other_demand.1);
-                prop_assert!(tasks[user] + 1 >= tasks_that_fit(other_allocation, *demand), "{user} envies {other}: {tasks:?}");
+                let other_allocation = (
+                    tasks[other].saturating_sub(1) * other_demand.0,
+                    tasks[other].saturating_sub(1) * other_demand.1,
+                );
+                prop_assert!(
+                    tasks[user] + 1 >= tasks_that_fit(other_allocation, *demand),
+                    "{user} envies {other}: {tasks:?}"
+                );
             }
         }
     }

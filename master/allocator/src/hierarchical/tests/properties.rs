@@ -382,7 +382,10 @@ proptest! {
             harness.apply(event);
             match event {
                 Event::AddAgent { cpus, mem } => {
-                    reference.add_agent(&format!("s{}", harness.agents_added - 1), cpus_mem(*cpus, *mem));
+                    reference.add_agent(
+                        &format!("s{}", harness.agents_added - 1),
+                        cpus_mem(*cpus, *mem),
+                    );
                 }
                 Event::AddFramework { framework, roles } => {
                     let framework = format!("f{framework}");
@@ -399,7 +402,11 @@ proptest! {
                             == (&affected.framework, &affected.role, &affected.agent)
                     };
                     let sum = |allocations: &[Allocation]| -> Resources {
-                        allocations.iter().filter(is_same_client).map(|allocation| allocation.resources.unallocated()).sum()
+                        allocations
+                            .iter()
+                            .filter(is_same_client)
+                            .map(|allocation| allocation.resources.unallocated())
+                            .sum()
                     };
 
                     let recovered = sum(&before).checked_sub(&sum(&harness.allocations)).unwrap();
@@ -431,7 +438,10 @@ proptest! {
 
 proptest! {
     #[test]
-    fn never_offers_allocated_or_refused_resources(sorter in sorter(), events in vec(event(), 1..120)) {
+    fn never_offers_allocated_or_refused_resources(
+        sorter in sorter(),
+        events in vec(event(), 1..120),
+    ) {
         AllocatorHarness::run_all(sorter, &events)?;
     }
 
@@ -445,7 +455,10 @@ proptest! {
 
     #[test]
     fn the_same_history_gives_the_same_offers(sorter in sorter(), events in vec(event(), 1..80)) {
-        prop_assert_eq!(AllocatorHarness::run_all(sorter, &events)?.log, AllocatorHarness::run_all(sorter, &events)?.log);
+        prop_assert_eq!(
+            AllocatorHarness::run_all(sorter, &events)?.log,
+            AllocatorHarness::run_all(sorter, &events)?.log
+        );
     }
 
     /// Once all decline filters have expired, every resource that can be offered is offered.

@@ -236,7 +236,13 @@ proptest! {
                     made += 1;
                     let mut total = cpus_mem(cpus, 0);
                     total += &reserved(cpus_mem(reserved_cpus, 0), "a/x");
-                    allocator.add_agent(at_ms(ms), &id, total.clone(), BTreeMap::new(), AgentOptions::default());
+                    allocator.add_agent(
+                        at_ms(ms),
+                        &id,
+                        total.clone(),
+                        BTreeMap::new(),
+                        AgentOptions::default(),
+                    );
                     agents.push((id, total));
                 }
                 Event::RemoveAgent(index) if !agents.is_empty() => {
@@ -270,12 +276,16 @@ proptest! {
             given.extend(allocator.allocate(at_ms(ms)));
             allocator.check_invariants().unwrap();
 
-            let consumed_by = |role: &str, allocations: &[Allocation]| consumed(role, allocations, &agents);
+            let consumed_by =
+                |role: &str, allocations: &[Allocation]| consumed(role, allocations, &agents);
             for (role, quota) in &quotas {
                 if let Some(limit) = quota.limits.get(&ResourceName::CPUS) {
                     let consumed_before = consumed_by(role, &before);
                     let consumed_after = consumed_by(role, &given);
-                    prop_assert!(consumed_after <= limit.thousandths().max(consumed_before), "{role} has {consumed_after} of {limit}");
+                    prop_assert!(
+                        consumed_after <= limit.thousandths().max(consumed_before),
+                        "{role} has {consumed_after} of {limit}"
+                    );
                 }
             }
 
@@ -286,8 +296,15 @@ proptest! {
                 });
                 unmet.sum()
             };
-            let shortfall = |allocations: &[Allocation]| (total_unmet(allocations) - free(allocations, &agents)).max(0);
-            prop_assert!(shortfall(&given) <= shortfall(&before), "guarantees need {}, but {} is free", total_unmet(&given), free(&given, &agents));
+            let shortfall = |allocations: &[Allocation]| {
+                (total_unmet(allocations) - free(allocations, &agents)).max(0)
+            };
+            prop_assert!(
+                shortfall(&given) <= shortfall(&before),
+                "guarantees need {}, but {} is free",
+                total_unmet(&given),
+                free(&given, &agents)
+            );
         }
 
         // Let all decline filters expire.
@@ -306,7 +323,8 @@ proptest! {
 
         for role in frameworks.values() {
             let limit = quota_of(role).and_then(|quota| quota.limits.get(&ResourceName::CPUS));
-            let below_limit = limit.map_or(i64::MAX, |limit| limit.thousandths() - consumed_by(role));
+            let below_limit =
+                limit.map_or(i64::MAX, |limit| limit.thousandths() - consumed_by(role));
             let spare = if total_unmet == 0 {
                 i64::MAX
             } else {

@@ -13,8 +13,10 @@ fn change() -> impl Strategy<Value = ViewChange> {
         proptest::sample::select(vec![TaskStaging, TaskRunning, TaskUnreachable, TaskFailed]);
     let number = || prop_oneof![0..5_u32, 0..TASKS, TASKS - 5..TASKS + 5];
     prop_oneof![
-        3 => (number(), states, number()).prop_map(|(task, state, time)| timed_task(task, state, time)),
-        1 => number().prop_map(|task| ViewChange::TaskCompleted("f".into(), format!("t{task}").into())),
+        3 => (number(), states, number())
+            .prop_map(|(task, state, time)| timed_task(task, state, time)),
+        1 => number()
+            .prop_map(|task| ViewChange::TaskCompleted("f".into(), format!("t{task}").into())),
     ]
 }
 
