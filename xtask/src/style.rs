@@ -88,7 +88,10 @@ fn check_line(line: &str, following: &[&str]) -> Option<Violation> {
     // Every second part lies between quotes.
     let code = String::from_iter(line.trim_start().split('"').step_by(2));
 
-    if code.contains(".for_each(") || code.contains(".try_for_each(") {
+    // `for_each(drop)` is the usual way to exhaust an iterator.
+    let has_for_each = code.contains(".for_each(") && !code.contains(".for_each(drop)");
+
+    if has_for_each || code.contains(".try_for_each(") {
         Some(Violation::ForEach)
     } else if code.contains(".filter(|_|") {
         Some(Violation::FilterAsCondition)
@@ -115,7 +118,7 @@ fn assigns_tuple(code: &str, following: &[&str]) -> bool {
     let Some((names, value)) = rest.split_once(") =") else { return false };
 
     // A pattern such as `(Some(a), Some(b))` tests several values at once.
-    if names.contains(['(', '[', '{', ':']) {
+    if names.contains(char::is_uppercase) || names.contains('[') {
         return false;
     }
 
@@ -185,6 +188,7 @@ mod tests {
             ("let (a, mut b) = (f(1, 2), 3);", Violation::TupleAssignment),
             ("(self.a, self.b) =\n    (1, 2);", Violation::TupleAssignment),
             ("let (a, b) = (\n    1,\n    2,\n);", Violation::TupleAssignment),
+            ("let ((a, b), c) = (pair(), 3);", Violation::TupleAssignment),
             ("let task = task.filter(|_| is_ready);", Violation::FilterAsCondition),
             ("tasks.iter().try_for_each(stop)?;", Violation::ForEach),
         ] {
@@ -198,6 +202,7 @@ mod tests {
             "let (sender, receiver) = channel();",
             "let (Some(a), Some(b)) = (a, b) else { return };",
             "let (even, odd) = (0..max(1, 2)).partition(is_even);",
+            "tasks.extract_if(.., has_ended).for_each(drop);",
             "(a, b) => (b, a),",
             "// Not `tasks.for_each(stop)`.",
         ] {

@@ -175,9 +175,13 @@ impl Accounting {
             source,
         })?;
 
-        let devices = Mutex::new(devices);
-        let daemon_ports = Mutex::default();
-        let accounting = Accounting { pins, maps, state, devices, daemon_ports };
+        let accounting = Accounting {
+            pins,
+            maps,
+            state,
+            devices: Mutex::new(devices),
+            daemon_ports: Mutex::default(),
+        };
 
         if running.is_empty() {
             // No task is running, so reset the set of denied daemon ports; it may contain ports

@@ -70,9 +70,13 @@ impl KernelTypes {
         }
 
         // Index the structs and the tracepoints by name.
-        let structs = HashMap::new();
-        let tracepoints = HashMap::new();
-        let mut parsed = KernelTypes { data, strings_offset, types, structs, tracepoints };
+        let mut parsed = KernelTypes {
+            data,
+            strings_offset,
+            types,
+            structs: HashMap::new(),
+            tracepoints: HashMap::new(),
+        };
         for type_id in 1..parsed.types.len() as u32 {
             let Some(btf_type) = parsed.get(type_id) else { continue };
             match btf_type.kind {

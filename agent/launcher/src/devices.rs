@@ -43,14 +43,18 @@ pub(crate) fn needs_devices(spec: &ProcessSpec) -> bool {
 impl Devices {
     /// Returns a detached mount for the container's `/dev`, if it needs one.
     pub fn take(&mut self, spec: &ProcessSpec) -> io::Result<Option<OwnedFd>> {
-        let mount = || {
-            if spec.user_namespace {
-                self.spare.take().map_or_else(|| create_dev_mount(HOST_ID_OF_ROOT), Ok)
-            } else {
-                create_dev_mount(0)
-            }
+        if !needs_devices(spec) {
+            return Ok(None);
+        }
+
+        let mount = if !spec.user_namespace {
+            create_dev_mount(0)?
+        } else if let Some(spare) = self.spare.take() {
+            spare
+        } else {
+            create_dev_mount(HOST_ID_OF_ROOT)?
         };
-        needs_devices(spec).then(mount).transpose()
+        Ok(Some(mount))
     }
 
     /// Creates the `/dev` mount for the next container in advance. Ignores a failure, because

@@ -98,13 +98,11 @@ impl UpgradeError {
 }
 
 /// Returns whether two files have the same content.
-fn has_same_content(left: &File, right: &File) -> io::Result<bool> {
+fn has_same_content(mut left: &File, mut right: &File) -> io::Result<bool> {
     if left.metadata()?.len() != right.metadata()?.len() {
         return Ok(false);
     }
 
-    let mut left = left;
-    let mut right = right;
     let mut buffers = [vec![0; CHUNK], vec![0; CHUNK]];
     loop {
         let [left_buffer, right_buffer] = &mut buffers;

@@ -39,7 +39,11 @@ fn escaped(
     }
     let mut safe = String::with_capacity(text.len());
     for c in text.chars() {
-        if must_escape(c) { safe.push_str(&escape(c)) } else { safe.push(c) }
+        if must_escape(c) {
+            safe.push_str(&escape(c));
+        } else {
+            safe.push(c);
+        }
     }
     safe.into()
 }

@@ -49,7 +49,9 @@ mod tests {
         let take_all = |now_ms: u64| {
             let mut taken = 0;
             for _ in 0..9 {
-                taken += usize::from(bucket.try_take(now_ms * 1_000_000, rate, 1));
+                if bucket.try_take(now_ms * 1_000_000, rate, 1) {
+                    taken += 1;
+                }
             }
             taken
         };

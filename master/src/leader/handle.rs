@@ -506,7 +506,8 @@ mod tests {
 
     #[tokio::test]
     async fn queued_calls_stay_charged_until_loop_takes_them() {
-        let ((handle, mut inbox), budget) = (Handle::new(), Budget::new(1 << 20));
+        let (handle, mut inbox) = Handle::new();
+        let budget = Budget::new(1 << 20);
         let charged = || handle.charged(budget.charge(400_000).expect("room"));
         let _subscription = charged().subscribe(Call::default(), None).await.expect("queued");
         assert!(charged().call(None, Call::default(), Vec::new()).now_or_never().is_none());

@@ -85,14 +85,14 @@ fn proxy_admits_one_browser_and_survives_its_master() {
     let socket = ops.socket();
     cluster.masters.signal_and_wait(leader, Signal::SIGKILL).unwrap();
     // Read until the socket closes.
-    for _message in socket {}
+    socket.for_each(drop);
     wait("a new leader", || (ops.curl(SESSION, &[]).status == 200).then_some(()));
     let mut socket = ops.socket();
     assert_eq!(socket.call("search", &json!({ "text": "x" }))["type"], "data");
 
     // Logging out closes the socket too.
     assert_eq!(ops.curl(SESSION, &["-XDELETE"]).status, 204);
-    for _message in socket {}
+    socket.for_each(drop);
     assert_eq!(ops.curl(SESSION, &[]).status, 401);
 
     // An open socket does not keep the proxy from exiting.

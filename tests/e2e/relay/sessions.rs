@@ -135,7 +135,7 @@ fn logins_logouts_and_used_links_survive_frozen_leader() {
 
     cluster.masters.signal(leader, Signal::SIGSTOP).expect("the leader should freeze");
     // Read until the socket closes.
-    for _message in kept {}
+    kept.for_each(drop);
     ops.wait_for_leader();
     assert_eq!(ops.curl(SESSION, &[]).json()["principal"], "ops");
     assert_eq!((status(&bob), guest.curl(SESSION, &with_ticket).status), (401, 401));

@@ -49,7 +49,7 @@ impl Playwright {
     #[track_caller]
     pub(super) fn expect_success(mut self) {
         // Reading a line prints it.
-        for _line in self.lines() {}
+        self.lines().for_each(drop);
         let status = end_of(&mut self.child).expect("Playwright should exit");
         assert!(status.success(), "the browser test failed; see its output above");
     }

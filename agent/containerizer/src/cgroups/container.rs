@@ -170,13 +170,15 @@ impl ContainerCgroup {
         // On v2, such a limit would invoke the OOM killer. `memory.high` only reclaims and
         // throttles.
         let high = dir.join("memory.high");
-        let shrink = || {
-            let Some(wanted) = lowered else { return Ok(()) };
+        let shrink = |wanted: u64| {
             files::write(&high, &wanted.to_string())?;
             check_use(wanted)?;
             self.set_memory(limits)
         };
-        let result = shrink();
+        let result = match lowered {
+            Some(wanted) => shrink(wanted),
+            None => Ok(()),
+        };
 
         // Reset the file in any case, because the agent may have died during an earlier attempt.
         result.and(files::write(&high, "max"))

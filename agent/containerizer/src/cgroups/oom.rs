@@ -135,9 +135,8 @@ pub(super) fn set_score(
                 match files::write_io(&path, &score) {
                     Err(error) if is_process_gone(&error) => {}
                     Err(source) => {
-                        let value = score;
                         let source = source.into();
-                        return Err(CgroupError::Write { path, value, source });
+                        return Err(CgroupError::Write { path, value: score, source });
                     }
                     Ok(()) => is_changed = true,
                 }

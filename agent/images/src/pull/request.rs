@@ -32,14 +32,12 @@ impl PullRequest {
     /// Returns a request with the default settings: a cached image is accepted, and there are no
     /// task credentials, no tenant and no progress reports.
     pub fn new(reference: Reference) -> PullRequest {
-        let owner = String::new();
-        let role = String::new();
         PullRequest {
             reference,
             always_pull: false,
             credentials: None,
-            owner,
-            role,
+            owner: String::new(),
+            role: String::new(),
             progress: None,
         }
     }

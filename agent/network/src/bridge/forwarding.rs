@@ -50,6 +50,14 @@ impl Family {
         [IPV4].into_iter().chain(subnets.v6.map(|_| IPV6))
     }
 
+    /// Fails unless the host forwards all families of `subnets`.
+    pub(super) fn check_all(subnets: Subnets) -> Result<(), NetworkError> {
+        for family in Self::all_of(subnets) {
+            family.check()?;
+        }
+        Ok(())
+    }
+
     /// Fails if the host does not forward this family.
     pub(super) fn check(self) -> Result<(), NetworkError> {
         if !self.is_enabled()? {

@@ -107,7 +107,7 @@ impl Bridge {
             None => return Ok(()),
         };
 
-        let setting = Result::from_iter(Family::all_of(subnets).map(Family::check));
+        let setting = Family::check_all(subnets);
         let Some(probe) = probe else { return setting };
 
         let add_detour = || match &mut self.state.lock().host {

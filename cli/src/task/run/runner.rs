@@ -227,13 +227,13 @@ impl<'r> Runner<'r> {
             text.push_str(&format!("\n  on at least one agent, {problem}"));
         }
 
-        // Ignore errors from listing the agents: the user may only be allowed to launch tasks.
         if self.arguments.revocable {
             text.push_str(
                 "\n  only agents with --lend have revocable resources; see LENT in `mezzo agents`",
             );
         } else if self.gangs.is_none()
             && !self.batch.waits_for_repair()
+            // Ignore errors: the user may be allowed to launch tasks but not to list agents.
             && let Ok(master) = self.global.connect().await
             && let Ok(agents) = master.agents().await
         {

@@ -105,7 +105,9 @@ mod tests {
 
         let mut logged = 0;
         for _ in 0..10_000 {
-            logged += usize::from(limit.charge("greedy", 128) == 0);
+            if limit.charge("greedy", 128) == 0 {
+                logged += 1;
+            }
         }
         assert_eq!(logged, 1024);
         assert_eq!(limit.charge("other", 128), 0);

@@ -42,8 +42,7 @@ impl Tables {
                 }
                 BatchOp::DeleteRange { family, from, to } => {
                     let range = from.into_boxed_slice()..to.into_boxed_slice();
-                    // `extract_if` removes only the records that are iterated over.
-                    for _record in self.table_mut(family).extract_if(range, |_, _| true) {}
+                    self.table_mut(family).extract_if(range, |_, _| true).for_each(drop);
                 }
             }
         }

@@ -64,7 +64,9 @@ impl Master {
             .collect();
         let mut offers: Vec<Offer> = Vec::new();
         for id in ids {
-            offers.extend(self.take_offer(now, &id));
+            if let Some(offer) = self.take_offer(now, &id) {
+                offers.push(offer);
+            }
         }
 
         if let Err(refusal) = checked {

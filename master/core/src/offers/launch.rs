@@ -44,7 +44,7 @@ impl<'a> EncodedTasks<'a> {
     /// validated task.
     pub(super) fn take_launches(&mut self, operation: &mut v1::offer::Operation) -> Vec<Launch> {
         let tasks = operation.launch.take().unwrap_or_default().task_infos;
-        let mut singles = Vec::new();
+        let mut singles = Vec::with_capacity(tasks.len());
         for mut task in tasks {
             let is_changed = infer_health_check(&mut task);
             let encoded = match self.0.next() {

@@ -150,8 +150,7 @@ impl Runs {
         }
 
         let excess = self.runs.len().saturating_sub(self.launched.len() + ENDED_MAX);
-        // `extract_if` removes only the runs that are iterated over.
-        for _run in self.runs.extract_if(.., |run| run.state != RunState::Active).take(excess) {}
+        self.runs.extract_if(.., |run| run.state != RunState::Active).take(excess).for_each(drop);
     }
 }
 
