@@ -427,7 +427,7 @@ impl EventLoop {
                 effect if is_pong(&effect) => self.carry_out(Action::Effect(Box::new(effect))),
                 // A slow disk must not prolong a throttle.
                 effect @ (Effect::SampleCpu | Effect::Throttle(_)) => {
-                    self.carry_out(Action::Effect(Box::new(effect)))
+                    self.carry_out(Action::Effect(Box::new(effect)));
                 }
                 effect => {
                     if let Effect::Launch { spec, .. } = &effect {

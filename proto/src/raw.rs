@@ -83,7 +83,7 @@ pub fn connect_request(request: &Bytes) -> Result<ConnectRequest, DecodeError> {
             (CONNECT_REQUEST_SEQ, Wire::Varint(value)) => seq = value,
             (CONNECT_REQUEST_ERRORS_ONLY, Wire::Varint(value)) => errors_only = value != 0,
             (CONNECT_REQUEST_CALL, Wire::Bytes(part)) if call.is_empty() => {
-                call = Cow::Borrowed(part)
+                call = Cow::Borrowed(part);
             }
             (CONNECT_REQUEST_CALL, Wire::Bytes(part)) => call.to_mut().extend_from_slice(part),
             _ => {}

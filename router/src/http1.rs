@@ -88,7 +88,7 @@ pub(crate) async fn serve(client: &Rc<Client>, socket: &Socket) -> io::Result<Co
     match (end, websocket.take()) {
         (End::Idle, _) => return Ok(ControlFlow::Continue(())),
         (End::Finished, Some(tunnel)) => {
-            Box::pin(tunnel.run(socket.clone(), &client.config().limits)).await?
+            Box::pin(tunnel.run(socket.clone(), &client.config().limits)).await?;
         }
         (End::Finished, None) => socket.linger().await,
     }

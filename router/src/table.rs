@@ -187,9 +187,9 @@ impl Table {
         drop(changes);
 
         if is_stale {
-            tracing::warn!("the routes may be out of date; probing all backends")
+            tracing::warn!("the routes may be out of date; probing all backends");
         } else {
-            tracing::info!("the routes are up to date again")
+            tracing::info!("the routes are up to date again");
         }
     }
 }

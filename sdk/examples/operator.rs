@@ -58,7 +58,7 @@ pub async fn watch(
                 report(format!("task {}: {}", status.task_id.value, state_name(status.state)));
             }
             ClusterEvent::AgentAdded(agent) => {
-                report(format!("agent at {}", agent.agent_info.hostname))
+                report(format!("agent at {}", agent.agent_info.hostname));
             }
             ClusterEvent::AgentRemoved(agent) => report(format!("agent {} is gone", agent.value)),
             ClusterEvent::FrameworkAdded(framework) => {

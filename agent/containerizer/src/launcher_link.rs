@@ -112,7 +112,7 @@ impl LauncherLink {
                     tracing::warn!(
                         error = chain(&e).to_string(),
                         "could not reach the launcher; retrying"
-                    )
+                    );
                 }
                 result => return result,
             }

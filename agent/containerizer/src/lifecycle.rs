@@ -138,7 +138,7 @@ impl ContainerTask {
                         .await;
                 }
                 () = self.exit_watch.wait_for_exit() => {
-                    self.handle_exit(self.recorded_exit()).await
+                    self.handle_exit(self.recorded_exit()).await;
                 }
             }
         }
@@ -160,7 +160,7 @@ impl ContainerTask {
             // Defer a resource update that has volumes. Volumes can be mounted inside the container
             // only once its process exists.
             (Message::Update(update), Requested) if update.has_volumes() => {
-                self.defer_update(*update)
+                self.defer_update(*update);
             }
             (Message::Update(update), Requested | Running(_)) => self.update(*update).await,
             (Message::Resize(resize), Running(_)) => self.resize(*resize).await,
@@ -172,7 +172,7 @@ impl ContainerTask {
                 self.handle_launch_failure(LaunchError::at_stage(LaunchStage::Launch)(error)).await;
             }
             (Message::RequestFailed(_) | Message::LauncherLost, Requested) => {
-                self.find_launch_outcome().await
+                self.find_launch_outcome().await;
             }
             (Message::Exited(exit), Running(_)) => self.handle_exit(exit).await,
             (Message::LauncherLost, Running(process)) => self.watch_exit(process).await,

@@ -136,7 +136,7 @@ impl Removals {
         match move_to_removed(&location, &mut self.names) {
             Ok(false) => {}
             Ok(true) => {
-                self.to_sync.extend(parent.into_iter().chain([location.removed_dir.clone()]))
+                self.to_sync.extend(parent.into_iter().chain([location.removed_dir.clone()]));
             }
             Err(error) => {
                 tracing::warn!(path = %location.path.display(), %error, "could not move a destroyed volume; deleting it in place");

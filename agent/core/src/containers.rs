@@ -89,16 +89,16 @@ impl Core {
     pub(crate) fn container_event(&mut self, now: Now, event: ContainerEvent) {
         match event {
             ContainerEvent::Pulling { container, progress } => {
-                self.container_pulling(now, &container, &progress)
+                self.container_pulling(now, &container, &progress);
             }
             ContainerEvent::Pulled { container, image } => {
-                self.container_pulled(now, &container, image)
+                self.container_pulled(now, &container, image);
             }
             ContainerEvent::Attached { container, networks } => {
-                self.containers.set_networks(&container, networks)
+                self.containers.set_networks(&container, networks);
             }
             ContainerEvent::Labelled { container, labels } => {
-                self.containers.set_plugin_labels(&container, labels)
+                self.containers.set_plugin_labels(&container, labels);
             }
             ContainerEvent::Started { container, pid, start_time_ticks } => {
                 self.container_started(now, &container, Process { pid, start_time_ticks });
@@ -116,10 +116,10 @@ impl Core {
             ContainerEvent::UpdateFailed { container, message } => {
                 match self.live_owner(&container) {
                     Some(ContainerOwner::Executor(key)) => {
-                        self.executor_resize_failed(&key, &message)
+                        self.executor_resize_failed(&key, &message);
                     }
                     Some(ContainerOwner::Task(key)) => {
-                        self.task_resized(now, &key, Err(OperationError::Host { message }))
+                        self.task_resized(now, &key, Err(OperationError::Host { message }));
                     }
                     None => {}
                 }
@@ -141,10 +141,10 @@ impl Core {
                 }
             }
             ContainerEvent::Reported { container, data } => {
-                self.containers.set_report(&container, data)
+                self.containers.set_report(&container, data);
             }
             ContainerEvent::Exited { container, exit } => {
-                self.container_exited(now, &container, exit)
+                self.container_exited(now, &container, exit);
             }
             ContainerEvent::Destroyed { container } => self.container_destroyed(now, &container),
         }
@@ -162,7 +162,7 @@ impl Core {
         let Some(record) = self.container_record(id) else { return };
         match self.live_owner(id) {
             Some(ContainerOwner::Task(key)) => {
-                self.command_started(now, &key, process.pid, vec![record])
+                self.command_started(now, &key, process.pid, vec![record]);
             }
             Some(ContainerOwner::Executor(key)) => {
                 self.output.persist(vec![record]);
@@ -190,14 +190,14 @@ impl Core {
     pub(crate) fn stop_owner(&mut self, now: Now, id: &ContainerId, grace_max: Duration) {
         match self.live_owner(id) {
             Some(ContainerOwner::Task(_)) if grace_max.is_zero() => {
-                self.containers.destroy(id, &mut self.output)
+                self.containers.destroy(id, &mut self.output);
             }
             Some(ContainerOwner::Task(key)) => {
                 let grace = self.kill_grace(&key).min(grace_max);
                 self.kill_task(now, &key, Some(grace), KillCause::Requested);
             }
             Some(ContainerOwner::Executor(key)) => {
-                self.shut_down_executor_within(now, &key, grace_max)
+                self.shut_down_executor_within(now, &key, grace_max);
             }
             None => {}
         }
@@ -290,7 +290,7 @@ impl Core {
 
         match self.live_owner(id) {
             Some(ContainerOwner::Task(key)) => {
-                self.command_launch_failed(now, &key, stage, &failure)
+                self.command_launch_failed(now, &key, stage, &failure);
             }
             Some(ContainerOwner::Executor(key)) => {
                 self.executors.update(&key, |executor| executor.fail(failure));

@@ -125,7 +125,7 @@ impl Core {
                 self.close_link(id, "the master confirmed the registration twice");
             }
             Some(Message::Registered(confirmation)) => {
-                self.handle_registered(now, id, confirmation)
+                self.handle_registered(now, id, confirmation);
             }
             Some(Message::Refused(refused)) => self.handle_refused(now, id, refused),
             Some(Message::ListTasks(request)) => self.list_tasks(now, id, request),
@@ -141,7 +141,7 @@ impl Core {
             Some(Message::KillTask(kill)) => self.kill_requested(now, kill),
             Some(Message::Acknowledge(acknowledge)) => self.acknowledge(now, acknowledge),
             Some(Message::UpdateFramework(update)) => {
-                self.update_framework(update.framework_info.unwrap_or_default())
+                self.update_framework(update.framework_info.unwrap_or_default());
             }
             Some(Message::ShutdownFramework(shutdown)) => {
                 self.shut_down_framework(now, &shutdown.framework_id.into());

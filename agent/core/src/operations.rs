@@ -187,10 +187,10 @@ impl Core {
             record.info.take_if(|info| info.resize.is_some() && record.latest.is_none());
         match pending_resize.zip(Uuid16::from_slice(&record.operation_uuid)) {
             Some((_, uuid)) if startup == Startup::NewAgent => {
-                self.output.persist(vec![Change::DeleteOperation(uuid)])
+                self.output.persist(vec![Change::DeleteOperation(uuid)]);
             }
             Some((info, uuid)) => {
-                self.resizes.insert(Request { uuid, framework_id: record.framework_id, info })
+                self.resizes.insert(Request { uuid, framework_id: record.framework_id, info });
             }
             None => {
                 self.statistics.recovery_errors +=

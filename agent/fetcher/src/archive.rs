@@ -126,10 +126,10 @@ fn unpack_tar(
             TarEntryKind::Directory => tree.make_directory(&path, entry.mode)?,
             TarEntryKind::Symlink { target } => {
                 let target = link_target(raw_path, target.into_os_string().into_vec())?;
-                tree.make_symlink(&path, &target)?
+                tree.make_symlink(&path, &target)?;
             }
             TarEntryKind::HardLink { target } => {
-                tree.make_hard_link(&path, &entry_path(target.as_os_str().as_bytes())?)?
+                tree.make_hard_link(&path, &entry_path(target.as_os_str().as_bytes())?)?;
             }
             TarEntryKind::Special { file_type, .. } if file_type.is_fifo() => {
                 return refuse("is a pipe; pipes are not unpacked");

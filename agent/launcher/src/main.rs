@@ -117,7 +117,7 @@ fn parse(arguments: Vec<OsString>) -> Result<Command, UsageError> {
                 state = Some(number.ok_or(UsageError::Descriptor)?);
             }
             "--refused" => {
-                rollback_reason = Some(value("a reason")?.to_string_lossy().into_owned())
+                rollback_reason = Some(value("a reason")?.to_string_lossy().into_owned());
             }
             _ => return Err(UsageError::UnknownOption(name)),
         }

@@ -21,7 +21,7 @@ impl RateLimitedLog {
             None => {}
             Some(0) => log_line(message),
             Some(suppressed) => {
-                log_line(format_args!("{message} ({suppressed} similar lines suppressed)"))
+                log_line(format_args!("{message} ({suppressed} similar lines suppressed)"));
             }
         }
     }

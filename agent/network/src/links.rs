@@ -235,10 +235,10 @@ fn parse_route(reply: Message) -> Option<Route> {
     for attribute in message.attributes {
         match attribute {
             RouteAttribute::Destination(RouteAddress::Inet(address)) => {
-                route.destination = subnet(address.into())?
+                route.destination = subnet(address.into())?;
             }
             RouteAttribute::Destination(RouteAddress::Inet6(address)) => {
-                route.destination = subnet(address.into())?
+                route.destination = subnet(address.into())?;
             }
             RouteAttribute::Oif(index) => route.link_index = index,
             _ => {}

@@ -240,9 +240,9 @@ impl ConnectionDriver {
             }
             Err(status) => {
                 if self.route.on_stream_failed(generation, &status) {
-                    self.to_dial.push_back(agent)
+                    self.to_dial.push_back(agent);
                 } else {
-                    self.dial_later(now, agent)
+                    self.dial_later(now, agent);
                 }
             }
         }
@@ -278,9 +278,9 @@ impl ConnectionDriver {
                 if registered_for
                     .is_some_and(|nanos| u128::from(nanos) >= STABLE_LINK_DURATION.as_nanos())
                 {
-                    self.to_dial.push_back(agent)
+                    self.to_dial.push_back(agent);
                 } else {
-                    self.dial_later(now, agent)
+                    self.dial_later(now, agent);
                 }
             }
         }

@@ -101,7 +101,7 @@ impl Machine {
             match effect {
                 Effect::Persist(_) => {}
                 Effect::Send { link, message, .. } => {
-                    requests.push(DriverRequest::Send(link, message))
+                    requests.push(DriverRequest::Send(link, message));
                 }
                 Effect::CloseLink { link, reason } => {
                     tracing::debug!(reason, "closing a simulated agent's connection to the master");
@@ -109,7 +109,7 @@ impl Machine {
                 }
                 Effect::Launch { spec, .. } => self.launch(now, &spec, requests),
                 Effect::Signal { container, signal, .. } => {
-                    self.exit_container(now, &container, signal)
+                    self.exit_container(now, &container, signal);
                 }
                 Effect::Destroy { container, .. } => {
                     self.exit_container(now, &container, SIGKILL_STATUS);

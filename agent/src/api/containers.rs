@@ -124,7 +124,7 @@ impl ContainerApi {
         tokio::spawn(async move {
             tokio::select! {
                 () = containerizer.destroy_requested(&id) => {
-                    sender.send_modify(|stage| *stage = TaskStage::Ended)
+                    sender.send_modify(|stage| *stage = TaskStage::Ended);
                 }
                 () = sender.closed() => {}
             }

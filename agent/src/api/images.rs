@@ -70,7 +70,7 @@ pub(super) fn pull(
                 let _ = reports.try_send(Ok(PullImageProgress { message, digest: String::new() }));
                 tokio::time::sleep(PROGRESS_INTERVAL).await;
             }
-            std::future::pending().await
+            std::future::pending::<()>().await;
         };
         let pulled = tokio::select! {
             pulled = pin!(images.pull(request)) => pulled,

@@ -196,7 +196,7 @@ impl StateSnapshot<'_> {
         let Executors { running, completed } = executors.get(id).unwrap_or(&no_executors);
         for (name, list) in [("executors", running), ("completed_executors", completed)] {
             object.list(name, list, |out, (executor, tasks)| {
-                self.write_executor(out, id, executor, tasks)
+                self.write_executor(out, id, executor, tasks);
             });
         }
         object.end();
@@ -245,7 +245,7 @@ impl StateSnapshot<'_> {
 
         object.list("tasks", tasks.launched.iter().copied(), legacy::task);
         object.list("queued_tasks", &tasks.waiting, |out, task| {
-            legacy::task_info(out, &task.info, id)
+            legacy::task_info(out, &task.info, id);
         });
         object.list("completed_tasks", tasks.ended.iter().copied(), legacy::task);
         object.end();

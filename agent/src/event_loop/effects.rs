@@ -162,7 +162,7 @@ impl EventLoop {
                 tracing::info!(parent: &self.link_span, term, "registered with the master");
             }
             ViewChange::Registered(None) => {
-                tracing::info!(parent: &self.link_span, "the agent is no longer registered with the master")
+                tracing::info!(parent: &self.link_span, "the agent is no longer registered with the master");
             }
             ViewChange::TokenKey(secret) => {
                 self.agent.agent_key.replace(AgentKey::new(self.agent.id(), secret));

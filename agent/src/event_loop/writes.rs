@@ -188,7 +188,7 @@ impl Agent {
         match self.containers.assign_gpus(&id, &resources) {
             Ok(gpus) => record.gpus = gpus,
             Err(error) => {
-                tracing::warn!(container = %id, %error, "could not assign GPUs to a container")
+                tracing::warn!(container = %id, %error, "could not assign GPUs to a container");
             }
         }
     }

@@ -77,7 +77,7 @@ impl Supervisor {
             }
             ObservedState::Failed { message } => return launch_failed(message),
             ObservedState::Running { pid, start_time_ticks, .. } => {
-                self.start(pid, start_time_ticks)
+                self.start(pid, start_time_ticks);
             }
             ObservedState::Launching => {}
         }
@@ -85,7 +85,7 @@ impl Supervisor {
         while let Some(event) = self.events.recv().await {
             match event {
                 ContainerEvent::Started { pid, start_time_ticks, .. } => {
-                    self.start(pid, start_time_ticks)
+                    self.start(pid, start_time_ticks);
                 }
                 ContainerEvent::LaunchFailed { message, .. } => return launch_failed(message),
                 // These containers have no kill policy, and so no grace period.

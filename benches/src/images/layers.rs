@@ -56,7 +56,7 @@ fn collect_files(directory: &Path, files: &mut Vec<(PathBuf, u64)>) {
         match entry.metadata() {
             Ok(metadata) if metadata.is_dir() => collect_files(&entry.path(), files),
             Ok(metadata) if metadata.is_file() && metadata.len() <= FILE_BYTES_MAX => {
-                files.push((entry.path(), metadata.len()))
+                files.push((entry.path(), metadata.len()));
             }
             _ => {}
         }

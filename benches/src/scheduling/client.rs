@@ -151,7 +151,7 @@ impl Client {
             GangEvent::Other(Event::Offers(offers)) => self.offers.extend(offers),
             GangEvent::Other(Event::Rescinded(id)) => self.offers.retain(|offer| offer.id != id),
             GangEvent::Other(Event::CommitResult(result)) => {
-                self.counts.conflicts += u32::from(!result.conflicts.is_empty())
+                self.counts.conflicts += u32::from(!result.conflicts.is_empty());
             }
             GangEvent::Other(Event::Update(status)) => match status.state() {
                 TaskState::TaskRunning => self.counts.started += 1,

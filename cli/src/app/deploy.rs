@@ -100,10 +100,10 @@ async fn wait_for_plan(client: &Client, plan: &Plan) -> Result<(), Failure> {
                 progress::deployment(client, &earlier.id).await?;
             }
             (ChangeKind::Unchanged, None, None) if status.ready == 0 => {
-                wait_for_instance(client, &change.id).await?
+                wait_for_instance(client, &change.id).await?;
             }
             (ChangeKind::Create, _, Some(run)) => {
-                progress::run(client, &change.id, run.number).await?
+                progress::run(client, &change.id, run.number).await?;
             }
             _ => {}
         }

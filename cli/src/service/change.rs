@@ -74,7 +74,7 @@ impl Change {
                     return Err(Failure::new(format!("{} was cancelled", plan.name)));
                 }
                 Some(plan) if client.global.output == Format::Table => {
-                    note(&format!("{} has succeeded", plan.name))
+                    note(&format!("{} has succeeded", plan.name));
                 }
                 _ => {}
             }
@@ -91,7 +91,7 @@ impl Change {
                 note("the request is valid; nothing was changed");
             }
             Format::Table => {
-                note(&format!("accepted; `mezzo service status {name}` shows the progress"))
+                note(&format!("accepted; `mezzo service status {name}` shows the progress"));
             }
         }
         Ok(status)

@@ -48,7 +48,7 @@ async fn checked_order(client: &Client, flags: &Delete) -> Result<Vec<String>, R
             match change.submit(client).await {
                 Ok(_) => order.push(service.clone()),
                 Err(error @ RequestError::Refused(StatusCode::CONFLICT, _)) => {
-                    conflict = Some(error)
+                    conflict = Some(error);
                 }
                 Err(error) => return Err(error),
             }

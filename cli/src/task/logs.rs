@@ -273,9 +273,9 @@ async fn prefix_lines(
         }
 
         if to_stderr {
-            platform::write_line(io::stderr(), &line)?
+            platform::write_line(io::stderr(), &line)?;
         } else {
-            platform::write_line(io::stdout(), &line)?
+            platform::write_line(io::stdout(), &line)?;
         }
     }
 }

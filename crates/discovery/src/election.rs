@@ -203,13 +203,13 @@ impl Election {
             State::Campaigning { until_mono_ns, .. } if now.reached(until_mono_ns) => {
                 self.unanswered += 1;
                 if self.unanswered < UNANSWERED_MAX {
-                    self.campaign(now)
+                    self.campaign(now);
                 } else {
-                    self.move_to_end(now)
+                    self.move_to_end(now);
                 }
             }
             State::Leaving { until_mono_ns } if now.reached(until_mono_ns) => {
-                self.schedule_campaign(now)
+                self.schedule_campaign(now);
             }
             State::Waiting { .. } | State::Campaigning { .. } | State::Leaving { .. } => {}
         }

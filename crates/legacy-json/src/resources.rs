@@ -84,7 +84,7 @@ pub fn scalars(out: &mut Vec<u8>, scalars: &BTreeMap<String, v1::value::Scalar>)
                 object.number(name, scalar.value);
             } else {
                 object.text(name, "Infinity");
-            };
+            }
         }
     });
 }

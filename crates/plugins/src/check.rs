@@ -137,7 +137,9 @@ impl Checker<'_> {
                     is_rejected = hooks.is_some_and(|hooks| !hooks.rejection.is_empty());
                 }
                 Isolate => {
-                    _ = self.call(call, &isolated, |sent| Isolation::resolve(sent, &isolated)).await
+                    _ = self
+                        .call(call, &isolated, |sent| Isolation::resolve(sent, &isolated))
+                        .await;
                 }
                 Attach => _ = self.call(call, &running, Ok::<AttachResponse, _>).await,
                 Update => _ = self.call(call, &running, Ok::<UpdateResponse, _>).await,

@@ -94,7 +94,7 @@ impl Salvage {
             }
             Ok(_) => {}
             Err(error) => {
-                salvage.damage.push(format!("the write-ahead log cannot be read: {error}"))
+                salvage.damage.push(format!("the write-ahead log cannot be read: {error}"));
             }
         }
 

@@ -26,7 +26,7 @@ impl fmt::Display for Slowness {
         let dir = self.dir.display();
         let seconds = self.duration.as_secs_f64();
         if self.is_running {
-            write!(f, "the disk of {dir} is slow: a sync has been running for {seconds:.1} s")?
+            write!(f, "the disk of {dir} is slow: a sync has been running for {seconds:.1} s")?;
         } else {
             write!(f, "the disk of {dir} is slow: its latest sync took {seconds:.1} s")?;
         }

@@ -272,7 +272,7 @@ impl Collector for MetricsCollector {
         for (name, instrument) in &instruments {
             match instrument {
                 Instrument::Counter(counter) => {
-                    encode_metric(name, &ConstCounter::new(counter.get()))?
+                    encode_metric(name, &ConstCounter::new(counter.get()))?;
                 }
                 Instrument::Gauge(gauge) => encode_metric(name, &ConstGauge::new(gauge.get()))?,
                 Instrument::Timer(timer) => encode_metric(name, &timer.histogram)?,

@@ -279,7 +279,7 @@ impl Resources {
     /// Returns a copy with `reservation` added to each resource.
     pub fn push_reservation(&self, reservation: &Reservation) -> Resources {
         self.map(|resource| {
-            resource.reservations = resource.reservations.pushed(reservation.clone())
+            resource.reservations = resource.reservations.pushed(reservation.clone());
         })
     }
 

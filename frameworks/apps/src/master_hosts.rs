@@ -45,7 +45,7 @@ impl MasterHosts {
                         list.masters.iter().filter_map(|member| host_of(&member.address)).collect();
                 }
                 Ok(Err(error)) => {
-                    tracing::warn!(error = %chain(&error), "could not list the masters")
+                    tracing::warn!(error = %chain(&error), "could not list the masters");
                 }
                 Err(_) => tracing::warn!("the leading master did not list the masters in time"),
             }

@@ -36,7 +36,7 @@ impl Instruments {
             Event::StatusUpdate { instance, .. }
                 if matches!(instance.task.state, TaskState::TaskFailed | TaskState::TaskError) =>
             {
-                self.tasks_failed.inc()
+                self.tasks_failed.inc();
             }
             _ => {}
         }
@@ -45,7 +45,7 @@ impl Instruments {
     /// Sets the gauges. Without a core, which only the leader has, they are 0.
     pub(crate) fn observe(&self, core: Option<&Scheduler>) {
         let set = |name, read: fn(&Scheduler) -> usize| {
-            self.registry.gauge(name).set(core.map_or(0, read) as f64)
+            self.registry.gauge(name).set(core.map_or(0, read) as f64);
         };
 
         set("marathon/elected", |_| 1);

@@ -138,7 +138,7 @@ impl Framework for Services {
                 }
                 Effect::Call(call) => term.connection.push_call(call),
                 Effect::Roles { roles, suppressed } => {
-                    term.connection.push_roles(roles, suppressed)
+                    term.connection.push_roles(roles, suppressed);
                 }
                 Effect::KeepNames(service) => term.names.keep_below(&service),
                 Effect::Name(name, ip) => term.names.set(

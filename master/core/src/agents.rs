@@ -96,7 +96,7 @@ impl Master {
                 self.update_problems(now, link, &agent, &report.problems);
             }
             (Some(FromAgent::RevocableTotal(pool)), Some(agent)) => {
-                self.update_pool(now, &agent, pool)
+                self.update_pool(now, &agent, pool);
             }
             (Some(FromAgent::Unregister(_)), Some(agent)) => self.unregister(now, &agent),
             // An unknown message type, sent by an agent of a newer release. Ignoring it is safe,

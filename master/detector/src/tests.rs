@@ -117,7 +117,7 @@ impl World {
                 }
                 Effect::PortChanged { agent, blocked: true } => assert!(self.blocked.insert(agent)),
                 Effect::PortChanged { agent, blocked: false } => {
-                    assert!(self.blocked.remove(&agent))
+                    assert!(self.blocked.remove(&agent));
                 }
             }
         }

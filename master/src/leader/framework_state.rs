@@ -123,7 +123,7 @@ impl<L: Log> Leader<L> {
         while let Some(effect) = self.frameworks.state.poll_effect() {
             match effect {
                 StateEffect::Persist(command) => {
-                    self.core.handle(self.clock.now(), Input::PutState(command))
+                    self.core.handle(self.clock.now(), Input::PutState(command));
                 }
                 StateEffect::LeaseEnded { epoch } => self.end_lease(epoch),
             }

@@ -88,7 +88,7 @@ impl Entries {
                     .flat_map(|operation| &operation.info)
                     .any(|info| info.resize.is_some()) =>
             {
-                mezzo_fault_points::hit!("master.resize.recording")
+                mezzo_fault_points::hit!("master.resize.recording");
             }
             Some(Kind::EndResize(_)) => mezzo_fault_points::hit!("master.resize.ending"),
             _ => {}

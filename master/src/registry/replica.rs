@@ -251,7 +251,7 @@ impl Replica {
                     *standby = reload(&registry);
                 }
                 Some(LogEvent::Dropped { token, reason }) => {
-                    self.membership.report_rejection(token, reason)
+                    self.membership.report_rejection(token, reason);
                 }
                 Some(LogEvent::Members { voters, learners, .. }) => {
                     self.masters.disconnect_non_members(&voters, &learners);
@@ -314,7 +314,7 @@ impl Replica {
                     return Ok(false);
                 }
                 Some(LogEvent::Dropped { token, reason }) => {
-                    self.membership.report_rejection(token, reason)
+                    self.membership.report_rejection(token, reason);
                 }
                 Some(LogEvent::Failed { error }) => return Err(ReplicaError::Log(error)),
                 Some(LogEvent::Removed) => return Err(ReplicaError::Removed),

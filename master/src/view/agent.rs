@@ -183,7 +183,7 @@ impl AgentEntry {
         object.boolean("deactivated", self.facts.deactivated);
         object.text("version", &self.facts.version);
         object.list("capabilities", legacy::AGENT_CAPABILITIES, |out, kind| {
-            text(out, kind.as_str_name())
+            text(out, kind.as_str_name());
         });
         if let Some((info, since)) = &self.facts.drain {
             object.message("drain_info", info);
@@ -195,7 +195,7 @@ impl AgentEntry {
         let total = &self.facts.total;
         legacy::by_role(object, "reserved_resources_full", total, legacy::full_resources);
         object.field("unreserved_resources_full", |out| {
-            legacy::full_resources(out, &total.unreserved())
+            legacy::full_resources(out, &total.unreserved());
         });
         object.field("used_resources_full", |out| {
             legacy::full_resources(out, &self.load.allocated.total());

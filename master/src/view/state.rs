@@ -223,7 +223,7 @@ impl State {
             ViewChange::AgentRemoved(id) => self.remove_agent(&id),
             ViewChange::Task(task) => self.put_task(task),
             ViewChange::TaskResized { framework, task, resources, limits } => {
-                self.resize_task(&framework, &task, resources, limits)
+                self.resize_task(&framework, &task, resources, limits);
             }
             ViewChange::TaskDelta(delta) => self.apply_delta(&delta),
             ViewChange::TaskCompleted(framework, task) => self.complete_task(&framework, &task),

@@ -99,7 +99,7 @@ impl State {
             }
             Kind::Renew(_) => leases.renew(now, call.epoch),
             Kind::Release(_) => {
-                records.commit(namespace.principal, vec![delete(namespace.lease())])?
+                records.commit(namespace.principal, vec![delete(namespace.lease())])?;
             }
             Kind::GetLease(_) => response.lease = leases.held(now, records, &namespace),
             Kind::Publish(publish) => names::publish(records, zones, principal, publish)?,

@@ -72,7 +72,7 @@ impl Sockets {
             let may_wait = self.is_restart && started.elapsed() < RELEASE_TIMEOUT;
             match self.listen(address) {
                 Err(error) if may_wait && error.kind() == io::ErrorKind::AddrInUse => {
-                    sleep(RELEASE_INTERVAL)
+                    sleep(RELEASE_INTERVAL);
                 }
                 outcome => return outcome,
             }

@@ -159,7 +159,7 @@ impl Connection {
                     DecodedEvent::Heartbeat | DecodedEvent::Unrecognized => {}
                 },
                 Ok(Step::Answered { context, accepted: false }) => {
-                    self.ledger.refused(&context.uuid)
+                    self.ledger.refused(&context.uuid);
                 }
                 Ok(Step::Answered { accepted: true, .. }) => {}
                 Err(error) => {

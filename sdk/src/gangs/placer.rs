@@ -219,7 +219,7 @@ impl Placer {
                 self.waiting.insert(attempt.number, attempt.place);
             }
             CallError::Refused { .. } => {
-                self.events.push_back(GangEvent::Refused(attempt.tasks, error))
+                self.events.push_back(GangEvent::Refused(attempt.tasks, error));
             }
             _ => self.unanswered.push(attempt),
         }

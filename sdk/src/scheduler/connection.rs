@@ -143,7 +143,7 @@ impl Connection {
                     return SessionEnd::Ended(SubscriptionEnd::TornDown);
                 }
                 Ok(Step::Answered { context: call, accepted: true }) => {
-                    self.subscription.apply_accepted_call(call)
+                    self.subscription.apply_accepted_call(call);
                 }
                 // The offers of a refused call stay open, although the application has used them
                 // up.

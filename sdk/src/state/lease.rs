@@ -68,7 +68,7 @@ impl Lease {
     /// Cancel-safe.
     pub async fn renewed(&mut self) {
         if self.renewals.changed().await.is_err() {
-            std::future::pending().await
+            std::future::pending::<()>().await;
         }
     }
 

@@ -172,7 +172,7 @@ impl Namespace {
         loop {
             match self.call_once(kind.clone(), timeout).await {
                 Err(error) if error.is_temporary() => {
-                    tokio::time::sleep(backoff.next_delay()).await
+                    tokio::time::sleep(backoff.next_delay()).await;
                 }
                 result => return result,
             }

@@ -325,7 +325,7 @@ async fn retries_unavailable_master_until_refused() {
         drop(session);
         match events.next().await {
             Ok(Event::Disconnected { reason }) => {
-                assert_eq!(reason, "the master closed the stream")
+                assert_eq!(reason, "the master closed the stream");
             }
             other => panic!("{other:?}"),
         }

@@ -93,7 +93,7 @@ pub(super) fn messages(data: &[u8]) {
                 core.handle(now, Input::Container(ContainerEvent::Exited { container, exit }));
             }
             (3, Some(container)) => {
-                core.handle(now, Input::Container(ContainerEvent::Destroyed { container }))
+                core.handle(now, Input::Container(ContainerEvent::Destroyed { container }));
             }
             (6, Some(container)) => {
                 let outcome = match piece.len() % 4 {

@@ -125,9 +125,9 @@ pub(super) fn inputs(data: &[u8]) {
         }
 
         if checks_invariants {
-            settle(&mut master, &mut registry)
+            settle(&mut master, &mut registry);
         } else {
-            drain(&mut master, &mut registry)
+            drain(&mut master, &mut registry);
         }
     }
 

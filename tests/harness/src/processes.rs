@@ -180,9 +180,9 @@ fn collect_sandboxes(directory: &Path, found: &mut Vec<PathBuf>) {
     let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
     for entry in entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir())) {
         if directory.ends_with("runs") {
-            found.push(entry.path())
+            found.push(entry.path());
         } else {
-            collect_sandboxes(&entry.path(), found)
+            collect_sandboxes(&entry.path(), found);
         }
     }
 }

@@ -440,7 +440,7 @@ impl World {
             }
             Effect::Launch { spec, .. } => self.make_container(number, &spec),
             Effect::Resize { container, resize, .. } => {
-                self.begin_resize(number, container, &resize)
+                self.begin_resize(number, container, &resize);
             }
             Effect::Signal { container, .. } => self.signal_container(number, &container),
             Effect::Destroy { container, .. } => self.destroy_container(number, &container),

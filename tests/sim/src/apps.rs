@@ -62,9 +62,9 @@ pub fn run(seed: u64, steps: u64, keep_trace: bool) -> Outcome {
 
     let scenario = || {
         if has_only_false_alarms {
-            false_alarms::simulate(&mut world, &mut rng, faults)
+            false_alarms::simulate(&mut world, &mut rng, faults);
         } else {
-            simulate(&mut world, &mut rng)
+            simulate(&mut world, &mut rng);
         }
     };
     if let Err(panic) = catch_unwind(AssertUnwindSafe(scenario)) {

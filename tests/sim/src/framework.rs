@@ -331,7 +331,7 @@ impl World {
                 }
             }
             event::Type::Availability => {
-                self.frameworks[number].update_view(event.availability.unwrap_or_default())
+                self.frameworks[number].update_view(event.availability.unwrap_or_default());
             }
             event::Type::Error => self.handle_error(number, conn, &event),
             _ => {}

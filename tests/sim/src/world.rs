@@ -321,7 +321,7 @@ impl World {
                 }
             }
             SimEvent::ResizeEnds { agent, starts, container, fails } => {
-                self.end_resize(agent, starts, container, fails)
+                self.end_resize(agent, starts, container, fails);
             }
             SimEvent::VolumesMade { agent, starts, operation, outcome } => {
                 self.volumes_made(agent, starts, operation, outcome);

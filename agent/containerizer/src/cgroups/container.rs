@@ -268,7 +268,7 @@ impl ContainerCgroup {
             for controller in &cgroup_dir.controllers {
                 match controller {
                     Controller::Cpu => {
-                        usage::read_cpu(&cgroup_dir.dir, cgroup_dir.version, &mut cgroup_usage)?
+                        usage::read_cpu(&cgroup_dir.dir, cgroup_dir.version, &mut cgroup_usage)?;
                     }
                     Controller::Cpuacct => usage::read_cpuacct(&cgroup_dir.dir, &mut cgroup_usage)?,
                     Controller::Memory => {

@@ -389,7 +389,7 @@ impl Measurable for Account {
                 self.advance_baseline();
             }
             Err(error) => {
-                tracing::warn!(container = %self.id, %error, "could not measure the disk usage of a container")
+                tracing::warn!(container = %self.id, %error, "could not measure the disk usage of a container");
             }
         }
     }

@@ -65,7 +65,7 @@ fn list(path: &OsStr, nodes: &Path) -> Result<Vec<Gpu>, NvmlError> {
         match gpu(&library, index, nodes) {
             Ok(gpu) => gpus.extend(gpu),
             Err(error) => {
-                tracing::warn!(index, %error, "skipping a GPU that NVML cannot query")
+                tracing::warn!(index, %error, "skipping a GPU that NVML cannot query");
             }
         }
     }

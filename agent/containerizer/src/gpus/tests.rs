@@ -242,7 +242,7 @@ proptest! {
                         if held_before > 0 { held_before } else { wanted }
                     ),
                     Err(error) => {
-                        prop_assert!(error.free < wanted && gpus.gpus_of(&ids[n]).is_empty())
+                        prop_assert!(error.free < wanted && gpus.gpus_of(&ids[n]).is_empty());
                     }
                 },
                 1 => {

@@ -168,7 +168,7 @@ async fn command_does_not_start_if_the_agent_stops_during_attach() {
     let (mut f, observed) = f.restart(Vec::new()).await;
     match &observed[&ContainerId::from("hangs")] {
         ObservedState::Launching => {
-            assert!(matches!(f.next_event().await, ContainerEvent::LaunchFailed { .. }))
+            assert!(matches!(f.next_event().await, ContainerEvent::LaunchFailed { .. }));
         }
         other => assert!(matches!(other, ObservedState::Failed { .. }), "{other:?}"),
     }

@@ -142,7 +142,7 @@ async fn new_agent_upgrades_the_running_launcher() {
     assert!(matches!(observed[&ContainerId::from("stays")], ObservedState::Running { .. }));
     match observed[&ContainerId::from("ends")] {
         ObservedState::Running { .. } => {
-            assert_eq!(f.expect_exited().await, CommandExit::Status(8 << 8))
+            assert_eq!(f.expect_exited().await, CommandExit::Status(8 << 8));
         }
         ObservedState::Ended { exit, .. } => assert_eq!(exit, CommandExit::Status(8 << 8)),
         ObservedState::NotStarted | ObservedState::Launching | ObservedState::Failed { .. } => {

@@ -49,7 +49,7 @@ async fn remove(shared: Arc<Shared>, id: ContainerId, state: State) {
     let count_error = || {
         error_counted.call_once(|| {
             shared.destroy_errors.inc();
-        })
+        });
     };
     if let Err(error) = remove_cgroup(&shared, &id, state, &count_error).await {
         count_error();

@@ -191,7 +191,7 @@ impl Core {
         // keep that buffer in memory.
         let data = Bytes::copy_from_slice(&message.data);
         self.send_event(&key, event::Type::Message, |event| {
-            event.message = Some(event::Message { data })
+            event.message = Some(event::Message { data });
         });
     }
 }

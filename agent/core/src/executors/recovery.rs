@@ -127,7 +127,7 @@ impl Core {
                 self.container_exited(now, id, CommandExit::Unknown);
             }
             ObservedState::Failed { message } => {
-                self.container_launch_failed(now, id, LaunchStage::Launch, &message)
+                self.container_launch_failed(now, id, LaunchStage::Launch, &message);
             }
             ObservedState::Launching => self.await_executor(now, key),
             ObservedState::Running { pid, start_time_ticks, limitation } => {

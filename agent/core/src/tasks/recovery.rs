@@ -113,7 +113,7 @@ impl Core {
                 self.containers.destroy(id, &mut self.output);
             }
             ObservedState::Failed { message } => {
-                self.container_launch_failed(now, id, LaunchStage::Launch, &message)
+                self.container_launch_failed(now, id, LaunchStage::Launch, &message);
             }
             ObservedState::Launching if killed => self.containers.destroy(id, &mut self.output),
             ObservedState::Launching => {}

@@ -390,7 +390,7 @@ fn detects_broken_invariants() {
     assert!(matches!(wrong_latest, Err(Violation::NewestUpdate(_))));
 
     let wrong_count = check_after(|core| {
-        core.frameworks.add_member(&"f".into(), &crate::role_shares::TopLevelRole::of("*"), 0)
+        core.frameworks.add_member(&"f".into(), &crate::role_shares::TopLevelRole::of("*"), 0);
     });
     assert!(matches!(wrong_count, Err(Violation::FrameworkCount { .. })));
 

@@ -378,7 +378,7 @@ fn unpacks_zip_archives_and_refuses_hostile_ones() {
             match mode & 0o170000 {
                 0o120000 => zip.add_symlink(*name, *content, options()).unwrap(),
                 _ if name.ends_with('/') => {
-                    zip.add_directory(*name, options().unix_permissions(*mode)).unwrap()
+                    zip.add_directory(*name, options().unix_permissions(*mode)).unwrap();
                 }
                 _ => {
                     zip.start_file(*name, options().unix_permissions(*mode)).unwrap();

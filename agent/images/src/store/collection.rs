@@ -119,7 +119,7 @@ fn log_removal(outcome: Result<PruneSummary, StoreError>) -> u64 {
     match &outcome {
         Ok(PruneSummary { images: 0, bytes: 0 }) => {}
         Ok(PruneSummary { images, bytes }) => {
-            tracing::info!(images, bytes, "removed unused images")
+            tracing::info!(images, bytes, "removed unused images");
         }
         Err(error) => tracing::warn!(error = error as &dyn Error, "could not remove unused images"),
     }

@@ -54,7 +54,7 @@ impl MergedView {
 
             match &node {
                 Some(link) if link.metadata.is_symlink() => {
-                    resolver.follow(&link.link_target()?)?
+                    resolver.follow(&link.link_target()?)?;
                 }
                 Some(_) => {}
                 None => return Ok(None),

@@ -23,7 +23,7 @@ fn aci(content: &str) -> Vec<u8> {
 
 fn agent_with_directory() -> Agent {
     Agent::with_config(|config| {
-        config.appc_prefix = config.directory.with_file_name("acis").display().to_string()
+        config.appc_prefix = config.directory.with_file_name("acis").display().to_string();
     })
 }
 

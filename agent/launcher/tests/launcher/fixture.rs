@@ -260,7 +260,7 @@ pub fn next_line(output: &mut BufReader<File>) -> String {
 pub fn wait_gone(pid: i32) {
     match PidFd::open(pid) {
         Ok(pidfd) => {
-            assert!(pidfd.wait(Some(WAIT_TIMEOUT)).expect("poll"), "process {pid} should exit")
+            assert!(pidfd.wait(Some(WAIT_TIMEOUT)).expect("poll"), "process {pid} should exit");
         }
         Err(error) => assert_eq!(error.raw_os_error(), Some(nix::libc::ESRCH), "{error}"),
     }

@@ -34,7 +34,7 @@ fn many_launches_leave_nothing_behind() {
     while exited.len() < LAUNCH_COUNT {
         match fixture.next_event() {
             Event::Started { container, .. } => {
-                assert!(started.insert(container), "duplicate event")
+                assert!(started.insert(container), "duplicate event");
             }
             Event::Exited { container, status, recorded: true } => {
                 let number: i32 = container[1..].parse().expect("number");

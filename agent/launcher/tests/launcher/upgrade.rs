@@ -183,7 +183,7 @@ fn events_during_upgrades_are_delivered_once() {
     {
         match fixture.next_event() {
             Event::Started { container, .. } => {
-                statuses_by_container.entry(container).or_default().push(-1)
+                statuses_by_container.entry(container).or_default().push(-1);
             }
             Event::Exited { container, status, recorded: true } => {
                 statuses_by_container.entry(container).or_default().push(status);

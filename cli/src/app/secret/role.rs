@@ -90,7 +90,7 @@ impl<'a> RoleSecrets<'a> {
                 self.warn_about_unpinned_apps(name, &uses, stored.version);
             }
             Err(failure) => {
-                warn(&format!("apps may still use an older value: {}", failure.without_hint()))
+                warn(&format!("apps may still use an older value: {}", failure.without_hint()));
             }
         }
         Ok(())

@@ -20,9 +20,9 @@ pub(super) fn masters(list: &ListMastersResponse) -> Finding {
     let mut tally = Tally::new(&["silent"]);
     for master in &list.masters {
         if master.leads {
-            tally.add(&format!("leading ({})", master.address), "")
+            tally.add(&format!("leading ({})", master.address), "");
         } else {
-            tally.add(master_state(master), &master.address)
+            tally.add(master_state(master), &master.address);
         }
     }
 

@@ -67,7 +67,7 @@ impl Output {
                         let _ = gone_sender.try_send(());
                     }
                     Err(CopyError::Write(error)) => {
-                        warn(&format!("could not print {path}: {error}"))
+                        warn(&format!("could not print {path}: {error}"));
                     }
                     Err(CopyError::Read(problem) | CopyError::Missing(problem)) => {
                         warn(&format!("the task's {path} is missing or incomplete: {problem}"));

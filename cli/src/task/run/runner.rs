@@ -560,7 +560,7 @@ impl<'r> Runner<'r> {
         match timeout(TEARDOWN_TIMEOUT, self.calls.teardown()).await {
             Ok(Ok(()) | Err(CallError::Ended { .. })) => {}
             Ok(Err(_)) | Err(_) => {
-                warn("could not remove the framework; the master will remove it later")
+                warn("could not remove the framework; the master will remove it later");
             }
         }
     }

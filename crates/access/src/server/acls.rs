@@ -73,7 +73,7 @@ impl CurrentAcls {
     /// Waits until the ACLs change. Never returns if they are fixed.
     pub async fn changed(&mut self) {
         if self.0.changed().await.is_err() {
-            std::future::pending().await
+            std::future::pending::<()>().await;
         }
     }
 }

@@ -49,7 +49,7 @@ impl AuditGuard {
                 tracing::info!(
                     target: "mezzo::audit", principal, request = request,
                     "request carried out"
-                )
+                );
             }
             Err(reason) => {
                 // The reason may contain text from the client. Convert it to a string, because the

@@ -77,7 +77,7 @@ impl Lockout {
                 || users.iter().any(|(user, before)| valid_from(roster, user) > *before)
         };
         if self.roster.clone().wait_for(is_removed).await.is_err() {
-            std::future::pending().await
+            std::future::pending::<()>().await;
         }
     }
 

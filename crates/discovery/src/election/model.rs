@@ -268,7 +268,7 @@ impl World {
                 self.next_number += 1;
             }
             Step::Delete(deleted_name) => {
-                self.order.retain(|(number, _)| name(*number) != deleted_name)
+                self.order.retain(|(number, _)| name(*number) != deleted_name);
             }
             Step::Wait { .. } => {}
         }

@@ -368,7 +368,7 @@ impl AnnouncerTask {
         let path = self.path_of(&name);
         match client.delete(&path, None).await {
             Ok(()) => {
-                tracing::warn!(path, "deleted a stray ZooKeeper node: no master had created it")
+                tracing::warn!(path, "deleted a stray ZooKeeper node: no master had created it");
             }
             Err(Error::NoNode) => {}
             Err(error @ (Error::NotEmpty | Error::NoAuth)) => {

@@ -78,7 +78,7 @@ impl Contender {
     /// Waits until it is this master's turn to ask for votes. Cancel-safe.
     pub async fn wait_for_turn(&mut self) {
         if self.campaign_signals.recv().await.is_none() {
-            std::future::pending().await
+            std::future::pending::<()>().await;
         }
     }
 

@@ -161,7 +161,7 @@ mod tests {
                     let started = Arc::clone(&started);
                     executor.execute(async move {
                         started.fetch_add(1, Ordering::Relaxed);
-                        std::future::pending().await
+                        std::future::pending::<()>().await;
                     });
                 }
             }

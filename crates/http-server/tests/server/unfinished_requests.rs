@@ -67,7 +67,7 @@ async fn start_server(memory_limit: usize) -> SocketAddr {
 
 /// Keeps the request's body without reading it.
 async fn stall(_body: Body) {
-    std::future::pending().await
+    std::future::pending::<()>().await;
 }
 
 /// Returns a response that never ends, and meanwhile reads and discards the request's body.

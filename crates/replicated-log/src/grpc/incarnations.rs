@@ -55,7 +55,7 @@ impl StreamPermit {
             None => false,
         };
         if !is_replaced {
-            std::future::pending().await
+            std::future::pending::<()>().await;
         }
     }
 }

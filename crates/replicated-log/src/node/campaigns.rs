@@ -75,7 +75,7 @@ impl Node {
                 self.ignored_pre_vote = Some(message.clone());
             }
             Some(MessageType::MsgAppend | MessageType::MsgHeartbeat) => {
-                self.ignored_pre_vote = None
+                self.ignored_pre_vote = None;
             }
             _ => {}
         }

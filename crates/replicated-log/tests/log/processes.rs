@@ -44,7 +44,7 @@ fn child() {
     let pid = std::process::id();
     let propose = |number: u64| {
         log.propose(number, format!("p {pid} {number}").into_bytes())
-            .expect("the queue should have room")
+            .expect("the queue should have room");
     };
     for number in 0..WINDOW {
         propose(number);

@@ -32,7 +32,7 @@ impl DnsRequest {
             "dns" => self.servers.push(value.parse().map_err(|_| invalid("use an IP address"))?),
             "dns-search" => self.search.push(value.to_owned()),
             "add-host" => {
-                self.hosts.push(parse_host(value).ok_or_else(|| invalid("use NAME:IP_ADDRESS"))?)
+                self.hosts.push(parse_host(value).ok_or_else(|| invalid("use NAME:IP_ADDRESS"))?);
             }
             _ => self.options.push(value.to_owned()),
         }

@@ -90,33 +90,33 @@ impl ContainerRequest {
             ("workdir", _) => overrides.working_dir = Some(value.to_owned()),
             ("entrypoint", _) => overrides.entrypoint = Some(value.to_owned()),
             ("hostname", _) => {
-                self.hostname = Some(value.to_owned()).filter(|name| !name.is_empty())
+                self.hostname = Some(value.to_owned()).filter(|name| !name.is_empty());
             }
             ("read-only", _) => self.read_only_root = boolean()?,
             ("privileged", _) => self.privileged = boolean()?,
             ("init", _) => self.no_init = !boolean()?,
             ("stop-signal", _) => {
-                overrides.stop_signal = Some(parse_stop_signal("the stop signal", value)?)
+                overrides.stop_signal = Some(parse_stop_signal("the stop signal", value)?);
             }
             ("tty", _) => self.terminal = boolean()?,
             ("interactive", _) => self.open_stdin = boolean()?,
             // `NetworkMode` reads this parameter.
             ("net" | "network", _) => {}
             ("dns" | "dns-search" | "dns-option" | "dns-opt" | "add-host", _) => {
-                self.dns.read_parameter(key, value, invalid)?
+                self.dns.read_parameter(key, value, invalid)?;
             }
             ("log-driver", _) => self.logs.read_driver(value),
             ("log-opt", _) => self.logs.read_option(value, invalid)?,
             ("pid", "host" | "private" | "") => self.host_pid_namespace = value == "host",
             ("ipc", "host" | "private" | "shareable" | "") => {
-                self.host_ipc_namespace = value == "host"
+                self.host_ipc_namespace = value == "host";
             }
             ("cgroupns", "host" | "private" | "") => self.host_cgroup_namespace = value == "host",
             ("pid" | "ipc" | "cgroupns", _) => {
                 return refuse("the value must be 'host' or 'private'");
             }
             ("shm-size", _) => {
-                self.shm_bytes = Some(parse_size(value).ok_or_else(|| invalid(SIZE_RULE))?)
+                self.shm_bytes = Some(parse_size(value).ok_or_else(|| invalid(SIZE_RULE))?);
             }
             ("ulimit", _) => {
                 let rule = "use NAME=SOFT[:HARD], for example nofile=1024:4096";

@@ -131,7 +131,7 @@ pub(super) fn parse_mount(
             }
             "tmpfs-size" | "tmpfs-mode" => {
                 read_tmpfs_value(&mut tmpfs, field.trim_start_matches("tmpfs-"))
-                    .ok_or_else(bad_field)?
+                    .ok_or_else(bad_field)?;
             }
             "bind-propagation" if is_one_way_propagation(value) => {}
             "consistency" | "volume-label" => {}

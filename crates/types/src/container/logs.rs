@@ -30,7 +30,7 @@ impl LogRequest {
         match option.split_once('=').unwrap_or((option, "")) {
             ("max-size", "-1") => self.max_bytes = Some(u64::MAX),
             ("max-size", size) => {
-                self.max_bytes = Some(parse_size(size).ok_or_else(|| invalid(SIZE_RULE))?)
+                self.max_bytes = Some(parse_size(size).ok_or_else(|| invalid(SIZE_RULE))?);
             }
             ("max-file", count) => {
                 let count = count.parse().ok().filter(|count| *count > 0);

@@ -181,7 +181,7 @@ fn group(name: &str, options: &Options, origin: &Node<'_>) -> PathId {
     let path = options.group.clone().unwrap_or_else(|| label(name));
     match options.base.join(&path) {
         _ if name.is_empty() => {
-            origin.error("the project needs a name; set this key, or pass --group NAME")
+            origin.error("the project needs a name; set this key, or pass --group NAME");
         }
         _ if path.parse().as_ref() == Ok(&options.base) => {}
         Ok(group) => return group,
@@ -217,7 +217,7 @@ fn active_services<'a>(
         unused.retain(|name| !selects(name));
         match profiles.first() {
             Some(first) if !wanted.iter().any(selects) => {
-                node.note(format!("is skipped without --profile {first}"))
+                node.note(format!("is skipped without --profile {first}"));
             }
             _ => {
                 active.insert(name, node);

@@ -77,14 +77,14 @@ impl Report {
                 let path = child_path(&parent, key);
                 match similar_key(key, read.iter().copied()) {
                     _ if key == EXTENSION => {
-                        self.error(&path, "is allowed only in a service or a top-level volume")
+                        self.error(&path, "is allowed only in a service or a top-level volume");
                     }
                     Some(EXTENSION) if key.starts_with("x-") => {
-                        self.warn(&path, format!("has no effect; did you mean '{EXTENSION}'?"))
+                        self.warn(&path, format!("has no effect; did you mean '{EXTENSION}'?"));
                     }
                     _ if key.starts_with("x-") => {}
                     Some(similar) => {
-                        self.error(&path, format!("is unknown; did you mean '{similar}'?"))
+                        self.error(&path, format!("is unknown; did you mean '{similar}'?"));
                     }
                     None => self.error(&path, "is unknown; remove it, or check its indentation"),
                 }

@@ -139,10 +139,10 @@ impl Autoscaler {
 
         match settings.idle_time() {
             Some(time) if self.concurrency.back().is_none_or(|open| *open > 0.0) => {
-                phrases.push(format!("sleeps {} s after the last request", time.as_secs_f64()))
+                phrases.push(format!("sleeps {} s after the last request", time.as_secs_f64()));
             }
             Some(_) if !self.has_all_routers => {
-                phrases.push("stays awake until all routers report; see `mezzo routes`".to_owned())
+                phrases.push("stays awake until all routers report; see `mezzo routes`".to_owned());
             }
             Some(time) => {
                 let wait = time.saturating_sub(self.idle_for);

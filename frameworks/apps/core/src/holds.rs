@@ -175,9 +175,9 @@ impl Holds {
             return;
         }
         if is_from_backup {
-            store.put(Table::Holds, app, app)
+            store.put(Table::Holds, app, app);
         } else {
-            store.delete(Table::Holds, app)
+            store.delete(Table::Holds, app);
         }
     }
 

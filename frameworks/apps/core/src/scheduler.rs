@@ -240,7 +240,7 @@ impl Scheduler {
                 workloads.change(&id.app, |workload| workload.end_probation(&id, cx));
             }
             Timer::Shutdown(agent, step) => {
-                self.for_instances_on(&agent, |workload, id, cx| workload.shut_down(id, step, cx))
+                self.for_instances_on(&agent, |workload, id, cx| workload.shut_down(id, step, cx));
             }
             Timer::App(id, timer) => {
                 workloads.change(&id, |workload| workload.handle_timer(timer, cx));
@@ -295,7 +295,7 @@ impl Scheduler {
                 let group = need.app.id.top_level_group().and_then(|id| catalog.group(&id));
                 let enforce_role = group.is_some_and(|group| group.settings.enforce_role);
                 workloads.change(&need.app.id, |workload| {
-                    workload.launch(need, enforce_role, &mut offers, statistics, cx)
+                    workload.launch(need, enforce_role, &mut offers, statistics, cx);
                 });
             });
             for offer in offers {

@@ -138,7 +138,7 @@ fn compare(path: &str, old: &Value, new: &Value, changes: &mut Vec<FieldChange>)
             }
         }
         _ => {
-            changes.push(FieldChange { path: path.to_owned(), old: old.clone(), new: new.clone() })
+            changes.push(FieldChange { path: path.to_owned(), old: old.clone(), new: new.clone() });
         }
     }
 }

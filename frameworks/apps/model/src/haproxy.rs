@@ -73,7 +73,7 @@ impl App {
         match group {
             None => translation.ignore_all(PREFIX, IgnoredLabel::NoFlag),
             Some(_) if self.mezzo.job.is_some() => {
-                translation.ignore_all(PREFIX, IgnoredLabel::Job)
+                translation.ignore_all(PREFIX, IgnoredLabel::Job);
             }
             Some(group) => translation.add_ports(group),
         }
@@ -112,7 +112,7 @@ impl<'a> Translation<'a> {
 
             match parts {
                 Some((index, _)) if index >= port_count => {
-                    self.ignore(label, IgnoredLabel::UnknownPort)
+                    self.ignore(label, IgnoredLabel::UnknownPort);
                 }
                 _ if is_supported => {}
                 _ => self.ignore(label, IgnoredLabel::Unsupported),

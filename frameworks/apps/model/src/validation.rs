@@ -196,7 +196,7 @@ fn constraints(app: &App, errors: &mut Invalid) {
     }
 
     let parse = |words: &Vec<String>, errors: &mut Invalid| {
-        errors.append(parse_constraint(words).err().unwrap_or_default())
+        errors.append(parse_constraint(words).err().unwrap_or_default());
     };
     errors.each("/constraints", &app.constraints, parse);
     errors.each("/container/volumes", app.volumes(), |volume, errors| {

@@ -107,7 +107,7 @@ pub(super) fn pin(
         // A master may accept a framework without credentials, whose apps must keep working with
         // the agents' secrets.
         Err(error) if error.is_denial() => {
-            plan.warnings.push(format!("the scheduler may not check or pin the secrets: {error}"))
+            plan.warnings.push(format!("the scheduler may not check or pin the secrets: {error}"));
         }
         Err(error) if plan.requires_secrets() => return Err(ApiError::Secrets(error.clone())),
         Err(error) => plan.warnings.push(format!("could not check the secrets: {error}")),

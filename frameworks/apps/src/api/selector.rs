@@ -96,7 +96,7 @@ impl Cursor<'_> {
             match characters.next() {
                 Some('\\') => word.push(characters.next()?),
                 Some(next) if next.is_ascii_alphanumeric() || "._-".contains(next) => {
-                    word.push(next)
+                    word.push(next);
                 }
                 _ => return (!word.is_empty()).then_some(word),
             }

@@ -88,7 +88,7 @@ impl Draft {
                     service.releases_mut().is_cancelled = false;
                 }
                 let outcome = drafter.configure(&mut service, changes);
-                outcome.map_err(|refusal| suggest_built_in_package(cx, name, refusal))?
+                outcome.map_err(|refusal| suggest_built_in_package(cx, name, refusal))?;
             }
             Command::Rollback => drafter.roll_back(&mut service)?,
             Command::AddNodes(new) => {
@@ -96,16 +96,16 @@ impl Draft {
                 service.configure(&Values::new())?;
             }
             Command::Nodes { action, selection, force } => {
-                service.act_on_nodes(action, &selection, force)?
+                service.act_on_nodes(action, &selection, force)?;
             }
             Command::Run { plan, arguments } => {
                 if let Some(password) = service.definition().package.password_of_plan(&plan) {
                     return Err(PasswordError::ManualRun(password.clone()).into());
                 }
-                service.run_plan(&plan, Origin::Manual, &arguments)?
+                service.run_plan(&plan, Origin::Manual, &arguments)?;
             }
             Command::Plan { action, plan, force } => {
-                service.act_on_plans(action, plan.as_deref(), force)?
+                service.act_on_plans(action, plan.as_deref(), force)?;
             }
         }
 

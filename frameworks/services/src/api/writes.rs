@@ -85,7 +85,7 @@ pub(super) async fn answer(
         match leader.write(move |state| apply(state, attempt)).await?? {
             Outcome::Answered(response) => return Ok(response),
             Outcome::NeedsSecrets(secrets) => {
-                secrets.pin(&leader.master, &mut submission.command).await?
+                secrets.pin(&leader.master, &mut submission.command).await?;
             }
         }
         submission.has_pinned_secrets = true;

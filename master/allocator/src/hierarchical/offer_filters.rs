@@ -151,7 +151,7 @@ impl OfferFilters {
         }
         for agent in agents.iter() {
             self.change(agent, |filters| {
-                filters.retain(|filter| !clients.contains(&filter.client))
+                filters.retain(|filter| !clients.contains(&filter.client));
             });
         }
     }

@@ -145,7 +145,7 @@ impl Trial<'_> {
             };
             match offers.find(helps) {
                 Some(offer) if self.take_foreign_offer(offer, &missing) => {
-                    obtained += &offer.resources
+                    obtained += &offer.resources;
                 }
                 Some(_) => was_outranked = true,
                 None if allowance.by_limit => return Err(Conflict::Obstacle(Obstacle::Limit)),

@@ -97,7 +97,7 @@ fn resubscription_keeps_immutable_fields_and_update_rejects_changes() {
 
     let update = call::UpdateFramework { framework_info: changed(true), ..Default::default() };
     let refused = cluster.call(stream, &id, call::Type::UpdateFramework, |c| {
-        c.update_framework = Some(Box::new(update))
+        c.update_framework = Some(Box::new(update));
     });
     let refused = refused.unwrap_err();
     assert_eq!(refused.kind, RefusalKind::Invalid);
@@ -109,7 +109,7 @@ fn resubscription_keeps_immutable_fields_and_update_rejects_changes() {
     let kept = v1::FrameworkInfo { id: Some(id.clone()), ..framework_info(true) };
     let update = call::UpdateFramework { framework_info: kept, ..Default::default() };
     let result = cluster.call(stream, &id, call::Type::UpdateFramework, |c| {
-        c.update_framework = Some(Box::new(update))
+        c.update_framework = Some(Box::new(update));
     });
     assert_eq!(result, Ok(Answer::Done), "user and checkpoint should be unchanged");
 }
@@ -141,7 +141,7 @@ fn offers_to_a_role_that_the_framework_leaves_are_rescinded() {
     };
     cluster
         .call(stream, &id, call::Type::UpdateFramework, |c| {
-            c.update_framework = Some(Box::new(update))
+            c.update_framework = Some(Box::new(update));
         })
         .expect("done");
 

@@ -55,7 +55,7 @@ impl Fixture {
 
         let commit = call::Commit { id: "c".to_owned(), role: None, agents: agents.collect() };
         self.cluster.call(self.stream, &self.id, call::Type::Commit, |call| {
-            call.commit = Some(Box::new(commit))
+            call.commit = Some(Box::new(commit));
         })?;
 
         let result =

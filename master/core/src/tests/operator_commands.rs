@@ -757,7 +757,7 @@ fn forwards_framework_updates_to_agents() {
     };
     let update = call::UpdateFramework { framework_info: info.clone(), ..Default::default() };
     let result = cluster.call(stream, &id, call::Type::UpdateFramework, |c| {
-        c.update_framework = Some(Box::new(update))
+        c.update_framework = Some(Box::new(update));
     });
     assert_eq!(result, Ok(Answer::Done));
 

@@ -212,7 +212,7 @@ mod tests {
         match (framework_info(info, None), expected) {
             (Ok(()), Ok(())) => {}
             (Err(error), Err(expected_text)) => {
-                assert!(error.message.contains(expected_text), "{error} lacks {expected_text}")
+                assert!(error.message.contains(expected_text), "{error} lacks {expected_text}");
             }
             (got, expected) => panic!("got {got:?}, expected {expected:?}"),
         }

@@ -115,7 +115,7 @@ pub(super) async fn input(client: Client, Input { id, action }: Input) -> Reply<
     match action {
         Action::Keys { text } => _ = send(Request::Stdin(text.into())).await,
         Action::Resize { rows, columns } => {
-            _ = send(Request::Resize(WindowSize { rows, columns })).await
+            _ = send(Request::Resize(WindowSize { rows, columns })).await;
         }
         Action::Resume => controls.resumed.notify_one(),
     }

@@ -48,7 +48,7 @@ async fn only_checked_references_of_the_app_scheduler_receive_the_value() {
     ] {
         let mut task = task(&[name]);
         task.each_secret(&mut |secret| {
-            secret.reference.as_mut().unwrap().key = Some(key.to_owned())
+            secret.reference.as_mut().unwrap().key = Some(key.to_owned());
         });
         let mut launch = run(&task);
         launch.framework_info.get_or_insert_default().principal = Some(principal.to_owned());

@@ -82,7 +82,7 @@ impl Feeds {
             for change in changes {
                 match change {
                     NetworkChange::Peer(subnet, peer) => {
-                        is_modified |= common.peers.set(subnet, peer)
+                        is_modified |= common.peers.set(subnet, peer);
                     }
                     NetworkChange::Address(address, entry) => {
                         is_modified |= common.addresses.set(address, entry.map(Arc::new));

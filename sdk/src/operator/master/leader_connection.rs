@@ -64,7 +64,7 @@ impl LeaderConnection {
     pub(super) async fn replaced(&self) {
         let Some(mut successor) = self.receiver() else { return pending().await };
         if successor.wait_for(Option::is_some).await.is_err() {
-            pending().await
+            pending::<()>().await;
         }
     }
 

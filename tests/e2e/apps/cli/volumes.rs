@@ -23,7 +23,7 @@ fn database_outlives_rollbacks_and_grows_with_its_data() {
     let wait_for_starts = |starts| {
         wait(starts, || {
             (fixture.try_cli("app logs db").stdout.trim_ascii() == starts.as_bytes()).then_some(())
-        })
+        });
     };
     let volumes = || fixture.cli_json("app volumes ls");
 

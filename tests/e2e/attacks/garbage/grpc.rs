@@ -109,7 +109,7 @@ async fn grpc_validates_calls_and_preserves_unknown_fields() {
         match event.r#type() {
             event::Type::Subscribed => framework_id = event.subscribed.map(|s| s.framework_id),
             event::Type::Offers => {
-                offer = event.offers.and_then(|offers| offers.offers.into_iter().next())
+                offer = event.offers.and_then(|offers| offers.offers.into_iter().next());
             }
             _ => {}
         }

@@ -14,7 +14,7 @@ impl World {
         match action {
             FrameworkAction::Subscribe => self.subscribe(number),
             FrameworkAction::Acknowledge { agent, task, uuid } => {
-                self.acknowledge(number, agent, task, uuid)
+                self.acknowledge(number, agent, task, uuid);
             }
             FrameworkAction::AcknowledgeOperation { agent, operation, uuid } => {
                 self.acknowledge_operation(number, agent, operation, uuid);
@@ -119,7 +119,7 @@ impl World {
         // agent is unreachable. If that agent returns, the correcting update is sent only once, so
         // the framework may miss it.
         self.call(number, call::Type::Reconcile, |call| {
-            call.reconcile = Some(call::Reconcile::default())
+            call.reconcile = Some(call::Reconcile::default());
         });
     }
 

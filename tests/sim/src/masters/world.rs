@@ -203,7 +203,7 @@ impl World {
                 self.act(recipient.from, |node, _| {
                     node.state_sent(recipient, is_complete);
                     Ok(())
-                })
+                });
             }
             SimEvent::Unreachable { member, peer } => self.act(member, |node, _| {
                 node.unreachable(peer);

@@ -56,7 +56,7 @@ impl ExecutorModel {
             Effect::Send { message, .. } => {
                 match &message.message {
                     Some(agent_to_master::Message::ExecutorExited(_)) => {
-                        self.known_to_master = false
+                        self.known_to_master = false;
                     }
                     Some(agent_to_master::Message::Register(register)) => {
                         self.known_to_master = !register.executors.is_empty();

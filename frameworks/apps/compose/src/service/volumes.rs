@@ -33,7 +33,7 @@ pub(super) fn write(service: &mut Service<'_>) {
                  of a proxy that watches Docker",
             ),
             Source::Path(path) if is_on_agent(path, &service.project.options.directory) => {
-                host_path(service, mount, path)
+                host_path(service, mount, path);
             }
             Source::Path(path) => local_copy(service, mount, path, &mounts),
         }

@@ -167,7 +167,7 @@ impl<'a> Draft<'a> {
         for (id, transition) in &plan.apps {
             match &transition.old {
                 Some(old) => {
-                    self.put_back(transition.stable.as_ref().unwrap_or(old), old.instances)
+                    self.put_back(transition.stable.as_ref().unwrap_or(old), old.instances);
                 }
                 None => _ = self.apps.insert(id.clone(), None),
             }

@@ -55,7 +55,7 @@ impl Scheduler {
                 reverts = Some(id);
             }
             Change::RollBackApp(id, version) => {
-                reverts = self.roll_back_app(&mut draft, &id, version)?
+                reverts = self.roll_back_app(&mut draft, &id, version)?;
             }
             Change::KillAndScale(ids) => victims = self.scale_down(&mut draft, ids)?,
         }
@@ -114,13 +114,13 @@ impl Scheduler {
                 }
             }
             Command::AssignDomain { name, role } => {
-                self.catalog.domains.assign(name, role, &mut self.cx.store)?
+                self.catalog.domains.assign(name, role, &mut self.cx.store)?;
             }
             Command::ReleaseDomain(name) => {
-                self.catalog.domains.release(name, &mut self.cx.store)?
+                self.catalog.domains.release(name, &mut self.cx.store)?;
             }
             Command::ConfigureRouters(settings) => {
-                self.catalog.routes.configure(settings, &mut self.cx)
+                self.catalog.routes.configure(settings, &mut self.cx);
             }
             Command::ResetDelay(id) => {
                 self.command(&id, Workload::reset_failures)?;
@@ -131,7 +131,7 @@ impl Scheduler {
                 }
             }
             Command::Promote(id) => {
-                self.command(&id, Workload::promote)?.ok_or(Error::NothingToPromote(id))??
+                self.command(&id, Workload::promote)?.ok_or(Error::NothingToPromote(id))??;
             }
             Command::Rebalance(id) => {
                 let outcome = match self.deployments.of(&id) {
@@ -140,11 +140,11 @@ impl Scheduler {
                         self.command(&id, Workload::rebalance)?.unwrap_or(Err(Immovable::Unsettled))
                     }
                 };
-                outcome.map_err(|reason| Error::NotRebalanceable(id, reason))?
+                outcome.map_err(|reason| Error::NotRebalanceable(id, reason))?;
             }
             Command::StartRun(id) if self.is_held(&id) => return Err(Error::Held(id)),
             Command::StartRun(id) => {
-                self.command(&id, Workload::start_run)?.ok_or(Error::NotAJob(id))??
+                self.command(&id, Workload::start_run)?.ok_or(Error::NotAJob(id))??;
             }
             Command::StopRuns(id) => {
                 self.command(&id, Workload::stop_runs)?.ok_or(Error::NotAJob(id.clone()))??;

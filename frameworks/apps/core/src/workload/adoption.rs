@@ -216,9 +216,9 @@ impl Workload {
             // The volumes of a rival from the backup were wiped before a newer instance got its
             // index.
             if rival.is_idle() && !rival.is_foreign && cx.holds.may_lack(&rival.id) {
-                self.instances.forget(&rival.id, cx)
+                self.instances.forget(&rival.id, cx);
             } else {
-                self.instances.stop(&rival.id, Goal::Kept, cx)
+                self.instances.stop(&rival.id, Goal::Kept, cx);
             }
         }
     }

@@ -54,7 +54,7 @@ impl Workload {
             (None, _) => {}
             // A further rollback must not return to a configuration that a rollback has left.
             (Some(_), Some(restored)) if earlier.last() >= Some(&restored) => {
-                earlier.retain(|version| *version < restored)
+                earlier.retain(|version| *version < restored);
             }
             (Some(old), _) => {
                 earlier.push(old.version);

@@ -148,7 +148,7 @@ fn fields(records: &Records) -> BTreeSet<String> {
             Value::Object(fields) => pending
                 .extend(fields.into_iter().map(|(name, value)| (format!("{path}/{name}"), value))),
             Value::Array(items) => {
-                pending.extend(items.into_iter().map(|item| (path.clone(), item)))
+                pending.extend(items.into_iter().map(|item| (path.clone(), item)));
             }
             _ => {}
         }

@@ -71,9 +71,9 @@ fn simulate(seed: u64) -> World {
             _ = world.execute(Command::Rebalance(id("/web")));
         }
         if world.below(2) == 0 {
-            user.request(&mut world, &apps)
+            user.request(&mut world, &apps);
         } else {
-            fault(&mut world)
+            fault(&mut world);
         }
 
         // The next action often meets messages that are still on their way.

@@ -33,9 +33,9 @@ pub(super) fn fill_in(app: &mut App, request: &Value, old: Option<&App>, setting
 
     networks(app, settings);
     if app.is_pod() {
-        pod(app, request)
+        pod(app, request);
     } else {
-        ports(app)
+        ports(app);
     }
     if let Some(old) = old.filter(|old| old.require_ports == app.require_ports) {
         keep_service_ports(app, old);

@@ -87,7 +87,7 @@ impl Parser<'_> {
         let mut collector = Collector::new(self, merge);
         match definition {
             Value::Array(_) => {
-                each("/", definition, |item| collector.app_or_group(item)).into_result()?
+                each("/", definition, |item| collector.app_or_group(item)).into_result()?;
             }
             _ => collector.app_or_group(definition)?,
         }

@@ -70,7 +70,8 @@ pub(super) fn build(app: &App, launch: &Launch, ports: &[Port<'_>]) -> Option<v1
             info.docker = Some(docker_info(app, docker, &mut info.network_infos));
         }
         (_, docker) => {
-            info.mesos = Some(MesosInfo { image: docker.as_ref().map(|docker| image(app, docker)) })
+            info.mesos =
+                Some(MesosInfo { image: docker.as_ref().map(|docker| image(app, docker)) });
         }
     }
     Some(info)

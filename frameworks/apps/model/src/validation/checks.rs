@@ -19,7 +19,7 @@ pub(super) fn validate(app: &App, errors: &mut Invalid) {
 
     errors.each("/healthChecks", checks, |check, errors| health(app, check, errors));
     errors.each("/readinessChecks", &app.readiness_checks, |check, errors| {
-        readiness(app, check, errors)
+        readiness(app, check, errors);
     });
     if let Some(check) = &app.check {
         errors.within("/check", |errors| general(app, check, errors));

@@ -15,7 +15,7 @@ impl Fleet {
             self.sleeping.insert(app.clone());
         } else {
             self.sleeping.remove(app);
-        };
+        }
     }
 
     pub(crate) fn has_woken(&self) -> bool {

@@ -39,7 +39,7 @@ fn check(source: &str, is_expression: bool) -> Result<&str, Error> {
             Token::VariableEnd | Token::BlockEnd | Token::TemplateData(_) => tokens = 0,
             Token::ParenOpen | Token::BracketOpen | Token::BraceOpen => depth += 1,
             Token::ParenClose | Token::BracketClose | Token::BraceClose => {
-                depth = depth.saturating_sub(1)
+                depth = depth.saturating_sub(1);
             }
             Token::Ident("elif") => branches += 1,
             _ => {}

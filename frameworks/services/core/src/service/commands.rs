@@ -193,13 +193,13 @@ impl Service {
                 return Err(Error::NotStopped);
             }
             NodeAction::Start => {
-                self.plan_operation(Origin::Nodes, Operation::Start, force, is_selected)
+                self.plan_operation(Origin::Nodes, Operation::Start, force, is_selected);
             }
             NodeAction::Stop => {
-                self.plan_operation(Origin::Nodes, Operation::Stop, force, is_selected)
+                self.plan_operation(Origin::Nodes, Operation::Stop, force, is_selected);
             }
             NodeAction::Restart => {
-                self.plan_operation(Origin::Nodes, Operation::Restart, force, is_selected)
+                self.plan_operation(Origin::Nodes, Operation::Restart, force, is_selected);
             }
             NodeAction::Replace => {
                 let volumes = self.doomed.len()

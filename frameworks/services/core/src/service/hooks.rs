@@ -350,7 +350,7 @@ fn conclude(step: &mut Step, host: &str, outcome: Outcome, cx: &Context) {
             }
         }
         Outcome::Failed(reason) if !matches!(hook, Some(Hook::Gate | Hook::Removed)) => {
-            step.fail(format!("{source}: {reason}"))
+            step.fail(format!("{source}: {reason}"));
         }
         Outcome::Failed(reason) | Outcome::Interrupted(reason) => {
             step.retry_at_ns = cx.now.plus(RETRY_DELAY);

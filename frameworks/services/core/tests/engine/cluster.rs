@@ -327,7 +327,7 @@ impl Cluster {
                     agent.free = agent
                         .free
                         .convert(&ResourceOperation::from_proto(operation).unwrap().conversions())
-                        .unwrap()
+                        .unwrap();
                 }
             }
 

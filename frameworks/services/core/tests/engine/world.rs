@@ -284,13 +284,13 @@ impl World {
             (TaskStaging, "server" | "sidecar") => self.cluster.report(id, TaskRunning),
             (_, "sidecar") => {}
             (_, "server") if task.env["VERSION"] == CRASHING.to_string() => {
-                self.cluster.exit(id, 1, "bad setting")
+                self.cluster.exit(id, 1, "bad setting");
             }
             (_, "server")
                 if task.status.check_status.is_some()
                     || task.env["VERSION"] == BROKEN.to_string() => {}
             (_, "server") => {
-                self.cluster.check(id, if task.env["NODE_NAME"] == "data-0" { 10 } else { 0 })
+                self.cluster.check(id, if task.env["NODE_NAME"] == "data-0" { 10 } else { 0 });
             }
             (_, hook) => match self.exit_codes.get(hook) {
                 Some(code) => self.cluster.exit(id, *code, "not now"),
@@ -325,7 +325,7 @@ impl World {
                     }
                 }
                 Effect::Roles { suppressed, .. } => {
-                    self.cluster.is_suppressed = !suppressed.is_empty()
+                    self.cluster.is_suppressed = !suppressed.is_empty();
                 }
                 Effect::KeepNames(_) => {}
                 Effect::Name(name, ip) => {

@@ -35,7 +35,7 @@ impl WithheldAgents {
         if self.to_recheck.is_empty() {
             self.to_recheck = std::mem::take(&mut self.checked);
         } else {
-            self.to_recheck.extend(std::mem::take(&mut self.checked))
+            self.to_recheck.extend(std::mem::take(&mut self.checked));
         }
     }
 

@@ -194,9 +194,9 @@ impl AllocatorHarness {
             Event::Active { agent, active } if !self.agents.is_empty() => {
                 let id = &self.agents[agent % agents].0;
                 if *active {
-                    self.allocator.activate_agent(now, id)
+                    self.allocator.activate_agent(now, id);
                 } else {
-                    self.allocator.deactivate_agent(id)
+                    self.allocator.deactivate_agent(id);
                 }
             }
             Event::RemoveAgent(_) | Event::Resize { .. } | Event::Active { .. } => {}
@@ -230,7 +230,7 @@ impl AllocatorHarness {
                 self.allocator.set_weight(now, ROLES[*role], f64::from(*weight));
             }
             Event::Recover { allocation, all, refuse_ms } => {
-                self.recover(*allocation, *all, *refuse_ms)
+                self.recover(*allocation, *all, *refuse_ms);
             }
             Event::ConvertAllocated { allocation, unreserve } if !self.allocations.is_empty() => {
                 self.convert_allocated(allocation % self.allocations.len(), *unreserve);

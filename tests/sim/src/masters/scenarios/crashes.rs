@@ -204,9 +204,9 @@ fn member_catches_up_after_power_loss_in_any_snapshot_write() {
             disk.lose_power(kept);
             interrupted += 1;
             if world.applied_on_disk(3) == applied {
-                old += 1
+                old += 1;
             } else {
-                new += 1
+                new += 1;
             }
             world.settle();
 
