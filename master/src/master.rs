@@ -162,7 +162,7 @@ async fn start_and_serve(
     // is safe, because this function returns if `shutdown` completes here.
     tokio::select! {
         biased;
-        () = access.wait_until_ready(&flags) => {}
+        () = access.finish_loading(&flags) => {}
         () = &mut shutdown => return Ok(()),
     }
 
@@ -312,8 +312,8 @@ fn register_in_zookeeper(
     )))
 }
 
-/// Calls `ready` now if this master has peers. Otherwise the returned callback, which is for the
-/// start of each leadership, calls `ready` the first time.
+/// Calls `ready` now if this master has peers. A single master is ready once it leads, and reports
+/// that through the returned callback.
 fn announce_readiness<F: FnOnce(SocketAddr)>(
     node: &NodeIdentity,
     replica: &Replica,

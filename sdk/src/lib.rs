@@ -17,7 +17,7 @@
 //!     match events.next().await? {
 //!         Event::Offers(offers) => {
 //!             for offer in &offers {
-//!                 let placed = OfferCapacity::of(offer).fit(&task).filter(|_| !launched);
+//!                 let placed = if launched { None } else { OfferCapacity::of(offer).fit(&task) };
 //!                 launched |= placed.is_some();
 //!                 // Without a task, this declines the offer.
 //!                 calls.launch(offer, placed.into_iter().collect()).await?;

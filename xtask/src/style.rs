@@ -93,7 +93,7 @@ fn check_line(line: &str, following: &[&str]) -> Option<Violation> {
 
     if has_for_each || code.contains(".try_for_each(") {
         Some(Violation::ForEach)
-    } else if code.contains(".filter(|_|") {
+    } else if code.contains(".filter(|_|") || code.contains(".filter(move |_|") {
         Some(Violation::FilterAsCondition)
     } else if assigns_tuple(&code, following) {
         Some(Violation::TupleAssignment)

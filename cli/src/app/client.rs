@@ -39,8 +39,8 @@ impl Client {
         Client::new(global, SchedulerKind::APPS, flag.scheduler).await
     }
 
-    /// Sends a request that is answered with a plan.
-    pub(super) async fn plan(
+    /// Sends a change, and returns its plan.
+    pub(super) async fn submit(
         &self,
         path: &str,
         request: impl Serialize,

@@ -157,7 +157,7 @@ async fn check(
     request: Apply,
     translation: &mut Translation,
 ) -> Result<Plan, Failure> {
-    let outcome = client.plan(&format!("{PREFIX}/apply"), request).await;
+    let outcome = client.submit(&format!("{PREFIX}/apply"), request).await;
     if let Err(RequestError::Refused(_, refusal)) = &outcome {
         for detail in &refusal.details {
             translation.add_error(detail);

@@ -75,7 +75,7 @@ pub(super) async fn request(
     body: impl Serialize,
     flags: &DeployFlags,
 ) -> Result<(), Failure> {
-    let plan = client.plan(path, body).await?;
+    let plan = client.submit(path, body).await?;
     let effects = plan.effects.iter().map(|effect| format!("{effect}\n"));
     show::print(
         client,

@@ -358,15 +358,8 @@ impl<S> Daemon<S> {
 
 /// Creates the data directory if necessary and returns its absolute path.
 fn data_directory(directory: Option<PathBuf>) -> Result<PathBuf, Failure> {
-    let directory = match directory {
-        Some(directory) => directory,
-        None if is_rootless()
-            && let Some(own) = rootless::data_directory() =>
-        {
-            own
-        }
-        None => "/var/lib/mezzo/dev".into(),
-    };
+    let default = if is_rootless() { rootless::data_directory() } else { None };
+    let directory = directory.or(default).unwrap_or_else(|| "/var/lib/mezzo/dev".into());
 
     let create = if is_rootless() { rootless::create_private } else { create_owner_writable };
     protected_directory(&directory, create).map_err(|error| {
@@ -484,7 +477,7 @@ async fn bind_scheduler(
     identity: IdentityFlags,
 ) -> Result<Server, Failure> {
     // After a crash, the next `mezzo dev` waits until the lease has expired.
-    let defaults = SchedulerFlags::try_parse_from(["marathon", "--lease-timeout=2secs"])
+    let defaults = SchedulerFlags::try_parse_from(["app-scheduler", "--lease-timeout=2secs"])
         .map_err(|error| Failure::from_error("invalid flags for the app scheduler", &error))?;
 
     let flags = mezzo_apps::Flags {

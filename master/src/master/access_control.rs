@@ -38,7 +38,7 @@ impl AccessControl {
 
     /// Waits for the first ACLs, adds the cluster's users to them, and waits for a valid
     /// certificate.
-    pub(super) async fn wait_until_ready(&mut self, flags: &Flags) {
+    pub(super) async fn finish_loading(&mut self, flags: &Flags) {
         if let Some(AclsFlag::Authorizer(socket)) = &flags.access.acls {
             // Wait for the authorizer's first ACLs before listening. Frameworks retry a failed
             // connection, but would give up if they were denied.

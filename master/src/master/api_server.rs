@@ -89,7 +89,7 @@ fn connection_limits(flags: &Flags) -> (Limits, ConnectionLimiter) {
     (limits, limiter)
 }
 
-/// Adds all middleware. A request passes the layer that was added last first.
+/// Adds all middleware. The last layer is the outermost.
 fn add_middleware(
     router: Router,
     flags: &Flags,

@@ -128,7 +128,15 @@ pub(super) fn prepare(
 
     let visible_path = if image.is_some() { Path::new(SANDBOX_IN_IMAGE) } else { &sandbox.path };
     secret_files::link(request, &sandbox, visible_path, owner).map_err(invalid_task)?;
-    add_environment(config, spec, launch, &user, visible_path, &mut plan, cancellation)?;
+    add_environment_and_secrets(
+        config,
+        spec,
+        launch,
+        &user,
+        visible_path,
+        &mut plan,
+        cancellation,
+    )?;
 
     if !spec.uris().is_empty() {
         let shared = fetch::fetch(services, spec, &user, &sandbox.path, cancellation)?;
@@ -200,7 +208,7 @@ fn configure_process(
 
 /// Adds the environment variables and the secret files to `plan`. The container sees its sandbox at
 /// `visible_path`.
-fn add_environment(
+fn add_environment_and_secrets(
     config: &ContainerizerConfig,
     spec: &ContainerSpec,
     launch: &ValidatedLaunch,

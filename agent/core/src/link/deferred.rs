@@ -174,7 +174,9 @@ fn task_to_kill(message: &MasterToAgent) -> Option<TaskKey> {
 }
 
 /// Returns the roles whose reservations or volumes a message changes.
-fn changed_roles(dependencies: &Dependencies) -> impl Iterator<Item = &String> {
-    let is_operation = matches!(dependencies.usage, ResourceUse::Operation { .. });
-    dependencies.roles.iter().filter(move |_| is_operation)
+fn changed_roles(dependencies: &Dependencies) -> Vec<&String> {
+    match dependencies.usage {
+        ResourceUse::Operation { .. } => dependencies.roles.iter().collect(),
+        _ => Vec::new(),
+    }
 }

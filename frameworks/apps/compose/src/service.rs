@@ -55,8 +55,8 @@ pub(crate) fn translate<'a>(
     node: &'a Node<'a>,
     output: &'a mut Translation,
 ) {
-    // Without these empty fields, the scheduler would keep the stored `mezzo`, and add a default
-    // port.
+    // The empty aliases make the JSON contain `mezzo`; otherwise the scheduler would keep the
+    // stored settings. The empty lists of ports prevent a default port.
     let mut definition = AppDefinition::new(id.clone());
     definition.mezzo.aliases = Some(BTreeSet::new());
     definition.port_definitions = Patch::Set(Vec::new());

@@ -15,6 +15,7 @@
 //! | `roles` | Roles for which the master sends offers, and their demands |
 //! | `quota` | None; finds the limit that blocks a launch |
 //! | `agents` | Instances by agent, and drains |
+//! | `missing_agents` | Agents whose return ends an outage |
 //! | `volume_writers` | Instances by the external volumes to which they write |
 //! | `kills` | Tasks that must end |
 //! | `volume_deletions` | Volumes that must be destroyed |

@@ -14,7 +14,7 @@ use crate::{Effect, calls};
 /// and one REVIVE.
 #[derive(Default)]
 pub(crate) struct Roles {
-    /// Number of apps and releases that wait for offers, by role.
+    /// Number of apps and volume deletions that wait for offers, by role.
     waiting: BTreeMap<String, usize>,
     /// The framework's roles. Empty until they are sent in this subscription.
     subscribed: BTreeSet<String>,

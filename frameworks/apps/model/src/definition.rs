@@ -23,8 +23,8 @@ use crate::{
 
 /// The fields of an [`App`](crate::App) that a request sets. The scheduler validates them.
 ///
-/// The JSON omits each field that is `None`, empty or [`Patch::Keep`]. Such a field gets the
-/// scheduler's default in a new app, and keeps its stored value in an update.
+/// The JSON omits each field that equals its `Default`, such as `None` or [`Patch::Keep`]. Such a
+/// field gets the scheduler's default in a new app, and keeps its stored value in an update.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct AppDefinition {
@@ -41,7 +41,8 @@ pub struct AppDefinition {
     pub env: BTreeMap<String, EnvValue>,
     #[serde(skip_serializing_if = "is_default")]
     pub labels: Labels,
-    /// The entries in the user's order. The last entry with a key counts.
+    /// The entries in the user's order, which messages about them follow. The last entry with a key
+    /// counts.
     #[serde(serialize_with = "as_object", skip_serializing_if = "is_default")]
     pub secrets: Vec<(String, Secret)>,
     #[serde(skip_serializing_if = "is_default")]

@@ -6,8 +6,25 @@ use crate::{DeploymentPlan, Detail, api, routing};
 
 /// Stands for [`crate::RouteProtocol`], whose crate does not derive `TS`.
 #[derive(ts_rs::TS)]
-#[ts(type = r#""http" | "https" | "grpc" | "tcp""#)]
-pub(crate) struct RouteProtocol;
+#[ts(rename_all = "camelCase")]
+pub(crate) enum RouteProtocol {
+    Http,
+    Https,
+    Grpc,
+    Tcp,
+}
+
+/// Fails to compile when the two types differ.
+impl From<crate::RouteProtocol> for RouteProtocol {
+    fn from(protocol: crate::RouteProtocol) -> Self {
+        match protocol {
+            crate::RouteProtocol::Http => Self::Http,
+            crate::RouteProtocol::Https => Self::Https,
+            crate::RouteProtocol::Grpc => Self::Grpc,
+            crate::RouteProtocol::Tcp => Self::Tcp,
+        }
+    }
+}
 
 #[test]
 fn generated_file_is_current() {

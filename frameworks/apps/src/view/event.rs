@@ -214,7 +214,7 @@ impl Notification {
         }
     }
 
-    /// Returns the subscribers that may receive the event.
+    /// Returns the scope that a subscriber must be allowed to view.
     pub(crate) fn audience(&self) -> Audience {
         match self {
             Self::ApiPost { app_id: id, .. }

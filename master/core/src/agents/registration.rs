@@ -62,7 +62,7 @@ impl Master {
         mut register: Register,
     ) -> Result<(), Refusal> {
         let applicant = self.check_registration(now, link, peer, principal, &mut register)?;
-        if self.turn_away(now, &applicant, &register)? {
+        if self.answer_early(now, &applicant, &register)? {
             return Ok(());
         }
 
@@ -71,7 +71,7 @@ impl Master {
         self.answer_registration(link, &admission.id, &register, reconciliation);
 
         self.put_into_service(now, &admission.id, &register);
-        self.replace_predecessor(now, admission, &register);
+        self.record_address(now, admission, &register);
         Ok(())
     }
 
@@ -124,7 +124,7 @@ impl Master {
     ///
     /// # Errors
     /// The claimed id belongs to an agent of another principal.
-    fn turn_away(
+    fn answer_early(
         &mut self,
         now: Now,
         applicant: &Applicant,
@@ -311,9 +311,9 @@ impl Master {
         self.queue_task_list_request(id);
     }
 
-    /// Assigns the agent its address. A new agent becomes the successor of the agent that it
-    /// replaces on its machine.
-    fn replace_predecessor(&mut self, now: Now, admission: Admission, register: &Register) {
+    /// Records the address at which the agent registered. A new agent becomes the successor of the
+    /// agent that it replaces on its machine.
+    fn record_address(&mut self, now: Now, admission: Admission, register: &Register) {
         let Admission { id, is_new, .. } = admission;
         let displaced = self.agents.claim_address(&id);
         if is_new
