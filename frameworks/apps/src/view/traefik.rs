@@ -7,8 +7,6 @@ use mezzo_apps_model::{RouteKey, RouteProtocol};
 use mezzo_router_protocol::{Endpoints, Rule};
 use serde::Serialize;
 
-use crate::json::Object;
-
 const REDIRECT: &str = "redirect-to-https";
 
 /// The response of `/mezzo/v1/traefik`.
@@ -23,11 +21,11 @@ impl<'a> TraefikConfig<'a> {
     /// Returns the configuration for `apps`. `resolver` names the resolver of Traefik that orders
     /// certificates.
     pub(crate) fn new(apps: impl Iterator<Item = Endpoints>, resolver: Option<&'a str>) -> Self {
-        let mut config = Self { http: Sections::new(), tcp: None };
+        let mut config = Self { http: Sections::default(), tcp: None };
 
         // Traefik ignores an empty configuration, so this entry also lets it drop the last route.
         let redirect_scheme = RedirectScheme { scheme: "https", permanent: true };
-        config.http.add(REDIRECT, Entry::Middleware { redirect_scheme });
+        config.http.middlewares.insert(REDIRECT.to_owned(), Middleware { redirect_scheme });
 
         for rule in merge(apps) {
             match &rule.key {
@@ -48,7 +46,9 @@ impl<'a> TraefikConfig<'a> {
         if let Some(timeout) = rule.timeout {
             let response_header_timeout = format!("{}ms", timeout.0.as_millis());
             let forwarding_timeouts = ForwardingTimeouts { response_header_timeout };
-            self.http.add(&name, Entry::ServersTransport { forwarding_timeouts });
+            self.http
+                .servers_transports
+                .insert(name.clone(), ServersTransport { forwarding_timeouts });
             servers_transport = Some(name.clone());
         }
 
@@ -59,7 +59,7 @@ impl<'a> TraefikConfig<'a> {
             servers: urls.map(Server::Url).collect(),
             servers_transport,
         };
-        self.http.add(&name, Entry::Service { load_balancer });
+        self.http.services.insert(name, Service { load_balancer });
     }
 
     /// Adds a route to both entry points, so that a path leads to the same app with and without
@@ -71,65 +71,54 @@ impl<'a> TraefikConfig<'a> {
         if rule.protocol == RouteProtocol::Https {
             plain.middlewares.push(REDIRECT);
         }
-        self.http.add(&name, Entry::Router(plain));
+        self.http.routers.insert(name.clone(), plain);
 
         let mut secure = Router::new("websecure", condition, &name);
         let cert_resolver = if rule.protocol.uses_tls() { resolver } else { None };
         secure.tls = Some(Tls { cert_resolver });
-        self.http.add(&format!("tls:{name}"), Entry::Router(secure));
+        self.http.routers.insert(format!("tls:{name}"), secure);
     }
 
     fn add_tcp(&mut self, port: u16, backends: Vec<String>) {
         let name = format!("tcp-{port}");
         let servers = backends.into_iter().map(Server::Address).collect();
 
-        let tcp = self.tcp.get_or_insert_with(Sections::new);
-        tcp.add(&name, Entry::Router(Router::new(&name, "HostSNI(`*`)", &name)));
-        tcp.add(&name, Entry::Service { load_balancer: LoadBalancer::Tcp { servers } });
+        let tcp = self.tcp.get_or_insert_default();
+        tcp.routers.insert(name.clone(), Router::new(&name, "HostSNI(`*`)", &name));
+        tcp.services.insert(name, Service { load_balancer: LoadBalancer::Tcp { servers } });
     }
 }
 
-/// The entries for one protocol, by section and name.
+/// The entries for one protocol, by name. The types have the names of Traefik's manual.
+#[derive(Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Sections<'a> {
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    middlewares: BTreeMap<String, Middleware>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    servers_transports: BTreeMap<String, ServersTransport>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    services: BTreeMap<String, Service>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    routers: BTreeMap<String, Router<'a>>,
+}
+
 #[derive(Serialize)]
-struct Sections<'a>(Object<&'static str, Object<String, Entry<'a>>>);
-
-impl<'a> Sections<'a> {
-    fn new() -> Self {
-        Self(Object(Vec::new()))
-    }
-
-    /// Adds an entry to its section, and creates the section if necessary.
-    fn add(&mut self, name: &str, entry: Entry<'a>) {
-        let Self(Object(sections)) = self;
-        let section = entry.section();
-        let named = (name.to_owned(), entry);
-
-        match sections.iter_mut().find(|(key, _)| *key == section) {
-            Some((_, Object(entries))) => entries.push(named),
-            None => sections.push((section, Object(vec![named]))),
-        }
-    }
+#[serde(rename_all = "camelCase")]
+struct Middleware {
+    redirect_scheme: RedirectScheme,
 }
 
-/// An item of the configuration. The variants and their types have the names of Traefik's manual.
 #[derive(Serialize)]
-#[serde(untagged, rename_all_fields = "camelCase")]
-enum Entry<'a> {
-    Middleware { redirect_scheme: RedirectScheme },
-    Router(Router<'a>),
-    ServersTransport { forwarding_timeouts: ForwardingTimeouts },
-    Service { load_balancer: LoadBalancer },
+#[serde(rename_all = "camelCase")]
+struct ServersTransport {
+    forwarding_timeouts: ForwardingTimeouts,
 }
 
-impl Entry<'_> {
-    fn section(&self) -> &'static str {
-        match self {
-            Self::Middleware { .. } => "middlewares",
-            Self::Router(_) => "routers",
-            Self::ServersTransport { .. } => "serversTransports",
-            Self::Service { .. } => "services",
-        }
-    }
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Service {
+    load_balancer: LoadBalancer,
 }
 
 #[derive(Serialize)]
