@@ -54,7 +54,8 @@ struct Event {
     task_status: Option<String>,
     host: Option<String>,
     alive: bool,
-    message: Option<String>,
+    /// A text, or the bytes of a framework message.
+    message: Value,
     reason: Option<String>,
 }
 
@@ -120,7 +121,8 @@ impl Event {
             EventType::Other => return None,
         };
 
-        match non_empty(&self.message).or(non_empty(&self.reason)) {
+        let message = self.message.as_str().filter(|text| !text.is_empty());
+        match message.or(non_empty(&self.reason)) {
             Some(cause) => Some(format!("{sentence}: {cause}")),
             None => Some(sentence),
         }
@@ -129,4 +131,28 @@ impl Event {
 
 fn non_empty(field: &Option<String>) -> Option<&str> {
     field.as_deref().filter(|text| !text.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn finds_the_app_in_each_shape_of_event() {
+        let plan = |action| json!({ "plan": { "steps": [{ "actions": [action] }] } });
+
+        for json in [
+            json!({ "appId": "/a", "message": "exited" }),
+            json!({ "appId": "/a", "message": [1, 2] }),
+            json!({ "runSpecId": "/a", "eventType": "event_of_a_later_release" }),
+            json!({ "appDefinition": { "id": "/a" } }),
+            plan(json!({ "app": "/a" })),
+            plan(json!({ "pod": "/a" })),
+        ] {
+            let event = Event::deserialize(&json).unwrap();
+            assert_eq!(event.apps(), ["/a".parse().unwrap()].into(), "{json}");
+        }
+    }
 }

@@ -5,6 +5,8 @@ mod autoscale;
 mod container;
 mod draft;
 mod files;
+#[cfg(test)]
+mod fixture;
 mod job;
 mod network;
 mod ports;

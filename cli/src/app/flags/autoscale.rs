@@ -107,3 +107,20 @@ fn parse_target(text: &str) -> Result<(LoadMetric, f64), &'static str> {
     let target = LoadMetric::ALL.into_iter().find_map(parse);
     target.ok_or("use the form cpu=70%, concurrency=10 or run-queue-delay=20%")
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::app::flags::fixture::define;
+
+    #[test]
+    fn new_bounds_keep_the_removal_of_another_setting() {
+        let line = "--image a --autoscale 1-2 --target cpu=70% --scale-down-after 1m";
+        let old = define(None, line).unwrap();
+
+        let line = "--autoscale 1-3 --unset mezzo.autoscale.scaleDownAfter";
+        let new = define(Some(old), line).unwrap();
+
+        let expected = define(None, "--image a --autoscale 1-3 --target cpu=70%").unwrap();
+        assert_eq!(new.mezzo.autoscale, expected.mezzo.autoscale);
+    }
+}

@@ -228,6 +228,11 @@ mod tests {
     }
 
     #[test]
+    fn refuses_to_unset_the_id() {
+        assert!(update(json!({ "id": "/a" })).unset(&["id".to_owned()]).is_err());
+    }
+
+    #[test]
     fn flags_do_not_build_on_unset_fields() {
         let stored = json!({
             "container": {

@@ -86,45 +86,9 @@ fn join(name: &str, draft: &mut Draft) {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser as _;
-    use mezzo_apps_model::api::ApplyMode;
-    use mezzo_apps_model::{App, AppDefinition, Parser, Settings};
     use serde_json::{Value, json};
 
-    use super::*;
-    use crate::app::flags::{ServiceFlags, TaskFlags};
-
-    #[derive(clap::Parser)]
-    struct Flags {
-        #[command(flatten)]
-        task: TaskFlags,
-        #[command(flatten)]
-        network: NetworkFlags,
-        #[command(flatten)]
-        service: ServiceFlags,
-    }
-
-    /// Returns the app that the flags produce where the cluster network is on, or `None` if they
-    /// are refused.
-    fn define(old: Option<App>, line: &str) -> Option<App> {
-        let flags = Flags::parse_from(["app"].into_iter().chain(line.split(' ')));
-        let (mut draft, mode) = match &old {
-            Some(old) => (Draft::update(old.clone()), ApplyMode::Update),
-            None => {
-                let mut definition = AppDefinition::new("/a".parse().unwrap());
-                definition.port_definitions = Patch::Set(Vec::new());
-                (Draft::new(definition), ApplyMode::Create)
-            }
-        };
-
-        flags.task.write(&mut draft).ok()?;
-        flags.network.write(&mut draft);
-        draft.defaults_to_cluster = draft.prefers_cluster_network();
-        flags.service.write(&mut draft);
-        flags.network.check_update(&draft).ok()?;
-
-        Parser::new(&Settings::default(), &old).apply(draft.into_json(), mode).ok()?.apps.pop()
-    }
+    use crate::app::flags::fixture::define;
 
     #[test]
     fn image_joins_the_cluster_network_and_publishes_only_on_request() {

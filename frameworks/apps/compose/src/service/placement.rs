@@ -48,7 +48,8 @@ fn constraint(item: &Node<'_>) -> Option<(String, Operator)> {
         (key, true, value) => Some((field(key, item)?, Operator::Is(value.to_owned()))),
         (key, false, value) => match Pattern::new(&literal_pattern(value)) {
             Ok(pattern) => Some((field(key, item)?, Operator::Unlike(pattern))),
-            Err(error) => item.fail(error),
+            // An escaped text can fail only by its size.
+            Err(_) => item.fail("has a value that is too long; shorten the value"),
         },
     }
 }
