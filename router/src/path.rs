@@ -7,15 +7,14 @@ use percent_encoding::percent_decode_str;
 
 use crate::error::ProxyError;
 
-/// Returns `host/segment/segment`, decoded and without empty segments.
+/// Returns `host/segment/segment`, decoded and without empty segments. `host` must be normalized.
 ///
 /// Refuses everything that some server reads as a dot segment, because such a path could leave its
 /// route's prefix. Servers on Windows take `\` for `/`, and Java's servers ignore the parameters
 /// after a `;`.
-pub(crate) fn lookup_key(host: &str, path: &str) -> Result<Vec<u8>, ProxyError> {
-    let mut key = Vec::with_capacity(host.len() + path.len());
-    key.extend_from_slice(host.trim_end_matches('.').as_bytes());
-    key.make_ascii_lowercase();
+pub(crate) fn lookup_key(host: String, path: &str) -> Result<Vec<u8>, ProxyError> {
+    let mut key = host.into_bytes();
+    key.reserve(path.len());
 
     for segment in Cow::from(percent_decode_str(path)).split(|byte| matches!(byte, b'/' | b'\\')) {
         match segment.split(|byte| *byte == b';').next().unwrap_or_default() {
@@ -45,10 +44,10 @@ mod tests {
         for path in
             ["/..", "/a/./b", "/a/%2e%2E/b", "/a/.%2e", "/a%2f..%2fb", "/a/..%5cb", "/a/..;x/b"]
         {
-            assert!(lookup_key("web", path).is_err(), "{path}");
+            assert!(lookup_key("web".to_owned(), path).is_err(), "{path}");
         }
         for path in ["/...", "/.well-known/a..b", "/100%", "/%2", "/%zz", "/%ff", "*"] {
-            assert!(lookup_key("web", path).is_ok(), "{path}");
+            assert!(lookup_key("web".to_owned(), path).is_ok(), "{path}");
         }
     }
 }

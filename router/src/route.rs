@@ -76,8 +76,8 @@ impl RouteKey {
         if !host.parse::<Authority>().is_ok_and(|parsed| normalize_host(parsed.host()) == *host) {
             return Err(InvalidRoute::Host(host.clone()));
         }
-        let is_normal =
-            path::lookup_key(host, path).is_ok_and(|key| key == self.to_string().as_bytes());
+        let is_normal = path::lookup_key(host.clone(), path)
+            .is_ok_and(|key| key == self.to_string().as_bytes());
         if !is_normal || path.contains(['?', '#']) {
             return Err(InvalidRoute::Path(path.clone()));
         }

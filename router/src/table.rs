@@ -1,16 +1,18 @@
 //! The routes, and their age.
 
+mod index;
+
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use foldhash::HashMap;
 use http::uri::Authority;
 use parking_lot::{Mutex, RwLock};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
+use self::index::Index;
 use crate::activity::{ActiveRoutes, Tracking};
 use crate::backend::{Backend, Probes};
 use crate::balancer::Balancer;
@@ -19,7 +21,7 @@ use crate::error::ProxyError;
 use crate::hold::Queue;
 use crate::limits::FOREVER;
 use crate::statistics::Counters;
-use crate::{InvalidRoute, Route, RouteKey, Statistics, path};
+use crate::{InvalidRoute, Route, RouteKey, Statistics};
 
 #[derive(Debug)]
 pub(crate) struct Table {
@@ -30,14 +32,6 @@ pub(crate) struct Table {
     confirmed_at: watch::Sender<Instant>,
     probes: Arc<Probes>,
     pub(crate) active: ActiveRoutes,
-}
-
-#[derive(Debug, Default)]
-struct Index {
-    /// The routes by the text of their keys.
-    routes: HashMap<Vec<u8>, Arc<Entry>>,
-    /// Length of the longest key so far. It bounds the work for a path with thousands of segments.
-    key_bytes_max: usize,
 }
 
 #[derive(Debug, Default)]
@@ -105,16 +99,13 @@ impl Table {
         };
         entry.queue.update(on_demand, || entry.balancer.replace(addresses, new_backend));
 
-        let text = key.to_string().into_bytes();
-        let mut index = self.index.write();
-        index.key_bytes_max = index.key_bytes_max.max(text.len());
-        index.routes.insert(text, Arc::new(entry));
+        self.index.write().insert(Arc::new(entry));
         Ok(())
     }
 
     pub(crate) fn remove(&self, key: &RouteKey) {
         let _changes = self.changes.lock();
-        let removed = self.index.write().routes.remove(key.to_string().as_bytes());
+        let removed = self.index.write().remove(key);
         if let Some(entry) = removed {
             // A request that has already found the route must not reach a backend that counts as
             // idle.
@@ -124,26 +115,12 @@ impl Table {
     }
 
     pub(crate) fn get(&self, key: &RouteKey) -> Option<Arc<Entry>> {
-        self.index.read().routes.get(key.to_string().as_bytes()).cloned()
+        self.index.read().get(key).cloned()
     }
 
     /// Returns the route of a request.
     pub(crate) fn find(&self, host: &str, path: &str) -> Result<Arc<Entry>, ProxyError> {
-        let key = path::lookup_key(host, path)?;
-        let index = self.index.read();
-        let mut prefixes =
-            path::prefixes(&key).filter(|prefix| prefix.len() <= index.key_bytes_max);
-        let route =
-            prefixes.find_map(|prefix| index.routes.get(prefix)).ok_or(ProxyError::NoRoute)?;
-
-        // URL parsers read `//api/admin` as the path `/admin` of a host `api`, which is outside of
-        // the route `/api`.
-        if matches!(path.as_bytes(), [b'/', b'/' | b'\\', ..])
-            && matches!(&route.key, RouteKey::Http { path, .. } if path != "/")
-        {
-            return Err(ProxyError::DoubleSlash);
-        }
-        Ok(Arc::clone(route))
+        self.index.read().find(host, path).cloned()
     }
 
     pub(crate) fn endpoint(&self, address: &Authority) -> Option<Arc<Endpoint>> {
@@ -154,7 +131,7 @@ impl Table {
         // A waiting writer of the index would block all requests during the scan.
         let _changes = self.changes.lock();
         let index = self.index.read();
-        let used = index.routes.values().filter(|entry| entry.counters.requests() > 0);
+        let used = index.entries().filter(|entry| entry.counters.requests() > 0);
         used.map(|entry| (entry.key.clone(), entry.counters.read())).collect()
     }
 
@@ -180,8 +157,7 @@ impl Table {
             return;
         }
 
-        for backend in self.index.read().routes.values().flat_map(|entry| entry.balancer.backends())
-        {
+        for backend in self.index.read().entries().flat_map(|entry| entry.balancer.backends()) {
             backend.update(|health| health.set_stale(is_stale));
         }
         drop(changes);

@@ -51,6 +51,29 @@ async fn longest_prefix_of_whole_segments_wins() {
 }
 
 #[tokio::test]
+async fn refuses_dot_segments_only_while_the_host_has_a_path_route() {
+    let (router, address) = start(Limits::default());
+    set(&router, "other/api", [""; 0]);
+
+    for path in ["/bucket/./a", "/files/docs%2f..%2fa/raw"] {
+        let backend = new_backend(&router).await;
+        for route in ["web/api", "web/api", "web/admin"] {
+            set(&router, route, [""; 0]);
+        }
+
+        // An update, or a repeated removal, must not change the count of the routes.
+        router.remove(&key("web/api"));
+        router.remove(&key("web/api"));
+        assert_eq!(Wire::open(address, &get(path, "")).await.status().await, 400, "{path}");
+
+        router.remove(&key("web/admin"));
+        let _client = Wire::open(address, &get(path, "")).await;
+        let (_, head) = answer(&backend, OK).await;
+        assert!(head.starts_with(&format!("get {path} http/1.1")), "{head}");
+    }
+}
+
+#[tokio::test]
 async fn redirects_everything_but_known_challenges() {
     let challenges = Challenges::new(|host, token| {
         Box::pin(std::future::ready((token == "known").then(|| format!("proof of {host}"))))
