@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use http::header::{FORWARDED, HeaderMap, HeaderName, HeaderValue};
 
 use crate::client::Client;
+use crate::header_names::remove_forged;
 use crate::headers::{elements, join};
 
 static FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
@@ -67,24 +68,6 @@ pub(crate) fn describe_client(
         .entry(&PORT)
         .or_insert(port.map_or(HeaderValue::from_static(default_port), HeaderValue::from));
     headers.entry(&PROTO).or_insert(HeaderValue::from_static(scheme));
-}
-
-/// Removes the headers that the sender may not set.
-pub(crate) fn remove_forged(headers: &mut HeaderMap, is_trusted: bool) {
-    let forged = headers.keys().filter(|name| is_forged(name.as_str(), is_trusted));
-    for name in Vec::from_iter(forged.cloned()) {
-        headers.remove(name);
-    }
-}
-
-fn is_forged(name: &str, is_trusted: bool) -> bool {
-    // CGI and WSGI do not distinguish `_` from `-`, and a trusted proxy passes such a name on
-    // unchecked.
-    if name.contains('_') {
-        describes_client(&name.replace('_', "-"))
-    } else {
-        describes_client(name) && !is_trusted
-    }
 }
 
 /// Returns whether backends expect a header to come from their proxy.

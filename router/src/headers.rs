@@ -17,7 +17,19 @@ pub(crate) fn authority(request: &Parts) -> Option<Authority> {
         (None, Some(host), None) => Authority::try_from(host.as_bytes()).ok()?,
         _ => return None,
     };
-    (!authority.as_str().contains('@')).then_some(authority)
+    is_host_and_port(&authority).then_some(authority)
+}
+
+/// Returns false if anything but a port accompanies the host. Apps build links from the whole text.
+fn is_host_and_port(authority: &Authority) -> bool {
+    let Some(rest) = authority.as_str().strip_prefix(authority.host()) else { return false };
+
+    match rest.strip_prefix(':') {
+        None => rest.is_empty(),
+        // An empty port stands for the default (RFC 3986, section 3.2.3).
+        Some("") => true,
+        Some(port) => !port.starts_with('+') && port.parse::<u16>().is_ok(),
+    }
 }
 
 /// Returns whether a message asks for, or confirms, an upgrade to WebSocket. Other upgrades are not
@@ -122,7 +134,7 @@ fn has_element(headers: &HeaderMap, name: &HeaderName, wanted: &str) -> bool {
 }
 
 /// Returns whether a header describes one connection, even if `Connection` does not list it.
-fn is_hop_by_hop(name: &str) -> bool {
+pub(crate) fn is_hop_by_hop(name: &str) -> bool {
     matches!(
         name,
         "connection"

@@ -20,7 +20,7 @@
 //! | `listener`, `admission`, `shares`, `worker` | accepting connections, and the threads that serve them |
 //! | `client`, `http1`, `http2`, `tunnel` | the lifetime of a client's connection, by protocol |
 //! | `proxy`, `attempts`, `hold`, `error` | forwarding, repeating, holding and refusing one request |
-//! | `headers`, `forwarded` | the headers that a proxy removes and adds |
+//! | `headers`, `header_names`, `forwarded` | the headers that a proxy removes and adds |
 //! | `transfer`, `upload`, `download` | the progress of a request, its body, and the response's body |
 //! | `dial`, `connection`, `link`, `pool` | the race for a connection to a backend, its use, its protocol, its reuse |
 //! | `record`, `statistics`, `access_log` | counting and logging requests |
@@ -46,6 +46,7 @@ mod download;
 mod endpoint;
 mod error;
 mod forwarded;
+mod header_names;
 mod headers;
 mod health;
 mod hold;

@@ -17,7 +17,7 @@ use tokio::task::spawn_local;
 use tokio::time::timeout;
 
 use crate::error::ProxyError;
-use crate::forwarded;
+use crate::header_names;
 use crate::limits::{CONTINUE_TIMEOUT, LINGER_SILENCE, LINGER_TIMEOUT};
 use crate::transfer::{Transfer, UploadState};
 
@@ -98,7 +98,7 @@ impl Body for Upload {
             && let Some(trailers) = frame.trailers_mut()
         {
             // Some servers merge trailers into the headers, and proxies do not check trailers.
-            forwarded::remove_forged(trailers, false);
+            header_names::remove_forged(trailers, false);
         }
 
         let state = match &frame {

@@ -72,3 +72,49 @@ async fn trailers_cannot_describe_the_client() {
     let _client = Wire::open(address, request).await;
     assert_eq!(answer(&backend, "").await.0.head().await.unwrap(), "0\r\nsum: 1\r\n\r\n");
 }
+
+#[tokio::test]
+async fn refuses_anything_but_a_port_beside_the_host() {
+    let (router, address) = start(Limits::default());
+    set(&router, "web", [""; 0]);
+
+    for (host, status) in [
+        ("web:65535", 503),
+        ("web:", 503),
+        ("[::1]:80", 404),
+        ("web:evil.example", 400),
+        ("web:+80", 400),
+        ("web:65536", 400),
+        ("web:80@web", 400),
+        ("web@web", 400),
+        ("[::1]evil.example", 400),
+    ] {
+        for request in [
+            format!("GET / HTTP/1.1\r\nHost: {host}\r\n\r\n"),
+            format!("GET http://{host}/ HTTP/1.1\r\nHost: web\r\n\r\n"),
+        ] {
+            assert_eq!(Wire::open(address, &request).await.status().await, status, "{request}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn removes_headers_that_imitate_those_of_the_router() {
+    let (router, address) = start(Limits::default());
+
+    for (name, is_kept) in [
+        ("Transfer_Encoding", false),
+        ("Content.Length", false),
+        ("X.Forwarded.For", false),
+        ("X~Real_IP", false),
+        ("Proxy", false),
+        ("Api_Key", true),
+    ] {
+        let backend = new_backend(&router).await;
+        let request = format!("GET / HTTP/1.1\r\nHost: web\r\n{name}: marker\r\n\r\n");
+        let _client = Wire::open(address, &request).await;
+
+        let (_, head) = answer(&backend, OK).await;
+        assert_eq!(head.contains("marker"), is_kept, "{head}");
+    }
+}
