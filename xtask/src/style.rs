@@ -190,6 +190,7 @@ mod tests {
             ("let (a, b) = (\n    1,\n    2,\n);", Violation::TupleAssignment),
             ("let ((a, b), c) = (pair(), 3);", Violation::TupleAssignment),
             ("let task = task.filter(|_| is_ready);", Violation::FilterAsCondition),
+            ("roles.filter(move |_| is_ready)", Violation::FilterAsCondition),
             ("tasks.iter().try_for_each(stop)?;", Violation::ForEach),
         ] {
             assert_eq!(violations(source), [(1, violation)], "{source}");

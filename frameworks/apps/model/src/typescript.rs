@@ -14,7 +14,7 @@ pub(crate) enum RouteProtocol {
     Tcp,
 }
 
-/// Fails to compile when the two types differ.
+/// Fails to compile when [`crate::RouteProtocol`] gains or loses a variant.
 impl From<crate::RouteProtocol> for RouteProtocol {
     fn from(protocol: crate::RouteProtocol) -> Self {
         match protocol {

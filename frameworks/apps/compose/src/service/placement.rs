@@ -1,6 +1,6 @@
 //! Swarm's `deploy.placement`. The labels of nodes are the attributes of agents.
 
-use mezzo_toolkit::{Operator, Pattern};
+use mezzo_toolkit::{Operator, Pattern, PatternError};
 
 use super::{Service, push_unique};
 use crate::node::Node;
@@ -48,8 +48,10 @@ fn constraint(item: &Node<'_>) -> Option<(String, Operator)> {
         (key, true, value) => Some((field(key, item)?, Operator::Is(value.to_owned()))),
         (key, false, value) => match Pattern::new(&literal_pattern(value)) {
             Ok(pattern) => Some((field(key, item)?, Operator::Unlike(pattern))),
-            // An escaped text can fail only by its size.
-            Err(_) => item.fail("has a value that is too long; shorten the value"),
+            Err(PatternError::TooLarge) => {
+                item.fail("has a value that is too long; shorten the value")
+            }
+            Err(error) => item.fail(error),
         },
     }
 }
