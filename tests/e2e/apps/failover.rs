@@ -165,6 +165,10 @@ fn routes_and_names_serve_without_master() {
     let resolver = super::instances::Resolver::start(&fixture);
     wait("the name", || resolver.resolves("web.marathon.mesos").then_some(()));
 
+    // A round that is still publishing the resolver's name would wait for the master, and delay the
+    // disconnection. This request changes nothing, but is answered only in a later round.
+    fixture.expect(404, "DELETE", "/v2/apps/missing", &Value::Null);
+
     fixture.cluster.kill_master().expect("the master should exit");
     wait("the disconnection", || {
         fixture.get("/v2/info")["marathon_config"]["master"].is_null().then_some(())
