@@ -3,7 +3,7 @@
 //! - `agents`: the states of agents, held spares and blocked ports.
 //! - `cluster`: masters, resources, frameworks and tasks.
 //! - `https`: the certificates of routes.
-//! - `problems`: broken networks and nearly full disks of agents.
+//! - `problems`: broken networks, nearly full disks and unprotected ports of agents.
 //! - `releases`: masters and agents that an upgrade has not reached.
 //! - `routers`: silent routers, and failed routes.
 //! - `schedulers`: apps and services.

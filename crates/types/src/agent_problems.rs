@@ -1,4 +1,4 @@
-//! Faults of a machine that keep new tasks from starting or working there.
+//! Faults of a machine that keep new tasks from starting or working safely there.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -24,6 +24,8 @@ pub enum ProblemKind {
     Network(String),
     /// The network with this name has a fault, but should still get new tasks.
     DegradedNetwork(String),
+    /// A task can bind the ports that the agent offers to other tasks.
+    UnprotectedPorts,
 }
 
 impl ProblemKind {
@@ -33,7 +35,7 @@ impl ProblemKind {
             Self::Disk => true,
             Self::Network(name) if name == CLUSTER_NETWORK => network.joins_cluster(),
             Self::Network(name) => network.networks().iter().any(|joined| joined.name == *name),
-            Self::DegradedNetwork(_) => false,
+            Self::DegradedNetwork(_) | Self::UnprotectedPorts => false,
         }
     }
 }
@@ -44,6 +46,7 @@ impl fmt::Display for ProblemKind {
             Self::Disk => write!(f, "the disk is nearly full"),
             Self::Network(name) => write!(f, "the network '{name}' is broken"),
             Self::DegradedNetwork(name) => write!(f, "the network '{name}' is degraded"),
+            Self::UnprotectedPorts => write!(f, "the offered ports are not protected"),
         }
     }
 }
@@ -64,6 +67,7 @@ impl AgentProblems {
                 Kind::Disk => ProblemKind::Disk,
                 Kind::Network => ProblemKind::Network(network),
                 Kind::DegradedNetwork => ProblemKind::DegradedNetwork(network),
+                Kind::UnprotectedPorts => ProblemKind::UnprotectedPorts,
             };
             problems.set(kind, Some(&printable(problem.message(), MESSAGE_BYTES_MAX)));
         }
@@ -77,6 +81,7 @@ impl AgentProblems {
                 ProblemKind::Disk => (Kind::Disk, None),
                 ProblemKind::Network(name) => (Kind::Network, Some(name.clone())),
                 ProblemKind::DegradedNetwork(name) => (Kind::DegradedNetwork, Some(name.clone())),
+                ProblemKind::UnprotectedPorts => (Kind::UnprotectedPorts, None),
             };
             v1::AgentProblem { kind: Some(kind as i32), network, message: Some(message.to_owned()) }
         });

@@ -53,6 +53,10 @@ fn warning(kind: &ProblemKind, message: &str, hosts: &[&str]) -> Finding {
         ),
         ProblemKind::DegradedNetwork(_) => Check("networks")
             .warning(format!("{problem}, but new tasks are still placed there"), message),
+        ProblemKind::UnprotectedPorts => Check("task-ports").warning(
+            format!("{problem}, so a task can receive the traffic of other tasks there"),
+            message,
+        ),
     }
 }
 
