@@ -32,7 +32,8 @@ impl<K: Ord + Clone> Budget<K> {
     /// holder still gets its share.
     ///
     /// The total can thus exceed `max`. If a hundred holders arrive one after another and each
-    /// takes all it can get, they use about four times as much.
+    /// takes all it can get, they use about four times as much. For a capacity that must not be
+    /// exceeded, use [`Shares`](crate::Shares).
     pub fn shared(max: usize, max_per_holder: usize) -> Self {
         Budget { max, max_per_holder, total: 0, by_holder: BTreeMap::new() }
     }

@@ -1,10 +1,10 @@
-//! Limits without I/O: [`Budget`] for amounts, [`fits_share`] for a role's part of an amount, and
+//! Limits without I/O: [`Budget`] for amounts, [`Shares`] for a tenant's part of a capacity, and
 //! [`TokenBucket`] for rates. `mezzo-permits` limits concurrent work.
 
 mod budget;
-mod share;
+mod shares;
 mod token_bucket;
 
 pub use budget::Budget;
-pub use share::fits_share;
+pub use shares::{Excess, Shares, fits_share, share_of};
 pub use token_bucket::{Rate, TokenBucket};

@@ -79,7 +79,7 @@ pub struct Flags {
     #[arg(help_heading = "Apps")]
     pub local_port_min: u16,
 
-    /// Highest service port to assign. A top-level group may use half of the range.
+    /// Highest service port to assign. Each top-level group gets a share of the range.
     #[arg(long, alias = "local_port_max", value_name = "PORT", default_value_t = 20_000)]
     #[arg(help_heading = "Apps")]
     pub local_port_max: u16,

@@ -15,7 +15,7 @@
 //! | Delay launches after failures | [`Backoff`] |
 //! | Repeat kills and reconciliation until they are answered | [`Retries`], [`calls`] |
 //! | Follow a schedule | [`next_cron_time`] |
-//! | Refuse work that the master would refuse, or that would crowd out other tenants | [`master_limits`], [`Shares`] |
+//! | Refuse work that the master would refuse | [`master_limits`] |
 //!
 //! A scheduler wraps each offer in an [`OfferPool`], lets a [`Placement`] distribute the waiting
 //! instances over the pools, and answers each offer with [`OfferPool::into_operations`].
@@ -42,7 +42,6 @@ mod port_rotation;
 mod rejections;
 mod retries;
 mod selection;
-mod shares;
 mod stated_demands;
 mod statement;
 
@@ -63,6 +62,5 @@ pub use placement::{Crowding, Placement};
 pub use port_rotation::PortRotation;
 pub use rejections::{Rejection, Rejections};
 pub use retries::Retries;
-pub use shares::{Excess, Shares};
 pub use stated_demands::StatedDemands;
 pub use statement::Statement;

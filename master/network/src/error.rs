@@ -94,8 +94,8 @@ pub(crate) enum AddressProblem {
     #[error("all {0} stable addresses are assigned; remove unused apps or VIPs")]
     Exhausted(usize),
     #[error(
-        "a principal may use a quarter of the {capacity} {items}, and all frameworks other than the \
-         app scheduler half; remove unused names"
+        "the principal has used up its share: frameworks other than the app scheduler divide half \
+         of the {capacity} {items}; remove unused names"
     )]
     Share { items: &'static str, capacity: usize },
 }

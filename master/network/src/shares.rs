@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use mezzo_limits::Budget;
+use mezzo_limits::{Budget, share_of};
 use mezzo_master_state::ZoneOwner;
 use mezzo_proto::internal::v1::StableAddress;
 use mezzo_types::PRIMARY_ZONE;
@@ -14,8 +14,7 @@ use crate::error::AddressProblem;
 /// Number of backends that fit into an agent's map by default.
 const BACKEND_CAPACITY: usize = 1 << 18;
 
-/// The usage of each principal. A principal may have a quarter of a capacity, and all principals
-/// together half.
+/// The usage of each principal. The principals divide half of each capacity into shares.
 #[derive(Debug, Default)]
 pub(crate) struct Shares {
     addresses: Budget<String>,
@@ -74,8 +73,9 @@ impl Shares {
 }
 
 fn room(usage: &Budget<String>, owner: &ZoneOwner, capacity: usize) -> usize {
-    let own = (capacity / 4).saturating_sub(usage.usage(&owner.principal));
-    own.min((capacity / 2).saturating_sub(usage.total()))
+    let held = usage.usage(&owner.principal);
+    let available = (capacity / 2).saturating_sub(usage.total() - held);
+    share_of(available).saturating_sub(held)
 }
 
 #[cfg(test)]
@@ -96,7 +96,7 @@ mod tests {
         shares.insert(owner, 1);
         shares.insert(owner, 2);
 
-        fit(shares, 1, BACKEND_CAPACITY / 4 - 3);
+        fit(shares, 1, share_of(BACKEND_CAPACITY / 2) - 3);
         assert_eq!([3, 5].map(|count| fit(shares, 2, count)), [(true, 3), (false, 3)]);
 
         shares.remove(owner, 1);

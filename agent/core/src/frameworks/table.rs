@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use mezzo_limits::{fits_share, share_of};
 use mezzo_proto::v1::TaskState;
 use mezzo_proto::v1::framework_info::capability;
 use mezzo_proto::{memory_of, v1};
@@ -31,8 +32,7 @@ const FRAMEWORK_BYTES_MAX: usize = 96 << 20;
 /// updates. The limit bounds the size of the `Register` message, and the number of status updates
 /// that the agent resends after registering.
 ///
-/// One principal may use about half of what the other principals leave free; see
-/// [`Frameworks::check_principal_count`].
+/// Each principal has a share of this limit, and each role a share of its framework's part.
 const MEMBERS_MAX: usize = 16_000;
 
 #[derive(Debug)]
@@ -207,8 +207,8 @@ impl Frameworks {
     ) -> Result<(), AdmissionError> {
         self.check_principal_count(info, count)?;
         let members = self.by_id.get(id).map_or(0, |framework| framework.members);
-        // The framework reaches its limit when it has as many slots as are free.
-        let free = MEMBERS_MAX.saturating_sub(self.members + members) / 2;
+        let available = MEMBERS_MAX.saturating_sub(self.members - members);
+        let free = share_of(available).saturating_sub(members);
         if self.members_by_role.fits(id, role, count, free) {
             return Ok(());
         }
@@ -216,23 +216,22 @@ impl Frameworks {
         Err(AdmissionError::RoleCount { role: role.clone(), used, count })
     }
 
-    /// Checks that a principal may add `count` tasks and executors. The agent has `MEMBERS_MAX`
-    /// slots, and each task or executor takes one. The slots of the framework's principal, plus
-    /// `count`, must not exceed the number of free slots. One principal can therefore take only
-    /// about half of the slots.
+    /// Checks that `count` more tasks and executors fit into the share of the framework's
+    /// principal.
     fn check_principal_count(
         &self,
         info: &v1::FrameworkInfo,
         count: usize,
     ) -> Result<(), AdmissionError> {
         let free = MEMBERS_MAX.saturating_sub(self.members);
-        if self.members + count <= free {
+        if fits_share(self.members, count, free) {
             return Ok(());
         }
+
         let principal_frameworks =
             self.by_id.values().filter(|framework| framework.info.principal == info.principal);
         let used: usize = principal_frameworks.map(|framework| framework.members).sum();
-        if used + count <= free {
+        if fits_share(used, count, free) {
             return Ok(());
         }
         Err(AdmissionError::PrincipalCount { used, count })

@@ -7,7 +7,7 @@ mod queue;
 use std::collections::BTreeMap;
 
 use mezzo_apps_model::Timestamp;
-use mezzo_toolkit::Excess;
+use mezzo_limits::Excess;
 
 pub use self::account::{Account, SettingsError, validate_settings};
 pub(crate) use self::host::Host;

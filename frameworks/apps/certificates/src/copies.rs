@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use mezzo_apps_model::Timestamp;
-use mezzo_toolkit::{Excess, Shares};
+use mezzo_limits::{Excess, Shares};
 use serde::{Deserialize, Serialize};
 
 use crate::records::{Journal, Record, secret_key};

@@ -4,6 +4,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use mezzo_apps_model::routing::RouterSettings;
+use mezzo_limits::share_of;
 
 /// Settings of a [`Scheduler`](crate::Scheduler). The defaults are Marathon's where it has the
 /// setting.
@@ -43,7 +44,7 @@ pub struct Config {
     pub maintenance_lead: Duration,
     /// Size of all records above which apps cannot be created or grow. It must leave room in the
     /// masters' store for the instances that have yet to start. The tenants get
-    /// [shares](mezzo_toolkit::Shares) of this size.
+    /// [shares](mezzo_limits::Shares) of this size.
     pub stored_bytes_max: usize,
     /// Maximum size of a [`Batch`](crate::Batch). A value has at most half of this size.
     pub batch_bytes_max: usize,
@@ -60,7 +61,7 @@ impl Config {
     /// Returns the same limit for the records of one tenant. The rest is left for the other
     /// tenants.
     pub(crate) fn tenant_bytes_ceiling(&self) -> usize {
-        self.stored_bytes_max - self.stored_bytes_max / 5
+        share_of(self.stored_bytes_ceiling())
     }
 }
 

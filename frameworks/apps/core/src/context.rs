@@ -4,10 +4,10 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use mezzo_apps_model::{App, PathId, Timestamp};
-use mezzo_limits::Budget;
+use mezzo_limits::{Budget, Excess};
 use mezzo_proto::v1::master::NetworkSettings;
 use mezzo_proto::v1::scheduler::Call;
-use mezzo_toolkit::{AgentConditions, BackoffPolicy, Excess, Owner, PortRotation, Retries};
+use mezzo_toolkit::{AgentConditions, BackoffPolicy, Owner, PortRotation, Retries};
 use mezzo_types::{AgentId, FrameworkId, IdSource, Now, TaskId};
 
 use crate::agents::Agents;

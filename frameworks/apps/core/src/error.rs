@@ -1,7 +1,7 @@
 //! Errors of the scheduler.
 
 use mezzo_apps_model::{Invalid, PathId, Timestamp};
-use mezzo_toolkit::Excess;
+use mezzo_limits::Excess;
 use mezzo_toolkit::master_limits::{ROLE_LIST_BYTES_MAX, ROLES_MAX, SizeError};
 use mezzo_types::TaskId;
 

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Display;
 
 use mezzo_apps_model::PathId;
-use mezzo_toolkit::Shares;
+use mezzo_limits::Shares;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

@@ -1,7 +1,8 @@
 //! Reasons to refuse a package or a request.
 
+use mezzo_limits::Excess;
+use mezzo_toolkit::ConstraintError;
 use mezzo_toolkit::master_limits::SizeError;
-use mezzo_toolkit::{ConstraintError, Excess};
 use mezzo_types::{RoleError, SecretNameError};
 use serde_json::Value;
 

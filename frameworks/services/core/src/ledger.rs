@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use mezzo_toolkit::Shares;
+use mezzo_limits::Shares;
 use mezzo_toolkit::master_limits::{
     ROLE_LIST_BYTES_MAX, SizeError, VALUE_BYTES_MAX, check_size, role_bytes,
 };

@@ -134,7 +134,7 @@ fn framework_has_only_the_names_of_its_zone() {
 #[test]
 fn other_frameworks_leave_half_of_the_addresses_to_apps() {
     let world = &mut World::new();
-    for (framework, total) in [("eve", 63), ("mallory", 126), ("trudy", 127), (APPS, 254)] {
+    for (framework, total) in [("eve", 95), ("mallory", 119), ("trudy", 125), (APPS, 254)] {
         let domain = cluster_domain(framework);
         let names = (0..300).map(|number| stable(&format!("{number}.{domain}"), &[]));
         world.publish_as(framework, "x", names).unwrap();

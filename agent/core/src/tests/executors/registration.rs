@@ -215,7 +215,7 @@ fn limits_number_of_tasks_per_principal() {
     };
 
     let mut world = World::registered();
-    for id in 0..8100 {
+    for id in 0..12_100 {
         world.run_unchecked(
             &task(&id.to_string()),
             principal_framework("greedy", ["a", "b"][id % 2]),
@@ -225,11 +225,11 @@ fn limits_number_of_tasks_per_principal() {
 
     let refusal = world.effects.iter().find_map(super::super::sent_update).unwrap().status.unwrap();
     assert_eq!(refusal.state(), TaskState::TaskLost);
-    assert!(refusal.message().contains("8000 tasks and executors"), "{}", refusal.message());
+    assert!(refusal.message().contains("12000 tasks and executors"), "{}", refusal.message());
 
     world.run_unchecked(&task("t"), principal_framework("other", "z"), false);
     assert!(world.transcript().contains("launch t as nobody"));
-    assert_eq!(world.accepted_registration().tasks.len(), 8001);
+    assert_eq!(world.accepted_registration().tasks.len(), 12_001);
 }
 
 /// Regression test: a principal with many frameworks used to shrink the memory share of another

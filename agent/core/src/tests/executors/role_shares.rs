@@ -22,7 +22,7 @@ fn role_leaves_tasks_for_other_roles() {
     let refused = (0..10_000)
         .find_map(|id| rejection(&mut world, &format!("shop/{id}"), task(&id.to_string())))
         .unwrap();
-    assert!(refused.starts_with("role 'shop' already has 6000 tasks"), "{refused}");
+    assert!(refused.starts_with("role 'shop' already has 9000 tasks"), "{refused}");
     assert_eq!(rejection(&mut world, "bank", task("t")), None);
 }
 

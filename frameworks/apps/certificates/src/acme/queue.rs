@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use mezzo_apps_model::{PathId, Timestamp};
-use mezzo_toolkit::Shares;
+use mezzo_limits::Shares;
 
 use super::{Acme, Host};
 use crate::Job;

@@ -1,5 +1,7 @@
 //! Certificates from secrets.
 
+use mezzo_limits::{Excess, share_of};
+
 use super::*;
 use crate::copies::COPIES_MAX;
 
@@ -86,8 +88,13 @@ fn expiring_secret_names_remedy() {
 #[test]
 fn limits_copies_of_role_with_its_subroles() {
     let core = with_wildcard().core;
-    let ids =
-        |role| (0..COPIES_MAX / 2).map(|name| SecretId::new(role, &name.to_string())).collect();
-    assert!(core.check_room(&ids("blog")).is_ok());
-    assert!(matches!(core.check_room(&ids("shop/eu")), Err(CopyError::TooMany(_))));
+    let ids = |role, count| {
+        (0..count).map(|name: usize| SecretId::new(role, &name.to_string())).collect()
+    };
+    assert!(core.check_room(&ids("blog", share_of(COPIES_MAX - 1))).is_ok());
+
+    let max = share_of(COPIES_MAX);
+    let result = core.check_room(&ids("shop/eu", max));
+    let expected = Excess::Share { wanted: max + 1, max };
+    assert!(matches!(result, Err(CopyError::TooMany(excess)) if excess == expected));
 }

@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use mezzo_apps_model::{App, PathId};
-use mezzo_limits::Budget;
-use mezzo_toolkit::Shares;
+use mezzo_limits::{Budget, Shares};
 use mezzo_toolkit::master_limits::{ROLE_LIST_BYTES_MAX, ROLES_MAX, role_bytes};
 
 use crate::{Config, Error, Plan, tenant};

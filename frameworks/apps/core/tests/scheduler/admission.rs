@@ -35,7 +35,7 @@ fn group_cannot_take_all_service_ports() {
     let ports = |count| json!({"portDefinitions": vec![json!({}); count]});
     // Subgroups have no shares of their own.
     let error = fill(&mut world, |number| app(&format!("/shop/g{number}/app"), 0, ports(250)));
-    assert!(error.to_string().contains("would hold 5250, and its share is 5000"), "{error}");
+    assert!(error.to_string().contains("would hold 7750, and its share is 7500"), "{error}");
     world.fail_over();
     world.put(&[app("/bank/web", 0, ports(250))]);
     let named = app("/shop/more", 0, json!({"portDefinitions": [{"port": 14_999}]}));

@@ -43,7 +43,7 @@ fn set(name: &str, value: impl Into<Value>) -> Command {
 /// Repeats `command` for new services until the scheduler refuses it. Returns the number of
 /// services and the refusal.
 fn fill(scheduler: &mut Scheduler, command: impl Fn(usize) -> Command) -> (usize, String) {
-    let refusal = (0..300).find_map(|number| {
+    let refusal = (0..400).find_map(|number| {
         let error = apply(scheduler, &format!("a{number}"), command(number)).err()?;
         Some((number, error.to_string()))
     });
@@ -87,7 +87,7 @@ fn long_role() -> String {
 fn role_cannot_fill_the_framework_info() {
     let mut scheduler = start(&Store::new());
     let (count, refusal) = fill(&mut scheduler, |_| create(&long_role(), 1));
-    assert!(count == 28 && refusal.contains("'shop' cannot have more bytes"), "{count}: {refusal}");
+    assert!(count == 42 && refusal.contains("'shop' cannot have more bytes"), "{count}: {refusal}");
     apply(&mut scheduler, "zk", create("bank", 1)).unwrap();
     apply(&mut scheduler, "a0", DELETE).unwrap();
     apply(&mut scheduler, "more", create(&long_role(), 1)).unwrap();
@@ -97,14 +97,14 @@ fn role_cannot_fill_the_framework_info() {
 fn role_cannot_take_all_services_with_sub_roles() {
     let mut scheduler = start(&Store::new());
     let (count, refusal) = fill(&mut scheduler, |number| create(&format!("shop/{number}"), 1));
-    assert!(count == 256 && refusal.contains("more services"), "{count}: {refusal}");
+    assert!(count == 384 && refusal.contains("more services"), "{count}: {refusal}");
     apply(&mut scheduler, "zk", create("bank", 1)).unwrap();
 }
 
 #[test]
 fn role_above_its_share_of_the_storage_can_update_and_shrink() {
     let mut store = Store::new();
-    for number in 0..22 {
+    for number in 0..33 {
         store_unchecked(&mut store, &format!("a{number}"), create(&long_role(), 125), |_| ());
     }
     let mut scheduler = start(&store);
