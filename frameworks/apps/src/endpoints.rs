@@ -6,12 +6,12 @@ use std::net::SocketAddr;
 
 use mezzo_apps_core::{AgentProfile, Instance, Scheduler};
 use mezzo_apps_model::{App, PathId, RouteKey};
-use mezzo_router_protocol::{Endpoint, Endpoints, Rule, Timeout, Update};
+use mezzo_router_protocol::{Endpoint, Endpoints, RouteProtocol, Rule, Timeout, Update};
 use mezzo_scheduler_shell::join_host_port;
 
 /// Describes the current state of an app.
 pub(crate) fn update(core: &Scheduler, id: &PathId) -> Update {
-    let mut update = update_for_routers(core, id);
+    let mut update = without_instances(core, id);
     if let Update::App(endpoints) = &mut update {
         endpoints.instances.extend(core.instances(id).map(|instance| Endpoint {
             task_id: instance.task_id().to_string(),
@@ -26,7 +26,22 @@ pub(crate) fn update(core: &Scheduler, id: &PathId) -> Update {
 }
 
 /// Like [`update`], without the instances, which routers need not know.
+///
+/// A route that is switching to HTTPS appears as an HTTP route, which routers serve with and
+/// without TLS. Other load balancers have their own certificates, so they get the defined protocol.
 pub(crate) fn update_for_routers(core: &Scheduler, id: &PathId) -> Update {
+    let mut update = without_instances(core, id);
+    if let Update::App(endpoints) = &mut update {
+        for rule in &mut endpoints.rules {
+            if core.catalog().is_switching(id, &rule.key) {
+                rule.protocol = RouteProtocol::Http;
+            }
+        }
+    }
+    update
+}
+
+fn without_instances(core: &Scheduler, id: &PathId) -> Update {
     if core.catalog().app(id).is_some() {
         return Update::App(of_routes(core, id));
     }

@@ -83,6 +83,7 @@ impl Framework for Apps {
 
         self.decide_labels(state, term).await;
         state.wake_apps();
+        state.confirm_certificates();
         if let Some(usage) = state.usage_reader.take() {
             state.core.handle(state.now(), Input::Usage(usage));
         }

@@ -14,7 +14,7 @@ use mezzo_apps_model::PathId;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
 
-pub(crate) use self::fleet::Fleet;
+pub(crate) use self::fleet::{Fleet, https_obstacle};
 
 /// Maximum time for which the state of a deployment waits for the routers.
 const CATCH_UP_MAX: Duration = Duration::from_secs(5);

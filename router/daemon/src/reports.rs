@@ -2,6 +2,7 @@
 //! instance. Their traffic wakes and scales apps.
 
 use std::convert::Infallible;
+use std::sync::atomic::Ordering;
 
 use http::Method;
 use mezzo_router::{Activity, RouteKey as TableKey};
@@ -120,6 +121,7 @@ fn next_report(node: &Node) -> Report {
         applied: progress.applied,
         draining: progress.is_draining,
         busy,
+        gets_no_certificates: node.gets_no_certificates.load(Ordering::Relaxed),
         problems,
         traffic: node.router.take_activity().into_iter().map(route_traffic).collect(),
         holds_requests: true,

@@ -37,6 +37,8 @@ pub struct Report {
     /// The backends that have left the routes, but still have requests or connections. A draining
     /// process lists all backends that it still uses.
     pub busy: BTreeSet<String>,
+    /// True if the leader withholds certificates, because the router's connection is not private.
+    pub gets_no_certificates: bool,
     pub problems: Vec<RouteProblem>,
     /// The traffic since the previous report, without the idle routes. Each entry wakes the apps of
     /// its route.

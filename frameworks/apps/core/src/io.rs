@@ -1,6 +1,6 @@
 //! Inputs and effects of the scheduler.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_apps_model::routing::RouterSettings;
 use mezzo_apps_model::{Definitions, PathId, Timestamp};
@@ -38,6 +38,9 @@ pub enum Input {
     /// A router holds a request for the app. This starts one instance of a sleeping app, and
     /// changes no other app.
     Wake(PathId),
+    /// The hosts whose certificates all routers are known to have, each with its expiry. Replaces
+    /// the previous list.
+    Certificates(BTreeMap<String, Timestamp>),
 }
 
 /// A request that changes definitions; see [`Scheduler::plan`](crate::Scheduler::plan).

@@ -147,6 +147,9 @@ impl Scheduler {
                 self.workloads.change(&id, |workload| workload.wake(&mut self.cx));
             }
             Input::Wake(_) => {}
+            Input::Certificates(expiries) => {
+                self.catalog.routes.switches.set_certificates(expiries, &mut self.cx);
+            }
             Input::AgentRemoved(agent) => self.agent_removed(&agent),
             Input::AgentConditions(event) => self.apply_conditions(&event),
         }

@@ -44,6 +44,7 @@ pub(crate) enum Table {
     Holds,
     Recovery,
     Abandoned,
+    Switches,
 }
 
 impl Table {
@@ -65,6 +66,7 @@ impl Table {
             Table::Holds => "hold",
             Table::Recovery => "recovery",
             Table::Abandoned => "abandoned",
+            Table::Switches => "switch",
         };
         format!("{table}:{name}")
     }

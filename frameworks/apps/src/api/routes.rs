@@ -18,7 +18,6 @@ use tokio::time::Instant;
 use super::{ApiError, Call, Reply, response};
 use crate::endpoints;
 use crate::leader::{Handle, State};
-use crate::routers::Fleet;
 use crate::server::Node;
 use crate::view::{RouteView, TraefikConfig};
 
@@ -114,7 +113,10 @@ pub(super) async fn report(
     let text = read_body(headers, body, REPORT_BYTES_MAX, &replica.limits, &replica.budget).await?;
     let report = text.parse(|bytes| serde_json::from_slice::<Report>(&bytes)).await?;
     node.routers.change(|fleet| fleet.record(Instant::now(), call.caller.name(), report));
-    if node.routers.read(Fleet::has_woken) {
+    if node
+        .routers
+        .read(|fleet| fleet.has_woken() || fleet.has_awaited_certificates(Instant::now()))
+    {
         leader.start_round();
     }
     Ok(StatusCode::NO_CONTENT.into_response())

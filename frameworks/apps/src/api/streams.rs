@@ -6,7 +6,7 @@ use axum::response::IntoResponse;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use mezzo_apps_model::PathId;
 use mezzo_authorization::Action;
-use mezzo_router_protocol::{CertificateSet, Update};
+use mezzo_router_protocol::{CertificateSet, CertificateUpdate, Update};
 
 use super::response::EVENT_STREAM;
 use super::{Call, Permissions, Reply};
@@ -49,8 +49,7 @@ fn for_router(state: &mut State, call: &Call) -> Reply {
     let is_confidential = call.is_confidential;
     let certificates = state.certificates.published();
     if is_confidential {
-        let updates = certificates.updates_since(&CertificateSet::default());
-        snapshot.extend(updates.into_iter().map(|update| Update::Tls { update }));
+        snapshot = with_certificates(snapshot, certificates);
     } else if !certificates.hosts.is_empty() {
         tracing::warn!(
             ip = ?call.ip,
@@ -61,6 +60,19 @@ fn for_router(state: &mut State, call: &Call) -> Reply {
     snapshot.push(Update::Synced);
     snapshot.push(Update::Checkpoint(state.node.routers.read(Fleet::checkpoint)));
     subscribe(state, call, Topic::Router { is_confidential }, snapshot)
+}
+
+/// Adds the new certificates before `routes`, and removes the obsolete certificates afterwards. A
+/// router serves while it reads its snapshot, and must not redirect without a certificate.
+fn with_certificates(routes: Vec<Update>, certificates: &CertificateSet) -> Vec<Update> {
+    let additions = CertificateSet { is_partial: true, ..certificates.clone() };
+    let additions = additions.updates_since(&CertificateSet::default());
+    let end = CertificateUpdate::Synced { partial: certificates.is_partial };
+
+    let mut updates = Vec::from_iter(additions.into_iter().map(|update| Update::Tls { update }));
+    updates.extend(routes);
+    updates.push(Update::Tls { update: end });
+    updates
 }
 
 /// Includes the held apps that have no definition.
@@ -88,4 +100,29 @@ fn open(state: &mut State, call: &Call, topic: Topic, snapshot: Vec<Update>) -> 
 fn subscribe(state: &mut State, call: &Call, topic: Topic, snapshot: Vec<Update>) -> Reply {
     let body = state.subscribers.add(&call.caller, call.ip, topic, snapshot)?;
     Ok(([(CONTENT_TYPE, EVENT_STREAM), (CACHE_CONTROL, "no-cache")], body).into_response())
+}
+
+#[cfg(test)]
+mod tests {
+    use mezzo_router_protocol::CertificateFeed;
+
+    use super::*;
+
+    #[test]
+    fn router_has_old_and_new_certificates_while_its_routes_change() {
+        let [mut served, new] = ["old", "new"].map(|host| CertificateSet {
+            certificates: [(host.to_owned(), String::new().into())].into(),
+            hosts: [(host.to_owned(), host.to_owned())].into(),
+            ..CertificateSet::default()
+        });
+
+        let mut feed = CertificateFeed::default();
+        for update in with_certificates(vec![Update::Removed { id: "/web".into() }], &new) {
+            match update {
+                Update::Tls { update } => served = feed.apply(update, &served).unwrap_or(served),
+                _ => assert_eq!(Vec::from_iter(served.hosts.keys()), ["new", "old"]),
+            }
+        }
+        assert_eq!(served, new);
+    }
 }

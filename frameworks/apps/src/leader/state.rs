@@ -188,11 +188,38 @@ impl State {
         let now = self.now().into();
         let certificates = &mut self.certificates;
         certificates.set_recovering(self.is_recovering || self.core.held().next().is_some());
-        for update in self.certificate_driver.finish_round(certificates, now, term).await? {
-            self.subscribers.send_certificate(update);
-            self.needs_checkpoint = true;
+        let updates = self.certificate_driver.finish_round(certificates, now, term).await?;
+        if updates.is_empty() {
+            return Ok(());
         }
+
+        for update in updates {
+            self.subscribers.send_certificate(update);
+        }
+        self.needs_checkpoint = true;
+        self.node.routers.change(Fleet::await_certificates);
+
+        // The updates may have removed certificates that the routers had confirmed. Any input can
+        // cause effects, so another round follows.
+        self.core.handle(self.now(), Input::Certificates(BTreeMap::new()));
+        term.wakeup.notify_one();
         Ok(())
+    }
+
+    /// Lets the core end switches to HTTPS, once the masters and all routers have the certificates.
+    pub(super) fn confirm_certificates(&mut self) {
+        let routers = &self.node.routers;
+        let is_delivered = routers.read(|fleet| fleet.has_awaited_certificates(Instant::now()));
+        if !is_delivered || self.certificates.suspension().is_some() {
+            return;
+        }
+        routers.change(Fleet::stop_awaiting_certificates);
+
+        let now = self.now();
+        let expiries = self.certificates.published().hosts.keys().filter_map(|host| {
+            Some((host.clone(), self.certificates.status(host, now.into())?.expires?))
+        });
+        self.core.handle(now, Input::Certificates(expiries.collect()));
     }
 
     /// Asks the routers to confirm the updates so far, unless the last checkpoint covers them.

@@ -49,6 +49,8 @@ impl Process {
 #[derive(Default)]
 pub(crate) struct Fleet {
     checkpoint: Checkpoint,
+    /// The first checkpoint after the latest certificates, until all routers have applied it.
+    awaited_certificates: Option<Checkpoint>,
     /// The time by which the routers of the previous leader should have reported.
     gathered_at: Option<Instant>,
     /// The processes by principal, so that a router cannot displace the reports of another router.
@@ -76,6 +78,28 @@ impl Fleet {
 
     pub(crate) fn advance_checkpoint(&mut self) {
         self.checkpoint.number += 1;
+    }
+
+    /// Notes that certificates were sent, which the next checkpoint covers.
+    pub(crate) fn await_certificates(&mut self) {
+        let number = self.checkpoint.number + 1;
+        self.awaited_certificates = Some(Checkpoint { number, ..self.checkpoint });
+    }
+
+    /// Returns whether all live routers can present the awaited certificates. One router is not
+    /// enough, because its redirect may lead a client to any other router.
+    pub(crate) fn has_awaited_certificates(&self, now: Instant) -> bool {
+        let Some(wanted) = self.awaited_certificates else { return false };
+        let mut live = self.latest_processes(now);
+        live.retain(|process| process.is_live(now));
+
+        !live.is_empty()
+            && live.iter().all(|process| https_obstacle(&process.report).is_none())
+            && self.blocked_until(now, wanted, &[]).is_none()
+    }
+
+    pub(crate) fn stop_awaiting_certificates(&mut self) {
+        self.awaited_certificates = None;
     }
 
     pub(crate) fn record(&mut self, now: Instant, principal: Option<&str>, mut report: Report) {
@@ -143,6 +167,21 @@ impl Fleet {
     }
 }
 
+/// Returns the reason why a router can serve no HTTPS route. It continues a sentence about the
+/// router.
+pub(crate) fn https_obstacle(report: &Report) -> Option<&'static str> {
+    if report.router.https_port.is_none() {
+        Some(
+            "has no HTTPS port; set the app scheduler's --router-https-port, or run `mezzo router` \
+             instead",
+        )
+    } else if report.gets_no_certificates {
+        Some("gets no certificates; connect it to the app scheduler over TLS or on loopback")
+    } else {
+        None
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -173,6 +212,28 @@ mod tests {
                 "{report:?}"
             );
             assert_eq!(fleet.blocked_until(now + SILENCE_MAX, wanted, &backends), None);
+        }
+    }
+
+    #[test]
+    fn certificates_are_awaited_until_every_live_router_can_present_them() {
+        let now = Instant::now();
+        let mut fleet = Fleet::new(now, 7, false);
+        fleet.await_certificates();
+        assert!(!fleet.has_awaited_certificates(now));
+
+        for (name, number, https_port, gets_no_certificates, expected) in [
+            ("a", 0, Some(443), false, false),
+            ("b", 1, Some(443), false, false),
+            ("a", 1, None, false, false),
+            ("a", 1, Some(443), true, false),
+            ("a", 1, Some(443), false, true),
+        ] {
+            let router = RouterInfo { name: name.to_owned(), https_port, ..RouterInfo::default() };
+            let applied = Some(Checkpoint { term: 7, number });
+            let report = Report { router, applied, gets_no_certificates, ..Report::default() };
+            fleet.record(now, Some(name), report.clone());
+            assert_eq!(fleet.has_awaited_certificates(now), expected, "{report:?}");
         }
     }
 

@@ -7,17 +7,19 @@
 mod claims;
 mod error;
 mod review;
+mod switches;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use mezzo_apps_model::routing::{RESERVED_PORTS, RouterSettings};
-use mezzo_apps_model::{App, LabelRoutes, PathId, Route, Timestamp};
+use mezzo_apps_model::{App, LabelRoutes, PathId, Route, RouteKey, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use self::claims::Claim;
 pub(crate) use self::error::RouteError;
 pub(crate) use self::review::{NewApps, Verdict};
+use self::switches::Switches;
 use super::claims::holders;
 use super::{Catalog, within};
 use crate::context::Context;
@@ -43,6 +45,7 @@ pub(crate) struct Routes {
     labels: BTreeMap<PathId, LabelRecord>,
     /// The apps whose labels ask for routes, but have no record yet.
     undecided: BTreeSet<PathId>,
+    pub switches: Switches,
 }
 
 impl Routes {
@@ -55,6 +58,7 @@ impl Routes {
             claims: BTreeSet::new(),
             labels: BTreeMap::new(),
             undecided: BTreeSet::new(),
+            switches: Switches::default(),
         }
     }
 
@@ -91,6 +95,24 @@ impl Routes {
 
     fn holders(&self, claim: Claim) -> impl Iterator<Item = &PathId> {
         holders(&self.claims, claim)
+    }
+
+    /// Returns the routes of a host, with their apps.
+    fn of_host<'a>(&'a self, host: &'a str) -> impl Iterator<Item = (&'a PathId, &'a Route)> {
+        self.holders(Claim::Host(host.to_owned())).flat_map(move |id| {
+            let routes = self.by_app.get(id).into_iter().flatten();
+            routes.filter(move |route| route.host == host).map(move |route| (id, route))
+        })
+    }
+
+    /// Returns the accepted routes that must keep serving HTTP. The apps that share a route switch
+    /// together.
+    fn find_switching(&self, now: Timestamp, verdicts: &[Verdict<'_>]) -> BTreeSet<RouteKey> {
+        let switching = verdicts.iter().filter(|Verdict { app, route, refusal, .. }| {
+            refusal.is_none()
+                && self.switches.is_needed(now, &app.id, route, self.of_host(&route.host))
+        });
+        switching.map(|verdict| verdict.route.key()).collect()
     }
 
     /// Replaces the routes of an app.
@@ -144,6 +166,12 @@ impl Catalog {
         routes
     }
 
+    /// Returns whether an HTTPS route of an app keeps serving HTTP, because the routers still lack
+    /// its first certificate.
+    pub fn is_switching(&self, id: &PathId, route: &RouteKey) -> bool {
+        self.routes.switches.contains(id, route)
+    }
+
     /// Returns the routes that the labels of a definition ask for.
     pub fn label_routes(&self, app: &App) -> LabelRoutes {
         app.label_routes(self.routes.haproxy_group.as_deref())
@@ -163,6 +191,7 @@ impl Catalog {
     /// has made obsolete.
     pub(crate) fn restore_routes(&mut self, snapshot: &mut Snapshot, store: &mut Store) {
         self.routes.restore_group(snapshot, store);
+        self.routes.switches.restore(&self.apps, snapshot, store);
         for (id, app) in &self.apps {
             self.routes.set(id, Some(app), None);
             if !self.label_routes(app).routes.is_empty() {
@@ -220,9 +249,11 @@ impl Catalog {
     }
 
     fn decide(&mut self, apps: &NewApps<'_>, cx: &mut Context) {
+        let verdicts = self.review_routes(apps);
+        let switching = self.routes.find_switching(cx.time(), &verdicts);
+
         let mut records = BTreeMap::new();
-        let labeled =
-            self.review_routes(apps).into_iter().filter(|verdict| verdict.index.is_none());
+        let labeled = verdicts.into_iter().filter(|verdict| verdict.index.is_none());
         for Verdict { app, route, refusal, .. } in labeled {
             let record = records.entry(&app.id).or_insert_with(|| LabelRecord {
                 app: app.id.clone(),
@@ -247,6 +278,10 @@ impl Catalog {
                 }
             }
             self.routes.set(id, app, record);
+
+            let keys = self.routes(id).iter().map(Route::key);
+            let keys = keys.filter(|key| switching.contains(key)).collect();
+            self.routes.switches.set(id, app.map(|app| app.version), keys, &mut cx.store);
         }
     }
 }

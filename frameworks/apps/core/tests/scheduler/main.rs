@@ -9,6 +9,7 @@ mod demands;
 mod deployments;
 mod external_volumes;
 mod growth;
+mod https;
 mod instances;
 mod jobs;
 mod names;

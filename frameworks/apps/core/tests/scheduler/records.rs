@@ -98,15 +98,16 @@ fn scenario() -> Records {
     special.chain(world.records).chain(backup).collect()
 }
 
-/// Returns the records of an autoscaled app, one of whose instances is moving.
+/// Returns the records of an autoscaled app that is switching to HTTPS, and one of whose instances
+/// is moving.
 fn records_of_scaling() -> Records {
     let mut world = World::new(1);
     world.cluster.add_ports();
-    for max in [3, 2] {
+    for (max, route) in [(3, "scaled"), (2, "https://scaled")] {
         let target = json!({"cpu": 70, "concurrency": 10, "runQueueDelay": 20});
         let autoscale =
             json!({"min": 0, "max": max, "target": target, "idleAfter": 60, "scaleDownAfter": 60});
-        let settings = json!({"autoscale": autoscale, "routes": ["scaled"]});
+        let settings = json!({"autoscale": autoscale, "routes": [route]});
         world.put(&[app(
             "/scaled",
             3,

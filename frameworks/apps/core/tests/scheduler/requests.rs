@@ -8,6 +8,7 @@ use mezzo_apps_model::api::DeploymentState;
 use mezzo_apps_model::{App, PathId};
 use serde_json::{Value, json};
 
+use crate::https;
 use crate::simulation::{pick, random_task};
 use crate::world::{World, id, with_volume};
 
@@ -39,6 +40,15 @@ impl User {
     pub fn put(&mut self, world: &mut World, apps: &[Value]) {
         world.put(apps);
         self.requested = definitions(world);
+    }
+
+    /// Gives `/web` random routes, if it exists.
+    pub fn change_routes(&mut self, world: &mut World) {
+        self.check(world);
+        let Some(app) = world.scheduler.catalog().app(&id("/web")) else { return };
+        let mut settings = json!(app.mezzo);
+        settings["routes"] = https::random_routes(world);
+        self.put(world, &[json!({"id": "/web", "mezzo": settings})]);
     }
 
     /// Makes a random request, which the scheduler may refuse.

@@ -11,7 +11,7 @@ fn routed(name: &str, routes: Value) -> Value {
     app(name, 0, json!({"portDefinitions": [{}], "mezzo": {"routes": routes}}))
 }
 
-fn labeled(name: &str, hosts: &str, redirects: bool) -> Value {
+pub fn labeled(name: &str, hosts: &str, redirects: bool) -> Value {
     let labels = json!({
         "HAPROXY_GROUP": "external",
         "HAPROXY_0_VHOST": hosts,

@@ -9,6 +9,7 @@ use mezzo_apps_model::{App, Definitions};
 use mezzo_proto::v1::TaskState;
 use serde_json::{Value, json};
 
+use crate::https;
 use crate::requests::{BROKEN, TOO_LARGE, User, give_up_volumes};
 use crate::world::{Records, World, app, id, job, resident, with_volume};
 
@@ -55,7 +56,14 @@ fn simulate(seed: u64) -> World {
     let mut world = World::with(AGENTS, seed, config);
     world.is_traced = chosen_seed().is_some();
 
-    let apps = apps(&mut world);
+    let mut apps = apps(&mut world);
+    let has_site = seed % 4 == 1;
+    if has_site {
+        world.cluster.add_ports();
+        apps[0]["portDefinitions"] = json!([{}]);
+        apps[0]["mezzo"]["routes"] = json!([https::HOST]);
+    }
+
     let mut user = User::default();
     user.put(&mut world, &apps);
     let head_start = pick(&mut world, &[0.0, 3.0, 3.0]);
@@ -69,6 +77,9 @@ fn simulate(seed: u64) -> World {
         }
         if seed.is_multiple_of(3) {
             _ = world.execute(Command::Rebalance(id("/web")));
+        }
+        if has_site {
+            change_site(&mut world, &mut user);
         }
         if world.below(2) == 0 {
             user.request(&mut world, &apps);
@@ -86,12 +97,26 @@ fn simulate(seed: u64) -> World {
     user.check(&world);
     heal(&mut world);
     check_final_state(&world);
+    if has_site {
+        https::set_certificate(&mut world, true);
+        assert_eq!(https::switching(&world, "/web"), "", "switches-end");
+    }
 
     if let Some(backup) = backup.filter(|records| records.contains_key("framework:ids")) {
         check_restore(&mut world, &backup);
     }
     check_stop_and_start(&mut world);
     world
+}
+
+/// Sometimes changes the routes of `/web`, or the certificate that the routers have.
+fn change_site(world: &mut World, user: &mut User) {
+    match world.below(8) {
+        0..=2 => user.change_routes(world),
+        3 => https::set_certificate(world, true),
+        4 | 5 => https::set_certificate(world, false),
+        _ => {}
+    }
 }
 
 /// Scales the app with volumes to another number of instances, and back.

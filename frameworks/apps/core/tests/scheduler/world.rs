@@ -19,6 +19,7 @@ use serde_json::{Value, json};
 use crate::autoscaling::Load;
 use crate::checker::Checker;
 use crate::cluster::{Cluster, ROLE};
+use crate::https::Site;
 use crate::task::Task;
 
 /// 2027-01-01T00:00:00Z.
@@ -61,6 +62,7 @@ pub struct World {
     pub cluster: Cluster,
     pub checker: Checker,
     pub load: Load,
+    pub site: Site,
     pub records: Records,
     pub written_bytes: usize,
     pub events: Vec<Event>,
@@ -92,6 +94,7 @@ impl World {
             cluster: Cluster::default(),
             checker: Checker::default(),
             load: Load::default(),
+            site: Site::default(),
             records: BTreeMap::new(),
             written_bytes: 0,
             events: Vec::new(),
@@ -242,6 +245,7 @@ impl World {
     pub fn restore(&mut self, backup: &Records) {
         self.records = backup.clone();
         self.checker.forget_task_ids(&self.cluster);
+        self.site = Site::default();
         self.start_leader(true);
     }
 
@@ -253,6 +257,7 @@ impl World {
         self.scheduler =
             Scheduler::restore(config, self.now(), seed, records, from_backup).unwrap();
         self.checker.published.clear();
+        self.site.publish(self.scheduler.catalog(), &id("/web"));
         self.reconnect();
     }
 
@@ -355,6 +360,7 @@ impl World {
             }
             Effect::Roles { suppressed, .. } => self.cluster.is_suppressed = !suppressed.is_empty(),
             Effect::EndpointsChanged(app) | Effect::EndpointsEnded(app) => {
+                self.site.publish(self.scheduler.catalog(), &app);
                 let definition = self.scheduler.catalog().app(&app).map(Arc::as_ref);
                 self.checker.definition(app.as_str(), definition, true);
                 let routed = self.scheduler.instances(&app).filter(|instance| instance.is_routed());
