@@ -2,6 +2,7 @@
 //! and renewals.
 
 pub mod pebble;
+mod switch;
 
 use std::fs;
 use std::process::Command;

@@ -51,7 +51,7 @@ impl WaitFlags {
         let limit = self.wait_timeout.unwrap_or(Duration::MAX);
         tokio::time::timeout(limit, waiting).await.unwrap_or_else(|_| {
             Err(Failure::new(format!("stopped waiting after {limit:?}; the change continues"))
-                .hint("`mezzo app explain NAME` says why instances do not start"))
+                .hint("`mezzo app explain NAME` says why instances do not start, and `mezzo routes` why routes do not work"))
         })
     }
 }
@@ -85,16 +85,22 @@ pub(super) async fn request(
     finish(flags, wait_for_plan(client, &plan)).await
 }
 
-/// Also waits for earlier deployments of unchanged apps, so that an interrupted command can be
-/// repeated, and for the first runs of new jobs.
+/// Also waits for the earlier deployments and the routes of unchanged apps, so that an interrupted
+/// command can be repeated, and for the first runs of new jobs.
 async fn wait_for_plan(client: &Client, plan: &Plan) -> Result<(), Failure> {
     if let Some(id) = &plan.deployment_id {
         progress::deployment(client, id).await?;
     }
 
     let mut awaited = BTreeSet::new();
+    let mut unchanged = Vec::new();
     for change in &plan.changes {
         let status = client.status(&change.id).await?;
+        let has_problem = status.routes.iter().any(|route| route.problem.is_some());
+        if change.kind == ChangeKind::Unchanged && status.deployment.is_none() && has_problem {
+            unchanged.push(status.clone());
+        }
+
         match (change.kind, status.deployment, status.last_run) {
             (ChangeKind::Unchanged, Some(earlier), _) if awaited.insert(earlier.id.clone()) => {
                 progress::deployment(client, &earlier.id).await?;
@@ -108,7 +114,7 @@ async fn wait_for_plan(client: &Client, plan: &Plan) -> Result<(), Failure> {
             _ => {}
         }
     }
-    Ok(())
+    progress::routes::finish(client, unchanged).await
 }
 
 /// Waits for a ready instance of an unchanged app, so that repeating a failed command does not

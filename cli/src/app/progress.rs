@@ -1,6 +1,6 @@
 //! `--wait`: prints a line on stderr whenever a deployment or a run advances.
 
-mod routes;
+pub(super) mod routes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -46,7 +46,7 @@ pub(super) async fn deployment(client: &Client, id: &str) -> Result<(), Failure>
             if !lines.printed.is_empty() {
                 lines.print("done");
             }
-            return routes::finish(client, &ended.apps, statuses).await;
+            return routes::finish(client, statuses).await;
         }
         (DeploymentState::AwaitingPromotion, _) => {
             lines.print(&format!("the canaries are ready; {choice}"));

@@ -1,66 +1,82 @@
 //! The end of `--wait`: the first certificates, and the addresses of the apps.
 
-use std::time::Duration;
+use std::collections::BTreeSet;
 
 use mezzo_apps_model::PathId;
 use mezzo_apps_model::api::{AppRoute, AppStatus, PREFIX};
 use mezzo_apps_model::certificates::CertificateState;
-use mezzo_apps_model::routing::Overview;
-use tokio::time::timeout;
+use mezzo_apps_model::routing::{Overview, RouteStatus};
 
 use super::{statuses, watch};
-use crate::app::client::Client;
+use crate::app::client::{Client, RequestError};
 use crate::output::failure::{Failure, note, warn};
 
-/// Maximum time to wait for the first certificates of a deployment.
-const CERTIFICATE_WAIT: Duration = Duration::from_secs(60);
-
-/// Prints the addresses of the deployed apps `ids`, after their open orders of certificates have
+/// Prints the addresses of the deployed apps, after their open orders of certificates have
 /// ended.
-pub(super) async fn finish(
+pub(in crate::app) async fn finish(
     client: &Client,
-    ids: &[PathId],
     mut apps: Vec<AppStatus>,
 ) -> Result<(), Failure> {
+    let mut failed_urls = Vec::new();
     if apps.iter().flat_map(|status| &status.routes).any(|route| route.problem.is_some()) {
-        timeout(CERTIFICATE_WAIT, wait_for_certificates(client, ids)).await.unwrap_or(Ok(()))?;
-        apps = statuses(client, ids).await?;
+        let ids = Vec::from_iter(apps.iter().map(|status| status.app.id.clone()));
+        failed_urls = wait_for_certificates(client, &ids).await?;
+        apps = statuses(client, &ids).await?;
     }
-    report_routes(&apps)
+    report_routes(&apps, &failed_urls)
 }
 
-async fn wait_for_certificates(client: &Client, ids: &[PathId]) -> Result<(), Failure> {
-    let mut announced = String::new();
+/// Waits until each route of the apps has its certificate on all routers, or has failed. Prints
+/// each reason for waiting once, and returns the URLs of the failed routes.
+async fn wait_for_certificates(client: &Client, ids: &[PathId]) -> Result<Vec<String>, Failure> {
+    let mut printed = BTreeSet::new();
     watch(client, async |client| {
-        let Overview { mut routes, .. } = client.get(&format!("{PREFIX}/routes")).await?;
+        let Overview { mut routes, routers } = overview(client).await?;
         routes.retain(|route| route.apps.iter().any(|app| ids.contains(app)));
-        let mut certificates = routes.into_iter().filter_map(|route| route.certificate);
-        let Some(pending) = certificates.find(|status| status.state == CertificateState::Pending)
-        else {
-            return Ok(Some(()));
-        };
+        let has_router = routers.iter().any(|router| router.connected);
 
-        if pending.host != announced {
-            announced = pending.host;
-            note(&format!("waiting for the certificate of {announced}"));
+        let awaited = Vec::from_iter(routes.iter().filter(|route| is_awaited(route, has_router)));
+        if awaited.is_empty() {
+            let failed = routes.into_iter().filter(|route| route.failed);
+            return Ok(Some(failed.map(|route| route.url).collect()));
+        }
+
+        for RouteStatus { url, problems, .. } in awaited {
+            let line = format!("waiting for {url}: {}", problems.join("; "));
+            if printed.insert(line.clone()) {
+                note(&line);
+            }
         }
         Ok(None)
     })
     .await
 }
 
-/// Prints the addresses of the running apps. A missing certificate is only a warning, because ACME
-/// may issue it later.
-fn report_routes(statuses: &[AppStatus]) -> Result<(), Failure> {
+/// A new leader knows no router yet. It delays its answer until the routers have reported, so the
+/// second answer lists them.
+async fn overview(client: &Client) -> Result<Overview, RequestError> {
+    let path = format!("{PREFIX}/routes");
+    let first: Overview = client.get(&path).await?;
+    if first.routers.is_empty() { client.get(&path).await } else { Ok(first) }
+}
+
+fn is_awaited(route: &RouteStatus, has_router: bool) -> bool {
+    let state = route.certificate.as_ref().map(|certificate| certificate.state);
+    let is_ordered = state == Some(CertificateState::Pending);
+    !route.failed && (is_ordered || (route.switching && has_router))
+}
+
+/// Prints the addresses of the running and the sleeping apps. Fails if a route has failed.
+fn report_routes(statuses: &[AppStatus], failed_urls: &[String]) -> Result<(), Failure> {
     let mut unserved = Vec::new();
-    for status in statuses.iter().filter(|status| status.target > 0) {
+    for status in statuses.iter().filter(|status| status.target > 0 || status.autoscale.is_some()) {
         let id = &status.app.id;
         for AppRoute { url, problem, failed } in status.routes.clone() {
             match problem {
                 None => note(&format!("{id} answers at {url}")),
                 Some(problem) => warn(&format!("{id} at {url}: {problem}")),
             }
-            if failed {
+            if failed || failed_urls.contains(&url) {
                 unserved.push(url);
             }
         }
@@ -70,8 +86,8 @@ fn report_routes(statuses: &[AppStatus]) -> Result<(), Failure> {
         return Ok(());
     }
     Err(Failure::new(format!(
-        "the deployment has ended, but no router serves {}",
+        "the deployment has ended, but the routers cannot serve {}",
         unserved.join(", ")
     ))
-    .hint("`mezzo routes` shows the causes, and `mezzo app rollback` undoes an update"))
+    .hint("remove the cause and repeat the command, or undo an update with `mezzo app rollback`"))
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
+use mezzo_apps_certificates::Obstacle;
 use mezzo_apps_model::api::AppRoute;
 use mezzo_apps_model::certificates::{CertificateState, CertificateStatus};
 use mezzo_apps_model::routing::{RouteStatus, RouterStatus};
@@ -14,6 +15,9 @@ use tokio::time::Instant;
 use crate::embedded_router::moved_ports;
 use crate::endpoints;
 use crate::leader::State;
+use crate::routers::https_obstacle;
+
+const SWITCHING: &str = "the site keeps serving HTTP until all routers have its certificate";
 
 /// Describes routes with the routers' reports of one moment.
 pub(crate) struct RouteView<'a> {
@@ -21,6 +25,8 @@ pub(crate) struct RouteView<'a> {
     pub(crate) routers: Vec<RouterStatus>,
     /// The messages of the connected routers.
     failures: BTreeMap<RouteKey, Vec<String>>,
+    /// A sentence for each connected router that can serve no HTTPS route.
+    https_failures: Vec<String>,
     /// The router whose name and ports appear in URLs.
     example: RouterInfo,
     moved_ports: BTreeMap<u16, IpAddr>,
@@ -30,8 +36,14 @@ impl RouteView<'_> {
     pub(crate) fn new(state: &State) -> RouteView<'_> {
         let mut routers = Vec::new();
         let mut failures: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        let mut https_failures = Vec::new();
         let reports = state.node.routers.read(|fleet| fleet.routers(Instant::now()));
-        for (Report { router, problems, .. }, connected) in reports {
+        for (report, connected) in reports {
+            if connected && let Some(obstacle) = https_obstacle(&report) {
+                https_failures.push(format!("the router {} {obstacle}", report.router.name));
+            }
+
+            let Report { router, problems, .. } = report;
             let mut general = Vec::new();
             if problems.iter().any(|problem| problem.route.is_some()) {
                 general.push("does not serve all routes".to_owned());
@@ -59,7 +71,7 @@ impl RouteView<'_> {
         });
 
         let moved_ports = moved_ports(&state.node.flags, &state.node.replica);
-        RouteView { state, routers, failures, example, moved_ports }
+        RouteView { state, routers, failures, https_failures, example, moved_ports }
     }
 
     pub(crate) fn http_port(&self) -> Option<u16> {
@@ -69,15 +81,13 @@ impl RouteView<'_> {
     /// Returns the routes of an app in the order of its definition, with the unpublished routes
     /// last.
     pub(crate) fn of_app(&self, id: &PathId) -> Vec<AppRoute> {
-        let connected = self.connected().count();
         let published = self.state.core.catalog().published_routes(id);
-        let failed =
-            published.filter(|route| connected > 0 && self.failures_of(route).len() >= connected);
-        let failed = Vec::from_iter(failed.map(Route::key));
+        let unserved =
+            Vec::from_iter(published.filter(|route| self.is_unserved(route)).map(Route::key));
         let routes = self.statuses(id).into_iter().map(|status| AppRoute {
-            failed: failed.contains(&status.key),
+            failed: unserved.contains(&status.key),
+            problem: main_problem(&status),
             url: status.url,
-            problem: status.problems.into_iter().next(),
         });
         routes.collect()
     }
@@ -120,7 +130,20 @@ impl RouteView<'_> {
                 None
             };
             let problems = self.problems(route, certificate.as_ref());
-            statuses.push(self.status(route, certificate, problems));
+
+            let mut status = self.status(route, certificate, problems);
+            status.switching = catalog.is_switching(id, &status.key);
+            status.failed = self.has_failed(route, &status);
+            if status.switching {
+                // The switch also waits until the masters have stored the certificate.
+                if let Some(reason) = self.state.certificates.suspension()
+                    && status.problems.is_empty()
+                {
+                    status.problems.push(Obstacle::Storage(reason.to_owned()).to_string());
+                }
+                status.problems.push(SWITCHING.to_owned());
+            }
+            statuses.push(status);
         }
 
         for (route, reason) in catalog.unpublished_routes(id) {
@@ -149,6 +172,8 @@ impl RouteView<'_> {
             sleeping: false,
             traffic: Traffic::default(),
             certificate,
+            switching: false,
+            failed: false,
             problems,
         }
     }
@@ -165,15 +190,30 @@ impl RouteView<'_> {
     /// Returns a sentence for each connected router that cannot serve a route.
     fn failures_of(&self, route: &Route) -> Vec<String> {
         let mut failures = self.failures.get(&route.key()).cloned().unwrap_or_default();
-        for RouterInfo { name, https_port, .. } in self.connected() {
-            if route.protocol == RouteProtocol::Https && https_port.is_none() {
-                failures.push(format!(
-                    "the router {name} has no HTTPS port; set the app scheduler's \
-                     --router-https-port, or run `mezzo router` instead"
-                ));
-            }
+        if route.protocol == RouteProtocol::Https {
+            failures.extend_from_slice(&self.https_failures);
         }
         failures
+    }
+
+    /// Returns whether routers are connected, and all of them have failed to serve a route.
+    fn is_unserved(&self, route: &Route) -> bool {
+        let connected = self.connected().count();
+        connected > 0 && self.failures_of(route).len() >= connected
+    }
+
+    /// Returns whether waiting will not make a route work. Without routers, another load balancer
+    /// may serve the route with its own certificate.
+    fn has_failed(&self, route: &Route, status: &RouteStatus) -> bool {
+        if self.connected().next().is_none() {
+            return false;
+        }
+
+        let state = status.certificate.as_ref().map(|certificate| certificate.state);
+        let lacks_certificate = route.protocol == RouteProtocol::Https
+            && matches!(state, Some(CertificateState::Missing | CertificateState::Expired));
+        let cannot_switch = status.switching && !self.https_failures.is_empty();
+        lacks_certificate || cannot_switch || self.is_unserved(route)
     }
 
     fn problems(&self, route: &Route, certificate: Option<&CertificateStatus>) -> Vec<String> {
@@ -197,6 +237,14 @@ impl RouteView<'_> {
         }
 
         problems
+    }
+}
+
+/// Returns the first problem of a route, together with its effect on a switch to HTTPS.
+fn main_problem(status: &RouteStatus) -> Option<String> {
+    match &status.problems[..] {
+        [cause, _, ..] if status.switching => Some(format!("{cause}; {SWITCHING}")),
+        problems => problems.first().cloned(),
     }
 }
 

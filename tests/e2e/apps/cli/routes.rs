@@ -39,7 +39,7 @@ fn new_routes_work_after_wait_and_restart_no_instance() {
     expect(&fixture, &update(port), false, "--tcp-ports");
 
     fixture.cli(&format!("cluster router --tcp-ports {port},{occupied}"));
-    expect(&fixture, &update(occupied), false, "no router serves");
+    expect(&fixture, &update(occupied), false, "the routers cannot serve");
     expect(&fixture, &update(port), true, "answers at http://web.test:");
 
     let tcp = format!("127.0.0.1:{port}");
@@ -59,6 +59,7 @@ fn new_routes_work_after_wait_and_restart_no_instance() {
 
     expect(&fixture, &format!("cluster router --tcp-ports {port}"), true, "now leads to /web");
     expect(&fixture, "app update web --route https://web.test --wait", false, "no HTTPS port");
+    assert_eq!(http_request(router, "web.test", "GET", "/api/", "").unwrap().body, "hello");
 
     // The router's HTTP port cannot become a TCP port.
     let (_, http_port) = router.rsplit_once(':').unwrap();

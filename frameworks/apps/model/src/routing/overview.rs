@@ -29,6 +29,12 @@ pub struct RouteStatus {
     /// The traffic of all routers since the leading scheduler was elected.
     pub traffic: Traffic,
     pub certificate: Option<CertificateStatus>,
+    /// True if this HTTPS route keeps serving HTTP until all routers have its first certificate.
+    #[serde(default)]
+    pub switching: bool,
+    /// True if the route will not work as defined without a remedy from `problems`.
+    #[serde(default)]
+    pub failed: bool,
     pub problems: Vec<String>,
 }
 
