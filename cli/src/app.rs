@@ -171,7 +171,7 @@ enum CommonCommand {
     },
     /// Stop all instances, and delete the definition and the persistent volumes.
     #[command(alias = "remove", alias = "delete")]
-    #[command(mut_arg("force", |flag| flag.help("Confirm the deletion of persistent volumes")))]
+    #[command(mut_arg("force", |flag| flag.help("Confirm the loss of persistent volumes, or of a certificate that other apps use")))]
     Rm {
         #[command(flatten)]
         app: Name,

@@ -1,6 +1,7 @@
 //! The certificates of routes in a joined cluster. The suite `router` has the tests of failovers
 //! and renewals.
 
+mod breakage;
 pub mod pebble;
 mod switch;
 

@@ -34,7 +34,8 @@ pub(super) struct DeployFlags {
     #[arg(long)]
     pub(super) dry_run: bool,
 
-    /// Replace a deployment of the same app that has not ended.
+    /// Replace a deployment of the same app that has not ended, and make the change even if it
+    /// breaks an HTTPS site.
     #[arg(long)]
     pub(super) force: bool,
 }
@@ -229,7 +230,9 @@ pub(super) async fn remove(
     let deleted = volumes.iter().filter(|volume| volume.state != VolumeState::Kept);
     lines.extend(deleted.map(volumes::deletion));
 
-    start(client, Method::DELETE, &format!("/v2/apps{id}"), &lines.join("\n"), flags).await
+    // With `force=false`, a running deployment would prevent the removal.
+    let query = if flags.force { "?force=true" } else { "" };
+    start(client, Method::DELETE, &format!("/v2/apps{id}{query}"), &lines.join("\n"), flags).await
 }
 
 pub(super) async fn promote(

@@ -62,7 +62,8 @@ enum SecretCommand {
         /// Then run `mezzo secret deploy`.
         #[arg(long)]
         deploy: bool,
-        /// Replace deployments of the same apps that have not ended.
+        /// Replace deployments of the same apps that have not ended, and deploy even if that breaks
+        /// an HTTPS site.
         #[arg(long, requires = "deploy")]
         force: bool,
         #[command(flatten)]

@@ -6,6 +6,7 @@
 
 mod acme;
 mod apps;
+mod breakage;
 mod call;
 mod certificates;
 mod changes;

@@ -122,7 +122,7 @@ impl<'a> RoleSecrets<'a> {
 
         let routed = uses.iter().filter(|entry| entry.kind == SecretUseKind::Certificate);
         if let Some(apps) = app_names(routed) {
-            uses::reload_certificate(&client, &self.role, name, flags.dry_run).await?;
+            uses::reload_certificate(&client, &self.role, name, flags).await?;
             let verb = if flags.dry_run { "would serve" } else { "now serve" };
             note(&format!("the routes of {apps} {verb} the certificate {name}@{latest}"));
         }

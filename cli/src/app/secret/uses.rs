@@ -10,6 +10,7 @@ use mezzo_sdk::Master;
 use serde::de::IgnoredAny;
 
 use crate::app::client::{Client, SchedulerFlag};
+use crate::app::deploy::DeployFlags;
 use crate::app::domains::percent_encoded;
 use crate::arguments::Global;
 use crate::output::failure::Failure;
@@ -60,10 +61,12 @@ pub(super) async fn reload_certificate(
     client: &Client,
     role: &str,
     name: &str,
-    dry_run: bool,
+    flags: &DeployFlags,
 ) -> Result<(), Failure> {
+    let DeployFlags { dry_run, force, .. } = flags;
     let role = percent_encoded(role);
-    let path = format!("{PREFIX}/certificates?role={role}&secret={name}&dryRun={dry_run}");
+    let path =
+        format!("{PREFIX}/certificates?role={role}&secret={name}&dryRun={dry_run}&force={force}");
     client.call::<()>(Method::POST, &path, None).await?;
     // The scheduler answers this request once the routers have caught up.
     client.get::<IgnoredAny>(&format!("{PREFIX}/certificates")).await?;

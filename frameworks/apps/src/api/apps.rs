@@ -8,6 +8,7 @@ use mezzo_apps_model::{App, Definitions, Invalid, PathId, requested_version};
 use mezzo_scheduler_shell::DispatchError;
 use serde_json::Value;
 
+use super::changes::Force;
 use super::selector::LabelSelector;
 use super::{ApiError, Call, Permissions, Reply, changes, pods, response};
 use crate::json::Lazy;
@@ -146,7 +147,9 @@ pub(super) fn restart(state: &mut State, call: &mut Call) -> Reply {
 pub(super) fn remove(state: &mut State, call: &mut Call) -> Reply {
     let plan = changes::plan(state, call, Change::RemoveApp(call.managed_app(state)?.id.clone()))?;
     // Only this request of Marathon's API is forced by default.
-    Ok(response::deployment(&*changes::start(state, call, plan, call.flag_or("force", true))?))
+    let replaces_deployments = call.flag_or("force", true);
+    let force = Force { replaces_deployments, breaks_sites: call.flag("force") };
+    Ok(response::deployment(&*changes::start(state, call, plan, force)?))
 }
 
 /// Returns the definition that an app has after an update. A partial update that has only a version

@@ -13,7 +13,7 @@ use mezzo_apps_model::{App, Route};
 use mezzo_authorization::Action;
 use mezzo_sdk::Master;
 
-use super::{ApiError, Call, Permissions, Reply, response};
+use super::{ApiError, Call, Permissions, Reply, breakage, response};
 use crate::leader::State;
 use crate::tls::{LoadError, load_secret};
 
@@ -52,14 +52,17 @@ pub(super) fn reload(state: &mut State, call: &mut Call) -> Reply {
     }
 
     check_secrets(state, call, [id].into(), &hosts)?;
+    if !call.flag("force") {
+        breakage::check(state, &Plan::default(), &call.certificates)?;
+    }
     if !call.flag("dryRun") {
         accept(state, call);
     }
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
-/// Checks the secrets that a plan adds to routes, and warns about hosts that can get no
-/// certificate. The caller must be authorized for the plan.
+/// Checks the secrets that a plan adds to routes, and warns about hosts that lose their
+/// certificate or can get none. The caller must be authorized for the plan.
 pub(super) fn check_plan(state: &State, call: &Call, plan: &mut Plan) -> Result<(), ApiError> {
     let mut added = BTreeSet::new();
     let mut hosts = Vec::new();
@@ -87,6 +90,9 @@ pub(super) fn check_plan(state: &State, call: &Call, plan: &mut Plan) -> Result<
         hosts.extend(others.map(|(_, host, id)| (host, id.clone())));
     }
     check_secrets(state, call, added, &hosts)?;
+
+    let breakages = breakage::of_plan(state, plan, &call.certificates);
+    plan.warnings.extend(breakages.iter().take(WARNINGS_MAX).map(ToString::to_string));
 
     for (host, _) in hosts {
         without_secret.remove(host);

@@ -8,12 +8,28 @@ use mezzo_apps_core::{Change, Deployment, Plan};
 use mezzo_apps_model::{App, Parser, PathId, Stored};
 use mezzo_authorization::Action;
 
-use super::{ApiError, Call, Permissions, certificates, secrets};
+use super::{ApiError, Call, Permissions, breakage, certificates, secrets};
 use crate::leader::State;
 use crate::view::Notification;
 
 /// Maximum number of apps that the log names for a deployment, which may have thousands.
 const LOGGED_APPS_MAX: usize = 10;
+
+/// The obstacles that a change overrides.
+#[derive(Clone, Copy)]
+pub(super) struct Force {
+    /// True if the change replaces the running deployments of its apps. Some requests imply this.
+    pub replaces_deployments: bool,
+    /// True if the change may break an HTTPS site. Only the caller can allow this.
+    pub breaks_sites: bool,
+}
+
+impl Force {
+    /// Returns the meaning of the parameter `force`.
+    pub fn requested(force: bool) -> Force {
+        Force { replaces_deployments: force, breaks_sites: force }
+    }
+}
 
 /// The stored apps that a caller may change. Hiding the other apps keeps their fields out of
 /// validation errors.
@@ -128,7 +144,7 @@ pub(super) fn deploy(
     change: Change,
 ) -> Result<Arc<Plan>, ApiError> {
     let plan = plan(state, call, change)?;
-    start(state, call, plan, call.flag("force"))
+    start(state, call, plan, Force::requested(call.flag("force")))
 }
 
 /// Starts the deployment of a [`plan`].
@@ -136,9 +152,12 @@ pub(super) fn start(
     state: &mut State,
     call: &Call,
     plan: Plan,
-    force: bool,
+    force: Force,
 ) -> Result<Arc<Plan>, ApiError> {
-    if force || plan.is_rollback() {
+    if !force.breaks_sites {
+        breakage::check(state, &plan, &call.certificates)?;
+    }
+    if force.replaces_deployments || plan.is_rollback() {
         // The deployments that end may include the apps of other tenants.
         let cancelled =
             plan.apps.keys().filter_map(|id| state.core.deployment_of(id)).map(Deployment::plan);
@@ -150,7 +169,7 @@ pub(super) fn start(
 
     let group_id = enclosing_group(&plan);
     let version = plan.version;
-    match state.core.deploy(state.now(), plan, force) {
+    match state.core.deploy(state.now(), plan, force.replaces_deployments) {
         Ok(plan) => {
             certificates::accept(state, call);
 

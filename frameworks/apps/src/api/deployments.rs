@@ -4,6 +4,7 @@ use axum::response::IntoResponse;
 use http::StatusCode;
 use mezzo_apps_core::{Change, Command, DeploymentId};
 
+use super::changes::Force;
 use super::{ApiError, Call, Permissions, Reply, changes, response};
 use crate::json::Lazy;
 use crate::leader::State;
@@ -33,7 +34,7 @@ pub(super) fn cancel(state: &mut State, call: &mut Call) -> Reply {
     }
 
     let rollback = changes::plan(state, call, Change::RollBack(plan.id))?;
-    Ok(response::deployment(&*changes::start(state, call, rollback, true)?))
+    Ok(response::deployment(&*changes::start(state, call, rollback, Force::requested(true))?))
 }
 
 pub(super) fn queue(state: &State, call: &Call) -> Reply {

@@ -15,6 +15,7 @@ use mezzo_scheduler_shell::DispatchError;
 use mezzo_telemetry::chain;
 use serde::Serialize;
 
+use super::breakage::Breakage;
 use super::response;
 use super::secrets::LookupError;
 use super::selector::SelectorError;
@@ -69,6 +70,8 @@ pub(crate) enum ApiError {
     SecretsNeeded(SecretQuery),
     #[error("could not use the stored secrets, so nothing was changed: {0}")]
     Secrets(Arc<LookupError>),
+    #[error("{0}; to make the change anyway, use --force")]
+    Breakage(Box<Breakage>),
     /// Reaches the client only if the secrets differ after each lookup.
     #[error("other requests kept changing the certificates of these routes; try again")]
     CertificatesNeeded(BTreeSet<SecretId>),
@@ -106,7 +109,7 @@ impl ApiError {
             | Self::ScaleAndWipe
             | Self::Backup
             | Self::DifferentIds { .. } => StatusCode::BAD_REQUEST,
-            Self::Selector(_) => StatusCode::UNPROCESSABLE_ENTITY,
+            Self::Selector(_) | Self::Breakage(_) => StatusCode::UNPROCESSABLE_ENTITY,
             Self::AppExists(_) | Self::GroupExists(_) => StatusCode::CONFLICT,
             Self::UnknownTask(_)
             | Self::UnknownDeployment(_)

@@ -10,6 +10,7 @@ use mezzo_apps_model::api::{
 };
 use mezzo_apps_model::{AppChange, ChangeKind, PathId};
 
+use super::changes::Force;
 use super::{ApiError, Call, Permissions, Reply, apps, changes, response};
 use crate::leader::State;
 use crate::view::RouteView;
@@ -70,7 +71,7 @@ fn deploy(
 ) -> Reply {
     // As with `mezzo app rm`, a running deployment does not prevent a removal.
     let mut locked = plan.apps.iter().filter(|(id, _)| state.core.deployment_of(id).is_some());
-    let force = force
+    let replaces_deployments = force
         || locked.all(|(_, transition)| transition.new.is_none())
         || state.core.replaces_only_stalled_deployments(&plan);
 
@@ -80,11 +81,12 @@ fn deploy(
         roles: definitions.map(|app| (app.id.clone(), app.role.clone())).collect(),
         deployment_id: None,
         changes: ids.into_iter().map(|id| describe(&plan, id)).collect(),
-        effects: state.core.effects(&plan, force),
+        effects: state.core.effects(&plan, replaces_deployments),
     };
 
     let is_empty = plan.apps.is_empty() && plan.groups.is_empty();
     if !dry_run && !is_empty {
+        let force = Force { replaces_deployments, breaks_sites: force };
         let plan = changes::start(state, call, plan, force)?;
         for id in plan.apps.keys() {
             apps::announce(state, call, id);

@@ -68,6 +68,16 @@ impl Certificates {
         self.demand.all().filter_map(|(app, host, need)| Some((app, host, need.secret.as_ref()?)))
     }
 
+    /// Returns the hosts that serve their former secret until ACME has issued a certificate.
+    pub fn handovers(&self) -> impl Iterator<Item = &str> {
+        self.handovers.active.keys().map(String::as_str)
+    }
+
+    /// Returns the secret that serves a host, even if no route names that secret any more.
+    pub fn serving_secret(&self, host: &str) -> Option<&SecretId> {
+        self.secret_of(host, self.demand.of_host(host)?)
+    }
+
     /// Returns the secrets of a role that routes use.
     pub fn secret_uses(&self, role: &str) -> BTreeSet<SecretUse> {
         let mut uses = BTreeSet::new();

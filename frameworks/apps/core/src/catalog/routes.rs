@@ -166,6 +166,27 @@ impl Catalog {
         routes
     }
 
+    /// Returns the routes that `hosts` would have after a plan. Omits the hosts without routes.
+    pub fn routes_after(
+        &self,
+        plan: &Plan,
+        hosts: &BTreeSet<&str>,
+    ) -> BTreeMap<String, Vec<Route>> {
+        let stored = hosts.iter().flat_map(|host| self.routes.of_host(host));
+        let unchanged = stored.filter(|(id, _)| !plan.apps.contains_key(*id));
+        let mut routes = Vec::from_iter(unchanged.map(|(_, route)| route.clone()));
+        for app in plan.new_apps().into_values().flatten() {
+            routes.extend_from_slice(&app.mezzo.routes);
+            routes.extend(self.label_routes(app).routes);
+        }
+
+        let mut by_host: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for route in routes.into_iter().filter(|route| hosts.contains(route.host.as_str())) {
+            by_host.entry(route.host.clone()).or_default().push(route);
+        }
+        by_host
+    }
+
     /// Returns whether an HTTPS route of an app keeps serving HTTP, because the routers still lack
     /// its first certificate.
     pub fn is_switching(&self, id: &PathId, route: &RouteKey) -> bool {
