@@ -68,7 +68,7 @@ pub use server::{
     refusal_limit::may_log_refusal,
     restricted_callers::{mark_if_restricted, refuse_restricted, require_relay_for_containers},
     scheduler_leader::{SchedulerLeader, Sender},
-    token_keys::TokenKeys,
+    token_keys::{JwtError, TokenKeys},
     web_certificate::WebCertificate,
 };
 pub use tls::config::TlsError;

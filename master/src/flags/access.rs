@@ -72,7 +72,7 @@ pub struct AccessFlags {
 
     /// File with the keys of trusted token issuers, as a JWK set. Callers send a JWT as
     /// `Authorization: Bearer`, signed with HS256, RS256 or ES256; its `sub` claim is the
-    /// principal.
+    /// principal, and its `aud` claim must contain `mezzo`.
     #[arg(long, alias = "jwt_keys", value_name = "FILE")]
     pub jwt_keys: Option<PathBuf>,
 

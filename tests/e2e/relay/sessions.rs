@@ -16,7 +16,7 @@ use crate::images::succeeded;
 const SIGN_TOKEN: &str = r#"
 import base64, hmac, sys, time
 encode = lambda data: base64.urlsafe_b64encode(data).rstrip(b"=")
-claims = b'{"sub":"ops","exp":%d}' % (time.time() + int(sys.argv[1]))
+claims = b'{"sub":"ops","aud":"mezzo","exp":%d}' % (time.time() + int(sys.argv[1]))
 signed = encode(b'{"alg":"HS256"}') + b"." + encode(claims)
 print("Authorization: Bearer", (signed + b"." + encode(hmac.digest(b"secret", signed, "sha256"))).decode())
 "#;

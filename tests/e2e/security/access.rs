@@ -17,8 +17,10 @@ pub(crate) const OPS: (&str, &str) = ("Authorization", "Basic b3BzOm9wZW4gc2VzYW
 pub(crate) const BOB: (&str, &str) = ("Authorization", "Basic Ym9iOmh1bnRlcjI=");
 const WRONG_PASSWORD: (&str, &str) = ("Authorization", "Basic b3BzOmh1bnRlcjI=");
 
-/// `{"sub": "ops", "exp": 4102444800}`, signed by HS256 with `secret`.
-pub(crate) const TOKEN: &str = "eyJhbGciOiAiSFMyNTYifQ.eyJzdWIiOiAib3BzIiwgImV4cCI6IDQxMDI0NDQ4MDB9.oc5dgzOz-KY5xTqCdqmeqSJB_1Guno2F2UVCdXPzmrY";
+/// `{"sub": "ops", "aud": "mezzo", "exp": 4102444800}`, signed by HS256 with `secret`.
+pub(crate) const TOKEN: &str = "eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJvcHMiLCJhdWQiOiJtZXp6byIsImV4cCI6NDEwMjQ0NDgwMH0.vjLmS2xb1rYqcb2smIep5BkTbasz-HQ_2jChbqDVRQY";
+/// Like [`TOKEN`], without `aud`.
+const FOREIGN_TOKEN: &str = "eyJhbGciOiAiSFMyNTYifQ.eyJzdWIiOiAib3BzIiwgImV4cCI6IDQxMDI0NDQ4MDB9.oc5dgzOz-KY5xTqCdqmeqSJB_1Guno2F2UVCdXPzmrY";
 
 /// Credential files for the masters and their clients.
 pub(crate) struct Keys {
@@ -394,6 +396,10 @@ fn accepts_jwt_instead_of_secret() {
 
     let refused = cluster.mezzo(&["run", "--", "true"]).expect("mezzo should run");
     assert!(!refused.status.success(), "{}", combined_output(&refused));
+
+    let foreign = format!("--token={}", keys.write("foreign", FOREIGN_TOKEN).display());
+    let refusal = combined_output(&cluster.mezzo(&["agents", &foreign]).expect("mezzo should run"));
+    assert!(refusal.contains("`aud` claim is missing"), "{refusal}");
 
     let echo_output = cluster.mezzo(&["run", &format!("--token={token}"), "--", "echo", "hello"]);
     let echo_output = echo_output.expect("mezzo should run");

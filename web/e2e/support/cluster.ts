@@ -19,7 +19,8 @@ export function askHarness(request: string): void {
 
 /** Returns a JWT that the secured cluster accepts. */
 export function token(principal: string, lifetimeSeconds = 3600): string {
-  const claims = { sub: principal, exp: Math.floor(Date.now() / 1000) + lifetimeSeconds };
+  const exp = Math.floor(Date.now() / 1000) + lifetimeSeconds;
+  const claims = { sub: principal, aud: "mezzo", exp };
   const encode = (part: object) => Buffer.from(JSON.stringify(part)).toString("base64url");
   const signed = `${encode({ alg: "HS256", typ: "JWT" })}.${encode(claims)}`;
   return `${signed}.${createHmac("sha256", "secret").update(signed).digest("base64url")}`;

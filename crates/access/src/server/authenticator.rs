@@ -20,7 +20,7 @@ use tonic::Status;
 use crate::server::audit::truncated;
 use crate::server::credentials::AuthFailure;
 use crate::{
-    CertificateIdentity, ConnectionPrincipal, Credential, Credentials, IssuedAt, Lockout,
+    CertificateIdentity, ConnectionPrincipal, Credential, Credentials, IssuedAt, JwtError, Lockout,
     MasterCertificate, OwnAgentKey, SecretFileError, SocketAddresses, TokenKeys,
 };
 
@@ -77,7 +77,10 @@ impl Verifiers {
             return self.accepts(&principal).then_some(Ok(principal));
         }
         match (is_token(header), &self.credentials, &self.keys) {
-            (true, _, Some(keys)) => Some(keys.principal(header).ok_or(AuthFailure::Wrong)),
+            (true, _, Some(keys)) => Some(keys.principal(header).map_err(|error| match error {
+                JwtError::Invalid => AuthFailure::Wrong,
+                JwtError::Audience => AuthFailure::Audience,
+            })),
             (false, Some(credentials), _) => {
                 Some(verify_basic_auth(path, header, credentials, address).await)
             }
@@ -195,6 +198,7 @@ impl Authenticator {
             // Wrong credentials fail even in a realm that allows anonymous callers: this caller did
             // not intend to be anonymous.
             Some(Err(AuthFailure::Wrong)) => return Err(AuthRejection::Unauthenticated(realm)),
+            Some(Err(AuthFailure::Audience)) => return Err(AuthRejection::Audience),
             Some(Err(AuthFailure::QueueFull)) => return Err(AuthRejection::QueueFull),
             None => identity.principal,
         };
@@ -296,6 +300,7 @@ pub fn is_grpc(headers: &HeaderMap) -> bool {
 #[derive(Debug, PartialEq, Eq)]
 enum AuthRejection {
     Unauthenticated(Realm),
+    Audience,
     NotPeer,
     Removed,
     /// The verification queue is full: too many different secrets for the same principal are
@@ -311,6 +316,7 @@ impl AuthRejection {
              again in a second, or use a token or a certificate";
         const REMOVED: &str =
             "this machine or user was removed from the cluster; join or log in with a new token";
+        let wrong_audience = || format!("authentication failed: {}", JwtError::Audience);
 
         match (self, is_grpc(headers)) {
             (Self::Removed, true) => Status::unauthenticated(REMOVED).into_http(),
@@ -319,6 +325,11 @@ impl AuthRejection {
             }
             (Self::Unauthenticated(_), true) => {
                 Status::unauthenticated(failure_message(headers)).into_http()
+            }
+            (Self::Audience, true) => Status::unauthenticated(wrong_audience()).into_http(),
+            (Self::Audience, false) => {
+                let challenge = [(WWW_AUTHENTICATE, r#"Bearer error="invalid_token""#)];
+                (StatusCode::UNAUTHORIZED, challenge, wrong_audience() + "\n").into_response()
             }
             (Self::NotPeer, true) => Status::permission_denied(NOT_PEER).into_http(),
             // Use `UNAVAILABLE`, because gRPC clients retry after that status code.

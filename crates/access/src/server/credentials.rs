@@ -53,10 +53,12 @@ struct VerifierPool {
     threads: usize,
 }
 
-/// Reason why authentication with a secret failed.
+/// Reason why authentication with a secret or a token failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum AuthFailure {
     Wrong,
+    /// The token was issued for another application.
+    Audience,
     /// Too many other secrets for the same principal wait to be checked.
     QueueFull,
 }

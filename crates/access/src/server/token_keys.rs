@@ -17,7 +17,7 @@ use crate::reload::{self, Current};
 
 const EXAMPLE: &str = r#"{"keys": [{"kty": "RSA", "kid": "1", "n": "…", "e": "AQAB"}]}"#;
 
-/// The required audience, if a token has an `aud` claim.
+/// The required audience. An issuer signs the tokens of all its applications with the same keys.
 const AUDIENCE: &str = "mezzo";
 
 /// Maximum length of a token. Anybody can send a token, and its header is parsed before its
@@ -26,6 +26,19 @@ pub(crate) const TOKEN_BYTES_MAX: usize = 16 << 10;
 
 /// Accepted algorithms: HS256 for keys with `kty` oct, RS256 for RSA, ES256 for EC.
 const ALGORITHMS: [Algorithm; 3] = [Algorithm::HS256, Algorithm::RS256, Algorithm::ES256];
+
+/// The reason why a token is refused. The caller gets the message.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum JwtError {
+    #[error("the token is invalid, expired or not signed by a trusted issuer")]
+    Invalid,
+    /// The token is valid, but not for Mezzo.
+    #[error(
+        "the token's `aud` claim is missing or does not contain \"{AUDIENCE}\"; configure the issuer \
+         to add that audience to its tokens for Mezzo, and get a new token"
+    )]
+    Audience,
+}
 
 /// The keys of trusted token issuers, as a JWK set (RFC 7517). Cheap to clone.
 #[derive(Debug, Clone)]
@@ -42,10 +55,24 @@ impl TokenKeys {
 
     /// Verifies the token in an `Authorization` header and returns its subject (`sub`).
     ///
-    /// `exp` is required and must be in the future. `nbf`, `kid` and `aud` are checked if present.
+    /// `exp` is required and must be in the future. `nbf` and `kid` are checked if present.
     /// No extensions are supported, so a token with a `crit` header is rejected, as RFC 7515
     /// requires.
-    pub fn principal(&self, authorization: &HeaderValue) -> Option<Principal> {
+    ///
+    /// # Errors
+    /// The token is invalid, or its `aud` does not contain `mezzo`.
+    pub fn principal(&self, authorization: &HeaderValue) -> Result<Principal, JwtError> {
+        let claims = self.verified_claims(authorization).ok_or(JwtError::Invalid)?;
+        if !claims.get("aud").is_some_and(contains_audience) {
+            return Err(JwtError::Audience);
+        }
+
+        let subject = claims.get("sub").and_then(Value::as_str);
+        subject.and_then(Principal::non_empty).ok_or(JwtError::Invalid)
+    }
+
+    /// Returns the claims of a token that has a trusted signature and is valid now.
+    fn verified_claims(&self, authorization: &HeaderValue) -> Option<Map<String, Value>> {
         let token = authorization.to_str().ok()?.strip_prefix("Bearer ")?;
         if token.len() > TOKEN_BYTES_MAX {
             return None;
@@ -56,7 +83,8 @@ impl TokenKeys {
         }
 
         let mut validation = Validation::new(header.alg);
-        validation.set_audience(&[AUDIENCE]);
+        // The JWT library would accept an `aud` of the wrong JSON type.
+        validation.validate_aud = false;
         let matches_kid = |kid: &Option<String>| header.kid.is_none() || *kid == header.kid;
         let set = self.0.borrow().clone();
         let keys = set.keys.iter().filter(|key| matches_kid(&key.common.key_id) && may_verify(key));
@@ -68,19 +96,18 @@ impl TokenKeys {
             Some(decode::<Map<String, Value>>(token, &key, &validation).ok()?.claims)
         });
         let claims = claims.next()?;
-        let sub = claims.get("sub")?.as_str().filter(|sub| !sub.is_empty())?;
 
         let now = (get_current_timestamp() + validation.leeway) as f64;
-        // Check `nbf` and `aud` here, because the JWT library ignores them if they have the wrong
-        // JSON type.
+        // Check `nbf` here, because the JWT library ignores it if it has the wrong JSON type.
         let is_past_nbf = |nbf: &Value| nbf.as_f64().is_some_and(|nbf| nbf <= now);
-        let is_valid_aud = |aud: &Value| match aud {
-            Value::Array(audiences) => audiences.iter().all(Value::is_string),
-            single => single.is_string(),
-        };
-        let is_valid =
-            claims.get("nbf").is_none_or(is_past_nbf) && claims.get("aud").is_none_or(is_valid_aud);
-        is_valid.then(|| Principal(sub.into()))
+        claims.get("nbf").is_none_or(is_past_nbf).then_some(claims)
+    }
+}
+
+fn contains_audience(aud: &Value) -> bool {
+    match aud {
+        Value::Array(audiences) => audiences.iter().any(|audience| audience == AUDIENCE),
+        audience => audience == AUDIENCE,
     }
 }
 
@@ -116,7 +143,7 @@ mod tests {
 
     #[test]
     fn ignores_keys_that_are_not_for_verifying() {
-        let claims = json!({ "sub": "ops", "exp": get_current_timestamp() + 3600 });
+        let claims = json!({ "sub": "ops", "aud": "mezzo", "exp": get_current_timestamp() + 3600 });
         let encoding_key = EncodingKey::from_secret(b"secret");
         let token =
             encode(&Header::new(Algorithm::HS256), &claims, &encoding_key).expect("a token");
@@ -133,7 +160,7 @@ mod tests {
             key["kty"] = json!("oct");
             key["k"] = json!("c2VjcmV0");
             let set = serde_json::from_value(json!({ "keys": [key] })).expect("a key set");
-            assert_eq!(fixed(set).principal(&header).is_some(), is_used, "{key}");
+            assert_eq!(fixed(set).principal(&header).is_ok(), is_used, "{key}");
         }
     }
 
@@ -155,17 +182,23 @@ mod tests {
             (json!({ "exp": now + hour, "nbf": null }), false),
             (json!({ "exp": now + hour, "nbf": 1e300 }), false),
             (json!({ "exp": now + hour, "aud": ["shop", "mezzo"] }), true),
+            (json!({ "exp": now + hour, "aud": [] }), false),
+            (json!({ "exp": now + hour, "aud": ["shop"] }), false),
             (json!({ "exp": now + hour, "aud": 7 }), false),
             (json!({ "exp": now + hour, "aud": null }), false),
             (json!({ "exp": now + hour, "aud": { "shop": true } }), false),
         ] {
             claims["sub"] = json!("ops");
+            if claims.get("aud").is_none() {
+                claims["aud"] = json!("mezzo");
+            }
+
             let encoding_key = EncodingKey::from_secret(b"secret");
             let token =
                 encode(&Header::new(Algorithm::HS256), &claims, &encoding_key).expect("a token");
             let header = HeaderValue::from_str(&format!("Bearer {token}")).expect("a header");
             let expected = is_good.then(|| Principal("ops".into()));
-            assert_eq!(keys.principal(&header), expected, "{claims}");
+            assert_eq!(keys.principal(&header).ok(), expected, "{claims}");
         }
     }
 }

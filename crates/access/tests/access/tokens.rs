@@ -88,9 +88,9 @@ fn accepts_only_valid_tokens_signed_by_known_key() {
     let Issuers { keys, rsa, ec, _directory } = issuers();
     let verify = |token: &str| {
         let header = HeaderValue::from_str(&format!("Bearer {token}")).expect("a header");
-        keys.principal(&header).map(|principal| principal.to_string())
+        keys.principal(&header).ok().map(|principal| principal.to_string())
     };
-    let claims = json!({ "sub": "ops", "exp": in_an_hour() });
+    let claims = json!({ "sub": "ops", "aud": "mezzo", "exp": in_an_hour() });
     let ops = Some("ops".to_owned());
 
     assert_eq!(verify(&hs256(&claims)), ops);
@@ -100,12 +100,11 @@ fn accepts_only_valid_tokens_signed_by_known_key() {
     assert_eq!(verify(&format!("{text}.{}", BASE64.encode(signature))), ops);
     assert_eq!(verify(&encode(&Header::new(Algorithm::ES256), &claims, &ec).expect("signed")), ops);
 
-    let claims_with_audience = json!({ "sub": "ops", "exp": in_an_hour(), "aud": "mezzo" });
-    assert_eq!(verify(&hs256(&claims_with_audience)), ops);
     for (case, claims) in [
-        ("an expired token", json!({ "sub": "ops", "exp": 1_000_000_000 })),
-        ("a token without expiry", json!({ "sub": "ops" })),
-        ("an empty subject", json!({ "sub": "", "exp": in_an_hour() })),
+        ("an expired token", json!({ "sub": "ops", "aud": "mezzo", "exp": 1_000_000_000 })),
+        ("a token without expiry", json!({ "sub": "ops", "aud": "mezzo" })),
+        ("an empty subject", json!({ "sub": "", "aud": "mezzo", "exp": in_an_hour() })),
+        ("no audience", json!({ "sub": "ops", "exp": in_an_hour() })),
         ("another audience", json!({ "sub": "ops", "exp": in_an_hour(), "aud": "shop" })),
     ] {
         assert_eq!(verify(&hs256(&claims)), None, "{case}");
