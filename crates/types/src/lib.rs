@@ -6,6 +6,7 @@
 //! role. Resources are validated when they are read from messages or flags, so other code need not
 //! validate them again.
 
+mod address_scope;
 mod address_variables;
 mod agent_problems;
 mod attribute_sizes;
@@ -52,6 +53,7 @@ mod unattended;
 mod user;
 mod value;
 
+pub use address_scope::AddressScope;
 pub use address_variables::ADDRESS_VARIABLES_SWITCH;
 pub use agent_problems::{AgentProblems, ProblemKind};
 pub use attribute_sizes::{AttributeSizeError, check_attribute_sizes};
