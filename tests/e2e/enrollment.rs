@@ -1,5 +1,6 @@
 //! Tokens, renewal, lock-out and reset in a cluster that manages its own certificates.
 
+mod addresses;
 mod lockout;
 mod network;
 mod renewal;

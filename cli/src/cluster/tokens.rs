@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ipnet::IpNet;
 use mezzo_enrollment::{Client, Purpose, Token, TokenInfo, TokenKind};
 use serde::Serialize;
 
@@ -18,6 +19,10 @@ pub(crate) enum TokenCommand {
     Create {
         /// Kind of the machines that may join.
         kind: MachineKind,
+        /// Networks in which agents may claim an address without connecting from it, such as
+        /// 10.0.0.0/24. Needed behind NAT.
+        #[arg(long, value_name = "CIDR,…", value_delimiter = ',')]
+        addresses: Vec<IpNet>,
         #[command(flatten)]
         expiry: Expiry,
     },
@@ -72,38 +77,49 @@ struct TokenRow {
     user: Option<String>,
     /// Seconds since 1970.
     expires: u64,
+    addresses: Vec<IpNet>,
     /// Null unless the token has just been created.
     token: Option<String>,
 }
 
 impl From<TokenInfo> for TokenRow {
-    fn from(TokenInfo { id, purpose, expires }: TokenInfo) -> Self {
+    fn from(TokenInfo { id, purpose, expires, addresses }: TokenInfo) -> Self {
         let kind = purpose.kind();
         let user = if let Purpose::User(name) = purpose { Some(name) } else { None };
-        Self { id, kind, user, expires, token: None }
+        Self { id, kind, user, expires, addresses, token: None }
     }
 }
 
 impl Row for TokenRow {
-    const HEADINGS: &'static [&'static str] = &["ID", "KIND", "USER", "EXPIRES IN"];
-    const OPTIONAL_HEADINGS: &'static [&'static str] = &["USER"];
+    const HEADINGS: &'static [&'static str] = &["ID", "KIND", "USER", "ADDRESSES", "EXPIRES IN"];
+    const OPTIONAL_HEADINGS: &'static [&'static str] = &["USER", "ADDRESSES"];
 
     fn cells(&self) -> Vec<String> {
         let user = self.user.clone().unwrap_or_default();
-        vec![self.id.clone(), self.kind.to_string(), user, age(self.expires as f64 - now())]
+        let addresses = Vec::from_iter(self.addresses.iter().map(IpNet::to_string)).join(",");
+        vec![
+            self.id.clone(),
+            self.kind.to_string(),
+            user,
+            addresses,
+            age(self.expires as f64 - now()),
+        ]
     }
 }
 
 pub(super) async fn token(global: &Global, command: TokenCommand) -> Result<(), Failure> {
     let client = client(global)?;
     match command {
-        TokenCommand::Create { kind, expiry } => {
+        TokenCommand::Create { kind, addresses, expiry } => {
             let purpose = match kind {
                 MachineKind::Agent => Purpose::Agent,
                 MachineKind::Master => Purpose::Master,
                 MachineKind::Router => Purpose::Router,
             };
-            create(&client, purpose, expiry.ttl, global.output).await
+            if purpose != Purpose::Agent && !addresses.is_empty() {
+                return Err(Failure::new("--addresses is only for agents").hint("omit the flag"));
+            }
+            create(&client, purpose, expiry.ttl, addresses, global.output).await
         }
         TokenCommand::Ls => {
             let rows = Vec::from_iter(client.tokens().await?.into_iter().map(TokenRow::from));
@@ -123,9 +139,10 @@ pub(super) async fn create(
     client: &Client,
     purpose: Purpose,
     ttl: Duration,
+    addresses: Vec<IpNet>,
     format: Format,
 ) -> Result<(), Failure> {
-    let (token, info) = client.create_token(purpose, ttl).await?;
+    let (token, info) = client.create_token(purpose, ttl, addresses).await?;
     if format == Format::Json {
         return output::print(
             format,

@@ -116,7 +116,8 @@ pub(crate) async fn users(global: &Global, command: UsersCommand) -> Result<(), 
     match command {
         UsersCommand::Add { name, grant, expiry } => {
             put(&client, &name, grant).await?;
-            tokens::create(&client, Purpose::User(name), expiry.ttl, global.output).await
+            tokens::create(&client, Purpose::User(name), expiry.ttl, Vec::new(), global.output)
+                .await
         }
         UsersCommand::Ls => {
             let rows = Vec::from_iter(client.users().await?.into_iter().map(UserRow::from));

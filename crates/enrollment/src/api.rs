@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ipnet::IpNet;
 use mezzo_access::{Fingerprint, Roster};
 use mezzo_authorization::Grant;
 use serde::{Deserialize, Serialize};
@@ -95,14 +96,28 @@ pub enum LeaveStep {
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub enum Call {
-    CreateToken { purpose: Purpose, ttl_secs: u64 },
+    CreateToken {
+        purpose: Purpose,
+        ttl_secs: u64,
+        #[serde(default)]
+        addresses: Vec<IpNet>,
+    },
     ListTokens,
-    RevokeToken { id: String },
-    PutUser { name: String, grant: Grant },
+    RevokeToken {
+        id: String,
+    },
+    PutUser {
+        name: String,
+        grant: Grant,
+    },
     ListUsers,
-    RemoveUser { name: String },
+    RemoveUser {
+        name: String,
+    },
     ListMachines,
-    RemoveMachine { name: String },
+    RemoveMachine {
+        name: String,
+    },
 }
 
 /// The members that a token admits.
@@ -136,6 +151,9 @@ pub struct TokenInfo {
     pub id: String,
     pub purpose: Purpose,
     pub expires: u64,
+    /// The networks in which an agent may claim an address without connecting from that address.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub addresses: Vec<IpNet>,
 }
 
 /// A machine that has joined.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ipnet::IpNet;
 use mezzo_access::Identity;
 use mezzo_authorization::Grant;
 
@@ -24,12 +25,15 @@ impl Client {
     }
 
     /// Creates a token that expires after `ttl`. The masters cannot show its secret again.
+    /// `addresses` become [`TokenInfo::addresses`].
     pub async fn create_token(
         &self,
         purpose: Purpose,
         ttl: Duration,
+        addresses: Vec<IpNet>,
     ) -> Result<(Token, TokenInfo)> {
-        self.0.call(ADMIN_PATH, &Call::CreateToken { purpose, ttl_secs: ttl.as_secs() }).await
+        let call = Call::CreateToken { purpose, ttl_secs: ttl.as_secs(), addresses };
+        self.0.call(ADMIN_PATH, &call).await
     }
 
     /// Returns the tokens that can still be used.

@@ -5,6 +5,15 @@ use std::time::Duration;
 
 use mezzo_enrollment::{Holder, Machine, Member};
 
+/// An agent's description of itself in its registration.
+#[derive(Debug, Clone, Copy)]
+pub struct AgentClaim<'a> {
+    pub hostname: &'a str,
+    pub ip: &'a str,
+    /// True if the agent has an id, and may therefore have tasks.
+    pub is_returning: bool,
+}
+
 /// The state of an agent id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Presence {

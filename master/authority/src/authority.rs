@@ -4,6 +4,7 @@ mod departures;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use http::header::CONTENT_TYPE;
+use ipnet::IpNet;
 use mezzo_access::{AuditGuard, Caller, CurrentRoster, Roster};
 use mezzo_enrollment::api::{
     ADMIN_PATH, Call, HEARTBEAT, JOIN_PATH, JoinRequest, JoinResponse, LEAVE_PATH, RENEW_PATH,
@@ -26,10 +28,11 @@ use serde_json::from_slice;
 use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
 
-use crate::Leader;
 use crate::error::{AuthorityError, Result};
 use crate::records::{Change, Records};
+use crate::resolver::Resolver;
 use crate::store::{Store, now};
+use crate::{AgentClaim, Evidence, Leader};
 
 /// Maximum size of a request: a join with all signing requests and the longest host names.
 pub const REQUEST_BYTES_MAX: usize = 16 << 10;
@@ -43,6 +46,7 @@ pub struct Authority {
     ca: Arc<Ca>,
     own: Enrollment,
     store: Arc<Store>,
+    resolver: Resolver,
     /// Held while a master leaves, so that two leaving masters do not count each other towards the
     /// quorum.
     leaving_master: Mutex<()>,
@@ -59,7 +63,8 @@ impl Authority {
         let ca = Arc::clone(upkeep.ca()?);
         let own = upkeep.enrollment().clone();
         let store = Arc::new(Store::new(Arc::clone(&leader), own.clone(), roster));
-        Some(Arc::new(Self { leader, ca, own, store, leaving_master: Mutex::default() }))
+        let resolver = Resolver::new();
+        Some(Arc::new(Self { leader, ca, own, store, resolver, leaving_master: Mutex::default() }))
     }
 
     /// Does the background work. Abort this future when the term ends.
@@ -85,19 +90,34 @@ impl Authority {
         }
     }
 
-    /// Checks that an agent does not register with a host name of another machine, whose tasks it
-    /// would then get. Records that the agent's machine is not gone.
-    pub async fn admit_agent(&self, principal: Option<&str>, host: &str) -> Result<()> {
+    /// Checks that an agent's host name and address belong to its machine, because routers and
+    /// other agents connect to them. Records that the machine is not gone. Returns the address that
+    /// must replace the claimed address, if any.
+    ///
+    /// # Errors
+    /// A claim is false, or the records are unavailable.
+    pub async fn admit_agent(
+        &self,
+        principal: Option<&str>,
+        claim: AgentClaim<'_>,
+        evidence: &Evidence,
+    ) -> Result<Option<IpAddr>> {
         let records = self.store.lock().await?;
-        records.check_agent_host(principal, host)?;
-        if let Some(change) = records.note_registration(host) {
+        let replacement = records.check_agent(principal, claim, evidence)?;
+        if let Some(change) = records.note_registration(claim.hostname) {
             self.store.commit(records, vec![change]).await?;
         }
-        Ok(())
+        Ok(replacement)
     }
 
     /// Answers a request.
-    pub async fn answer(&self, caller: &Caller, path: &str, body: &[u8]) -> Result<Response> {
+    pub async fn answer(
+        &self,
+        caller: &Caller,
+        evidence: Evidence,
+        path: &str,
+        body: &[u8],
+    ) -> Result<Response> {
         match path {
             JOIN_PATH => {
                 let request: JoinRequest = from_slice(body)?;
@@ -105,7 +125,7 @@ impl Authority {
                     Some(machine) => format!("JOIN {machine:?} with token {}", request.secret.id()),
                     None => format!("LOGIN with token {}", request.secret.id()),
                 };
-                audited(AuditGuard::new(caller, description), self.join(request)).await
+                audited(AuditGuard::new(caller, description), self.join(request, evidence)).await
             }
             RENEW_PATH => self.renew(&from_slice(body)?).await,
             LEAVE_PATH => self.leave(caller, from_slice(body)?).await,
@@ -122,28 +142,38 @@ impl Authority {
     async fn join(
         &self,
         JoinRequest { secret, machine, requests, routes }: JoinRequest,
+        mut evidence: Evidence,
     ) -> Result<Response> {
         let keys = requests.iter().map(|(holder, request)| Ok((*holder, verify(request)?)));
         let keys = keys.collect::<Result<BTreeMap<_, _>>>()?;
         let fingerprints = keys.iter().map(|(holder, key)| (*holder, key.fingerprint())).collect();
         let routes_checked = self.check_routes(routes).await;
 
+        if let Some(machine) = &machine {
+            // Strangers must not make the leader look up names.
+            self.store.lock().await?.token(&secret)?;
+            let hosts = machine.normalized()?.hosts;
+            evidence = evidence.with_resolved(self.resolver.resolve(&hosts).await);
+        }
+
         let mut records = self.store.lock().await?;
         let changes = match &machine {
-            Some(machine) => match records.join(now(), &secret, machine, &fingerprints) {
-                // Only a request with a valid token gets these results, so strangers do not learn
-                // the range.
-                Ok(changes) => routes_checked.map(|()| changes)?,
-                Err(AuthorityError::NameTaken { .. }) => {
-                    routes_checked?;
-                    // Registrations of agents need the lock, and must not wait for the scan of all
-                    // agents.
-                    drop(records);
-                    records = self.free_names(machine).await?;
-                    records.join(now(), &secret, machine, &fingerprints)?
+            Some(machine) => {
+                match records.join(now(), &secret, machine, &fingerprints, &evidence) {
+                    // Only a request with a valid token gets these results, so strangers do not
+                    // learn the range.
+                    Ok(changes) => routes_checked.map(|()| changes)?,
+                    Err(AuthorityError::NameTaken { .. }) => {
+                        routes_checked?;
+                        // Registrations of agents need the lock, and must not wait for the scan of
+                        // all agents.
+                        drop(records);
+                        records = self.free_names(machine).await?;
+                        records.join(now(), &secret, machine, &fingerprints, &evidence)?
+                    }
+                    Err(error) => return Err(error),
                 }
-                Err(error) => return Err(error),
-            },
+            }
             None => records.log_in(now(), &secret, &fingerprints)?,
         };
 
@@ -240,7 +270,9 @@ impl Authority {
             Call::ListTokens => json(self.store.lock().await?.usable_tokens(now())),
             Call::ListUsers => json(self.store.lock().await?.users()),
             Call::ListMachines => json(self.store.lock().await?.machines()),
-            Call::CreateToken { purpose, ttl_secs } => self.create_token(purpose, ttl_secs).await,
+            Call::CreateToken { purpose, ttl_secs, addresses } => {
+                self.create_token(purpose, ttl_secs, addresses).await
+            }
             Call::RevokeToken { id } => self.change(|all| all.revoke_token(&id)).await,
             Call::PutUser { name, grant } => {
                 self.change(|all| all.put_user(now(), name, grant)).await
@@ -252,10 +284,15 @@ impl Authority {
         }
     }
 
-    async fn create_token(&self, purpose: Purpose, ttl_secs: u64) -> Result<Response> {
+    async fn create_token(
+        &self,
+        purpose: Purpose,
+        ttl_secs: u64,
+        addresses: Vec<IpNet>,
+    ) -> Result<Response> {
         let secret = Secret::generate();
         let records = self.store.lock().await?;
-        let (info, changes) = records.create_token(now(), &secret, purpose, ttl_secs)?;
+        let (info, changes) = records.create_token(now(), &secret, purpose, ttl_secs, addresses)?;
         let masters = self.store.commit(records, changes).await?.roster().masters.clone();
         json((
             Token { kind: info.purpose.kind(), ca: self.ca.fingerprint(), secret, masters },

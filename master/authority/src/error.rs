@@ -1,11 +1,16 @@
 //! The reasons for which a request is refused.
 
+use std::net::IpAddr;
+
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
+use ipnet::IpNet;
 use mezzo_enrollment::{EnrollmentError, NameError, TokenKind};
 use mezzo_telemetry::chain;
 use mezzo_types::ClusterRange;
 
+/// Length of the longest DNS name. Errors cut off a longer claim.
+const HOST_CHARS_MAX: usize = 253;
 const NEW_TOKEN: &str = "an administrator can create a new token with `mezzo cluster token create` or `mezzo users add`";
 
 /// A refused request. The client shows the message to its user.
@@ -61,6 +66,23 @@ pub enum AuthorityError {
     )]
     NameTaken { name: String, owner: String },
     #[error(
+        "other machines cannot reach an agent at '{host}', because {address} is a loopback, \
+         link-local or other special address; pass another --ip or --hostname"
+    )]
+    NotRoutable { host: String, address: IpAddr },
+    #[error(
+        "the masters cannot verify that '{host}' belongs to this machine, which connects from \
+         {peer}; correct --ip or --hostname, or, behind NAT or with several addresses, join with a \
+         token from `mezzo cluster token create agent --addresses {network}`"
+    )]
+    Unproven { host: String, network: IpNet, peer: IpAddr },
+    #[error(
+        "the agent announces '{host:.HOST_CHARS_MAX$}', which is neither a routable host in its \
+         certificate nor the source of its connection ({peer}); remove MEZZO_ADVERTISE_IP, and set \
+         MEZZO_IP and MEZZO_HOSTNAME to the values with which the machine joined"
+    )]
+    NotCertified { host: String, peer: IpAddr },
+    #[error(
         "the cluster network {range} overlaps this machine's route to {route}; remove the route, \
          choose another range with `mezzo cluster network set --range CIDR`, or pass \
          --ignore-routes if the machine needs no host in {range}"
@@ -100,6 +122,7 @@ impl IntoResponse for AuthorityError {
             TokenUnknown | TokenExpired | TokenRevoked | TokenUsed | TokenKind(_) | Denied(_) => {
                 StatusCode::FORBIDDEN
             }
+            NotRoutable { .. } | Unproven { .. } | NotCertified { .. } => StatusCode::FORBIDDEN,
             NotManaged | UnknownEndpoint | NotFound { .. } => StatusCode::NOT_FOUND,
             KeyTaken(_)
             | NameTaken { .. }

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `records` | the records and the rules for changing them, without I/O |
 //! | `agents`, `quorum` | the conditions for replacing a machine and for leaving, without I/O |
+//! | `evidence`, `resolver` | the check that an address or a name belongs to a machine |
 //! | `store` | loads and commits the records, and publishes the roster |
 //! | `authority` | the API |
 //! | `leader` | the interface to the master |
@@ -14,13 +15,16 @@
 mod agents;
 mod authority;
 mod error;
+mod evidence;
 mod leader;
 mod quorum;
 mod records;
+mod resolver;
 mod store;
 
-pub use agents::{Agents, Presence};
+pub use agents::{AgentClaim, Agents, Presence};
 pub use authority::{Authority, REQUEST_BYTES_MAX};
 pub use error::AuthorityError;
+pub use evidence::Evidence;
 pub use leader::Leader;
 pub use store::ENROLLMENT_NAMESPACE;

@@ -11,6 +11,7 @@ mod tests;
 mod tokens;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::net::IpAddr;
 use std::time::Duration;
 
 use mezzo_access::{Cutoff, Fingerprint, Roster};
@@ -20,6 +21,7 @@ use serde::{Deserialize, Serialize};
 
 use self::tokens::TokenRecord;
 use crate::error::{AuthorityError, Result, below};
+use crate::{AgentClaim, Evidence};
 
 /// Maximum number of users. Every daemon has a copy of their permissions.
 const USERS_MAX: usize = 10_000;
@@ -100,14 +102,57 @@ impl Records {
         self.subjects.get(&key).ok_or(AuthorityError::KeyUnknown)
     }
 
-    /// Checks that an agent does not register with a host name of another machine.
-    pub(crate) fn check_agent_host(&self, principal: Option<&str>, host: &str) -> Result<()> {
-        match self.machine(host).map(|member| &member.machine.name) {
-            Ok(owner) if principal != Some(&Holder::Agent.principal(owner)) => {
-                Err(AuthorityError::NameTaken { name: host.to_owned(), owner: owner.clone() })
-            }
-            _ => Ok(()),
+    /// Checks the host name and the address of an agent. Returns the address that must replace the
+    /// claimed address, if any.
+    pub(crate) fn check_agent(
+        &self,
+        principal: Option<&str>,
+        claim: AgentClaim<'_>,
+        evidence: &Evidence,
+    ) -> Result<Option<IpAddr>> {
+        let check = |host: &str| self.check_agent_host(principal, host, evidence);
+        check(claim.hostname)?;
+        let Err(error) = check(claim.ip) else { return Ok(None) };
+
+        // Masters of 0.2 accepted any address, and a refusal would cost such an agent its tasks.
+        let source = evidence.source();
+        if claim.is_returning && check(&source.to_string()).is_ok() {
+            return Ok(Some(source));
         }
+        Err(error)
+    }
+
+    fn check_agent_host(
+        &self,
+        principal: Option<&str>,
+        host: &str,
+        evidence: &Evidence,
+    ) -> Result<()> {
+        let is_own =
+            |member: &&Member| principal == Some(&Holder::Agent.principal(&member.machine.name));
+        if let Ok(other) = self.machine(host)
+            && !is_own(&other)
+        {
+            let owner = other.machine.name.clone();
+            return Err(AuthorityError::NameTaken { name: host.to_owned(), owner });
+        }
+
+        // An agent has no record if its machine is newer than a restored backup, or if an operator
+        // has issued its credential. A token leads to neither case.
+        let own =
+            principal.and_then(|name| self.machines.get(name.split_once('/')?.1)).filter(is_own);
+        let canonical = Machine::canonical_host(host).unwrap_or_default();
+        let is_certified = own.is_none_or(|own| own.machine.hosts.contains(&canonical));
+
+        let is_accepted = match canonical.parse() {
+            Ok(address) => evidence.allows(address) && (is_certified || evidence.proves(address)),
+            Err(_) => is_certified,
+        };
+        if !is_accepted {
+            let peer = evidence.source();
+            return Err(AuthorityError::NotCertified { host: host.to_owned(), peer });
+        }
+        Ok(())
     }
 
     pub(crate) fn put_user(

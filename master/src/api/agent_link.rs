@@ -1,5 +1,6 @@
 //! The gRPC service for agents: one bidirectional stream per agent.
 
+use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 
@@ -8,18 +9,21 @@ use futures::stream::Stream;
 use mezzo_access::{AuditGuard, Caller, SocketAddresses, may_log_refusal};
 use mezzo_authorization::Action;
 use mezzo_http_server::{Charge, Confidential, Messages, for_same_connection, send_messages};
-use mezzo_master_authority::{Authority, AuthorityError};
+use mezzo_master_authority::{AgentClaim, Authority, AuthorityError, Evidence};
 use mezzo_master_core::OLDEST_RELEASE;
 use mezzo_master_secrets::{Delivery, Secrets};
 use mezzo_proto::decoded_size;
 use mezzo_proto::grpc::refusal;
 use mezzo_proto::internal::v1::agent_link_server::AgentLink;
-use mezzo_proto::internal::v1::{AgentToMaster, MasterToAgent, agent_to_master, master_to_agent};
+use mezzo_proto::internal::v1::{
+    AgentToMaster, MasterToAgent, Register, agent_to_master, master_to_agent,
+};
 use prost::Message as _;
 use tokio::sync::oneshot;
 use tonic::{Code, Request, Response, Status, Streaming};
 use tracing::Span;
 
+use super::enrollment::evidence;
 use super::heartbeats::{HeartbeatTimer, Pace, SilenceMonitor};
 use super::scheduler_grpc::unavailable;
 use super::{Context, MAX_MESSAGE_BYTES, parse_message};
@@ -70,6 +74,8 @@ impl AgentLink for Api {
             request.extensions().get::<SocketAddresses>().map(|addresses| addresses.peer.ip());
         let link = self.handle.link(peer, caller.name()).await.map_err(unavailable)?;
         let principal = caller.name().map(str::to_owned);
+        let evidence = evidence(request.extensions());
+        let host_check = self.authority.clone().map(|authority| HostCheck { authority, evidence });
 
         let (reject, rejection) = oneshot::channel();
         let (heartbeats, monitor) = self.pace.link();
@@ -78,7 +84,7 @@ impl AgentLink for Api {
             link.sender,
             monitor,
             principal.clone(),
-            self.authority.clone(),
+            host_check,
             reject,
             link.span.clone(),
         )));
@@ -158,12 +164,13 @@ async fn read_messages(
     sender: LinkSender,
     mut monitor: SilenceMonitor,
     principal: Option<String>,
-    authority: Option<Arc<Authority>>,
+    host_check: Option<HostCheck>,
     reject: oneshot::Sender<Status>,
     span: Span,
 ) {
     if let Err(status) =
-        forward(&mut messages, &sender, &mut monitor, principal.as_deref(), authority).await
+        forward(&mut messages, &sender, &mut monitor, principal.as_deref(), host_check.as_ref())
+            .await
         && is_unreadable(&status)
     {
         let event = "could not read a message from an agent; closing the agent's connection";
@@ -178,14 +185,14 @@ async fn forward(
     sender: &LinkSender,
     monitor: &mut SilenceMonitor,
     principal: Option<&str>,
-    authority: Option<Arc<Authority>>,
+    host_check: Option<&HostCheck>,
 ) -> Result<(), Status> {
     while let Some(bytes) = monitor.receive(messages.message(), sender).await? {
         // Reserve the memory before decoding, because a decoded message can be many times as large
         // as its encoding.
         let size = measure(bytes.clone()).await?;
         let memory = sender.reserve(size).await.map_err(unavailable)?;
-        let message = decode(bytes).await?;
+        let mut message = decode(bytes).await?;
 
         match &message.message {
             Some(agent_to_master::Message::Heartbeat(_)) => continue,
@@ -195,8 +202,10 @@ async fn forward(
             _ => {}
         }
 
-        if let Some(authority) = &authority {
-            Box::pin(check_host(authority, principal, &message)).await?;
+        if let Some(host_check) = host_check
+            && let Some(agent_to_master::Message::Register(register)) = &mut message.message
+        {
+            Box::pin(host_check.apply(principal, register)).await?;
         }
         check_release(&message).map_err(|error| Status::invalid_argument(error.to_string()))?;
         sender.send(message, memory).await.map_err(unavailable)?;
@@ -222,20 +231,44 @@ fn check_release(message: &AgentToMaster) -> Result<(), AgentTooOld> {
     Ok(())
 }
 
-/// Refuses a registration with a host name of another machine.
-async fn check_host(
-    authority: &Authority,
-    principal: Option<&str>,
-    message: &AgentToMaster,
-) -> Result<(), Status> {
-    let Some(agent_to_master::Message::Register(register)) = &message.message else {
-        return Ok(());
-    };
-    let host = register.agent_info.as_ref().map_or("", |info| &info.hostname);
-    authority.admit_agent(principal, host).await.map_err(|error| match error {
-        AuthorityError::NameTaken { .. } => Status::invalid_argument(error.to_string()),
-        _ => Status::unavailable(error.to_string()),
-    })
+/// Checks the host name and the address in the registrations of one connection.
+struct HostCheck {
+    authority: Arc<Authority>,
+    evidence: Evidence,
+}
+
+impl HostCheck {
+    /// Refuses or corrects a registration with a host that is not the agent's.
+    async fn apply(&self, principal: Option<&str>, register: &mut Register) -> Result<(), Status> {
+        let info = register.agent_info.as_ref();
+        let claim = AgentClaim {
+            hostname: info.map_or("", |info| &info.hostname),
+            ip: &register.ip,
+            is_returning: info.is_some_and(|info| info.id.is_some()),
+        };
+        let admitted = self.authority.admit_agent(principal, claim, &self.evidence).await;
+        let replacement = admitted.map_err(|error| match error {
+            AuthorityError::NameTaken { .. } | AuthorityError::NotCertified { .. } => {
+                Status::invalid_argument(error.to_string())
+            }
+            _ => Status::unavailable(error.to_string()),
+        })?;
+
+        if let Some(source) = replacement {
+            let claimed =
+                register.ip.parse::<IpAddr>().map(|ip| ip.to_string()).unwrap_or_default();
+            if may_log_refusal(principal, claimed.len()) {
+                tracing::warn!(
+                    principal,
+                    claimed,
+                    %source,
+                    "could not verify an agent's address; using the source of its connection instead"
+                );
+            }
+            register.ip = source.to_string();
+        }
+        Ok(())
+    }
 }
 
 /// Returns the memory that a message will take once it is decoded, in bytes.

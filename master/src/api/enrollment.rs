@@ -1,14 +1,18 @@
 //! Connects tokens, machines and users (`mezzo-master-authority`) to the master.
 
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
-use mezzo_access::{AclsFlag, Caller};
+use http::Extensions;
+use mezzo_access::{AclsFlag, Caller, SocketAddresses};
 use mezzo_enrollment::Machine;
 use mezzo_http_server::read_body;
-use mezzo_master_authority::{Agents, Authority, AuthorityError, Leader, REQUEST_BYTES_MAX};
+use mezzo_master_authority::{
+    Agents, Authority, AuthorityError, Evidence, Leader, REQUEST_BYTES_MAX,
+};
 use mezzo_master_core::OperatorCommand;
 use mezzo_proto::v1::master::{GetNetworkRequest, MasterStatus};
 use mezzo_proto::v1::state;
@@ -41,6 +45,14 @@ pub(crate) fn authority(
     Authority::new(Arc::new(term), shared.upkeep.as_ref()?, shared.identity.roster())
 }
 
+/// Describes the connection of a request. A connection without addresses proves nothing.
+pub(super) fn evidence(extensions: &Extensions) -> Evidence {
+    match extensions.get::<SocketAddresses>() {
+        Some(addresses) => Evidence::new(addresses.peer.ip(), addresses.local.ip()),
+        None => Evidence::new(Ipv4Addr::UNSPECIFIED.into(), Ipv4Addr::UNSPECIFIED.into()),
+    }
+}
+
 pub(super) async fn handle(context: Context, request: Request) -> Response {
     let (head, body) = request.into_parts();
     let body = read_body(&head.headers, body, REQUEST_BYTES_MAX, &context.limits, &context.budget);
@@ -49,8 +61,11 @@ pub(super) async fn handle(context: Context, request: Request) -> Response {
         (Ok(_), None) => AuthorityError::NotManaged.into_response(),
         (Ok(body), Some(authority)) => {
             let caller = Caller::of(&head.extensions);
+            let evidence = evidence(&head.extensions);
             // Boxed, so that other requests do not pay for the size of this future.
-            Box::pin(authority.answer(&caller, head.uri.path(), &body.bytes)).await.into_response()
+            Box::pin(authority.answer(&caller, evidence, head.uri.path(), &body.bytes))
+                .await
+                .into_response()
         }
     }
 }

@@ -43,7 +43,8 @@ pub(super) fn remove_context(config: &ConfigDir) -> Result<(), Failure> {
 
 /// Gets the certificate of a daemon that was added to a master's machine.
 pub(super) async fn enroll(config: &ConfigDir, node: &Node, added: Holder) -> Result<(), Failure> {
-    let (token, _) = client(config).await?.create_token(Purpose::Master, OWN_TOKEN_TTL).await?;
+    let (token, _) =
+        client(config).await?.create_token(Purpose::Master, OWN_TOKEN_TTL, Vec::new()).await?;
     // The masters recognise the machine by root's key. The other directories belong to running
     // daemons.
     let identities = [Holder::Admin, added].map(|holder| (holder, config.identity(holder)));
@@ -63,7 +64,7 @@ pub(super) async fn print_first_tokens(config: &ConfigDir, ttl: Duration) -> Res
         (Purpose::Master, "Run this on a third master"),
         (Purpose::User(NAME.to_owned()), "To manage the cluster from your laptop, run this there"),
     ] {
-        let (token, _) = client.create_token(purpose, ttl).await?;
+        let (token, _) = client.create_token(purpose, ttl, Vec::new()).await?;
         text += &format!("\n{instruction}:\n\n    {} {token}\n", command_for(token.kind));
     }
     print_text(&format!(

@@ -8,6 +8,7 @@ use mezzo_enrollment::{Holder, Machine, Member, Purpose, Secret, TokenKind};
 
 use super::removals::own_principals;
 use super::{Change, Records};
+use crate::Evidence;
 use crate::error::{AuthorityError, Result, below};
 
 /// Maximum number of machines, which limits the records that a stolen agent token can create.
@@ -26,6 +27,7 @@ impl Records {
         secret: &Secret,
         machine: &Machine,
         keys: &Keys,
+        evidence: &Evidence,
     ) -> Result<Vec<Change>> {
         let machine = machine.normalized()?;
         let own = self.own_member(&machine.name, keys)?;
@@ -57,6 +59,14 @@ impl Records {
         }
 
         let used = used?;
+        // A master gets the CA's key, with which it could certify any host.
+        if kind != TokenKind::Master {
+            let certified = own.map(agent_hosts).unwrap_or_default();
+            for host in agent_hosts(&member).iter().filter(|host| !certified.contains(host)) {
+                evidence.check_new_host(host, &token.info.addresses)?;
+            }
+        }
+
         self.check_names_free(&member.machine, own)?;
         below(MACHINES_MAX, "machines", self.machines.len())?;
         Ok(used.into_iter().chain(self.put_machine(now, member)).collect())
@@ -149,4 +159,9 @@ impl Records {
         }
         Ok(())
     }
+}
+
+/// Returns the hosts in the certificate of a machine's agent. A router's certificate has no hosts.
+fn agent_hosts(member: &Member) -> &[String] {
+    if member.keys.contains_key(&Holder::Agent) { &member.machine.hosts } else { &[] }
 }

@@ -17,6 +17,11 @@ fn key(number: u8) -> Fingerprint {
     Fingerprint([number; 32])
 }
 
+/// Describes the connection of every machine.
+fn evidence() -> Evidence {
+    Evidence::new([192, 0, 2, 7].into(), [192, 0, 2, 1].into())
+}
+
 impl Cluster {
     fn new() -> Self {
         Self { records: Records::new(30 * DAY), now: DAY }
@@ -34,7 +39,9 @@ impl Cluster {
 
     fn token(&mut self, purpose: Purpose) -> Secret {
         let secret = Secret::generate();
-        self.commit(|records, now| Ok(records.create_token(now, &secret, purpose, 60)?.1)).unwrap();
+        let vouched = vec!["10.0.0.0/8".parse().unwrap()];
+        self.commit(|records, now| Ok(records.create_token(now, &secret, purpose, 60, vouched)?.1))
+            .unwrap();
         secret
     }
 
@@ -52,7 +59,7 @@ impl Cluster {
     ) -> Result<()> {
         let machine = Machine { name: name.to_owned(), hosts: vec![host.to_owned()] };
         let keys = keys.iter().map(|(holder, number)| (*holder, key(*number))).collect();
-        self.commit(|records, now| records.join(now, token, &machine, &keys))
+        self.commit(|records, now| records.join(now, token, &machine, &keys, &evidence()))
     }
 
     fn log_in(&mut self, token: &Secret, number: u8) -> Result<()> {
@@ -93,8 +100,44 @@ fn agent_token_cannot_take_names_of_machines_or_daemons() {
     }
 
     join(["b", "10.0.0.2"]).unwrap();
-    assert!(cluster.records.check_agent_host(Some("agent/b"), "10.0.0.2").is_ok());
-    assert!(cluster.records.check_agent_host(Some("agent/b"), "A1").is_err());
+}
+
+#[test]
+fn agent_gets_no_unproven_address_into_its_certificate() {
+    let mut cluster = Cluster::new();
+    let agent = cluster.token(Purpose::Agent);
+    let router = cluster.token(Purpose::Router);
+    cluster.join(&agent, ["a", "192.0.2.7"], &[(Holder::Agent, 1)]).unwrap();
+    cluster.join(&router, ["r", "192.0.2.8"], &[(Holder::Router, 2)]).unwrap();
+
+    let mut assert_unproven = |names, keys: &[_]| {
+        assert!(matches!(cluster.join(&agent, names, keys), Err(Unproven { .. })), "{names:?}");
+    };
+    assert_unproven(["new", "192.0.2.9"], &[(Holder::Agent, 3)]);
+    assert_unproven(["a", "192.0.2.9"], &[(Holder::Agent, 1)]);
+    // The agent would inherit the router's address.
+    assert_unproven(["r", "r"], &[(Holder::Router, 2), (Holder::Agent, 3)]);
+}
+
+#[test]
+fn agent_registers_only_with_its_own_hosts() {
+    let mut cluster = Cluster::new();
+    let token = cluster.token(Purpose::Agent);
+    cluster.join(&token, ["a", "10.0.0.1"], &[(Holder::Agent, 1)]).unwrap();
+    cluster.join(&token, ["b", "10.0.0.2"], &[(Holder::Agent, 2)]).unwrap();
+    let check = |hostname, ip, is_returning| {
+        let claim = AgentClaim { hostname, ip, is_returning };
+        cluster.records.check_agent(Some("agent/b"), claim, &evidence())
+    };
+
+    for own in ["10.0.0.2", "::ffff:10.0.0.2", "192.0.2.7"] {
+        assert_eq!(check(own, own, false).unwrap(), None);
+    }
+    for foreign in ["A", "10.0.0.1", "10.0.0.3", "127.0.0.1", "localhost", "0.0.0.0", ""] {
+        assert!(check(foreign, "10.0.0.2", true).is_err(), "{foreign}");
+        assert!(check("10.0.0.2", foreign, false).is_err(), "{foreign}");
+        assert_eq!(check("10.0.0.2", foreign, true).unwrap(), Some(evidence().source()));
+    }
 }
 
 #[test]
@@ -311,6 +354,7 @@ fn only_master_or_lone_agent_removes_its_machine() {
 fn reads_stored_records() {
     let samples = r#"[
         {"token": ["0a", {"info": {"id": "0a", "purpose": {"user": "ann"}, "expires": 9}, "digest": "KEY", "state": {"used": "KEY"}}]},
+        {"token": ["0b", {"info": {"id": "0b", "purpose": "agent", "expires": 9, "addresses": ["10.0.0.0/24"]}, "digest": "KEY", "state": "valid"}]},
         {"machine": ["m", {"machine": {"name": "m", "hosts": ["m"]}, "keys": {"app_scheduler": "KEY"}, "joined": 1}]},
         {"machine": ["a", {"machine": {"name": "a", "hosts": ["a"]}, "keys": {"agent": "KEY"}, "joined": 1, "joined_subsec_ms": 2, "is_gone": true}]},
         {"user": ["ann", {"name": "ann", "grant": {"permissions": "viewer"}, "keys": ["KEY"], "added": 1}]},

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ipnet::IpNet;
 use mezzo_access::Fingerprint;
 use mezzo_enrollment::{Purpose, Secret, TokenInfo};
 use serde::{Deserialize, Serialize};
@@ -11,6 +12,8 @@ use crate::error::{AuthorityError, Result, below};
 
 /// Maximum number of stored tokens: two for each possible user.
 const TOKENS_MAX: usize = 20_000;
+/// Maximum number of a token's networks, which keeps its record small.
+const NETWORKS_MAX: usize = 16;
 const TTL_SECS_MAX: u64 = 365 * 24 * 3600;
 /// Time for which an expired token is kept, so that its refusal can name the reason.
 const RETENTION_SECS: u64 = 7 * 24 * 3600;
@@ -63,7 +66,7 @@ impl Records {
         valid.filter(|token| !token.has_expired(now)).map(|token| &token.info).collect()
     }
 
-    pub(super) fn token(&self, secret: &Secret) -> Result<&TokenRecord> {
+    pub(crate) fn token(&self, secret: &Secret) -> Result<&TokenRecord> {
         let token = self.tokens.get(&secret.id()).filter(|token| token.digest == secret.digest());
         token.ok_or(AuthorityError::TokenUnknown)
     }
@@ -75,9 +78,13 @@ impl Records {
         secret: &Secret,
         purpose: Purpose,
         ttl_secs: u64,
+        addresses: Vec<IpNet>,
     ) -> Result<(TokenInfo, Vec<Change>)> {
         if !(1..=TTL_SECS_MAX).contains(&ttl_secs) {
             return Err(AuthorityError::InvalidTtl(ttl_secs));
+        }
+        if addresses.len() > NETWORKS_MAX {
+            return Err(AuthorityError::Limit { items: "networks in a token", max: NETWORKS_MAX });
         }
         if let Purpose::User(name) = &purpose {
             self.user(name)?;
@@ -94,7 +101,8 @@ impl Records {
         let mut changes = Vec::from_iter(obsolete.map(|(id, _)| Change::Token(id.clone(), None)));
         below(TOKENS_MAX, "valid tokens", self.tokens.len() - changes.len())?;
 
-        let info = TokenInfo { id: secret.id(), purpose, expires: now.as_secs() + ttl_secs };
+        let info =
+            TokenInfo { id: secret.id(), purpose, expires: now.as_secs() + ttl_secs, addresses };
         let token =
             TokenRecord { info: info.clone(), digest: secret.digest(), state: TokenState::Valid };
         changes.push(Change::Token(secret.id(), Some(token)));

@@ -1,0 +1,53 @@
+//! The addresses that an agent claims when it joins and when it registers.
+
+use anyhow::{Result, ensure};
+use mezzo_tests_harness::{JoinedCluster, eventually, http_request, retry};
+
+use super::assert_contains;
+
+#[test]
+fn join_needs_proof_of_each_address() -> Result<()> {
+    let mut cluster = JoinedCluster::init(&["--no-router"])?;
+    let token = cluster.token(&["agent"])?;
+    let mut machine = cluster.machine()?;
+
+    for (flag, reason) in [
+        ("--ip=127.0.0.1", "special address"),
+        ("--hostname=localhost", "special address"),
+        ("--hostname=::ffff:169.254.169.254", "special address"),
+        ("--hostname=203.0.113.7", "--addresses 203.0.113.7/32"),
+    ] {
+        let refusal = machine.start(&["cluster", "join", &token, flag]).expect_err(flag);
+        assert_contains(&refusal.to_string(), reason);
+    }
+
+    let token = cluster.token(&["agent", "--addresses=203.0.113.7/32"])?;
+    machine.start(&["cluster", "join", &token, "--hostname=203.0.113.7"])?;
+    eventually("the agent", || cluster.first.rows(&["agents"]).ok()?.pop().map(drop))
+}
+
+#[test]
+fn false_address_of_an_agent_gets_no_requests() -> Result<()> {
+    let mut cluster = JoinedCluster::init(&[])?;
+    let mut newcomer = cluster.machine()?;
+    newcomer.set_variable("MEZZO_ADVERTISE_IP", "127.0.0.1");
+    newcomer.launch(&["cluster", "join", &cluster.token(&["agent"])?])?;
+    eventually("the refusal", || newcomer.log().contains("announces '127.0.0.1'").then_some(()))?;
+
+    // An agent that has stored its id stays in the cluster, at its real address.
+    let mut agent = cluster.add_agent()?;
+    let first = &cluster.first;
+    first.run(&["run", "--", "true"])?;
+    agent.stop()?;
+    agent.set_variable("MEZZO_ADVERTISE_IP", "203.0.113.7");
+    agent.start_again()?;
+
+    let server = "exec python3 -m http.server $PORT0";
+    first.run(&["app", "create", "web", "--route=web.test", "--wait", "--", "sh", "-c", server])?;
+    let router = first.router_address();
+    retry("the page", || {
+        let reply = first.host().run(|| http_request(&router, "web.test", "GET", "/", ""))?;
+        ensure!(reply.status == 200, "{reply:?}");
+        Ok(())
+    })
+}
