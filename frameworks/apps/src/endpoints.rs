@@ -8,6 +8,7 @@ use mezzo_apps_core::{AgentProfile, Instance, Scheduler};
 use mezzo_apps_model::{App, PathId, RouteKey};
 use mezzo_router_protocol::{Endpoint, Endpoints, RouteProtocol, Rule, Timeout, Update};
 use mezzo_scheduler_shell::join_host_port;
+use mezzo_types::AddressScope;
 
 /// Describes the current state of an app.
 pub(crate) fn update(core: &Scheduler, id: &PathId) -> Update {
@@ -112,8 +113,8 @@ fn former_port_indexes(
 /// container's address.
 pub(crate) fn addresses(instance: &Instance) -> Vec<Option<String>> {
     let Instance { app, agent, task, .. } = instance;
-    let own_ip =
-        LazyCell::new(|| if app.has_routable_address() { task.addresses.first() } else { None });
+    let reported = task.addresses.iter().find(|ip| AddressScope::of(**ip).is_routable());
+    let own_ip = LazyCell::new(|| if app.has_routable_address() { reported } else { None });
     let ports = app.assigned_ports(&task.ports).into_iter().map(|port| match port.host_port {
         // Any other address, such as 127.0.0.1 or Docker's 172.17.0.1, could lead a router to its
         // own machine.

@@ -404,13 +404,12 @@ fn adapt_to_framework(info: &v1::FrameworkInfo, mut offer: v1::Offer) -> v1::Off
 /// Returns the URL of an agent's API.
 pub(crate) fn agent_url(agent: &Agent) -> v1::Url {
     let info = agent.info();
-    let ip = agent.ip();
     v1::Url {
         scheme: "http".to_owned(),
         address: v1::Address {
             hostname: Some(info.hostname.clone()),
             // The IP address is unknown until the agent has registered.
-            ip: (!ip.is_empty()).then(|| ip.to_owned()),
+            ip: agent.routable_address().map(|ip| ip.to_string()),
             port: info.port.unwrap_or(5051),
         },
         path: Some("/slave(1)".to_owned()),

@@ -66,6 +66,11 @@ pub(crate) enum SubnetProblem {
     )]
     Address(Ipv4Addr),
     #[error(
+        "the tunnel cannot use the address {0}, because the masters know the agent under another \
+         address; remove or correct the agent's --advertise-ip"
+    )]
+    ForeignAddress(Ipv4Addr),
+    #[error(
         "all {count} subnets of {0} are assigned; free the subnets of lost machines with `mezzo \
          cluster rm` or `mezzo mark-agent-gone`",
         count = .0.subnet_count()

@@ -13,7 +13,7 @@ use mezzo_master_state::{Records, delete, keys, put};
 use mezzo_proto::internal::v1::Peer;
 use mezzo_proto::storage::v1::SubnetRecord;
 use mezzo_proto::storage::v1::state_record::Value;
-use mezzo_types::{AgentId, ClusterRange};
+use mezzo_types::{AddressScope, AgentId, ClusterRange};
 
 use crate::error::SubnetProblem;
 use crate::members::Member;
@@ -137,13 +137,18 @@ impl Subnets {
         member: &Member,
     ) -> Result<u32, SubnetProblem> {
         let address = member.address;
-        if address.is_unspecified()
-            || (address.is_loopback() && is_remote(agent))
-            || address.is_multicast()
-            || address.is_broadcast()
+        if !AddressScope::of(address.into()).is_allowed(!is_remote(agent))
             || range.addresses().contains(&address)
         {
             return Err(SubnetProblem::Address(address));
+        }
+
+        // Other agents send their packets to this address, and trust the packets that come from it.
+        // A tunnel that a master of 0.2 has accepted keeps working.
+        let current = self.assigned.get(agent.id).and_then(|subnet| stored(records, *subnet));
+        let is_unchanged = current.is_some_and(|record| record.address == address.to_bits());
+        if !is_unchanged && ![agent.address, agent.peer].contains(&Some(address.into())) {
+            return Err(SubnetProblem::ForeignAddress(address));
         }
 
         if let Some(subnet) = self.assigned.get(agent.id) {

@@ -16,6 +16,8 @@ pub struct AgentIdentity<'a> {
     pub principal: Option<&'a str>,
     pub hostname: &'a str,
     pub port: u16,
+    /// The address in the agent's offers.
+    pub address: Option<IpAddr>,
     /// The source address of the agent's last connection.
     pub peer: Option<IpAddr>,
     pub is_connected: bool,
@@ -39,6 +41,7 @@ fn identity(agent: &Agent) -> AgentIdentity<'_> {
         principal: agent.principal().map(|principal| &**principal),
         hostname: &agent.info.hostname,
         port: agent.info.port().try_into().unwrap_or_default(),
+        address: agent.routable_address().map(|address| address.to_canonical()),
         peer: agent.peer.map(|peer| peer.to_canonical()),
         is_connected: agent.link().is_some(),
     }

@@ -104,6 +104,7 @@ impl Cluster for Machines {
             principal: Some("agent"),
             hostname: &agent.hostname,
             port: agent.port,
+            address: Some(agent.address.into()),
             peer: Some(agent.address.into()),
             is_connected: agent.is_connected,
         })

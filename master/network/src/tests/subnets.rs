@@ -172,3 +172,20 @@ fn loopback_address_is_a_problem_once_there_is_another_machine() {
     world.join("b", 2);
     assert!(world.details().machines[0].problem.contains("--ip"));
 }
+
+#[test]
+fn tunnel_cannot_end_at_another_host() {
+    let world = &mut World::new();
+    world.join("a", 1);
+    let peers = world.heard.peers.clone();
+    let peer = Some(Agent::on(1).address.into());
+    let watcher = Watcher { agent: "a".into(), principal: None, peer };
+
+    for address in [Agent::on(2).address, Ipv4Addr::new(169, 254, 169, 254)] {
+        let request = WatchRequest { address: address.to_bits(), ..WatchRequest::default() };
+        world.network.report(&world.machines, &watcher, &request).unwrap();
+        world.end_round();
+        assert_eq!(world.heard.peers, peers);
+        assert!(world.details().machines[0].problem.contains(&address.to_string()));
+    }
+}

@@ -6,7 +6,9 @@ use mezzo_master_core::TaskLocation;
 use mezzo_proto::internal::v1::{Instance, LookupRequest};
 use mezzo_proto::v1::state::{Name, Port};
 use mezzo_proto::v1::{NetworkInfo, TaskState};
-use mezzo_types::{AgentId, BRIDGE_NETWORK, CLUSTER_NETWORK, FrameworkId, PortMapping, TaskId};
+use mezzo_types::{
+    AddressScope, AgentId, BRIDGE_NETWORK, CLUSTER_NETWORK, FrameworkId, PortMapping, TaskId,
+};
 
 use super::zones::Zones;
 use super::{ADDRESSES_MAX, PORTS_MAX, published};
@@ -55,6 +57,7 @@ pub(crate) fn lookup<'a>(
             .filter(|task| task.is_described && state_of(task) == TaskState::TaskRunning)?;
         let is_reachable = |name: &str, address| match name {
             _ if *task.agent == asker => true,
+            _ if !AddressScope::of(address).is_routable() => false,
             // Each agent has its own bridge, so other agents reach a bridged task only through its
             // mapped ports.
             BRIDGE_NETWORK => false,

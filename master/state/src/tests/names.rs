@@ -214,6 +214,17 @@ fn lists_only_ports_that_are_open_on_the_agents_address() {
 }
 
 #[test]
+fn other_agents_get_no_loopback_or_link_local_address_of_a_task() {
+    let mut masters = Masters::new();
+    masters.observe(&framework("1", "shop", "ann"));
+    masters.observe(&task("1", "t"));
+    let network = br#"{"name":"overlay","ip_addresses":[
+        {"ip_address":"127.0.0.1"},{"ip_address":"169.254.169.254"},{"ip_address":"10.0.0.2"}]}"#;
+    let instance = masters.look_up("away", &[json::from_slice(network).unwrap()]).remove(0);
+    assert_eq!(instance.addresses, ["10.0.0.2"]);
+}
+
+#[test]
 fn bridge_address_is_given_only_to_the_same_agent() {
     let mut masters = Masters::new();
     masters.observe(&framework("1", "shop", "ann"));

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use mezzo_proto::v1;
-use mezzo_types::{AgentId, Position, Resources};
+use mezzo_types::{AddressScope, AgentId, Position, Resources};
 
 use super::Agent;
 use crate::offers::OfferIds;
@@ -31,7 +31,8 @@ impl Agent {
     pub(crate) fn routable_address(&self) -> Option<IpAddr> {
         let reported = self.ip.parse::<IpAddr>().ok();
         let candidates = [reported, self.peer.map(|peer| peer.to_canonical())];
-        candidates.into_iter().flatten().find(|address| !address.is_loopback()).or(reported)
+        let is_routable = |address: &IpAddr| AddressScope::of(*address).is_routable();
+        candidates.into_iter().flatten().find(is_routable).or(reported)
     }
 
     /// Returns the id of the machine's current boot.
