@@ -149,7 +149,7 @@ mod tests {
 
     #[tokio::test]
     async fn lists_a_route_from_its_first_request_until_it_is_idle() {
-        let table = Table::new(Handle::current());
+        let table = Table::new(Handle::current(), crate::Config::default().connector());
         let key = RouteKey::http("web", "/");
         table.set(&key, &Route::default()).unwrap();
         let route = table.get(&key).unwrap();

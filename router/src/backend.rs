@@ -1,12 +1,15 @@
 //! One backend of a route, and the task that probes it while its health is in question.
 
+use std::io;
 use std::sync::{Arc, Weak};
 
 use http::uri::Authority;
+use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 
+use crate::connector::Connector;
 use crate::endpoint::Endpoint;
 use crate::health::{Contact, Health, Rank};
 use crate::limits::{CONNECT_STAGGER, PROBE_INTERVAL, RESPONSE_PATIENCE, ROUTINE_PROBES_MAX};
@@ -24,12 +27,13 @@ pub(crate) struct Backend {
 #[derive(Debug)]
 pub(crate) struct Probes {
     runtime: Handle,
+    connector: Connector,
     routine_permits: Semaphore,
 }
 
 impl Probes {
-    pub(crate) fn new(runtime: Handle) -> Self {
-        Probes { runtime, routine_permits: Semaphore::new(ROUTINE_PROBES_MAX) }
+    pub(crate) fn new(runtime: Handle, connector: Connector) -> Self {
+        Probes { runtime, connector, routine_permits: Semaphore::new(ROUTINE_PROBES_MAX) }
     }
 }
 
@@ -40,6 +44,10 @@ impl Backend {
 
     pub(crate) fn address(&self) -> &Authority {
         &self.endpoint.address
+    }
+
+    pub(crate) async fn connect(&self) -> io::Result<TcpStream> {
+        self.probes.connector.connect(self.address()).await
     }
 
     pub(crate) fn rank(&self, now: Instant) -> Option<Rank> {
@@ -105,7 +113,7 @@ async fn monitor(backend: Weak<Backend>, mut health: watch::Receiver<Health>, pr
         && health.borrow().needs_probe()
     {
         backend.update(|health| health.is_probe_requested = false);
-        let contact = probe(backend.address()).await;
+        let contact = probe(&backend).await;
         tracing::debug!(backend = %backend.address(), ?contact, "probed a backend");
         backend.update(|health| health.record(contact));
     }

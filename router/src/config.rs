@@ -5,6 +5,7 @@ use std::num::NonZeroUsize;
 
 use ipnet::IpNet;
 
+use crate::connector::Connector;
 use crate::{AccessLog, Challenges, Limits};
 
 /// The settings that stay fixed while a router runs.
@@ -14,6 +15,8 @@ pub struct Config {
     pub limits: Limits,
     /// Peers whose forwarding headers are kept, and to which no limit per address applies.
     pub trusted_proxies: Vec<IpNet>,
+    /// Refuses backends on loopback. Link-local and other special addresses are always refused.
+    pub refuses_loopback: bool,
     /// Number of worker threads; `None` for one per CPU.
     pub threads: Option<NonZeroUsize>,
     /// Port in redirects to HTTPS; `None` for 443.
@@ -25,6 +28,10 @@ pub struct Config {
 }
 
 impl Config {
+    pub(crate) fn connector(&self) -> Connector {
+        Connector { refuses_loopback: self.refuses_loopback }
+    }
+
     pub(crate) fn trusts(&self, address: IpAddr) -> bool {
         self.trusted_proxies.iter().any(|network| network.contains(&address))
     }

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use http::uri::Authority;
-use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::balancer::{Balancer, Lease};
@@ -70,9 +69,8 @@ fn connect(lease: Lease) -> impl Future<Output = io::Result<(Lease, Socket)>> {
 
 /// Connects to the lease's backend, and records the outcome in the backend's health.
 async fn open(lease: Lease) -> io::Result<(Lease, Socket)> {
-    let connecting = TcpStream::connect(lease.backend.address().as_str());
     // A timeout is not recorded, because a probe has a newer verdict by then.
-    let connected = timeout(CONNECT_TIMEOUT, connecting).await?;
+    let connected = timeout(CONNECT_TIMEOUT, lease.backend.connect()).await?;
     lease.backend.update(|health| health.record(contact_of(&connected)));
     let stream = connected?;
     stream.set_nodelay(true)?;

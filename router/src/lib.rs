@@ -41,6 +41,7 @@ mod client;
 mod concurrency;
 mod config;
 mod connection;
+mod connector;
 mod dial;
 mod download;
 mod endpoint;

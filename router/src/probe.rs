@@ -4,15 +4,15 @@
 use std::io::{self, ErrorKind};
 
 use futures::StreamExt;
-use http::uri::Authority;
 use mezzo_net::probe_connects;
 use tokio::net::TcpStream;
 
+use crate::backend::Backend;
 use crate::health::Contact;
 
 /// Returns the outcome of the first of several connects that ends. Sends no data.
-pub(crate) async fn probe(address: &Authority) -> Contact {
-    let first = probe_connects(|| TcpStream::connect(address.as_str())).next().await;
+pub(crate) async fn probe(backend: &Backend) -> Contact {
+    let first = probe_connects(|| backend.connect()).next().await;
     first.map_or(Contact::Silent, |connect| contact_of(&connect.result))
 }
 

@@ -78,7 +78,7 @@ impl Router {
             connections.div_ceil(HELD_PER_APP_DIVISOR),
         );
         let shared = Arc::new(Shared {
-            table: Table::new(runtime.clone()),
+            table: Table::new(runtime.clone(), config.connector()),
             tls: certificates.server_config().map_err(io::Error::other)?,
             certificates,
             admission: Admission::new(connections),
@@ -116,6 +116,11 @@ impl Router {
     /// The host, the path or a backend is malformed. The previous route then keeps serving.
     pub fn set(&self, key: &RouteKey, route: &Route) -> Result<(), InvalidRoute> {
         self.shared.table.set(key, route)
+    }
+
+    /// Returns whether `backend` has an IP address to which the router never connects.
+    pub fn forbids(&self, backend: &str) -> bool {
+        backend.parse().is_ok_and(|address| !self.shared.config.connector().allows(address))
     }
 
     /// Sets which backends of a route may have ended unnoticed. The router probes them each second,

@@ -16,6 +16,7 @@ use self::index::Index;
 use crate::activity::{ActiveRoutes, Tracking};
 use crate::backend::{Backend, Probes};
 use crate::balancer::Balancer;
+use crate::connector::Connector;
 use crate::endpoint::{Endpoint, Endpoints};
 use crate::error::ProxyError;
 use crate::hold::Queue;
@@ -60,12 +61,12 @@ pub(crate) struct Options {
 }
 
 impl Table {
-    pub(crate) fn new(runtime: Handle) -> Self {
+    pub(crate) fn new(runtime: Handle, connector: Connector) -> Self {
         Table {
             index: RwLock::default(),
             changes: Mutex::default(),
             confirmed_at: watch::Sender::new(Instant::now()),
-            probes: Arc::new(Probes::new(runtime)),
+            probes: Arc::new(Probes::new(runtime, connector)),
             active: ActiveRoutes::default(),
         }
     }

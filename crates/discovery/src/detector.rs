@@ -1,6 +1,8 @@
 //! Leader detection: resolves a [`Locator`] to candidate masters and chooses which to try next.
 
+use std::fs::File;
 use std::hash::{BuildHasher, Hasher, RandomState};
+use std::io::{Read, read_to_string};
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
@@ -116,6 +118,15 @@ impl Detector {
     /// Returns the source of master addresses.
     pub fn locator(&self) -> &Locator {
         &self.inner.locator
+    }
+
+    /// Returns whether the locator names only servers on loopback. Reads an address file, but does
+    /// not wait for DNS or ZooKeeper.
+    pub fn is_on_loopback(&self) -> bool {
+        let Locator::File(path) = self.locator() else { return self.locator().is_on_loopback() };
+        let text = File::open(path).and_then(|file| read_to_string(file.take(MAX_FILE_BYTES)));
+        let locator = Locator::parse(&text.unwrap_or_default(), self.inner.settings.default_port);
+        locator.is_ok_and(|locator| locator.is_on_loopback())
     }
 
     /// Returns at least one candidate, the most likely leader first. Each call reads files and
@@ -392,6 +403,22 @@ pub fn random_seed() -> [u64; 2] {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn is_on_loopback_only_if_all_servers_are() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let url = format!("file://{}", file.path().display());
+        for (text, expected) in [
+            ("127.0.0.1,localhost:1,[::1]:2", true),
+            ("zk://127.0.0.1/mezzo", true),
+            ("127.0.0.1,10.0.0.1", false),
+            ("m1.example.org", false),
+        ] {
+            std::fs::write(&file, text).unwrap();
+            assert_eq!(Detector::parse(text).unwrap().is_on_loopback(), expected, "{text}");
+            assert_eq!(Detector::parse(&url).unwrap().is_on_loopback(), expected, "{text}");
+        }
+    }
 
     async fn candidates(text: &str) -> Result<Vec<String>, DetectError> {
         let detector = Detector::parse(text).expect(text);

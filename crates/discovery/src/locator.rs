@@ -1,6 +1,7 @@
 //! Parses the value of `--master`.
 
 use std::fmt;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use crate::address::{Address, BadAddress};
@@ -77,6 +78,18 @@ impl Locator {
                 .map_err(|source| LocatorError::Address { text: part.to_owned(), source })
         };
         addresses.into_iter().map(parse_address).collect::<Result<_, _>>().map(Locator::List)
+    }
+
+    pub(crate) fn is_on_loopback(&self) -> bool {
+        let servers = match self {
+            Locator::List(addresses) => addresses.as_slice(),
+            Locator::ZooKeeper(url) => url.servers(),
+            Locator::File(_) | Locator::Srv(_) => return false,
+        };
+        let mut hosts = servers.iter().map(Address::host);
+        hosts.all(|host| {
+            host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+        })
     }
 }
 

@@ -52,6 +52,7 @@ pub(crate) async fn bind(
         https,
         sockets: Sockets::with_moved_ports(moved_ports(flags, replica)),
         config: Config { limits, ..Config::default() },
+        masters: flags.shell.master.clone(),
         identity: replica.identity.clone(),
         locator: Locator::Election {
             leaders: replica.leaders(),

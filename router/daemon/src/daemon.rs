@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_access::Identity;
+use mezzo_discovery::Detector;
 use mezzo_router::{Config, Protocol, Router};
 use mezzo_router_protocol::RouterInfo;
 use mezzo_telemetry::Metrics;
@@ -42,8 +43,10 @@ pub struct Settings {
     pub https: Option<TcpListener>,
     /// The source of the sockets of TCP routes.
     pub sockets: Sockets,
-    /// The daemon sets `https_port` and `challenges`.
+    /// The daemon sets `https_port`, `challenges` and `refuses_loopback`.
     pub config: Config,
+    /// The value of `--master`. Backends may be on loopback only if the masters are.
+    pub masters: String,
     pub identity: Identity,
     pub locator: Locator,
     /// The directory of the stored routes; `None` to store nothing.
@@ -72,7 +75,10 @@ impl Daemon {
         let certificates = Arc::new(Certificates::default());
         let (leader, leaders) = watch::channel(None);
         let challenges = Some(challenges::hook(Arc::clone(&certificates), leaders));
-        let config = Config { https_port: info.https_port, challenges, ..settings.config };
+        let refuses_loopback =
+            !Detector::parse(&settings.masters).is_ok_and(|masters| masters.is_on_loopback());
+        let config =
+            Config { https_port: info.https_port, challenges, refuses_loopback, ..settings.config };
         let router = Router::start(config.clone()).map_err(RouterError::Start)?;
 
         let store = Store::new(settings.work_dir.as_deref());

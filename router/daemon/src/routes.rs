@@ -243,7 +243,7 @@ mod tests {
     #[test]
     fn reports_refused_route_until_it_is_corrected() {
         let mut routes = start(BTreeMap::new());
-        for (backend, problems) in [("no port", 1), ("a:1", 0)] {
+        for (backend, problems) in [("no port", 1), ("169.254.169.254:80", 1), ("a:1", 0)] {
             routes.apply(&app("/web", site(), &[backend]));
             assert_eq!(routes.table.problems().count(), problems);
         }

@@ -81,6 +81,7 @@ impl Server {
                 access_log: flags.access_log.as_deref().map(open_access_log).transpose()?,
                 ..Config::default()
             },
+            masters: flags.master.clone(),
             identity,
             locator: Locator::Masters(flags.master.clone()),
             work_dir: Some(open_work_dir(&flags.work_dir)?),

@@ -17,6 +17,8 @@ pub(crate) struct Table {
     /// The backends that have left an app's routes, and may still have requests.
     retired: BTreeSet<String>,
     refused: BTreeMap<RouteKey, InvalidRoute>,
+    /// One backend of each route to which the router does not connect.
+    forbidden: BTreeMap<RouteKey, String>,
     version: u64,
 }
 
@@ -28,6 +30,7 @@ impl Table {
             owners: BTreeMap::new(),
             retired: BTreeSet::new(),
             refused: BTreeMap::new(),
+            forbidden: BTreeMap::new(),
             version: 0,
         }
     }
@@ -81,6 +84,7 @@ impl Table {
             RouteKey::Tcp { port } => TableKey::Tcp { port: *port },
         };
         self.refused.remove(&key);
+        self.forbidden.remove(&key);
 
         let owners = self.owners.get(&key).into_iter().flatten();
         let apps = Vec::from_iter(owners.filter_map(|id| self.apps.get(id)));
@@ -99,6 +103,9 @@ impl Table {
             route.timeout = route.timeout.max(rule.timeout.map(|timeout| timeout.0));
         }
 
+        if let Some(backend) = route.backends.iter().find(|backend| self.router.forbids(backend)) {
+            self.forbidden.insert(key.clone(), backend.clone());
+        }
         match self.router.set(&table_key, &route) {
             Ok(()) => self.router.set_suspects(&table_key, |backend| {
                 apps.iter().any(|app| app.suspects.contains(backend))
@@ -156,9 +163,17 @@ impl Table {
     }
 
     pub(crate) fn problems(&self) -> impl Iterator<Item = RouteProblem> {
-        self.refused.iter().map(|(key, error)| RouteProblem {
+        let refused = self.refused.iter().map(|(key, error)| RouteProblem {
             route: Some(key.clone()),
             message: format!("refused an update of the route: {error}"),
-        })
+        });
+        let forbidden = self.forbidden.iter().map(|(key, backend)| RouteProblem {
+            route: Some(key.clone()),
+            message: format!(
+                "sends no requests to the loopback or link-local address {backend}; give its agent \
+                 another --ip, and restart the app"
+            ),
+        });
+        refused.chain(forbidden)
     }
 }
