@@ -30,6 +30,20 @@ class Handler(BaseHTTPRequestHandler):
             self.begin(200, {"Content-Length": len(body)})
             self.wfile.write(body)
 
+    def do_HEAD(self):
+        self.begin(204, {})
+
+    def do_POST(self):
+        """Answers after the whole body has arrived."""
+        if "Transfer-Encoding" in self.headers:
+            while size := int(self.rfile.readline(), 16):
+                self.rfile.read(size + 2)
+            while self.rfile.readline().strip():
+                pass
+        else:
+            self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        self.do_GET()
+
     def begin(self, status, headers):
         self.send_response_only(status)
         for name, value in headers.items():

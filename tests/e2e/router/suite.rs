@@ -1,7 +1,8 @@
-//! The suite `router`: unmodified clients, a certificate authority, a load balancer and a TLS
-//! scanner.
+//! The suite `router`: unmodified clients, a certificate authority, a load balancer, scanners for
+//! TLS and HTTP/2, and floods.
 
 mod acme;
+mod floods;
 
 use std::fs;
 use std::path::Path;
@@ -60,6 +61,25 @@ fn nghttp_gets_concurrent_responses_and_app_gets_joined_cookies() -> Result<()> 
             format!("-m 50 -H :authority:{HOST} -H cookie:a=1 -H cookie:b=2 https://{address}/");
         let printed = run(fixture, "nghttp", &arguments)?;
         ensure!(printed.matches("cookie: a=1; b=2").count() == 50, "{printed}");
+        Ok(())
+    })
+}
+
+#[test]
+fn h2spec_finds_no_violation_of_http2_or_hpack() -> Result<()> {
+    let installer = Path::new(env!("CARGO_MANIFEST_DIR")).join("router/suite/h2spec/install.sh");
+    let h2spec = installed("h2spec", &installer)?.join("h2spec");
+
+    Fixture::with(&[], |fixture| {
+        // h2spec has one flag for the site's name and its address.
+        let hosts = fixture.machine.directory().join("h2spec-hosts");
+        fs::write(&hosts, format!("{} {HOST}\n", fixture.machine.ip()))?;
+        let mut command = Command::new("unshare");
+        command.args(["--mount", "sh", "-c", r#"mount --bind "$0" /etc/hosts && exec "$@""#]);
+        command.args([hosts, h2spec]).args(["--tls", "--insecure", "--host", HOST]);
+
+        let printed = String::from_utf8(output(&mut command)?.stdout)?;
+        ensure!(printed.contains("146 tests, 146 passed"), "{printed}");
         Ok(())
     })
 }

@@ -42,7 +42,7 @@ pub enum Suite {
     Upgrade,
     /// Test the cluster network with real programs, faults and attacks
     Network,
-    /// Test the router with Pebble, grpcurl, HAProxy, nghttp and testssl.sh
+    /// Test the router with Pebble, grpcurl, HAProxy, nghttp, h2spec, testssl.sh and floods
     Router,
     /// Compare the reading of Compose files with that of Docker Compose
     Compose,
@@ -159,7 +159,7 @@ impl Suite {
             }
             Suite::Router => {
                 prebuilt::require_manager().context("install micromamba first")?;
-                host::prepare_to_test(&[ROUTER])
+                host::prepare_to_test(&[ROUTER, GO])
             }
             Suite::Samples => host::prepare_to_test(&[CLIENTS, SAMPLES]),
             Suite::Comparisons => host::prepare_to_test(&[CLIENTS, PODMAN]),
