@@ -19,6 +19,7 @@ mod logs;
 mod network;
 mod progress;
 mod rebalance;
+mod replace;
 mod routes;
 mod secret;
 mod show;
@@ -94,6 +95,10 @@ enum AppCommand {
         #[command(flatten)]
         deploy: DeployFlags,
     },
+    /// Start one instance with new, empty volumes, for example after the loss of its machine. The
+    /// old volumes are kept.
+    #[command(mut_arg("force", |flag| flag.help("Confirm that the instance loses its data")))]
+    Replace(replace::ReplaceArguments),
     /// Spread the instances evenly again, for example after a machine has returned.
     Rebalance {
         #[command(flatten)]
@@ -263,6 +268,7 @@ pub(crate) async fn app(global: &Global, arguments: AppArguments) -> Result<u8, 
         AppCommand::Restart { app, deploy } => {
             deploy::restart(client, &app.id(client)?, &deploy).await
         }
+        AppCommand::Replace(arguments) => replace::run(client, arguments).await,
         AppCommand::Rebalance { app, wait } => {
             rebalance::run(client, &app.id(client)?, &wait).await
         }

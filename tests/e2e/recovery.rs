@@ -2,6 +2,7 @@
 
 pub mod failover;
 mod log_tools;
+mod lost_volumes;
 pub mod masters;
 mod partition;
 mod rolling;

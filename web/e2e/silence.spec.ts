@@ -41,4 +41,15 @@ test("no screen is green while an agent is silent", async ({ page, user }) => {
   askHarness("start the first agent");
   await expect(user.header).toContainText("Running");
   await expect(user.main).not.toContainText(SILENCE);
+
+  await test.step("an instance starts with a new volume, and its old volume is kept", async () => {
+    await user.openScreen("Apps");
+    await user.openRow("Apps", "db");
+    await user.activate(user.button("Replace"));
+    await user.dialog.getByRole("combobox").selectOption("0");
+    await expect(user.dialog).toContainText("/db loses the data in its volume 'data'");
+    await user.type(user.dialog.getByRole("textbox"), "db");
+    await user.activate(user.button("Replace", user.dialog));
+    await expect.poll(() => mezzo("app", "volumes", "ls")).toMatch(/used.*\n.*kept/);
+  });
 });

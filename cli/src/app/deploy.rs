@@ -271,7 +271,8 @@ async fn start(
     finish(flags, progress::deployment(client, &id)).await
 }
 
-async fn finish(
+/// Ends a dry run, or runs `waiting` if the flags ask for that.
+pub(super) async fn finish(
     flags: &DeployFlags,
     waiting: impl Future<Output = Result<(), Failure>>,
 ) -> Result<(), Failure> {

@@ -106,6 +106,33 @@ async fn follow(
     .await
 }
 
+/// Follows an app until its instance `index` is ready, or is no longer needed.
+pub(super) async fn instance(client: &Client, id: &PathId, index: u32) -> Result<(), Failure> {
+    let mut lines = Lines::new();
+    let earlier_failure = client.status(id).await?.last_failure;
+    let gave_up = watch(client, async |client| {
+        let mut status = client.status(id).await?;
+        if status.last_failure == earlier_failure {
+            status.last_failure = None;
+        }
+        lines.report(&status, Timestamp::default(), instance_counts(&status));
+
+        let mut in_slot = status.instances.iter().filter(|instance| instance.index == index);
+        if in_slot.any(|instance| instance.state == InstanceState::Ready)
+            || status.ready >= status.target as usize
+        {
+            return Ok(Some(false));
+        }
+        Ok(status.gave_up.then_some(true))
+    });
+
+    if gave_up.await? {
+        return Err(Failure::new(format!("instance {index} of {id} has failed too often"))
+            .hint(format!("see `mezzo app logs {id} --failed`")));
+    }
+    Ok(())
+}
+
 /// Follows a run of a job until it ends.
 pub(super) async fn run(client: &Client, id: &PathId, number: u64) -> Result<(), Failure> {
     let mut lines = Lines::new();

@@ -13,8 +13,8 @@ use crate::output::{self, Row};
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum VolumesCommand {
-    /// List the persistent volumes of apps, including the kept volumes of apps that a rollback has
-    /// removed.
+    /// List the persistent volumes of apps, including the kept volumes of replaced instances and
+    /// of apps that a rollback has removed.
     #[command(alias = "list")]
     Ls {
         /// App or group whose volumes to list.

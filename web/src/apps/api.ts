@@ -5,7 +5,7 @@ import { type Reloadable, type Remote, useCall, useWatch } from "../api/hooks";
 import { RequestError } from "../api/multiplexer";
 import type { SchedulerResponse } from "../api/protocol";
 import { useWindow } from "../api/useWindow";
-import type { Apply, AppPage, AppStatus, Detail, Kind, Plan, Rollback } from "./model";
+import type { Apply, AppPage, AppStatus, Detail, Kind, Plan, Replace, Rollback } from "./model";
 import { taskIdPrefix } from "./paths";
 
 /** The scheduler's `AppPage::SIZE`. */
@@ -45,6 +45,17 @@ export function apply(body: Partial<Apply>) {
 
 export function rollBack(id: string, body: Partial<Rollback> = {}) {
   return request<Plan>("POST", `/mezzo/v1/rollback${id}`, body);
+}
+
+export function replaceInstance(id: string, index: number) {
+  const body: Replace = { index, dryRun: false };
+  return request<Plan>("POST", `/mezzo/v1/replace${id}`, body);
+}
+
+/** Reads the effects of `replaceInstance`, without changing anything. */
+export function useReplacementPlan(id: string, index: number): Reloadable<Plan> {
+  const body: Replace = { index, dryRun: true };
+  return unwrap(useCall("scheduler", { method: "POST", path: `/mezzo/v1/replace${id}`, body }));
 }
 
 /** Follows the response to a `GET`. */

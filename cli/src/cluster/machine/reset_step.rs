@@ -146,7 +146,7 @@ fn describe_agent(work_dir: &Path, reset: &Reset, flags: &ResetFlags) -> Result<
     let mut text = format!(
         "  - stops all tasks on this machine\n  \
          - marks the agent gone: services replace their nodes, but an app's instance with a persistent\n    \
-         volume here STAYS DOWN, even after a new join, until you give up that volume; see `mezzo app explain`\n  \
+         volume here STAYS DOWN, even after a new join, until you give up that volume with `mezzo app replace`\n  \
          - deletes the reservations, sandboxes, logs and images in {}\n",
         work_dir.display()
     );

@@ -52,6 +52,8 @@ pub enum Error {
     NothingToPromote(PathId),
     #[error("'{0}' cannot be rebalanced: {1}")]
     NotRebalanceable(PathId, Immovable),
+    #[error("Instance {index} of '{app}' cannot be replaced: {reason}")]
+    NotReplaceable { app: PathId, index: u32, reason: Irreplaceable },
     #[error("'{0}' is not a job, or its deployment has not reached it yet")]
     NotAJob(PathId),
     #[error("Job '{0}' has too many active runs; wait until a run ends, or stop the runs")]
@@ -93,6 +95,17 @@ pub enum Immovable {
         "some instances are starting, stopping or failing, or launches are off; see `mezzo app explain`"
     )]
     Unsettled,
+}
+
+/// The reason why an instance cannot start with new volumes.
+#[derive(Clone, Copy, Debug, PartialEq, thiserror::Error)]
+pub enum Irreplaceable {
+    #[error("the app has no persistent volumes; use `mezzo app restart` or `mezzo kill`")]
+    NoVolumes,
+    #[error("it does not exist, or was scaled down; `mezzo app volumes ls` lists the indexes")]
+    Missing,
+    #[error("it already waits for new volumes; see `mezzo app explain`")]
+    InProgress,
 }
 
 /// The reason why a running task cannot become an instance of its app.

@@ -72,6 +72,9 @@ pub enum Goal {
     Kept,
     /// The instance is forgotten, and its volumes are destroyed.
     Decommissioned,
+    /// The instance is forgotten. Its volumes are kept, even if its app is removed meanwhile, but
+    /// no instance gets them again.
+    Replaced,
 }
 
 impl Goal {
@@ -79,7 +82,7 @@ impl Goal {
     pub fn name(self) -> &'static str {
         match self {
             Goal::Running => "Running",
-            Goal::Stopped | Goal::Kept => "Stopped",
+            Goal::Stopped | Goal::Kept | Goal::Replaced => "Stopped",
             Goal::Decommissioned => "Decommissioned",
         }
     }

@@ -78,6 +78,8 @@ pub enum Command {
     Cancel(DeploymentId),
     /// Stops instances, which are then replaced. `wipe` also destroys their persistent volumes.
     Kill { instances: Vec<InstanceId>, wipe: bool },
+    /// Stops an instance, keeps its persistent volumes, and starts its index with new volumes.
+    Replace { app: PathId, index: u32 },
     /// Destroys the kept volumes of an app.
     DeleteKeptVolumes(PathId),
     /// Ends the hold of an app. A deployment then replaces the instances that the records lacked.

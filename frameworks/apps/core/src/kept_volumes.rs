@@ -1,4 +1,4 @@
-//! The volumes of apps that are gone, although no user asked to delete their data.
+//! The volumes of apps and instances that are gone, although no user asked to delete their data.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -29,6 +29,9 @@ pub(crate) struct KeptReservation {
     pub precedence: u64,
     /// Number of the instance's last task.
     pub incarnation: u64,
+    /// True if the instance had the goal [`Goal::Replaced`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_replaced: bool,
 }
 
 impl KeptReservation {
@@ -42,6 +45,7 @@ impl KeptReservation {
             volume_state: instance.volume_state,
             precedence: instance.precedence,
             incarnation: instance.task.incarnation,
+            is_replaced: instance.goal == Goal::Replaced,
         }
     }
 

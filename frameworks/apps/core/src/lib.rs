@@ -57,7 +57,9 @@ pub use autoscaler::{RequestLoad, TaskUsage, Usage};
 pub use catalog::{Catalog, DomainError, Group, GroupSettings};
 pub use config::Config;
 pub use deployments::Deployment;
-pub use error::{Error, Immovable, InvalidInstanceId, Misfit, RestoreError, Violation};
+pub use error::{
+    Error, Immovable, InvalidInstanceId, Irreplaceable, Misfit, RestoreError, Violation,
+};
 pub use event::Event;
 pub use instance::{ContainerTask, Goal, Health, Instance, InstanceId, Task};
 pub use io::{Batch, Change, Command, Effect, Input};

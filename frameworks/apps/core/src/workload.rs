@@ -14,6 +14,7 @@ mod launch;
 mod problems;
 mod quota;
 mod rebalance;
+mod replacements;
 mod report;
 mod resize;
 mod rollout;
@@ -41,6 +42,7 @@ use failures::Failures;
 use instances::Instances;
 use quota::QuotaState;
 use rebalance::Rebalance;
+use replacements::Replacements;
 pub(crate) use report::counted;
 use rollout::Capacity;
 use runs::Runs;
@@ -86,6 +88,8 @@ pub(crate) struct WorkloadRecord {
     scaling: Option<Scaling>,
     #[serde(skip_serializing_if = "Option::is_none")]
     rebalance: Option<Rebalance>,
+    #[serde(default, skip_serializing_if = "Replacements::is_empty")]
+    replacements: Replacements,
 }
 
 /// The reason why an update waits for its promotion.
@@ -269,7 +273,8 @@ impl Workload {
 
     /// Returns the stopped instances that start again if the app is scaled to `count`.
     pub fn resumed_by_scaling(&self, count: u32) -> Vec<&Instance> {
-        let missing = count.saturating_sub(self.instances.count(Mark::Member));
+        let replaced = self.record.replacements.waiting(&self.instances).count() as u32;
+        let missing = count.saturating_sub(self.instances.count(Mark::Member) + replaced);
         scale_order::instances_to_resume(&self.instances, missing)
     }
 
@@ -328,13 +333,14 @@ impl Workload {
         }
 
         self.advance_rebalance(cx);
+        self.end_replacements(cx);
         if self.kind() != Kind::Job {
             let mut capacity = self.capacity();
             if self.must_stop_first(cx) {
                 capacity.min_healthy = 0;
             }
             let order = self.stop_order();
-            rollout::converge(&mut self.instances, capacity, order, cx);
+            rollout::converge(&mut self.instances, capacity, order, &self.record.replacements, cx);
         }
 
         self.awaited_writer = self.find_awaited_writer(cx);

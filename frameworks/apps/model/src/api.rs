@@ -12,6 +12,7 @@
 //! | `POST /promote/ID` | [`Deployment`] that continues after its canaries or a pause |
 //! | `POST /rollback/ID` with [`Rollback`] | [`Plan`] |
 //! | `POST /rebalance/ID` | [`Rebalance`] that has started |
+//! | `POST /replace/ID` with [`Replace`] | [`Plan`] without a deployment |
 //! | `POST /restart` with [`Restart`] | [`Plan`] |
 //! | `GET /secrets?role=ROLE` | List of [`SecretUse`] |
 //! | `GET /defaults` | [`Defaults`] |
@@ -120,6 +121,17 @@ pub struct Restart {
     /// True to cancel running deployments of the same apps.
     pub force: bool,
     /// True to return the plan without changing anything.
+    pub dry_run: bool,
+}
+
+/// A request to start one instance with new, empty volumes. Its old volumes are kept.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct Replace {
+    pub index: u32,
+    /// True to return the plan without changing anything.
+    #[serde(default)]
     pub dry_run: bool,
 }
 
@@ -246,7 +258,7 @@ pub enum NameKind {
 }
 
 /// The effects of a request.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct Plan {
@@ -265,6 +277,7 @@ pub struct Plan {
 
 /// A persistent volume of an app's instance.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "InstanceVolume"))]
 #[serde(rename_all = "camelCase")]
 pub struct Volume {
     pub app: PathId,
@@ -278,13 +291,14 @@ pub struct Volume {
 
 /// The state of a [`Volume`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub enum VolumeState {
     Used,
     /// The instance has no task.
     Idle,
     /// The instance no longer exists. The volume returns to an app with the same id, role and names
-    /// of volumes.
+    /// of volumes, unless a user has [replaced](Replace) the instance.
     Kept,
 }
 

@@ -51,7 +51,9 @@ pub(crate) enum ApiError {
     UnknownTask(String),
     #[error("Deployment '{0}' does not exist")]
     UnknownDeployment(String),
-    #[error("the app scheduler has no such endpoint; /v2/apps lists the apps")]
+    #[error(
+        "the app scheduler has no such endpoint; check the path, and that the client is not newer than the scheduler"
+    )]
     UnknownEndpoint,
     #[error("Pod '{0}' does not exist")]
     UnknownPod(PathId),
@@ -151,6 +153,7 @@ fn core_status(error: &Error) -> StatusCode {
         | Error::Defined(_)
         | Error::Undefined(_)
         | Error::NotAdoptable(..)
+        | Error::NotReplaceable { .. }
         | Error::NotRebalanceable(..)
         | Error::NothingToPromote(_)
         | Error::NothingToRollBack(_)

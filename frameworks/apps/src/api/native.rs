@@ -6,7 +6,7 @@ use axum::response::IntoResponse;
 use http::StatusCode;
 use mezzo_apps_core::{Change, Command, DeploymentId, Error, Plan, Transition};
 use mezzo_apps_model::api::{
-    self, AppPage, AppStatus, Apply, ApplyMode, Restart, Rollback, VolumeState,
+    self, AppPage, AppStatus, Apply, ApplyMode, Replace, Restart, Rollback, VolumeState,
 };
 use mezzo_apps_model::{AppChange, ChangeKind, PathId};
 
@@ -210,6 +210,19 @@ pub(super) fn rebalance(state: &mut State, call: &mut Call) -> Reply {
     state.core.execute(state.now(), Command::Rebalance(id.clone()))?;
     let status = state.core.status(state.now(), &id, |other| call.caller.may_view(other));
     Ok(response::json(&status.and_then(|status| status.rebalance)))
+}
+
+pub(super) fn replace(state: &mut State, call: &mut Call) -> Reply {
+    let Replace { index, dry_run } = serde_json::from_value(call.take_body()?)?;
+    let app = call.managed_app(state)?;
+    // The new instance reserves resources and creates volumes.
+    changes::check_run(state, call, &app)?;
+
+    let effects = state.core.effects_of_replacing(&app.id, index)?;
+    if !dry_run {
+        state.core.execute(state.now(), Command::Replace { app: app.id.clone(), index })?;
+    }
+    Ok(response::json(&api::Plan { effects, ..api::Plan::default() }))
 }
 
 pub(super) fn volumes(state: &State, call: &Call) -> Reply {

@@ -90,6 +90,7 @@ const ENDPOINTS: &[(&str, &str, Handler)] = &[
     ("POST", "/mezzo/v1/promote/APP", Write(native::promote)),
     ("POST", "/mezzo/v1/rollback/APP", Write(native::roll_back)),
     ("POST", "/mezzo/v1/rebalance/APP", Write(native::rebalance)),
+    ("POST", "/mezzo/v1/replace/APP", Write(native::replace)),
     ("POST", "/mezzo/v1/restart", Write(native::restart)),
     ("GET", "/mezzo/v1/secrets", Read(secrets::uses)),
     ("GET", "/mezzo/v1/defaults", Read(native::defaults)),

@@ -3,9 +3,10 @@ import { Field } from "../../components/Field";
 import { apply, request } from "../api";
 import type { AppStatus, Autoscale } from "../model";
 import { AppAction, Edit, Remove } from "./AppAction";
+import { ReplaceInstance } from "./ReplaceInstance";
 
 export function AppActions({ status }: { status: AppStatus }) {
-  const { id, instances, mezzo } = status.app;
+  const { id, instances, mezzo, residency } = status.app;
   const scale = (force: boolean, instances: number) =>
     apply({ definition: { id, instances }, mode: "update", force });
   const restart = (force: boolean) => request("POST", `/v2/apps${id}/restart?force=${force}`);
@@ -60,6 +61,7 @@ export function AppActions({ status }: { status: AppStatus }) {
           >
             <p>Stops all instances. The app keeps its definition and its volumes.</p>
           </AppAction>
+          {residency && <ReplaceInstance status={status} />}
         </>
       )}
       <Remove status={status} />

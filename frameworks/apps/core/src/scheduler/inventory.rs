@@ -154,6 +154,7 @@ impl Scheduler {
                     volume_state: VolumeState::Used,
                     precedence: 0,
                     incarnation: 0,
+                    is_replaced: false,
                 });
                 kept.disks.push(disk);
             }

@@ -104,6 +104,7 @@ impl Scheduler {
             Command::Adopt(id) => self.adopt(&id)?,
             Command::Discard(id) => self.discard(&id)?,
             Command::DeleteKeptVolumes(id) => self.delete_kept_volumes(&id)?,
+            Command::Replace { app, index } => self.replace(&app, index)?,
             Command::Kill { instances, wipe } => {
                 for id in &instances {
                     self.existing_instance(id)?;

@@ -2,11 +2,12 @@
 
 use mezzo_apps_model::api::{Volume, VolumeState};
 use mezzo_apps_model::{App, Invalid, PathId, Timestamp};
+use mezzo_toolkit::OwnedVolume;
 
 use super::Scheduler;
-use crate::Error;
 use crate::kept_volumes::KeptReservation;
 use crate::workload::Workload;
+use crate::{Error, Instance, Irreplaceable};
 
 impl Scheduler {
     /// Returns the volumes of the app `id`, or of the apps in the group `id`, ordered by app and
@@ -42,6 +43,49 @@ impl Scheduler {
             }
         }
         Ok(())
+    }
+
+    /// Returns one sentence for each effect of [`Command::Replace`](crate::Command::Replace).
+    ///
+    /// # Errors
+    /// Fails if the command would be refused.
+    pub fn effects_of_replacing(&self, app: &PathId, index: u32) -> Result<Vec<String>, Error> {
+        let instance = self.replaceable(app, index)?;
+        let host = &instance.agent.hostname;
+
+        let mut effects = vec![format!("{app} starts instance {index} with empty volumes")];
+        for OwnedVolume { name, size_mb, .. } in &instance.disks {
+            effects.push(format!(
+                "{app} loses the data in its volume '{name}' on {host} ({size_mb} MiB)"
+            ));
+        }
+        effects.push(format!(
+            "the old files and their reserved resources are kept until `mezzo app volumes rm {app} --force`"
+        ));
+        if instance.is_suspect() && !instance.is_idle() {
+            effects.push(format!(
+                "warning: if {host} is only cut off, the old instance runs until that machine returns"
+            ));
+        }
+        Ok(effects)
+    }
+
+    pub(super) fn replace(&mut self, app: &PathId, index: u32) -> Result<(), Error> {
+        let instance = self.replaceable(app, index)?.clone();
+        self.workloads.change(app, |workload| workload.replace(&instance, &mut self.cx));
+        Ok(())
+    }
+
+    fn replaceable(&self, app: &PathId, index: u32) -> Result<&Instance, Error> {
+        self.catalog.app(app).ok_or_else(|| Error::UnknownApp(app.clone()))?;
+        // The records of a held app may name the wrong volumes.
+        if self.is_held(app) {
+            return Err(Error::Held(app.clone()));
+        }
+
+        let refusal = |reason| Error::NotReplaceable { app: app.clone(), index, reason };
+        let workload = self.workloads.get(app).ok_or_else(|| refusal(Irreplaceable::Missing))?;
+        workload.replaceable(index).map_err(refusal)
     }
 
     /// Refuses a request to shrink a volume. An earlier version may return, because it does not ask

@@ -2,6 +2,7 @@
 
 use mezzo_proto::v1::TaskState;
 
+use super::replacements::Replacements;
 use super::slots::SlotKey;
 use super::target::{Kind, Mark, is_active};
 use super::{Workload, counted};
@@ -15,6 +16,12 @@ impl Workload {
     /// Distrusts the records of a backup. Their ports may belong to other tasks by now, and their
     /// volumes may have data.
     pub fn distrust(&mut self, cx: &mut Context) {
+        // The new volumes may exist by now.
+        if !self.record.replacements.is_empty() {
+            self.record.replacements = Replacements::default();
+            self.save(cx);
+        }
+
         self.keep_volumes(cx);
         for id in self.instances.ids(|_| true) {
             cx.changed_instances.insert(id.clone());
@@ -124,6 +131,7 @@ impl Workload {
             volume_state: VolumeState::Used,
             precedence: precedence.unwrap_or(0),
             incarnation,
+            is_replaced: false,
         };
 
         let stopped = reservation.into_instance(&app);
@@ -213,10 +221,10 @@ impl Workload {
         }
 
         for rival in rivals {
-            // The volumes of a rival from the backup were wiped before a newer instance got its
-            // index.
+            // The volumes of a rival from the backup were wiped or replaced before a newer instance
+            // got its index. Replaced volumes still exist.
             if rival.is_idle() && !rival.is_foreign && cx.holds.may_lack(&rival.id) {
-                self.instances.forget(&rival.id, cx);
+                self.instances.stop(&rival.id, Goal::Replaced, cx);
             } else {
                 self.instances.stop(&rival.id, Goal::Kept, cx);
             }

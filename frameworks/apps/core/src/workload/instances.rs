@@ -263,7 +263,7 @@ impl Instances {
                     &mut cx.roles,
                 );
                 self.forget(&instance.id, cx);
-            } else if instance.goal == Goal::Kept {
+            } else if matches!(instance.goal, Goal::Kept | Goal::Replaced) {
                 cx.kept.keep(KeptReservation::of(instance), &mut cx.store);
                 self.forget(&instance.id, cx);
             }

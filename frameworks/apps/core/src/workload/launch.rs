@@ -302,6 +302,7 @@ impl Workload {
     }
 
     /// The volumes of a removed app return when its tasks have ended, so they are worth the wait.
+    /// A replaced instance must end before another instance starts under its index.
     pub(super) fn needs_new_volumes(&self) -> bool {
         self.capacity().missing_slots(&self.instances) > 0
             && self.instances.count(Mark::Keeping) == 0
@@ -328,7 +329,7 @@ impl Workload {
         let target = self.instances.target();
         let key = match &target.app.mezzo.job {
             Some(job) => first(Mark::Vacant).or_else(|| self.record.runs.take_slot(job)),
-            None if target.is_pinned() => None,
+            None if target.is_pinned() => self.record.replacements.waiting(&self.instances).next(),
             None if self.capacity().missing_slots(&self.instances) > 0 => first(Mark::Vacant),
             None => [Mark::Vacant, Mark::NeedsSpare, Mark::Leaving, Mark::Outdated]
                 .into_iter()

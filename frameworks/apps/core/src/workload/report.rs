@@ -170,6 +170,12 @@ impl Workload {
             return Some(format!("{instances} will start in {seconds} s{failure}"));
         }
 
+        // No offer is to blame while new volumes wait for the end of a task.
+        if self.kind() == Kind::Resident && self.instances.count(Mark::Keeping) > 0 {
+            let stopping = || format!("{instances} will start when the old tasks have ended");
+            return Some(self.unconfirmed_stop_phrase().unwrap_or_else(stopping));
+        }
+
         let rejections = rejections?;
         let summary = rejections.summary()?;
         let resident =
@@ -250,7 +256,9 @@ impl Workload {
         let host = &unreachable.first()?.agent.hostname;
         let is_one_host = unreachable.iter().all(|instance| instance.agent.hostname == *host);
         let others = if is_one_host { "" } else { " and other machines" };
-        Some(format!("{} unreachable, on {host}{others}", of_all(&unreachable)))
+        let resident = unreachable.iter().copied().find(|instance| instance.is_resident());
+        let advice = resident.map(replacement_suffix).unwrap_or_default();
+        Some(format!("{} unreachable, on {host}{others}{advice}", of_all(&unreachable)))
     }
 
     pub fn instance_statuses(&self) -> impl Iterator<Item = api::Instance> {
@@ -284,10 +292,19 @@ fn home_suffix(instance: &Instance, rejections: &Rejections) -> String {
     let Instance { index, agent, .. } = instance;
     let mut suffix = format!("; the volumes of instance {index} are on {}", agent.hostname);
     if rejections.iter().all(|(offered, _)| *offered != agent.id) {
-        suffix += ", which makes no offers; check with `mezzo agents` whether it is drained or down; if it \
-                   is gone, kill the instance through /v2 with `wipe=true`, which gives up its volumes";
+        suffix +=
+            ", which makes no offers; check with `mezzo agents` whether it is drained or down";
+        suffix += &replacement_suffix(instance);
     }
     suffix
+}
+
+/// Names the command that ends the wait for the machine of an instance with volumes.
+fn replacement_suffix(Instance { id, index, agent, .. }: &Instance) -> String {
+    format!(
+        "; if {} is lost, `mezzo app replace {}.{index}` starts the instance without its data",
+        agent.hostname, id.app
+    )
 }
 
 fn state_of(instance: &Instance) -> Option<InstanceState> {

@@ -7,6 +7,7 @@ use mezzo_apps_model::App;
 
 use super::instances::Instances;
 use super::problems::restart_obstacle;
+use super::replacements::Replacements;
 use super::scale_order::{StopOrder, instances_to_resume, put_first, volumes_to_reclaim};
 use super::slots::{Counts, SlotKey, Slots};
 use super::target::{Kind, Mark};
@@ -98,11 +99,14 @@ pub(super) fn converge(
     instances: &mut Instances,
     capacity: Capacity,
     order: StopOrder,
+    replacements: &Replacements,
     cx: &mut Context,
 ) {
-    resume_stopped_instances(instances, capacity, cx);
-    if instances.target().kind == Kind::Resident && capacity.missing_slots(instances) > 0 {
-        reclaim_kept_volumes(instances, capacity, cx);
+    let replaced = replacements.waiting(instances).count() as u32;
+    let open_slots = |slots: &Slots| capacity.missing_slots(slots).saturating_sub(replaced);
+    resume_stopped_instances(instances, open_slots(instances), cx);
+    if instances.target().kind == Kind::Resident && open_slots(instances) > 0 {
+        reclaim_kept_volumes(instances, open_slots(instances), cx);
     }
 
     // An instance that is stored as healthy may have failed since.
@@ -129,8 +133,8 @@ pub(super) fn converge(
     }
 }
 
-fn resume_stopped_instances(instances: &mut Instances, capacity: Capacity, cx: &mut Context) {
-    let resumed = instances_to_resume(instances, capacity.missing_slots(instances));
+fn resume_stopped_instances(instances: &mut Instances, count: u32, cx: &mut Context) {
+    let resumed = instances_to_resume(instances, count);
     let resumed = Vec::from_iter(resumed.iter().map(|instance| instance.id.clone()));
     if resumed.is_empty() {
         return;
@@ -143,10 +147,9 @@ fn resume_stopped_instances(instances: &mut Instances, capacity: Capacity, cx: &
     }
 }
 
-/// Fills the missing slots with the volumes that an earlier app with the same id has left.
-fn reclaim_kept_volumes(instances: &mut Instances, capacity: Capacity, cx: &mut Context) {
+/// Fills up to `count` slots with the volumes that an earlier app with the same id has left.
+fn reclaim_kept_volumes(instances: &mut Instances, count: u32, cx: &mut Context) {
     let app = instances.target().app.clone();
-    let count = capacity.missing_slots(instances);
     let reclaimed = volumes_to_reclaim(&app, &cx.kept, &instances.keeping(), count);
 
     for id in Vec::from_iter(reclaimed.iter().map(|kept| kept.instance.clone())) {

@@ -185,7 +185,8 @@ pub(crate) fn volumes_to_reclaim<'a>(
     count: u32,
 ) -> Vec<&'a KeptReservation> {
     let mut candidates = Vec::new();
-    for volumes in kept.of_app(&app.id).filter(|volumes| volumes.fits(app)) {
+    for volumes in kept.of_app(&app.id).filter(|volumes| !volumes.is_replaced && volumes.fits(app))
+    {
         candidates.push((kept_rank(volumes), Some(volumes)));
     }
     // Older volumes must not take the place of volumes that are still in use.

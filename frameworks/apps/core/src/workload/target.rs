@@ -30,7 +30,7 @@ pub(super) enum Mark {
     Member,
     /// The slot is no member, but keeps volumes.
     Suspended,
-    /// The slot has a task of a removed app, whose volumes will be kept.
+    /// The slot has a task of a removed app or a replaced instance, whose volumes will be kept.
     Keeping,
     /// The slot needs a launch, because it has no task.
     Vacant,
@@ -168,7 +168,7 @@ impl Target {
     pub fn marks(&self, slot: &[Instance]) -> Vec<Mark> {
         let has_goal = |goal| slot.iter().any(|instance| instance.goal == goal);
         let mut marks = Vec::new();
-        if has_goal(Goal::Kept) {
+        if has_goal(Goal::Kept) || has_goal(Goal::Replaced) {
             marks.push(Mark::Keeping);
         }
         if !has_goal(Goal::Running) {

@@ -9,7 +9,7 @@ use super::target::Kind;
 use super::{Workload, resize, rollout, scale_order};
 use crate::context::Context;
 use crate::instance::{Phase, message_of};
-use crate::{Error, Event, Goal, Instance, InstanceId};
+use crate::{Error, Event, Goal, Instance, InstanceId, Irreplaceable};
 
 impl Workload {
     pub fn restore_instance(&mut self, instance: Instance, cx: &mut Context) {
@@ -176,6 +176,39 @@ impl Workload {
     pub fn kill(&mut self, id: &InstanceId, wipe: bool, cx: &mut Context) {
         let wipes = wipe && self.kind() == Kind::Resident;
         self.instances.stop(id, if wipes { Goal::Decommissioned } else { Goal::Running }, cx);
+    }
+
+    /// Returns the instance with this index, if it has volumes and should run.
+    pub fn replaceable(&self, index: u32) -> Result<&Instance, Irreplaceable> {
+        if self.kind() != Kind::Resident {
+            return Err(Irreplaceable::NoVolumes);
+        }
+
+        let slot = self.instances.slot((None, index));
+        match slot.iter().find(|instance| instance.goal == Goal::Running) {
+            Some(instance) => Ok(instance),
+            None if self.record.replacements.contains(index) => Err(Irreplaceable::InProgress),
+            None => Err(Irreplaceable::Missing),
+        }
+    }
+
+    /// Stops a [`replaceable`](Self::replaceable) instance for good. Its index gets new volumes.
+    pub fn replace(&mut self, instance: &Instance, cx: &mut Context) {
+        self.instances.stop(&instance.id, Goal::Replaced, cx);
+        self.record.replacements.insert(instance.index);
+
+        // The old data may have caused the failures, and has ruled out the offers of other agents.
+        self.reset_failures(cx);
+        cx.roles.revive(&self.app().role);
+    }
+
+    pub(super) fn end_replacements(&mut self, cx: &mut Context) {
+        let missing = self.capacity().missing_slots(&self.instances);
+        if self.record.replacements.remove_ended(&self.instances, missing) {
+            // A new volume comes last, but must be ahead of the unused volumes.
+            scale_order::put_first(&mut self.instances, &[], cx);
+            self.save(cx);
+        }
     }
 
     /// Stops instances and gives up their indexes. If another instance of such an index is ready,

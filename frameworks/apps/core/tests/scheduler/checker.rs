@@ -42,6 +42,9 @@ pub struct Checker {
     /// has given up.
     pub killed: Vec<String>,
     pub wiped: Vec<String>,
+    /// The instances that a user has replaced, and those of their volumes that have data.
+    pub former_instances: Vec<String>,
+    former_data: Vec<String>,
 }
 
 impl Checker {
@@ -164,6 +167,13 @@ impl Checker {
         );
     }
 
+    /// Lets the index of an instance start empty. The old volume must stay, and stay unused.
+    pub fn set_aside(&mut self, instance: String) {
+        let data = self.data.extract_if(.., |_, volume| volume.starts_with(&instance));
+        self.former_data.extend(data.map(|(_, volume)| volume));
+        self.former_instances.push(instance);
+    }
+
     /// Allows the ids of ended tasks again, because a scheduler cannot know them after a restore.
     pub fn forget_task_ids(&mut self, cluster: &Cluster) {
         self.launched.retain(|id, _| cluster.tasks.contains_key(id));
@@ -202,13 +212,14 @@ impl Checker {
 
         for operation in call.accept.iter().flat_map(|accept| &accept.operations) {
             self.data.retain(|_, volume| !matches(&self.wiped, volume));
+            self.former_data.retain(|volume| !matches(&self.wiped, volume));
             let created = operation.create.iter().flat_map(|create| &create.volumes);
             for volume in
                 created.chain(operation.destroy.iter().flat_map(|destroy| &destroy.volumes))
             {
                 let id = &volume.disk.as_ref().unwrap().persistence.as_ref().unwrap().id;
                 assert!(
-                    !self.data.values().any(|volume| volume == id),
+                    !self.data.values().chain(&self.former_data).any(|volume| volume == id),
                     "no-data-lost: {id} is replaced"
                 );
             }
@@ -225,6 +236,7 @@ impl Checker {
             let is_mounted = cluster.live_tasks().any(|other| other.volume() == Some(volume));
             let owner = self.owners.entry(volume.to_owned()).or_insert(slot.clone());
             assert!(*owner == slot && !is_mounted, "one-owner: {volume}");
+            assert!(!matches(&self.former_instances, volume), "replaced-for-good: {volume}");
 
             let size = task.resources.persistent_volumes().disk_mb();
             let earlier = self.volume_sizes.insert(volume.to_owned(), size);

@@ -19,6 +19,7 @@ mod problems;
 mod quotas;
 mod rebalance;
 mod records;
+mod replacements;
 mod requests;
 mod resize;
 mod restore;

@@ -95,7 +95,7 @@ fn scenario() -> Records {
     });
 
     let special = records_of_silent_agents().into_iter().chain(records_of_scaling());
-    special.chain(world.records).chain(backup).collect()
+    special.chain(records_of_replacement()).chain(world.records).chain(backup).collect()
 }
 
 /// Returns the records of an autoscaled app that is switching to HTTPS, and one of whose instances
@@ -134,6 +134,20 @@ fn records_of_silent_agents() -> Records {
     world.cluster.set_unreachable(0, true);
     world.run(1.0);
     world.records.retain(|key, _| key.contains("spared"));
+    world.records
+}
+
+/// Returns the records of an app with two replaced instances, one of which cannot stop yet.
+fn records_of_replacement() -> Records {
+    let mut world = World::running(2, &[resident("/replaced", 2)]);
+    world.cluster.suspect(0, true);
+    world.cluster.set_unreachable(1, true);
+    world.run(1.0);
+
+    for index in 0..2 {
+        world.execute(Command::Replace { app: id("/replaced"), index }).unwrap();
+    }
+    world.records.retain(|key, _| key.contains("replaced"));
     world.records
 }
 

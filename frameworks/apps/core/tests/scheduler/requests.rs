@@ -180,6 +180,10 @@ fn random_change(world: &mut World, app: &App) -> Option<Change> {
         12 if app.is_resident() => {
             json!({"id": name, "container": with_volume(pick(world, &[20, 40, TOO_LARGE]))})
         }
+        13 | 14 if app.is_resident() => {
+            _ = world.replace(instances as u32 / 2);
+            return None;
+        }
         _ => json!({"id": name, "cmd": command}),
     };
     Some(world.define(&[fields]))

@@ -82,7 +82,12 @@ fn simulate(seed: u64) -> World {
             change_site(&mut world, &mut user);
         }
         if world.below(2) == 0 {
+            let replaced = world.checker.former_instances.len();
             user.request(&mut world, &apps);
+            // An earlier backup may bring a replaced volume back into use.
+            if world.checker.former_instances.len() > replaced {
+                backup = None;
+            }
         } else {
             fault(&mut world);
         }

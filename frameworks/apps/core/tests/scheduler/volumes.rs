@@ -10,11 +10,11 @@ use serde_json::json;
 
 use crate::world::{World, app, id, resident, with_volume};
 
-fn has_unused_reservation(world: &World) -> bool {
+pub fn has_unused_reservation(world: &World) -> bool {
     !world.cluster.unused_reservations().is_empty()
 }
 
-fn states(world: &World) -> Vec<VolumeState> {
+pub fn states(world: &World) -> Vec<VolumeState> {
     world.scheduler.volumes(&id("/")).iter().map(|volume| volume.state).collect()
 }
 
@@ -40,7 +40,7 @@ fn volumes_survive_update_and_scaling() {
 
 /// Scales `/db` to each of the `counts`, with a failover after each step. Returns the indexes that
 /// run at the end.
-fn scale(world: &mut World, counts: &[u32]) -> Vec<u32> {
+pub fn scale(world: &mut World, counts: &[u32]) -> Vec<u32> {
     for count in counts {
         world.put(&[json!({"id": "/db", "instances": count})]);
         world.run(10.0);
@@ -51,7 +51,7 @@ fn scale(world: &mut World, counts: &[u32]) -> Vec<u32> {
 }
 
 /// Runs until the message after which `is_done` holds, for at most a minute.
-fn run_until(world: &mut World, is_done: impl Fn(&World) -> bool) {
+pub fn run_until(world: &mut World, is_done: impl Fn(&World) -> bool) {
     let end_ms = world.cluster.now_ms + 60_000;
     while !is_done(world) {
         assert!(world.step(end_ms), "{}", world.explain("/db"));

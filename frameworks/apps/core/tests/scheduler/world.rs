@@ -190,6 +190,24 @@ impl World {
         self.execute(Command::Kill { instances: vec![instance], wipe })
     }
 
+    /// Starts the instance of `/db` with this index on a new volume.
+    pub fn replace(&mut self, index: u32) -> Result<(), Error> {
+        let member = |world: &World| {
+            let app = id("/db");
+            let mut all = world.scheduler.instances(&app).chain(world.scheduler.reservations(&app));
+            all.find(|instance| instance.index == index && instance.goal == Goal::Running).cloned()
+        };
+        let old = member(self);
+        self.checker.killed.extend(old.iter().map(|old| old.task_id().to_string()));
+        self.execute(Command::Replace { app: id("/db"), index })?;
+
+        // A crash can lose the command.
+        if member(self).is_none() {
+            self.checker.set_aside(old.unwrap().id.to_string());
+        }
+        Ok(())
+    }
+
     pub fn state(&self, plan: &Plan) -> DeploymentState {
         self.scheduler.deployment_status(plan.id).unwrap().state
     }
