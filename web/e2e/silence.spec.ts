@@ -31,7 +31,8 @@ test("no screen is green while an agent is silent", async ({ page, user }) => {
 
   await test.step("the app shows its unknown instance and its spare", async () => {
     await user.openScreen("Apps");
-    await expect(user.rows("Apps", "Degraded")).toHaveCount(2);
+    await expect(user.rows("Apps", "web")).toContainText("Degraded");
+    await expect(user.rows("Apps", "db")).toContainText("Down");
     await user.openRow("Apps", "web");
     await expect(user.main).toContainText("1 of 1 ready, 1 unknown: 127.0.0.1 has not answered");
     await expect(user.rows("Instances", "Unknown")).toHaveCount(1);

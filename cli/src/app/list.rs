@@ -35,19 +35,15 @@ pub(crate) struct AppRow {
 impl AppRow {
     pub(crate) fn new(status: &AppStatus) -> AppRow {
         let AppStatus { app, target, ready, unknown, .. } = status;
-        let state = match status.deployment.as_ref().map(|deployment| deployment.state) {
-            _ if status.held => "held",
-            Some(DeploymentState::AwaitingPromotion) => "canary",
-            Some(DeploymentState::Paused) => "paused",
-            _ if status.gave_up => "failed",
-            _ if *unknown > 0 => "degraded",
-            _ if status.waiting.is_some() => "waiting",
-            Some(_) => "deploying",
+        let state = match activity(status) {
+            _ if status.down => "down",
+            Some(activity) => activity,
             None if status.sleeping => "sleeping",
             None if *target == 0 => "stopped",
             None if *ready < *target as usize => "degraded",
             None => "running",
         };
+        let hidden_activity = if status.down { activity(status).map(str::to_owned) } else { None };
 
         let routes = Some(urls(status).join(" ")).filter(|urls| !urls.is_empty());
         AppRow {
@@ -59,9 +55,23 @@ impl AppRow {
             program: program(app),
             version: app.version,
             routes,
-            details: unknown_instances(status),
+            details: unknown_instances(status).or(hidden_activity),
         }
     }
+}
+
+/// Returns the state of an app that is changing or blocked.
+fn activity(status: &AppStatus) -> Option<&'static str> {
+    Some(match status.deployment.as_ref().map(|deployment| deployment.state) {
+        _ if status.held => "held",
+        Some(DeploymentState::AwaitingPromotion) => "canary",
+        Some(DeploymentState::Paused) => "paused",
+        _ if status.gave_up => "failed",
+        _ if status.unknown > 0 => "degraded",
+        _ if status.waiting.is_some() => "waiting",
+        Some(_) => "deploying",
+        None => return None,
+    })
 }
 
 impl Row for AppRow {

@@ -21,7 +21,7 @@ fn until(cluster: &mut Cluster, check: &str, level: &str, message: &str) -> Resu
 }
 
 #[test]
-fn shows_waiting_app_full_volume_dead_scheduler_and_lost_agent() -> Result<()> {
+fn shows_unplaced_app_full_volume_dead_scheduler_and_lost_agent() -> Result<()> {
     let mut cluster = Cluster::start(Options::default())?;
     let scheduler = Marathon::start(cluster.address(), &[])?;
     for (id, cpus) in [("/web", 2), ("/huge", 100)] {
@@ -29,12 +29,13 @@ fn shows_waiting_app_full_volume_dead_scheduler_and_lost_agent() -> Result<()> {
         assert_eq!(scheduler.request("POST", "/v2/apps", &app)?.status, 201);
     }
 
-    until(&mut cluster, "apps", "warning", "1 running, 1 waiting (/huge)")?.assert(
+    until(&mut cluster, "apps", "error", "1 down (/huge), 1 running")?.assert(
         "apps",
-        "warning",
+        "error",
         "",
         "mezzo app explain",
     );
+    succeeded(&cluster.mezzo(&["app", "scale", "huge", "0", "--force"])?);
     until(&mut cluster, "tasks", "ok", "1 running")?;
     let screen = succeeded(&cluster.mezzo(&["status"])?);
     assert!(screen.contains("2 of 64 CPUs, 0.5 of 64 GB memory"), "{screen}");

@@ -35,7 +35,7 @@ export function StateBadge({
 }
 
 export function AppBadge({ status }: { status: AppStatus }) {
-  if (status.held) return <Badge tone="warning">Held</Badge>;
+  if (status.held && !status.down) return <Badge tone="warning">Held</Badge>;
   const [tone, word] = status.app.mezzo.job ? jobState(status) : appState(status);
   return <Badge tone={tone}>{word}</Badge>;
 }
@@ -47,6 +47,7 @@ export function needsAttention(status: AppStatus): boolean {
 
 function appState(status: AppStatus): [Tone, string] {
   const { app, target, ready, unknown, deployment, waiting, gaveUp } = status;
+  if (status.down) return ["bad", "Down"];
   if (gaveUp) return ["bad", "Failed"];
   if (deployment?.state === "paused") return ["warning", "Paused"];
   if (unknown) return ["warning", "Degraded"];

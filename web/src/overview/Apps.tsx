@@ -28,11 +28,12 @@ const COLUMNS: Column<AppStatus>[] = [
   },
 ];
 
-/** Lists the apps that need attention, and then the apps that were deployed last. */
+/** Lists the apps that are down or need attention, and then the apps that were deployed last. */
 export function Apps({ page: { apps, total } }: { page: AppPage }) {
   if (total === 0) return null;
   const rows = apps.toSorted(
     (left, right) =>
+      Number(right.down ?? false) - Number(left.down ?? false) ||
       Number(needsAttention(right)) - Number(needsAttention(left)) ||
       right.app.version.localeCompare(left.app.version),
   );

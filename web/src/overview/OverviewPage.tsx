@@ -66,10 +66,11 @@ function Health({
   const troubled = apps.filter(needsAttention).length;
   const verb = troubled === 1 ? "needs" : "need";
   const toneOfApps = troubled > 0 ? "warning" : "good";
+  const tone = worst ? TONES[worst.severity] : toneOfApps;
   return (
     <section className="card health" aria-label="Health">
       <p>
-        <ToneIcon tone={worst ? TONES[worst.severity] : toneOfApps} />
+        <ToneIcon tone={apps.some(({ down }) => down) ? "bad" : tone} />
         <strong>
           {summary}
           {troubled > 0 && ` ${formatCount(troubled, "app")} ${verb} attention.`}

@@ -35,7 +35,8 @@ pub(super) async fn apps(global: &Global, frameworks: &GetFrameworks) -> Summary
     let kind = SchedulerKind::APPS;
     let summarize = |statuses: &[AppStatus]| summarize_apps(check, statuses, &[]);
     let apps = ask(global, frameworks, check, kind, &format!("{PREFIX}/apps"), summarize).await;
-    if !matches!(apps.finding.level, Level::Ok | Level::Warning) {
+    let has_answered = apps.finding.level == Level::Ok || !apps.items.is_empty();
+    if !has_answered {
         return apps;
     }
 
@@ -47,9 +48,12 @@ pub(super) async fn apps(global: &Global, frameworks: &GetFrameworks) -> Summary
 }
 
 fn summarize_apps(check: Check, statuses: &[AppStatus], held: &[Held]) -> Finding {
-    let mut tally = Tally::new(&["degraded", "failed", "held", "paused", "waiting"]);
-    let is_counted =
-        |status: &&AppStatus| status.app.mezzo.job.is_none() && (!status.held || held.is_empty());
+    let mut tally = Tally::new(&["down", "degraded", "failed", "held", "paused", "waiting"])
+        .starting_with("down");
+    // A held app that is down appears in both states, because each needs its own remedy.
+    let is_counted = |status: &&AppStatus| {
+        status.app.mezzo.job.is_none() && (status.down || !status.held || held.is_empty())
+    };
     for status in statuses.iter().filter(is_counted) {
         tally.add(AppRow::new(status).state, &status.app.id.to_string());
     }
@@ -57,13 +61,19 @@ fn summarize_apps(check: Check, statuses: &[AppStatus], held: &[Held]) -> Findin
         tally.add("held", held.id.as_str());
     }
 
+    let mut unknown = Vec::from_iter(statuses.iter().filter(|status| status.unknown > 0));
+    unknown.sort_by_key(|status| !status.down);
+    let problems = unknown.iter().map(|status| format!("{}: {}", status.app.id, readiness(status)));
+
     let remedy = "`mezzo app explain APP` gives the reason";
-    let unknown = statuses.iter().filter(|status| status.unknown > 0);
-    let problems = unknown.map(|status| format!("{}: {}", status.app.id, readiness(status)));
-    match join_problems(problems.collect()) {
+    let mut finding = match join_problems(problems.collect()) {
         Some(problems) => check.warning(format!("{tally}; {problems}"), remedy),
         None => tally.finding(check, remedy),
+    };
+    if tally.has("down") {
+        finding.level = Level::Error;
     }
+    finding
 }
 
 pub(super) async fn services(

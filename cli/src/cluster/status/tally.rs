@@ -13,13 +13,19 @@ const NAME_CHARS_MAX: usize = 40;
 pub(super) struct Tally {
     /// The states that need attention. Only their items are named.
     faults: &'static [&'static str],
+    /// The state that is printed first. The other states follow in alphabetical order.
+    first: Option<&'static str>,
     /// The number of items in each state, and the first names.
     states: BTreeMap<String, (usize, Vec<String>)>,
 }
 
 impl Tally {
     pub(super) fn new(faults: &'static [&'static str]) -> Self {
-        Tally { faults, states: BTreeMap::new() }
+        Tally { faults, first: None, states: BTreeMap::new() }
+    }
+
+    pub(super) fn starting_with(self, state: &'static str) -> Self {
+        Tally { first: Some(state), ..self }
     }
 
     pub(super) fn add(&mut self, state: &str, name: &str) {
@@ -62,7 +68,10 @@ impl fmt::Display for Tally {
         if self.states.is_empty() {
             return f.write_str("none");
         }
-        let parts = self.states.iter().map(|(state, (count, names))| match names.len() {
+
+        let mut states = Vec::from_iter(&self.states);
+        states.sort_by_key(|(state, _)| Some(state.as_str()) != self.first);
+        let parts = states.into_iter().map(|(state, (count, names))| match names.len() {
             0 => format!("{count} {state}"),
             NAMES_MAX if *count > NAMES_MAX => format!("{count} {state} ({}, …)", names.join(", ")),
             _ => format!("{count} {state} ({})", names.join(", ")),

@@ -312,6 +312,11 @@ pub struct AppStatus {
     pub target: u32,
     /// Number of ready instances of any version.
     pub ready: usize,
+    /// True if no instance is ready, although the app is neither stopped nor asleep. False for a
+    /// job.
+    #[serde(default)]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub down: bool,
     /// Number of instances in the state [`InstanceState::Unknown`].
     #[serde(default)]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
@@ -424,8 +429,8 @@ pub struct PinnedInstance {
 /// A part of the list of apps and jobs, ordered by id.
 ///
 /// The parameters `kind` (`app` or `job`) and `text` (part of the id) filter the list, and `first`
-/// skips entries. With `order=attention`, the apps that lack ready instances come first, and then
-/// the latest versions.
+/// skips entries. With `order=attention`, the apps that are down come first, then the apps that
+/// lack ready instances, and then the latest versions.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 pub struct AppPage {

@@ -147,8 +147,11 @@ pub(super) fn page(state: &State, call: &Call) -> Reply {
             && app.id.as_str().contains(&text)
     });
     if call.parameter("order").is_some_and(|order| order == "attention") {
-        matches
-            .sort_by_cached_key(|app| Reverse((state.core.needs_attention(&app.id), app.version)));
+        let core = &state.core;
+        let now = state.now();
+        matches.sort_by_cached_key(|app| {
+            Reverse((core.is_down(now, app), core.needs_attention(&app.id), app.version))
+        });
     }
 
     let routes = RouteView::new(state);

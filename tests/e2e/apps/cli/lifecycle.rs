@@ -79,7 +79,8 @@ fn scheduler_gives_up_after_the_allowed_restarts() {
     fixture.cli(&format!(
         "app create crash --max-restarts 1 -- echo $MEZZO_INSTANCE_INDEX >> {log}; exit 7"
     ));
-    wait("the app to fail", || (fixture.cli_json("app ls")[0]["state"] == "failed").then_some(()));
+    wait("the app to fail", || fixture.cli("app ls").contains("failed").then_some(()));
+    assert_eq!(fixture.cli_json("app ls")[0]["state"], "down");
     assert_contains(&fixture.cli("app explain crash"), "status 7");
     let unchanged = fixture.try_cli("app update crash --max-restarts 1 --wait");
     assert_failed(&unchanged, "has no ready instance");

@@ -66,6 +66,15 @@ impl Scheduler {
         pinned
     }
 
+    /// Returns whether an app has no ready instance, although it is neither stopped nor asleep.
+    pub fn is_down(&self, now: Now, app: &App) -> bool {
+        let should_run = app.mezzo.job.is_none() && app.instances > 0;
+        let workload = self.workloads.get(&app.id);
+        let is_asleep =
+            workload.is_some_and(|workload| workload.is_sleeping() || workload.has_just_woken(now));
+        should_run && !is_asleep && !self.instances(&app.id).any(Instance::is_ready)
+    }
+
     /// Returns whether an app is held, or has fewer ready instances than it should.
     pub fn needs_attention(&self, app: &PathId) -> bool {
         let expected = self.workloads.get(app).map_or(0, Workload::expected);
@@ -143,6 +152,7 @@ impl Scheduler {
                 .of(id)
                 .map(|running| self.status_of(running, vec![id.clone()])),
             ready: self.instances(id).filter(|instance| instance.is_ready()).count(),
+            down: self.is_down(now, app),
             unknown: workload.map_or(0, |workload| workload.unknown().count()),
             silent_agents: workload.map(Workload::silent_agents).unwrap_or_default(),
             waiting: self.obstacle(now, app, may_view),

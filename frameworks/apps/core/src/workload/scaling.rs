@@ -2,8 +2,10 @@
 //! definition, so a decision is neither a version nor a deployment, and neither `apply` nor a
 //! rollback undoes it.
 
+use std::time::Duration;
+
 use mezzo_apps_model::api::{AutoscaleStatus, ScalingDecision};
-use mezzo_apps_model::{App, Autoscale};
+use mezzo_apps_model::{App, Autoscale, Timestamp};
 use mezzo_types::Now;
 use serde::{Deserialize, Serialize};
 
@@ -16,6 +18,9 @@ use crate::{RequestLoad, Usage};
 
 /// Number of decisions that are stored. Each write of the workload's record repeats them.
 const DECISIONS_MAX: usize = 10;
+/// Time after which a waking app without a ready instance is down. By default, the routers hold
+/// its requests for this long.
+const WAKE_TIME_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct Scaling {
@@ -52,6 +57,14 @@ impl Workload {
 
     pub fn is_sleeping(&self) -> bool {
         self.autoscaled_count() == Some(0)
+    }
+
+    /// Returns whether the first instance after a sleep is starting, and requests still wait for
+    /// it.
+    pub fn has_just_woken(&self, now: Now) -> bool {
+        let latest = self.record.scaling.as_ref().and_then(|scaling| scaling.decisions.last());
+        let Some(ScalingDecision { from: 0, time, .. }) = latest else { return false };
+        Timestamp::from(now).since(*time) < WAKE_TIME_MAX && self.is_waking_up()
     }
 
     pub fn can_wake(&self) -> bool {

@@ -345,3 +345,20 @@ fn stopped_app_does_not_wake() {
     world.put(&[json!({"id": "/web", "instances": 9})]);
     assert_eq!(tasks_after(&mut world, 10.0), 5);
 }
+
+#[test]
+fn sleeping_app_is_down_only_if_it_wakes_too_slowly() {
+    let mut world = sleeping();
+    assert!(!status(&world).down);
+
+    world.deliver(Input::Wake(id("/web")));
+    world.run(0.0);
+    for task in world.cluster.tasks.values_mut() {
+        task.next_step_ms = None;
+    }
+    world.run(50.0);
+    assert_eq!((status(&world).ready, status(&world).down), (0, false));
+
+    world.run(15.0);
+    assert!(status(&world).down);
+}

@@ -5,7 +5,7 @@ use mezzo_proto::v1::TaskState;
 use serde_json::json;
 
 use crate::cluster::REGION;
-use crate::world::{World, app, id, resident};
+use crate::world::{World, app, id, job, resident};
 
 fn agents(world: &World, app: &str) -> Vec<usize> {
     world.tasks(app, |task| task.agent)
@@ -289,5 +289,26 @@ fn rare_crashes_do_not_add_up_to_a_long_delay() {
         world.cluster.report(&world.ids("/web")[0], TaskState::TaskFailed);
         world.run(1.5);
         assert_eq!(world.checker.published["/web"].len(), 1);
+    }
+}
+
+#[test]
+fn app_without_a_ready_instance_is_down_unless_it_is_stopped() {
+    let nowhere = json!({"mezzo": {"instances": "every"}, "mem": 9000});
+    for (definition, is_down) in [
+        (app("/web", 0, json!({})), false),
+        (app("/web", 2, json!({"mem": 6000})), false),
+        (job(json!({}), "exit"), false),
+        (app("/web", 1, json!({"cmd": "sick"})), true),
+        (app("/web", 1, json!({"cmd": "crash"})), true),
+        (app("/web", 1, nowhere), true),
+    ] {
+        let name = id(definition["id"].as_str().unwrap());
+        let mut world = World::new(1);
+        world.put(&[definition]);
+        world.run(10.0);
+
+        let status = world.scheduler.status(world.now(), &name, |_| true).unwrap();
+        assert_eq!(status.down, is_down, "{status:?}");
     }
 }
