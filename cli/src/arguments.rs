@@ -186,7 +186,7 @@ pub(crate) enum Command {
     Job(JobArguments),
     /// List the routes of apps with their traffic and certificates, and the routers.
     Routes(RoutesArguments),
-    /// Assign domains to roles, so that other roles cannot use them for routes.
+    /// List, assign and free the domains, hosts and TCP ports of routes.
     Domain(DomainArguments),
     /// Store passwords, keys and registry logins for tasks.
     Secret(SecretArguments),

@@ -2,7 +2,7 @@
 
 use std::io::{BufRead, BufReader};
 use std::os::unix::fs::PermissionsExt;
-use std::process::{Command, Stdio};
+use std::process::{Command, Output, Stdio};
 
 use mezzo_tests_harness::{Cluster, Marathon, Options, output};
 use serde_json::Value::{self, Null};
@@ -65,6 +65,14 @@ impl Secured {
             curl.args(["--cert", &format!("{caller}.pem"), "--key", &format!("{caller}-key.pem")]);
         }
         curl
+    }
+
+    /// Runs `mezzo domain` as an administrator.
+    fn domain(&self, words: &[&str]) -> Output {
+        let flags = tls_flags(&self.cluster.directory().display().to_string(), "ops");
+        let arguments =
+            flags.iter().map(String::as_str).chain(["domain"]).chain(words.iter().copied());
+        self.cluster.mezzo(&Vec::from_iter(arguments)).expect("mezzo should run")
     }
 
     /// Sends a request through the standby, which must respond with `status`.
@@ -237,6 +245,7 @@ fn assert_ann_is_forbidden(secured: &Secured, vault: &Value, task: &Value, deplo
         ("POST", "/mezzo/v1/restart", json!({ "apps": ["/bank/missing"] })),
         ("PUT", "/mezzo/v1/domains/bank.test?role=shop", Null),
         ("DELETE", "/mezzo/v1/domains/bank.test", Null),
+        ("DELETE", "/mezzo/v1/claims/bank.test?force=true", Null),
         ("GET", "/mezzo/v1/acme", Null),
         ("PUT", "/mezzo/v1/acme", Null),
         ("DELETE", "/mezzo/v1/acme", Null),
@@ -251,12 +260,7 @@ fn assert_ann_is_forbidden(secured: &Secured, vault: &Value, task: &Value, deplo
 #[test]
 fn developer_cannot_route_names_of_the_masters_or_of_another_role() {
     let secured = Secured::start();
-    let flags = tls_flags(&secured.cluster.directory().display().to_string(), "ops");
-    let domain = |words: &[&str]| {
-        let arguments =
-            flags.iter().map(String::as_str).chain(["domain"]).chain(words.iter().copied());
-        succeeded(&secured.cluster.mezzo(&Vec::from_iter(arguments)).expect("mezzo should run"))
-    };
+    let domain = |words: &[&str]| succeeded(&secured.domain(words));
     let create = |status, host: &str| {
         let fields =
             json!({ "instances": 0, "portDefinitions": [{}], "mezzo": { "routes": [host] } });
@@ -272,6 +276,43 @@ fn developer_cannot_route_names_of_the_masters_or_of_another_role() {
 
     domain(&["rm", "bank.test"]);
     create(201, "pay.bank.test");
+}
+
+#[test]
+fn removed_host_stays_with_its_role_until_an_administrator_frees_it() {
+    let secured = Secured::start();
+    let put = |status, caller, app: Value, host: &str| {
+        let fields =
+            json!({ "instances": 0, "portDefinitions": [{}], "mezzo": { "routes": [host] } });
+        let apps = json!([with(app, fields)]);
+        secured.expect(status, caller, "PUT", "/v2/apps?force=true", &apps).to_string()
+    };
+    for host in ["pay.test", "pya.test"] {
+        put(200, "ops", sleeper("/bank/pay", 0), host);
+    }
+
+    for caller in ["ann", "ops"] {
+        let refusal = put(422, caller, anns_app(), "pay.test");
+        assert!(refusal.contains("`mezzo domain free pay.test`"), "{refusal}");
+        assert_eq!(refusal.contains("'marathon'"), caller == "ops", "{refusal}");
+    }
+    assert!(succeeded(&secured.domain(&["claims"])).contains("pay.test"));
+    assert_eq!(secured.expect(200, "ann", "GET", "/mezzo/v1/claims", &Null), json!([]));
+
+    succeeded(&secured.domain(&["free", "pay.test"]));
+    put(200, "ann", anns_app(), "pay.test");
+
+    // The other host still has its route.
+    for words in [&["free", "pya.test"][..], &["assign", "pya.test", "shop"]] {
+        let refused = secured.domain(words);
+        let message = String::from_utf8_lossy(&refused.stderr);
+        assert!(!refused.status.success() && message.contains("--force"), "{message}");
+    }
+    succeeded(&secured.domain(&["free", "pya.test", "--force"]));
+    put(200, "ann", anns_app(), "pya.test");
+
+    succeeded(&secured.domain(&["assign", "5432", "shop"]));
+    succeeded(&secured.domain(&["rm", "tcp://:5432"]));
 }
 
 #[test]

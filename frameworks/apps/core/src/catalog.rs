@@ -20,6 +20,7 @@ pub(crate) use claims::{Claims, dns_name, stable_addresses};
 pub use domains::DomainError;
 use domains::Domains;
 use history::History;
+pub use routes::Claim;
 use routes::Routes;
 pub(crate) use routes::{NewApps, Verdict};
 use usage::Usage;
@@ -190,6 +191,7 @@ impl Catalog {
                 self.drop_group_versions(id, successor, &mut cx.store);
             }
         }
+        self.update_ledger(cx);
         self.retry_labels(plan, cx);
 
         // A change gives a new version to every group that encloses it.

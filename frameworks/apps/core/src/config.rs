@@ -32,6 +32,9 @@ pub struct Config {
     pub haproxy_group: Option<String>,
     /// The routers' settings until an administrator changes them.
     pub default_router_settings: RouterSettings,
+    /// Maximum number of hosts that routes use, or that roles keep after their removal. The
+    /// top-level roles get shares of this number. The default needs about 12 MiB of records.
+    pub route_hosts_max: usize,
     /// Maximum number of running deployments. Beyond it, a tenant still gets an equal share of this
     /// number.
     pub deployments_max: usize,
@@ -78,6 +81,7 @@ impl Default for Config {
             service_ports: 10_000..=20_000,
             haproxy_group: None,
             default_router_settings: RouterSettings::default(),
+            route_hosts_max: 20_000,
             deployments_max: 100,
             versions_max: 50,
             launch_timeout: Duration::from_secs(300),

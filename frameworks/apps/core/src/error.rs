@@ -71,7 +71,7 @@ pub enum Error {
     )]
     StoreFull { group: PathId, excess: Excess },
     #[error(
-        "Group '{group}' cannot have more service ports: {excess}; remove ports, or raise the scheduler's --local-port-max"
+        "Group '{group}' cannot have more service ports: {excess}; remove ports, free those of removed routes with `mezzo domain free`, or raise the scheduler's --local-port-max"
     )]
     TooManyPorts { group: PathId, excess: Excess },
     #[error(

@@ -7,7 +7,7 @@ use mezzo_apps_model::{Definitions, PathId, Timestamp};
 use mezzo_proto::v1;
 use mezzo_types::{AgentId, FrameworkId, OfferId};
 
-use crate::{DeploymentId, Event, InstanceId, Quotas, RequestLoad, Usage};
+use crate::{Claim, DeploymentId, Event, InstanceId, Quotas, RequestLoad, Usage};
 
 /// An event of the subscription. The framework needs the capabilities `PARTITION_AWARE`,
 /// `MULTI_ROLE`, `TASK_KILLING_STATE`, `RESERVATION_REFINEMENT` and `AGENT_CONDITIONS`.
@@ -68,6 +68,8 @@ pub enum Change {
     RollBackApp(PathId, Option<Timestamp>),
     /// Stops instances, and scales their apps down accordingly.
     KillAndScale(Vec<InstanceId>),
+    /// Removes the entries for a host or TCP port from `mezzo.routes` of all apps.
+    RemoveRoutes(Claim),
 }
 
 /// A request that changes no definition.
@@ -96,11 +98,13 @@ pub enum Command {
     StartRun(PathId),
     /// Stops the active runs of a job.
     StopRuns(PathId),
-    /// Lets only a role and its sub-roles add routes in a domain and its subdomains. Existing
-    /// routes stay.
-    AssignDomain { name: String, role: String },
-    /// Ends the assignment of a domain.
-    ReleaseDomain(String),
+    /// Lets only a role and its sub-roles add routes for a TCP port, or in a domain and its
+    /// subdomains. Without a role, ends that assignment. Existing routes stay; `force` confirms
+    /// that the routes of other roles cannot return after a removal.
+    Assign { name: Claim, role: Option<String>, force: bool },
+    /// Takes a host or TCP port from the roles that own it. `force` also withdraws its routes from
+    /// labels; other routes need [`Change::RemoveRoutes`] first.
+    Free { claim: Claim, force: bool },
     /// Replaces the routers' settings. TCP routes on other ports stay in their definitions, but are
     /// no longer published.
     ConfigureRouters(RouterSettings),

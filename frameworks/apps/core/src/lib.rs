@@ -6,7 +6,7 @@
 //!
 //! | Part | State |
 //! |---|---|
-//! | `catalog` | Definitions of apps and groups, their versions, service ports, routes and domains |
+//! | `catalog` | Definitions of apps and groups, their versions, service ports, routes, and the owners of hosts and TCP ports |
 //! | `plan` | None; turns a change into the steps of a deployment, and chooses the versions of secrets |
 //! | `deployments` | Running plans, and their locks on apps |
 //! | `workload` | The instances of one app; decides which instances to start and to stop |
@@ -54,7 +54,7 @@ mod workloads;
 use mezzo_toolkit::calls;
 
 pub use autoscaler::{RequestLoad, TaskUsage, Usage};
-pub use catalog::{Catalog, DomainError, Group, GroupSettings};
+pub use catalog::{Catalog, Claim, DomainError, Group, GroupSettings};
 pub use config::Config;
 pub use deployments::Deployment;
 pub use error::{

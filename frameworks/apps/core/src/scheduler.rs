@@ -88,7 +88,7 @@ impl Scheduler {
         let ids = snapshot.read::<[String; 2]>(Table::Framework).pop();
 
         let mut catalog = Catalog::restore(&mut snapshot, &cx.config, now.into());
-        catalog.restore_routes(&mut snapshot, &mut cx.store);
+        catalog.restore_routes(&mut snapshot, &mut cx);
         cx.changed_endpoints.extend(catalog.apps(&PathId::root()).map(|app| app.id.clone()));
 
         let mut versions = VersionCache::new(&catalog);
@@ -248,6 +248,7 @@ impl Scheduler {
             Timer::App(id, timer) => {
                 workloads.change(&id, |workload| workload.handle_timer(timer, cx));
             }
+            Timer::Claim(claim, role) => self.catalog.routes.ledger.remove(&claim, &role, cx),
             Timer::Reconciliation => {
                 cx.call(calls::reconcile(&[]));
                 cx.searched_at_unix_ns = cx.now.unix_ns;

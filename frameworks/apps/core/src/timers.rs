@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use mezzo_apps_model::PathId;
 use mezzo_types::{AgentId, Now};
 
-use crate::InstanceId;
+use crate::{Claim, InstanceId};
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Timer {
@@ -15,6 +15,8 @@ pub(crate) enum Timer {
     Probation(InstanceId),
     App(PathId, AppTimer),
     Shutdown(AgentId, ShutdownStep),
+    /// The end of the time for which a role keeps a claim without a route.
+    Claim(Claim, String),
     /// The next search for tasks that belong to no instance.
     Reconciliation,
     /// The next check of the quota limits.

@@ -26,8 +26,10 @@
 //! | `POST /runs/ID` | [`Run`] that was started |
 //! | `DELETE /runs/ID` | 204; stops the active runs |
 //! | `GET /domains` | List of [`Domain`] |
-//! | `PUT /domains/NAME?role=ROLE` | [`Domain`] that now belongs to the role |
-//! | `DELETE /domains/NAME` | 204; ends the assignment |
+//! | `PUT /domains/NAME?role=ROLE[&force=true]` | [`Domain`] that now belongs to the role |
+//! | `DELETE /domains/NAME[?force=true]` | 204; ends the assignment |
+//! | `GET /claims` | List of [`ClaimStatus`] |
+//! | `DELETE /claims/NAME[?force=true]` | 204; frees a host or TCP port. `force` removes its routes |
 //! | `GET /acme` | [`AcmeSettings`](crate::certificates::AcmeSettings), or `null` while ACME is off |
 //! | `PUT /acme` with those settings | The settings, once the authority has accepted them; retries failed orders |
 //! | `DELETE /acme` | 204; turns ACME off |
@@ -191,7 +193,8 @@ pub struct Held {
     pub reason: String,
 }
 
-/// A domain in which only one role and its sub-roles may add routes.
+/// A domain, or a TCP port such as `:5432`, for which only one role and its sub-roles may add
+/// routes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Domain {
@@ -205,8 +208,24 @@ pub struct Domain {
 /// A route in a domain that is assigned to another role.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ForeignRoute {
+    /// A host, or a TCP port such as `:5432`.
     pub host: String,
     pub app: PathId,
+}
+
+/// A host or TCP port that belongs to a role, because the role has or recently had a route for it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ClaimStatus {
+    /// A host, or a TCP port such as `:5432`.
+    pub name: String,
+    pub role: String,
+    /// The top-level group that used the claim last.
+    pub group: PathId,
+    /// The role's apps that have such a route.
+    pub apps: Vec<PathId>,
+    /// The end of the claim; `None` while the role has a route.
+    pub expires_at: Option<Timestamp>,
 }
 
 /// The state of the cluster network, and the names that one app has there.

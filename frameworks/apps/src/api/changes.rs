@@ -79,7 +79,7 @@ pub(super) fn plan_with_secrets(
         }
     }
 
-    let mut plan = state.core.plan(state.now(), change)?;
+    let mut plan = state.core.plan_for(state.now(), change, &|role| caller.may_view_owner(role))?;
 
     // The missing parents of a new app need no permission.
     for (id, _) in plan.groups.iter().filter(|(_, group)| group.old.is_some()) {

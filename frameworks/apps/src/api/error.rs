@@ -144,8 +144,11 @@ fn core_status(error: &Error) -> StatusCode {
         | Error::UnknownVersion(..)
         | Error::UnknownDeployment(_)
         | Error::NoKeptVolumes(_)
-        | Error::Domain(DomainError::Unassigned(_))
+        | Error::Domain(DomainError::Unassigned(_) | DomainError::Unclaimed(_))
         | Error::UnknownInstance(_) => StatusCode::NOT_FOUND,
+        Error::Domain(DomainError::InUse { .. } | DomainError::Displaces { .. }) => {
+            StatusCode::CONFLICT
+        }
         Error::Domain(_) => StatusCode::BAD_REQUEST,
         Error::Locked(_)
         | Error::Held(_)

@@ -18,6 +18,9 @@ pub(crate) trait Permissions {
     fn check_manage(&self, app: &PathId) -> Result<(), AccessDenied>;
     fn check_manage_group(&self, group: &PathId) -> Result<(), AccessDenied>;
 
+    /// Returns whether the caller may learn that `role` owns a domain, host or TCP port.
+    fn may_view_owner(&self, role: &str) -> bool;
+
     /// Applies the checks that the master would apply if the caller ran `app` with its own
     /// framework. The role also decides which secrets and named volumes the app gets.
     fn check_run(&self, app: &App, default_user: &str) -> Result<(), AccessDenied>;
@@ -33,6 +36,10 @@ impl Permissions for Caller {
 
     fn may_view_group(&self, group: &PathId) -> bool {
         self.may(Action::ViewApps, Some(&group_object(group)))
+    }
+
+    fn may_view_owner(&self, role: &str) -> bool {
+        self.may_all(Action::ManageApps) || self.may(Action::ViewRoles, Some(role))
     }
 
     fn belongs_to(&self, audience: &Audience) -> bool {

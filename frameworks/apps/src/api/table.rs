@@ -106,6 +106,8 @@ const ENDPOINTS: &[(&str, &str, Handler)] = &[
     ("GET", "/mezzo/v1/domains", Read(domains::list)),
     ("PUT", "/mezzo/v1/domains/ITEM", Write(domains::assign)),
     ("DELETE", "/mezzo/v1/domains/ITEM", Write(domains::release)),
+    ("GET", "/mezzo/v1/claims", Read(domains::claims)),
+    ("DELETE", "/mezzo/v1/claims/ITEM", Write(domains::free)),
     ("GET", "/mezzo/v1/routes", Handler::Routed(routes::overview)),
     ("GET", "/mezzo/v1/traffic/APP", Read(routes::traffic)),
     ("GET", "/mezzo/v1/routers", Read(routes::routers)),

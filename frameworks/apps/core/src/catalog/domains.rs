@@ -1,37 +1,47 @@
 //! The owners of host names: the masters, and the roles to which administrators have assigned
-//! domains.
+//! domains or TCP ports.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
-use mezzo_apps_model::is_host_name;
+use mezzo_apps_model::PathId;
 use mezzo_types::{RoleError, is_same_or_subrole, validate_role};
 use serde::{Deserialize, Serialize};
 
-use super::routes::RouteError;
+use super::routes::{Claim, RouteError};
 use crate::store::{Snapshot, Store, Table};
 
-/// Maximum number of assigned domains, which keeps their records below 2 MiB.
+/// Maximum number of assigned domains and ports, which keeps their records below 2 MiB.
 const DOMAINS_MAX: usize = 1000;
 
 /// Names that lead to the masters in every cluster.
 const MASTER_ALIASES: [&str; 3] = ["leader.mesos", "master.mesos", "master.mezzo"];
 
-/// The reason why the assignment of a domain cannot change.
+/// The reason why the owner of a domain, host or TCP port cannot change.
 #[derive(Debug, thiserror::Error)]
 pub enum DomainError {
     #[error(
-        "invalid domain '{0}': must be a host name in lower case, such as shop.example.org, without a wildcard"
+        "invalid name '{0}': must be a TCP port such as :5432, or a host name in lower case without a wildcard, such as shop.example.org"
     )]
     Name(String),
     #[error(transparent)]
     Role(#[from] RoleError),
     #[error(
-        "At most {DOMAINS_MAX} domains can be assigned; remove a domain, or assign a parent domain instead"
+        "At most {DOMAINS_MAX} domains and ports can be assigned; remove a domain, or assign a parent domain instead"
     )]
     TooMany,
-    #[error("Domain '{0}' is not assigned to a role")]
+    #[error("'{0}' is not assigned to a role")]
     Unassigned(String),
+    #[error("No role has a claim to '{0}'")]
+    Unclaimed(Claim),
+    #[error(
+        "'{claim}' leads to the app '{app}', whose clients would fail; --force removes its routes from all apps ({apps} in total)"
+    )]
+    InUse { claim: Claim, app: PathId, apps: usize },
+    #[error(
+        "The role '{role}' would lose its claim to '{claim}' ({claims} lost in total): its routes keep working, but no update or rollback can bring back a removed route; assign that name to '{role}' first, or confirm with --force"
+    )]
+    Displaces { claim: Claim, role: String, claims: usize },
 }
 
 #[derive(Serialize, Deserialize)]
@@ -40,9 +50,9 @@ struct Record {
     role: String,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Domains {
-    /// The role of each assigned domain.
+    /// The role of each assigned domain, and of each assigned port as `:PORT`.
     roles: BTreeMap<String, String>,
     /// The host names and addresses of the masters. They are not stored, because the masters know
     /// them.
@@ -60,58 +70,67 @@ impl Domains {
         self.masters = hosts;
     }
 
-    /// Assigns a domain, or moves it to another role.
-    pub fn assign(
-        &mut self,
-        name: String,
-        role: String,
-        store: &mut Store,
-    ) -> Result<(), DomainError> {
-        if !is_host_name(&name) {
-            return Err(DomainError::Name(name));
-        }
-        validate_role(&role)?;
-        if self.roles.len() >= DOMAINS_MAX && !self.roles.contains_key(&name) {
-            return Err(DomainError::TooMany);
-        }
-
-        // The store would ignore the write if the previous record is unreadable.
-        store.discard(&Table::Domains.key(&name));
-        store.put(Table::Domains, &name, &Record { name: name.clone(), role: role.clone() });
-        self.roles.insert(name, role);
-        Ok(())
-    }
-
-    pub fn release(&mut self, name: String, store: &mut Store) -> Result<(), DomainError> {
-        if self.roles.remove(&name).is_none() {
+    /// Returns a copy in which `name` is assigned to `role`, or to no role.
+    pub fn with(&self, name: &Claim, role: Option<String>) -> Result<Domains, DomainError> {
+        let name = name.to_string();
+        let mut changed = self.clone();
+        if let Some(role) = role {
+            validate_role(&role)?;
+            changed.roles.insert(name, role);
+        } else if changed.roles.remove(&name).is_none() {
             return Err(DomainError::Unassigned(name));
         }
-        store.delete(Table::Domains, name);
-        Ok(())
+
+        if changed.roles.len() > DOMAINS_MAX { Err(DomainError::TooMany) } else { Ok(changed) }
     }
 
-    /// Returns the role of each assigned domain.
+    /// Writes or deletes the record of `name`.
+    pub fn store(&self, name: &Claim, store: &mut Store) {
+        let name = name.to_string();
+        // The store would ignore the write if the previous record is unreadable.
+        store.discard(&Table::Domains.key(&name));
+        if let Some(role) = self.roles.get(&name) {
+            store.put(Table::Domains, &name, &Record { name: name.clone(), role: role.clone() });
+        }
+    }
+
+    /// Returns the role of each assigned domain and port.
     pub fn assignments(&self) -> &BTreeMap<String, String> {
         &self.roles
     }
 
-    /// Returns the innermost assigned domain that contains `host`, unless `role` may use that
-    /// domain.
-    pub fn foreign_domain<'a>(&self, host: &'a str, role: &str) -> Option<&'a str> {
-        let domain = enclosing(host).find(|domain| self.roles.contains_key(*domain))?;
-        if is_same_or_subrole(role, &self.roles[domain]) { None } else { Some(domain) }
+    /// Returns whether exactly this name is assigned.
+    pub fn is_assigned(&self, name: &Claim) -> bool {
+        self.roles.contains_key(&name.to_string())
     }
 
-    /// Checks that an app of `role` may add a route for `host`.
+    /// Returns the name and the role of the innermost assignment that contains `claim`, unless
+    /// `role` may use that assignment.
+    pub fn foreign_assignment(&self, claim: &Claim, role: &str) -> Option<(&str, &str)> {
+        let text = claim.to_string();
+        let (name, owner) = enclosing(&text).find_map(|name| self.roles.get_key_value(name))?;
+        if is_same_or_subrole(role, owner) { None } else { Some((name, owner)) }
+    }
+
+    /// Checks that an app of `role` may add a route for `claim`.
     ///
     /// Browsers share cookies between the ports of a host, and accept them from its subdomains. A
     /// page under such a name could therefore lock its visitors out of the web interface.
-    pub fn check_route(&self, host: &str, role: &str) -> Result<(), RouteError> {
+    pub fn check(&self, claim: &Claim, role: &str) -> Result<(), RouteError> {
+        let foreign = self.foreign_assignment(claim, role);
+        let host = match (claim, foreign) {
+            (Claim::Host(host), _) => host.as_str(),
+            (Claim::Port(_), None) => return Ok(()),
+            (Claim::Port(_), Some((_, owner))) => {
+                return Err(RouteError::PortAssigned { role: owner.to_owned() });
+            }
+        };
+
         if self.masters.contains(host) || MASTER_ALIASES.contains(&host) {
             return Err(RouteError::Master);
         }
-        if let Some(domain) = self.foreign_domain(host, role) {
-            return Err(RouteError::Assigned(domain.to_owned()));
+        if let Some((domain, owner)) = foreign {
+            return Err(RouteError::Assigned { domain: domain.to_owned(), role: owner.to_owned() });
         }
 
         for domain in enclosing(host) {

@@ -6,6 +6,7 @@
 
 mod claims;
 mod error;
+mod ledger;
 mod review;
 mod switches;
 
@@ -16,8 +17,9 @@ use mezzo_apps_model::routing::{RESERVED_PORTS, RouterSettings};
 use mezzo_apps_model::{App, LabelRoutes, PathId, Route, RouteKey, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use self::claims::Claim;
+pub use self::claims::Claim;
 pub(crate) use self::error::RouteError;
+use self::ledger::Ledger;
 pub(crate) use self::review::{NewApps, Verdict};
 use self::switches::Switches;
 use super::claims::holders;
@@ -46,13 +48,19 @@ pub(crate) struct Routes {
     /// The apps whose labels ask for routes, but have no record yet.
     undecided: BTreeSet<PathId>,
     pub switches: Switches,
+    pub ledger: Ledger,
+    /// The claims whose routes have changed since the last update of the ledger.
+    changed_claims: BTreeSet<Claim>,
 }
 
 impl Routes {
     pub(super) fn new(snapshot: &mut Snapshot, config: &Config) -> Routes {
         let stored = snapshot.read(Table::Router).pop();
+        let settings = stored.unwrap_or_else(|| config.default_router_settings.clone());
         Routes {
-            settings: stored.unwrap_or_else(|| config.default_router_settings.clone()),
+            ledger: Ledger::new(config.route_hosts_max, &settings.tcp_ports),
+            changed_claims: BTreeSet::new(),
+            settings,
             haproxy_group: config.haproxy_group.clone(),
             by_app: BTreeMap::new(),
             claims: BTreeSet::new(),
@@ -64,17 +72,21 @@ impl Routes {
 
     /// Stores the configured group, or else uses the stored group. A new master's scheduler easily
     /// lacks the flag, and would otherwise drop all routes from labels when it first leads.
-    fn restore_group(&mut self, snapshot: &mut Snapshot, store: &mut Store) {
+    /// Returns whether the group has changed.
+    fn restore_group(&mut self, snapshot: &mut Snapshot, store: &mut Store) -> bool {
         let stored = snapshot.read::<String>(Table::Haproxy).pop();
         let group = self.haproxy_group.take().or_else(|| stored.clone());
-        if group != stored {
+        let has_changed = group != stored;
+        if has_changed {
             store.put(Table::Haproxy, "group", &group);
         }
         self.haproxy_group = group.filter(|name| !name.is_empty());
+        has_changed
     }
 
     pub fn configure(&mut self, settings: RouterSettings, cx: &mut Context) {
         cx.store.put(Table::Router, "settings", &settings);
+        self.ledger.set_allowed_ports(&settings.tcp_ports);
         self.settings = settings;
         let ports = self.claims.iter().filter(|(claim, _)| matches!(claim, Claim::Port(_)));
         cx.changed_endpoints.extend(ports.map(|(_, app)| app.clone()));
@@ -87,10 +99,6 @@ impl Routes {
             Some(_) => Err(RouteError::PortNotAllowed(allowed.clone())),
             None => Ok(()),
         }
-    }
-
-    pub fn has_port(&self, port: u16) -> bool {
-        self.holders(Claim::Port(port)).next().is_some()
     }
 
     fn holders(&self, claim: Claim) -> impl Iterator<Item = &PathId> {
@@ -119,11 +127,13 @@ impl Routes {
     fn set(&mut self, id: &PathId, app: Option<&App>, record: Option<LabelRecord>) {
         for route in self.by_app.remove(id).unwrap_or_default() {
             self.claims.remove(&(Claim::of(&route), id.clone()));
+            self.changed_claims.insert(Claim::of(&route));
         }
 
         let defined = app.iter().flat_map(|app| &app.mezzo.routes);
         for route in defined.chain(record.iter().flat_map(|record| &record.accepted)) {
             self.claims.insert((Claim::of(route), id.clone()));
+            self.changed_claims.insert(Claim::of(route));
             self.by_app.entry(id.clone()).or_default().push(route.clone());
         }
 
@@ -208,11 +218,22 @@ impl Catalog {
         !self.routes.undecided.is_empty()
     }
 
-    /// Reads the decisions about labels, and deletes the decisions that a leader with another group
-    /// has made obsolete.
-    pub(crate) fn restore_routes(&mut self, snapshot: &mut Snapshot, store: &mut Store) {
-        self.routes.restore_group(snapshot, store);
-        self.routes.switches.restore(&self.apps, snapshot, store);
+    /// Returns the apps that have a route for a host or TCP port.
+    pub(crate) fn apps_with_claim(&self, claim: &Claim) -> impl Iterator<Item = &Arc<App>> {
+        self.routes.holders(claim.clone()).filter_map(|id| self.app(id))
+    }
+
+    /// Returns whether a role has a route for a host or TCP port, or still keeps that claim.
+    pub fn is_claimed(&self, claim: &Claim) -> bool {
+        self.routes.ledger.owners(claim).next().is_some()
+    }
+
+    /// Reads the ledger and the decisions about labels. Deletes the decisions that a leader with
+    /// another group has made obsolete.
+    pub(crate) fn restore_routes(&mut self, snapshot: &mut Snapshot, cx: &mut Context) {
+        let is_new_group = self.routes.restore_group(snapshot, &mut cx.store);
+        self.routes.switches.restore(&self.apps, snapshot, &mut cx.store);
+        self.routes.ledger.restore(snapshot, cx);
         for (id, app) in &self.apps {
             self.routes.set(id, Some(app), None);
             if !self.label_routes(app).routes.is_empty() {
@@ -222,17 +243,53 @@ impl Catalog {
 
         for record in snapshot.read::<LabelRecord>(Table::Labels) {
             let is_free = !record.accepted.iter().any(|route| self.is_foreign(&record.app, route));
+            // Another role may have used a claim while these labels had no meaning.
+            let is_lost = |app: &App| {
+                let mut claims = record.accepted.iter().map(Claim::of);
+                is_new_group && claims.any(|claim| self.check_owners(&claim, app).is_err())
+            };
             match self.apps.get(&record.app) {
-                Some(app) if is_free && app.version == record.version => {
+                Some(app) if is_free && !is_lost(app) && app.version == record.version => {
                     // Other records stay stored, so that hosts keep their owners if the earlier
                     // group returns.
                     if record.group == self.routes.haproxy_group {
                         self.routes.set(&app.id, Some(app), Some(record));
                     }
                 }
-                _ => store.delete(Table::Labels, &record.app),
+                _ => cx.store.delete(Table::Labels, &record.app),
             }
         }
+
+        // Routes also vanish between two leaders: with `--haproxy-group`, with an unreadable
+        // definition, or under a leader of 0.2.
+        let Routes { ledger, changed_claims, .. } = &mut self.routes;
+        changed_claims.extend(ledger.iter().map(|owner| owner.claim.clone()));
+        self.update_ledger(cx);
+    }
+
+    /// Enters the changed routes in the ledger. Their definitions must be stored.
+    pub(super) fn update_ledger(&mut self, cx: &mut Context) {
+        for claim in std::mem::take(&mut self.routes.changed_claims) {
+            let users = self.routes.holders(claim.clone()).filter_map(|id| self.apps.get(id));
+            let users = Vec::from_iter(users.map(Arc::as_ref));
+            let may_return = |role: &str| self.domains.foreign_assignment(&claim, role).is_none();
+            self.routes.ledger.update(&claim, &users, may_return, cx);
+        }
+    }
+
+    /// Refuses the accepted labels that ask for `claim`, until they are reviewed again.
+    pub(crate) fn withdraw_labels(&mut self, claim: &Claim, cx: &mut Context) {
+        for app in Vec::from_iter(self.apps_with_claim(claim).cloned()) {
+            let Some(mut record) = self.routes.labels.remove(&app.id) else { continue };
+            for route in record.accepted.extract_if(.., |route| Claim::of(route) == *claim) {
+                record.refused.push((route, RouteError::Freed.to_string()));
+            }
+
+            cx.store.put(Table::Labels, &app.id, &record);
+            cx.changed_endpoints.insert(app.id.clone());
+            self.routes.set(&app.id, Some(&app), Some(record));
+        }
+        self.update_ledger(cx);
     }
 
     /// Returns whether another app has the port of a route, or another group has its host.
@@ -267,6 +324,7 @@ impl Catalog {
     fn decide_stored(&mut self, ids: &BTreeSet<PathId>, cx: &mut Context) {
         let apps = Vec::from_iter(ids.iter().filter_map(|id| self.app(id)).cloned());
         self.decide(&apps.iter().map(|app| (&app.id, Some(&**app))).collect(), cx);
+        self.update_ledger(cx);
     }
 
     fn decide(&mut self, apps: &NewApps<'_>, cx: &mut Context) {

@@ -7,11 +7,11 @@ use mezzo_apps_model::{App, PathId};
 use mezzo_limits::{Budget, Shares};
 use mezzo_toolkit::master_limits::{ROLE_LIST_BYTES_MAX, ROLES_MAX, role_bytes};
 
-use crate::{Config, Error, Plan, tenant};
+use crate::{Catalog, Config, Error, Plan, tenant};
 
-/// A smaller range of service ports is divided as if it had this size, because its shares would not
-/// fit a few apps.
-const DIVIDED_PORTS_MIN: usize = 64;
+/// A smaller range of ports is divided as if it had this size, because its shares would not fit a
+/// few apps.
+pub(super) const DIVIDED_PORTS_MIN: usize = 64;
 
 pub(crate) struct Usage {
     range: RangeInclusive<u16>,
@@ -34,7 +34,7 @@ impl Usage {
     }
 
     pub fn add(&mut self, app: &App) {
-        self.ports.take(&tenant::of_app(&app.id), self.ports_of(app));
+        self.ports.take(&tenant::of_app(&app.id), self.ports_of(app).count());
         if self.roles.usage(&app.role) == 0 {
             self.role_bytes += role_bytes(&app.role);
         }
@@ -42,24 +42,38 @@ impl Usage {
     }
 
     pub fn remove(&mut self, app: &App) {
-        self.ports.release(&tenant::of_app(&app.id), self.ports_of(app));
+        self.ports.release(&tenant::of_app(&app.id), self.ports_of(app).count());
         self.roles.release(&app.role, 1);
         if self.roles.usage(&app.role) == 0 {
             self.role_bytes -= role_bytes(&app.role);
         }
     }
 
-    /// Checks the ports that a plan adds to each tenant, less the ports that it frees.
-    pub fn check_ports(&self, plan: &Plan) -> Result<(), Error> {
-        let mut changes: BTreeMap<PathId, (usize, usize)> = BTreeMap::new();
+    /// Checks the ports that a plan adds to each tenant, less the ports that it frees. The port of
+    /// a TCP route stays with its tenant, so removing it frees nothing, and its return adds
+    /// nothing.
+    pub fn check_ports(&self, plan: &Plan, catalog: &Catalog) -> Result<(), Error> {
+        let mut changes: BTreeMap<PathId, (usize, Vec<u16>)> = BTreeMap::new();
         for (id, transition) in &plan.apps {
+            let routed =
+                Vec::from_iter(catalog.published_routes(id).filter_map(|route| route.port));
+            let [old, new] = [&transition.old, &transition.new].map(|app| {
+                let ports = app.iter().flat_map(|app| self.ports_of(app));
+                Vec::from_iter(ports.filter(|port| !routed.contains(port)))
+            });
+
             let (before, after) = changes.entry(tenant::of_app(id)).or_default();
-            *before += transition.old.as_ref().map_or(0, |app| self.ports_of(app));
-            *after += transition.new.as_ref().map_or(0, |app| self.ports_of(app));
+            *before += old.len();
+            after.extend(new);
         }
 
+        changes.retain(|_, (before, after)| after.len() > *before);
         for (group, (before, after)) in changes {
-            if let Err(excess) = self.ports.check(&group, after.saturating_sub(before)) {
+            let retained = catalog.routes.ledger.retained_ports(&group, &self.range);
+            let after = after.iter().filter(|port| !retained.contains(port)).count();
+            if after > before
+                && let Err(excess) = self.ports.check(&group, after - before + retained.len())
+            {
                 return Err(Error::TooManyPorts { group, excess });
             }
         }
@@ -82,7 +96,7 @@ impl Usage {
         Ok(())
     }
 
-    fn ports_of(&self, app: &App) -> usize {
-        app.ports().filter(|port| self.range.contains(&port.service_port)).count()
+    fn ports_of(&self, app: &App) -> impl Iterator<Item = u16> {
+        app.ports().map(|port| port.service_port).filter(|port| self.range.contains(port))
     }
 }

@@ -8,7 +8,7 @@ use mezzo_apps_model::{App, Definitions, Invalid, PathId, Timestamp, VersionInfo
 
 use super::{GroupTransition, Plan, SecretRule, Transition, aliases, order, ownership, validation};
 use crate::catalog::within;
-use crate::{Catalog, Config, Error, Group, GroupSettings};
+use crate::{Catalog, Claim, Config, Error, Group, GroupSettings};
 
 /// New definitions on top of the catalog, which stays unchanged. `None` removes an app or group.
 pub(crate) struct Draft<'a> {
@@ -21,6 +21,8 @@ pub(crate) struct Draft<'a> {
     restarts: BTreeSet<PathId>,
     /// The versions to which a rollback returns.
     pub(super) restores: BTreeMap<PathId, Timestamp>,
+    /// Selects the roles that errors may name.
+    pub may_view_role: &'a dyn Fn(&str) -> bool,
 }
 
 impl<'a> Draft<'a> {
@@ -35,6 +37,7 @@ impl<'a> Draft<'a> {
             version: time.max(latest.plus(Duration::from_millis(1))),
             restarts: BTreeSet::new(),
             restores: BTreeMap::new(),
+            may_view_role: &|_| false,
         }
     }
 
@@ -89,6 +92,19 @@ impl<'a> Draft<'a> {
         self.apps.extend(self.catalog.apps(id).map(|app| (app.id.clone(), None)));
         let groups = self.catalog.groups(id).filter(|group| !group.id.is_root());
         self.groups.extend(groups.map(|group| (group.id.clone(), None)));
+        Ok(())
+    }
+
+    pub fn remove_routes(&mut self, claim: &Claim) -> Result<(), Error> {
+        for stored in self.catalog.apps_with_claim(claim) {
+            let mut app = App::clone(stored);
+            app.mezzo.routes.retain(|route| Claim::of(route) != *claim);
+            app.validate().map_err(|error| {
+                let rule = format!("'{}' needs its route; change that app first: {error}", app.id);
+                Invalid::at("/mezzo/routes", rule)
+            })?;
+            self.put(app);
+        }
         Ok(())
     }
 

@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use mezzo_apps_model::{App, Invalid};
 
 use super::Draft;
-use crate::catalog::{Verdict, dns_name};
+use crate::catalog::{Claim, Verdict, dns_name};
 
 /// Replaces each service port that is 0 with a free port of `range`.
 pub(super) fn assign_service_ports(
@@ -17,11 +17,12 @@ pub(super) fn assign_service_ports(
     let ports = draft.apps.values().flatten().flat_map(App::ports);
     let requested = BTreeSet::from_iter(ports.map(|port| port.service_port));
     // Labels can turn a service port into a TCP route.
-    let routes = &draft.catalog.routes;
+    let catalog = draft.catalog;
     let is_free = |port: &u16| {
         !requested.contains(port)
             && claims.apps_with_port(*port).next().is_none()
-            && !routes.has_port(*port)
+            && !catalog.is_claimed(&Claim::Port(*port))
+            && !catalog.domains.is_assigned(&Claim::Port(*port))
     };
     let mut free = claims.port_candidates(range).filter(is_free);
 
@@ -78,6 +79,10 @@ fn check_service_ports(draft: &Draft, errors: &mut Invalid) {
                     app.id
                 );
                 errors.append(Invalid::at(format!("{}({index})", ports_field(app)), message));
+            } else if let Err(error) = draft.catalog.check_service_port(app, port) {
+                let reason = error.describe(draft.may_view_role);
+                let message = format!("the service port {port} of '{}' {reason}", app.id);
+                errors.append(Invalid::at(format!("{}({index})", ports_field(app)), message));
             }
         }
     }
@@ -102,7 +107,8 @@ fn check_routes(draft: &Draft) -> Result<(), Invalid> {
     let mut errors = Invalid::default();
     for Verdict { app, route, index, refusal, .. } in draft.catalog.review_routes(&apps) {
         if let (Some(index), Some(error)) = (index, refusal) {
-            let message = format!("the route '{route}' of '{}' {error}", app.id);
+            let reason = error.describe(draft.may_view_role);
+            let message = format!("the route '{route}' of '{}' {reason}", app.id);
             errors.append(Invalid::at(format!("/mezzo/routes({index})"), message));
         }
     }

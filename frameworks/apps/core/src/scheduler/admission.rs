@@ -7,7 +7,7 @@ use mezzo_apps_model::{App, PathId};
 
 use super::Scheduler;
 use crate::store::encode;
-use crate::{Error, Plan, Transition, tenant};
+use crate::{Claim, Error, Plan, Transition, tenant};
 
 /// Estimated size of a record, without the definition that it may contain.
 const RECORD_BYTES: usize = 1024;
@@ -24,7 +24,7 @@ impl Scheduler {
             }
         }
         self.check_network(plan)?;
-        self.catalog.usage().check_ports(plan)?;
+        self.catalog.usage().check_ports(plan, &self.catalog)?;
         self.catalog.usage().check_roles(plan)
     }
 
@@ -50,9 +50,13 @@ impl Scheduler {
             let old = old.as_deref();
             let added =
                 new.max_instances().saturating_sub(old.map_or(0, App::max_instances)) as usize;
-            // An app has records for its version, its workload and each instance.
+            let labeled = self.catalog.label_routes(new).routes;
+            let claims = new.mezzo.routes.iter().chain(&labeled).map(Claim::of);
+            let new_claims = claims.filter(|claim| !self.catalog.is_claimed(claim)).count();
+
+            // An app has records for its version, its workload, each instance and each claim.
             *growths.entry(tenant::of_app(id)).or_default() +=
-                encode(new).len() + (2 + added) * RECORD_BYTES;
+                encode(new).len() + (2 + added + new_claims) * RECORD_BYTES;
             only_shrinks &= old.is_some_and(|old| is_smaller(new, old));
         }
 

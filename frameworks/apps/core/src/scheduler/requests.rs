@@ -20,7 +20,19 @@ impl Scheduler {
     /// Validates a change and returns its effects, without changing anything. [`Plan::pin_secrets`]
     /// completes the plan.
     pub fn plan(&self, now: Now, change: Change) -> Result<Plan, Error> {
+        self.plan_for(now, change, &|_| false)
+    }
+
+    /// Like [`plan`](Self::plan), but an error names the role that owns a route if the caller may
+    /// view that role.
+    pub fn plan_for(
+        &self,
+        now: Now,
+        change: Change,
+        may_view_role: &dyn Fn(&str) -> bool,
+    ) -> Result<Plan, Error> {
         let mut draft = Draft::new(&self.catalog, &self.cx.config, now.into());
+        draft.may_view_role = may_view_role;
         let mut reverts = None;
         let mut victims = Vec::new();
         let destroys_volumes = matches!(change, Change::RemoveApp(_) | Change::RemoveGroup(_));
@@ -58,6 +70,7 @@ impl Scheduler {
                 reverts = self.roll_back_app(&mut draft, &id, version)?;
             }
             Change::KillAndScale(ids) => victims = self.scale_down(&mut draft, ids)?,
+            Change::RemoveRoutes(claim) => draft.remove_routes(&claim)?,
         }
 
         Ok(Plan { reverts, destroys_volumes, victims, ..self.finish(draft)? })
@@ -114,12 +127,8 @@ impl Scheduler {
                         .change(&id.app, |workload| workload.kill(&id, wipe, &mut self.cx));
                 }
             }
-            Command::AssignDomain { name, role } => {
-                self.catalog.domains.assign(name, role, &mut self.cx.store)?;
-            }
-            Command::ReleaseDomain(name) => {
-                self.catalog.domains.release(name, &mut self.cx.store)?;
-            }
+            Command::Assign { name, role, force } => self.assign(&name, role, force)?,
+            Command::Free { claim, force } => self.free(&claim, force)?,
             Command::ConfigureRouters(settings) => {
                 self.catalog.routes.configure(settings, &mut self.cx);
             }

@@ -3,6 +3,7 @@
 mod admission;
 mod autoscaling;
 mod checker;
+mod claims;
 mod cluster;
 mod definitions;
 mod demands;
@@ -23,6 +24,7 @@ mod replacements;
 mod requests;
 mod resize;
 mod restore;
+mod rivals;
 mod rollback;
 mod routes;
 mod secrets;

@@ -31,8 +31,12 @@ fn route_refusal(world: &World, role: &str, host: &str) -> String {
     refusal_of(world, routed(world, role, host))
 }
 
-fn assign(world: &mut World, name: &str, role: &str) -> Result<(), Error> {
-    world.execute(Command::AssignDomain { name: name.to_owned(), role: role.to_owned() })
+pub fn assign(world: &mut World, name: &str, role: &str) -> Result<(), Error> {
+    world.execute(Command::Assign { name: name.parse()?, role: Some(role.to_owned()), force: true })
+}
+
+fn unassign(world: &mut World, name: &str) -> Result<(), Error> {
+    world.execute(Command::Assign { name: name.parse()?, role: None, force: false })
 }
 
 #[test]
@@ -125,7 +129,7 @@ fn assigned_domain_is_only_for_its_role_and_sub_roles() {
         assert_eq!(refusal.is_empty(), is_allowed, "{role} {host}: {refusal}");
     }
 
-    world.execute(Command::ReleaseDomain("example.org".to_owned())).unwrap();
+    unassign(&mut world, "example.org").unwrap();
     world.fail_over();
     assert_eq!(route_refusal(&world, "bank", "example.org"), "");
 }
@@ -152,7 +156,7 @@ fn rejects_invalid_assignments() {
     for (name, role) in [("*.example.org", "shop"), ("Example.org", "shop"), ("example.org", "")] {
         assert!(matches!(assign(&mut world, name, role), Err(Error::Domain(_))), "{name} {role}");
     }
-    let released = world.execute(Command::ReleaseDomain("example.org".to_owned()));
+    let released = unassign(&mut world, "example.org");
     assert!(matches!(released, Err(Error::Domain(DomainError::Unassigned(_)))));
 }
 

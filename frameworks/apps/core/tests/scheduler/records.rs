@@ -174,7 +174,10 @@ fn fields(records: &Records) -> BTreeSet<String> {
 
 #[test]
 fn every_stored_field_has_a_sample_and_keeps_its_name() {
-    let records = scenario();
+    // The samples of claims are in `claims.rs`.
+    let mut records = scenario();
+    records.retain(|key, _| !key.starts_with("claim:"));
+
     if let Some(path) = std::env::var_os("MEZZO_RECORD_TO") {
         let lines = records.iter().flat_map(|(key, value)| [key.as_bytes(), b"\t", value, b"\n"]);
         #[expect(clippy::disallowed_methods, reason = "a developer records a sample")]

@@ -4,10 +4,10 @@ use mezzo_apps_core::{Change, Command};
 use mezzo_apps_model::routing::RouterSettings;
 use serde_json::{Value, json};
 
-use crate::names::refusal;
+use crate::names::{assign, refusal};
 use crate::world::{World, app, id};
 
-fn routed(name: &str, routes: Value) -> Value {
+pub fn routed(name: &str, routes: Value) -> Value {
     app(name, 0, json!({"portDefinitions": [{}], "mezzo": {"routes": routes}}))
 }
 
@@ -20,12 +20,12 @@ pub fn labeled(name: &str, hosts: &str, redirects: bool) -> Value {
     app(name, 0, json!({"portDefinitions": [{}], "labels": labels}))
 }
 
-fn allow(world: &mut World, ports: &str) {
+pub fn allow(world: &mut World, ports: &str) {
     let settings = RouterSettings { tcp_ports: ports.parse().unwrap() };
     world.execute(Command::ConfigureRouters(settings)).unwrap();
 }
 
-fn restart_with_group(world: &mut World, group: Option<&str>) {
+pub fn restart_with_group(world: &mut World, group: Option<&str>) {
     world.config.haproxy_group = group.map(str::to_owned);
     world.fail_over();
     world.scheduler.set_master_hosts(["master.test".to_owned()].into());
@@ -33,7 +33,7 @@ fn restart_with_group(world: &mut World, group: Option<&str>) {
     world.put(&[]);
 }
 
-fn published(world: &World, name: &str) -> String {
+pub fn published(world: &World, name: &str) -> String {
     let routes = world.scheduler.catalog().published_routes(&id(name));
     Vec::from_iter(routes.map(ToString::to_string)).join(" ")
 }
@@ -86,9 +86,7 @@ fn labels_from_before_the_flag_take_no_names_of_other_owners() {
     let mut world = World::new(0);
     world.put(&[labeled("/a/web", "free.test,shop.test,bank.test,master.test", false)]);
     world.put(&[routed("/shop/web", json!(["shop.test"]))]);
-    let assignment =
-        Command::AssignDomain { name: "bank.test".to_owned(), role: "bank".to_owned() };
-    world.execute(assignment).unwrap();
+    assign(&mut world, "bank.test", "bank").unwrap();
     restart_with_group(&mut world, Some("external"));
     restart_with_group(&mut world, None);
     assert_eq!(published(&world, "/a/web"), "http://free.test");

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 
 use crate::https;
 use crate::requests::{BROKEN, TOO_LARGE, User, give_up_volumes};
+use crate::rivals::Rivals;
 use crate::world::{Records, World, app, id, job, resident, with_volume};
 
 const AGENTS: usize = 3;
@@ -51,8 +52,9 @@ fn chosen_seed() -> Option<u64> {
 }
 
 fn simulate(seed: u64) -> World {
-    // Small limits exercise the write-ahead log and the pruning of versions.
-    let config = Config { batch_bytes_max: 3000, versions_max: 2, ..Config::default() };
+    // Small limits exercise the write-ahead log, the pruning of versions and the shares of hosts.
+    let config =
+        Config { batch_bytes_max: 3000, versions_max: 2, route_hosts_max: 4, ..Config::default() };
     let mut world = World::with(AGENTS, seed, config);
     world.is_traced = chosen_seed().is_some();
 
@@ -111,6 +113,7 @@ fn simulate(seed: u64) -> World {
         check_restore(&mut world, &backup);
     }
     check_stop_and_start(&mut world);
+    Rivals::default().compete(&mut world);
     world
 }
 

@@ -59,6 +59,21 @@ impl PortRanges {
         if self.0.len() > RANGES_MAX { Err(PortRangesError::TooMany) } else { Ok(()) }
     }
 
+    /// Returns the number of different ports.
+    pub fn count(&self) -> usize {
+        let mut ranges = self.0.clone();
+        ranges.sort_by_key(|range| *range.start());
+
+        let mut count = 0;
+        let mut first_uncounted = 0;
+        for range in ranges {
+            let end = usize::from(*range.end()) + 1;
+            count += end.saturating_sub(usize::from(*range.start()).max(first_uncounted));
+            first_uncounted = end.max(first_uncounted);
+        }
+        count
+    }
+
     /// Returns whether a range has `port`.
     pub fn contains(&self, port: u16) -> bool {
         self.0.iter().any(|range| range.contains(&port))
@@ -130,6 +145,11 @@ mod tests {
             ports.remove(port).unwrap();
         }
         assert_eq!(ports.to_string(), "1-4,7,9-65534");
+    }
+
+    #[test]
+    fn counts_overlapping_ports_once() {
+        assert_eq!("65535,5-12,1-10,3".parse::<PortRanges>().unwrap().count(), 13);
     }
 
     #[test]

@@ -2,30 +2,58 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::fmt;
+use std::str::FromStr;
 
-use mezzo_apps_model::{App, PathId, Route, RouteKey, RouteProtocol, Seconds};
+use mezzo_apps_model::{App, PathId, Route, RouteKey, RouteProtocol, Seconds, is_host_name};
+use serde::{Deserialize, Serialize};
 
 use super::RouteError;
+use crate::DomainError;
 
-/// The part of a route that has one owner.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Claim {
+/// The part of a route that has one owner. It is written as `shop.example.org` or `:5432`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Claim {
+    /// A host name, with all its paths and protocols.
     Host(String),
+    /// A TCP port of the routers.
     Port(u16),
 }
 
 impl Claim {
+    /// Returns the port of a TCP route, or the host of any other route.
     pub fn of(route: &Route) -> Claim {
         route.port.map_or_else(|| Claim::Host(route.host.clone()), Claim::Port)
+    }
+}
+
+impl fmt::Display for Claim {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Claim::Host(host) => formatter.write_str(host),
+            Claim::Port(port) => write!(formatter, ":{port}"),
+        }
+    }
+}
+
+impl FromStr for Claim {
+    type Err = DomainError;
+
+    fn from_str(text: &str) -> Result<Claim, DomainError> {
+        match text.strip_prefix(':').map(str::parse::<u16>) {
+            Some(Ok(port @ 1..)) => Ok(Claim::Port(port)),
+            None if is_host_name(text) => Ok(Claim::Host(text.to_owned())),
+            _ => Err(DomainError::Name(text.to_owned())),
+        }
     }
 }
 
 /// The settings on which the routes of one claim agree.
 #[derive(Default)]
 pub(super) struct Agreement {
-    /// The first app. Only apps of its group may join, so the users of another group cannot receive
-    /// its requests.
-    owner: Option<PathId>,
+    /// The first app, and its role. Only apps of its group may join, so the users of another group
+    /// cannot receive its requests.
+    owner: Option<(PathId, String)>,
     /// The role and the name of the secret. TLS selects the certificate before the path is known.
     certificate: Option<(String, String)>,
     settings: BTreeMap<RouteKey, (RouteProtocol, Option<Seconds>)>,
@@ -34,12 +62,12 @@ pub(super) struct Agreement {
 impl Agreement {
     /// Adds a route, unless it conflicts with the earlier routes.
     pub fn join(&mut self, app: &App, route: &Route) -> Result<(), RouteError> {
-        let owner = self.owner.get_or_insert_with(|| app.id.clone());
+        let (owner, role) = self.owner.get_or_insert_with(|| (app.id.clone(), app.role.clone()));
         if route.port.is_some() && *owner != app.id {
-            return Err(RouteError::PortInUse);
+            return Err(RouteError::PortInUse { role: role.clone() });
         }
         if owner.parent() != app.id.parent() {
-            return Err(RouteError::OtherGroup);
+            return Err(RouteError::OtherGroup { role: role.clone() });
         }
 
         let certificate = route.certificate.clone().map(|name| (app.role.clone(), name));

@@ -6,6 +6,7 @@ use mezzo_apps_model::{App, PathId, Route};
 
 use super::RouteError;
 use super::claims::{Agreement, Claim};
+use super::ledger::Additions;
 use crate::Catalog;
 
 /// New definitions by id. `None` removes an app.
@@ -42,11 +43,12 @@ impl Catalog {
         verdicts
             .sort_by_key(|verdict| (verdict.index.is_none(), verdict.is_new, verdict.app.version));
         let mut agreements = BTreeMap::new();
+        let mut additions = Additions::default();
         for verdict in &mut verdicts {
             let agreement = agreements
                 .entry(Claim::of(&verdict.route))
                 .or_insert_with_key(|claim| self.agreement_without(apps, claim));
-            let allowed = self.check_new_claim(verdict);
+            let allowed = self.check_new_claim(verdict, &mut additions);
             verdict.refusal =
                 allowed.and_then(|()| agreement.join(verdict.app, &verdict.route)).err();
         }
@@ -58,16 +60,47 @@ impl Catalog {
             && self.routes.claims.contains(&(Claim::of(route), app.id.clone()))
     }
 
-    fn check_new_claim(&self, verdict: &Verdict<'_>) -> Result<(), RouteError> {
-        match verdict {
-            Verdict { is_new: false, .. } => Ok(()),
-            Verdict { app, route: Route { port: None, host, .. }, .. } => {
-                self.domains.check_route(host, &app.role)
-            }
-            Verdict { index: Some(_), route, .. } => self.routes.check_port(route),
-            // Labels ask for all service ports. Such a route is published when its port is allowed.
-            Verdict { index: None, .. } => Ok(()),
+    fn check_new_claim(
+        &self,
+        verdict: &Verdict<'_>,
+        additions: &mut Additions,
+    ) -> Result<(), RouteError> {
+        let Verdict { app, route, index, is_new: true, .. } = verdict else { return Ok(()) };
+        // Labels ask for all service ports. Such a route is published when its port is allowed.
+        if index.is_some() {
+            self.routes.check_port(route)?;
         }
+
+        let claim = Claim::of(route);
+        self.domains.check(&claim, &app.role)?;
+        self.check_owners(&claim, app)?;
+
+        // An administrator has granted this very name, so the role needs no room in its share.
+        if self.domains.is_assigned(&claim) {
+            return Ok(());
+        }
+        additions.add(&self.routes.ledger, &claim, &app.role)
+    }
+
+    /// Checks that `app` takes a claim from no other role. An assignment overrules an owner.
+    pub(super) fn check_owners(&self, claim: &Claim, app: &App) -> Result<(), RouteError> {
+        let rivals = self.routes.ledger.owners(claim).filter(|owner| {
+            !owner.admits(app) && self.domains.foreign_assignment(claim, &owner.role).is_none()
+        });
+        let longest = rivals.max_by_key(|owner| (owner.expires_at.is_none(), owner.expires_at));
+        longest.map_or(Ok(()), |owner| Err(owner.refusal()))
+    }
+
+    /// Checks that a new service port of `app` is not kept for another role. A route from labels
+    /// can return only together with its service port.
+    pub(crate) fn check_service_port(&self, app: &App, port: u16) -> Result<(), RouteError> {
+        let claim = Claim::Port(port);
+        let is_new = self.claims.apps_with_port(port).all(|id| *id != app.id);
+        let has_route = self.routes.holders(claim.clone()).next().is_some();
+        if self.routes.haproxy_group.is_some() && is_new && !has_route {
+            self.check_owners(&claim, app)?;
+        }
+        Ok(())
     }
 
     /// Returns the agreement of the stored apps that are not in `changed`.
