@@ -3,6 +3,7 @@
 
 mod breakage;
 pub mod pebble;
+mod sharing;
 mod switch;
 
 use std::fs;

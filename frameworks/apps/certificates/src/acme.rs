@@ -11,8 +11,8 @@ use mezzo_limits::Excess;
 
 pub use self::account::{Account, SettingsError, validate_settings};
 pub(crate) use self::host::Host;
-use crate::Certificate;
 use crate::records::{Journal, Record};
+use crate::{Certificate, Job};
 
 /// The reason why the scheduler orders no certificate for a host.
 #[derive(Debug, PartialEq, thiserror::Error)]
@@ -96,6 +96,16 @@ impl Acme {
         if let Some(account) = self.account.clone() {
             self.is_enabled = is_enabled;
             journal.put(&Record::Account { account, is_enabled });
+        }
+    }
+
+    /// Frees the place of a job that will not start.
+    pub fn cancel(&mut self, job: &Job) {
+        match job {
+            Job::Open { host, .. } | Job::Finish { host, .. } => {
+                self.running.remove(host);
+            }
+            Job::Load(_) => {}
         }
     }
 

@@ -14,14 +14,12 @@ use crate::acme::Acme;
 use crate::copies::Copies;
 use crate::demand::Demand;
 use crate::handovers::Handovers;
-use crate::records::{Journal, Record};
+use crate::records::{Journal, Record, host_key};
 use crate::{Account, CopyError, Job, Outcome, SecretCopy, SecretId};
 
 /// Maximum time between two reviews. Certificates follow the wall clock, whose jumps no timer
 /// reports.
 const REVIEW_INTERVAL: Duration = Duration::from_mins(5);
-/// Maximum number of records in one write, which keeps the write below the masters' limit.
-const BATCH_RECORDS_MAX: usize = 64;
 
 /// The certificates of all routes, during one term of the leading scheduler.
 #[derive(Default)]
@@ -55,7 +53,7 @@ impl Certificates {
             Ok(Record::Host(name, host)) => {
                 self.acme.hosts.insert(name, host);
             }
-            Ok(Record::Secret(id, copy)) => self.copies.restore(id, copy),
+            Ok(Record::Secret(id, copy)) => self.copies.restore(key, id, copy, &mut self.journal),
             Ok(Record::Handover(host, handover)) => {
                 self.handovers.active.insert(host, handover);
             }
@@ -185,21 +183,38 @@ impl Certificates {
         if self.suspension.is_some() {
             return Vec::new();
         }
-        let changes = self.journal.changes.iter().take(BATCH_RECORDS_MAX);
-        changes.map(|(key, value)| (key.clone(), value.clone())).collect()
+        self.journal.batch()
     }
 
     /// Confirms the write of [`unstored`](Self::unstored). No input may come between the two calls.
     pub fn mark_stored(&mut self) {
-        for _ in 0..BATCH_RECORDS_MAX {
-            self.journal.changes.pop_first();
+        if self.journal.mark_stored() {
+            self.reviews = None;
         }
+    }
+
+    /// Reports that the masters have refused the content of [`unstored`](Self::unstored). The next
+    /// writes find the record at fault, which then stops only its own routes. Returns `false` if
+    /// all routes depend on that record.
+    pub fn mark_refused(&mut self, now: Timestamp, reason: String) -> bool {
+        let Self { acme, journal, jobs, reviews, .. } = self;
+        let can_continue = journal.mark_refused(now, reason);
+
+        for job in std::mem::take(jobs) {
+            if job.host().is_some_and(|host| journal.refusal(&host_key(host)).is_some()) {
+                acme.cancel(&job);
+                *reviews = None;
+            } else {
+                jobs.push_back(job);
+            }
+        }
+        can_continue
     }
 
     /// Returns the next job once all records are stored, so that no crash can undo a delay or lose
     /// a private key.
     pub fn poll_job(&mut self) -> Option<Job> {
-        if self.journal.changes.is_empty() { self.jobs.pop_front() } else { None }
+        if self.journal.has_changes() { None } else { self.jobs.pop_front() }
     }
 
     /// Returns the result of all updates so far.
@@ -209,11 +224,14 @@ impl Certificates {
 
     fn review(&mut self, now: Timestamp) -> Option<Timestamp> {
         let Self { demand, acme, copies, handovers, journal, jobs, .. } = self;
+        journal.retry_refused(now);
+
         let named = demand.all().filter_map(|(_, _, need)| need.secret.as_ref());
         let secrets =
             named.chain(handovers.active.values().map(|handover| &handover.secret)).collect();
         copies.prune(now, &secrets, journal);
         copies.load_missing(now, &secrets, jobs);
+
         let without_secret = demand.hosts().filter(|(_, need)| need.secret.is_none());
         let wanted = without_secret.map(|(host, need)| (host, &need.tenant)).collect();
         acme.review(now, &wanted, journal, jobs)

@@ -4,9 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use mezzo_apps_model::Timestamp;
+use mezzo_apps_model::{Timestamp, canonical_reference};
 use mezzo_limits::{Excess, Shares};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::records::{Journal, Record, secret_key};
 use crate::{Certificate, Job};
@@ -24,14 +24,15 @@ const LOAD_PAUSE: Duration = Duration::from_mins(5);
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct SecretId {
     pub role: String,
-    /// `NAME` or `NAME@VERSION`, without a leading `/`.
+    /// `NAME` or `NAME@VERSION`, in its canonical spelling.
+    #[serde(deserialize_with = "deserialize_reference")]
     pub reference: String,
 }
 
 impl SecretId {
-    /// Accepts a reference with or without a leading `/`.
+    /// Accepts any spelling of a reference.
     pub fn new(role: &str, reference: &str) -> SecretId {
-        SecretId { role: role.to_owned(), reference: reference.trim_start_matches('/').to_owned() }
+        SecretId { role: role.to_owned(), reference: canonical_reference(reference) }
     }
 
     /// Returns the name without the version.
@@ -42,6 +43,11 @@ impl SecretId {
     fn top_level_role(&self) -> &str {
         self.role.split_once('/').map_or(&self.role, |(top, _)| top)
     }
+}
+
+/// Release 0.2 stored the user's spelling.
+fn deserialize_reference<'de, D: Deserializer<'de>>(source: D) -> Result<String, D::Error> {
+    Ok(canonical_reference(&String::deserialize(source)?))
 }
 
 /// One version of a secret.
@@ -101,7 +107,12 @@ impl Copies {
         Some(&self.failures.get(id)?.message)
     }
 
-    pub fn restore(&mut self, id: SecretId, copy: SecretCopy) {
+    /// Adds the copy that is stored under `key`, and moves it to the key of its canonical spelling.
+    pub fn restore(&mut self, key: String, id: SecretId, copy: SecretCopy, journal: &mut Journal) {
+        if key != secret_key(&id) {
+            journal.put(&Record::Secret(id.clone(), copy.clone()));
+            journal.delete(key);
+        }
         self.copies.insert(id, copy);
     }
 

@@ -9,6 +9,7 @@ use crate::SecretId;
 /// The need of one app for the certificate of one host.
 #[derive(Clone, PartialEq)]
 pub(crate) struct Need {
+    pub app: PathId,
     /// The app's top-level group.
     pub tenant: PathId,
     /// `None` asks for a certificate from ACME.
@@ -29,7 +30,7 @@ impl Demand {
         let mut needs = BTreeMap::new();
         for route in routes.iter().filter(|route| route.protocol.uses_tls()) {
             let tenant = app.top_level_group().unwrap_or_default();
-            let first = Need { tenant, secret: None, is_required: false };
+            let first = Need { app: app.clone(), tenant, secret: None, is_required: false };
             let need = needs.entry(route.host.clone()).or_insert(first);
             need.is_required |= route.protocol == RouteProtocol::Https;
             if let Some(reference) = &route.certificate {

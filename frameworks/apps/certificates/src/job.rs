@@ -17,6 +17,16 @@ pub enum Job {
     Load(SecretId),
 }
 
+impl Job {
+    /// Returns the host whose record must be stored before the job starts.
+    pub(crate) fn host(&self) -> Option<&str> {
+        match self {
+            Job::Open { host, .. } | Job::Finish { host, .. } => Some(host),
+            Job::Load(_) => None,
+        }
+    }
+}
+
 /// An open order. It is stored before the validation starts, so that the next leader can finish it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Order {

@@ -20,6 +20,8 @@ struct Leader {
     core: Certificates,
     now: Timestamp,
     store: BTreeMap<String, Vec<u8>>,
+    /// A key that the store refuses.
+    refused_key: Option<String>,
     routes: BTreeMap<&'static str, Vec<Route>>,
 }
 
@@ -74,7 +76,13 @@ impl Leader {
 
         while !self.core.unstored().is_empty() {
             assert!(self.core.poll_job().is_none(), "a job must wait for the write");
-            for (key, value) in self.core.unstored() {
+            let batch = self.core.unstored();
+            if batch.iter().any(|(key, _)| self.refused_key.as_ref() == Some(key)) {
+                assert!(self.core.mark_refused(self.now, "too large".to_owned()));
+                continue;
+            }
+
+            for (key, value) in batch {
                 match value {
                     Some(value) => self.store.insert(key, value),
                     None => self.store.remove(&key),
@@ -132,6 +140,10 @@ impl Leader {
         Some(self.core.published().pem(host)?.expose())
     }
 
+    fn problem(&self, host: &str) -> String {
+        self.core.status(host, self.now).unwrap().problem.unwrap()
+    }
+
     fn state(&self) -> CertificateState {
         self.core.status(HOST, self.now).unwrap().state
     }
@@ -179,4 +191,28 @@ fn undecryptable_records_cause_no_order_and_leave_routers_their_certificates() {
     leader.core.set_suspension(None);
     assert!(leader.round().is_empty() && !leader.core.published().is_partial);
     assert_eq!(leader.served(HOST), Some(HOST));
+}
+
+#[test]
+fn refused_record_stops_only_its_app_until_it_is_stored() {
+    let mut leader = Leader::new();
+    leader.refused_key = Some(records::host_key(HOST));
+    leader.route("/bank/web", &["www.example.org"], None);
+    leader.settle(None);
+    assert!(leader.served("www.example.org").is_some());
+    assert_eq!(leader.state(), CertificateState::Missing);
+    assert!(leader.problem(HOST).contains("of the app /shop/web: too large"));
+
+    leader.refused_key = None;
+    leader.wait(Duration::from_mins(5));
+    leader.round();
+    assert!(leader.settle(None).is_empty(), "the first order continues");
+    assert_eq!(leader.state(), CertificateState::Valid);
+}
+
+#[test]
+fn refused_account_is_not_set_aside() {
+    let Leader { mut core, now, .. } = Leader::new();
+    assert!(!core.mark_refused(now, "full".to_owned()));
+    assert_eq!(core.unstored().len(), 1);
 }

@@ -88,7 +88,7 @@ pub use pod::{
 pub use process::{
     Artifact, EnvValue, ExecutorResources, Limit, ResourceLimits, Secret, SecretRef,
 };
-pub use route::{Route, RouteUrlError};
+pub use route::{Route, RouteUrlError, canonical_reference};
 pub use secrets::{MissingSecret, referenced_service, role_flag};
 pub use spare::NoSpares;
 pub use strategy::{

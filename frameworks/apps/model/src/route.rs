@@ -4,7 +4,8 @@ use std::fmt;
 use std::str::FromStr;
 
 use mezzo_router_protocol::{RouteKey, RouteProtocol};
-use serde::{Deserialize, Serialize};
+use mezzo_types::SecretName;
+use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::Seconds;
 
@@ -35,6 +36,7 @@ pub struct Route {
     pub port: Option<u16>,
     /// Name of the secret with the certificate and its key. `None` for a certificate from ACME.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "deserialize_certificate")]
     pub certificate: Option<String>,
     /// Time for which a request may make no progress. `None` for the router's default.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -61,6 +63,19 @@ impl fmt::Display for Route {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{}://{}", self.protocol.scheme(), self.key())
     }
+}
+
+/// Returns the canonical spelling of a reference to a secret: `tls@1` for `/tls@001`. Only that
+/// spelling has a bounded length. An invalid reference stays unchanged, for the validation to
+/// report.
+pub fn canonical_reference(text: &str) -> String {
+    text.parse::<SecretName>().map_or_else(|_| text.to_owned(), |name| name.to_string())
+}
+
+fn deserialize_certificate<'de, D: Deserializer<'de>>(
+    source: D,
+) -> Result<Option<String>, D::Error> {
+    Ok(Option::<String>::deserialize(source)?.as_deref().map(canonical_reference))
 }
 
 /// Returns whether `path` is empty, or a prefix that needs no escaping in a URL or in a rule for
@@ -150,6 +165,13 @@ mod tests {
         for text in ["udp://:53", "tcp://db:1", "tcp://:1/a", "tcp://", "web:8080", "web?a=1"] {
             assert!(text.parse::<Route>().is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn reads_certificate_in_canonical_spelling() {
+        let stored = format!(r#"{{"host":"web","certificate":"/tls@+{:01101}"}}"#, 1);
+        let route: Route = serde_json::from_str(&stored).unwrap();
+        assert_eq!(route.certificate.as_deref(), Some("tls@1"));
     }
 
     #[test]

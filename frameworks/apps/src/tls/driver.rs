@@ -76,7 +76,7 @@ impl Driver {
         }
 
         let updates = core.handle_timeout(now);
-        match store(core, term).await {
+        match store(core, now, term).await {
             // Ending the term would stop all apps' deployments, and the next leader would fail in
             // the same way.
             Err(error @ (StateError::Key(_) | StateError::TooLarge(_))) => {
@@ -125,7 +125,7 @@ impl Driver {
     }
 }
 
-async fn store(core: &mut Certificates, term: &mut Term) -> Result<(), StateError> {
+async fn store(core: &mut Certificates, now: Timestamp, term: &mut Term) -> Result<(), StateError> {
     loop {
         let mut batch = Batch::new();
         for (key, value) in core.unstored() {
@@ -138,8 +138,16 @@ async fn store(core: &mut Certificates, term: &mut Term) -> Result<(), StateErro
             return Ok(());
         }
 
-        term.write(batch).await?;
-        core.mark_stored();
+        match term.write(batch).await {
+            Ok(()) => core.mark_stored(),
+            Err(error @ StateError::TooLarge(_)) => {
+                tracing::warn!(%error, "the masters refused a record of a certificate");
+                if !core.mark_refused(now, error.to_string()) {
+                    return Err(error);
+                }
+            }
+            Err(error) => return Err(error),
+        }
     }
 }
 

@@ -38,7 +38,10 @@ impl Acme {
         let mut due = Vec::new();
         let mut deadlines = Vec::new();
         for (name, host) in &mut self.hosts {
-            if wanted.contains_key(name) && account.allows(name) && !self.running.contains_key(name)
+            if wanted.contains_key(name)
+                && account.allows(name)
+                && !self.running.contains_key(name)
+                && journal.refusal(&host_key(name)).is_none()
             {
                 host.clamp_times(now);
                 match host.due(&account.settings.directory) {

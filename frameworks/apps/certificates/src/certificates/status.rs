@@ -8,6 +8,8 @@ use mezzo_apps_model::{PathId, Timestamp, role_flag};
 use mezzo_types::SecretName;
 
 use super::Certificates;
+use crate::demand::Need;
+use crate::records::{handover_key, host_key, secret_key};
 use crate::{Obstacle, SecretId};
 
 impl Certificates {
@@ -24,6 +26,7 @@ impl Certificates {
             }
             None => self.acme_failure(host, now),
         };
+        let failure = self.storage_failure(host, need).or(failure);
 
         let state = match (certificate, &failure) {
             (None, None) => CertificateState::Pending,
@@ -92,6 +95,15 @@ impl Certificates {
             uses.insert(SecretUse { name, app: Some(app.clone()), version, kind });
         }
         uses
+    }
+
+    fn storage_failure(&self, host: &str, need: &Need) -> Option<String> {
+        let key = need.secret.as_ref().map_or_else(|| host_key(host), secret_key);
+        let reason = self.journal.refusal(&key).or(self.journal.refusal(&handover_key(host)))?;
+        Some(format!(
+            "the masters refused to store the certificate of the app {}: {reason}; the scheduler tries again every few minutes",
+            need.app
+        ))
     }
 
     fn secret_failure(&self, host: &str, id: &SecretId) -> Option<String> {

@@ -98,3 +98,19 @@ fn limits_copies_of_role_with_its_subroles() {
     let expected = Excess::Share { wanted: max + 1, max };
     assert!(matches!(result, Err(CopyError::TooMany(excess)) if excess == expected));
 }
+
+#[test]
+fn copy_stored_with_users_spelling_serves_and_moves_to_canonical_key() {
+    let mut leader = Leader::default();
+    let id = SecretId { role: "shop".to_owned(), reference: "tls@01".to_owned() };
+    let key = records::secret_key(&id);
+    let copy = SecretCopy { version: 1, certificate: leader.certificate(WILDCARD) };
+    leader.store.insert(key, serde_json::to_vec(&records::Record::Secret(id, copy)).unwrap());
+
+    leader.fail_over();
+    leader.route("/shop/web", &[HOST], Some(&format!("tls@{:01101}", 1)));
+    assert!(leader.round().is_empty());
+    assert_eq!(leader.served(HOST), Some(WILDCARD));
+    assert!(leader.store.contains_key("tls:secret shop tls@1"));
+    assert!(!leader.store.contains_key("tls:secret shop tls@01"));
+}
