@@ -1,6 +1,7 @@
 //! The certificates of routes in a joined cluster. The suite `router` has the tests of failovers
 //! and renewals.
 
+mod authorities;
 mod breakage;
 pub mod pebble;
 mod sharing;
@@ -83,7 +84,10 @@ fn pebble_issues_certificate_for_new_route() -> Result<()> {
     assert_contains(&printed(first, "status")?, "certificates: 1 valid");
 
     first.run(&words("cluster acme --retry"))?;
-    first.run(&words("cluster acme --off"))?;
+    for change in ["--off", "--domains=example.com"] {
+        assert_contains(&first.error_of(&["cluster", "acme", change])?, "would get no renewal");
+    }
+    first.run(&words("cluster acme --off --force"))?;
     pebble.visit(HOST, first)?;
     assert_contains(&first.log(), "DELETE /mezzo/v1/acme");
     Ok(())

@@ -4,12 +4,12 @@ use std::path::PathBuf;
 
 use hyper::{Method, StatusCode};
 use mezzo_apps_model::api::PREFIX;
-use mezzo_apps_model::certificates::AcmeSettings;
+use mezzo_apps_model::certificates::{AcmeSettings, PendingRevocation, Reissue};
 use serde_json::json;
 
 use super::client::{Client, RequestError, SchedulerFlag};
 use crate::arguments::Global;
-use crate::output::failure::{Failure, note};
+use crate::output::failure::{Failure, note, warn};
 use crate::output::{self, Format, Row};
 
 const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
@@ -25,13 +25,22 @@ pub(crate) struct AcmeArguments {
     #[command(flatten)]
     changes: Changes,
 
-    /// Repeat the failed orders now, for example after correcting a DNS record.
+    /// Repeat the failed orders and revocations now, for example after correcting a DNS record.
     #[arg(long)]
     retry: bool,
 
-    /// Stop ordering and renewing. The issued certificates keep serving.
+    /// Stop ordering and renewing. The issued certificates keep serving until they expire.
     #[arg(long, conflicts_with_all = ["Changes", "retry"])]
     off: bool,
+
+    /// Replace the certificate of HOST, or of all hosts, with a new key, and then revoke the old
+    /// certificates.
+    #[arg(long, value_name = "HOST", conflicts_with_all = ["Changes", "retry", "off"])]
+    reissue: Option<Option<String>>,
+
+    /// Change the settings even if working sites lose their renewals or move to another authority.
+    #[arg(long)]
+    force: bool,
 
     #[command(flatten)]
     scheduler: SchedulerFlag,
@@ -92,7 +101,7 @@ impl Changes {
 }
 
 pub(crate) async fn acme(global: &Global, arguments: AcmeArguments) -> Result<(), Failure> {
-    let AcmeArguments { changes, retry, off, scheduler } = arguments;
+    let AcmeArguments { changes, retry, off, reissue, force, scheduler } = arguments;
     let client = Client::for_apps(global, scheduler).await?;
     let path = format!("{PREFIX}/acme");
 
@@ -104,6 +113,11 @@ pub(crate) async fn acme(global: &Global, arguments: AcmeArguments) -> Result<()
         answer => answer?,
     };
 
+    if let Some(host) = reissue {
+        return start_reissue(&client, global.output, host).await;
+    }
+
+    let path = if force { format!("{path}?force=true") } else { path };
     if off {
         client.call::<()>(Method::DELETE, &path, None).await?;
         note("the issued certificates keep serving, but are not renewed");
@@ -116,9 +130,62 @@ pub(crate) async fn acme(global: &Global, arguments: AcmeArguments) -> Result<()
         note("https:// routes in these domains get certificates; `mezzo routes` shows their state");
     }
 
+    warn_of_pending_revocations(&client).await?;
     match (&settings, global.output) {
         (None, Format::Table) => output::print_text(&format!("ACME is off; {TURN_ON}\n")),
         _ => output::print(global.output, settings.as_slice()),
+    }
+}
+
+async fn start_reissue(
+    client: &Client,
+    format: Format,
+    host: Option<String>,
+) -> Result<(), Failure> {
+    let request = Reissue { host: host.map(|host| host.to_ascii_lowercase()) };
+    let path = format!("{PREFIX}/acme/reissue");
+    let pending: Vec<PendingRevocation> =
+        match client.call(Method::POST, &path, Some(json!(request))).await {
+            Err(RequestError::Refused(StatusCode::NOT_FOUND, _)) => {
+                return Err(Failure::new("the leading app scheduler is too old for --reissue")
+                    .hint("upgrade the masters' machines"));
+            }
+            answer => answer?,
+        };
+
+    output::print(format, &pending)?;
+    note("each certificate is revoked once it is replaced; `mezzo cluster acme` warns until then");
+    if request.host.is_none() {
+        note("certificates from secrets stay; replace them with `mezzo secret set --deploy`");
+    }
+
+    if pending.iter().any(|revocation| revocation.problem.is_some()) {
+        return Err(Failure::new("some certificates cannot be replaced yet, and keep serving")
+            .hint("solve the listed problems, or remove the routes; the reissue then continues"));
+    }
+    Ok(())
+}
+
+async fn warn_of_pending_revocations(client: &Client) -> Result<(), RequestError> {
+    let pending: Vec<PendingRevocation> = match client.get(&format!("{PREFIX}/acme/reissue")).await
+    {
+        // A scheduler of 0.2 lacks the endpoint.
+        Err(RequestError::Refused(StatusCode::NOT_FOUND, _)) => Vec::new(),
+        answer => answer?,
+    };
+
+    for PendingRevocation { host, problem } in pending {
+        let reason = problem.as_deref().unwrap_or("the reissue is under way");
+        warn(&format!("a certificate of {host} is not revoked yet: {reason}"));
+    }
+    Ok(())
+}
+
+impl Row for PendingRevocation {
+    const HEADINGS: &'static [&'static str] = &["HOST", "REISSUE"];
+
+    fn cells(&self) -> Vec<String> {
+        vec![self.host.clone(), self.problem.as_deref().unwrap_or("under way").to_owned()]
     }
 }
 

@@ -3,7 +3,7 @@
 //! | Module | Contents |
 //! |---|---|
 //! | `driver` | storage and jobs, in the leader's loop |
-//! | `account`, `order` | the requests to the ACME authority |
+//! | `account`, `order`, `revocation` | the requests to the ACME authority |
 //! | `transport` | the HTTPS client for those requests |
 //! | `pem` | reading a secret, and checking a chain with its key |
 //! | `error` | the failures of all these steps |
@@ -13,6 +13,7 @@ mod driver;
 mod error;
 mod order;
 mod pem;
+mod revocation;
 mod transport;
 
 pub(crate) use self::account::Registration;

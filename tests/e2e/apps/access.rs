@@ -249,6 +249,8 @@ fn assert_ann_is_forbidden(secured: &Secured, vault: &Value, task: &Value, deplo
         ("GET", "/mezzo/v1/acme", Null),
         ("PUT", "/mezzo/v1/acme", Null),
         ("DELETE", "/mezzo/v1/acme", Null),
+        ("GET", "/mezzo/v1/acme/reissue", Null),
+        ("POST", "/mezzo/v1/acme/reissue", Null),
         ("POST", "/mezzo/v1/certificates?role=bank&secret=tls", Null),
         ("GET", "/mezzo/v1/router/challenges/token?host=bank.test", Null),
         ("PUT", "/mezzo/v1/router/settings?tcpPorts=22", Null),

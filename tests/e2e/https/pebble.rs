@@ -6,7 +6,7 @@ use std::process::{Child, Command};
 
 use anyhow::{Context, Result, ensure};
 use mezzo_tests_harness::{Machine, output, retry};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::words;
 
@@ -69,6 +69,16 @@ impl Pebble {
         self.curl(&format!(
             "--cacert root.pem --resolve {host}:443:{ip} --write-out %{{certs}} https://{host}/"
         ))
+    }
+
+    /// Returns whether the authority has revoked the first certificate of a chain from
+    /// [`visit`](Self::visit).
+    pub fn has_revoked(&self, chain: &str) -> Result<bool> {
+        let serial = chain.lines().find_map(|line| line.strip_prefix("Serial Number:"));
+        let serial = serial.context("curl printed no serial number")?.replace([':', ' '], "");
+        let status = self
+            .curl(&format!("--insecure https://127.0.0.1:15000/cert-status-by-serial/{serial}"))?;
+        Ok(serde_json::from_str::<Value>(&status)?["Status"] == "Revoked")
     }
 
     /// Returns how often the servers have logged `text`.

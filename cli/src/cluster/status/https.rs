@@ -27,7 +27,7 @@ fn summarize(statuses: &[CertificateStatus]) -> Finding {
     }
     let message = format!("certificates: {tally}");
 
-    let worst = statuses.iter().max_by_key(|status| status.state);
+    let worst = statuses.iter().max_by_key(|status| (status.problem.is_some(), status.state));
     let Some(CertificateStatus { host, state, problem: Some(problem), .. }) = worst else {
         return CHECK.ok(message);
     };

@@ -1,17 +1,23 @@
 //! Certificates from an ACME authority: one name per certificate, validated with HTTP-01.
 
 mod account;
+mod harm;
 mod host;
+mod issued;
 mod queue;
 
 use std::collections::BTreeMap;
 
 use mezzo_apps_model::Timestamp;
 use mezzo_limits::Excess;
+use mezzo_router_protocol::Pem;
 
 pub use self::account::{Account, SettingsError, validate_settings};
+pub use self::harm::Harm;
+pub(crate) use self::harm::Site;
 pub(crate) use self::host::Host;
-use crate::records::{Journal, Record};
+pub(crate) use self::issued::Issued;
+use crate::records::{Journal, Record, host_key};
 use crate::{Certificate, Job};
 
 /// The reason why the scheduler orders no certificate for a host.
@@ -34,11 +40,22 @@ pub enum Obstacle {
     Storage(String),
 }
 
+/// A reissue that selects no certificate.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "found no certificate from ACME for {:.253}; `mezzo routes` lists the hosts, and `mezzo secret set --deploy` replaces a certificate from a secret",
+    .0.as_deref().unwrap_or("any host")
+)]
+pub struct NothingToReissue(Option<String>);
+
 #[derive(Default)]
 pub(crate) struct Acme {
     /// Stays while ACME is off, because authorities limit new accounts.
     pub account: Option<Account>,
     pub is_enabled: bool,
+    /// The accounts at other authorities. Only the account that has ordered a certificate can
+    /// revoke it.
+    pub former_accounts: Vec<Account>,
     pub hosts: BTreeMap<String, Host>,
     /// The time from which a whole burst of new orders is allowed again.
     pub refilled_at: Timestamp,
@@ -48,6 +65,8 @@ pub(crate) struct Acme {
     running: BTreeMap<String, u64>,
     /// Number of times that the account was replaced.
     generation: u64,
+    /// Revocations run one at a time and beside the orders, so a dead authority delays no order.
+    is_revoking: bool,
 }
 
 impl Acme {
@@ -55,12 +74,21 @@ impl Acme {
         if self.is_enabled { self.account.as_ref() } else { None }
     }
 
+    pub fn account_at(&self, directory: &str) -> Option<&Account> {
+        let mut accounts = self.account.iter().chain(&self.former_accounts);
+        accounts.find(|account| account.settings.directory == directory)
+    }
+
     pub fn directory(&self) -> &str {
         self.account.as_ref().map_or("", |account| &account.settings.directory)
     }
 
     pub fn certificate(&self, host: &str) -> Option<&Certificate> {
-        Some(&self.hosts.get(host)?.issued.as_ref()?.certificate)
+        Some(&self.issued(host)?.certificate)
+    }
+
+    pub fn issued(&self, host: &str) -> Option<&Issued> {
+        self.hosts.get(host)?.issued.as_ref()
     }
 
     pub fn obstacle(&self, host: &str) -> Option<Obstacle> {
@@ -78,15 +106,23 @@ impl Acme {
         self.generation += u64::from(is_new);
 
         for (name, host) in &mut self.hosts {
-            if host.order.is_none() && host.error.is_none() {
+            if host.order.is_none() && host.error.is_none() && !host.awaits_revocation() {
                 continue;
             }
             if is_new {
-                host.leave_account();
+                host.forget_attempts();
             }
             host.reset_delay();
             journal.put(&Record::Host(name.clone(), host.clone()));
         }
+
+        self.former_accounts.extend(self.account.take());
+        self.former_accounts.retain(|former| {
+            let directory = &former.settings.directory;
+            let mut certificates = self.hosts.values().flat_map(Host::certificates);
+            *directory != account.settings.directory
+                && certificates.any(|issued| issued.directory == *directory)
+        });
 
         self.account = Some(account);
         self.set_enabled(true, journal);
@@ -95,7 +131,92 @@ impl Acme {
     pub fn set_enabled(&mut self, is_enabled: bool, journal: &mut Journal) {
         if let Some(account) = self.account.clone() {
             self.is_enabled = is_enabled;
-            journal.put(&Record::Account { account, is_enabled });
+            let former = self.former_accounts.clone();
+            journal.put(&Record::Account { account, is_enabled, former });
+        }
+    }
+
+    /// Marks the certificates of the `selected` host, or of all hosts, for revocation.
+    pub fn reissue(
+        &mut self,
+        selected: Option<&str>,
+        journal: &mut Journal,
+    ) -> Result<(), NothingToReissue> {
+        let mut is_found = false;
+        for (name, host) in &mut self.hosts {
+            if selected.is_none_or(|selected| selected == name)
+                && host.certificates().next().is_some()
+            {
+                host.reissue();
+                journal.put(&Record::Host(name.clone(), host.clone()));
+                is_found = true;
+            }
+        }
+
+        if is_found { Ok(()) } else { Err(NothingToReissue(selected.map(str::to_owned))) }
+    }
+
+    /// Chooses among the certificates that each host already has. `is_served` tells whether routers
+    /// may be serving a host's certificate.
+    pub fn select_certificates(
+        &mut self,
+        now: Timestamp,
+        is_served: impl Fn(&str) -> bool,
+        journal: &mut Journal,
+    ) {
+        let account = self.enabled_account().cloned();
+        for (name, host) in &mut self.hosts {
+            let mut has_changed = host.drop_expired(now);
+            if let Some(account) = account.as_ref().filter(|account| account.allows(name)) {
+                has_changed |= host.return_to(&account.settings.directory);
+            }
+            if !is_served(name) {
+                has_changed |= host.withdraw();
+            }
+
+            if has_changed {
+                journal.put(&Record::Host(name.clone(), host.clone()));
+            }
+        }
+    }
+
+    /// Returns the next revocation, even while ACME is off. The selected authority comes first,
+    /// because a former authority may no longer answer.
+    pub fn start_revocation(&mut self, now: Timestamp, journal: &Journal) -> Option<Job> {
+        if self.is_revoking {
+            return None;
+        }
+
+        let kept = self
+            .hosts
+            .iter()
+            .flat_map(|(name, host)| host.kept().iter().map(move |kept| (name, kept)));
+        let due = kept.filter(|(name, kept)| {
+            kept.is_revocation_due(now) && journal.refusal(&host_key(name)).is_none()
+        });
+        let (name, next) =
+            due.min_by_key(|(_, kept)| (kept.failed_at(), kept.directory != self.directory()))?;
+
+        self.is_revoking = true;
+        Some(Job::Revoke {
+            host: name.clone(),
+            account: self.account_at(&next.directory).cloned(),
+            pem: next.certificate.pem.clone(),
+        })
+    }
+
+    pub fn finish_revocation(
+        &mut self,
+        now: Timestamp,
+        name: String,
+        pem: &Pem,
+        error: Option<&str>,
+        journal: &mut Journal,
+    ) {
+        self.is_revoking = false;
+        if let Some(host) = self.hosts.get_mut(&name) {
+            host.finish_revocation(now, pem, error);
+            journal.put(&Record::Host(name, host.clone()));
         }
     }
 
@@ -105,6 +226,7 @@ impl Acme {
             Job::Open { host, .. } | Job::Finish { host, .. } => {
                 self.running.remove(host);
             }
+            Job::Revoke { .. } => self.is_revoking = false,
             Job::Load(_) => {}
         }
     }

@@ -10,12 +10,12 @@ use mezzo_apps_model::certificates::AcmeSettings;
 use mezzo_apps_model::{PathId, Route, Timestamp};
 use mezzo_router_protocol::{CertificateSet, CertificateUpdate};
 
-use crate::acme::Acme;
+use crate::acme::{Acme, Site};
 use crate::copies::Copies;
 use crate::demand::Demand;
 use crate::handovers::Handovers;
 use crate::records::{Journal, Record, host_key};
-use crate::{Account, CopyError, Job, Outcome, SecretCopy, SecretId};
+use crate::{Account, CopyError, Harm, Job, NothingToReissue, Outcome, SecretCopy, SecretId};
 
 /// Maximum time between two reviews. Certificates follow the wall clock, whose jumps no timer
 /// reports.
@@ -45,9 +45,10 @@ impl Certificates {
         self.journal.unreadable.remove(&key);
 
         match serde_json::from_slice(value) {
-            Ok(Record::Account { account, is_enabled }) => {
+            Ok(Record::Account { account, is_enabled, former }) => {
                 self.acme.account = Some(account);
                 self.acme.is_enabled = is_enabled;
+                self.acme.former_accounts = former;
             }
             Ok(Record::Pace(time)) => self.acme.refilled_at = time,
             Ok(Record::Host(name, host)) => {
@@ -107,7 +108,36 @@ impl Certificates {
         self.acme.account.as_ref()
     }
 
-    /// Turns ACME on or changes its settings, and retries the failed orders.
+    /// Returns the current or former account at an authority.
+    pub fn account_at(&self, directory: &str) -> Option<&Account> {
+        self.acme.account_at(directory)
+    }
+
+    /// Checks new settings, or with `None` the end of ACME.
+    ///
+    /// # Errors
+    /// A host with a valid certificate would lose its renewals, or move to another authority.
+    pub fn check_acme_change(
+        &self,
+        new: Option<&AcmeSettings>,
+        now: Timestamp,
+    ) -> Result<(), Harm> {
+        let hosts = BTreeSet::from_iter(self.acme.hosts.keys().chain(self.handovers.active.keys()));
+        let sites = hosts.into_iter().filter_map(|host| self.site(host, now));
+        Harm::check(self.acme_settings(), new, sites)
+    }
+
+    /// Replaces the certificates from ACME of one host or all hosts, and then revokes all their
+    /// predecessors. A certificate that no route needs is revoked without a successor.
+    ///
+    /// # Errors
+    /// No selected host has a certificate from ACME.
+    pub fn reissue(&mut self, host: Option<&str>) -> Result<(), NothingToReissue> {
+        self.reviews = None;
+        self.acme.reissue(host, &mut self.journal)
+    }
+
+    /// Turns ACME on or changes its settings, and retries the failed orders and revocations.
     pub fn enable_acme(&mut self, account: Account) {
         self.acme.enable(account, &mut self.journal);
         self.reviews = None;
@@ -147,6 +177,12 @@ impl Certificates {
             }
             Outcome::OrderFailed { host, kind, message } => {
                 acme.finish_job(host, journal, |host| host.fail(now, kind, &message));
+            }
+            Outcome::Revoked { host, pem } => {
+                acme.finish_revocation(now, host, &pem, None, journal)
+            }
+            Outcome::RevocationFailed { host, pem, message } => {
+                acme.finish_revocation(now, host, &pem, Some(&message), journal);
             }
             Outcome::Loaded { id, copy } => copies.loaded(now, id, copy, journal),
             Outcome::LoadFailed { id, message } => copies.load_failed(now, id, message),
@@ -222,8 +258,20 @@ impl Certificates {
         &self.published
     }
 
+    fn site<'a>(&'a self, host: &'a str, now: Timestamp) -> Option<Site<'a>> {
+        let secret = self.handovers.active.get(host).map(|handover| &handover.secret);
+        let certificate = self.choose(host, secret)?;
+        if certificate.has_expired(now) || !self.demand.may_use_acme(host, self.is_recovering) {
+            return None;
+        }
+
+        let issued = if secret.is_none() { self.acme.issued(host) } else { None };
+        let issuer = issued.map(|issued| issued.directory.as_str());
+        Some(Site { host, expires: certificate.not_after, issuer })
+    }
+
     fn review(&mut self, now: Timestamp) -> Option<Timestamp> {
-        let Self { demand, acme, copies, handovers, journal, jobs, .. } = self;
+        let Self { demand, acme, copies, handovers, journal, jobs, is_recovering, .. } = self;
         journal.retry_refused(now);
 
         let named = demand.all().filter_map(|(_, _, need)| need.secret.as_ref());
@@ -231,6 +279,9 @@ impl Certificates {
             named.chain(handovers.active.values().map(|handover| &handover.secret)).collect();
         copies.prune(now, &secrets, journal);
         copies.load_missing(now, &secrets, jobs);
+
+        acme.select_certificates(now, |host| demand.may_use_acme(host, *is_recovering), journal);
+        jobs.extend(acme.start_revocation(now, journal));
 
         let without_secret = demand.hosts().filter(|(_, need)| need.secret.is_none());
         let wanted = without_secret.map(|(host, need)| (host, &need.tenant)).collect();

@@ -62,6 +62,12 @@ impl Demand {
         strongest(self.by_host.get(host)?)
     }
 
+    /// Returns whether routes may depend on a host's certificate from ACME. During a recovery, the
+    /// routers may have routes that the scheduler lacks.
+    pub fn may_use_acme(&self, host: &str, is_recovering: bool) -> bool {
+        self.of_host(host).map_or(is_recovering, |need| need.secret.is_none())
+    }
+
     /// Returns the need that decides for each host.
     pub fn hosts(&self) -> impl Iterator<Item = (&String, &Need)> {
         self.by_host.iter().filter_map(|(host, apps)| Some((host, strongest(apps)?)))

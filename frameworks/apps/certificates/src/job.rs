@@ -13,6 +13,9 @@ pub enum Job {
     Open { host: String, account: Account },
     /// Takes an order from any of its states to the certificate.
     Finish { host: String, account: Account, order: Order },
+    /// Revokes the first certificate in `pem`. The account may be missing, because release 0.2 kept
+    /// no account at a former authority.
+    Revoke { host: String, account: Option<Account>, pem: Pem },
     /// Reads a secret from the masters.
     Load(SecretId),
 }
@@ -21,7 +24,9 @@ impl Job {
     /// Returns the host whose record must be stored before the job starts.
     pub(crate) fn host(&self) -> Option<&str> {
         match self {
-            Job::Open { host, .. } | Job::Finish { host, .. } => Some(host),
+            Job::Open { host, .. } | Job::Finish { host, .. } | Job::Revoke { host, .. } => {
+                Some(host)
+            }
             Job::Load(_) => None,
         }
     }
@@ -43,6 +48,8 @@ pub enum Outcome {
     Opened { host: String, order: Order },
     Issued { host: String, certificate: Certificate },
     OrderFailed { host: String, kind: FailureKind, message: String },
+    Revoked { host: String, pem: Pem },
+    RevocationFailed { host: String, pem: Pem, message: String },
     Loaded { id: SecretId, copy: SecretCopy },
     LoadFailed { id: SecretId, message: String },
 }

@@ -9,7 +9,7 @@
 //! |---|---|
 //! | `certificates` | the choice of each host's certificate, and its status |
 //! | `demand` | the hosts that routes need certificates for |
-//! | `acme` | the account, the queue of orders, and their backoff |
+//! | `acme` | accounts and changes of their settings, the queue of orders, and revocations |
 //! | `copies` | the accepted versions of secrets |
 //! | `handovers` | hosts on their way from a secret to ACME |
 //! | `certificate` | names and dates of one certificate |
@@ -28,7 +28,7 @@ mod records;
 #[cfg(test)]
 mod tests;
 
-pub use acme::{Account, Obstacle, SettingsError, validate_settings};
+pub use acme::{Account, Harm, NothingToReissue, Obstacle, SettingsError, validate_settings};
 pub use certificate::{Certificate, PEM_BYTES_MAX};
 pub use certificates::Certificates;
 pub use copies::{CopyError, SecretCopy, SecretId};

@@ -21,7 +21,12 @@ const REFUSAL_PAUSE: Duration = Duration::from_mins(5);
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Record {
-    Account { account: Account, is_enabled: bool },
+    Account {
+        account: Account,
+        is_enabled: bool,
+        #[serde(default)]
+        former: Vec<Account>,
+    },
     Pace(Timestamp),
     Host(String, Host),
     Secret(SecretId, SecretCopy),

@@ -1,7 +1,9 @@
 //! Tests of the state machine, with a store and a clock in memory.
 
 mod orders;
+mod reissue;
 mod secrets;
+mod settings;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -111,12 +113,26 @@ impl Leader {
                 (Job::Finish { host, .. }, Some(kind)) => {
                     Outcome::OrderFailed { host, kind, message: "refused".to_owned() }
                 }
+                (Job::Revoke { host, pem, .. }, None) => Outcome::Revoked { host, pem },
+                (Job::Revoke { host, pem, .. }, Some(_)) => {
+                    Outcome::RevocationFailed { host, pem, message: "refused".to_owned() }
+                }
                 (Job::Load(id), _) => Outcome::LoadFailed { id, message: "no secret".to_owned() },
             };
             self.core.handle(self.now, outcome);
             jobs.extend(self.round());
         }
         ordered
+    }
+
+    /// Completes the due order of [`HOST`] with a certificate whose text is `pem`.
+    fn issue(&mut self, pem: &str) {
+        assert!(matches!(self.round()[..], [Job::Open { .. }]));
+        self.core.handle(self.now, Outcome::Opened { host: HOST.to_owned(), order: order() });
+
+        assert!(matches!(self.round()[..], [Job::Finish { .. }]));
+        let certificate = self.certificate(pem);
+        self.core.handle(self.now, Outcome::Issued { host: HOST.to_owned(), certificate });
     }
 
     fn fail_over(&mut self) {
@@ -150,10 +166,12 @@ impl Leader {
 }
 
 #[test]
-fn reads_records_of_first_release() {
+fn reads_records_of_all_releases() {
     let time = r#""2026-12-31T00:00:00.000Z""#;
     let certificate =
         format!(r#"{{"pem":"p","names":["a"],"not_before":{time},"not_after":{time}}}"#);
+    let account = r#"{"credentials":"c",
+        "settings":{"directory":"d","email":"e","domains":["a"],"agreeTos":true}}"#;
 
     let mut core = Certificates::default();
     for record in [
@@ -165,8 +183,17 @@ fn reads_records_of_first_release() {
         r#"{"host":["a",{"issued":{"certificate":CERTIFICATE,"directory":"d","renew_at":TIME},
             "order":{"url":"u","key":"k","challenge":{"token":"t","answer":"a"}},
             "error":"e","failures":1,"failed_at":[TIME]}]}"#,
+        // Since 0.3.
+        r#"{"account":{"is_enabled":true,"account":ACCOUNT,"former":[ACCOUNT]}}"#,
+        r#"{"host":["a",{"failures":0,"failed_at":[],"kept":[
+            {"certificate":CERTIFICATE,"directory":"d","renew_at":TIME,"revocation":"requested"},
+            {"certificate":CERTIFICATE,"directory":"d","renew_at":TIME,
+                "revocation":{"failed":{"time":TIME,"error":"e"}}}]}]}"#,
     ] {
-        let value = record.replace("TIME", time).replace("CERTIFICATE", &certificate);
+        let value = record
+            .replace("TIME", time)
+            .replace("CERTIFICATE", &certificate)
+            .replace("ACCOUNT", account);
         core.restore("key".to_owned(), value.as_bytes());
         assert!(core.unreadable_records().is_empty(), "{record}");
     }

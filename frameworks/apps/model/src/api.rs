@@ -31,8 +31,10 @@
 //! | `GET /claims` | List of [`ClaimStatus`] |
 //! | `DELETE /claims/NAME[?force=true]` | 204; frees a host or TCP port. `force` removes its routes |
 //! | `GET /acme` | [`AcmeSettings`](crate::certificates::AcmeSettings), or `null` while ACME is off |
-//! | `PUT /acme` with those settings | The settings, once the authority has accepted them; retries failed orders |
-//! | `DELETE /acme` | 204; turns ACME off |
+//! | `PUT /acme` with those settings | The settings, once the authority has accepted them; retries failed orders. 422 if a working site could break, unless `?force=true` |
+//! | `DELETE /acme` | 204; turns ACME off. 422 as for `PUT` |
+//! | `POST /acme/reissue` with [`Reissue`](crate::certificates::Reissue) | List of [`PendingRevocation`](crate::certificates::PendingRevocation) for the selected hosts |
+//! | `GET /acme/reissue` | That list for all hosts |
 //! | `GET /certificates` | List of [`CertificateStatus`](crate::certificates::CertificateStatus) |
 //! | `POST /certificates?role=ROLE&secret=NAME[&dryRun=true]` | 204; routes get the secret's latest version |
 //! | `GET /routes` | [`Overview`](crate::routing::Overview) |

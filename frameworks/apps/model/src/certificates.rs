@@ -22,6 +22,22 @@ pub struct AcmeSettings {
     pub directory_ca: Option<String>,
 }
 
+/// The request to replace and revoke certificates from ACME.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Reissue {
+    /// `None` selects all hosts, including those of removed routes.
+    pub host: Option<String>,
+}
+
+/// A host with a certificate that a [`Reissue`] has not revoked yet.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PendingRevocation {
+    pub host: String,
+    /// The cause of a delay, and the remedy.
+    pub problem: Option<String>,
+}
+
 /// The certificate of a host that has a route with TLS.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]

@@ -3,6 +3,7 @@
 use axum::response::IntoResponse;
 use http::StatusCode;
 use mezzo_apps_certificates::validate_settings;
+use mezzo_apps_model::certificates::{AcmeSettings, Reissue};
 use mezzo_authorization::Action;
 
 use super::certificates::check_storage;
@@ -26,13 +27,17 @@ pub(super) fn enable(state: &mut State, call: &mut Call) -> Reply {
     check_storage(state)?;
 
     let Some(account) = call.account.take() else {
-        let settings = serde_json::from_value(call.take_body()?)?;
+        let settings: AcmeSettings = serde_json::from_value(call.take_body()?)?;
         validate_settings(&settings)?;
-        let former = state.certificates.account().cloned();
+        check_change(state, call, Some(&settings))?;
+        let former = state.certificates.account_at(&settings.directory).cloned();
         return Err(ApiError::AccountNeeded(Box::new(Registration { settings, former })));
     };
 
+    // A host may have received its certificate during the registration.
     let settings = &account.settings;
+    check_change(state, call, Some(settings))?;
+
     let principal = call.caller.name();
     tracing::info!(
         principal,
@@ -47,8 +52,29 @@ pub(super) fn enable(state: &mut State, call: &mut Call) -> Reply {
 pub(super) fn disable(state: &mut State, call: &mut Call) -> Reply {
     call.caller.check_all(Action::ManageApps)?;
     check_storage(state)?;
+    check_change(state, call, None)?;
     state.certificates.disable_acme();
     Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+pub(super) fn reissue(state: &mut State, call: &mut Call) -> Reply {
+    call.caller.check_all(Action::ManageApps)?;
+    check_storage(state)?;
+
+    let Reissue { host } = serde_json::from_value(call.take_body()?)?;
+    state.certificates.reissue(host.as_deref())?;
+    tracing::info!(principal = call.caller.name(), host, "reissuing certificates");
+
+    let mut pending = state.certificates.pending_revocations(state.now().into());
+    if let Some(host) = host {
+        pending.retain(|revocation| revocation.host == host);
+    }
+    Ok(response::json(&pending))
+}
+
+pub(super) fn pending_revocations(state: &State, call: &Call) -> Reply {
+    call.caller.check_all(Action::ManageApps)?;
+    Ok(response::json(&state.certificates.pending_revocations(state.now().into())))
 }
 
 pub(super) fn challenge(state: &State, call: &Call) -> Reply {
@@ -56,4 +82,11 @@ pub(super) fn challenge(state: &State, call: &Call) -> Reply {
     let host = call.parameter("host").unwrap_or_default();
     let answer = state.certificates.published().answer(&host, call.item());
     Ok(answer.map(str::to_owned).ok_or(StatusCode::NOT_FOUND).into_response())
+}
+
+fn check_change(state: &State, call: &Call, new: Option<&AcmeSettings>) -> Result<(), ApiError> {
+    if !call.flag("force") {
+        state.certificates.check_acme_change(new, state.now().into())?;
+    }
+    Ok(())
 }

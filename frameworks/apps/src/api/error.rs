@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use http::header::ALLOW;
-use mezzo_apps_certificates::{Obstacle, SecretId, SettingsError};
+use mezzo_apps_certificates::{Harm, NothingToReissue, Obstacle, SecretId, SettingsError};
 use mezzo_apps_core::{DomainError, Error, SecretQuery};
 use mezzo_apps_model::{Detail, Invalid, PathId, TimestampError};
 use mezzo_authorization::AccessDenied;
@@ -88,6 +88,10 @@ pub(crate) enum ApiError {
     AccountNeeded(Box<Registration>),
     #[error(transparent)]
     AcmeSettings(#[from] SettingsError),
+    #[error(transparent)]
+    AcmeHarm(#[from] Harm),
+    #[error(transparent)]
+    Reissue(#[from] NothingToReissue),
     #[error("could not change the ACME settings: {}", chain(.0))]
     Acme(#[from] Box<AcmeError>),
     #[error(transparent)]
@@ -131,6 +135,8 @@ impl ApiError {
             Self::Certificate { .. }
             | Self::UnusedCertificate
             | Self::AcmeSettings(_)
+            | Self::AcmeHarm(_)
+            | Self::Reissue(_)
             | Self::Acme(_) => StatusCode::UNPROCESSABLE_ENTITY,
             Self::Dispatch(error) => error.status(),
         }

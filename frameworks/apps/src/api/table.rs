@@ -118,6 +118,8 @@ const ENDPOINTS: &[(&str, &str, Handler)] = &[
     ("GET", "/mezzo/v1/acme", Read(acme::show)),
     ("PUT", "/mezzo/v1/acme", Write(acme::enable)),
     ("DELETE", "/mezzo/v1/acme", Write(acme::disable)),
+    ("GET", "/mezzo/v1/acme/reissue", Read(acme::pending_revocations)),
+    ("POST", "/mezzo/v1/acme/reissue", Write(acme::reissue)),
     ("GET", "/mezzo/v1/router/challenges/ITEM", Read(acme::challenge)),
     ("GET", "/mezzo/v1/certificates", Handler::Routed(certificates::list)),
     ("POST", "/mezzo/v1/certificates", Write(certificates::reload)),

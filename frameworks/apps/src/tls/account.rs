@@ -20,6 +20,7 @@ const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(20);
 #[derive(Debug)]
 pub(crate) struct Registration {
     pub(crate) settings: AcmeSettings,
+    /// The stored account at the same directory.
     pub(crate) former: Option<Account>,
 }
 
@@ -51,9 +52,7 @@ impl Registration {
         let contact = &[address.as_str()];
 
         // Keep the former account, unless the directory no longer accepts it.
-        if let Some(former) =
-            former.filter(|former| former.settings.directory == settings.directory)
-        {
+        if let Some(former) = former {
             let account = Account { settings: settings.clone(), ..former };
             let updated = log_in(&account).await?.update_contacts(contact).await;
             match updated {

@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
-use super::{load_secret, order};
+use super::{load_secret, order, revocation};
 
 /// Interval of the checks whether the masters can store records again.
 const CHECK_INTERVAL: Duration = Duration::from_secs(15);
@@ -155,6 +155,7 @@ async fn run(job: Job, master: &Master) -> Outcome {
     match job {
         Job::Open { host, account } => order::open(host, &account).await,
         Job::Finish { host, account, order } => order::finish(host, &account, &order).await,
+        Job::Revoke { host, account, pem } => revocation::revoke(host, account.as_ref(), pem).await,
         Job::Load(id) => match load_secret(master, &id).await {
             Ok(copy) => Outcome::Loaded { id, copy },
             Err(error) => Outcome::LoadFailed { id, message: chain(&error).to_string() },

@@ -66,6 +66,12 @@ pub(crate) enum AcmeError {
     NoChallenge,
     #[error("the order has expired or was cancelled")]
     InvalidOrder,
+    #[error(
+        "the scheduler no longer has its account at this authority; ask the authority to revoke the certificate"
+    )]
+    NoAccount,
+    #[error("could not parse the stored certificate")]
+    StoredCertificate,
     #[error("could not create the certificate request")]
     Key(#[from] rcgen::Error),
     #[error("the issued certificate is unusable")]

@@ -39,7 +39,9 @@ pub(super) async fn finish(host: String, account: &Account, order: &Order) -> Ou
     }
 }
 
-async fn in_time<T>(job: impl Future<Output = Result<T, AcmeError>>) -> Result<T, AcmeError> {
+pub(super) async fn in_time<T>(
+    job: impl Future<Output = Result<T, AcmeError>>,
+) -> Result<T, AcmeError> {
     timeout(JOB_TIMEOUT, job).await.unwrap_or(Err(AcmeError::Timeout(JOB_TIMEOUT)))
 }
 

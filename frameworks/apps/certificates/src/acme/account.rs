@@ -19,10 +19,14 @@ pub struct Account {
 
 impl Account {
     pub(super) fn allows(&self, host: &str) -> bool {
-        let mut prefixes =
-            self.settings.domains.iter().filter_map(|domain| host.strip_suffix(domain));
-        prefixes.any(|prefix| prefix.is_empty() || prefix.ends_with('.'))
+        allows(&self.settings, host)
     }
+}
+
+/// Returns whether a host is within the domains of the settings.
+pub(super) fn allows(settings: &AcmeSettings, host: &str) -> bool {
+    let mut prefixes = settings.domains.iter().filter_map(|domain| host.strip_suffix(domain));
+    prefixes.any(|prefix| prefix.is_empty() || prefix.ends_with('.'))
 }
 
 impl fmt::Debug for Account {

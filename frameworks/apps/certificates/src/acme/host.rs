@@ -1,10 +1,12 @@
-//! The stored certificate, order and backoff of one host.
+//! The stored certificates, order and backoff of one host.
 
 use std::time::Duration;
 
 use mezzo_apps_model::Timestamp;
+use mezzo_router_protocol::Pem;
 use serde::{Deserialize, Serialize};
 
+use super::issued::{Issued, Revocation};
 use crate::{Certificate, FailureKind, Order};
 
 /// Delays after consecutive failures. The last delay repeats.
@@ -22,18 +24,17 @@ const DELAY_MAX: Duration = Duration::from_hours(3);
 const HOURLY_FAILURES_MAX: usize = 4;
 /// Maximum length of a stored error. It may quote the response of any web server.
 const ERROR_CHARS_MAX: usize = 500;
-
-#[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct Issued {
-    pub certificate: Certificate,
-    /// The directory of the authority that has issued the certificate.
-    directory: String,
-    renew_at: Timestamp,
-}
+/// Maximum number of kept certificates. Renewals need one place, and each further authority two.
+const KEPT_MAX: usize = 16;
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Host {
+    /// The certificate that the host's routes serve.
     pub issued: Option<Issued>,
+    /// The replaced certificates that are still valid, oldest first. They save an order after a
+    /// return to their authority, and a reissue must revoke them.
+    #[serde(default)]
+    kept: Vec<Issued>,
     pub order: Option<Order>,
     /// The reason for the last failure, until an order succeeds.
     pub error: Option<String>,
@@ -44,10 +45,10 @@ pub(crate) struct Host {
 }
 
 impl Host {
-    /// Returns the time of the next job. A certificate of another authority, such as a test
-    /// service, is replaced at once.
+    /// Returns the time of the next job. A certificate of another authority, or a certificate to
+    /// revoke, is replaced at once.
     pub fn due(&self, directory: &str) -> Timestamp {
-        let current = self.issued.as_ref().filter(|issued| issued.directory == directory);
+        let current = self.issued.as_ref().filter(|issued| issued.is_current(directory));
         let mut due = current.map(|issued| issued.renew_at).unwrap_or_default();
         if let Some(last) = self.failed_at.last()
             && let Some(delay) = DELAYS.iter().take(self.failures).max()
@@ -63,18 +64,17 @@ impl Host {
     /// Returns the time until which the record saves an order or enforces a delay, if its route
     /// returns.
     pub fn useful_until(&self) -> Timestamp {
-        let expiry = self.issued.as_ref().map(|issued| issued.certificate.not_after);
+        let expiry = self.certificates().map(|issued| issued.certificate.not_after).max();
         expiry.max(self.failed_at.last().map(|last| last.plus(DELAY_MAX))).unwrap_or_default()
     }
 
     pub fn succeed(&mut self, now: Timestamp, certificate: Certificate, directory: String) {
         let renew_at = certificate.renewal_time(now);
-        *self =
-            Host { issued: Some(Issued { certificate, directory, renew_at }), ..Host::default() };
+        self.replace(Some(Issued { certificate, directory, renew_at, revocation: None }));
     }
 
     pub fn fail(&mut self, now: Timestamp, kind: FailureKind, message: &str) {
-        self.error = Some(message.chars().take(ERROR_CHARS_MAX).collect());
+        self.error = Some(shorten(message));
         self.failures = DELAYS.len().min(self.failures + 1);
         self.failed_at.push(now);
         if self.failed_at.len() > HOURLY_FAILURES_MAX {
@@ -87,8 +87,12 @@ impl Host {
         }
     }
 
+    /// Makes the failed order and the failed revocations due.
     pub fn reset_delay(&mut self) {
         self.failures = 0;
+        for kept in self.kept.iter_mut().filter(|kept| kept.revocation.is_some()) {
+            kept.revocation = Some(Revocation::Requested);
+        }
     }
 
     /// Keeps a clock that has jumped back from extending the delay.
@@ -99,7 +103,82 @@ impl Host {
     }
 
     /// Drops the order and the failures, which belong to an account.
-    pub fn leave_account(&mut self) {
-        *self = Host { issued: self.issued.take(), ..Host::default() };
+    pub fn forget_attempts(&mut self) {
+        let Host { issued, kept, .. } = std::mem::take(self);
+        *self = Host { issued, kept, ..Host::default() };
     }
+
+    pub fn certificates(&self) -> impl Iterator<Item = &Issued> {
+        self.issued.iter().chain(&self.kept)
+    }
+
+    /// Returns the certificates that no route serves.
+    pub fn kept(&self) -> &[Issued] {
+        &self.kept
+    }
+
+    /// Drops the kept certificates that have expired, and returns whether there were any.
+    pub fn drop_expired(&mut self, now: Timestamp) -> bool {
+        self.kept.extract_if(.., |kept| kept.certificate.has_expired(now)).count() > 0
+    }
+
+    /// Serves a kept certificate of `directory` if that saves an order. Returns whether it does.
+    pub fn return_to(&mut self, directory: &str) -> bool {
+        if self.issued.as_ref().is_some_and(|issued| issued.is_current(directory)) {
+            return false;
+        }
+        let Some(index) = self.kept.iter().rposition(|kept| kept.is_current(directory)) else {
+            return false;
+        };
+
+        let kept = self.kept.remove(index);
+        self.replace(Some(kept));
+        true
+    }
+
+    /// Marks all certificates for revocation. An open order continues, because no router has seen
+    /// its key.
+    pub fn reissue(&mut self) {
+        for issued in self.issued.iter_mut().chain(&mut self.kept) {
+            issued.revocation = Some(Revocation::Requested);
+        }
+        self.reset_delay();
+    }
+
+    pub fn awaits_revocation(&self) -> bool {
+        self.certificates().any(|issued| issued.revocation.is_some())
+    }
+
+    /// Lets the revocation start without a successor, for a host that no route needs. Returns
+    /// whether a revocation was waiting.
+    pub fn withdraw(&mut self) -> bool {
+        let is_waiting = self.issued.as_ref().is_some_and(|issued| issued.revocation.is_some());
+        if is_waiting {
+            self.replace(None);
+        }
+        is_waiting
+    }
+
+    pub fn finish_revocation(&mut self, time: Timestamp, pem: &Pem, error: Option<&str>) {
+        let Some(index) = self.kept.iter().position(|kept| kept.certificate.pem == *pem) else {
+            return;
+        };
+        if let Some(error) = error.map(shorten) {
+            self.kept[index].revocation = Some(Revocation::Failed { time, error });
+        } else {
+            self.kept.remove(index);
+        }
+    }
+
+    fn replace(&mut self, successor: Option<Issued>) {
+        self.kept.extend(std::mem::replace(&mut self.issued, successor));
+        if self.kept.len() > KEPT_MAX {
+            self.kept.remove(0);
+        }
+        self.forget_attempts();
+    }
+}
+
+fn shorten(error: &str) -> String {
+    error.chars().take(ERROR_CHARS_MAX).collect()
 }

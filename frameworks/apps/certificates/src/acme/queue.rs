@@ -97,7 +97,10 @@ impl Acme {
     fn prune(&mut self, now: Timestamp, wanted: &Wanted<'_>, journal: &mut Journal) {
         let mut unused = Vec::new();
         for (name, host) in &self.hosts {
-            if !wanted.contains_key(name) && !self.running.contains_key(name) {
+            if !wanted.contains_key(name)
+                && !self.running.contains_key(name)
+                && !host.awaits_revocation()
+            {
                 unused.push((host.useful_until(), name.clone()));
             }
         }

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 
 use mezzo_apps_model::api::{SecretUse, SecretUseKind};
-use mezzo_apps_model::certificates::{CertificateState, CertificateStatus};
+use mezzo_apps_model::certificates::{CertificateState, CertificateStatus, PendingRevocation};
 use mezzo_apps_model::{PathId, Timestamp, role_flag};
 use mezzo_types::SecretName;
 
 use super::Certificates;
+use crate::acme::Issued;
 use crate::demand::Need;
 use crate::records::{handover_key, host_key, secret_key};
 use crate::{Obstacle, SecretId};
@@ -38,6 +39,7 @@ impl Certificates {
         };
 
         let has_problem = state > CertificateState::Pending;
+        let problem = failure.or_else(|| has_problem.then(|| renewal_advice(need.secret.as_ref())));
         Some(CertificateStatus {
             host: host.to_owned(),
             state,
@@ -46,7 +48,7 @@ impl Certificates {
                 None => id.reference.clone(),
             }),
             expires: certificate.map(|certificate| certificate.not_after),
-            problem: failure.or_else(|| has_problem.then(|| renewal_advice(need.secret.as_ref()))),
+            problem: problem.or_else(|| self.revocation_failure(host)),
         })
     }
 
@@ -59,6 +61,25 @@ impl Certificates {
         let visible = self.demand.all().filter(|(app, ..)| is_visible(app));
         let hosts = BTreeSet::from_iter(visible.map(|(_, host, _)| host));
         hosts.into_iter().filter_map(|host| self.status(host, now)).collect()
+    }
+
+    /// Returns the hosts whose reissue has not ended, including those of removed routes.
+    pub fn pending_revocations(&self, now: Timestamp) -> Vec<PendingRevocation> {
+        let mut pending = Vec::new();
+        for (name, _) in self.acme.hosts.iter().filter(|(_, host)| host.awaits_revocation()) {
+            let problem = match self.demand.of_host(name) {
+                Some(need) if need.secret.is_none() => {
+                    self.storage_failure(name, need).or_else(|| self.acme_failure(name, now))
+                }
+                None if self.is_recovering => Some(
+                    "a held app may still serve the certificate; adopt the held apps".to_owned(),
+                ),
+                _ => None,
+            };
+            let problem = problem.or_else(|| self.revocation_failure(name));
+            pending.push(PendingRevocation { host: name.clone(), problem });
+        }
+        pending
     }
 
     /// Returns the reason why ACME would give a host no certificate.
@@ -95,6 +116,10 @@ impl Certificates {
             uses.insert(SecretUse { name, app: Some(app.clone()), version, kind });
         }
         uses
+    }
+
+    fn revocation_failure(&self, host: &str) -> Option<String> {
+        self.acme.hosts.get(host)?.kept().iter().find_map(Issued::revocation_failure)
     }
 
     fn storage_failure(&self, host: &str, need: &Need) -> Option<String> {
