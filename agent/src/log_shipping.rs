@@ -17,6 +17,7 @@
 //! | `follower` | Decides when to measure and read an output file |
 //! | `output_file` | Opens and reads an output file safely |
 //! | `syslog` | Turns output into messages |
+//! | `throttle` | Limits the rate of each role |
 //! | `sender` | Writes the messages, and reconnects |
 //! | `window` | Decides which messages to repeat after a broken connection |
 
@@ -28,6 +29,7 @@ mod sender;
 mod sink;
 mod stream;
 mod syslog;
+mod throttle;
 mod window;
 
 use std::collections::BTreeMap;
@@ -52,6 +54,7 @@ use self::sender::Sender;
 use self::sink::Sink;
 pub use self::sink::SinkError;
 use self::stream::{Stream, Totals};
+use self::throttle::Throttle;
 use crate::flags::Flags;
 use crate::view::View;
 
@@ -98,7 +101,8 @@ impl LogShipper {
         let records = Records::new(store.clone());
         let (sender, chunks) = Sender::new(sink, records.clone(), metrics);
         let locks = containers.sandboxes().locks();
-        let followers = Followers::new(hostname, records.clone(), locks, chunks)
+        let throttle = Throttle::new(flags.log_sink.log_sink_rate, metrics);
+        let followers = Followers::new(hostname, records.clone(), locks, throttle, chunks)
             .map_err(LogShippingError::Inotify)?;
         let mut shipper = LogShipper {
             containers: containers.clone(),

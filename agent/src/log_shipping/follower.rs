@@ -16,7 +16,7 @@ use mezzo_limits::Budget;
 use mezzo_permits::{NestedPermit, NestedPermits};
 use mezzo_types::{Backoff, Pauses, top_level_role};
 use parking_lot::Mutex;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
@@ -25,10 +25,11 @@ use super::records::Records;
 use super::sender::Chunk;
 use super::stream::{Progress, Stream};
 use super::syslog::Header;
+use super::throttle::Throttle;
 
 /// Number of files of one top-level role that are read, or measured, at the same time. A task can
 /// block such a thread.
-const TURNS_PER_ROLE: usize = 2;
+pub(super) const TURNS_PER_ROLE: usize = 2;
 /// The same limit for all roles of a principal.
 const TURNS_PER_PRINCIPAL: usize = 16;
 /// Number of files of ended containers that may wait for the sink. Each takes a few KiB of memory.
@@ -49,6 +50,7 @@ pub(super) struct Followers {
     records: Records,
     locks: LogLocks,
     changes: Changes,
+    throttle: Arc<Throttle>,
     chunks: mpsc::Sender<Chunk>,
     measuring: Turns,
     /// Held until the chunk is written. This limits the chunks in memory, and gives roles equal
@@ -64,6 +66,7 @@ impl Followers {
         hostname: &str,
         records: Records,
         locks: LogLocks,
+        throttle: Arc<Throttle>,
         chunks: mpsc::Sender<Chunk>,
     ) -> io::Result<Followers> {
         Ok(Followers {
@@ -71,6 +74,7 @@ impl Followers {
             records,
             locks,
             changes: Changes::start()?,
+            throttle,
             chunks,
             measuring: Turns::new(TURNS_PER_PRINCIPAL, TURNS_PER_ROLE),
             reading: Turns::new(TURNS_PER_PRINCIPAL, TURNS_PER_ROLE),
@@ -116,7 +120,8 @@ impl Followers {
             if current != TaskStage::Launching {
                 let measure =
                     move |this: &Self, stream: &Arc<Stream>| this.measure(stream, has_ended);
-                writes = self.in_turn(&self.measuring, stream, measure).await.0.or(writes);
+                let turn = || take_turn(&self.measuring, stream);
+                writes = self.in_turn(turn, stream, measure).await.0.or(writes);
                 if has_ended {
                     return;
                 }
@@ -154,13 +159,21 @@ impl Followers {
 
             if progress.lag_bytes() > 0 {
                 let read = move |this: &Self, stream: &Arc<Stream>| this.read(stream, progress);
-                let ((chunk, done), _turn) = self.in_turn(&self.reading, stream, read).await;
+                let turn = || self.turn_to_read(stream);
+                let ((chunk, done), _turn) = self.in_turn(turn, stream, read).await;
                 if chunk.range.end > chunk.requested && self.chunks.send(chunk).await.is_ok() {
                     let _ = done.await;
                 }
             }
             stream.changed_from(progress).await;
         }
+    }
+
+    /// Waits for the role's rate first. A throttled role must hold none of its principal's turns,
+    /// which the apps of all roles share.
+    async fn turn_to_read(&self, stream: &Stream) -> (OwnedSemaphorePermit, NestedPermit) {
+        let admission = self.throttle.admit(&stream.record.role).await;
+        (admission, take_turn(&self.reading, stream).await)
     }
 
     /// Reads the next chunk. The returned channel closes when the chunk is dropped. Blocks.
@@ -177,6 +190,7 @@ impl Followers {
         let is_last = progress.is_complete && start + output.len() as u64 >= progress.end;
         let header = Header::new(Timestamp::now(), &self.hostname, &stream.record);
         let (messages, used) = header.encode(start, &output, is_last);
+        self.throttle.charge(&stream.record.role, messages.len());
 
         let mut range = start..start + used;
         if progress.is_complete && range.end <= progress.sent {
@@ -194,17 +208,16 @@ impl Followers {
 
     /// Waits for the stream's turn, and runs `work` on a blocking thread. Retries until `work`
     /// succeeds.
-    async fn in_turn<T: Send + 'static>(
+    async fn in_turn<T: Send + 'static, Turn: Future<Output: Send + 'static>>(
         self: &Arc<Self>,
-        turns: &Turns,
+        next_turn: impl Fn() -> Turn,
         stream: &Arc<Stream>,
         work: impl FnOnce(&Self, &Arc<Stream>) -> io::Result<T> + Copy + Send + 'static,
-    ) -> (T, NestedPermit) {
+    ) -> (T, Turn::Output) {
         let record = &stream.record;
         let mut backoff = Backoff::without_jitter(RETRY_PAUSES);
         loop {
-            let role = top_level_role(&record.role).to_owned();
-            let turn = turns.acquire(record.principal.clone(), role).await;
+            let turn = next_turn().await;
 
             let this = Arc::clone(self);
             let stream = Arc::clone(stream);
@@ -218,6 +231,11 @@ impl Followers {
             sleep(backoff.next_delay()).await;
         }
     }
+}
+
+async fn take_turn(turns: &Turns, stream: &Stream) -> NestedPermit {
+    let role = top_level_role(&stream.record.role).to_owned();
+    turns.acquire(stream.record.principal.clone(), role).await
 }
 
 async fn next_write(writes: &mut Option<FileSubscription>) {

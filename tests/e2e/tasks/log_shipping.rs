@@ -114,3 +114,24 @@ fn quiet_task_overtakes_backlog_of_flood() -> Result<()> {
     })?;
     until_metric(&mut cluster, "lag_bytes", |bytes| bytes > 10e6)
 }
+
+#[test]
+fn empty_lines_use_up_only_the_rate_of_their_own_role() -> Result<()> {
+    let mut rsyslog = Rsyslog::prepare()?;
+    rsyslog.start()?;
+    let mut cluster = start_cluster(&[TCP, "--log-sink-rate=1KB"])?;
+
+    // The output fits into the burst, but its messages need over half an hour.
+    run(&cluster, &["--name=flood", "--role=shop/web"], "yes '' | head -c 9000")?;
+    until_metric(&mut cluster, "throttled_chunks", |chunks| chunks > 0.0)?;
+
+    run(&cluster, &["--name=quiet", "--role=bank"], "echo hello")?;
+    cluster.wait("the other role's line", |_| {
+        (rsyslog.lines("quiet", "stdout") == ["hello"]).then_some(())
+    })?;
+    assert!(rsyslog.lines("flood", "stdout").len() < 2000);
+
+    let metrics = http_get(cluster.agent_address(), "/metrics")?;
+    assert!(metrics.contains(r#"mezzo_log_sink_throttled{role="shop"} 1"#), "{metrics}");
+    Ok(())
+}
