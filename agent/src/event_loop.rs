@@ -376,6 +376,7 @@ impl EventLoop {
             ContainerEvent::Pulling { .. }
             | ContainerEvent::Pulled { .. }
             | ContainerEvent::Reported { .. }
+            | ContainerEvent::ExitDelayed { .. }
             | ContainerEvent::Attached { .. }
             | ContainerEvent::Labelled { .. }
             | ContainerEvent::UpdateRefused { .. }

@@ -16,6 +16,7 @@ use crate::{CheckKind, CheckOutcome, CommandExit, Limitation};
 /// 2. `Started` or `LaunchFailed`.
 /// 3. `StopRequested`, `Limited` or both, if the container exceeded a limit.
 /// 4. `Reported`, if the command left a termination message; then `Exited`, if the command started.
+///    Each slow step before `Exited` causes an `ExitDelayed`.
 /// 5. `Destroyed`, in response to each destroy request.
 ///
 /// A container is destroyed only on request, even after an exit, a failed launch or an exceeded
@@ -58,6 +59,9 @@ pub enum ContainerEvent {
     Checked { container: ContainerId, kind: CheckKind, outcome: CheckOutcome },
     /// The termination message of a task in a pod, for the `data` of its last status update.
     Reported { container: ContainerId, data: Vec<u8> },
+    /// The command has ended or has received SIGKILL, but `Exited` must wait for a slow step, such
+    /// as an unmount. `message` names that step for the framework.
+    ExitDelayed { container: ContainerId, exit: CommandExit, message: String },
     /// The command ended. Its child processes may still be running.
     Exited { container: ContainerId, exit: CommandExit },
     /// The container's processes and cgroups are gone. Its sandbox and the file with its command's
@@ -81,6 +85,7 @@ impl ContainerEvent {
             | Self::StopRequested { container, .. }
             | Self::Limited { container, .. }
             | Self::Checked { container, .. }
+            | Self::ExitDelayed { container, .. }
             | Self::Exited { container, .. }
             | Self::Destroyed { container, .. } => container,
         }

@@ -159,11 +159,17 @@ impl Fixture {
         (self, observed)
     }
 
+    /// Skips `ExitDelayed`, which depends on the machine's load.
     async fn next_event(&mut self) -> ContainerEvent {
-        tokio::time::timeout(WAIT_TIMEOUT, self.events.recv())
-            .await
-            .expect("an event in time")
-            .expect("the containerizer should be running")
+        loop {
+            let event = tokio::time::timeout(WAIT_TIMEOUT, self.events.recv())
+                .await
+                .expect("an event in time")
+                .expect("the containerizer should be running");
+            if !matches!(event, ContainerEvent::ExitDelayed { .. }) {
+                return event;
+            }
+        }
     }
 
     async fn expect_started(&mut self) -> (i32, u64) {

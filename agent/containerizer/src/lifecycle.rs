@@ -3,6 +3,7 @@
 //! This file has the main loop and the running state. `launching` and `ending` have the states
 //! before and after it.
 
+mod cleanup;
 mod destroy;
 mod ending;
 mod launching;

@@ -51,7 +51,7 @@ use parking_lot::Mutex;
 pub(crate) use self::disks::additional_roots;
 pub use self::disks::{DiskError, check_disks, check_volumes};
 pub(crate) use self::external::ExternalVolumes;
-pub use self::external::{VolumeDrivers, VolumeDriversError};
+pub use self::external::{MountedVolume, VolumeDrivers, VolumeDriversError};
 pub use self::host_paths::{AllowedHostPaths, AllowedHostPathsError};
 pub(crate) use self::host_paths::{HostPath, HostPathError};
 pub(crate) use self::link::{LinkError, PersistentVolume, claim, link, list, put_link};

@@ -143,6 +143,9 @@ impl Core {
             ContainerEvent::Reported { container, data } => {
                 self.containers.set_report(&container, data);
             }
+            ContainerEvent::ExitDelayed { container, exit, message } => {
+                self.container_exit_delayed(now, &container, exit, &message);
+            }
             ContainerEvent::Exited { container, exit } => {
                 self.container_exited(now, &container, exit);
             }
@@ -234,6 +237,25 @@ impl Core {
     pub(crate) fn recover_limitation(&mut self, id: &ContainerId, observed: Option<Limitation>) {
         if let Some(limitation) = observed.or_else(|| self.containers.limitation(id).cloned()) {
             self.container_limited(id, limitation);
+        }
+    }
+
+    fn container_exit_delayed(
+        &mut self,
+        now: Now,
+        id: &ContainerId,
+        exit: CommandExit,
+        message: &str,
+    ) {
+        match self.live_owner(id) {
+            Some(ContainerOwner::Task(key)) => self.task_end_delayed(now, &key, exit, message),
+            Some(ContainerOwner::Executor(key)) => {
+                // The exit status of an executor says nothing about its tasks.
+                for task in self.executors.task_keys(&key) {
+                    self.task_end_delayed(now, &task, CommandExit::Unknown, message);
+                }
+            }
+            None => {}
         }
     }
 

@@ -2,6 +2,7 @@
 //! and the links to the master, and formats each effect as one line of text.
 
 mod checks;
+mod delayed_exits;
 mod disk_space;
 mod drains;
 mod endings;

@@ -148,6 +148,9 @@ impl World {
         });
         self.dial_later(number);
         self.settle_agent(number, process);
+        for id in observed.keys() {
+            self.report_slow_cleanup(number, id);
+        }
     }
 
     /// Kills the agent process. Its containers keep running.
@@ -631,6 +634,32 @@ impl World {
         self.note(format_args!("host {number}: {} ended, {exit:?}", short_id(id)));
         let success = exit == CommandExit::Status(0);
         self.monitor.observe(&Fact::CommandEnded { agent: number, container: id, success });
+
+        let rng = &mut self.agents[number].rng;
+        if self.settling || !rng.chance(10) {
+            return self.finish_cleanup(number, id);
+        }
+
+        let end_ns = self.now_ns + rng.skewed(MS, 5_000 * MS);
+        self.queue.push(end_ns, SimEvent::CleanupEnds { agent: number, container: id.clone() });
+        self.report_slow_cleanup(number, id);
+    }
+
+    fn report_slow_cleanup(&mut self, number: usize, id: &ContainerId) {
+        let host = &self.agents[number].host;
+        let Some(exit) = host.delayed_exit(id) else { return };
+        if host.containers[id].exceeded_memory_limit {
+            let event = ContainerEvent::Limited { container: id.clone(), limitation: limitation() };
+            self.agent_input(number, Input::Container(event));
+        }
+
+        let message = "simulated slow cleanup".to_owned();
+        let event = ContainerEvent::ExitDelayed { container: id.clone(), exit, message };
+        self.agent_input(number, Input::Container(event));
+    }
+
+    pub(crate) fn finish_cleanup(&mut self, number: usize, id: &ContainerId) {
+        let Some(exit) = self.agents[number].host.finish_cleanup(id) else { return };
         self.agent_input(
             number,
             Input::Container(ContainerEvent::Exited { container: id.clone(), exit }),
@@ -643,6 +672,7 @@ impl World {
         }
 
         self.command_ends(number, id, CommandExit::Status(9));
+        self.finish_cleanup(number, id);
         let containers = &mut self.agents[number].host.containers;
         if let Some(container) = containers.get_mut(id) {
             container.destroyed = true;

@@ -52,6 +52,8 @@ pub(crate) enum Command {
     /// The command never started and never will.
     NeverStarted,
     Running,
+    /// The command has ended, but the report of its exit waits for the cleanup.
+    CleaningUp(CommandExit),
     Ended(CommandExit),
 }
 
@@ -104,15 +106,30 @@ impl Host {
         Some(container.pid)
     }
 
-    /// Ends a command. Returns false if it was not running.
+    /// Ends a command, and begins its cleanup. Returns false if it was not running.
     pub(crate) fn end(&mut self, id: &ContainerId, exit: CommandExit) -> bool {
         match self.containers.get_mut(id) {
             Some(container) if container.is_running() => {
-                container.command = Command::Ended(exit);
+                container.command = Command::CleaningUp(exit);
                 true
             }
             _ => false,
         }
+    }
+
+    /// Returns the exit of a command whose cleanup is in progress.
+    pub(crate) fn delayed_exit(&self, id: &ContainerId) -> Option<CommandExit> {
+        match self.containers.get(id)?.command {
+            Command::CleaningUp(exit) => Some(exit),
+            _ => None,
+        }
+    }
+
+    /// Ends the cleanup of a command, and returns its exit.
+    pub(crate) fn finish_cleanup(&mut self, id: &ContainerId) -> Option<CommandExit> {
+        let exit = self.delayed_exit(id)?;
+        self.containers.get_mut(id)?.command = Command::Ended(exit);
+        Some(exit)
     }
 
     pub(crate) fn start_time(pid: i32) -> u64 {
@@ -136,6 +153,7 @@ impl Host {
                     start_time_ticks: Host::start_time(container.pid),
                     limitation,
                 },
+                Command::CleaningUp(_) => ObservedState::Launching,
                 Command::Ended(exit) => ObservedState::Ended { exit, limitation },
             };
             observed.insert(id.clone(), state);

@@ -120,6 +120,10 @@ pub(crate) enum SimEvent {
         container: ContainerId,
         status: i32,
     },
+    CleanupEnds {
+        agent: usize,
+        container: ContainerId,
+    },
     ResizeEnds {
         agent: usize,
         starts: u64,
@@ -315,6 +319,7 @@ impl World {
                     self.command_ends(agent, &container, CommandExit::Status(status));
                 }
             }
+            SimEvent::CleanupEnds { agent, container } => self.finish_cleanup(agent, &container),
             SimEvent::DestroyFinishes { agent, boot, starts, container } => {
                 if self.agents[agent].boots == boot {
                     self.finish_destroy(agent, starts, &container);

@@ -7,7 +7,9 @@ use std::sync::Arc;
 use mezzo_agent_container::{CommandExit, ContainerEvent, Limitation};
 use mezzo_telemetry::chain;
 use nix::libc::SIGKILL;
+use tokio::time::{Instant, sleep_until};
 
+use super::cleanup::{Cleanup, STEP_PATIENCE, Step};
 use super::output_saver::OutputSaver;
 use super::{ContainerTask, Message, State, destroy};
 use crate::process::{ExitWatch, recorded_exit};
@@ -38,14 +40,18 @@ impl ContainerTask {
     }
 
     /// Reports the exit of the command. A limitation that caused the exit is reported first.
+    /// Each wait must go through [`Cleanup::run`].
     pub(super) async fn handle_exit(&mut self, exit: CommandExit) {
         let exit = match exit {
-            CommandExit::Unknown => self.exit_seen_by_ebpf().await,
+            CommandExit::Unknown => {
+                self.cleanup(exit).run(Step::ReadResults, self.exit_seen_by_ebpf()).await
+            }
             exit => exit,
         };
+        let cleanup = self.cleanup(exit);
 
         if let Some(output) = self.last_output.take()
-            && let Err(error) = output.finish().await
+            && let Err(error) = cleanup.run(Step::SaveOutput, output.finish()).await
         {
             tracing::warn!(
                 %error,
@@ -57,7 +63,7 @@ impl ContainerTask {
         self.exit_watch = ExitWatch::none();
 
         if !self.limitation_reported {
-            self.shared.disks.measure_after_exit(&self.id).await;
+            cleanup.run(Step::ReadResults, self.shared.disks.measure_after_exit(&self.id)).await;
         }
         if !self.limitation_reported
             && let Some(container) = self.container()
@@ -68,13 +74,17 @@ impl ContainerTask {
 
         // Free the mapped ports first, because the master offers them again as soon as it learns of
         // the exit.
-        self.shared.networks.detach(&self.id).await;
-        self.release_external_volumes().await;
+        cleanup.run(Step::Detach, self.shared.networks.detach(&self.id)).await;
+        cleanup.run(Step::Unmount, self.release_external_volumes()).await;
 
-        if let Some(data) = self.termination_message().await {
+        if let Some(data) = cleanup.run(Step::ReadResults, self.termination_message()).await {
             self.shared.emit(ContainerEvent::Reported { container: self.id.clone(), data }).await;
         }
         self.shared.emit(ContainerEvent::Exited { container: self.id.clone(), exit }).await;
+    }
+
+    fn cleanup(&self, exit: CommandExit) -> Cleanup {
+        Cleanup::new(&self.shared, &self.id, exit)
     }
 
     /// Reports an exit that happened while the agent was down, and that must wait for an unmount.
@@ -159,6 +169,8 @@ impl ContainerTask {
             self.last_output = OutputSaver::start(process).await.ok();
         }
 
+        let report_at = Instant::now() + STEP_PATIENCE;
+        let mut is_reported = false;
         while self.may_be_running() {
             if let Some(container) = self.container()
                 && let Err(error) = container.cgroup.kill()
@@ -178,7 +190,7 @@ impl ContainerTask {
                 _ => self.kill_through_launcher().await,
             }
 
-            // Both branches are cancel-safe.
+            // All branches are cancel-safe.
             tokio::select! {
                 message = self.mailbox.recv() => match message {
                     None => return,
@@ -194,6 +206,10 @@ impl ContainerTask {
                     CommandExit::Unknown => self.handle_exit(CommandExit::Status(SIGKILL)).await,
                     exit => self.handle_exit(exit).await,
                 },
+                () = sleep_until(report_at), if !is_reported => {
+                    is_reported = true;
+                    self.cleanup(CommandExit::Unknown).report(Step::Kill).await;
+                }
             }
         }
     }

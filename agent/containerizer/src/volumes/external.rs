@@ -22,10 +22,10 @@ mod record;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, io};
 
 use mezzo_types::{ContainerId, ExternalVolumeRequest};
 use parking_lot::Mutex;
@@ -72,6 +72,20 @@ pub(crate) enum AttachError {
         "the plugin's mount point {0:?} is outside the mountDirectory in the agent's --volume-drivers"
     )]
     Outside(PathBuf),
+}
+
+/// An external volume that is mounted on this machine. Displays as a phrase for messages.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct MountedVolume {
+    driver: String,
+    /// The plugin's name of the volume.
+    name: String,
+}
+
+impl fmt::Display for MountedVolume {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the volume '{}' of the driver '{}'", self.name, self.driver)
+    }
 }
 
 /// The attachments of all containers. Each attachment has its own async task, so a plugin delays
@@ -151,7 +165,12 @@ impl ExternalVolumes {
 
     /// Returns whether [`release`](Self::release) would have to wait.
     pub(crate) fn has_mounts(&self, container: &ContainerId) -> bool {
-        self.of_container(container).iter().any(|control| *control.is_mounted.borrow())
+        !self.mounted_for(container).is_empty()
+    }
+
+    /// Returns the volumes for which [`release`](Self::release) would have to wait.
+    pub(crate) fn mounted_for(&self, container: &ContainerId) -> BTreeSet<MountedVolume> {
+        self.of_container(container).iter().filter_map(|control| control.mounted()).collect()
     }
 
     /// Unmounts a container's volumes in the background.

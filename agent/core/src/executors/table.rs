@@ -36,7 +36,7 @@ impl Executors {
     }
 
     /// Returns the keys of an executor's live tasks.
-    pub(super) fn task_keys(&self, key: &ExecutorKey) -> Vec<TaskKey> {
+    pub(crate) fn task_keys(&self, key: &ExecutorKey) -> Vec<TaskKey> {
         self.get(key).into_iter().flat_map(|executor| executor.task_keys(key)).collect()
     }
 

@@ -3,6 +3,7 @@
 use mezzo_agent_container::{CommandExit, signal_name};
 use mezzo_proto::v1;
 use mezzo_proto::v1::TaskState;
+use mezzo_proto::v1::framework_info::capability;
 use mezzo_proto::v1::task_status::{Reason, Source, Termination};
 use mezzo_types::Now;
 
@@ -44,6 +45,55 @@ pub(crate) fn exit_message(status: i32) -> String {
 }
 
 impl Core {
+    /// Tells the framework that a task no longer works, although it still holds its resources.
+    pub(crate) fn task_end_delayed(
+        &mut self,
+        now: Now,
+        key: &TaskKey,
+        exit: CommandExit,
+        message: &str,
+    ) {
+        self.update_task(key, Task::end_supervision);
+        if let Some(status) = self.delayed_end_status(now, key, exit, message) {
+            self.report(now, key, status, Vec::new());
+        }
+    }
+
+    /// Returns `None` if the framework knows of the delay, or would understand no status for it.
+    fn delayed_end_status(
+        &self,
+        now: Now,
+        key: &TaskKey,
+        exit: CommandExit,
+        message: &str,
+    ) -> Option<v1::TaskStatus> {
+        let task = self.tasks.get(key).filter(|task| task.is_running() && !task.is_abandoned())?;
+        // The containerizer repeats its report after each restart of the agent.
+        let latest = task.latest().filter(|latest| latest.message() != message)?;
+
+        if self.frameworks.has_capability(&key.0, capability::Type::TaskKillingState) {
+            let end = self.command_terminal_status(now, key, exit);
+            let has_succeeded = end.state() == TaskState::TaskFinished;
+            return Some(v1::TaskStatus {
+                reason: Some(Reason::ExecutorTerminated as i32),
+                message: Some(message.to_owned()),
+                termination: if has_succeeded { end.termination } else { None },
+                ..self.status(now, key, TaskState::TaskKilling, Source::Agent)
+            });
+        }
+
+        // Other frameworks expect a repeated TASK_RUNNING only as the result of a check.
+        if !latest.healthy() || task.is_being_killed() {
+            return None;
+        }
+        Some(v1::TaskStatus {
+            reason: Some(Reason::TaskHealthCheckStatusUpdated as i32),
+            message: Some(message.to_owned()),
+            healthy: Some(false),
+            ..self.status(now, key, TaskState::TaskRunning, Source::Executor)
+        })
+    }
+
     /// Returns the terminal status of a task whose command ran.
     pub(super) fn command_terminal_status(
         &self,

@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::plugin::PluginError;
 use super::policy::AuthorizedVolume;
 use super::record::Record;
-use super::{AttachError, ExternalVolumes, host_mount};
+use super::{AttachError, ExternalVolumes, MountedVolume, host_mount};
 
 /// Bounds of the pause after a failed unmount, which doubles each time.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
@@ -37,6 +37,14 @@ pub(super) struct Control {
     mount: Mutex<Option<PathBuf>>,
     /// Cancelled after the last call to the plugin.
     ended: CancellationToken,
+}
+
+impl Control {
+    /// Returns the volume while its mount may hold data of the container.
+    pub(super) fn mounted(&self) -> Option<MountedVolume> {
+        let volume = || MountedVolume { driver: self.driver.clone(), name: self.volume.clone() };
+        self.is_mounted.borrow().then(volume)
+    }
 }
 
 pub(super) struct Attachment {

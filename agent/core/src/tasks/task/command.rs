@@ -53,6 +53,13 @@ impl Task {
         self.checks = checks.map(Box::new);
     }
 
+    /// Cancels the checks and the `max_completion_time` of a command that has ended, so that they
+    /// cannot change its result.
+    pub(crate) fn end_supervision(&mut self) {
+        self.completion_due_ns = None;
+        self.checks = None;
+    }
+
     /// Starts a check that is due, and returns the effect that runs it.
     pub(crate) fn begin_check(
         &mut self,
