@@ -55,7 +55,7 @@ impl AppRow {
             program: program(app),
             version: app.version,
             routes,
-            details: unknown_instances(status).or(hidden_activity),
+            details: details(status).or(hidden_activity),
         }
     }
 }
@@ -123,7 +123,7 @@ impl JobRow {
             held: *held,
             unknown: *unknown,
             program: program(app),
-            details: unknown_instances(status),
+            details: details(status),
         })
     }
 }
@@ -187,6 +187,10 @@ pub(crate) fn readiness(status: &AppStatus) -> String {
     }
     parts.extend(unknown_instances(status));
     parts.join(", ")
+}
+
+fn details(status: &AppStatus) -> Option<String> {
+    unknown_instances(status).or_else(|| status.cleanup_warning.clone())
 }
 
 fn unknown_instances(AppStatus { unknown, silent_agents, .. }: &AppStatus) -> Option<String> {

@@ -10,7 +10,7 @@
 //! | Give such an instance more resources | [`Demand::beyond`], [`OfferPool::reserve_more`], [`OfferPool::take_grown`] |
 //! | Tell the master which instances wait | [`Statement`], [`StatedDemands`] |
 //! | Explain why an instance waits | [`Mismatch`], [`Rejections`], [`mark_gone_advice`] |
-//! | Follow an instance, also through a failover | [`Phase`] |
+//! | Follow an instance, also through a failover | [`Phase`], [`PendingCleanup`] |
 //! | Learn early that an agent is failing, is shutting down or has a problem | [`AgentConditions`] |
 //! | Delay launches after failures | [`Backoff`] |
 //! | Repeat kills and reconciliation until they are answered | [`Retries`], [`calls`] |
@@ -36,6 +36,7 @@ mod mismatch;
 mod offer_pool;
 mod owner;
 mod pattern;
+mod pending_cleanup;
 mod phase;
 mod placement;
 mod port_rotation;
@@ -57,6 +58,7 @@ pub use mismatch::Mismatch;
 pub use offer_pool::OfferPool;
 pub use owner::Owner;
 pub use pattern::{Pattern, PatternError};
+pub use pending_cleanup::PendingCleanup;
 pub use phase::{Phase, Transition};
 pub use placement::{Crowding, Placement};
 pub use port_rotation::PortRotation;

@@ -174,9 +174,43 @@ fn hung_plugin_delays_only_the_end_of_its_own_task() {
     fixture.cluster.start_agent().expect("the agent should restart");
     assert_eq!(with_script(&fixture, "run", "echo unaffected"), "unaffected");
     let succeeded = || items(&fixture.get("/mezzo/v1/runs/shop/dump"))[0]["succeeded"] == 1;
+    wait("the report of the unmount", || {
+        fixture.mezzo(&["job", "ls"]).contains(VOLUME).then_some(())
+    });
     assert!(!succeeded());
 
     plugin.signal(Signal::SIGKILL);
     wait("the end of the run", || succeeded().then_some(()));
     assert!(!plugin.is_mounted());
+}
+
+#[test]
+fn dead_instance_is_not_ready_while_its_unmount_hangs() {
+    let storage = tempfile::tempdir().expect("a directory should be created");
+    let plugin = Rclone::start(storage.path());
+    let mut fixture = plugin.start_cluster();
+
+    let gate = storage.path().join("gate");
+    let script = format!("until rm {}; do sleep 0.05; done; exit 1", gate.display());
+    let create = "app create /shop/db --wait --role shop --user root -v data:data:driver=rclone";
+    with_script(&fixture, create, &script);
+
+    plugin.signal(Signal::SIGSTOP);
+    fs::write(&gate, "").expect("the file should be written");
+    wait("the instance to leave", || fixture.mezzo(&["app", "ls"]).contains("0/1").then_some(()));
+
+    fixture.cluster.kill_agent().expect("the agent should be killed");
+    fixture.cluster.start_agent().expect("the agent should restart");
+    for line in ["app ls", "app explain /shop/db", "status"] {
+        wait(line, || {
+            let output = fixture.cluster.mezzo(&Vec::from_iter(line.split(' '))).ok()?;
+            String::from_utf8_lossy(&output.stdout).contains(VOLUME).then_some(())
+        });
+    }
+    let tasks = fixture.get("/v2/apps/shop/db/tasks");
+    let states = Vec::from_iter(items(&tasks["tasks"]).iter().map(|task| text(&task["state"])));
+    assert_eq!(states, ["TASK_KILLING"]);
+
+    plugin.signal(Signal::SIGCONT);
+    wait("the replacement", || fixture.mezzo(&["app", "ls"]).contains("1/1").then_some(()));
 }

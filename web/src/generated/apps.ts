@@ -78,6 +78,7 @@ export type AppStatus = {
   deployment: Deployment | null;
   waiting: string | null;
   drainWarning: string | null;
+  cleanupWarning: string | null;
   sleeping?: boolean;
   autoscale: AutoscaleStatus | null;
   rebalance: Rebalance | null;

@@ -64,9 +64,12 @@ fn summarize_apps(check: Check, statuses: &[AppStatus], held: &[Held]) -> Findin
     let mut unknown = Vec::from_iter(statuses.iter().filter(|status| status.unknown > 0));
     unknown.sort_by_key(|status| !status.down);
     let problems = unknown.iter().map(|status| format!("{}: {}", status.app.id, readiness(status)));
+    let cleanups = statuses.iter().filter_map(|status| {
+        Some(format!("{}: {}", status.app.id, status.cleanup_warning.as_ref()?))
+    });
 
     let remedy = "`mezzo app explain APP` gives the reason";
-    let mut finding = match join_problems(problems.collect()) {
+    let mut finding = match join_problems(problems.chain(cleanups).collect()) {
         Some(problems) => check.warning(format!("{tally}; {problems}"), remedy),
         None => tally.finding(check, remedy),
     };

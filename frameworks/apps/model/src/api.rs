@@ -355,6 +355,8 @@ pub struct AppStatus {
     /// One sentence about the quota limit that slows or blocks the move of instances from a
     /// draining agent.
     pub drain_warning: Option<String>,
+    /// One sentence about an instance that has stopped, and waits for a step such as an unmount.
+    pub cleanup_warning: Option<String>,
     /// True if the app has scaled to zero, and a routed request wakes it.
     #[serde(default)]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]

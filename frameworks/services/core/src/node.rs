@@ -325,6 +325,11 @@ impl Node {
         self.room = None;
     }
 
+    /// Describes the slow cleanup of a task that has stopped.
+    pub fn cleanup_warning(&self) -> Option<String> {
+        self.tasks().find_map(|(_, task)| Some(task.cleanup.as_ref()?.message.clone()))
+    }
+
     pub fn state(&self) -> NodeState {
         match self.goal {
             _ if self.is_lost() => NodeState::Lost,
@@ -336,6 +341,9 @@ impl Node {
             Goal::Running if self.condition.shutting_down => NodeState::Maintenance,
             Goal::Running if self.is_ready() => NodeState::Ready,
             Goal::Running if self.is_serving() => NodeState::Unready,
+            Goal::Running if self.server().is_some_and(|(_, task)| task.cleanup.is_some()) => {
+                NodeState::Stopping
+            }
             Goal::Running => NodeState::Starting,
             _ if self.server().is_some() => NodeState::Stopping,
             Goal::Held => NodeState::Pending,

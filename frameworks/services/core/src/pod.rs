@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use mezzo_proto::{json, v1};
-use mezzo_toolkit::Phase;
+use mezzo_toolkit::{PendingCleanup, Phase};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 /// The exit code with which `ready` reports a leader.
@@ -53,6 +53,9 @@ pub(crate) struct Task {
     pub phase: Phase,
     pub is_unreachable: bool,
     pub is_killed: bool,
+    /// Set once the task's process has ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cleanup: Option<PendingCleanup>,
     /// True once the master has reported the task in the current subscription.
     #[serde(skip)]
     pub is_confirmed: bool,
@@ -61,11 +64,30 @@ pub(crate) struct Task {
 impl Task {
     pub fn launched(role: TaskRole) -> Self {
         let phase = Phase::Launched { answered: false };
-        Task { role, phase, is_unreachable: false, is_killed: false, is_confirmed: false }
+        Task {
+            role,
+            phase,
+            is_unreachable: false,
+            is_killed: false,
+            cleanup: None,
+            is_confirmed: false,
+        }
     }
 
     pub fn is_running(&self) -> bool {
-        self.phase == Phase::Running && !self.is_unreachable && !self.is_killed
+        self.phase == Phase::Running
+            && !self.is_unreachable
+            && !self.is_killed
+            && self.cleanup.is_none()
+    }
+
+    /// Applies a `TASK_KILLING`. A slow cleanup is no kill, so a crash still counts as a failure.
+    pub fn apply_killing(&mut self, status: &v1::TaskStatus) {
+        if let Some(cleanup) = PendingCleanup::from_status(status) {
+            self.cleanup = Some(cleanup);
+        } else if self.cleanup.is_none() {
+            self.is_killed = true;
+        }
     }
 }
 

@@ -44,6 +44,12 @@ impl ContainerTask {
         }
     }
 
+    /// Returns whether the container has succeeded, and waits only for its cleanup.
+    fn is_finishing(&self) -> bool {
+        self.task.state == TaskKilling
+            && self.task.cleanup.as_ref().is_some_and(|cleanup| cleanup.has_succeeded)
+    }
+
     fn relevance(&self) -> Relevance {
         match self.task.state {
             TaskFinished => Relevance::Finished,
@@ -102,6 +108,7 @@ impl Task {
         self.unreachable_since =
             self.containers.iter().find_map(|container| container.task.unreachable_since);
         self.inactive &= self.state == TaskUnreachable;
+        self.cleanup = self.containers.iter().find_map(|container| container.task.cleanup.clone());
 
         let worst = self
             .checked_containers()
@@ -110,8 +117,10 @@ impl Task {
     }
 
     fn combined_state(&self) -> TaskState {
-        let occurs =
-            |state: &TaskState| self.live_containers().any(|live| live.task.state == *state);
+        // A pod outlives a container that succeeds, however long its cleanup takes.
+        let occurs = |state: &TaskState| {
+            self.live_containers().any(|live| live.task.state == *state && !live.is_finishing())
+        };
         match [TaskUnreachable, TaskKilling, TaskStaging, TaskStarting, TaskRunning]
             .into_iter()
             .find(occurs)
@@ -119,6 +128,7 @@ impl Task {
             Some(TaskUnreachable) => TaskUnreachable,
             Some(_) if self.has_lost_container() => TaskKilling,
             Some(state) => state,
+            None if self.containers.iter().any(ContainerTask::is_finishing) => TaskKilling,
             None => self.main_container().map_or(self.state, |main| main.task.state),
         }
     }
@@ -128,6 +138,7 @@ impl Task {
 mod tests {
     use TaskState::TaskFailed;
     use mezzo_apps_model::App;
+    use mezzo_proto::v1::task_status::{Reason, Source, Termination};
 
     use super::*;
 
@@ -147,6 +158,29 @@ mod tests {
             let status = TaskStatus { state: state as i32, ..TaskStatus::default() };
             task.apply_to_container(index, &status, Timestamp::default());
             assert_eq!(task.state, expected, "after {state:?} of container {index}");
+        }
+    }
+
+    #[test]
+    fn slow_cleanup_stops_pod_only_after_a_failure_and_delays_its_end() {
+        let pod = App { containers: vec![PodContainer::default(); 2], ..App::default() };
+        let time = Timestamp::default();
+        let status = |state: TaskState| TaskStatus { state: state as i32, ..TaskStatus::default() };
+
+        for (exit_code, expected) in [(Some(0), TaskRunning), (None, TaskKilling)] {
+            let cleanup = TaskStatus {
+                source: Some(Source::Agent as i32),
+                reason: Some(Reason::ExecutorTerminated as i32),
+                termination: Some(Termination { exit_code, ..Termination::default() }),
+                ..status(TaskKilling)
+            };
+            let mut task = Task::staged(&pod, 1, Vec::new(), time);
+            task.apply_to_container(0, &status(TaskRunning), time);
+            task.apply_to_container(1, &cleanup, time);
+            assert_eq!((task.state, task.cleanup.is_some()), (expected, true));
+
+            task.apply_to_container(0, &status(TaskFailed), time);
+            assert_eq!(task.state, TaskKilling);
         }
     }
 }

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use mezzo_apps_model::{App, Timestamp};
 use mezzo_proto::v1::task_status::Reason;
 use mezzo_proto::v1::{CheckStatusInfo, TaskState, TaskStatus};
+use mezzo_toolkit::PendingCleanup;
 use mezzo_types::is_terminal;
 use serde::{Deserialize, Serialize};
 
@@ -45,6 +46,9 @@ pub struct Task {
     /// True if the task is unreachable, and received requests until then.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) was_routed: bool,
+    /// Set while the task's process has ended, but the task has not.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) cleanup: Option<PendingCleanup>,
 }
 
 /// The combined result of a task's health checks. The agent reports each failure, but only the
@@ -103,6 +107,12 @@ impl Task {
             self.ready |= status.ready();
             self.check = status.check_status.or(self.check);
             self.health.apply(status, time);
+        }
+
+        if has_ended(state) {
+            self.cleanup = None;
+        } else if let Some(cleanup) = PendingCleanup::from_status(status) {
+            self.cleanup = Some(cleanup);
         }
 
         let networks = status.container_status.iter().flat_map(|status| &status.network_infos);

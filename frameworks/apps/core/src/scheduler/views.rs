@@ -157,6 +157,7 @@ impl Scheduler {
             silent_agents: workload.map(Workload::silent_agents).unwrap_or_default(),
             waiting: self.obstacle(now, app, may_view),
             drain_warning: workload.and_then(Workload::drain_warning),
+            cleanup_warning: workload.and_then(Workload::cleanup_warning),
             sleeping: self.is_sleeping(id),
             autoscale: workload.and_then(|workload| workload.autoscale_status(now, &self.cx)),
             rebalance: workload.and_then(Workload::rebalance_status),
@@ -242,6 +243,9 @@ impl Scheduler {
                 "no instance can start, because the scheduler is not connected to a master"
                     .to_owned(),
             );
+        }
+        if let Some(warning) = workload?.cleanup_warning() {
+            return Some(warning);
         }
         if let Some(writer) = workload?.awaited_writer() {
             return self.describe_writer(writer, may_view);

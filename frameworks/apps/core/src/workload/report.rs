@@ -123,12 +123,22 @@ impl Workload {
             .awaited_writer()
             .map(|writer| format!("another task writes to the external volume {}", writer.volume));
         (self.failure_phrase())
+            .or_else(|| self.cleanup_warning())
             .or(writer)
             .or_else(|| self.quota_phrase())
             .or_else(|| self.room_phrase(rejections))
             .or_else(|| rejections?.summary())
             .or_else(|| self.postponed_update_phrase(cx))
             .or_else(|| self.checks_phrase())
+    }
+
+    /// Describes the first instance that has stopped, and waits for its agent's cleanup.
+    pub fn cleanup_warning(&self) -> Option<String> {
+        self.instances().filter(|instance| !instance.is_suspect()).find_map(|instance| {
+            let Instance { index, agent, task, .. } = instance;
+            let cleanup = task.cleanup.as_ref()?;
+            Some(format!("instance {index} on {}: {}", agent.hostname, cleanup.message))
+        })
     }
 
     /// Returns the reason why instances are missing, unless they are just starting.

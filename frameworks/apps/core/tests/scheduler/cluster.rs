@@ -263,6 +263,21 @@ impl Cluster {
         }
     }
 
+    /// Ends a task's process. The task itself ends after a cleanup of `delay_ms`.
+    pub fn delay_exit(&mut self, id: &str, delay_ms: u64) {
+        let task = self.tasks.get_mut(id).unwrap();
+        task.next_step_ms = Some(self.now_ms + delay_ms);
+        let plain = v1::TaskStatus { state: TaskKilling as i32, ..task.status.clone() };
+
+        task.status.set_source(v1::task_status::Source::Agent);
+        task.status.set_reason(v1::task_status::Reason::ExecutorTerminated);
+        task.status.message = Some("still unmounting".to_owned());
+        self.report(id, TaskKilling);
+
+        // The answers to RECONCILE have only the state.
+        self.tasks.get_mut(id).unwrap().status = plain;
+    }
+
     pub fn next_deadline_ms(&self) -> Option<u64> {
         let filters = self.agents.iter().map(|agent| agent.refused_until_ms);
         let steps = self.tasks.values().filter_map(|task| task.next_step_ms);

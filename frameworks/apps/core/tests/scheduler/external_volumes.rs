@@ -177,3 +177,18 @@ fn shared_writer_that_always_waits_is_not_replaced_while_unreachable() {
     world.run(60.0);
     assert_eq!(world.checker.launches(), 1);
 }
+
+#[test]
+fn dead_writer_is_explained_and_not_replaced_until_its_cleanup_ends() {
+    let mut world = World::running(2, &[writer("/db", "v1")]);
+    let task = world.ids("/db").remove(0);
+    world.cluster.delay_exit(&task, 60_000);
+    world.run(1.0);
+    world.fail_over();
+    world.run(30.0);
+
+    assert!(world.explain("/db").ends_with("still unmounting"), "{}", world.explain("/db"));
+    assert!(!world.scheduler.instances(&id("/db")).any(|instance| instance.is_routed()));
+    assert_replaced(&mut world, &task);
+    assert_eq!(world.explain("/db"), "1 of 1 instance ready");
+}

@@ -125,13 +125,18 @@ fn records_of_scaling() -> Records {
     world.records
 }
 
-/// Returns the records of an app with a spare, whose original is unreachable.
+/// Returns the records of an app with a spare, whose original is unreachable. The spare has
+/// stopped, and waits for its cleanup.
 fn records_of_silent_agents() -> Records {
     let fields = json!({"unreachableStrategy": "disabled", "mezzo": {"spare": true}});
     let mut world = World::running(2, &[app("/spared", 1, fields)]);
     world.cluster.suspect(0, true);
     world.run(1.0);
     world.cluster.set_unreachable(0, true);
+    world.run(1.0);
+
+    let spare = world.cluster.live_tasks().find(|task| task.agent == 1).unwrap().id.clone();
+    world.cluster.delay_exit(&spare, 60_000);
     world.run(1.0);
     world.records.retain(|key, _| key.contains("spared"));
     world.records

@@ -228,7 +228,10 @@ fn fault(world: &mut World) {
             }
         }
         7 => {
-            if let Some(task) = random_task(world) {
+            let Some(task) = random_task(world) else { return };
+            if world.cluster.tasks[&task].agent == agent {
+                world.cluster.delay_exit(&task, 5000);
+            } else {
                 world.cluster.report(&task, TaskState::TaskFailed);
             }
         }

@@ -70,5 +70,6 @@ impl Service {
 /// it leads.
 fn keeps_leader_name(node: &Node) -> bool {
     let Some(pod) = &node.pod else { return false };
-    pod.has_leader_name && pod.server().is_some() && pod.readiness != Readiness::Ready
+    let is_alive = pod.server().is_some_and(|(_, server)| server.cleanup.is_none());
+    pod.has_leader_name && is_alive && pod.readiness != Readiness::Ready
 }

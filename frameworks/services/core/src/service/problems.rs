@@ -29,6 +29,11 @@ impl Service {
             problems.push(format!("the volume of {} could not grow", node.name));
         }
         problems.extend(self.nodes.values().filter_map(|node| describe_silence(node, now)));
+        for node in self.nodes.values() {
+            if let Some(warning) = node.cleanup_warning() {
+                problems.push(format!("{}: {warning}", node.name));
+            }
+        }
 
         let down = self.nodes.values().filter(|node| self.is_unexpectedly_down(node)).count();
         if down > 0 {

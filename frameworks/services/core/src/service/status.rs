@@ -190,6 +190,7 @@ impl Service {
 
     fn node_reason(&self, node: &Node) -> Option<String> {
         let details = [
+            node.cleanup_warning().unwrap_or_default(),
             node.rejections.summary().unwrap_or_default(),
             node.download.clone(),
             node.message.clone(),

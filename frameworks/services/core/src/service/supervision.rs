@@ -68,7 +68,7 @@ impl Service {
         }
 
         match status.state() {
-            TaskState::TaskKilling => task.is_killed = true,
+            TaskState::TaskKilling => task.apply_killing(status),
             TaskState::TaskStarting if status.source() != Source::Master => node.download = message,
             TaskState::TaskRunning => pod.apply_check(status, cx.now.unix_ns),
             _ => {}

@@ -48,6 +48,8 @@ pub struct Task {
 #[derive(Default)]
 pub struct Cluster {
     pub agents: [Agent; AGENTS],
+    /// True while tasks stay in `TASK_KILLING`.
+    pub is_cleanup_stuck: bool,
     /// The tasks that have not ended.
     pub tasks: BTreeMap<String, Task>,
     /// Events on their way to the scheduler.
@@ -183,6 +185,21 @@ impl Cluster {
         self.tasks.get_mut(id).unwrap().status.check_status =
             Some(v1::CheckStatusInfo { command, ..Default::default() });
         self.report(id, TaskRunning);
+    }
+
+    /// Ends a task's process, and reports that its cleanup is slow.
+    pub fn delay_exit(&mut self, id: &str) {
+        let status = &mut self.tasks.get_mut(id).unwrap().status;
+        status.set_state(TaskKilling);
+        let status = v1::TaskStatus {
+            source: Some(task_status::Source::Agent as i32),
+            reason: Some(task_status::Reason::ExecutorTerminated as i32),
+            message: Some("still unmounting".to_owned()),
+            ..status.clone()
+        };
+        self.send_reliably(|uuid| {
+            Input::Update(v1::TaskStatus { uuid: Some(uuid.into()), ..status })
+        });
     }
 
     pub fn exit(&mut self, id: &str, code: i32, output: &'static str) {

@@ -150,3 +150,19 @@ fn full_disk_gets_no_new_node() {
     }
     world.finish();
 }
+
+#[test]
+fn dead_leader_loses_its_name_during_a_slow_cleanup() {
+    let mut world = World::deployed();
+    world.cluster.is_cleanup_stuck = true;
+    world.cluster.delay_exit(&world.cluster.find("server", "data-0").unwrap());
+    expect_primary(&mut world, None);
+
+    world.fail_over();
+    world.wait(60);
+    assert_eq!(world.status().problems, ["data-0: still unmounting", "1 of 5 nodes is down"]);
+
+    world.cluster.is_cleanup_stuck = false;
+    world.finish();
+    world.expect_ready("data-0");
+}

@@ -101,6 +101,9 @@ fn every_stored_field_has_a_sample() {
     let mut world = World::new(0, MANIFEST);
     world.set("schedule", "0 3 * * *").unwrap();
     world.finish();
+    world.cluster.is_cleanup_stuck = true;
+    world.cluster.delay_exit(&world.cluster.find("server", "data-1").unwrap());
+    world.tick();
 
     let mut missing = Vec::new();
     let mut known = BTreeSet::from_iter(samples().flat_map(|sample| names_in(&sample)));

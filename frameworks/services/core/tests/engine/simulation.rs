@@ -146,6 +146,12 @@ fn machine_fault(world: &mut World) {
                 world.cluster.check(&id, 10);
             }
         }
+        6 => {
+            heal(world);
+            if let Some(id) = world.cluster.find("server", "data-0") {
+                world.cluster.delay_exit(&id);
+            }
+        }
         _ => heal(world),
     }
 }

@@ -280,6 +280,7 @@ impl World {
         let task = &self.cluster.tasks[id];
         match (task.status.state(), task.command.as_str()) {
             _ if is_slow || !self.cluster.is_reachable(task) => {}
+            (TaskKilling, _) if self.cluster.is_cleanup_stuck => {}
             (TaskKilling, _) => self.cluster.report(id, TaskKilled),
             (TaskStaging, "server" | "sidecar") => self.cluster.report(id, TaskRunning),
             (_, "sidecar") => {}
