@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use mezzo_agent_sys::clear_protection;
 use nix::errno::Errno;
-use nix::fcntl::{AtFlags, OFlag, OpenHow, ResolveFlag, open, openat, openat2, renameat};
+use nix::fcntl::{AtFlags, OFlag, OpenHow, ResolveFlag, open, openat2, renameat};
 use nix::sys::stat::{Mode, SFlag, fstatat};
 use nix::unistd::{UnlinkatFlags, unlinkat};
 
@@ -50,7 +50,10 @@ pub(crate) fn remove_tree(
         |errno: Errno| RemovalError::Remove { path: path.clone(), source: errno.into() };
     let flags = OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
     let parent = open(parent, flags, Mode::empty()).map_err(remove_error)?;
-    let root = openat(&parent, name, flags, Mode::empty()).map_err(remove_error)?;
+    let root = open_directory(&parent, OsStr::new(name)).map_err(|errno| match errno {
+        Errno::EXDEV => RemovalError::Mounted { path: path.clone() },
+        errno => remove_error(errno),
+    })?;
 
     let mut removal = Removal { root: &root, stop, moved: 0, first_error: None };
     removal.remove_contents(&root, &path, 0)?;
@@ -228,6 +231,7 @@ mod tests {
     use std::os::unix::fs::symlink;
     use std::process::Command;
 
+    use nix::fcntl::openat;
     use nix::mount::{MsFlags, mount, umount};
     use nix::sys::stat::mkdirat;
 
@@ -324,8 +328,10 @@ mod tests {
             .expect("root");
 
         let result = fixture.remove();
+        let as_root = remove_tree(&fixture.path("tree/a"), "mounted", &NOT_STOPPED);
         let data = fs::read(fixture.path("elsewhere/data"));
         umount(&mount_point).expect("unmounts");
+        assert!(matches!(as_root, Err(RemovalError::Mounted { .. })), "{as_root:?}");
         let message = result.expect_err("a mount").to_string();
         assert!(message.contains("tree/a/mounted is a mount point"), "{message}");
         assert_eq!(data.expect("the file should be kept"), b"precious");
