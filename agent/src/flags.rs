@@ -167,8 +167,8 @@ pub struct Flags {
     #[arg(skip)]
     pub single_user: bool,
 
-    /// Do not register with a master, and kill the standalone containers. Set by
-    /// `mezzo cluster reset`.
+    /// Do not register with a master, kill the standalone containers, and leave external volumes
+    /// mounted. Set by `mezzo cluster reset`.
     #[arg(skip)]
     pub is_resetting: bool,
 

@@ -428,6 +428,7 @@ impl PreparedAgent {
             images: flags.images.config(&self.work_dir),
             allowed_host_paths: flags.images.allowed_host_paths.clone().unwrap_or_default(),
             volume_drivers: flags.images.drivers(),
+            leaves_external_volumes: flags.is_resetting,
             allow_privileged: flags.images.allow_privileged,
             networks: Some(NetworkSettings {
                 config: flags.networks.config(),

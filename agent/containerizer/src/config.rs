@@ -71,6 +71,9 @@ pub struct ContainerizerConfig {
     pub allowed_host_paths: AllowedHostPaths,
     /// The drivers of external volumes. Their mount directories belong in `hidden`.
     pub volume_drivers: VolumeDrivers,
+    /// Leave the external volumes of recovered containers to [`crate::leftovers`], so that these
+    /// containers end without their plugins. No framework may learn of such an end.
+    pub leaves_external_volumes: bool,
     /// Allow privileged containers (`--allow-privileged`).
     pub allow_privileged: bool,
     /// `None` restricts containers to the host's network.
@@ -94,6 +97,7 @@ impl ContainerizerConfig {
             images: ImagesConfig::new(work_dir.join(IMAGES)),
             allowed_host_paths: AllowedHostPaths::default(),
             volume_drivers: VolumeDrivers::default(),
+            leaves_external_volumes: false,
             allow_privileged: false,
             networks: None,
             tolerates_broken_networks: false,

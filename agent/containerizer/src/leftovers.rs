@@ -1,16 +1,20 @@
-//! The files that remain after an agent has left its cluster. All functions block.
+//! The files and mounts that remain after an agent has left its cluster. All functions block.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
+use std::time::Duration;
 use std::{fs, io};
 
 use mezzo_types::Resources;
 
+use crate::StartError;
 use crate::provisioner::{IMAGES, WRITABLE_LAYERS};
 pub use crate::sandbox::RemovalError;
 use crate::sandbox::{REMOVING, SANDBOXES, remove_tree};
-use crate::volumes::{NAMED, REMOVED, additional_roots, list_named};
+use crate::volumes::{
+    ExternalVolumes, MountedVolume, NAMED, REMOVED, VolumeDrivers, additional_roots, list_named,
+};
 
 /// Returns the directories of the volumes in `work_dir` and on the disks in `resources`, sorted.
 pub fn volumes(work_dir: &Path, resources: &Resources) -> Vec<PathBuf> {
@@ -19,6 +23,28 @@ pub fn volumes(work_dir: &Path, resources: &Resources) -> Vec<PathBuf> {
     };
     let roles = volume_directories(work_dir, resources).flat_map(|top| entries(top.join("roles")));
     BTreeSet::from_iter(roles.flat_map(entries).chain(list_named(work_dir))).into_iter().collect()
+}
+
+/// Returns the external volumes that the agent has mounted.
+///
+/// # Errors
+/// The records of the mounts cannot be read.
+pub fn external_volumes(work_dir: &Path) -> Result<BTreeSet<MountedVolume>, StartError> {
+    ExternalVolumes::recorded(work_dir)
+}
+
+/// Unmounts all [`external_volumes`], and returns the volumes that remain after `limit`. Their
+/// records stay, so that the next call or the next agent tries again.
+///
+/// # Errors
+/// The records of the mounts cannot be read.
+pub async fn unmount_external_volumes(
+    work_dir: &Path,
+    limit: Duration,
+) -> Result<BTreeSet<MountedVolume>, StartError> {
+    let volumes = ExternalVolumes::open(work_dir, VolumeDrivers::default())?;
+    volumes.recover(&BTreeSet::new())?;
+    Ok(volumes.wait_for_unmounts(limit).await)
 }
 
 /// Returns the additional disks without the directory `volumes`, which each start of the agent

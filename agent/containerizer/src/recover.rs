@@ -79,7 +79,9 @@ pub(crate) async fn recover(
     shared.isolators.recover(&containers).await.map_err(StartError::Recover)?;
 
     let live = BTreeSet::from_iter(recovered.iter().map(|container| container.id.to_string()));
-    shared.external_volumes.recover(&live)?;
+    if !shared.config.leaves_external_volumes {
+        shared.external_volumes.recover(&live)?;
+    }
     for id in shared.provisioner.recover(&live) {
         span::of_orphan(&id).in_scope(|| shared.release_images(id));
     }

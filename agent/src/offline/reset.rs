@@ -1,21 +1,29 @@
 //! The agent's part of `mezzo cluster reset`.
 
 use std::collections::BTreeSet;
-use std::future::ready;
+use std::future::{pending, ready};
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::time::Duration;
 use std::{fs, io};
 
 use mezzo_access::IdentityFlags;
+use mezzo_agent_containerizer::StartError;
 use mezzo_agent_containerizer::leftovers::{self, RemovalError};
+use mezzo_agent_containerizer::volumes::MountedVolume;
 use mezzo_telemetry::{Heartbeat, chain};
 use mezzo_types::Resources;
+use tokio::sync::oneshot;
+use tokio::time::sleep;
 
 use crate::checkpoint::{marker, store_path};
 use crate::flags::access::EXECUTOR_KEY;
 use crate::start::{PLUGINS, machine};
 use crate::{AccessFlags, AgentError, Flags, Shutdown, dns, run, shutdown};
+
+/// Time for the removal of the containers after the last grace period. A process that waits for a
+/// hung file system survives SIGKILL.
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Failure of a step of a [`Reset`].
 #[derive(Debug, thiserror::Error)]
@@ -26,6 +34,13 @@ pub enum ResetError {
     Delete { path: PathBuf, source: io::Error },
     #[error(transparent)]
     Removal(#[from] RemovalError),
+    #[error("could not list the external volumes")]
+    ExternalVolumes(#[source] Box<StartError>),
+    #[error(
+        "containers remain {REMOVAL_TIMEOUT:?} after their processes were killed; a volume or a \
+         plugin may hang"
+    )]
+    StuckContainers,
 }
 
 /// Removes a stopped agent from its machine. Each step can be repeated.
@@ -54,6 +69,15 @@ impl Reset {
         leftovers::volumes(&self.flags.work_dir, &self.resources)
     }
 
+    /// Returns the external volumes that are mounted. Also works while the agent runs.
+    ///
+    /// # Errors
+    /// The records of the mounts cannot be read.
+    pub fn external_volumes(&self) -> Result<BTreeSet<MountedVolume>, ResetError> {
+        leftovers::external_volumes(&self.flags.work_dir)
+            .map_err(|error| ResetError::ExternalVolumes(Box::new(error)))
+    }
+
     /// Returns the configured disks that seem not to be mounted.
     pub fn missing_disks(&self) -> BTreeSet<PathBuf> {
         leftovers::missing_disks(&self.flags.work_dir, &self.resources)
@@ -64,7 +88,7 @@ impl Reset {
     /// containers as orphans.
     ///
     /// # Errors
-    /// The agent fails, or its directories belong to another agent.
+    /// The agent fails, its directories belong to another agent, or killed containers remain.
     pub async fn end_tasks(&self, max_grace: Duration, force: bool) -> Result<(), ResetError> {
         let Flags { work_dir, runtime_dir, .. } = &self.flags;
         let has_never_run =
@@ -74,13 +98,23 @@ impl Reset {
         }
 
         match drain(self.flags.clone(), max_grace).await {
-            Err(error) if force && !matches!(*error, AgentError::Marker(_)) => {
+            Err(ResetError::Agent(error)) if force && !matches!(*error, AgentError::Marker(_)) => {
                 tracing::warn!(error = %chain(&*error), "the agent failed; killing its tasks");
                 self.erase_records()?;
-                Ok(drain(self.minimal_flags(), max_grace).await?)
+                drain(self.minimal_flags(), max_grace).await
             }
-            outcome => Ok(outcome?),
+            outcome => outcome,
         }
+    }
+
+    /// Unmounts the external volumes, and returns the volumes that remain after `limit`. Call
+    /// [`end_tasks`](Self::end_tasks) first.
+    ///
+    /// # Errors
+    /// The records of the mounts cannot be read.
+    pub async fn unmount(&self, limit: Duration) -> Result<BTreeSet<MountedVolume>, ResetError> {
+        let remaining = leftovers::unmount_external_volumes(&self.flags.work_dir, limit).await;
+        remaining.map_err(|error| ResetError::ExternalVolumes(Box::new(error)))
     }
 
     /// Deletes the records, sandboxes and images. Volumes and unknown files stay.
@@ -143,7 +177,21 @@ impl Reset {
     }
 }
 
-async fn drain(flags: Flags, max_grace: Duration) -> Result<(), Box<AgentError>> {
+async fn drain(flags: Flags, max_grace: Duration) -> Result<(), ResetError> {
     let shutdown = ready(Shutdown::DrainAndLeave(max_grace));
-    Ok(run(flags, Heartbeat::default(), Box::new(|_| {}), Box::pin(shutdown)).await?)
+    let (start, started) = oneshot::channel();
+    let on_start = Box::new(move |_| _ = start.send(()));
+    let agent = run(flags, Heartbeat::default(), on_start, Box::pin(shutdown));
+
+    // Only an agent that has started is known to have killed the tasks.
+    let deadline = async {
+        match started.await {
+            Ok(()) => sleep(max_grace.saturating_add(REMOVAL_TIMEOUT)).await,
+            Err(_) => pending().await,
+        }
+    };
+    tokio::select! {
+        outcome = agent => Ok(outcome.map_err(Box::new)?),
+        () = deadline => Err(ResetError::StuckContainers),
+    }
 }

@@ -6,7 +6,7 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
-use mezzo_tests_harness::{Options, Registry};
+use mezzo_tests_harness::{JoinedCluster, Options, Registry, retry};
 use nix::mount::{MntFlags, umount2};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -213,4 +213,34 @@ fn dead_instance_is_not_ready_while_its_unmount_hangs() {
 
     plugin.signal(Signal::SIGCONT);
     wait("the replacement", || fixture.mezzo(&["app", "ls"]).contains("1/1").then_some(()));
+}
+
+#[test]
+fn reset_names_a_stuck_volume_and_force_keeps_its_data() -> anyhow::Result<()> {
+    let storage = tempfile::tempdir()?;
+    let plugin = Rclone::start(storage.path());
+    let mut cluster = JoinedCluster::init(&[])?;
+    let mut agent = cluster.machine()?;
+    let drivers = plugin.directory.path().join("drivers");
+    agent.set_variable("MEZZO_VOLUME_DRIVERS", &drivers.to_string_lossy());
+    agent.start(&["cluster", "join", &cluster.token(&["agent"])?])?;
+
+    let first = &cluster.first;
+    retry("the scheduler", || first.run(&["app", "ls"]))?;
+    let create = "app create /shop/db --wait -v data:data:driver=rclone -- sleep 1000";
+    first.run(&Vec::from_iter(create.split(' ')))?;
+    let file = plugin.mount_point().join("file");
+    fs::write(&file, "kept")?;
+
+    // The mount still works, but the plugin gets no call.
+    fs::remove_file(plugin.directory.path().join("plugin.sock"))?;
+    let reset = ["cluster", "reset", "--yes", "--delete-volumes", "--max-grace=1s"];
+    let error = agent.error_of(&reset)?;
+    assert!(error.contains(&format!("could not unmount the volume '{VOLUME}'")), "{error}");
+    assert_ne!(first.rows(&["agents"])?[0]["state"], "gone");
+
+    agent.run(&[&reset[..], &["--force"]].concat())?;
+    assert!(agent.inits().is_empty());
+    assert_eq!(fs::read_to_string(&file)?, "kept");
+    Ok(())
 }

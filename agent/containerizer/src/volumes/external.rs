@@ -110,10 +110,22 @@ impl ExternalVolumes {
         Ok(Arc::new(ExternalVolumes { drivers, records, attachments: Mutex::default() }))
     }
 
+    /// Returns the mounted volumes according to the records in `work_dir`. Blocks.
+    pub(crate) fn recorded(work_dir: &Path) -> Result<BTreeSet<MountedVolume>, StartError> {
+        let path = work_dir.join(RECORDS);
+        let records =
+            Record::load_all(&path).map_err(|source| StartError::ReadDirectory { path, source })?;
+        let mounted = records.into_iter().filter(|record| record.is_mounted);
+        Ok(mounted
+            .map(|record| MountedVolume { driver: record.plugin.driver, name: record.volume })
+            .collect())
+    }
+
     /// Takes over the volumes of the `live` containers, and releases all other volumes in the
     /// background. Blocks.
     pub(crate) fn recover(self: &Arc<Self>, live: &BTreeSet<String>) -> Result<(), StartError> {
-        let records = Record::load_all(&self.records)
+        let records = Record::remove_drafts(&self.records)
+            .and_then(|()| Record::load_all(&self.records))
             .map_err(|source| StartError::ReadDirectory { path: self.records.clone(), source })?;
 
         // A release must see all other users of its volume.
@@ -194,6 +206,20 @@ impl ExternalVolumes {
                 );
             }
         }
+    }
+
+    /// Waits up to `limit` until no volume is mounted. Returns the volumes that remain.
+    pub(crate) async fn wait_for_unmounts(&self, limit: Duration) -> BTreeSet<MountedVolume> {
+        let controls = Vec::from_iter(self.attachments.lock().values().cloned());
+        let unmounts = async {
+            for control in &controls {
+                // The channel cannot close, because `control` owns its sender.
+                let _ = control.is_mounted.subscribe().wait_for(|value| !value).await;
+            }
+        };
+
+        let _ = timeout(limit, unmounts).await;
+        controls.iter().filter_map(|control| control.mounted()).collect()
     }
 
     fn of_container(&self, container: &ContainerId) -> Vec<Arc<Control>> {

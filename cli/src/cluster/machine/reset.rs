@@ -1,7 +1,7 @@
 //! `mezzo cluster reset`. Each step can be repeated, and the order matters:
 //!
 //! 1. The master leaves the Raft group while it can still vote.
-//! 2. The daemons stop, and then the tasks.
+//! 2. The daemons stop, and then the tasks. The external volumes are unmounted.
 //! 3. The leader marks the agent gone, which tells frameworks that the tasks have ended, and
 //!    revokes the keys.
 //! 4. The data is deleted, and finally the keys and settings, which the earlier steps need.
@@ -60,6 +60,7 @@ pub(crate) async fn reset(arguments: ResetArguments) -> Result<(), Failure> {
     reset.describe().await?;
     reset.check().await?;
     reset.stop().await?;
+    reset.run_step(Step::Unmount).await?;
     reset.tell_masters(LeaveStep::RemoveMachine).await?;
     reset.run_step(Step::Erase).await?;
     reset.save(ResetStage::Erased)?;

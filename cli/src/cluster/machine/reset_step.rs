@@ -14,6 +14,11 @@ use crate::arguments::{Arguments, Command};
 use crate::output::failure::{Failure, note, warn};
 use crate::output::print_text;
 
+/// Time for which a reset waits for the plugins of external volumes, unless `--max-grace` is less.
+const UNMOUNT_TIMEOUT: Duration = Duration::from_secs(30);
+const MOUNT_RISK: &str = "--force leaves a stuck volume mounted, although its next writer may then \
+    start on another machine";
+
 #[derive(Debug, clap::Args)]
 pub(super) struct ResetFlags {
     /// Also delete the data of all persistent and named volumes on this machine.
@@ -21,11 +26,12 @@ pub(super) struct ResetFlags {
     pub(super) delete_volumes: bool,
 
     /// Continue if this is the last master, the quorum would be lost, the masters are unreachable,
-    /// or the agent cannot start. On a master, this can stop or destroy the cluster.
+    /// the agent cannot start, or an external volume cannot be unmounted. On a master, this can
+    /// stop or destroy the cluster.
     #[arg(long)]
     pub(super) force: bool,
 
-    /// Upper limit for the grace period of each task.
+    /// Upper limit for the grace period of each task, and for the wait for external volumes.
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = positive_duration)]
     max_grace: Duration,
 }
@@ -34,6 +40,7 @@ pub(super) struct ResetFlags {
 pub(super) enum Step {
     Describe,
     EndTasks,
+    Unmount,
     Erase,
 }
 
@@ -91,7 +98,7 @@ fn reset_master(step: Step, work_dir: &Path) -> Result<(), Failure> {
             "  - deletes this master's copy of the cluster's state in {}\n",
             work_dir.display()
         )),
-        Step::EndTasks => Ok(()),
+        Step::EndTasks | Step::Unmount => Ok(()),
         Step::Erase => mezzo_master::erase(work_dir)
             .map_err(|error| file_failure("delete the registry in", work_dir, &error)),
     }
@@ -103,7 +110,7 @@ fn reset_router(step: Step, work_dir: &Path) -> Result<(), Failure> {
             "  - stops the router, and deletes its copy of the routes and certificates in {}\n",
             work_dir.display()
         )),
-        Step::EndTasks => Ok(()),
+        Step::EndTasks | Step::Unmount => Ok(()),
         Step::Erase => mezzo_router_daemon::erase(work_dir)
             .map_err(|error| file_failure("delete the routes in", work_dir, &error)),
     }
@@ -118,20 +125,8 @@ async fn reset_agent(
     let reset = Reset::new(agent)?;
     match step {
         Step::Describe => describe_agent(&work_dir, &reset, flags),
-        Step::EndTasks => {
-            note("stopping the tasks");
-            init_logging(Some("error,mezzo_agent::offline=warn"))
-                .map_err(|error| Failure::of(&error))?;
-
-            let ended = reset.end_tasks(flags.max_grace, flags.force).await;
-            ended.map_err(|error| {
-                if flags.force {
-                    Failure::of(&error)
-                } else {
-                    Failure::of(&error).hint("--force kills the tasks without a grace period")
-                }
-            })
-        }
+        Step::EndTasks => end_tasks(&reset, flags).await,
+        Step::Unmount => unmount(&reset, flags).await,
         Step::Erase => {
             reset.erase()?;
             if flags.delete_volumes {
@@ -140,6 +135,43 @@ async fn reset_agent(
             Ok(())
         }
     }
+}
+
+async fn end_tasks(reset: &Reset, flags: &ResetFlags) -> Result<(), Failure> {
+    note("stopping the tasks");
+    init_logging(Some("error,mezzo_agent::offline=warn")).map_err(|error| Failure::of(&error))?;
+
+    let Err(error) = reset.end_tasks(flags.max_grace, flags.force).await else { return Ok(()) };
+    let failure = Failure::of(&error);
+    match error {
+        ResetError::StuckContainers if flags.force => {
+            warn(&format!("{error}; reboot this machine after the reset"));
+            Ok(())
+        }
+        ResetError::StuckContainers => Err(failure.hint("--force leaves the containers behind")),
+        _ if flags.force => Err(failure),
+        _ => Err(failure.hint("--force kills the tasks without a grace period")),
+    }
+}
+
+async fn unmount(reset: &Reset, flags: &ResetFlags) -> Result<(), Failure> {
+    for volume in reset.external_volumes()? {
+        note(&format!("unmounting {volume}"));
+    }
+    let remaining = reset.unmount(UNMOUNT_TIMEOUT.min(flags.max_grace)).await?;
+    if remaining.is_empty() {
+        return Ok(());
+    }
+
+    let names = Vec::from_iter(remaining.iter().map(ToString::to_string)).join(" and ");
+    let problem = format!("could not unmount {names}");
+    let remedy = "check or restart the plugin, or unmount the volume by hand";
+    if !flags.force {
+        return Err(Failure::new(problem).hint(format!("{remedy}; {MOUNT_RISK}")));
+    }
+    warn(&format!("{problem}; {remedy}"));
+    warn(MOUNT_RISK);
+    Ok(())
 }
 
 fn describe_agent(work_dir: &Path, reset: &Reset, flags: &ResetFlags) -> Result<(), Failure> {
@@ -158,6 +190,13 @@ fn describe_agent(work_dir: &Path, reset: &Reset, flags: &ResetFlags) -> Result<
             "  - keeps the files of these volumes:\n"
         };
         text.extend(volumes.iter().map(|path| format!("      {}\n", path.display())));
+    }
+
+    let external = reset.external_volumes()?;
+    if !external.is_empty() {
+        text += "  - unmounts these external volumes, and keeps their data:\n";
+        text.extend(external.iter().map(|volume| format!("      {volume}\n")));
+        text += &format!("    {MOUNT_RISK}\n");
     }
     print_text(&text)?;
 

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::plugin::Plugin;
 use crate::blocking;
 
+const EXTENSION: &str = "json";
 const DRAFT_EXTENSION: &str = "draft";
 
 /// The data for an unmount. It does not depend on `--volume-drivers`, which may have changed by
@@ -35,7 +36,7 @@ impl Record {
     }
 
     fn path(&self, directory: &Path) -> PathBuf {
-        directory.join(format!("{}.json", self.mount_id()))
+        directory.join(format!("{}.{EXTENSION}", self.mount_id()))
     }
 
     pub(super) async fn save(&self, directory: &Path) -> io::Result<()> {
@@ -57,21 +58,23 @@ impl Record {
         }
     }
 
-    /// Reads all records, and deletes the drafts that a crash has left. Blocks.
-    pub(super) fn load_all(directory: &Path) -> io::Result<Vec<Record>> {
-        let entries = match fs::read_dir(directory) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-            entries => entries?,
-        };
+    /// Deletes the drafts that a crash has left. Blocks.
+    pub(super) fn remove_drafts(directory: &Path) -> io::Result<()> {
+        for path in files(directory, DRAFT_EXTENSION)? {
+            fs::remove_file(path)?;
+        }
+        Ok(())
+    }
 
+    /// Reads all records. Also works while another process changes them. Blocks.
+    pub(super) fn load_all(directory: &Path) -> io::Result<Vec<Record>> {
         let mut records = Vec::new();
-        for entry in entries {
-            let path = entry?.path();
-            if path.extension().is_some_and(|extension| extension == DRAFT_EXTENSION) {
-                fs::remove_file(&path)?;
-                continue;
-            }
-            match serde_json::from_slice(&fs::read(&path)?) {
+        for path in files(directory, EXTENSION)? {
+            let content = match fs::read(&path) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                content => content?,
+            };
+            match serde_json::from_slice(&content) {
                 Ok(record) => records.push(record),
                 Err(error) => tracing::error!(
                     ?path, %error,
@@ -81,4 +84,20 @@ impl Record {
         }
         Ok(records)
     }
+}
+
+fn files(directory: &Path, extension: &str) -> io::Result<Vec<PathBuf>> {
+    let entries = match fs::read_dir(directory) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries?,
+    };
+
+    let mut paths = Vec::new();
+    for entry in entries {
+        let path = entry?.path();
+        if path.extension().is_some_and(|found| found == extension) {
+            paths.push(path);
+        }
+    }
+    Ok(paths)
 }
