@@ -39,7 +39,7 @@ use mezzo_enrollment::{Client, EnrollmentError};
 
 pub(crate) use self::login::{LoginArguments, login};
 #[cfg(feature = "daemons")]
-pub(crate) use self::machine::{DEFAULT_PATH, Daemon, environment};
+pub(crate) use self::machine::{DEFAULT_PATH, Daemon, SavedKeys, environment};
 pub(crate) use self::users::{UsersCommand, users};
 use crate::arguments::Global;
 use crate::output::failure::Failure;

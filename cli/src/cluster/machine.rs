@@ -8,7 +8,7 @@
 //! - `network`: the initial cluster network, and the check of this machine's routes
 //! - `router`, `add_router`: the router's ports, and `mezzo cluster add-router`
 //! - `daemon`: the names and settings of each daemon
-//! - `config_dir`, `lock`: the files in `/etc/mezzo`
+//! - `config_dir`, `lock`, `saved_keys`: the files in `/etc/mezzo`
 //! - `environment`: the operator's own settings
 //! - `admin`: root's context, and the first tokens
 //! - `systemd`, `foreground`: the two ways to run the daemons
@@ -26,6 +26,7 @@ mod node;
 pub(super) mod reset;
 pub(super) mod reset_step;
 mod router;
+mod saved_keys;
 mod systemd;
 
 use std::path::PathBuf;
@@ -41,6 +42,7 @@ use self::daemon::Settings;
 use self::foreground::Supervisor;
 use self::network::{NetworkFlags, RouteFlags};
 use self::node::{Node, NodeFlags};
+pub(crate) use self::saved_keys::SavedKeys;
 use super::tokens::{Expiry, TokenArgument, wrong_command};
 use crate::arguments::values::positive_duration;
 use crate::daemon::Signals;
@@ -134,6 +136,11 @@ fn create_cluster(
     lifetime: Duration,
     network: &Settings,
 ) -> Result<Record, Failure> {
+    // A complete directory keeps its CA.
+    if !config.identity(Holder::Master).is_enrolled() {
+        config.save_earlier_keys(node)?;
+    }
+
     let identities = config.create_identities(node)?;
     mezzo_enrollment::init(&node.names(), &node.master_address(), lifetime, &identities)?;
     let ca = config.identity(Holder::Master).ca()?.fingerprint();
@@ -174,6 +181,11 @@ pub(super) async fn join(arguments: JoinArguments) -> Result<(), Failure> {
         Some(record) if record.origin == origin && record.node == node => {}
         _ => {
             let routes = routes.for_join()?;
+            let ca = config.identity(Holder::Master).ca();
+            if node.is_master && !ca.is_ok_and(|ca| ca.fingerprint() == token.ca) {
+                config.save_earlier_keys(&node)?;
+            }
+
             let identities = config.create_identities(&node)?;
             let joined = node.join(&token, &routes, &identities).await?;
             let acls = joined.acls.as_deref().unwrap_or(CLUSTER_ACLS);

@@ -106,8 +106,9 @@ pub(crate) fn issue(
     days: i64,
 ) -> Result<IdentityFlags, Failure> {
     fs::create_dir_all(dir).map_err(|error| write_failure(dir, &error))?;
-    let authority =
-        if dir.join("ca.pem").exists() { load_authority(dir)? } else { create_authority(dir)? };
+    // A key without its certificate must not be overwritten.
+    let has_authority = dir.join("ca.pem").exists() || dir.join("ca-key.pem").exists();
+    let authority = if has_authority { load_authority(dir)? } else { create_authority(dir)? };
 
     let certificate_error = |error| Failure::from_error("could not create the certificate", &error);
     let certified = Certified { principal: principal.to_owned(), hosts: host.to_vec() };
@@ -180,5 +181,15 @@ mod tests {
         for bad in ["", "ca", "ca-key", "../x", "a/b", ".hidden", "a b"] {
             principal(bad).expect_err(bad);
         }
+    }
+
+    #[test]
+    fn keeps_a_ca_key_whose_certificate_is_missing() {
+        let directory = tempfile::tempdir().unwrap();
+        let key = directory.path().join("ca-key.pem");
+        fs::write(&key, "precious").unwrap();
+
+        issue(directory.path(), "agent", &[], 1).unwrap_err();
+        assert_eq!(fs::read_to_string(key).unwrap(), "precious");
     }
 }

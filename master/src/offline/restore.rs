@@ -81,6 +81,10 @@ pub fn restore(
         move |source| RestoreError::File { path, source }
     };
     fs::create_dir_all(work_dir).map_err(file_error(work_dir))?;
+
+    // A reset leaves the store's empty directory. The loop reports a store that has files.
+    let store_dir = store_path(work_dir);
+    let _ = fs::remove_dir(&store_dir);
     for item in fs::read_dir(work_dir).map_err(file_error(work_dir))? {
         let name = item.map_err(file_error(work_dir))?.file_name();
         // Ignore the leftovers of an interrupted restore and of `mkfs`.
@@ -121,7 +125,6 @@ pub fn restore(
     store.write_and_sync(batch).map_err(RestoreError::Write)?;
     drop(store);
 
-    let store_dir = store_path(work_dir);
     fs::rename(&unfinished_dir, &store_dir).map_err(file_error(&store_dir))?;
     File::open(work_dir).and_then(|dir| dir.sync_all()).map_err(file_error(work_dir))?;
     Ok(header)

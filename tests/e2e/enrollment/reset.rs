@@ -15,8 +15,11 @@ fn reset(machine: &mut Machine, flags: &[&str]) -> Result<String> {
     let stdout = machine.run(&[&RESET, flags].concat())?;
     assert_eq!([machine.pid("master"), machine.pid("agent")], [None; 2]);
     assert!(machine.inits().is_empty());
-    let files =
+    let mut files =
         Vec::from_iter(fs::read_dir(machine.config_dir())?.flatten().map(|file| file.file_name()));
+    if flags.contains(&"--force") {
+        files.retain(|name| !name.to_string_lossy().starts_with("saved-keys-"));
+    }
     assert_eq!(files, [".lock"]);
     machine.kill();
     Ok(stdout)
@@ -110,4 +113,38 @@ fn masters_leave_without_breaking_the_quorum_and_become_agents() -> Result<()> {
         ["agent", "master,agent,router"]
     );
     eventually("two agents", || (third.rows(&["agents"]).ok()?.len() == 2).then_some(()))
+}
+
+#[test]
+fn printed_advice_restores_the_secrets_after_two_resets() -> Result<()> {
+    let mut cluster = JoinedCluster::init(&[])?;
+    let _agent = cluster.add_agent()?;
+    let first = &mut cluster.first;
+    first.run_with_input(&["secret", "set", "password"], "precious")?;
+    let backup = first.directory().join("backup").display().to_string();
+    assert_contains(&first.run(&["log", "backup", &backup])?, "ca-key.pem");
+
+    let advice = reset(first, &["--force"])?;
+    assert_contains(&advice, "stored secrets");
+
+    // Neither a new cluster nor its reset destroys an earlier key.
+    let config = first.config_dir();
+    fs::create_dir(config.join("master"))?;
+    fs::write(config.join("master/ca-key.pem"), "stray")?;
+    first.start(&["cluster", "init"])?;
+    reset(first, &["--force"])?;
+    assert_eq!(fs::read_to_string(config.join("saved-keys-2/master/ca-key.pem"))?, "stray");
+
+    let command = |start: &str| {
+        let mut lines = advice.lines().map(str::trim);
+        lines.find(|line| line.starts_with(start)).context(advice.clone())
+    };
+    assert!(output(Command::new("sh").args(["-c", command("cp ")?]))?.status.success());
+    let restore = command("mezzo log restore")?.replace("FILE", &backup);
+    first.run(&Vec::from_iter(restore.split(' ').skip(1)))?;
+    first.start(&["cluster", "init"])?;
+
+    let value = first.run(&["run", "--secret", "VALUE=password", "--", "printenv", "VALUE"])?;
+    assert_contains(&value, "precious");
+    Ok(())
 }

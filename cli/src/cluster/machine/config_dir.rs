@@ -8,6 +8,7 @@
 //! | `acls.json` | the ACLs of all daemons |
 //! | `DAEMON.env` | a daemon's [`Settings`], one `NAME=value` per line |
 //! | `DAEMON/`, `admin/` | the key and certificate of a daemon, or of root's commands |
+//! | `saved-keys-N/` | [`SavedKeys`] of an earlier cluster |
 
 use std::fs::{self, DirBuilder, Permissions, TryLockError};
 use std::io::{self, Write};
@@ -26,6 +27,7 @@ use super::daemon::{Daemon, Settings};
 use super::environment::Inherited;
 use super::lock::Lock;
 use super::node::Node;
+use super::saved_keys::SavedKeys;
 use crate::daemon::certs::replaceable_message;
 use crate::output::failure::{Failure, warn};
 
@@ -184,6 +186,36 @@ impl ConfigDir {
         remove(&self.acls_path())?;
         remove(&self.path.join(INHERITED))?;
         remove(&self.path.join(RECORD))
+    }
+
+    /// Copies the keys of `node` and the ACLs, which `mezzo cluster init` needs to continue the
+    /// cluster.
+    pub(super) fn save_keys(&self, node: &Node) -> Result<SavedKeys, Failure> {
+        let mut sources = vec![self.acls_path()];
+        sources.extend(node.holders().map(|holder| self.identity(holder).path().to_owned()));
+        SavedKeys::create(&self.path, &sources)
+            .map_err(|error| file_failure("save the keys in", &self.path, &error))
+    }
+
+    /// Saves the keys of an earlier cluster, if any, before a master gets the key of another CA.
+    pub(super) fn save_earlier_keys(&self, node: &Node) -> Result<(), Failure> {
+        let path = self.identity(Holder::Master).ca_key_path();
+        let key = match fs::read(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            key => key.map_err(|error| file_failure("read", &path, &error))?,
+        };
+
+        // A join that fails may be repeated many times.
+        let saved = match SavedKeys::latest(&self.path) {
+            Some(latest) if latest.has_ca_key(&key) => latest,
+            _ => self.save_keys(node)?,
+        };
+        warn(&format!(
+            "replacing {} of an earlier cluster; its backups need that key, so {} has a copy",
+            path.display(),
+            saved.path().display()
+        ));
+        Ok(())
     }
 
     pub(super) fn save(&self, record: &Record) -> Result<(), Failure> {

@@ -5,6 +5,7 @@
 //! 3. The leader marks the agent gone, which tells frameworks that the tasks have ended, and
 //!    revokes the keys.
 //! 4. The data is deleted, and finally the keys and settings, which the earlier steps need.
+//!    A master that may have the last copy of the CA's key saves its keys before that.
 
 use std::path::PathBuf;
 
@@ -19,6 +20,10 @@ use super::{admin, systemd};
 use crate::daemon::SUPERVISOR_VARIABLE;
 use crate::output::failure::{Failure, note, warn};
 use crate::output::print_text;
+
+const CLUSTER_LOSS: &str = "  - DESTROYS THE CLUSTER, with its apps, jobs, services, stored secrets, \
+    routes, HTTPS certificates,\n    ACME account, users, tokens and quotas; only a backup from \
+    `mezzo log backup FILE` brings them back\n";
 
 /// The consequences of a reset without the masters.
 const VOTER_RISK: &str = "--force erases this master although it may still be a voter; unless the \
@@ -62,6 +67,7 @@ pub(crate) async fn reset(arguments: ResetArguments) -> Result<(), Failure> {
     reset.stop().await?;
     reset.run_step(Step::Unmount).await?;
     reset.tell_masters(LeaveStep::RemoveMachine).await?;
+    reset.save_last_key().await?;
     reset.run_step(Step::Erase).await?;
     reset.save(ResetStage::Erased)?;
     reset.finish()
@@ -94,12 +100,25 @@ impl Reset {
         let node = &self.record.node;
         let path = self.arguments.config_dir.display();
         print_text(&format!("This machine is {node}. A reset:\n"))?;
-        print_text(if self.is_last_master() {
-            "  - DESTROYS THE CLUSTER, with its apps, services, users and certificate authority\n"
+        if self.is_last_master() {
+            print_text(CLUSTER_LOSS)?;
         } else {
-            "  - removes this machine from the cluster\n"
-        })?;
+            print_text("  - removes this machine from the cluster\n")?;
+        }
+
         print_text(&format!("  - deletes the keys, ACLs and generated settings in {path}\n"))?;
+        if node.is_master {
+            let condition = if self.is_last_master() {
+                ""
+            } else {
+                ",\n    but only if --force skips the other masters, which have the same key"
+            };
+            print_text(&format!(
+                "  - first saves the keys in a new directory there, because backups need ca-key.pem \
+                 for their secrets{condition}\n  \
+                 - deletes your contexts that use these keys\n"
+            ))?;
+        }
         self.run_step(Step::Describe).await
     }
 
@@ -143,6 +162,44 @@ impl Reset {
 
         self.run_step(Step::EndTasks).await?;
         self.save(ResetStage::Stopped)
+    }
+
+    /// Saves the keys, unless other masters have answered, which proves that they have the CA's
+    /// key. A former master must not keep the key of a running cluster without need.
+    async fn save_last_key(&self) -> Result<(), Failure> {
+        if !self.record.node.is_master || self.tells_masters {
+            return Ok(());
+        }
+        let work_dir = self.master_work_dir().await?;
+        let saved = self.config.save_keys(&self.record.node)?;
+
+        let config_dir = self.arguments.config_dir.display();
+        let mut commands = vec![
+            saved.restore_command(),
+            format!("mezzo log restore FILE --work-dir {work_dir} --config-dir {config_dir}"),
+        ];
+        if self.has_units {
+            commands.push(format!("chown -R --reference={work_dir} {work_dir}"));
+        }
+
+        print_text(&format!(
+            "The cluster's keys are saved in {}. Delete that directory once you need no backup, or \
+             if the cluster still has masters.\n\
+             To restore the cluster from the backup FILE, run:\n\n    {}\n\n\
+             Then run `mezzo cluster init` with this machine's earlier flags.\n",
+            saved.path().display(),
+            commands.join("\n    ")
+        ))
+    }
+
+    async fn master_work_dir(&self) -> Result<String, Failure> {
+        let message = "could not find the master's work directory";
+        let output = self.command(Step::Locate, Daemon::Master)?.output().await;
+        let output = output.map_err(|error| Failure::from_error(message, &error))?;
+        if !output.status.success() {
+            return Err(Failure::new(message).hint("repeat this command"));
+        }
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
 
     fn finish(self) -> Result<(), Failure> {

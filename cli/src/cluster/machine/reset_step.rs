@@ -39,6 +39,8 @@ pub(super) struct ResetFlags {
 #[derive(Debug, Clone, Copy, ValueEnum)]
 pub(super) enum Step {
     Describe,
+    /// Prints the master's work directory.
+    Locate,
     EndTasks,
     Unmount,
     Erase,
@@ -98,6 +100,10 @@ fn reset_master(step: Step, work_dir: &Path) -> Result<(), Failure> {
             "  - deletes this master's copy of the cluster's state in {}\n",
             work_dir.display()
         )),
+        Step::Locate => {
+            let path = std::path::absolute(work_dir).map_err(|error| Failure::of(&error))?;
+            print_text(&path.to_string_lossy())
+        }
         Step::EndTasks | Step::Unmount => Ok(()),
         Step::Erase => mezzo_master::erase(work_dir)
             .map_err(|error| file_failure("delete the registry in", work_dir, &error)),
@@ -107,10 +113,11 @@ fn reset_master(step: Step, work_dir: &Path) -> Result<(), Failure> {
 fn reset_router(step: Step, work_dir: &Path) -> Result<(), Failure> {
     match step {
         Step::Describe => print_text(&format!(
-            "  - stops the router, and deletes its copy of the routes and certificates in {}\n",
+            "  - stops the router, and deletes its copy of the routes and certificates in {};\n    \
+             clients that use this machine's address no longer reach any site\n",
             work_dir.display()
         )),
-        Step::EndTasks | Step::Unmount => Ok(()),
+        Step::Locate | Step::EndTasks | Step::Unmount => Ok(()),
         Step::Erase => mezzo_router_daemon::erase(work_dir)
             .map_err(|error| file_failure("delete the routes in", work_dir, &error)),
     }
@@ -125,6 +132,7 @@ async fn reset_agent(
     let reset = Reset::new(agent)?;
     match step {
         Step::Describe => describe_agent(&work_dir, &reset, flags),
+        Step::Locate => Ok(()),
         Step::EndTasks => end_tasks(&reset, flags).await,
         Step::Unmount => unmount(&reset, flags).await,
         Step::Erase => {

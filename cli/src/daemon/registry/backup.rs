@@ -8,7 +8,7 @@ use mezzo_enrollment::Directory;
 use mezzo_master::{Backup, BackupHeader, RestoreError};
 
 use crate::arguments::Global;
-use crate::cluster::{DEFAULT_PATH, Daemon};
+use crate::cluster::{DEFAULT_PATH, Daemon, SavedKeys};
 use crate::output::failure::Failure;
 use crate::output::print_text;
 
@@ -63,7 +63,9 @@ pub(super) fn from_work_dir(work_dir: &Path, path: &Path) -> Result<(), Failure>
 fn report_written(path: &Path, header: &BackupHeader) -> Result<(), Failure> {
     let BackupHeader { cluster_id, index, .. } = header;
     print_text(&format!(
-        "wrote {}: a backup of cluster {cluster_id} up to log entry {index}\n",
+        "wrote {}: a backup of cluster {cluster_id} up to log entry {index}\n\
+         the backup lacks the key of its secrets; keep a copy of a master's {DEFAULT_PATH} with \
+         ca-key.pem, or of its --secrets-key file, in another place\n",
         path.display()
     ))
 }
@@ -90,29 +92,55 @@ impl KeyFlags {
         if self.without_secrets_key {
             return None;
         }
-        let directory = Directory::new(self.config_dir.join(Daemon::Master.name()));
-        Some(self.secrets_key.clone().unwrap_or_else(|| directory.ca_key_path()))
+        Some(self.secrets_key.clone().unwrap_or_else(|| self.master_directory().ca_key_path()))
+    }
+
+    fn master_directory(&self) -> Directory {
+        Directory::new(self.config_dir.join(Daemon::Master.name()))
+    }
+
+    fn advice(&self) -> String {
+        let general = "pass the masters' key file or ca-key.pem with --secrets-key FILE; if the key \
+                       is lost, pass --without-secrets-key";
+        match SavedKeys::latest(&self.config_dir) {
+            Some(saved) if self.master_directory().ca_key_path().exists() => {
+                format!("{} has the keys of an earlier cluster; {general}", saved.path().display())
+            }
+            Some(saved) => format!(
+                "put back the keys from before the reset with `{}`, or {general}",
+                saved.restore_command()
+            ),
+            None => general.to_owned(),
+        }
     }
 }
 
 pub(super) fn restore(file: &Path, work_dir: &Path, key: &KeyFlags) -> Result<(), Failure> {
     let restored = mezzo_master::restore(file, work_dir, key.file_to_check().as_deref());
     let header = restored.map_err(|error| match error {
-        RestoreError::NoKey(_) | RestoreError::WrongKey(_) => Failure::of(&error).hint(
-            "pass the masters' key file or ca-key.pem with --secrets-key FILE; if the key is lost, \
-             pass --without-secrets-key",
-        ),
+        RestoreError::NoKey(_) | RestoreError::WrongKey(_) => {
+            Failure::of(&error).hint(key.advice())
+        }
         _ => Failure::of(&error),
     })?;
+
+    let dir = work_dir.display();
+    print_text(&format!(
+        "restored cluster {} up to log entry {} into {dir}; later changes are lost\n",
+        header.cluster_id, header.index
+    ))?;
+    if key.secrets_key.is_none() && key.master_directory().is_enrolled() {
+        return print_text(
+            "next: start the master; after a reset, run `mezzo cluster init` with the earlier flags\n\
+             then reset each other master, and join it again\n",
+        );
+    }
 
     let key_flag =
         key.secrets_key.as_ref().map(|path| format!(" --secrets-key {}", path.display()));
     let key_flag = key_flag.unwrap_or_default();
-    let dir = work_dir.display();
     print_text(&format!(
-        "restored cluster {} up to log entry {} into {dir}; later changes are lost\n\
-         next: `mezzo master --work-dir {dir}{key_flag}`, without --initial-cluster\n\
-         then, on each other host, with an empty work directory: `mezzo master join HOST:PORT`\n",
-        header.cluster_id, header.index
+        "next: `mezzo master --work-dir {dir}{key_flag}`, without --initial-cluster\n\
+         then, on each other host, with an empty work directory: `mezzo master join HOST:PORT`\n"
     ))
 }
