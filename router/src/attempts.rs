@@ -203,7 +203,7 @@ impl<'a> Attempts<'a> {
         };
 
         // The app gets the full time for its response.
-        transfer.record_progress();
+        transfer.start_phase();
         Ok(connection)
     }
 }

@@ -2,8 +2,9 @@
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
-use std::io;
+use std::io::{self, ErrorKind};
 use std::net::IpAddr;
+use std::pin::{Pin, pin};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -18,7 +19,8 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::admission::Slot;
 use crate::alarm::Alarm;
-use crate::limits::DRAIN_SILENCE;
+use crate::eviction::Candidate;
+use crate::limits::{CONNECTION_TURN, DRAIN_SILENCE, PAGES_MAX};
 use crate::router::Shared;
 use crate::socket::Socket;
 use crate::transfer::Transfer;
@@ -40,6 +42,13 @@ pub(crate) struct Client {
     latest: RefCell<Weak<Transfer>>,
     transfers: Cell<usize>,
     idle_since: Cell<Instant>,
+    opened_at: Instant,
+    /// Number of requests and tunnels that count towards a share. Only those protect the connection
+    /// from eviction.
+    permits: Cell<usize>,
+    /// The end of the last permit or of the handshake.
+    unused_since: Cell<Instant>,
+    candidate: Candidate,
     /// The connection's task, while it waits.
     task: Cell<Option<Waker>>,
 }
@@ -56,6 +65,7 @@ pub(crate) async fn serve(worker: Rc<Worker>, accepted: Accepted) {
 async fn run(worker: Rc<Worker>, Accepted { stream, protocol, slot }: Accepted) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let stream = TcpStream::from_std(stream)?;
+    let now = Instant::now();
     let client = Rc::new(Client {
         worker,
         is_tls: protocol == Protocol::Https,
@@ -64,32 +74,54 @@ async fn run(worker: Rc<Worker>, Accepted { stream, protocol, slot }: Accepted) 
         alarms: Cell::default(),
         latest: RefCell::default(),
         transfers: Cell::new(0),
-        idle_since: Cell::new(Instant::now()),
+        idle_since: Cell::new(now),
+        opened_at: now,
+        permits: Cell::new(0),
+        unused_since: Cell::new(now),
+        candidate: Candidate::default(),
         task: Cell::new(None),
     });
 
-    let mut socket = match protocol {
-        Protocol::Http => Socket::plain(stream),
-        Protocol::Https => Box::pin(handshake(client.shared(), stream)).await?,
-        Protocol::Tcp { port } => {
-            return Box::pin(tunnel::serve_tcp(&client, Socket::plain(stream), port)).await;
-        }
+    let socket = if client.is_tls {
+        client.unless_evicted(Box::pin(handshake(client.shared(), stream)).as_mut()).await??
+    } else {
+        Socket::plain(stream)
     };
+    client.unused_since.set(Instant::now());
+
+    let serving = pin!(serve_protocol(&client, &socket, protocol));
+    client.unless_evicted(serving).await.unwrap_or_else(|evicted| {
+        // The client must not take the beginning of a response for the whole.
+        if !socket.is_flushed() {
+            socket.abort();
+        }
+        Err(evicted)
+    })
+}
+
+async fn serve_protocol(
+    client: &Rc<Client>,
+    socket: &Socket,
+    protocol: Protocol,
+) -> io::Result<()> {
+    if let Protocol::Tcp { port } = protocol {
+        return Box::pin(tunnel::serve_tcp(client, socket.clone(), port)).await;
+    }
 
     // HTTP/2 may only start a connection. Later, its preface could be a request that was smuggled
     // through a balancer.
     let mut is_new = true;
-    while client.wait_for_input(&socket).await? {
+    while client.wait_for_input(socket).await? {
         if is_new && socket.unread().starts_with(HTTP2_PREFACE) {
-            return Box::pin(http2::serve(&client, &socket)).await;
+            return Box::pin(http2::serve(client, socket)).await;
         }
         is_new &= HTTP2_PREFACE.starts_with(&socket.unread());
-        if !is_new && Box::pin(http1::serve(&client, &socket)).await?.is_break() {
+        if !is_new && Box::pin(http1::serve(client, socket)).await?.is_break() {
             return Ok(());
         }
     }
 
-    socket.shutdown().now_or_never().unwrap_or(Ok(()))
+    socket.clone().shutdown().now_or_never().unwrap_or(Ok(()))
 }
 
 async fn handshake(shared: &Shared, stream: TcpStream) -> io::Result<Socket> {
@@ -131,6 +163,29 @@ impl Client {
         }
     }
 
+    pub(crate) fn add_permit(&self) {
+        self.permits.update(|count| count + 1);
+        self.candidate.withdraw();
+    }
+
+    pub(crate) fn remove_permit(&self) {
+        self.permits.update(|count| count - 1);
+        if self.permits.get() == 0 {
+            self.unused_since.set(Instant::now());
+            self.wake();
+        }
+    }
+
+    /// Returns whether too many of the connection's requests count towards no share.
+    pub(crate) fn has_too_many_pages(&self) -> bool {
+        self.transfers.get() > self.permits.get() + PAGES_MAX
+    }
+
+    /// Returns whether the connection should close after its requests, because other clients wait.
+    pub(crate) fn has_had_its_turn(&self) -> bool {
+        self.shared().admission.is_full() && self.opened_at.elapsed() >= CONNECTION_TURN
+    }
+
     /// Returns the newest request, if it is still in progress.
     pub(crate) fn latest_transfer(&self) -> Option<Rc<Transfer>> {
         self.latest.borrow().upgrade()
@@ -159,6 +214,27 @@ impl Client {
         if let Some(task) = self.task.take() {
             task.wake();
         }
+    }
+
+    /// Runs a phase of the connection. Fails if a new connection takes the slot.
+    fn unless_evicted<T>(
+        &self,
+        mut phase: Pin<&mut impl Future<Output = T>>,
+    ) -> impl Future<Output = io::Result<T>> {
+        let mut alarm = Alarm::default();
+        poll_fn(move |context| {
+            // An evicted connection must not start a request.
+            if self.candidate.poll_evicted(context).is_pending()
+                && let Poll::Ready(output) = phase.as_mut().poll(context)
+            {
+                return Poll::Ready(Ok(output));
+            }
+
+            let unused_since = (self.permits.get() == 0).then(|| self.unused_since.get());
+            let evicted =
+                self.candidate.poll(context, &mut alarm, unused_since, || self.slot.offer());
+            evicted.map(|()| Err(ErrorKind::ConnectionAborted.into()))
+        })
     }
 
     /// Waits for more bytes of a request. Returns false if the connection is to be closed.

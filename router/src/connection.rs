@@ -17,7 +17,7 @@ use crate::balancer::Lease;
 use crate::error::ProxyError;
 use crate::link::Link;
 use crate::record::Record;
-use crate::transfer::{Transfer, UploadState};
+use crate::transfer::Transfer;
 use crate::tunnel::Tunnel;
 use crate::upload::{Upload, poll_complete};
 
@@ -102,15 +102,13 @@ impl Connection {
     ) -> Poll<T> {
         let result = self.link.poll_with(context, |_, context| poll(context));
         // Only the app can decide whether a half-close cancels the request.
-        if self.transfer.is_half_closed.get() && self.is_uploaded() && self.link.socket.is_flushed()
+        if self.transfer.is_half_closed.get()
+            && self.transfer.is_uploaded()
+            && self.link.socket.is_flushed()
         {
             self.link.socket.shut_down(Shutdown::Write);
         }
         result
-    }
-
-    fn is_uploaded(&self) -> bool {
-        self.transfer.upload.get() == UploadState::Ended
     }
 
     /// Ends the request after its complete response. An app that has accepted the request early
@@ -135,7 +133,7 @@ impl Connection {
             .as_ref()
             .is_some_and(|method| !status.is_success() || method.is_safe());
         self.link.is_ready()
-            && self.is_uploaded()
+            && self.transfer.is_uploaded()
             && !may_be_unread
             && !self.transfer.is_abandoned()
     }
@@ -147,14 +145,17 @@ impl Connection {
             })
         });
         tokio::select! {
+            biased;
             () = uploaded => {}
-            () = self.transfer.stalled() => {}
+            () = self.transfer.aborted() => {}
         }
     }
 
-    pub(crate) fn into_tunnel(mut self, record: Record) -> Tunnel {
+    pub(crate) fn into_tunnel(mut self, record: Record) -> Option<Tunnel> {
         self.link.end_http();
         let idle_limit = self.transfer.idle_limit.get();
-        Tunnel { backend: self.link.socket.clone(), idle_limit, record, lease: self.lease }
+        let permit = self.transfer.take_permit()?;
+        let backend = self.link.socket.clone();
+        Some(Tunnel { backend, idle_limit, record, lease: self.lease, permit })
     }
 }

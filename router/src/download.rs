@@ -16,7 +16,7 @@ use crate::connection::Connection;
 use crate::error::ProxyError;
 use crate::limits::{REFUSAL_BYTES, REFUSAL_FRAMES_MAX, REFUSAL_TIMEOUT};
 use crate::record::Record;
-use crate::transfer::Transfer;
+use crate::transfer::{DownloadState, Transfer};
 use crate::tunnel::Tunnel;
 
 pub(crate) struct Download {
@@ -46,6 +46,7 @@ impl Download {
         record: Record,
         transfer: Rc<Transfer>,
     ) -> Self {
+        transfer.download.set(DownloadState::WaitingForClient);
         let mut download =
             Download { record: Some(record), ahead: VecDeque::new(), source, status, transfer };
         // hyper never polls an empty body.
@@ -62,7 +63,7 @@ impl Download {
     /// Takes the backend's connection out of a response with the status 101.
     pub(crate) fn take_tunnel(&mut self) -> Option<Tunnel> {
         let Source::Backend(_, connection) = mem::take(&mut self.source) else { return None };
-        Some(connection.into_tunnel(self.record.take()?))
+        connection.into_tunnel(self.record.take()?)
     }
 
     fn finish(&mut self) {
@@ -84,6 +85,7 @@ impl Download {
             }
         };
         let _ = timeout(REFUSAL_TIMEOUT, reading).await;
+        self.transfer.download.set(DownloadState::WaitingForClient);
     }
 
     fn bytes_ahead(&self) -> u64 {
@@ -97,9 +99,13 @@ impl Download {
             Source::Empty | Source::Truncated => return Poll::Ready(None),
             Source::Text(text) => Ok(Some(Frame::data(mem::take(text)))),
             Source::Backend(body, connection) => {
+                self.transfer.download.set(DownloadState::WaitingForBackend);
                 ready!(connection.poll_body(context, body)).transpose()
             }
         };
+
+        // hyper asks for the next frame as soon as the client has room for it.
+        self.transfer.download.set(DownloadState::WaitingForClient);
         let Ok(frame) = result else {
             record.error = result.err();
             self.source = Source::Truncated;
@@ -107,8 +113,9 @@ impl Download {
         };
 
         let data = frame.as_ref().and_then(Frame::data_ref);
-        record.bytes += data.map_or(0, Bytes::len) as u64;
-        self.transfer.record_progress();
+        let bytes = data.map_or(0, Bytes::len);
+        record.bytes += bytes as u64;
+        self.transfer.record_progress(bytes);
         if data.is_none() || self.source.is_end_stream() {
             self.finish();
         }
@@ -149,6 +156,12 @@ impl Body for Download {
 
     fn size_hint(&self) -> SizeHint {
         self.source.size_hint() + SizeHint::with_exact(self.bytes_ahead())
+    }
+}
+
+impl Drop for Download {
+    fn drop(&mut self) {
+        self.transfer.download.set(DownloadState::Ended);
     }
 }
 

@@ -32,8 +32,8 @@ pub(crate) enum ProxyError {
     NoBackend,
     #[error("the app did not start in time: {0}")]
     NotStarted(&'static str),
-    #[error("too many requests are waiting for the app to start")]
-    TooManyHeld,
+    #[error("the app has too many requests in progress")]
+    Overloaded,
     #[error("the app did not send a valid response")]
     Backend,
     #[error("the app did not complete its response")]
@@ -55,7 +55,7 @@ impl ProxyError {
             Self::SlowClient => StatusCode::REQUEST_TIMEOUT,
             Self::TooManyRequests => StatusCode::TOO_MANY_REQUESTS,
             Self::NoRoute => StatusCode::NOT_FOUND,
-            Self::NoBackend | Self::NotStarted(_) | Self::TooManyHeld => {
+            Self::NoBackend | Self::NotStarted(_) | Self::Overloaded => {
                 StatusCode::SERVICE_UNAVAILABLE
             }
             Self::Backend | Self::Truncated => StatusCode::BAD_GATEWAY,

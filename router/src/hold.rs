@@ -28,12 +28,6 @@ pub(crate) struct Queue {
     is_announced: AtomicBool,
 }
 
-/// Counts as one held request of an app until it is dropped.
-struct Charge<'a> {
-    shared: &'a Shared,
-    app: String,
-}
-
 /// Waits for a connection to a backend. Returns `error` at once if the route holds no requests.
 pub(crate) async fn hold(
     shared: &Shared,
@@ -42,12 +36,13 @@ pub(crate) async fn hold(
     error: ProxyError,
 ) -> Result<(Lease, Socket), ProxyError> {
     let queue = &route.queue;
-    let app = queue.settings.borrow().as_ref().ok_or(error)?.app.clone();
+    if !queue.is_enabled() {
+        return Err(error);
+    }
     if !queue.is_announced.swap(true, Relaxed) {
         shared.table.active.announce();
     }
 
-    let _charge = Charge::take(shared, app)?;
     let limits = &shared.config.limits;
     let limit = route.options.read().timeout.unwrap_or(limits.response).min(HOLD_MAX);
     if let Ok(result) = timeout_at(arrived_at + limit, queue.connect(&route.balancer)).await {
@@ -103,20 +98,5 @@ impl Queue {
                 Err(_) => LISTEN_PAUSE_MAX.min(pause + pause / 8),
             };
         }
-    }
-}
-
-impl<'a> Charge<'a> {
-    fn take(shared: &'a Shared, app: String) -> Result<Self, ProxyError> {
-        if !shared.held.lock().try_take(&app) {
-            return Err(ProxyError::TooManyHeld);
-        }
-        Ok(Charge { shared, app })
-    }
-}
-
-impl Drop for Charge<'_> {
-    fn drop(&mut self) {
-        self.shared.held.lock().release(&self.app);
     }
 }

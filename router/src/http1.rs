@@ -103,7 +103,9 @@ fn announce_close(response: &mut Response<Download>) {
         version == Version::HTTP_10 && response.body().size_hint().exact().is_none();
     // Without `100 Continue`, the next bytes could be the body or a new request.
     let is_ambiguous = matches!(transfer.upload.get(), UploadState::Withheld | UploadState::Failed);
-    if ends_by_close || is_ambiguous || transfer.client.worker.draining.is_cancelled() {
+    let client = &transfer.client;
+    let is_unwanted = client.worker.draining.is_cancelled() || client.has_had_its_turn();
+    if ends_by_close || is_ambiguous || is_unwanted {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         // For an HTTP/1.0 client, hyper would otherwise add `keep-alive`.
         *response.version_mut() = version;
@@ -121,7 +123,7 @@ impl Watchdog<'_> {
             }
         }
 
-        let deadline = match self.client.latest_transfer() {
+        let aborted = match self.client.latest_transfer() {
             Some(transfer) if transfer.is_truncated.get() && self.socket.is_flushed() => {
                 // HTTP/1.0 has no chunks, so only a reset shows that a body is incomplete.
                 return Poll::Ready(match transfer.version {
@@ -134,11 +136,11 @@ impl Watchdog<'_> {
                 if self.pause.poll(context, active_at + HALF_CLOSE_DELAY).is_ready() {
                     self.detect_close(context, &transfer)?;
                 }
-                active_at + transfer.idle_limit.get()
+                transfer.poll_aborted(context, &mut self.alarm)
             }
-            None => written_at + self.client.config().limits.idle,
+            None => self.alarm.poll(context, written_at + self.client.config().limits.idle),
         };
-        self.alarm.poll(context, deadline).map(|()| Err(ErrorKind::TimedOut.into()))
+        aborted.map(|()| Err(ErrorKind::TimedOut.into()))
     }
 
     /// Looks for the end of the input, because hyper does not read while it waits for a response.

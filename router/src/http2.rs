@@ -20,11 +20,12 @@ use tokio::time::Instant;
 use crate::alarm::Alarm;
 use crate::client::Client;
 use crate::limits::{
-    BUFFER_BYTES, CONNECTION_WINDOW_BYTES, LINGER_SILENCE, RESET_RATE, STREAM_WINDOW_BYTES,
+    BUFFER_BYTES, CONNECTION_WINDOW_BYTES, GOAWAY_TIMEOUT, LINGER_SILENCE, RESET_RATE,
+    STREAM_WINDOW_BYTES,
 };
 use crate::proxy;
 use crate::socket::Socket;
-use crate::transfer::Transfer;
+use crate::transfer::{DownloadState, Transfer};
 
 /// Runs the streams of one connection.
 #[derive(Clone)]
@@ -55,7 +56,10 @@ async fn serve_streams(client: &Rc<Client>, socket: &Socket) -> io::Result<()> {
         bucket: RefCell::default(),
         is_excessive: Cell::new(false),
     });
+    let goaway_at = Cell::new(None::<Instant>);
+    let ignores_goaway = Cell::new(false);
     let service = service_fn(|request| {
+        ignores_goaway.set(goaway_at.get().is_some_and(|sent| sent.elapsed() > GOAWAY_TIMEOUT));
         // The box saves the copies of a large future on its way into a task.
         Box::pin(proxy::respond(Transfer::start(client, Version::HTTP_2), request))
             .map(Ok::<_, Infallible>)
@@ -75,7 +79,6 @@ async fn serve_streams(client: &Rc<Client>, socket: &Socket) -> io::Result<()> {
 
     let mut draining = pin!(client.worker.draining.cancelled());
     let mut alarm = Alarm::default();
-    let mut is_closing = false;
     let serving = client.supervise(|context| {
         if resets.is_excessive.get() {
             return Poll::Ready(Err(io::Error::other("the client has reset too many streams")));
@@ -83,7 +86,11 @@ async fn serve_streams(client: &Rc<Client>, socket: &Socket) -> io::Result<()> {
         if let Poll::Ready(result) = connection.poll_unpin(context) {
             return Poll::Ready(result.map_err(io::Error::other));
         }
+        if ignores_goaway.get() {
+            return Poll::Ready(Err(io::Error::other("the client has ignored GOAWAY")));
+        }
 
+        let is_closing = goaway_at.get().is_some();
         let deadline = client.idle_since().map(|idle_since| {
             // After GOAWAY, the end of the last response may still be on its way to a slow client.
             let latest = idle_since + limits.head + limits.idle;
@@ -98,8 +105,10 @@ async fn serve_streams(client: &Rc<Client>, socket: &Socket) -> io::Result<()> {
         if is_closing && is_due {
             return Poll::Ready(Err(ErrorKind::TimedOut.into()));
         }
-        if !is_closing && (is_due || draining.poll_unpin(context).is_ready()) {
-            is_closing = true;
+        if !is_closing
+            && (is_due || client.has_had_its_turn() || draining.poll_unpin(context).is_ready())
+        {
+            goaway_at.set(Some(Instant::now()));
             connection.as_mut().graceful_shutdown();
             context.waker().wake_by_ref();
         }
@@ -123,11 +132,12 @@ impl<F: Future<Output = ()> + 'static> Executor<F> for Streams {
             tokio::select! {
                 biased;
                 () = stream => {}
-                () = transfer.stalled() => {}
+                () = transfer.aborted() => {}
             }
 
             // A proxy's connection carries the requests of many users.
-            if !transfer.is_answered.get() && !transfer.client.is_trusted() {
+            if transfer.download.get() == DownloadState::Unanswered && !transfer.client.is_trusted()
+            {
                 resets.count();
                 transfer.client.wake();
             }

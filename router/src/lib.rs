@@ -17,7 +17,10 @@
 //! | `balancer`, `endpoint` | the choice of a backend, and the requests in progress |
 //! | `backend`, `health`, `probe` | the evidence of whether a backend is alive |
 //! | `certificate`, `tls`, `challenges` | certificates, their selection, and ACME challenges |
-//! | `listener`, `admission`, `shares`, `worker` | accepting connections, and the threads that serve them |
+//! | `listener`, `worker` | accepting connections, and the threads that serve them |
+//! | `admission`, `network` | the limit on connections, and each client's share |
+//! | `capacity`, `account` | the limit on requests, and the shares of roles, apps and clients |
+//! | `pace`, `eviction`, `overload` | slow clients, their replacement at a limit, and its report |
 //! | `client`, `http1`, `http2`, `tunnel` | the lifetime of a client's connection, by protocol |
 //! | `proxy`, `attempts`, `hold`, `error` | forwarding, repeating, holding and refusing one request |
 //! | `headers`, `header_names`, `forwarded` | the headers that a proxy removes and adds |
@@ -28,6 +31,7 @@
 //! | `socket`, `batch`, `alarm`, `subtask` | sockets, their writes, timers and wake-ups |
 
 mod access_log;
+mod account;
 mod activity;
 mod admission;
 mod alarm;
@@ -35,6 +39,7 @@ mod attempts;
 mod backend;
 mod balancer;
 mod batch;
+mod capacity;
 mod certificate;
 mod challenges;
 mod client;
@@ -46,6 +51,7 @@ mod dial;
 mod download;
 mod endpoint;
 mod error;
+mod eviction;
 mod forwarded;
 mod header_names;
 mod headers;
@@ -56,6 +62,9 @@ mod http2;
 mod limits;
 mod link;
 mod listener;
+mod network;
+mod overload;
+mod pace;
 mod path;
 mod pool;
 mod probe;
@@ -63,7 +72,6 @@ mod proxy;
 mod record;
 mod route;
 mod router;
-mod shares;
 mod socket;
 mod statistics;
 mod subtask;
@@ -81,6 +89,7 @@ pub use challenges::Challenges;
 pub use config::Config;
 pub use limits::Limits;
 pub use listener::{Listening, Protocol};
-pub use route::{InvalidRoute, OnDemand, Route, RouteKey};
+pub use overload::Overload;
+pub use route::{InvalidRoute, OnDemand, Owner, Route, RouteKey};
 pub use router::Router;
 pub use statistics::{LATENCY_BOUNDS, Statistics, Totals};

@@ -4,7 +4,6 @@ use std::num::NonZeroU64;
 use std::time::Duration;
 
 use mezzo_limits::Rate;
-use tokio::sync::Semaphore;
 
 /// Maximum size of each buffer of a connection, unless the headers may be larger. Bodies are
 /// streamed.
@@ -32,12 +31,6 @@ pub(crate) const DOWN_BACKENDS_MAX: usize = 16;
 /// Maximum time for which a request waits for its app to start, even if the route has a longer
 /// timeout.
 pub(crate) const HOLD_MAX: Duration = Duration::from_secs(300);
-
-/// The held requests of all apps may use one in this many client connections.
-pub(crate) const HELD_DIVISOR: usize = 2;
-
-/// The held requests of one app may use one in this many client connections.
-pub(crate) const HELD_PER_APP_DIVISOR: usize = 16;
 
 /// Time after which a held request first repeats its connect; it doubles each time. A server whose
 /// accept queue is full drops the SYN, which the kernel would repeat only after 1 s.
@@ -81,17 +74,49 @@ pub(crate) const POOL_SWEEP_PAUSE: Duration = Duration::from_millis(100);
 /// Pause after a failed `accept`. The kernel does not signal when a file descriptor is free again.
 pub(crate) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Number of connections or HTTP/2 streams that a client gets even if half of the limit is in use.
-/// The same applies to the held requests of an app.
-pub(crate) const SMALL_SHARE: usize = 32;
+/// Number of connections that a client gets even if nothing is free, so that a flood does not make
+/// the router refuse a browser's parallel connections.
+pub(crate) const CLIENT_CONNECTIONS_MIN: usize = 32;
 
 /// Prefix length of the IPv6 network that counts as one client. Providers commonly assign this size
 /// to a household.
 pub(crate) const IPV6_CLIENT_PREFIX: u32 = 56;
 
-/// Maximum number of HTTP/2 streams of one client on all its connections. Each worker grants an
-/// equal part.
-pub(crate) const CLIENT_STREAMS_MAX: usize = 1024;
+/// Lowest limit on the requests in progress. A share of a share of a tiny limit would be 0.
+pub(crate) const REQUESTS_MIN: usize = 16;
+
+/// Requests are not counted by client until one in this many places is taken, because that count
+/// needs a lock.
+pub(crate) const UNCOUNTED_DIVISOR: usize = 16;
+
+/// Time for which a client may keep the router waiting before it can be evicted. It covers several
+/// round trips. A longer time would let a slower flood keep the router full.
+pub(crate) const EVICTION_GRACE: Duration = Duration::from_secs(1);
+
+/// Maximum number of evicted connections that are still open beyond the limit. A listener that
+/// waited for each of them would accept too slowly to keep up with a flood.
+pub(crate) const EVICTIONS_MAX: usize = 64;
+
+/// Age from which a connection is asked to close while the router is full. Clients that are never
+/// idle could otherwise keep all slots for ever.
+pub(crate) const CONNECTION_TURN: Duration = Duration::from_secs(10);
+
+/// Minimum rate at which a client sends or reads a body. The slowest mobile links are faster.
+pub(crate) const BYTES_PER_SECOND_MIN: u64 = 250;
+
+/// Time for a client to read a page of the router's own, which fits into one packet.
+pub(crate) const PAGE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Maximum number of streams of a connection that count towards no share, and still wait for the
+/// client. Further pages of the router have no text.
+pub(crate) const PAGES_MAX: usize = 4;
+
+/// Time for which an overload is reported after its last occurrence. It bridges the pauses of
+/// uneven traffic.
+pub(crate) const OVERLOAD_MEMORY: Duration = Duration::from_secs(10);
+
+/// Maximum number of reported overloads, which keeps a report small.
+pub(crate) const OVERLOADS_MAX: usize = 100;
 
 /// Maximum number of headers of an HTTP/2 request, in which each cookie is a header. hyper allows
 /// 100 for HTTP/1.
@@ -122,6 +147,14 @@ pub(crate) const REFUSAL_FRAMES_MAX: usize = 16;
 /// Time without progress after which a client's half-close is passed on. Many servers then cancel
 /// the request.
 pub(crate) const HALF_CLOSE_DELAY: Duration = Duration::from_secs(1);
+
+/// Time without progress after which a client that has closed its side counts as gone. TCP does not
+/// tell whether such a client still reads.
+pub(crate) const HALF_CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Time after GOAWAY from which a new stream ends its connection. Until the client confirms the
+/// GOAWAY, hyper accepts streams.
+pub(crate) const GOAWAY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Maximum time for which unwanted input is discarded, so that the client can read its response.
 pub(crate) const LINGER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -174,8 +207,8 @@ pub(crate) const FOREVER: Duration = Duration::from_secs(365 * 24 * 3600);
 /// Limits on clients and backends.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Maximum number of client connections, each of which needs two file descriptors. One client
-    /// address gets at most half of them, unless it is a trusted proxy.
+    /// Maximum number of client connections, and of requests in progress. Each of both needs a file
+    /// descriptor. Each [`Owner`](crate::Owner) and each client address has a share.
     pub connections: usize,
     /// Maximum size of the headers of a request or response, between 8 KiB and 512 KiB.
     pub header_bytes: usize,
@@ -199,7 +232,7 @@ impl Limits {
     /// Returns the nearest limits with which the router can work.
     pub(crate) fn clamped(self) -> Self {
         Limits {
-            connections: self.connections.clamp(1, Semaphore::MAX_PERMITS),
+            connections: self.connections.max(1),
             // HTTP/2 counts 32 bytes for each header, so the upper bound also keeps a `HeaderMap`
             // from overflowing.
             header_bytes: self.header_bytes.clamp(8 << 10, 512 << 10),

@@ -3,7 +3,6 @@
 use std::future::poll_fn;
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::task::Poll;
 
 use tokio::net::TcpListener;
@@ -87,21 +86,19 @@ async fn accept(
     listener: &TcpListener,
     protocol: Protocol,
 ) -> io::Result<()> {
-    let permit = shared.admission.permit().await.map_err(io::Error::other)?;
+    shared.admission.wait_for_room(&shared.overloads).await;
     let Poll::Ready(accepted) = futures::poll!(poll_fn(|context| listener.poll_accept(context)))
     else {
-        // A listener without clients must not keep the last permit from the other listeners.
-        drop(permit);
+        // Another listener may have taken the room by the time that a client arrives.
         futures::pending!();
         return Ok(());
     };
 
     let (stream, address) = accepted?;
     let stream = stream.into_std()?;
-    match Slot::take(shared, permit, address.ip().to_canonical()) {
+    match Slot::take(shared, address.ip().to_canonical()) {
         Some(slot) => shared.workers[slot.worker].send(Accepted { stream, protocol, slot }),
         None => {
-            shared.refused_connections.fetch_add(1, Relaxed);
             tracing::debug!(%address, "refused a client that has too many connections");
         }
     }

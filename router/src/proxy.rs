@@ -15,7 +15,7 @@ use crate::client::Client;
 use crate::connection::Answer;
 use crate::download::{Download, Source};
 use crate::error::ProxyError;
-use crate::limits::{FOREVER, HEADERS_MAX};
+use crate::limits::{FOREVER, HEADERS_MAX, PAGE_TIMEOUT};
 use crate::record::Record;
 use crate::table::{Entry, Options};
 use crate::transfer::{Transfer, UploadState};
@@ -39,16 +39,15 @@ pub(crate) fn respond(
                 text(error.status(), format!("{error}\n"))
             });
 
-        // A stream beyond the limit must not wait for the client's window.
-        let omits_text = head.method == Method::HEAD
-            || matches!(record.error, Some(ProxyError::TooManyRequests));
-        if omits_text && matches!(response.body(), Source::Text(_)) {
-            *response.body_mut() = Source::Empty;
+        if matches!(response.body(), Source::Text(_)) {
+            transfer.idle_limit.update(|limit| limit.min(PAGE_TIMEOUT));
+            if head.method == Method::HEAD || !transfer.may_wait() {
+                *response.body_mut() = Source::Empty;
+            }
         }
 
         let status = response.status();
-        transfer.is_answered.set(true);
-        transfer.record_progress();
+        transfer.start_phase();
         record.set_status(status, transfer.active_at());
 
         let mut response = response.map(|source| Download::new(source, status, record, transfer));
@@ -65,10 +64,6 @@ async fn route(
     upload: Upload,
     record: &mut Record,
 ) -> Result<Response<Source>, ProxyError> {
-    if let Err(error) = transfer.admit() {
-        upload.refuse();
-        return Err(error);
-    }
     if head.headers.len() > HEADERS_MAX {
         return Err(ProxyError::TooManyHeaders);
     }
@@ -115,6 +110,7 @@ async fn route(
     headers::rewrite_request(head, upload.size_hint().exact(), is_websocket)?;
     address_to_backend(head, authority, client, is_secure, options.is_grpc)?;
 
+    transfer.admit(route)?;
     let (mut response, connection) = forward(transfer, route, options, head, upload).await?;
     record.set_backend(&connection.lease);
     rewrite_response(&mut response, is_websocket)?;
@@ -162,6 +158,7 @@ async fn forward(
     let limits = &transfer.client.config().limits;
     // A gRPC stream may be silent for hours, and a call carries its own deadline.
     let is_call = options.is_grpc && transfer.version == Version::HTTP_2;
+    transfer.is_call.set(is_call);
     let route_timeout = options.timeout.or(is_call.then_some(FOREVER));
     let timeout = route_timeout.unwrap_or(limits.response);
     // The idle limit must not abort a request that is about to get 504.
@@ -170,7 +167,7 @@ async fn forward(
     let [mut patience, mut alarm] = transfer.client.alarms.take();
     let mut attempts = Attempts::new(route, transfer, &mut patience, head, upload);
     let overdue = async {
-        alarm.until(|| transfer.active_at() + timeout).await;
+        alarm.until(|| transfer.deadline(timeout)).await;
         match transfer.upload.get() {
             UploadState::WaitingForClient if !is_call => ProxyError::SlowClient,
             _ => ProxyError::Timeout,

@@ -1,6 +1,7 @@
 //! The description of a route.
 
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use http::uri::Authority;
@@ -27,6 +28,8 @@ pub enum RouteKey {
 /// The destination of a route's traffic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Route {
+    /// The holder of the shares towards which the route's requests count.
+    pub owner: Owner,
     /// Addresses as `HOST:PORT`. Without backends, requests get 503, unless `on_demand` is set.
     pub backends: Vec<String>,
     /// Redirects plain requests to HTTPS.
@@ -42,11 +45,19 @@ pub struct Route {
     pub on_demand: Option<OnDemand>,
 }
 
+/// The app of a route. All routes of an app have one share of the requests in progress, within the
+/// share of their role.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Owner {
+    /// The app's top-level role.
+    pub role: Arc<str>,
+    /// The app's id, which is unique among all roles.
+    pub app: Arc<str>,
+}
+
 /// The settings of a route whose backends start when requests arrive.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OnDemand {
-    /// The routes of an app share one limit on held requests.
-    pub app: String,
     /// The explanation for a client whose request has waited in vain for a backend.
     pub reason: &'static str,
 }
@@ -93,6 +104,12 @@ impl fmt::Display for RouteKey {
             }
             RouteKey::Tcp { port } => write!(formatter, ":{port}"),
         }
+    }
+}
+
+impl fmt::Display for Owner {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{} (role {})", self.app, self.role)
     }
 }
 

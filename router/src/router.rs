@@ -8,7 +8,6 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::thread::available_parallelism;
 use std::time::{Duration, SystemTime};
 
-use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 use tokio_rustls::rustls::ServerConfig;
@@ -16,8 +15,8 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
 use crate::admission::Admission;
-use crate::limits::{HELD_DIVISOR, HELD_PER_APP_DIVISOR};
-use crate::shares::Shares;
+use crate::capacity::Capacity;
+use crate::overload::{Overload, Overloads};
 use crate::table::Table;
 use crate::tls::Certificates;
 use crate::worker::WorkerThread;
@@ -42,15 +41,14 @@ pub(crate) struct Shared {
     certificates: Arc<Certificates>,
     pub(crate) tls: Arc<ServerConfig>,
     pub(crate) admission: Admission,
-    /// The held requests by app.
-    pub(crate) held: Mutex<Shares<String>>,
+    pub(crate) capacity: Capacity,
+    pub(crate) overloads: Overloads,
     pub(crate) workers: Vec<WorkerThread>,
     /// The first worker's runtime, which also accepts connections and probes backends.
     pub(crate) runtime: Handle,
     pub(crate) draining: CancellationToken,
     /// The listeners and connections for which a drain waits.
     pub(crate) tasks: TaskTracker,
-    pub(crate) refused_connections: AtomicU64,
     pub(crate) failed_handshakes: AtomicU64,
     pub(crate) unrouted_requests: AtomicU64,
 }
@@ -73,22 +71,18 @@ impl Router {
 
         let certificates = Arc::<Certificates>::default();
         let connections = config.limits.connections;
-        let held = Shares::new(
-            connections.div_ceil(HELD_DIVISOR),
-            connections.div_ceil(HELD_PER_APP_DIVISOR),
-        );
         let shared = Arc::new(Shared {
             table: Table::new(runtime.clone(), config.connector()),
             tls: certificates.server_config().map_err(io::Error::other)?,
             certificates,
             admission: Admission::new(connections),
-            held: Mutex::new(held),
+            capacity: Capacity::new(connections),
+            overloads: Overloads::default(),
             config,
             workers,
             runtime: runtime.clone(),
             draining: CancellationToken::new(),
             tasks: TaskTracker::new(),
-            refused_connections: AtomicU64::new(0),
             failed_handshakes: AtomicU64::new(0),
             unrouted_requests: AtomicU64::new(0),
         });
@@ -208,10 +202,15 @@ impl Router {
                 .iter()
                 .map(|worker| worker.connections.load(Relaxed))
                 .sum(),
-            refused_connections: self.shared.refused_connections.load(Relaxed),
             failed_handshakes: self.shared.failed_handshakes.load(Relaxed),
             unrouted_requests: self.shared.unrouted_requests.load(Relaxed),
+            ..self.shared.overloads.totals()
         }
+    }
+
+    /// Returns the ways in which the router has lacked room in the last ten seconds, gravest first.
+    pub fn overloads(&self) -> Vec<Overload> {
+        self.shared.overloads.recent(Instant::now())
     }
 
     /// Stops accepting, asks the clients to reconnect, and waits for the last connection to end.

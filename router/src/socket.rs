@@ -44,6 +44,7 @@ struct State {
     is_flushed: bool,
     defers_write_errors: bool,
     write_error: Option<ErrorKind>,
+    has_input_begun: bool,
     has_input_ended: bool,
 }
 
@@ -67,6 +68,7 @@ impl Socket {
             is_flushed: true,
             defers_write_errors: false,
             write_error: None,
+            has_input_begun: false,
             has_input_ended: false,
         })))
     }
@@ -118,6 +120,10 @@ impl Socket {
     pub(crate) fn is_quiet(&self) -> bool {
         let peeked = self.0.borrow().tcp().peek(&mut [MaybeUninit::uninit()]);
         peeked.is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
+    }
+
+    pub(crate) fn has_input_begun(&self) -> bool {
+        self.0.borrow().has_input_begun
     }
 
     pub(crate) fn has_input_ended(&self) -> bool {
@@ -235,6 +241,7 @@ impl State {
             result => result?,
         }
 
+        self.has_input_begun |= buffer.remaining() < space;
         if space > 0 && buffer.remaining() == space {
             self.has_input_ended = true;
             // The kernel reports a reset only once, and then pretends that the input is complete.

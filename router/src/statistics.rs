@@ -71,6 +71,12 @@ pub struct Totals {
     pub connections: u64,
     /// Number of connections that were closed because their address had too many.
     pub refused_connections: u64,
+    /// Number of idle connections that were closed to make room.
+    pub evicted_connections: u64,
+    /// Number of requests that were refused because their role, app or client had too many.
+    pub refused_requests: u64,
+    /// Number of stalled requests that were ended to make room.
+    pub evicted_requests: u64,
     /// Number of TLS handshakes that failed or timed out.
     pub failed_handshakes: u64,
     /// Number of requests that matched no route.

@@ -13,6 +13,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use self::index::Index;
+use crate::account::{Account, Accounts};
 use crate::activity::{ActiveRoutes, Tracking};
 use crate::backend::{Backend, Probes};
 use crate::balancer::Balancer;
@@ -38,6 +39,7 @@ pub(crate) struct Table {
 #[derive(Debug, Default)]
 struct Changes {
     endpoints: Endpoints,
+    accounts: Accounts,
     is_stale: bool,
 }
 
@@ -46,6 +48,7 @@ struct Changes {
 pub(crate) struct Entry {
     pub(crate) key: RouteKey,
     pub(crate) options: RwLock<Options>,
+    pub(crate) account: RwLock<Arc<Account>>,
     pub(crate) balancer: Balancer,
     pub(crate) queue: Queue,
     pub(crate) counters: Counters,
@@ -79,6 +82,7 @@ impl Table {
         let on_demand = route.on_demand.clone();
 
         let mut changes = self.changes.lock();
+        let account = changes.accounts.intern(&route.owner);
         let new_backend = |address| {
             let backend = Backend::new(changes.endpoints.intern(address), Arc::clone(&self.probes));
             backend.update(|health| health.set_stale(changes.is_stale));
@@ -86,6 +90,7 @@ impl Table {
         };
         if let Some(entry) = self.get(key) {
             *entry.options.write() = options;
+            *entry.account.write() = account;
             entry.queue.update(on_demand, || entry.balancer.replace(addresses, new_backend));
             return Ok(());
         }
@@ -93,6 +98,7 @@ impl Table {
         let entry = Entry {
             key: key.clone(),
             options: RwLock::new(options),
+            account: RwLock::new(account),
             balancer: Balancer::default(),
             queue: Queue::default(),
             counters: Counters::default(),

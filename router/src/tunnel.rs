@@ -1,8 +1,10 @@
 //! Copies the bytes of WebSockets and TCP routes. Each direction ends separately.
 
 use std::collections::HashSet;
+use std::future::poll_fn;
 use std::io::{self, ErrorKind};
 use std::rc::Rc;
+use std::task::Poll;
 use std::time::Duration;
 
 use tokio::io::{AsyncWriteExt, copy_bidirectional};
@@ -10,6 +12,7 @@ use tokio::time::Instant;
 
 use crate::alarm::Alarm;
 use crate::balancer::Lease;
+use crate::capacity::Permit;
 use crate::client::Client;
 use crate::dial::dial;
 use crate::error::ProxyError;
@@ -24,6 +27,7 @@ pub(crate) struct Tunnel {
     pub(crate) idle_limit: Duration,
     pub(crate) record: Record,
     pub(crate) lease: Lease,
+    pub(crate) permit: Permit,
 }
 
 /// Serves a connection of a TCP route.
@@ -33,15 +37,17 @@ pub(crate) async fn serve_tcp(client: &Rc<Client>, socket: Socket, port: u16) ->
         let route =
             client.shared().table.get(&RouteKey::Tcp { port }).ok_or(ProxyError::NoRoute)?;
         let route = record.set_route(route);
+        let permit = Permit::take(client, route)?;
         let idle_limit = route.options.read().timeout.unwrap_or(FOREVER);
         let first = route.balancer.lease(&HashSet::new(), Instant::now())?;
-        Ok((dial(&route.balancer, first, HashSet::new()).await?, idle_limit))
+        Ok((dial(&route.balancer, first, HashSet::new()).await?, idle_limit, permit))
     };
 
     match connecting.await {
-        Ok(((lease, backend), idle_limit)) => {
+        Ok(((lease, backend), idle_limit, permit)) => {
             record.set_backend(&lease);
-            Tunnel { backend, idle_limit, record, lease }.run(socket, &client.config().limits).await
+            let tunnel = Tunnel { backend, idle_limit, record, lease, permit };
+            tunnel.run(socket, &client.config().limits).await
         }
         Err(error) => {
             record.error = Some(error);
@@ -54,7 +60,7 @@ pub(crate) async fn serve_tcp(client: &Rc<Client>, socket: Socket, port: u16) ->
 impl Tunnel {
     /// Copies bytes until both sides have closed. Passes a reset on as a reset.
     pub(crate) async fn run(self, mut client: Socket, limits: &Limits) -> io::Result<()> {
-        let Tunnel { mut backend, idle_limit, lease: _lease, mut record } = self;
+        let Tunnel { mut backend, idle_limit, lease: _lease, mut record, permit } = self;
         let sockets = [client.clone(), backend.clone()];
         for socket in &sockets {
             socket.enable_keepalive()?;
@@ -62,22 +68,15 @@ impl Tunnel {
             socket.set_batch(None);
         }
 
-        let deadline = || {
-            // After one side has closed, the other side could otherwise hold the tunnel for ever.
-            let is_half_closed = sockets.iter().any(Socket::has_input_ended);
-            let limit = if is_half_closed { idle_limit.min(limits.idle) } else { idle_limit };
-            sockets[0].written_at().max(sockets[1].written_at()) + limit
-        };
         let copying = async {
             client.flush().await?;
             copy_bidirectional(&mut client, &mut backend).await
         };
 
-        let mut alarm = Alarm::default();
         let result = tokio::select! {
             biased;
             result = copying => result,
-            () = alarm.until(deadline) => Err(ErrorKind::TimedOut.into()),
+            () = aborted(&sockets, &permit, idle_limit, limits) => Err(ErrorKind::TimedOut.into()),
         };
 
         match &result {
@@ -93,4 +92,28 @@ impl Tunnel {
         }
         result.map(drop)
     }
+}
+
+/// Completes when a tunnel has been silent for too long, or was evicted.
+fn aborted(
+    [client, backend]: &[Socket; 2],
+    permit: &Permit,
+    idle_limit: Duration,
+    limits: &Limits,
+) -> impl Future<Output = ()> {
+    let mut alarm = Alarm::default();
+    poll_fn(move |context| {
+        let active_at = client.written_at().max(backend.written_at());
+        let is_half_closed = client.has_input_ended() || backend.has_input_ended();
+
+        // Silence alone is no stall: WebSockets and database sessions are silent most of the time.
+        let is_stalled = is_half_closed || !client.has_input_begun() || !client.is_flushed();
+        if permit.poll_evicted(context, &mut alarm, is_stalled.then_some(active_at)).is_ready() {
+            return Poll::Ready(());
+        }
+
+        // After one side has closed, the other side could otherwise hold the tunnel for ever.
+        let limit = if is_half_closed { idle_limit.min(limits.idle) } else { idle_limit };
+        alarm.poll(context, active_at + limit)
+    })
 }

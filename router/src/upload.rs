@@ -50,11 +50,6 @@ impl Upload {
         Upload(Some(Box::new(Remainder { body, transfer: Rc::clone(transfer), permission: None })))
     }
 
-    /// Drops the body without waiting for its rest.
-    pub(crate) fn refuse(mut self) {
-        self.0 = None;
-    }
-
     /// Lets an HTTP/1 backend decide whether a client that waits for `100 Continue` sends its body.
     pub(crate) fn relay_continue(request: &mut Request<Upload>) {
         let Some(remainder) = &mut request.body_mut().0 else { return };
@@ -108,7 +103,7 @@ impl Body for Upload {
             Some(Ok(_)) | None => UploadState::Ended,
             Some(Err(_)) => UploadState::Failed,
         };
-        transfer.record_progress();
+        transfer.record_progress(if let Some(Ok(frame)) = &frame { length(frame) } else { 0 });
         transfer.upload.set(state);
         if state != UploadState::WaitingForBackend {
             self.0 = None;
@@ -129,17 +124,31 @@ impl Drop for Upload {
     /// Discards the rest of the body. Many clients read the response only after they have sent
     /// everything.
     fn drop(&mut self) {
-        if let Some(mut remainder) = self.0.take()
+        if let Some(remainder) = self.0.take()
             && remainder.transfer.upload.get() != UploadState::Withheld
+            && remainder.transfer.may_wait()
         {
-            remainder.transfer.upload.set(UploadState::Ended);
-            spawn_local(timeout(LINGER_TIMEOUT, async move {
-                while let Ok(Some(Ok(_))) = timeout(LINGER_SILENCE, remainder.body.frame()).await {
-                    remainder.transfer.record_progress();
-                }
-            }));
+            remainder.transfer.upload.set(UploadState::Discarded);
+            spawn_local(timeout(LINGER_TIMEOUT, discard(remainder.body, remainder.transfer)));
         }
     }
+}
+
+async fn discard(mut body: Incoming, transfer: Rc<Transfer>) {
+    let reading = async {
+        while let Ok(Some(Ok(frame))) = timeout(LINGER_SILENCE, body.frame()).await {
+            transfer.record_progress(length(&frame));
+        }
+    };
+    tokio::select! {
+        biased;
+        () = reading => {}
+        () = transfer.aborted() => {}
+    }
+}
+
+fn length(frame: &Frame<Bytes>) -> usize {
+    frame.data_ref().map_or(0, Bytes::len)
 }
 
 /// Polls a body, and returns `error` if the body breaks off.

@@ -1,7 +1,6 @@
 //! The threads that serve connections. Each has its own runtime, so a request never wakes another
 //! thread.
 
-use std::cell::RefCell;
 use std::net::TcpStream;
 use std::rc::Rc;
 use std::sync::atomic::AtomicU64;
@@ -14,10 +13,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::admission::Slot;
 use crate::batch::Batch;
-use crate::limits::CLIENT_STREAMS_MAX;
 use crate::pool::Pool;
 use crate::router::Shared;
-use crate::shares::Shares;
 use crate::{Protocol, client};
 
 /// A worker, as the other threads see it.
@@ -42,9 +39,6 @@ pub(crate) struct Worker {
     pub(crate) batch: Batch,
     /// A token per worker, because reading a token takes its lock.
     pub(crate) draining: CancellationToken,
-    /// The HTTP/2 requests by client. Each needs a connection to a backend, which the limit on
-    /// clients does not cover.
-    pub(crate) streams: RefCell<Shares>,
 }
 
 impl WorkerThread {
@@ -76,18 +70,10 @@ impl WorkerThread {
 
 impl Worker {
     fn new(shared: &Shared) -> Self {
-        let limits = &shared.config.limits;
-        let workers = shared.workers.len();
-        let per_client =
-            (CLIENT_STREAMS_MAX.min(limits.connections / 2) / workers).max(limits.streams as usize);
-        // One address reaches all workers, so a few addresses could fill many small shares.
-        let streams = (limits.connections / workers.min(4)).max(2 * per_client);
-
         Worker {
             pool: Pool::default(),
             batch: Batch::default(),
             draining: shared.draining.child_token(),
-            streams: RefCell::new(Shares::new(streams, per_client)),
         }
     }
 }

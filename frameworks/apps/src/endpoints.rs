@@ -9,6 +9,7 @@ use mezzo_apps_model::{App, PathId, RouteKey};
 use mezzo_router_protocol::{Endpoint, Endpoints, RouteProtocol, Rule, Timeout, Update};
 use mezzo_scheduler_shell::join_host_port;
 use mezzo_types::AddressScope;
+use mezzo_types::top_level_role;
 
 /// Describes the current state of an app.
 pub(crate) fn update(core: &Scheduler, id: &PathId) -> Update {
@@ -61,7 +62,8 @@ pub(crate) fn of_routes(core: &Scheduler, id: &PathId) -> Endpoints {
     let suspects =
         core.instances(id).filter(|instance| instance.is_suspect() && instance.is_routed());
     let suspects = suspects.flat_map(addresses).flatten().collect();
-    Endpoints { suspects, ..Endpoints::new(id.into(), rules(core, id)) }
+    let role = core.catalog().app(id).map(|app| top_level_role(&app.role).to_owned());
+    Endpoints { role, suspects, ..Endpoints::new(id.into(), rules(core, id)) }
 }
 
 /// Returns the published routes of an app with their backends.

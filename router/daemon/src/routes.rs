@@ -14,6 +14,9 @@ use self::table::Table;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct AppRoutes {
     rules: Vec<Rule>,
+    /// The top-level role; `None` in the routes from a leader or a router of 0.2.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    role: Option<String>,
     /// The backends whose agents do not answer.
     #[serde(default)]
     suspects: BTreeSet<String>,
@@ -74,8 +77,13 @@ impl Routes {
         let version = self.table.version();
         match update {
             Update::App(app) => {
-                let suspects = app.suspects.clone();
-                self.set(&app.id, AppRoutes { rules: app.rules.clone(), suspects, wake: app.wake });
+                let routes = AppRoutes {
+                    rules: app.rules.clone(),
+                    role: app.role.clone(),
+                    suspects: app.suspects.clone(),
+                    wake: app.wake,
+                };
+                self.set(&app.id, routes);
             }
             Update::Removed { id } => self.set(id, AppRoutes::default()),
             Update::Synced => self.finish_snapshot(),
@@ -148,6 +156,7 @@ impl Routes {
     fn publish(&mut self, id: &AppId) {
         let mut app = self.current.get(id).cloned().unwrap_or_default();
         let unverified = self.unverified.as_ref().and_then(|apps| apps.get(id));
+        app.role = app.role.or_else(|| unverified?.role.clone());
         for old in unverified.into_iter().flat_map(|unverified| &unverified.rules) {
             match app.rules.iter_mut().find(|rule| rule.key == old.key) {
                 Some(Rule { backends, .. }) => {

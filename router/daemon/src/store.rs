@@ -150,9 +150,9 @@ mod tests {
 
     use super::*;
 
-    /// A file that 0.2 can read and write.
+    /// A file that 0.2 can read. That release writes no `role`.
     const SAMPLE: &str = r#"{
-        "apps": { "/web": { "suspects": ["a:1"], "rules": [
+        "apps": { "/shop/db": { "role": "shop", "rules": [] }, "/web": { "suspects": ["a:1"], "rules": [
             { "host": "web", "path": "/api", "protocol": "https", "timeout": 5, "backends": ["a:1"] },
             { "port": 5432, "protocol": "tcp", "backends": [] } ] } },
         "certificates": { "certificates": { "1": "key" }, "hosts": { "web": "1" } } }"#;

@@ -72,6 +72,9 @@ pub struct Checkpoint {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Endpoints {
     pub id: AppId,
+    /// The app's top-level role, which has a share of each router. A leader of 0.2 omits it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub role: Option<String>,
     /// The backends by host name, only of the HTTP routes without a path. Other load balancers read
     /// this field, and a router of 0.2 refuses an event without it.
     pub routes: BTreeMap<String, Vec<String>>,
@@ -103,7 +106,7 @@ pub enum WakeState {
 }
 
 impl Endpoints {
-    /// Describes an app with these routes, and without suspects or instances.
+    /// Describes an app with these routes, and without a role, suspects or instances.
     pub fn new(id: AppId, rules: Vec<Rule>) -> Endpoints {
         let mut routes = BTreeMap::new();
         for rule in &rules {
@@ -117,6 +120,7 @@ impl Endpoints {
 
         Endpoints {
             id,
+            role: None,
             routes,
             rules,
             suspects: BTreeSet::new(),

@@ -5,9 +5,9 @@ use std::net::SocketAddr;
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
-use mezzo_router::{Config, Limits, Protocol, Route, RouteKey, Router};
+use mezzo_router::{Config, Limits, Owner, Protocol, Route, RouteKey, Router};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket};
 
 /// More bytes than the kernel's buffers hold.
 pub const LARGE: usize = 20 << 20;
@@ -24,7 +24,14 @@ impl Wire {
     }
 
     pub async fn open(router: SocketAddr, text: &str) -> Wire {
-        let mut wire = Wire::new(TcpStream::connect(router).await.unwrap());
+        Wire::open_from(1, router, text).await
+    }
+
+    /// Connects from the address 127.0.0.`host`.
+    pub async fn open_from(host: u8, router: SocketAddr, text: &str) -> Wire {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, host], 0).into()).unwrap();
+        let mut wire = Wire::new(socket.connect(router).await.unwrap());
         wire.send(text).await;
         wire
     }
@@ -66,6 +73,15 @@ pub async fn soon<T>(future: impl Future<Output = T>) -> T {
     tokio::time::timeout(Duration::from_secs(20), future).await.unwrap()
 }
 
+pub async fn eventually(mut condition: impl AsyncFnMut() -> bool) {
+    soon(async {
+        while !condition().await {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    })
+    .await;
+}
+
 pub fn start(limits: Limits) -> (Router, SocketAddr) {
     start_with(Config { limits, threads: NonZeroUsize::new(1), ..Config::default() })
 }
@@ -87,6 +103,11 @@ pub fn listen(router: &Router, protocol: Protocol) -> SocketAddr {
 pub fn key(route: &str) -> RouteKey {
     let (host, path) = route.split_once('/').unwrap_or((route, ""));
     RouteKey::http(host, path)
+}
+
+/// Returns a route of an app in the role `shop`.
+pub fn route_of(app: &str) -> Route {
+    Route { owner: Owner { role: "shop".into(), app: app.into() }, ..Route::default() }
 }
 
 pub fn set(router: &Router, route: &str, backends: impl IntoIterator<Item: Into<String>>) {

@@ -8,11 +8,12 @@ use tokio::net::TcpSocket;
 use tokio::task::yield_now;
 
 use crate::fixture::*;
+use crate::overload::{APP_SHARE, start_small};
 use crate::{GET, OK, SHORT};
 
 fn sleeping(app: &str) -> Route {
-    let on_demand = OnDemand { app: app.to_owned(), reason: "the reason" };
-    Route { on_demand: Some(on_demand), ..Route::default() }
+    let on_demand = OnDemand { reason: "the reason" };
+    Route { on_demand: Some(on_demand), ..route_of(app) }
 }
 
 /// Routes `web` to a port that refuses connections until the result listens.
@@ -80,20 +81,26 @@ async fn responds_with_the_reason_when_the_time_is_up() {
 
 #[tokio::test]
 async fn limits_each_app_and_frees_the_place_of_a_client_that_left() {
-    let (router, address) = start(Limits { connections: 16, ..Limits::default() });
+    let (router, address) = start_small();
     for app in ["web", "other"] {
         router.set(&key(app), &sleeping(app)).unwrap();
     }
 
     let mut first = Wire::open(address, GET).await;
     soon(router.demanded()).await;
+    let mut crowd = Vec::new();
+    for host in 2..=APP_SHARE {
+        crowd.push(Wire::open_from(host, address, GET).await);
+    }
+    eventually(async || router.statistics()[0].1.in_flight == u64::from(APP_SHARE)).await;
     assert_eq!(Wire::open(address, GET).await.status().await, 503);
 
-    let mut other = Wire::open(address, &GET.replace("web", "other")).await;
     first.0.shutdown().await.unwrap();
     assert_eq!(first.status().await, 503);
-    let mut next = Wire::open(address, GET).await;
+    let mut next = Wire::open_from(100, address, GET).await;
     assert!(tokio::time::timeout(SHORT, next.head()).await.is_err());
+    let mut other = Wire::open(address, &GET.replace("web", "other")).await;
+    assert!(tokio::time::timeout(SHORT, other.head()).await.is_err());
 
     // A stopped or deleted app will not start.
     router.set(&key("web"), &Route::default()).unwrap();

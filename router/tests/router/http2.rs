@@ -1,5 +1,6 @@
 //! HTTP/2 clients and gRPC backends.
 
+use std::net::SocketAddr;
 use std::pin::pin;
 
 use bytes::Bytes;
@@ -14,6 +15,7 @@ use mezzo_router::{Limits, Route};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::fixture::*;
+use crate::overload::{APP_SHARE, start_small, wait_for_admission};
 use crate::transparency::{FIRST_CHUNK, REFUSAL};
 use crate::{OK, SHORT, is_pending, tls};
 
@@ -27,6 +29,7 @@ const DATA: [u8; 2] = [0, 0];
 const HEADERS: [u8; 2] = [1, 4];
 const LAST_HEADERS: [u8; 2] = [1, 5];
 const RESET: [u8; 2] = [3, 0];
+const SETTINGS: [u8; 2] = [4, 0];
 const PING: [u8; 2] = [6, 0];
 const GOAWAY: [u8; 2] = [7, 0];
 
@@ -57,6 +60,16 @@ async fn connect(wire: Wire) -> SendRequest<Full<Bytes>> {
     let (sender, connection) = handshake(TokioExecutor::new(), TokioIo::new(wire.0)).await.unwrap();
     tokio::spawn(connection);
     sender
+}
+
+/// Sends requests whose responses cannot get beyond their headers.
+async fn open_without_window(host: u8, router: SocketAddr, streams: u32) -> Wire {
+    let mut client = Wire::open_from(host, router, PREFACE).await;
+    client.send_frame(SETTINGS, 0, &[0, 4, 0, 0, 0, 0]).await;
+    for stream in 0..streams {
+        client.send_frame(LAST_HEADERS, 2 * stream + 1, POST).await;
+    }
+    client
 }
 
 fn upload(length: usize) -> Request<Full<Bytes>> {
@@ -187,13 +200,48 @@ async fn disconnects_client_that_keeps_resetting_streams() {
 
 #[tokio::test]
 async fn limits_streams_of_one_address_across_connections() {
-    let (router, address) = start(Limits { connections: 4, streams: 2, ..Limits::default() });
-    let backend = new_backend(&router).await;
-    let mut first = connect(Wire::open(address, "").await).await;
-    let _responses = [first.send_request(upload(0)), first.send_request(upload(0))];
-    let _servers = [answer(&backend, "").await, answer(&backend, "").await];
+    let (router, address) = start_small();
+    let _backend = new_backend(&router).await;
+    let _first = open_without_window(1, address, APP_SHARE.into()).await;
+    eventually(async || router.totals().refused_requests > 0).await;
+
     let mut second = connect(Wire::open(address, "").await).await;
     assert_eq!(second.send_request(upload(0)).await.unwrap().status(), 429);
+}
+
+#[tokio::test]
+async fn unread_error_pages_take_no_share_and_end_soon() {
+    let (router, address) = start_small();
+    let mut flood = Vec::new();
+    for host in 1..=8 {
+        flood.push(open_without_window(host, address, 128).await);
+    }
+    eventually(async || router.totals().unrouted_requests == 8 * 128).await;
+
+    let backend = new_backend(&router).await;
+    let mut client = connect(Wire::open(address, "").await).await;
+    let response = client.send_request(upload(0));
+    answer(&backend, OK).await;
+    assert_eq!(response.await.unwrap().status(), 204);
+
+    flood[0].next_frame(RESET).await.unwrap();
+}
+
+#[tokio::test]
+async fn new_request_replaces_stream_with_closed_window() {
+    let (router, address) = start_small();
+    let backend = new_backend(&router).await;
+    let mut stalled = Vec::new();
+    for host in 1..=APP_SHARE {
+        let mut client = open_without_window(host, address, 1).await;
+        let server = answer(&backend, FIRST_CHUNK).await;
+        client.next_frame(HEADERS).await.unwrap();
+        stalled.push((client, server));
+    }
+
+    wait_for_admission(address, &backend).await;
+    assert_eq!(router.totals().evicted_requests, 1);
+    eventually(async || router.statistics()[0].1.in_flight < u64::from(APP_SHARE)).await;
 }
 
 #[tokio::test]

@@ -5,6 +5,7 @@ mod drain;
 mod fixture;
 mod holding;
 mod http2;
+mod overload;
 mod routing;
 mod smuggling;
 mod tcp;
@@ -17,7 +18,7 @@ use std::time::Duration;
 
 use mezzo_router::Limits;
 use tokio::io::AsyncWriteExt;
-use tokio::net::{TcpListener, TcpSocket};
+use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
@@ -207,18 +208,6 @@ async fn frees_backend_of_client_that_does_not_read() {
     server.send("HTTP/1.0 200 OK\r\n\r\n").await;
     while server.0.write_all(&[0; 16384]).await.is_ok() {}
     router.idle(&name(&backend)).await;
-}
-
-#[tokio::test]
-async fn one_address_cannot_take_all_connections() {
-    let (_router, address) = start(Limits { connections: 4, ..Limits::default() });
-    let _held = [Wire::open(address, "").await, Wire::open(address, "").await];
-    assert_eq!(Wire::open(address, "").await.head().await, None);
-    let socket = TcpSocket::new_v4().unwrap();
-    socket.bind("127.0.0.2:0".parse().unwrap()).unwrap();
-    let mut other = Wire::new(socket.connect(address).await.unwrap());
-    other.send(GET).await;
-    assert_eq!(other.status().await, 404);
 }
 
 /// Answers requests, and reports them on `served` if the channel has room. Dropping the future is

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::FutureExt;
-use mezzo_router::{InvalidRoute, OnDemand, Route, RouteKey as TableKey, Router};
+use mezzo_router::{InvalidRoute, OnDemand, Owner, Route, RouteKey as TableKey, Router};
 use mezzo_router_protocol::{AppId, RouteKey, RouteProblem, RouteProtocol, WakeState};
 use tokio::task::unconstrained;
 
@@ -86,16 +86,16 @@ impl Table {
         self.refused.remove(&key);
         self.forbidden.remove(&key);
 
-        let owners = self.owners.get(&key).into_iter().flatten();
-        let apps = Vec::from_iter(owners.filter_map(|id| self.apps.get(id)));
-        if apps.is_empty() {
+        let Some(owner) = self.owner(&key) else {
             self.owners.remove(&key);
             self.router.remove(&table_key);
             return;
-        }
+        };
+        let owners = self.owners.get(&key).into_iter().flatten();
+        let apps = Vec::from_iter(owners.filter_map(|id| self.apps.get(id)));
 
         // The settings of the apps differ only while an update of their group arrives.
-        let mut route = Route { on_demand: self.on_demand(&key), ..Route::default() };
+        let mut route = Route { owner, on_demand: self.on_demand(&key), ..Route::default() };
         for rule in apps.iter().filter_map(|app| app.rule(&key)) {
             route.backends.extend_from_slice(&rule.backends);
             route.requires_tls |= rule.protocol == RouteProtocol::Https;
@@ -117,6 +117,14 @@ impl Table {
         }
     }
 
+    /// A shared route counts towards the share of its first app. The apps whose role is unknown
+    /// have one share together.
+    fn owner(&self, key: &RouteKey) -> Option<Owner> {
+        let id = self.owners.get(key)?.first()?;
+        let role = self.apps.get(id)?.role.as_deref().unwrap_or("*");
+        Some(Owner { role: role.into(), app: id.to_string().into() })
+    }
+
     /// A shared route holds requests if any of its apps may sleep.
     fn on_demand(&self, key: &RouteKey) -> Option<OnDemand> {
         self.owners.get(key)?.iter().find_map(|id| {
@@ -125,7 +133,7 @@ impl Table {
                 WakeState::NoCapacity => "it is waiting for resources",
                 WakeState::Failing => "its instances fail",
             };
-            Some(OnDemand { app: id.to_string(), reason })
+            Some(OnDemand { reason })
         })
     }
 

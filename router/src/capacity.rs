@@ -1,0 +1,217 @@
+//! The division of the requests in progress among roles, apps and clients.
+//!
+//! Everything that needs a connection to a backend counts as a request: an HTTP/1 request, an
+//! HTTP/2 stream, a held request, a WebSocket and a TCP connection. A role has a share of the
+//! router, an app has a share of its role's share, and a client has a share of its app's share.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use mezzo_limits::{Budget, fits_share, share_of};
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::Owner;
+use crate::account::{Account, Usage};
+use crate::alarm::Alarm;
+use crate::client::Client;
+use crate::error::ProxyError;
+use crate::eviction::{Candidate, EvictionQueue, Group};
+use crate::limits::{REQUESTS_MIN, UNCOUNTED_DIVISOR};
+use crate::network::Network;
+use crate::overload::{Overload, Overloads};
+use crate::table::Entry;
+
+#[derive(Debug)]
+pub(crate) struct Capacity {
+    limit: usize,
+    by_client: Mutex<Budget<Network>>,
+    stalled: EvictionQueue,
+}
+
+/// Counts as one request in progress until it is dropped.
+pub(crate) struct Permit {
+    client: Rc<Client>,
+    account: Arc<Account>,
+    /// Set if the request counts towards its client's share.
+    network: Option<Network>,
+    candidate: Candidate,
+}
+
+/// The holder of the share that a request would exceed.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Holder {
+    Role,
+    App,
+    Client,
+}
+
+impl Capacity {
+    pub(crate) fn new(connections: usize) -> Self {
+        Capacity {
+            limit: connections.max(REQUESTS_MIN),
+            by_client: Mutex::default(),
+            stalled: EvictionQueue::default(),
+        }
+    }
+
+    /// Counts a request. No lock covers both the check and the count, so each worker can exceed a
+    /// share by one request.
+    fn admit(
+        &self,
+        account: &Account,
+        client: Option<Network>,
+        overloads: &Overloads,
+    ) -> Result<(), ProxyError> {
+        let of_client = client.map_or(0, |client| self.by_client.lock().usage(&client));
+        if let Err(holder) = self.check(account.usage(), of_client) {
+            let owner = account.owner.clone();
+            if !self.make_room(account, of_client) {
+                let (overload, error) = match holder {
+                    Holder::Role => (Overload::RoleRequests(owner), ProxyError::Overloaded),
+                    Holder::App => (Overload::AppRequests(owner), ProxyError::Overloaded),
+                    Holder::Client => {
+                        (Overload::ClientRequests(owner), ProxyError::TooManyRequests)
+                    }
+                };
+                overloads.record(overload);
+                return Err(error);
+            }
+            overloads.record(Overload::StalledRequests(owner));
+        }
+
+        account.start_request();
+        if let Some(client) = client {
+            self.by_client.lock().take(&client, 1);
+        }
+        Ok(())
+    }
+
+    /// Checks that one more request fits all three shares.
+    fn check(&self, usage: Usage, of_client: usize) -> Result<(), Holder> {
+        let room = |held: usize, free| share_of(held.saturating_add(free)).saturating_sub(held);
+        let role_room = room(usage.role, self.limit.saturating_sub(usage.total));
+        let app_room = room(usage.app, role_room);
+
+        if app_room == 0 {
+            // The app is the cause only if it has most of its role's requests.
+            return Err(if usage.app > usage.role / 2 { Holder::App } else { Holder::Role });
+        }
+        // A share of the last place would be rounded down to nothing.
+        if of_client > 0 && !fits_share(of_client, 1, app_room) {
+            return Err(Holder::Client);
+        }
+        Ok(())
+    }
+
+    /// Evicts a stalled request, if only such requests are in the way. An app whose own backends
+    /// hang thus cannot grow beyond its share at the expense of other apps' slow clients.
+    fn make_room(&self, account: &Account, of_client: usize) -> bool {
+        let groups = groups_of(&account.owner);
+        let [app, role, total] = groups.each_ref().map(|group| self.stalled.count(group));
+        let usage = account.usage();
+        let active = Usage {
+            app: usage.app.saturating_sub(app),
+            role: usage.role.saturating_sub(role),
+            total: usage.total.saturating_sub(total),
+        };
+
+        self.check(active, of_client).is_ok()
+            && groups.iter().any(|group| self.stalled.evict(group))
+    }
+}
+
+/// Returns the groups of an owner's requests, from the narrowest to the widest.
+fn groups_of(owner: &Owner) -> [Group; 3] {
+    [Group::App(Arc::clone(&owner.app)), Group::Role(Arc::clone(&owner.role)), Group::All]
+}
+
+impl Permit {
+    /// Admits a request to a route. Fails if a share is used up.
+    pub(crate) fn take(client: &Rc<Client>, route: &Entry) -> Result<Self, ProxyError> {
+        let capacity = &client.shared().capacity;
+        let account = Arc::clone(&route.account.read());
+        let is_crowded = account.usage().total >= capacity.limit / UNCOUNTED_DIVISOR;
+        let network = (is_crowded && !client.is_trusted()).then(|| Network::of(client.address()));
+
+        capacity.admit(&account, network, &client.shared().overloads)?;
+        client.add_permit();
+        Ok(Permit { client: Rc::clone(client), account, network, candidate: Candidate::default() })
+    }
+
+    /// Returns `Ready` once a new request has taken the place of this stalled request.
+    pub(crate) fn poll_evicted(
+        &self,
+        context: &mut Context<'_>,
+        alarm: &mut Alarm,
+        stalled_since: Option<Instant>,
+    ) -> Poll<()> {
+        self.candidate.poll(context, alarm, stalled_since, || {
+            self.client.shared().capacity.stalled.join(groups_of(&self.account.owner).into())
+        })
+    }
+}
+
+impl Drop for Permit {
+    fn drop(&mut self) {
+        if let Some(network) = &self.network {
+            self.client.shared().capacity.by_client.lock().release(network, 1);
+        }
+        self.account.end_request();
+        self.client.remove_permit();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::account::Accounts;
+
+    fn accounts<const N: usize>(owners: [(&str, &str); N]) -> [Arc<Account>; N] {
+        let mut accounts = Accounts::default();
+        owners.map(|(role, app)| accounts.intern(&Owner { role: role.into(), app: app.into() }))
+    }
+
+    /// Admits requests until the first refusal, and returns their number.
+    fn fill(capacity: &Capacity, account: &Account, client: Option<Network>) -> usize {
+        let overloads = Overloads::default();
+        (0..2000).take_while(|_| capacity.admit(account, client, &overloads).is_ok()).count()
+    }
+
+    #[test]
+    fn greedy_apps_leave_room_in_their_role_and_for_other_roles() {
+        let capacity = Capacity::new(1024);
+        let accounts = accounts([("shop", "a"), ("shop", "b"), ("shop", "c"), ("bank", "d")]);
+
+        let admitted = accounts.each_ref().map(|account| fill(&capacity, account, None));
+        assert_eq!(admitted, [576, 144, 36, 150]);
+        assert_eq!(capacity.check(accounts[0].usage(), 0), Err(Holder::App));
+        assert_eq!(capacity.check(accounts[2].usage(), 0), Err(Holder::Role));
+    }
+
+    #[test]
+    fn greedy_clients_leave_room_in_an_app() {
+        let capacity = Capacity::new(1024);
+        let [account] = accounts([("shop", "a")]);
+
+        let clients = [1, 2, 3].map(|host| Some(Network::of([10, 0, 0, host].into())));
+        assert_eq!(clients.map(|client| fill(&capacity, &account, client)), [432, 108, 27]);
+    }
+
+    #[test]
+    fn app_at_its_own_limit_evicts_only_its_own_requests() {
+        let capacity = Capacity::new(1024);
+        let [full, other] = accounts([("shop", "a"), ("bank", "b")]);
+        let stall = |account: &Account| capacity.stalled.join(groups_of(&account.owner).into());
+        fill(&capacity, &full, None);
+
+        other.start_request();
+        let _older = stall(&other);
+        assert_eq!(fill(&capacity, &full, None), 0);
+
+        let _own = stall(&full);
+        assert_eq!(fill(&capacity, &full, None), 1);
+        assert_eq!(capacity.stalled.count(&Group::Role("bank".into())), 1);
+    }
+}
