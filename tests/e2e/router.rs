@@ -1,5 +1,6 @@
 //! `mezzo router` on a machine that `mezzo cluster init` has set up.
 
+mod overload;
 mod restarts;
 mod sleep;
 mod suite;

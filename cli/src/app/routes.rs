@@ -43,13 +43,21 @@ async fn overview(client: &Client) -> Result<Overview, Failure> {
 
 /// Returns a line for each problem, because the messages are too long for a column.
 fn problems(overview: &Overview) -> String {
-    let of_routes = overview.routes.iter().map(|route| (&route.url, &route.problems));
-    let of_routers = overview.routers.iter().map(|status| (&status.router.name, &status.problems));
     let mut lines = String::new();
-    for (subject, problems) in of_routes.chain(of_routers) {
-        for problem in problems {
-            lines.push_str(&terminal::escape_name(&format!("{subject}: {problem}")));
-            lines.push('\n');
+    let mut add = |subject: &str, problem: &str| {
+        lines.push_str(&terminal::escape_name(&format!("{subject}: {problem}")));
+        lines.push('\n');
+    };
+
+    for route in &overview.routes {
+        for problem in &route.problems {
+            add(&route.url, problem);
+        }
+    }
+    for status in &overview.routers {
+        let overloads = status.overloads.iter().map(|overload| &overload.message);
+        for problem in status.problems.iter().chain(overloads) {
+            add(&status.router.name, problem);
         }
     }
     lines

@@ -67,7 +67,7 @@ pub struct Flags {
     #[arg(help_heading = "Availability")]
     pub stale_after: Duration,
 
-    /// Maximum number of client connections on all ports together.
+    /// Maximum number of client connections on all ports together, and of requests in progress.
     #[arg(long, value_name = "COUNT", default_value = "16384", help_heading = "Limits")]
     pub max_connections: NonZeroUsize,
 

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use http::Method;
 use mezzo_router::{Activity, RouteKey as TableKey};
 use mezzo_router_protocol::{
-    Checkpoint, REPORT_INTERVAL, REPORTS_PATH, Report, RouteKey, RouteTraffic, Traffic,
+    Checkpoint, Overload, REPORT_INTERVAL, REPORTS_PATH, Report, RouteKey, RouteTraffic, Traffic,
 };
 use mezzo_telemetry::chain;
 use parking_lot::Mutex;
@@ -112,6 +112,10 @@ async fn send(
 fn next_report(node: &Node) -> Report {
     let mut problems = node.problems();
     problems.truncate(PROBLEMS_MAX);
+    let overloads = node.router.overloads().into_iter().map(|overload| Overload {
+        app: overload.owner().map(|owner| (&*owner.app).into()),
+        message: overload.to_string(),
+    });
 
     let progress = node.reports.progress.lock();
     let busy = node.routes.lock().table.busy_backends(progress.is_draining);
@@ -123,6 +127,7 @@ fn next_report(node: &Node) -> Report {
         busy,
         gets_no_certificates: node.gets_no_certificates.load(Ordering::Relaxed),
         problems,
+        overloads: overloads.collect(),
         traffic: node.router.take_activity().into_iter().map(route_traffic).collect(),
         holds_requests: true,
     }

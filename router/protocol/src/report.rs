@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Checkpoint, RouteKey};
+use crate::{AppId, Checkpoint, RouteKey};
 
 /// Path to which a router posts its [`Report`]s, one at a time.
 pub const REPORTS_PATH: &str = "/mezzo/v1/router/reports";
@@ -40,6 +40,8 @@ pub struct Report {
     /// True if the leader withholds certificates, because the router's connection is not private.
     pub gets_no_certificates: bool,
     pub problems: Vec<RouteProblem>,
+    /// The recent refusals and evictions, gravest first.
+    pub overloads: Vec<Overload>,
     /// The traffic since the previous report, without the idle routes. Each entry wakes the apps of
     /// its route.
     pub traffic: Vec<RouteTraffic>,
@@ -66,6 +68,16 @@ pub struct RouterInfo {
 pub struct RouteProblem {
     /// `None` if the problem concerns the whole router.
     pub route: Option<RouteKey>,
+    pub message: String,
+}
+
+/// A lack of room in a router. Unlike a [`RouteProblem`], it fails no deployment, because the
+/// deployment may be the cure.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Overload {
+    /// The app that the message names; `None` if all apps are affected.
+    pub app: Option<AppId>,
+    /// A text that continues "The router …".
     pub message: String,
 }
 

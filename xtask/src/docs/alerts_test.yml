@@ -38,6 +38,21 @@ tests:
         exp_alerts:
           - exp_annotations: {summary: "An agent stopped answering. Run: mezzo agents"}
 
+  - name: MezzoRouterOverloaded ignores a burst, and ends after the overload
+    interval: 10s
+    input_series:
+      - series: mezzo_router_overloads{instance="burst"}
+        values: 0+0x17 1 0+0x30
+      - series: mezzo_router_overloads{instance="flood"}
+        values: 1+0x24 0+0x24
+    alert_rule_test:
+      - alertname: MezzoRouterOverloaded
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {instance: flood}
+            exp_annotations: {summary: "The router flood refuses or evicts clients. Run: mezzo routes"}
+      - {alertname: MezzoRouterOverloaded, eval_time: 6m, exp_alerts: []}
+
   - name: MezzoRouteRenewalFailed fires even if the leading scheduler changes
     interval: 1m
     input_series:

@@ -1,4 +1,4 @@
-//! Reports routers that are missing or silent, and routes that no router can serve.
+//! Reports routers that are missing, silent or overloaded, and routes that no router can serve.
 
 use mezzo_access::SchedulerKind;
 use mezzo_apps_model::api::{AppStatus, PREFIX};
@@ -52,6 +52,15 @@ fn summarize(routers: &[RouterStatus], joined: usize) -> Finding {
     let expected = routers.len().max(joined + embedded);
     let message = format!("{connected} of {expected} connected");
 
+    for status in &routers {
+        if let Some(overload) = status.overloads.first() {
+            return CHECK.warning(
+                format!("{message}; {} {}", status.router.name, overload.message),
+                "see `mezzo routes`; repair a slow app, add routers, or raise their --max-connections",
+            );
+        }
+    }
+
     match routers.iter().find(|status| !status.connected || !status.problems.is_empty()) {
         Some(status) => CHECK.warning(
             message,
@@ -77,6 +86,7 @@ mod tests {
             router: Default::default(),
             connected,
             problems: Vec::new(),
+            overloads: Vec::new(),
         });
         assert!(matches!(summarize(&routers, 1).level, Level::Ok));
         assert!(matches!(summarize(&routers, 0).level, Level::Warning));
@@ -84,8 +94,12 @@ mod tests {
 
     #[test]
     fn warns_about_a_joined_router_that_the_scheduler_does_not_know() {
-        let routers =
-            [RouterStatus { router: Default::default(), connected: true, problems: Vec::new() }];
+        let routers = [RouterStatus {
+            router: Default::default(),
+            connected: true,
+            problems: Vec::new(),
+            overloads: Vec::new(),
+        }];
         assert!(matches!(summarize(&routers, 1).level, Level::Ok));
         assert!(matches!(summarize(&routers, 2).level, Level::Warning));
     }

@@ -12,9 +12,10 @@ use mezzo_apps_model::routing::{
 };
 use mezzo_authorization::Action;
 use mezzo_http_server::read_body;
-use mezzo_router_protocol::Report;
+use mezzo_router_protocol::{AppId, Report};
 use tokio::time::Instant;
 
+use super::permissions::Permissions;
 use super::{ApiError, Call, Reply, response};
 use crate::endpoints;
 use crate::leader::{Handle, State};
@@ -44,9 +45,12 @@ fn visible<'a>(state: &'a State, call: &Call) -> Result<RouteView<'a>, ApiError>
     call.caller.acls().check_each(call.caller.name(), Action::ViewApps, [])?;
     let mut view = RouteView::new(state);
     if !call.caller.may_all(Action::ViewApps) {
+        let may_view =
+            |app: &AppId| app.to_string().parse().is_ok_and(|id| call.caller.may_view(&id));
         // A router's messages may name the hosts of other apps.
         for router in &mut view.routers {
             router.problems.clear();
+            router.overloads.retain(|overload| overload.app.as_ref().is_none_or(may_view));
         }
     }
     Ok(view)

@@ -43,7 +43,7 @@ impl RouteView<'_> {
                 https_failures.push(format!("the router {} {obstacle}", report.router.name));
             }
 
-            let Report { router, problems, .. } = report;
+            let Report { router, problems, overloads, .. } = report;
             let mut general = Vec::new();
             if problems.iter().any(|problem| problem.route.is_some()) {
                 general.push("does not serve all routes".to_owned());
@@ -61,7 +61,8 @@ impl RouteView<'_> {
                 }
             }
 
-            routers.push(RouterStatus { router, connected, problems: general });
+            let overloads = if connected { overloads } else { Vec::new() };
+            routers.push(RouterStatus { router, connected, problems: general, overloads });
         }
 
         let best = routers.iter().min_by_key(|status| (!status.connected, status.router.embedded));

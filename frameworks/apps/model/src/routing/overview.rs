@@ -1,6 +1,6 @@
 //! The state of routes and routers, as `mezzo routes` shows it.
 
-use mezzo_router_protocol::{RouterInfo, Traffic};
+use mezzo_router_protocol::{Overload, RouterInfo, Traffic};
 use serde::{Deserialize, Serialize};
 
 use crate::certificates::CertificateStatus;
@@ -47,6 +47,9 @@ pub struct RouterStatus {
     pub connected: bool,
     /// The problems that concern no single route.
     pub problems: Vec<String>,
+    /// The recent refusals and evictions, without those of apps that the caller may not view.
+    #[serde(default)]
+    pub overloads: Vec<Overload>,
 }
 
 /// The recent traffic of an app's routes, over all routers. A shared route counts fully for each of
