@@ -42,10 +42,15 @@ pub static PORTS: HashMap<u64, Ports> = HashMap::pinned(TASKS_MAX, BPF_F_NO_PREA
 #[map]
 pub static DAEMON_PORTS: Array<PortSet> = Array::pinned(1, 0);
 
-/// Ports that the agent offers. Only the task that holds such a port receives traffic at it. The
-/// set is empty unless the policy is `enforce`.
+/// Ports that the agent offers. Only the task that holds such a port may bind it. The set is empty
+/// if the agent does not protect its ports.
 #[map]
 pub static OFFERED_PORTS: Array<PortSet> = Array::pinned(1, 0);
+
+/// Ports at which only the task that holds the port receives traffic, if they are also in
+/// `OFFERED_PORTS`.
+#[map]
+pub static EXCLUSIVE_PORTS: Array<PortSet> = Array::pinned(1, 0);
 
 #[map]
 pub static DEVICES: HashMap<DeviceKey, u32> = HashMap::pinned(DEVICES_MAX, BPF_F_NO_PREALLOC);

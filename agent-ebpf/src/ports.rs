@@ -4,14 +4,16 @@
 //! reject `listen` on an unbound socket: it is reported here, and `network` drops its packets.
 //!
 //! On the host's network, the ports of the agent and of local masters are always denied. Otherwise
-//! a task could take such a port during a restart and impersonate the daemon.
+//! a task could take such a port during a restart and impersonate the daemon. For the same reason,
+//! a task cannot bind an offered port that it does not hold: routers and health checks take a port
+//! for the identity of a task.
 
 use aya_ebpf::macros::{cgroup_sock, cgroup_sock_addr, raw_tracepoint};
 use aya_ebpf::programs::{RawTracePointContext, SockAddrContext, SockContext};
 use mezzo_agent_ebpf_common::{denial, kind, policy};
 
 use crate::kernel::{Pointer, SOCK_NUMBER};
-use crate::maps::{DAEMON_PORTS, OFFERED_PORTS, PORTS};
+use crate::maps::{DAEMON_PORTS, EXCLUSIVE_PORTS, OFFERED_PORTS, PORTS};
 use crate::{report, scope};
 
 const DENY: i32 = 0;
@@ -54,8 +56,8 @@ fn bind(ctx: &SockAddrContext) -> i32 {
     }
 
     let task = scope::of_current();
+    let values = [denial::BIND, u64::from(protocol), u64::from(port), u64::from(family)];
     if is_reserved_for_daemon(task, port) {
-        let values = [denial::BIND, u64::from(protocol), u64::from(port), u64::from(family)];
         return deny(task, policy::ENFORCE, values);
     }
 
@@ -63,12 +65,18 @@ fn bind(ctx: &SockAddrContext) -> i32 {
     // SAFETY: the pointer refers to a map value.
     let (policy, ephemeral, allowed) =
         unsafe { ((*ports).policy, (*ports).ephemeral, (*ports).allows(port)) };
-    if allowed || policy == policy::OFF || (policy == policy::OBSERVE && ephemeral == 0) {
+    if allowed {
+        return ALLOW;
+    }
+    if is_offered(port) {
+        return deny(task, policy::ENFORCE, values);
+    }
+    if policy == policy::OFF || (policy == policy::OBSERVE && ephemeral == 0) {
         // An observed violation is counted only once, in `post_bind`.
         return ALLOW;
     }
 
-    deny(task, policy, [denial::BIND, u64::from(protocol), u64::from(port), u64::from(family)])
+    deny(task, policy, values)
 }
 
 #[inline(always)]
@@ -135,14 +143,21 @@ pub fn is_reserved_for_daemon(task: u64, port: u16) -> bool {
     }
 }
 
-/// Returns whether the agent offers the port and the task does not hold it. An ended task holds no
+#[inline(always)]
+fn is_offered(port: u16) -> bool {
+    // SAFETY: the pointer refers to a map value.
+    OFFERED_PORTS.get_ptr(0).is_some_and(|ports| unsafe { (*ports).contains(port) })
+}
+
+/// Returns whether the port is exclusive and the task does not hold it. An ended task holds no
 /// ports.
 #[inline(always)]
 pub fn is_for_other_tasks(task: u64, port: u16) -> bool {
     // SAFETY: both pointers refer to map values.
     unsafe {
         task != 0
-            && OFFERED_PORTS.get_ptr(0).is_some_and(|ports| (*ports).contains(port))
+            && is_offered(port)
+            && EXCLUSIVE_PORTS.get_ptr(0).is_some_and(|ports| (*ports).contains(port))
             && !PORTS.get_ptr(task).is_some_and(|ports| (*ports).allows(port))
     }
 }

@@ -167,6 +167,11 @@ pub struct Flags {
     #[arg(skip)]
     pub single_user: bool,
 
+    /// Let tasks bind each other's ports without a warning, unless the policy is `enforce`. Set by
+    /// `mezzo dev`, which has one tenant and offers everyday ports such as 8000.
+    #[arg(skip)]
+    pub shares_ports: bool,
+
     /// Do not register with a master, kill the standalone containers, and leave external volumes
     /// mounted. Set by `mezzo cluster reset`.
     #[arg(skip)]

@@ -5,9 +5,10 @@
 pub(crate) mod advertised;
 mod api_server;
 mod capacity;
+pub(crate) mod ephemeral_range;
 pub(crate) mod machine;
-pub(crate) mod offered_ports;
 mod port;
+mod port_protection;
 pub(crate) mod privileges;
 mod recovered_agent;
 
@@ -41,7 +42,7 @@ use mezzo_proto::v1;
 use mezzo_store::WriteError;
 use mezzo_telemetry::{Heartbeat, Metrics};
 use mezzo_types::{
-    AttributeSizeError, Attributes, ContainerId, IdSource, ParseAttributesError, Resources,
+    AttributeSizeError, Attributes, ContainerId, IdSource, ParseAttributesError, Ranges, Resources,
     check_attribute_sizes,
 };
 use tokio::net::TcpListener;
@@ -58,8 +59,9 @@ use crate::link::{MasterAddressError, Masters};
 use crate::log_shipping::LogShippingError;
 use crate::nested::{NestedContainers, ReadRecordsError};
 use crate::start::capacity::{Capacity, GpuDiscovery};
+use crate::start::ephemeral_range::EphemeralRangeError;
 use crate::start::machine::ResourcesError;
-use crate::start::offered_ports::OfferedPortsError;
+use crate::start::port_protection::{PortProtection, ProtectionGap};
 use crate::start::recovered_agent::RecoveredAgent;
 use crate::view::View;
 
@@ -113,7 +115,7 @@ pub enum AgentError {
     #[error("could not determine the allowed devices")]
     Devices(#[source] AllowedDevicesError),
     #[error(
-        "--ports-policy=enforce is not available on this machine: {0}; fix the cause or use --ports-policy=observe"
+        "--ports-policy=enforce is not available on this machine: {0}; fix the cause or use --ports-policy=protect"
     )]
     PortsNotEnforceable(String),
     #[error(
@@ -121,9 +123,9 @@ pub enum AgentError {
     )]
     UseNotMeasurable(String),
     #[error("could not apply --ports-policy=enforce")]
-    OfferedPorts(#[source] OfferedPortsError),
+    OfferedPorts(#[source] ProtectionGap),
     #[error("could not determine the ephemeral ports")]
-    EphemeralPorts(#[source] OfferedPortsError),
+    EphemeralPorts(#[source] EphemeralRangeError),
     #[error(
         "could not listen on {address}: another program uses it, such as another agent; find it with `ss -ltnp`, \
          or choose another --port"
@@ -256,6 +258,7 @@ struct PreparedAgent {
     checkpoint: Checkpoint,
     listener: TcpListener,
     port_reservation: Arc<OwnedFd>,
+    port_protection: PortProtection,
     advertised_ip: IpAddr,
     address: SocketAddr,
     gpus: Gpus,
@@ -328,6 +331,7 @@ impl PreparedAgent {
             checkpoint,
             listener,
             port_reservation: Arc::new(port_reservation),
+            port_protection: PortProtection::default(),
             advertised_ip,
             address,
             gpus,
@@ -369,7 +373,22 @@ impl PreparedAgent {
         Ok(())
     }
 
-    async fn recover_containers(self, flags: &Flags) -> Result<AgentWithContainers, AgentError> {
+    /// Returns the ports that the agent offers, and those that containers hold from a run with
+    /// other resources.
+    fn offered_ports(&self) -> Ranges {
+        let held = self.checkpoint.containers.iter().map(|container| &container.resources);
+        let mut ports = Ranges::default();
+        for resources in held.chain([&self.info.resources]) {
+            ports.add(&Resources::from_proto(resources).unwrap_or_default().ports());
+        }
+        ports
+    }
+
+    async fn recover_containers(
+        mut self,
+        flags: &Flags,
+    ) -> Result<AgentWithContainers, AgentError> {
+        self.port_protection = PortProtection::prepare(flags, self.offered_ports())?;
         let (config, namespaces) = self.containerizer_config(flags)?;
         let (sender, events) = mpsc::channel(CONTAINER_EVENTS_MAX);
         let containers =
@@ -393,9 +412,6 @@ impl PreparedAgent {
         flags: &Flags,
     ) -> Result<(ContainerizerConfig, Arc<NamespaceServices>), AgentError> {
         let resources = Resources::from_proto(&self.info.resources).unwrap_or_default();
-        let offered_ports =
-            offered_ports::to_enforce(flags.isolation.ports_policy, &resources.ports())
-                .map_err(AgentError::OfferedPorts)?;
         let hidden = self.hidden_paths(flags);
         let executor_key = namespace_key(&self.runtime_dir).map_err(AgentError::Access)?;
         let namespaces =
@@ -410,7 +426,11 @@ impl PreparedAgent {
                 .isolation
                 .options(self.gpus.clone(), flags.machine.cdi_spec_dirs.clone())
                 .map_err(AgentError::Devices)?,
-            accounts: flags.ebpf.options(self.address.port(), offered_ports),
+            accounts: flags.ebpf.options(
+                self.address.port(),
+                self.port_protection.ports(),
+                flags.isolation.ports_policy,
+            ),
             master_user: flags.master_user.as_ref().map(|user| user.uid),
             sandboxes: flags.sandboxes.options(),
             disks: flags.disks.options(),

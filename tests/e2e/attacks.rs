@@ -5,5 +5,6 @@ mod disk_attacks;
 mod escapes;
 mod garbage;
 mod impostors;
+mod port_theft;
 mod sizes;
 mod web_pages;

@@ -30,14 +30,18 @@ impl PortSet {
 
     #[inline(always)]
     pub fn contains(&self, port: u16) -> bool {
-        // Derive the index from a 16-bit number, so that the verifier can prove that it is in
-        // range.
-        let word = usize::from(port >> 6);
+        // The verifier of Linux 6.1 forgets the range of a number after a byte swap, so it needs
+        // the modulo. `black_box` keeps the compiler from removing that operation.
+        let word = core::hint::black_box(usize::from(port >> 6)) % WORDS;
         self.words[word] >> (port & 63) & 1 == 1
     }
 
     pub fn insert(&mut self, port: u16) {
         self.words[usize::from(port >> 6)] |= 1 << (port & 63);
+    }
+
+    pub fn remove(&mut self, port: u16) {
+        self.words[usize::from(port >> 6)] &= !(1 << (port & 63));
     }
 }
 

@@ -1,6 +1,7 @@
 //! [`Accounting`]: attaches the programs, and adds, reads and removes tasks.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::io;
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 
@@ -13,8 +14,9 @@ use zerocopy::{FromBytes, IntoBytes};
 
 use crate::error::{AdmitError, OpenError, ProgramFailure, ReadError};
 use crate::events::{Events, LostEvents};
+use crate::exclusive_ports::ExclusivePorts;
 use crate::feature::{AttachPoint, Feature, PROGRAMS, ReuseOutcome, State, Status};
-use crate::grant::{Devices, Grant, SAFE_DEVICES};
+use crate::grant::{Devices, Grant, PortPolicy, SAFE_DEVICES};
 use crate::host::{self, Root, TaskId};
 use crate::load::{LoadedObject, links};
 use crate::maps::{Maps, NamedMap};
@@ -46,10 +48,13 @@ pub struct Options {
     pub delays: bool,
     /// Ports of daemons on this machine; see [`Accounting::reserve_daemon_ports`].
     pub daemon_ports: Vec<u16>,
-    /// Ports that the agent offers, if it enforces their allocation. A socket receives datagrams
-    /// and new connections at such a port only while the task that created the socket holds the
-    /// port.
+    /// Ports that the agent offers, if it protects them. Only the task that holds such a port may
+    /// bind it. Meanwhile, the sockets of other tasks receive no datagrams or new connections
+    /// there.
     pub offered_ports: Vec<u16>,
+    /// The agent's policy. With [`PortPolicy::Enforce`], sockets also receive nothing at the
+    /// offered ports that no task holds.
+    pub port_policy: PortPolicy,
     /// The compiled eBPF programs to load.
     pub object: Object,
     /// Path of the kernel's type information (BTF).
@@ -66,6 +71,7 @@ impl Options {
             delays: true,
             daemon_ports: Vec::new(),
             offered_ports: Vec::new(),
+            port_policy: PortPolicy::Protect,
             object: Object::embedded(),
             kernel_types: "/sys/kernel/btf/vmlinux".into(),
         }
@@ -86,6 +92,7 @@ pub struct Accounting {
     devices: Mutex<HashMap<u64, Vec<DeviceKey>>>,
     /// Lock that serializes read-modify-write updates of the map of daemon ports.
     daemon_ports: Mutex<()>,
+    exclusive_ports: Mutex<ExclusivePorts>,
 }
 
 impl Accounting {
@@ -134,6 +141,7 @@ impl Accounting {
         provenance::write(&pins, &root, None)?;
         let mut accounting = Self::with_maps(options, pins, running)?;
         let failures = loaded.attach(&roots, &accounting.pins);
+        accounting.protect_ports(&options.offered_ports, running).map_err(OpenError::Admit)?;
         provenance::write(&accounting.pins, &root, Some(&options.object))?;
 
         let other_layout = accounting.pins.clear_other_layouts()?;
@@ -150,6 +158,7 @@ impl Accounting {
 
     fn reuse(options: &Options, pins: Pins, running: &[Admission]) -> Result<Self, OpenError> {
         let mut accounting = Self::with_maps(options, pins, running)?;
+        accounting.protect_ports(&options.offered_ports, running).map_err(OpenError::Admit)?;
         accounting.pins.clear_other_layouts()?;
         accounting.state.reuse = ReuseOutcome::Reused;
         Ok(accounting)
@@ -181,6 +190,7 @@ impl Accounting {
             state,
             devices: Mutex::new(devices),
             daemon_ports: Mutex::default(),
+            exclusive_ports: Mutex::new(ExclusivePorts::new(options.port_policy)),
         };
 
         if running.is_empty() {
@@ -200,11 +210,28 @@ impl Accounting {
         for (task, grant) in running {
             accounting.write_entries(*task, grant, UNKNOWN_PROCESS).map_err(OpenError::Admit)?;
         }
-
-        // Do this last: attached programs would drop the traffic of running tasks that are not in
-        // the maps yet.
-        accounting.maps.set_offered_ports(&options.offered_ports).map_err(OpenError::Admit)?;
         Ok(accounting)
+    }
+
+    /// Starts to protect the offered ports. Call it once the `running` tasks are in the maps and
+    /// the current programs are attached: those of 0.2 would drop the traffic at free ports too.
+    fn protect_ports(&self, offered: &[u16], running: &[Admission]) -> Result<(), AdmitError> {
+        let holders = running.iter().map(|(task, grant)| (*task, &grant.ports.ranges[..]));
+        self.assign_ports(holders)
+            .map_err(|source| self.maps.exclusive_ports.admit_error(source))?;
+        self.maps.set_offered_ports(offered)
+    }
+
+    /// Replaces the port ranges that these tasks hold, with one update of the eBPF map.
+    fn assign_ports<'a>(
+        &self,
+        holders: impl IntoIterator<Item = (TaskId, &'a [(u16, u16)])>,
+    ) -> io::Result<()> {
+        let mut exclusive = self.exclusive_ports.lock();
+        for (task, ranges) in holders {
+            exclusive.assign(task, ranges);
+        }
+        self.maps.set_exclusive_ports(exclusive.ports())
     }
 
     /// Returns the status of each eBPF feature, and whether the programs of the agent's previous
@@ -226,7 +253,10 @@ impl Accounting {
     /// Fails if a map is full or cannot be updated. A new task is then removed from all maps.
     pub fn admit(&self, task: TaskId, grant: &Grant) -> Result<(), AdmitError> {
         let known = self.maps.counters.map.get(task.0.as_bytes()).ok().flatten().is_some();
-        let outcome = self.write_entries(task, grant, 0);
+        let outcome = self.write_entries(task, grant, 0).and_then(|()| {
+            self.assign_ports([(task, &grant.ports.ranges[..])])
+                .map_err(|source| self.maps.exclusive_ports.admit_error(source))
+        });
         if outcome.is_err() && !known {
             // Roll back the partial entry, and report the original error.
             let _ = self.remove(task);
@@ -277,7 +307,7 @@ impl Accounting {
     }
 
     /// Forbids all tasks to bind these ports, regardless of their
-    /// [`PortPolicy`](crate::PortPolicy). This keeps a task from impersonating a daemon while the
+    /// [`PortPolicy`]. This keeps a task from impersonating a daemon while the
     /// daemon restarts. The ports stay forbidden until [`Accounting::open`] is called while no task
     /// is running.
     ///
@@ -312,6 +342,9 @@ impl Accounting {
         for map in [&maps.tasks, &maps.ports, &maps.delays, &maps.counters] {
             map.remove(key)?;
         }
+
+        self.assign_ports([(task, &[][..])])
+            .map_err(|source| maps.exclusive_ports.read_error(source))?;
         Ok(usage)
     }
 

@@ -10,6 +10,9 @@ pub enum PortPolicy {
     Off,
     /// Allow the bind, but count and report it.
     Observe,
+    /// Fail the bind with EPERM if the port is among the
+    /// [`offered_ports`](crate::Options::offered_ports), and observe all other binds.
+    Protect,
     /// Fail the bind with EPERM, and count and report it. A `listen` without `bind` cannot be
     /// refused, so if ephemeral ports are not allowed, packets to such a socket are dropped
     /// instead.
@@ -24,8 +27,8 @@ pub struct PortRule {
     pub ephemeral: bool,
     /// Inclusive port ranges.
     pub ranges: Vec<(u16, u16)>,
-    /// The task has its own network namespace, and may bind every port there. Overrides the other
-    /// fields.
+    /// The task has its own network namespace, and may bind every port there. It still holds its
+    /// `ranges` on the host.
     pub own_network: bool,
 }
 
@@ -38,7 +41,8 @@ impl PortRule {
         let mut record = Ports {
             policy: match self.policy {
                 PortPolicy::Off => policy::OFF,
-                PortPolicy::Observe => policy::OBSERVE,
+                // The programs check the offered ports before the policy of the task.
+                PortPolicy::Observe | PortPolicy::Protect => policy::OBSERVE,
                 PortPolicy::Enforce => policy::ENFORCE,
             },
             ephemeral: u32::from(self.ephemeral),

@@ -19,6 +19,7 @@
 mod accounting;
 mod error;
 mod events;
+mod exclusive_ports;
 mod feature;
 mod grant;
 mod host;

@@ -41,6 +41,7 @@ pub(crate) struct Maps {
     pub ports: NamedMap,
     pub daemon_ports: NamedMap,
     pub offered_ports: NamedMap,
+    pub exclusive_ports: NamedMap,
     pub devices: NamedMap,
     pub settings: NamedMap,
     pub lost: NamedMap,
@@ -56,6 +57,7 @@ impl Maps {
             ports: open("PORTS")?,
             daemon_ports: open("DAEMON_PORTS")?,
             offered_ports: open("OFFERED_PORTS")?,
+            exclusive_ports: open("EXCLUSIVE_PORTS")?,
             devices: open("DEVICES")?,
             settings: open("SETTINGS")?,
             lost: open("LOST")?,
@@ -91,6 +93,10 @@ impl Maps {
             set.insert(*port);
         }
         self.offered_ports.set(0u32.as_bytes(), set.as_bytes())
+    }
+
+    pub fn set_exclusive_ports(&self, ports: &PortSet) -> std::io::Result<()> {
+        self.exclusive_ports.map.set(0u32.as_bytes(), ports.as_bytes())
     }
 
     pub fn allow_device(&self, key: &DeviceKey, access: u32) -> Result<(), AdmitError> {
@@ -169,7 +175,7 @@ impl NamedMap {
         if old.is_some() { Ok(()) } else { self.set(key, value) }
     }
 
-    fn admit_error(&self, source: std::io::Error) -> AdmitError {
+    pub fn admit_error(&self, source: std::io::Error) -> AdmitError {
         if source.raw_os_error() == Some(libc::E2BIG) {
             AdmitError::Full { map: self.name, capacity: self.map.max_entries() }
         } else {

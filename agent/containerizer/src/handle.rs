@@ -20,7 +20,9 @@ use mezzo_agent_network::ClusterNetwork;
 use mezzo_proto::storage::v1::ContainerRecord;
 use mezzo_proto::v1::NetworkInfo;
 use mezzo_telemetry::{Counter, chain};
-use mezzo_types::{AgentId, AgentProblems, ContainerId, ExecutorId, FrameworkId, Resources};
+use mezzo_types::{
+    AgentId, AgentProblems, ContainerId, ExecutorId, FrameworkId, ProblemKind, Resources,
+};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 use tokio::task::{self, JoinSet};
@@ -453,6 +455,11 @@ impl Containerizer {
     /// Watches the problems that keep the machine from running new containers.
     pub fn problems(&self) -> watch::Receiver<AgentProblems> {
         self.shared.problems.subscribe()
+    }
+
+    /// Adds to the [`problems`](Self::problems) that a task can bind the ports of other tasks.
+    pub fn report_unprotected_ports(&self, remedy: String) {
+        self.shared.problems.set(ProblemKind::UnprotectedPorts, Some(remedy));
     }
 
     pub fn runtime_dir(&self) -> &Path {

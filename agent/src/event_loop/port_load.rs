@@ -60,7 +60,7 @@ mod tests {
     use tokio::net::TcpSocket;
 
     use super::*;
-    use crate::start::offered_ports;
+    use crate::start::ephemeral_range::EphemeralRange;
 
     /// Opens a port that never accepts connections, and connects to it until it is overloaded, at
     /// most `attempts` times.
@@ -104,7 +104,7 @@ mod tests {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
             let runtime = runtime.unwrap();
             let listener = runtime.block_on(TcpListener::bind("0.0.0.0:5051")).unwrap();
-            let ports = offered_ports::ephemeral().unwrap();
+            let ports = EphemeralRange::read().unwrap().ports();
             let load = PortLoad::new(&listener, ConnectionLimiter::new(1, false), ports).unwrap();
             let bind = |port: u16| std::net::TcpListener::bind(("0.0.0.0", port)).unwrap();
 

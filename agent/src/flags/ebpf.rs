@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use mezzo_agent_accounting::CAPACITY;
+use mezzo_agent_accounting::{CAPACITY, PortPolicy};
 use mezzo_agent_containerizer::accounts::AccountsOptions;
 
 /// The part of [`Flags`](super::Flags) that concerns eBPF.
@@ -35,7 +35,12 @@ pub struct EbpfFlags {
 
 impl EbpfFlags {
     /// Returns the eBPF options. `port` is the port on which the agent listens.
-    pub(crate) fn options(&self, port: u16, offered_ports: Vec<u16>) -> AccountsOptions {
+    pub(crate) fn options(
+        &self,
+        port: u16,
+        offered_ports: Vec<u16>,
+        port_policy: PortPolicy,
+    ) -> AccountsOptions {
         AccountsOptions {
             enabled: self.enabled,
             bpffs: self.bpffs.clone(),
@@ -43,6 +48,7 @@ impl EbpfFlags {
             capacity: self.ebpf_capacity,
             agent_port: Some(port),
             offered_ports,
+            port_policy,
         }
     }
 

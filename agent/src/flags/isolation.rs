@@ -37,13 +37,13 @@ pub struct IsolationFlags {
 
     /// Policy for tasks that bind a port outside their resources.
     ///
-    /// `enforce` fails the bind with EPERM, `observe` only counts and logs it, and `off` ignores
-    /// it.
-    #[arg(long, env = "MEZZO_PORTS_POLICY", default_value = "observe", value_name = "enforce|observe|off", value_parser = ports_policy)]
+    /// `protect` fails the bind with EPERM if the agent offers the port, and `enforce` for every
+    /// port. `observe` only counts and logs the bind, and `off` ignores it.
+    #[arg(long, env = "MEZZO_PORTS_POLICY", default_value = "protect", value_name = "enforce|protect|observe|off", value_parser = ports_policy)]
     #[arg(help_heading = "Isolation")]
     pub ports_policy: PortPolicy,
 
-    /// Allow tasks to bind ephemeral ports (port 0).
+    /// Allow tasks to bind ephemeral ports (port 0) under --ports-policy=enforce.
     #[arg(long, env = "MEZZO_PORTS_ALLOW_EPHEMERAL", num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true", action = clap::ArgAction::Set)]
     #[arg(help_heading = "Isolation")]
     pub ports_allow_ephemeral: bool,
@@ -127,6 +127,7 @@ impl IsolationFlags {
     pub(super) fn flag_values(&self) -> [(&'static str, Option<String>); 11] {
         let ports_policy = match self.ports_policy {
             PortPolicy::Enforce => "enforce",
+            PortPolicy::Protect => "protect",
             PortPolicy::Observe => "observe",
             PortPolicy::Off => "off",
         };
@@ -149,8 +150,9 @@ impl IsolationFlags {
 fn ports_policy(text: &str) -> Result<PortPolicy, String> {
     match text {
         "enforce" => Ok(PortPolicy::Enforce),
+        "protect" => Ok(PortPolicy::Protect),
         "observe" => Ok(PortPolicy::Observe),
         "off" => Ok(PortPolicy::Off),
-        other => Err(format!("unknown policy `{other}`: use enforce, observe or off")),
+        other => Err(format!("unknown policy `{other}`: use enforce, protect, observe or off")),
     }
 }

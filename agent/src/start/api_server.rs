@@ -13,8 +13,9 @@ use mezzo_plugins::monitored_acls;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
+use super::ephemeral_range::EphemeralRange;
 use super::recovered_agent::RecoveredAgent;
-use super::{AgentError, PreparedAgent, offered_ports};
+use super::{AgentError, PreparedAgent};
 use crate::api::{self, Context, Files, OpenFiles, VolumeApi};
 use crate::event_loop::executors::ExecutorHandle;
 use crate::event_loop::port_load::PortLoad;
@@ -81,7 +82,7 @@ impl ApiServer {
 
     /// Returns the probe that tells the event loop whether the port is overloaded.
     pub(super) fn port_load(&self, prepared: &PreparedAgent) -> Result<PortLoad, AgentError> {
-        let ephemeral_ports = offered_ports::ephemeral().map_err(AgentError::EphemeralPorts)?;
+        let ephemeral_ports = EphemeralRange::read().map_err(AgentError::EphemeralPorts)?.ports();
         PortLoad::new(&prepared.listener, self.limiter.clone(), ephemeral_ports)
             .map_err(|source| AgentError::Listen { address: prepared.address, source })
     }

@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use mezzo_agent_accounting::{Feature, Status};
+use mezzo_agent_accounting::Feature;
 use mezzo_agent_container::ContainerEvent;
 use mezzo_agent_containerizer::Containerizer;
 use mezzo_agent_containerizer::volumes::Volumes;
@@ -17,6 +17,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
 use super::api_server::ApiServer;
+use super::port_protection::PortProtection;
 use super::{AgentError, PreparedAgent};
 use crate::api::NamespaceServices;
 use crate::checkpoint::marker;
@@ -104,7 +105,8 @@ impl RecoveredAgent {
         ready(address);
         let sampling = server.record_usage();
         let serving = server.serve(flags, listener, router, access.acceptor);
-        let outcome = supervise(event_loop, &containers, serving, sampling).await;
+        let outcome =
+            supervise(event_loop, &containers, prepared.port_protection, serving, sampling).await;
 
         drop(follower);
         prepared.dns.stop().await;
@@ -180,6 +182,7 @@ fn start_link(
 async fn supervise(
     event_loop: JoinHandle<Result<Outcome, LoopError>>,
     containers: &Containerizer,
+    port_protection: PortProtection,
     serving: impl Future<Output = Infallible>,
     sampling: impl Future<Output = Infallible>,
 ) -> Result<Outcome, AgentError> {
@@ -190,7 +193,7 @@ async fn supervise(
             Ok(outcome) => outcome.map_err(AgentError::from),
             Err(error) => Err(AgentError::Loop(Box::new(error))),
         },
-        error = ports_enforcement_failure(containers) => Err(error),
+        Err(error) = port_protection.verify(containers) => Err(error),
         never = serving => match never {},
         never = release_memory_of_ebpf_loader(containers) => match never {},
         never = sampling => match never {},
@@ -225,17 +228,6 @@ async fn stop_containerizer(
                 _ => Err(error),
             }
         }
-    }
-}
-
-/// Waits for the containerizer to report that `--ports-policy=enforce` is set but cannot be
-/// enforced, and returns the error. Never resolves otherwise.
-async fn ports_enforcement_failure(containers: &Containerizer) -> AgentError {
-    match containers.feature_status(Feature::Ports).await {
-        Some(Status::Off(reason)) if containers.enforces_ports() => {
-            AgentError::PortsNotEnforceable(reason)
-        }
-        _ => std::future::pending().await,
     }
 }
 

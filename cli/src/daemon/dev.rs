@@ -466,7 +466,11 @@ fn agent_flags(
     }
 
     match AgentFlags::try_parse_from(line) {
-        Ok(parsed) => Ok(mezzo_agent::Flags { single_user: is_rootless(), ..parsed.flags }),
+        Ok(parsed) => Ok(mezzo_agent::Flags {
+            single_user: is_rootless(),
+            shares_ports: true,
+            ..parsed.flags
+        }),
         Err(error) => Err(Failure::from_error("invalid flags for the agent", &error)),
     }
 }

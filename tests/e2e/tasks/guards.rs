@@ -88,8 +88,8 @@ async fn only_owning_task_can_bind_port() {
         .expect("the wait should succeed");
     assert_eq!(probe.terminal_status("owner"), None);
 
-    // The default policy only counts and logs violations, because Mesos workloads bind arbitrary
-    // ports.
+    // Outside the offered ports, the default policy only counts and logs violations, because Mesos
+    // workloads bind arbitrary ports.
     let unconfined = Options { agent_flags: vec![ISOLATION.to_owned()], ..Options::default() };
     let mut cluster = Cluster::start(unconfined).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
@@ -239,7 +239,7 @@ async fn link_of_another_user_in_bpffs_does_not_disable_ebpf() {
     assert!(metrics.contains(r#"mezzo_ebpf_feature{feature="ports"} 1"#), "{}", cluster.logs());
 }
 
-/// If eBPF is unavailable, the agent logs the reason once and still runs tasks. With
+/// If eBPF is unavailable, the agent logs the reason and still runs tasks. With
 /// `--ports-policy=enforce`, which needs eBPF, it refuses to start.
 #[tokio::test]
 async fn agent_without_ebpf_runs_tasks_but_rejects_enforce_policy() {
@@ -261,8 +261,9 @@ async fn agent_without_ebpf_runs_tasks_but_rejects_enforce_policy() {
     restart(&mut cluster, &[&bpffs]).expect("the agent should restart");
     let status = probe.run_on_new_offers("runs", "true").await;
     assert_eq!(status.state(), TaskState::TaskFinished, "{status:?}");
-    let warnings = cluster.count_log_lines(Daemon::Agent, "is not in a bpffs; mount one");
+    let warnings = cluster.count_log_lines(Daemon::Agent, "accounting and enforcement are off");
     assert_eq!(warnings, 1, "{}", cluster.logs());
+    assert_ne!(cluster.count_log_lines(Daemon::Agent, "is not in a bpffs; mount one"), 0);
     let metrics = cluster.get(cluster.agent_address(), "/metrics").expect("GET should succeed");
     assert!(metrics.contains(r#"mezzo_ebpf_feature{feature="ports"} 0"#), "{metrics}");
 

@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::ops::RangeInclusive;
 use std::process::Stdio;
 
-use mezzo_agent_accounting::{Accounting, Grant, PortPolicy, clear_offered_ports};
+use mezzo_agent_accounting::{Accounting, Admission, Grant, PortPolicy, clear_offered_ports};
 
 use crate::fixture::{Fixture, Task, ports, python};
 
@@ -27,15 +27,29 @@ const HELPERS: &str = "import select, socket, struct, sys\n\
     \x20   return fate(s)\n";
 
 fn open(fixture: &Fixture, offered: RangeInclusive<u16>) -> Accounting {
+    open_with_policy(fixture, offered, PortPolicy::Enforce, &[])
+}
+
+fn open_with_policy(
+    fixture: &Fixture,
+    offered: RangeInclusive<u16>,
+    policy: PortPolicy,
+    running: &[Admission],
+) -> Accounting {
     let mut options = fixture.options();
+    options.port_policy = policy;
     options.offered_ports = offered.collect();
-    let accounting = Accounting::open(&options, &[]).expect("opens");
+    let accounting = Accounting::open(&options, running).expect("opens");
     assert_eq!(accounting.state().warnings(), Vec::<String>::new());
     accounting
 }
 
 fn port_grant(ranges: &[(u16, u16)]) -> Grant {
     ports(PortPolicy::Enforce, true, ranges)
+}
+
+fn default_grant(ranges: &[(u16, u16)]) -> Grant {
+    ports(PortPolicy::Protect, false, ranges)
 }
 
 /// Runs the Python code `before` in the task `creator`, then moves the process to the task
@@ -156,11 +170,70 @@ fn unregistered_cgroup_receives_at_ports_that_are_not_offered() {
     assert_eq!([reach(31930), reach(31931)], ["dropped dropped", "received received"]);
 
     // Simulate three restarts of the agent: with `--ebpf=off`, with `--ports-policy=enforce`, and
-    // with another policy.
+    // with `--ports-policy=observe`.
     clear_offered_ports(&fixture.options().pins).expect("clears");
     assert_eq!(reach(31930), "received received");
     drop(open(&fixture, 31930..=31930));
     assert_eq!(reach(31930), "dropped dropped");
     drop(fixture.open());
     assert_eq!(reach(31930), "received received");
+}
+
+#[test]
+fn default_policy_refuses_only_offered_ports_that_the_task_does_not_hold() {
+    // Tries TCP, UDP and, if the kernel has it, MPTCP (262), each over IPv4 and IPv6.
+    const BIND: &str = "import errno, os\n\
+        KINDS = [(TCP, 0), (UDP, 0)] + [(TCP, 262)] * os.path.exists('/proc/sys/net/mptcp')\n\
+        def bind(family, kind, port):\n\
+        \x20   s = socket.socket(family, *kind); s.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)\n\
+        \x20   try: s.bind(('', port)); return 'ok'\n\
+        \x20   except OSError as e: return errno.errorcode[e.errno]\n\
+        for port in 31940, 31941, 31942, 31943, 0:\n\
+        \x20   print(*{bind(f, k, port) for f in (socket.AF_INET, socket.AF_INET6) for k in KINDS}, end=' ')";
+    let fixture = Fixture::new("protect");
+    let accounting = open_with_policy(&fixture, 31940..=31942, PortPolicy::Protect, &[]);
+    let on_host = fixture.task_with_grant(&accounting, "host", &default_grant(&[(31940, 31940)]));
+    let mut grant = default_grant(&[(31941, 31941)]);
+    grant.ports.own_network = true;
+    let bridged = fixture.task_with_grant(&accounting, "bridged", &grant);
+
+    let program = format!("{HELPERS}{BIND}");
+    assert_eq!(on_host.python(&program), "ok EPERM EPERM ok ok");
+    assert_eq!(bridged.python(&program), "ok ok ok ok ok");
+}
+
+#[test]
+fn socket_from_before_the_protection_receives_unless_another_task_holds_its_port() {
+    let fixture = Fixture::new("older");
+    let squatter = fixture.task_with_grant(&fixture.open(), "squatter", &default_grant(&[]));
+    let [recovered, new, ended] = ["recovered", "new", "ended"].map(|name| fixture.task(name));
+
+    let before = "sockets = [s for p in range(31950, 31954) for s in (listener(p), bound(UDP, p))]";
+    let protect = || {
+        let running =
+            [(squatter.id, default_grant(&[])), (recovered.id, default_grant(&[(31950, 31950)]))];
+        let accounting = open_with_policy(&fixture, 31950..=31953, PortPolicy::Protect, &running);
+        accounting.admit(new.id, &default_grant(&[(31951, 31951)])).expect("admits");
+        accounting.admit(ended.id, &default_grant(&[(31952, 31952)])).expect("admits");
+        end_task(&accounting, &ended);
+    };
+
+    let stdout =
+        run_and_hand_over(&squatter, before, &squatter, protect, "print(*map(reach, sockets))");
+    assert_eq!(stdout, "dropped dropped dropped dropped received received received received");
+}
+
+/// The ephemeral ports can grow into the offered ports while the agent runs.
+#[test]
+fn default_policy_drops_traffic_if_the_kernel_chose_the_port_of_another_task() {
+    let fixture = Fixture::new("steered");
+    let accounting = open_with_policy(&fixture, 1..=u16::MAX, PortPolicy::Protect, &[]);
+    let _owner = fixture.task_with_grant(&accounting, "owner", &default_grant(&[(1, u16::MAX)]));
+    let thief = fixture.task_with_grant(&accounting, "thief", &default_grant(&[]));
+
+    let program = format!(
+        "{HELPERS}unbound = socket.socket(); unbound.listen()\n\
+         print(reach(unbound), reach(listener(0)), reach(bound(UDP, 0)))"
+    );
+    assert_eq!(thief.python(&program), "dropped dropped dropped");
 }

@@ -60,7 +60,7 @@ pub enum AdmitFailed {
     Admit(#[source] AdmitError),
     #[error(
         "--ports-policy=enforce is set, but the agent could not restrict the container to its \
-         allocated ports: {0}; fix that, or use --ports-policy=observe"
+         allocated ports: {0}; fix that, or use --ports-policy=protect"
     )]
     Unguarded(String),
 }
@@ -88,6 +88,7 @@ impl Accounts {
             capacity: options.capacity,
             daemon_ports: options.agent_port.into_iter().collect(),
             offered_ports: options.offered_ports.clone(),
+            port_policy: options.port_policy,
             ..Options::new(root, pins)
         });
 
@@ -401,10 +402,11 @@ impl Shared {
 
     /// Stops the eBPF programs of the agent's previous run from dropping traffic at offered ports.
     /// If this agent runs without accounting, new containers get no map entries, so those programs
-    /// would treat the containers as ended. Does nothing if this agent enforces ports too.
+    /// would treat the containers as ended. Does nothing under `enforce`, because the agent then
+    /// exits.
     pub(super) fn clear_offered_ports(&self) {
         if let Some(settings) = &self.settings
-            && settings.offered_ports.is_empty()
+            && settings.port_policy != PortPolicy::Enforce
             && pin_directory::is_protected(&self.options)
             && let Err(error) = mezzo_agent_accounting::clear_offered_ports(&settings.pins)
         {

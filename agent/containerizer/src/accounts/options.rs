@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use mezzo_access::create_owner_writable;
-use mezzo_agent_accounting::{CAPACITY, is_bpffs, mount_bpffs};
+use mezzo_agent_accounting::{CAPACITY, PortPolicy, is_bpffs, mount_bpffs};
 
 use super::pin_directory::check_bpffs;
 use crate::host::directory_lock::lock_directory;
@@ -25,9 +25,11 @@ pub struct AccountsOptions {
     pub capacity: u32,
     /// The agent's own port, which no task may bind.
     pub agent_port: Option<u16>,
-    /// Ports at which only the container that holds the port receives traffic. Empty unless the
-    /// port policy is `enforce`.
+    /// Ports that only the container that holds the port may use. Must be empty without the
+    /// isolator `ports`, which grants the ports.
     pub offered_ports: Vec<u16>,
+    /// The value of `--ports-policy`.
+    pub port_policy: PortPolicy,
 }
 
 impl Default for AccountsOptions {
@@ -39,6 +41,7 @@ impl Default for AccountsOptions {
             capacity: CAPACITY,
             agent_port: None,
             offered_ports: Vec::new(),
+            port_policy: PortPolicy::Protect,
         }
     }
 }

@@ -145,7 +145,7 @@ impl AccountTable {
 }
 
 /// Returns whether two denied accesses count as duplicates. Ephemeral ports differ each time, so
-/// their numbers are not compared. Under `PortPolicy::Observe`, port numbers are never compared,
+/// their numbers are not compared. For observed binds, port numbers are never compared,
 /// because the event does not say whether the port was ephemeral.
 fn is_same_denial(first: &EventKind, second: &EventKind) -> bool {
     let without_port = |kind: &EventKind| match *kind {

@@ -57,7 +57,7 @@ impl Default for IsolationOptions {
         IsolationOptions {
             hard_cpu: true,
             pids_limit: Some(DEFAULT_PIDS_LIMIT),
-            ports_policy: PortPolicy::Observe,
+            ports_policy: PortPolicy::Protect,
             ports_ephemeral: false,
             allowed_devices: Vec::new(),
             gpus: Gpus::default(),
@@ -169,5 +169,10 @@ impl Isolators {
     /// Returns whether the list includes the GPU isolator, which needs GPU discovery first.
     pub fn includes_gpus(list: &str) -> bool {
         list.split(',').any(|name| matches!(name.trim(), "gpus" | "gpu/nvidia"))
+    }
+
+    /// Returns whether the list includes the isolator that grants ports to containers.
+    pub fn includes_ports(list: &str) -> bool {
+        list.split(',').any(|name| matches!(name.trim(), "ports" | "network/ports"))
     }
 }
