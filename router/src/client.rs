@@ -116,7 +116,15 @@ async fn serve_protocol(
             return Box::pin(http2::serve(client, socket)).await;
         }
         is_new &= HTTP2_PREFACE.starts_with(&socket.unread());
-        if !is_new && Box::pin(http1::serve(client, socket)).await?.is_break() {
+        if is_new {
+            continue;
+        }
+
+        // An invalid preface is a connection error (RFC 9113, section 3.4).
+        if socket.has_negotiated_http2() {
+            break;
+        }
+        if Box::pin(http1::serve(client, socket)).await?.is_break() {
             return Ok(());
         }
     }

@@ -122,6 +122,14 @@ impl Socket {
         peeked.is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
     }
 
+    /// Returns whether the TLS handshake has chosen HTTP/2.
+    pub(crate) fn has_negotiated_http2(&self) -> bool {
+        match &self.0.borrow().transport {
+            Either::Left(_) => false,
+            Either::Right(stream) => stream.get_ref().1.alpn_protocol() == Some(b"h2"),
+        }
+    }
+
     pub(crate) fn has_input_begun(&self) -> bool {
         self.0.borrow().has_input_begun
     }
