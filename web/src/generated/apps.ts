@@ -72,6 +72,7 @@ export type AppStatus = {
   app: App;
   target: number;
   ready: number;
+  down?: boolean;
   unknown?: number;
   silentAgents?: Array<SilentAgent>;
   instances: Array<Instance>;
@@ -329,6 +330,16 @@ export type Instance = {
 
 export type InstanceState = "starting" | "ready" | "unhealthy" | "stopping" | "unknown" | "unreachable";
 
+export type InstanceVolume = {
+  app: PathId;
+  index: number;
+  name: string;
+  sizeMb: number;
+  role: string;
+  host: string;
+  state: VolumeState;
+};
+
 export type Instances = "every";
 
 export type IpProtocol = "IPv4" | "IPv6";
@@ -525,6 +536,11 @@ export type Rebalance = {
   problem: string | null;
 };
 
+export type Replace = {
+  index: number;
+  dryRun: boolean;
+};
+
 export type Residency = {
   relaunchEscalationTimeoutSeconds: number;
   taskLostBehavior: TaskLostBehavior;
@@ -677,3 +693,5 @@ export type VolumeMount = {
   mountPath: string;
   readOnly?: boolean;
 };
+
+export type VolumeState = "used" | "idle" | "kept";
