@@ -68,10 +68,16 @@ struct Changes {
     /// File with the CA certificate that verifies a private directory's server, in PEM.
     #[arg(long, value_name = "FILE")]
     directory_ca: Option<PathBuf>,
+
+    /// Number of new certificates that the authority issues per registered domain and week
+    /// [default: 50]
+    #[arg(long, value_name = "NUMBER")]
+    weekly_limit: Option<usize>,
 }
 
 impl Changes {
-    /// Keeps the settings that have no flag. The terms and the CA file belong to one directory.
+    /// Keeps the settings that have no flag. The terms, the CA file and the limit belong to one
+    /// directory.
     fn apply(self, current: Option<AcmeSettings>) -> Result<AcmeSettings, Failure> {
         if current.is_none() && (self.email.is_none() || self.domains.is_none()) {
             return Err(
@@ -84,7 +90,13 @@ impl Changes {
             ..AcmeSettings::default()
         });
         if let Some(directory) = self.directory.filter(|new| *new != settings.directory) {
-            settings = AcmeSettings { directory, agree_tos: false, directory_ca: None, ..settings };
+            settings = AcmeSettings {
+                directory,
+                agree_tos: false,
+                directory_ca: None,
+                weekly_limit: None,
+                ..settings
+            };
         }
 
         if let Some(path) = self.directory_ca {
@@ -95,6 +107,7 @@ impl Changes {
 
         settings.email = self.email.unwrap_or(settings.email);
         settings.domains = self.domains.unwrap_or(settings.domains);
+        settings.weekly_limit = self.weekly_limit.or(settings.weekly_limit);
         settings.agree_tos |= self.agree_tos;
         Ok(settings)
     }
@@ -190,10 +203,15 @@ impl Row for PendingRevocation {
 }
 
 impl Row for AcmeSettings {
-    const HEADINGS: &'static [&'static str] = &["DIRECTORY", "EMAIL", "DOMAINS"];
+    const HEADINGS: &'static [&'static str] = &["DIRECTORY", "EMAIL", "DOMAINS", "WEEKLY LIMIT"];
 
     fn cells(&self) -> Vec<String> {
-        vec![self.directory.clone(), self.email.clone(), self.domains.join(",")]
+        vec![
+            self.directory.clone(),
+            self.email.clone(),
+            self.domains.join(","),
+            self.weekly_limit().to_string(),
+        ]
     }
 }
 
@@ -209,6 +227,7 @@ mod tests {
             domains: vec!["example.org".to_owned()],
             agree_tos: true,
             directory_ca: Some("PEM".to_owned()),
+            weekly_limit: Some(500),
         };
         let with = |url: &str| {
             let changes = Changes { directory: Some(url.to_owned()), ..Changes::default() };

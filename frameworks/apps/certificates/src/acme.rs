@@ -5,6 +5,7 @@ mod harm;
 mod host;
 mod issued;
 mod queue;
+mod quotas;
 
 use std::collections::BTreeMap;
 
@@ -17,6 +18,8 @@ pub use self::harm::Harm;
 pub(crate) use self::harm::Site;
 pub(crate) use self::host::Host;
 pub(crate) use self::issued::Issued;
+pub(crate) use self::quotas::{Charge, Quota};
+use self::quotas::{Quotas, Wait};
 use crate::records::{Journal, Record, host_key};
 use crate::{Certificate, Job};
 
@@ -57,8 +60,9 @@ pub(crate) struct Acme {
     /// revoke it.
     pub former_accounts: Vec<Account>,
     pub hosts: BTreeMap<String, Host>,
-    /// The time from which a whole burst of new orders is allowed again.
-    pub refilled_at: Timestamp,
+    pub quotas: Quotas,
+    /// The hosts whose due order waits for a quota.
+    pub waits: BTreeMap<String, Wait>,
     /// The hosts that exceed their tenant's share.
     refused: BTreeMap<String, Excess>,
     /// The hosts that have a job, with the `generation` at its start.
@@ -234,14 +238,20 @@ impl Acme {
     /// Applies the result of a host's job, unless the job used an earlier account.
     pub fn finish_job(
         &mut self,
+        now: Timestamp,
         name: String,
         journal: &mut Journal,
         apply: impl FnOnce(&mut Host),
     ) {
+        let directory = self.directory().to_owned();
         if self.running.remove(&name) == Some(self.generation)
             && let Some(host) = self.hosts.get_mut(&name)
         {
             apply(host);
+            if host.order.is_none() {
+                let issued_at = host.error.is_none().then_some(now);
+                self.quotas.settle(&name, &directory, issued_at, journal);
+            }
             journal.put(&Record::Host(name, host.clone()));
         }
     }

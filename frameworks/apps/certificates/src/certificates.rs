@@ -50,7 +50,8 @@ impl Certificates {
                 self.acme.is_enabled = is_enabled;
                 self.acme.former_accounts = former;
             }
-            Ok(Record::Pace(time)) => self.acme.refilled_at = time,
+            Ok(Record::Pace(_)) => {}
+            Ok(Record::Quota(quota, charges)) => self.acme.quotas.restore(quota, charges),
             Ok(Record::Host(name, host)) => {
                 self.acme.hosts.insert(name, host);
             }
@@ -169,14 +170,16 @@ impl Certificates {
         let Self { acme, copies, journal, .. } = self;
         match outcome {
             Outcome::Opened { host, order } => {
-                acme.finish_job(host, journal, |host| host.order = Some(order));
+                acme.finish_job(now, host, journal, |host| host.order = Some(order));
             }
             Outcome::Issued { host, certificate } => {
                 let directory = acme.directory().to_owned();
-                acme.finish_job(host, journal, |host| host.succeed(now, certificate, directory));
+                acme.finish_job(now, host, journal, |host| {
+                    host.succeed(now, certificate, directory)
+                });
             }
             Outcome::OrderFailed { host, kind, message } => {
-                acme.finish_job(host, journal, |host| host.fail(now, kind, &message));
+                acme.finish_job(now, host, journal, |host| host.fail(now, kind, &message));
             }
             Outcome::Revoked { host, pem } => {
                 acme.finish_revocation(now, host, &pem, None, journal)

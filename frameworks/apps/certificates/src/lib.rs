@@ -9,7 +9,7 @@
 //! |---|---|
 //! | `certificates` | the choice of each host's certificate, and its status |
 //! | `demand` | the hosts that routes need certificates for |
-//! | `acme` | accounts and changes of their settings, the queue of orders, and revocations |
+//! | `acme` | accounts and changes of their settings, the queue of orders, its quotas, and revocations |
 //! | `copies` | the accepted versions of secrets |
 //! | `handovers` | hosts on their way from a secret to ACME |
 //! | `certificate` | names and dates of one certificate |

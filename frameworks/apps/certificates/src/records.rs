@@ -6,7 +6,7 @@ use std::time::Duration;
 use mezzo_apps_model::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::acme::Host;
+use crate::acme::{Charge, Host, Quota};
 use crate::handovers::Handover;
 use crate::{Account, SecretCopy, SecretId};
 
@@ -27,7 +27,9 @@ pub(crate) enum Record {
         #[serde(default)]
         former: Vec<Account>,
     },
+    /// Only a scheduler of 0.2 uses this record.
     Pace(Timestamp),
+    Quota(Quota, Vec<Charge>),
     Host(String, Host),
     Secret(SecretId, SecretCopy),
     Handover(String, Handover),
@@ -39,6 +41,14 @@ pub(crate) fn handover_key(host: &str) -> String {
 
 pub(crate) fn host_key(host: &str) -> String {
     format!("{RECORD_PREFIX}host {host}")
+}
+
+pub(crate) fn quota_key(quota: &Quota) -> String {
+    match quota {
+        Quota::FirstOrders => format!("{RECORD_PREFIX}quota first-orders"),
+        Quota::Renewals => format!("{RECORD_PREFIX}quota renewals"),
+        Quota::Domain(domain) => format!("{RECORD_PREFIX}quota domain {domain}"),
+    }
 }
 
 /// Neither a role nor a name contains a space.
@@ -76,6 +86,7 @@ impl Journal {
         let key = match record {
             Record::Account { .. } => format!("{RECORD_PREFIX}account"),
             Record::Pace(_) => format!("{RECORD_PREFIX}pace"),
+            Record::Quota(quota, _) => quota_key(quota),
             Record::Host(name, _) => host_key(name),
             Record::Secret(id, _) => secret_key(id),
             Record::Handover(host, _) => handover_key(host),

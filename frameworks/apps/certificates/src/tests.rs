@@ -1,9 +1,11 @@
 //! Tests of the state machine, with a store and a clock in memory.
 
 mod orders;
+mod quotas;
 mod reissue;
 mod secrets;
 mod settings;
+mod simulation;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -34,6 +36,7 @@ fn account(directory: &str) -> Account {
         domains: vec!["example.org".to_owned()],
         agree_tos: true,
         directory_ca: None,
+        weekly_limit: None,
     };
     Account { settings, credentials: format!("account at {directory}") }
 }
@@ -171,7 +174,7 @@ fn reads_records_of_all_releases() {
     let certificate =
         format!(r#"{{"pem":"p","names":["a"],"not_before":{time},"not_after":{time}}}"#);
     let account = r#"{"credentials":"c",
-        "settings":{"directory":"d","email":"e","domains":["a"],"agreeTos":true}}"#;
+        "settings":{"directory":"d","email":"e","domains":["a"],"agreeTos":true,"weeklyLimit":9}}"#;
 
     let mut core = Certificates::default();
     for record in [
@@ -184,6 +187,9 @@ fn reads_records_of_all_releases() {
             "order":{"url":"u","key":"k","challenge":{"token":"t","answer":"a"}},
             "error":"e","failures":1,"failed_at":[TIME]}]}"#,
         // Since 0.3.
+        r#"{"quota":["first_orders",[]]}"#,
+        r#"{"quota":["renewals",[]]}"#,
+        r#"{"quota":[{"domain":"a"},[{"time":TIME,"tenant":"/","directory":"d","reserved_for":"a"}]]}"#,
         r#"{"account":{"is_enabled":true,"account":ACCOUNT,"former":[ACCOUNT]}}"#,
         r#"{"host":["a",{"failures":0,"failed_at":[],"kept":[
             {"certificate":CERTIFICATE,"directory":"d","renew_at":TIME,"revocation":"requested"},

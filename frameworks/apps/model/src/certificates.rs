@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::Timestamp;
 
+/// Let's Encrypt's limit on new certificates per registered domain and week.
+const DEFAULT_WEEKLY_LIMIT: usize = 50;
+
 /// The certificate authority, and the hosts for which the scheduler may order certificates.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -20,6 +23,17 @@ pub struct AcmeSettings {
     pub agree_tos: bool,
     /// CA certificates in PEM that verify the directory's server, in addition to the system's CAs.
     pub directory_ca: Option<String>,
+    /// Number of new certificates that the authority issues per registered domain and week. `None`
+    /// for the limit of Let's Encrypt.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub weekly_limit: Option<usize>,
+}
+
+impl AcmeSettings {
+    /// Returns the number of new certificates per registered domain and week.
+    pub fn weekly_limit(&self) -> usize {
+        self.weekly_limit.unwrap_or(DEFAULT_WEEKLY_LIMIT)
+    }
 }
 
 /// The request to replace and revoke certificates from ACME.

@@ -1,6 +1,7 @@
 //! The operator's settings, and the account at the certificate authority.
 
 use std::fmt;
+use std::ops::RangeInclusive;
 
 use mezzo_apps_model::certificates::AcmeSettings;
 use mezzo_apps_model::is_host_name;
@@ -8,6 +9,9 @@ use serde::{Deserialize, Serialize};
 
 /// Maximum size of the settings as JSON.
 const SETTINGS_BYTES_MAX: usize = 64 << 10;
+/// The valid weekly limits. A lower limit gives no tenant a share, and a higher limit makes the
+/// record of a domain too large.
+const WEEKLY_LIMITS: RangeInclusive<usize> = 2..=2000;
 
 /// Settings with the account that the shell has registered for them.
 #[derive(Clone, Serialize, Deserialize)]
@@ -54,6 +58,8 @@ pub enum SettingsError {
         "an account at {0} requires that you accept the authority's terms of service; read them, and add --agree-tos"
     )]
     Terms(String),
+    #[error("invalid --weekly-limit {0}: must be between {min} and {max}", min = WEEKLY_LIMITS.start(), max = WEEKLY_LIMITS.end())]
+    WeeklyLimit(usize),
 }
 
 /// Checks settings before the shell registers an account for them.
@@ -73,6 +79,9 @@ pub fn validate_settings(settings: &AcmeSettings) -> Result<(), SettingsError> {
     }
     if let Some(domain) = domains.iter().find(|domain| !is_host_name(domain)) {
         return Err(SettingsError::Domain(domain.clone()));
+    }
+    if !WEEKLY_LIMITS.contains(&settings.weekly_limit()) {
+        return Err(SettingsError::WeeklyLimit(settings.weekly_limit()));
     }
     if *agree_tos { Ok(()) } else { Err(SettingsError::Terms(directory.clone())) }
 }

@@ -87,6 +87,11 @@ impl Host {
         }
     }
 
+    /// Returns the time of the last failure since the last certificate.
+    pub fn last_failure(&self) -> Option<Timestamp> {
+        self.failed_at.last().copied()
+    }
+
     /// Makes the failed order and the failed revocations due.
     pub fn reset_delay(&mut self) {
         self.failures = 0;
@@ -110,6 +115,10 @@ impl Host {
 
     pub fn certificates(&self) -> impl Iterator<Item = &Issued> {
         self.issued.iter().chain(&self.kept)
+    }
+
+    pub fn has_certificate_from(&self, directory: &str) -> bool {
+        self.certificates().any(|issued| issued.directory == directory)
     }
 
     /// Returns the certificates that no route serves.

@@ -1,23 +1,19 @@
 //! Decides which hosts have a record, and whose order runs next.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::time::Duration;
 
 use mezzo_apps_model::{PathId, Timestamp};
 use mezzo_limits::Shares;
 
+use super::quotas::Request;
 use super::{Acme, Host};
 use crate::Job;
-use crate::records::{Journal, Record, host_key};
+use crate::records::{Journal, host_key};
 
 /// Maximum number of hosts with a record. The top-level groups get shares of this number.
 const HOSTS_MAX: usize = 2000;
 /// Maximum number of jobs that run at the same time.
 const JOBS_MAX: usize = 4;
-/// New orders are limited to a burst, and then to one per interval. Let's Encrypt allows 300 in
-/// three hours.
-const ORDER_BURST: u32 = 100;
-const ORDER_INTERVAL: Duration = Duration::from_mins(1);
 
 /// The hosts that routes need a certificate from ACME for, with their tenants.
 type Wanted<'a> = BTreeMap<&'a String, &'a PathId>;
@@ -33,6 +29,8 @@ impl Acme {
     ) -> Option<Timestamp> {
         self.admit(wanted);
         self.prune(now, wanted, journal);
+        self.quotas.expire(now, journal);
+        self.waits.clear();
         let account = self.enabled_account()?.clone();
 
         let mut due = Vec::new();
@@ -52,14 +50,26 @@ impl Acme {
         }
 
         self.sort_by_priority(&mut due, wanted);
-        due.truncate(JOBS_MAX.saturating_sub(self.running.len()));
         for host in due {
             let order = self.hosts[&host].order.clone();
-            if order.is_none() && !self.take_permit(now, journal) {
-                deadlines.push(now.plus(ORDER_INTERVAL));
-                break;
+            let settings = &account.settings;
+            let is_renewal = self.hosts[&host].has_certificate_from(&settings.directory);
+            let request = Request { host: &host, tenant: wanted[&host], settings, is_renewal };
+
+            if order.is_none()
+                && let Some(wait) = self.quotas.wait(&request)
+            {
+                deadlines.push(wait.until);
+                self.waits.insert(host, wait);
+                continue;
+            }
+            if self.running.len() >= JOBS_MAX {
+                continue;
             }
 
+            if order.is_none() {
+                self.quotas.charge(now, &request, journal);
+            }
             self.running.insert(host.clone(), self.generation);
             let account = account.clone();
             jobs.push_back(match order {
@@ -114,8 +124,9 @@ impl Acme {
         }
     }
 
-    /// Open orders come first. The tenants with the fewest due hosts follow, so that a flood of
-    /// routes delays only its own tenant. Within a tenant, renewals precede first orders.
+    /// Failed hosts come last and take turns, so that they starve no other host. Otherwise open
+    /// orders precede renewals, and renewals precede first orders. Then the tenants with the fewest
+    /// due hosts go first, so that a flood of routes delays only its own tenant.
     fn sort_by_priority(&self, due: &mut [String], wanted: &Wanted<'_>) {
         let mut counts: BTreeMap<&PathId, usize> = BTreeMap::new();
         for name in due.iter() {
@@ -123,20 +134,13 @@ impl Acme {
         }
         due.sort_by_cached_key(|name| {
             let host = &self.hosts[name];
-            (host.order.is_none(), counts[wanted[name]], host.issued.is_none(), host.useful_until())
+            (
+                host.last_failure(),
+                host.order.is_none(),
+                host.issued.is_none(),
+                counts[wanted[name]],
+                host.useful_until(),
+            )
         });
-    }
-
-    /// Returns whether a new order may start now, and counts that order.
-    fn take_permit(&mut self, now: Timestamp, journal: &mut Journal) -> bool {
-        let limit = now.plus(ORDER_INTERVAL * ORDER_BURST);
-        self.refilled_at = self.refilled_at.clamp(now, limit);
-        let later = self.refilled_at.plus(ORDER_INTERVAL);
-        if later > limit {
-            return false;
-        }
-        self.refilled_at = later;
-        journal.put(&Record::Pace(later));
-        true
     }
 }

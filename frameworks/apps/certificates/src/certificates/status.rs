@@ -143,13 +143,19 @@ impl Certificates {
     fn acme_failure(&self, name: &str, now: Timestamp) -> Option<String> {
         let host = self.acme.hosts.get(name);
         let due = host.map_or(now, |host| host.due(self.acme.directory()));
+        let wait = self.acme.waits.get(name).map(ToString::to_string);
+
         match (self.obstacle(name), host.and_then(|host| host.error.as_ref())) {
             (_, None) if due > now => None,
             (Some(obstacle), _) => Some(obstacle.to_string()),
             (None, Some(error)) if due > now => Some(format!(
                 "{error}; the next attempt is at {due}, or after `mezzo cluster acme --retry`"
             )),
-            (None, error) => error.map(|error| format!("{error}; the next attempt is under way")),
+            (None, Some(error)) => Some(format!(
+                "{error}; {}",
+                wait.as_deref().unwrap_or("the next attempt is under way")
+            )),
+            (None, None) => wait,
         }
     }
 }

@@ -154,8 +154,8 @@ fn new_authority_replaces_certificates_and_ignores_earlier_jobs() {
 fn flood_of_routes_is_limited_and_does_not_starve_other_group() {
     let mut leader = Leader::new();
     let hosts = Vec::from_iter((0..=1500).map(|number| format!("a{number:04}.example.org")));
-    leader.route("/greedy/web", &hosts[..110], None);
-    assert_eq!(leader.settle(REJECTED).len(), 100);
+    leader.route("/greedy/web", &hosts[..120], None);
+    assert_eq!(leader.settle(REJECTED).len(), 112);
     leader.fail_over();
     leader.route("/greedy/web", &hosts, None);
     leader.wait(Duration::from_mins(1));
