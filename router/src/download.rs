@@ -12,6 +12,7 @@ use http::{StatusCode, Version};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use tokio::time::timeout;
 
+use crate::chunk::Chunk;
 use crate::connection::Connection;
 use crate::error::ProxyError;
 use crate::limits::{REFUSAL_BYTES, REFUSAL_FRAMES_MAX, REFUSAL_TIMEOUT};
@@ -27,6 +28,8 @@ pub(crate) struct Download {
     source: Source,
     status: StatusCode,
     transfer: Rc<Transfer>,
+    /// True if the request stays in progress until its last [`Chunk`] is sent.
+    counts_chunks: bool,
 }
 
 /// The origin of the remaining bytes.
@@ -47,8 +50,16 @@ impl Download {
         transfer: Rc<Transfer>,
     ) -> Self {
         transfer.download.set(DownloadState::WaitingForClient);
-        let mut download =
-            Download { record: Some(record), ahead: VecDeque::new(), source, status, transfer };
+        let counts_chunks =
+            transfer.version == Version::HTTP_2 && matches!(source, Source::Backend(..));
+        let mut download = Download {
+            record: Some(record),
+            ahead: VecDeque::new(),
+            source,
+            status,
+            transfer,
+            counts_chunks,
+        };
         // hyper never polls an empty body.
         if download.is_end_stream() && status != StatusCode::SWITCHING_PROTOCOLS {
             download.finish();
@@ -88,6 +99,11 @@ impl Download {
         self.transfer.download.set(DownloadState::WaitingForClient);
     }
 
+    fn chunk_of(&self, frame: Frame<Bytes>) -> Frame<Chunk> {
+        let transfer = self.counts_chunks.then(|| Rc::clone(&self.transfer));
+        frame.map_data(|bytes| Chunk::new(bytes, transfer))
+    }
+
     fn bytes_ahead(&self) -> u64 {
         self.ahead.iter().filter_map(Frame::data_ref).map(|data| data.len() as u64).sum()
     }
@@ -124,19 +140,19 @@ impl Download {
 }
 
 impl Body for Download {
-    type Data = Bytes;
+    type Data = Chunk;
     type Error = ProxyError;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, ProxyError>>> {
+    ) -> Poll<Option<Result<Frame<Chunk>, ProxyError>>> {
         if let Some(frame) = self.ahead.pop_front() {
-            return Poll::Ready(Some(Ok(frame)));
+            return Poll::Ready(Some(Ok(self.chunk_of(frame))));
         }
         let frame = ready!(self.poll_source(context));
         if !matches!(self.source, Source::Truncated) {
-            return Poll::Ready(frame.map(Ok));
+            return Poll::Ready(frame.map(|frame| Ok(self.chunk_of(frame))));
         }
 
         if !self.transfer.is_truncated.replace(true) {

@@ -4,8 +4,8 @@ use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
 use std::io::{self, ErrorKind};
 use std::pin::pin;
-use std::rc::Rc;
-use std::task::Poll;
+use std::rc::{Rc, Weak};
+use std::task::{Context, Poll};
 
 use futures::FutureExt;
 use http::Version;
@@ -32,7 +32,13 @@ use crate::transfer::{DownloadState, Transfer};
 struct Streams {
     client: Rc<Client>,
     resets: Rc<Resets>,
+    tails: Rc<Tails>,
 }
+
+/// The requests whose tasks have ended before their responses were sent, oldest first. hyper offers
+/// no way to reset these streams, so the connection ends if one of them must be aborted.
+#[derive(Default)]
+struct Tails(RefCell<Vec<Weak<Transfer>>>);
 
 /// The rate of streams that end before their response. They cause work for a backend, but escape
 /// the limit on concurrent streams (CVE-2023-44487).
@@ -65,16 +71,18 @@ async fn serve_streams(client: &Rc<Client>, socket: &Socket) -> io::Result<()> {
             .map(Ok::<_, Infallible>)
     });
 
-    let connection =
-        Builder::new(Streams { client: Rc::clone(client), resets: Rc::clone(&resets) })
-            .max_concurrent_streams(limits.streams)
-            // A browser cancels all its streams at once when the user leaves a page.
-            .max_pending_accept_reset_streams(limits.streams as usize)
-            .max_header_list_size(limits.header_bytes as u32)
-            .initial_stream_window_size(STREAM_WINDOW_BYTES)
-            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-            .max_send_buf_size(BUFFER_BYTES)
-            .serve_connection(TokioIo::new(socket.clone()), service);
+    let tails = Rc::<Tails>::default();
+    let streams =
+        Streams { client: Rc::clone(client), resets: Rc::clone(&resets), tails: Rc::clone(&tails) };
+    let connection = Builder::new(streams)
+        .max_concurrent_streams(limits.streams)
+        // A browser cancels all its streams at once when the user leaves a page.
+        .max_pending_accept_reset_streams(limits.streams as usize)
+        .max_header_list_size(limits.header_bytes as u32)
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .max_send_buf_size(BUFFER_BYTES)
+        .serve_connection(TokioIo::new(socket.clone()), service);
     let mut connection = Box::pin(connection);
 
     let mut draining = pin!(client.worker.draining.cancelled());
@@ -85,6 +93,9 @@ async fn serve_streams(client: &Rc<Client>, socket: &Socket) -> io::Result<()> {
         }
         if let Poll::Ready(result) = connection.poll_unpin(context) {
             return Poll::Ready(result.map_err(io::Error::other));
+        }
+        if tails.poll_aborted(context, &mut alarm).is_ready() {
+            return Poll::Ready(Err(ErrorKind::TimedOut.into()));
         }
         if ignores_goaway.get() {
             return Poll::Ready(Err(io::Error::other("the client has ignored GOAWAY")));
@@ -122,6 +133,7 @@ impl<F: Future<Output = ()> + 'static> Executor<F> for Streams {
         // hyper has just called the service for this stream.
         let Some(transfer) = self.client.latest_transfer() else { return };
         let resets = Rc::clone(&self.resets);
+        let tails = Rc::clone(&self.tails);
         spawn_local(async move {
             if resets.is_excessive.get() {
                 return;
@@ -132,8 +144,10 @@ impl<F: Future<Output = ()> + 'static> Executor<F> for Streams {
             tokio::select! {
                 biased;
                 () = stream => {}
-                () = transfer.aborted() => {}
+                // hyper needs time to reset the stream and to discard its chunks.
+                () = transfer.aborted() => transfer.start_phase(),
             }
+            tails.add(&transfer);
 
             // A proxy's connection carries the requests of many users.
             if transfer.download.get() == DownloadState::Unanswered && !transfer.client.is_trusted()
@@ -142,6 +156,23 @@ impl<F: Future<Output = ()> + 'static> Executor<F> for Streams {
                 transfer.client.wake();
             }
         });
+    }
+}
+
+impl Tails {
+    fn add(&self, transfer: &Rc<Transfer>) {
+        if transfer.unsent_chunks.get() > 0 {
+            self.0.borrow_mut().push(Rc::downgrade(transfer));
+            transfer.client.wake();
+        }
+    }
+
+    /// Watches only the oldest request, whose end frees all others too.
+    fn poll_aborted(&self, context: &mut Context<'_>, alarm: &mut Alarm) -> Poll<()> {
+        let mut tails = self.0.borrow_mut();
+        tails.retain(|tail| tail.upgrade().is_some_and(|tail| tail.unsent_chunks.get() > 0));
+        let Some(oldest) = tails.first().and_then(Weak::upgrade) else { return Poll::Pending };
+        oldest.poll_aborted(context, alarm)
     }
 }
 

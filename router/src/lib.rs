@@ -24,7 +24,7 @@
 //! | `client`, `http1`, `http2`, `tunnel` | the lifetime of a client's connection, by protocol |
 //! | `proxy`, `attempts`, `hold`, `error` | forwarding, repeating, holding and refusing one request |
 //! | `headers`, `header_names`, `forwarded` | the headers that a proxy removes and adds |
-//! | `transfer`, `upload`, `download` | the progress of a request, its body, and the response's body |
+//! | `transfer`, `upload`, `download`, `chunk` | the progress of a request, its body, and the response's body |
 //! | `dial`, `connection`, `link`, `pool` | the race for a connection to a backend, its use, its protocol, its reuse |
 //! | `record`, `statistics`, `access_log` | counting and logging requests |
 //! | `activity`, `concurrency` | the routes with recent traffic, and their load |
@@ -42,6 +42,7 @@ mod batch;
 mod capacity;
 mod certificate;
 mod challenges;
+mod chunk;
 mod client;
 mod concurrency;
 mod config;

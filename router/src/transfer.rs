@@ -26,6 +26,8 @@ pub(crate) struct Transfer {
     pub(crate) idle_limit: Cell<Duration>,
     pub(crate) upload: Cell<UploadState>,
     pub(crate) download: Cell<DownloadState>,
+    /// Number of pieces of an app's HTTP/2 response that hyper has not sent yet.
+    pub(crate) unsent_chunks: Cell<usize>,
     /// True for a gRPC call, whose client may be silent for hours.
     pub(crate) is_call: Cell<bool>,
     /// True if the response's body has broken off.
@@ -72,6 +74,7 @@ impl Transfer {
             idle_limit: Cell::new(client.config().limits.idle),
             upload: Cell::new(UploadState::Ended),
             download: Cell::new(DownloadState::Unanswered),
+            unsent_chunks: Cell::new(0),
             is_call: Cell::new(false),
             is_truncated: Cell::new(false),
             is_half_closed: Cell::new(false),
@@ -155,6 +158,7 @@ impl Transfer {
             (DownloadState::WaitingForClient, _) => true,
             (DownloadState::Unanswered, UploadState::WaitingForClient) => !self.is_call.get(),
             (DownloadState::Ended, UploadState::WaitingForClient | UploadState::Discarded) => true,
+            (DownloadState::Ended, _) => self.unsent_chunks.get() > 0,
             // While a response streams, the client may have nothing to say.
             _ => false,
         };

@@ -32,6 +32,7 @@ const RESET: [u8; 2] = [3, 0];
 const SETTINGS: [u8; 2] = [4, 0];
 const PING: [u8; 2] = [6, 0];
 const GOAWAY: [u8; 2] = [7, 0];
+const WINDOW_UPDATE: [u8; 2] = [8, 0];
 
 fn frame(kind: [u8; 2], stream: u32, payload: &[u8]) -> Vec<u8> {
     [&(payload.len() as u32).to_be_bytes()[1..], &kind, &stream.to_be_bytes(), payload].concat()
@@ -242,6 +243,24 @@ async fn new_request_replaces_stream_with_closed_window() {
     wait_for_admission(address, &backend).await;
     assert_eq!(router.totals().evicted_requests, 1);
     eventually(async || router.statistics()[0].1.in_flight < u64::from(APP_SHARE)).await;
+}
+
+#[tokio::test]
+async fn response_counts_until_its_last_byte_is_sent() {
+    let (router, address) = start_small();
+    let backend = new_backend(&router).await;
+    let mut stalled = Vec::new();
+    for host in 1..=APP_SHARE {
+        let mut client = open_without_window(host, address, 1).await;
+        client.send_frame(WINDOW_UPDATE, 1, &[0, 0, 0, 1]).await;
+        answer(&backend, "HTTP/1.0 200 OK\r\nContent-Length: 2\r\n\r\nab").await;
+        assert_eq!(client.next_frame(DATA).await.unwrap(), b"a");
+        stalled.push(client);
+    }
+
+    wait_for_admission(address, &backend).await;
+    assert_eq!(router.totals().evicted_requests, 1);
+    eventually(async || router.totals().connections < u64::from(APP_SHARE)).await;
 }
 
 #[tokio::test]
