@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::world::{Records, World, app, id, job, resident};
 
-const SAMPLES: [&str; 7] = [
+const SAMPLES: [&str; 8] = [
     include_str!("records/1.tsv"),
     include_str!("records/2.tsv"),
     include_str!("records/3.tsv"),
@@ -20,6 +20,7 @@ const SAMPLES: [&str; 7] = [
     include_str!("records/5.tsv"),
     include_str!("records/6.tsv"),
     include_str!("records/7.tsv"),
+    include_str!("records/8.tsv"),
 ];
 
 fn parse(sample: &str) -> Records {
