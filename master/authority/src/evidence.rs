@@ -29,7 +29,13 @@ impl Evidence {
         }
     }
 
-    pub(crate) fn with_resolved(self, resolved: BTreeMap<String, Vec<IpAddr>>) -> Self {
+    /// Adds the addresses of names, except for link-local IPv6 addresses. Every interface has such
+    /// an address, and mDNS and LLMNR return it along with the routable addresses.
+    pub(crate) fn with_resolved(self, mut resolved: BTreeMap<String, Vec<IpAddr>>) -> Self {
+        for addresses in resolved.values_mut() {
+            addresses
+                .retain(|address| !matches!(address, IpAddr::V6(ip) if ip.is_unicast_link_local()));
+        }
         Self { resolved, ..self }
     }
 
@@ -93,6 +99,7 @@ mod tests {
 
         check(&[]).unwrap();
         check(&["fd00::2", "10.0.0.2"]).unwrap();
+        check(&["fe80::2", "10.0.0.2"]).unwrap();
         assert!(matches!(check(&["10.0.0.1"]), Err(Unproven { .. })));
         assert!(matches!(check(&["10.0.0.2", "::1"]), Err(NotRoutable { .. })));
     }
