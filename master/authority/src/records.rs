@@ -115,9 +115,10 @@ impl Records {
         let Err(error) = check(claim.ip) else { return Ok(None) };
 
         // Masters of 0.2 accepted any address, and a refusal would cost such an agent its tasks.
-        let source = evidence.source();
-        if claim.is_returning && check(&source.to_string()).is_ok() {
-            return Ok(Some(source));
+        // The source is the second choice, because it may be a NAT gateway.
+        let replacement: IpAddr = claim.hostname.parse().unwrap_or(evidence.source());
+        if claim.is_returning && check(&replacement.to_string()).is_ok() {
+            return Ok(Some(replacement));
         }
         Err(error)
     }

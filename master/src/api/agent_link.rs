@@ -254,18 +254,18 @@ impl HostCheck {
             _ => Status::unavailable(error.to_string()),
         })?;
 
-        if let Some(source) = replacement {
+        if let Some(replacement) = replacement {
             let claimed =
                 register.ip.parse::<IpAddr>().map(|ip| ip.to_string()).unwrap_or_default();
             if may_log_refusal(principal, claimed.len()) {
                 tracing::warn!(
                     principal,
                     claimed,
-                    %source,
-                    "could not verify an agent's address; using the source of its connection instead"
+                    %replacement,
+                    "could not verify an agent's address; using a verified address instead"
                 );
             }
-            register.ip = source.to_string();
+            register.ip = replacement.to_string();
         }
         Ok(())
     }

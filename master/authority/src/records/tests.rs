@@ -136,8 +136,24 @@ fn agent_registers_only_with_its_own_hosts() {
     for foreign in ["A", "10.0.0.1", "10.0.0.3", "127.0.0.1", "localhost", "0.0.0.0", ""] {
         assert!(check(foreign, "10.0.0.2", true).is_err(), "{foreign}");
         assert!(check("10.0.0.2", foreign, false).is_err(), "{foreign}");
-        assert_eq!(check("10.0.0.2", foreign, true).unwrap(), Some(evidence().source()));
+        assert_eq!(check("10.0.0.2", foreign, true).unwrap(), Some([10, 0, 0, 2].into()));
     }
+}
+
+#[test]
+fn returning_agent_gets_its_source_only_without_a_numeric_host_name() {
+    let mut cluster = Cluster::new();
+    let token = cluster.token(Purpose::Agent);
+    cluster.join(&token, ["named", "named"], &[(Holder::Agent, 1)]).unwrap();
+    cluster.join(&token, ["numeric", "10.0.0.2"], &[(Holder::Agent, 2)]).unwrap();
+    let replacement = |cluster: &Cluster, principal, hostname| {
+        let claim = AgentClaim { hostname, ip: "203.0.113.7", is_returning: true };
+        cluster.records.check_agent(Some(principal), claim, &evidence()).unwrap()
+    };
+    assert_eq!(replacement(&cluster, "agent/named", "named"), Some(evidence().source()));
+
+    cluster.join(&token, ["gateway", "192.0.2.7"], &[(Holder::Agent, 3)]).unwrap();
+    assert_eq!(replacement(&cluster, "agent/numeric", "10.0.0.2"), Some([10, 0, 0, 2].into()));
 }
 
 #[test]
