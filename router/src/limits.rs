@@ -101,8 +101,9 @@ pub(crate) const EVICTIONS_MAX: usize = 64;
 /// idle could otherwise keep all slots for ever.
 pub(crate) const CONNECTION_TURN: Duration = Duration::from_secs(10);
 
-/// Minimum rate at which a client sends or reads a body. The slowest mobile links are faster.
-pub(crate) const BYTES_PER_SECOND_MIN: u64 = 250;
+/// Minimum rate at which a client sends or reads a body. An upload of one log line per second is
+/// faster. A higher rate would not cost an attacker more packets.
+pub(crate) const BYTES_PER_SECOND_MIN: u64 = 10;
 
 /// Time for a client to read a page of the router's own, which fits into one packet.
 pub(crate) const PAGE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -147,10 +148,6 @@ pub(crate) const REFUSAL_FRAMES_MAX: usize = 16;
 /// Time without progress after which a client's half-close is passed on. Many servers then cancel
 /// the request.
 pub(crate) const HALF_CLOSE_DELAY: Duration = Duration::from_secs(1);
-
-/// Time without progress after which a client that has closed its side counts as gone. TCP does not
-/// tell whether such a client still reads.
-pub(crate) const HALF_CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Time after GOAWAY from which a new stream ends its connection. Until the client confirms the
 /// GOAWAY, hyper accepts streams.

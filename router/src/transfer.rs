@@ -13,7 +13,6 @@ use crate::alarm::Alarm;
 use crate::capacity::Permit;
 use crate::client::Client;
 use crate::error::ProxyError;
-use crate::limits::HALF_CLOSE_TIMEOUT;
 use crate::pace::Pace;
 use crate::table::Entry;
 
@@ -129,21 +128,20 @@ impl Transfer {
         self.stalled_since().map_or(active_at, |since| since.min(active_at)) + limit
     }
 
-    /// Returns `Ready` if the request must be aborted: it has exceeded its idle limit, its client
-    /// has left, or it was evicted. Call this whenever the request has to wait.
+    /// Returns `Ready` if the request must be aborted: it has exceeded its idle limit, or it was
+    /// evicted. Call this whenever the request has to wait.
     pub(crate) fn poll_aborted(&self, context: &mut Context<'_>, alarm: &mut Alarm) -> Poll<()> {
-        let stalled_since = self.stalled_since();
+        // TCP does not tell whether a client that has closed its side still reads. Its request
+        // therefore continues until another request needs the place.
+        let absent_since = self.is_half_closed.get().then(|| self.active_at());
+        let stalled_since = self.stalled_since().or(absent_since);
         if let Some(permit) = &*self.permit.borrow()
             && permit.poll_evicted(context, alarm, stalled_since).is_ready()
         {
             return Poll::Ready(());
         }
 
-        let mut limit = self.idle_limit.get();
-        if self.is_half_closed.get() && self.is_uploaded() && stalled_since.is_none() {
-            limit = limit.min(HALF_CLOSE_TIMEOUT);
-        }
-        alarm.poll(context, self.deadline(limit))
+        alarm.poll(context, self.deadline(self.idle_limit.get()))
     }
 
     /// Completes when [`Self::poll_aborted`] is ready.

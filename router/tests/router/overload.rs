@@ -71,11 +71,24 @@ async fn hung_app_has_one_share_for_all_its_routes_and_spares_its_role() {
 async fn client_that_leaves_a_hung_app_frees_its_slot() {
     let (router, address) = start_small();
     let backend = new_backend(&router).await;
-    let client = Wire::open(address, GET).await;
-    let _server = answer(&backend, "").await;
+    let mut requests = occupy(APP_SHARE, address, GET, &backend).await;
+    let (client, _server) = requests.remove(0);
 
     drop(client);
-    eventually(async || router.totals().connections == 0).await;
+    wait_for_admission(address, &backend).await;
+}
+
+#[tokio::test]
+async fn half_closed_client_gets_a_slow_response() {
+    let (router, address) = start_small();
+    let backend = new_backend(&router).await;
+    let mut client = Wire::open(address, GET).await;
+    client.0.shutdown().await.unwrap();
+    let (mut server, _) = answer(&backend, "").await;
+
+    assert!(timeout(15 * SHORT, client.head()).await.is_err());
+    server.send(OK).await;
+    assert_eq!(client.status().await, 204);
 }
 
 #[tokio::test]
@@ -205,13 +218,13 @@ async fn upload_outlasts_the_timeout_only_at_the_minimum_rate() {
     let mut client = Wire::open(address, &post(LARGE)).await;
 
     for _ in 0..15 {
-        client.send(&"x".repeat(500)).await;
+        client.send("line\n").await;
         assert!(timeout(SHORT / 2, client.head()).await.is_err());
     }
 
     eventually(async || {
         client.send("x").await;
-        sleep(SHORT / 2).await;
+        sleep(2 * SHORT).await;
         router.statistics()[0].1.in_flight == 0
     })
     .await;
