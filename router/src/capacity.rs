@@ -3,7 +3,12 @@
 //! Everything that needs a connection to a backend counts as a request: an HTTP/1 request, an
 //! HTTP/2 stream, a held request, a WebSocket and a TCP connection. A role has a share of the
 //! router, an app has a share of its role's share, and a client has a share of its app's share.
+//!
+//! Shares even out only as requests end, so a few holders of endless requests could leave nothing.
+//! Each holder therefore has a small allowance. A request beyond it is a surplus, and yields to a
+//! request that is within its allowance and would otherwise be refused.
 
+use std::iter::zip;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -17,8 +22,8 @@ use crate::account::{Account, Usage};
 use crate::alarm::Alarm;
 use crate::client::Client;
 use crate::error::ProxyError;
-use crate::eviction::{Candidate, EvictionQueue, Group};
-use crate::limits::{REQUESTS_MIN, UNCOUNTED_DIVISOR};
+use crate::eviction::{Candidate, EvictionQueue, Group, Ticket};
+use crate::limits::{ALLOWANCE_DIVISORS, REQUESTS_MIN, UNCOUNTED_DIVISOR};
 use crate::network::Network;
 use crate::overload::{Overload, Overloads};
 use crate::table::Entry;
@@ -28,6 +33,7 @@ pub(crate) struct Capacity {
     limit: usize,
     by_client: Mutex<Budget<Network>>,
     stalled: EvictionQueue,
+    surplus: EvictionQueue,
 }
 
 /// Counts as one request in progress until it is dropped.
@@ -36,8 +42,16 @@ pub(crate) struct Permit {
     account: Arc<Account>,
     /// Set if the request counts towards its client's share.
     network: Option<Network>,
-    candidate: Candidate,
+    as_stalled: Candidate,
+    surplus: Surplus,
+    /// `None` if the request is within all allowances.
+    surplus_since: Option<Instant>,
+    as_surplus: Candidate,
 }
+
+/// Tells whether a request exceeds the allowance of its client, of its app and of its role. It then
+/// yields within its app, its role and the router, which is the order of [`groups_of`].
+type Surplus = [bool; 3];
 
 /// The holder of the share that a request would exceed.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -53,6 +67,7 @@ impl Capacity {
             limit: connections.max(REQUESTS_MIN),
             by_client: Mutex::default(),
             stalled: EvictionQueue::default(),
+            surplus: EvictionQueue::default(),
         }
     }
 
@@ -63,11 +78,18 @@ impl Capacity {
         account: &Account,
         client: Option<Network>,
         overloads: &Overloads,
-    ) -> Result<(), ProxyError> {
+    ) -> Result<Surplus, ProxyError> {
+        let usage = account.usage();
         let of_client = client.map_or(0, |client| self.by_client.lock().usage(&client));
-        if let Err(holder) = self.check(account.usage(), of_client) {
+        let surplus = self.surplus_of(usage, of_client);
+
+        if let Err(holder) = self.check(usage, of_client) {
             let owner = account.owner.clone();
-            if !self.make_room(account, of_client) {
+            if self.evict_stalled(account, of_client) {
+                overloads.record(Overload::StalledRequests(owner));
+            } else if self.evict_surplus(&owner, surplus) {
+                overloads.record(Overload::SurplusRequests(owner));
+            } else {
                 let (overload, error) = match holder {
                     Holder::Role => (Overload::RoleRequests(owner), ProxyError::Overloaded),
                     Holder::App => (Overload::AppRequests(owner), ProxyError::Overloaded),
@@ -78,14 +100,18 @@ impl Capacity {
                 overloads.record(overload);
                 return Err(error);
             }
-            overloads.record(Overload::StalledRequests(owner));
         }
 
         account.start_request();
         if let Some(client) = client {
             self.by_client.lock().take(&client, 1);
         }
-        Ok(())
+        Ok(surplus)
+    }
+
+    fn surplus_of(&self, usage: Usage, of_client: usize) -> Surplus {
+        let [client, app, role] = ALLOWANCE_DIVISORS.map(|divisor| self.limit / divisor);
+        [of_client >= client, usage.app >= app, usage.role >= role]
     }
 
     /// Checks that one more request fits all three shares.
@@ -107,7 +133,7 @@ impl Capacity {
 
     /// Evicts a stalled request, if only such requests are in the way. An app whose own backends
     /// hang thus cannot grow beyond its share at the expense of other apps' slow clients.
-    fn make_room(&self, account: &Account, of_client: usize) -> bool {
+    fn evict_stalled(&self, account: &Account, of_client: usize) -> bool {
         let groups = groups_of(&account.owner);
         let [app, role, total] = groups.each_ref().map(|group| self.stalled.count(group));
         let usage = account.usage();
@@ -119,6 +145,19 @@ impl Capacity {
 
         self.check(active, of_client).is_ok()
             && groups.iter().any(|group| self.stalled.evict(group))
+    }
+
+    /// Evicts the surplus of another client, app or role, but lets no holder outgrow its allowance.
+    fn evict_surplus(&self, owner: &Owner, newcomer: Surplus) -> bool {
+        zip(groups_of(owner), newcomer)
+            .take_while(|(_, is_surplus)| !is_surplus)
+            .any(|(group, _)| self.surplus.evict(&group))
+    }
+
+    fn offer_surplus(&self, owner: &Owner, surplus: Surplus) -> Ticket {
+        let groups = zip(groups_of(owner), surplus)
+            .filter_map(|(group, is_surplus)| is_surplus.then_some(group));
+        self.surplus.join(groups.collect())
     }
 }
 
@@ -135,21 +174,38 @@ impl Permit {
         let is_crowded = account.usage().total >= capacity.limit / UNCOUNTED_DIVISOR;
         let network = (is_crowded && !client.is_trusted()).then(|| Network::of(client.address()));
 
-        capacity.admit(&account, network, &client.shared().overloads)?;
+        let surplus = capacity.admit(&account, network, &client.shared().overloads)?;
         client.add_permit();
-        Ok(Permit { client: Rc::clone(client), account, network, candidate: Candidate::default() })
+        Ok(Permit {
+            client: Rc::clone(client),
+            account,
+            network,
+            as_stalled: Candidate::default(),
+            surplus,
+            surplus_since: surplus.contains(&true).then(Instant::now),
+            as_surplus: Candidate::default(),
+        })
     }
 
-    /// Returns `Ready` once a new request has taken the place of this stalled request.
+    /// Returns `Ready` once a new request has taken the place of this request.
     pub(crate) fn poll_evicted(
         &self,
         context: &mut Context<'_>,
         alarm: &mut Alarm,
         stalled_since: Option<Instant>,
     ) -> Poll<()> {
-        self.candidate.poll(context, alarm, stalled_since, || {
-            self.client.shared().capacity.stalled.join(groups_of(&self.account.owner).into())
-        })
+        let capacity = &self.client.shared().capacity;
+        let owner = &self.account.owner;
+
+        let offer = || capacity.stalled.join(groups_of(owner).into());
+        if self.as_stalled.poll(context, alarm, stalled_since, offer).is_ready() {
+            return Poll::Ready(());
+        }
+
+        // A request is in only one queue, so that it does not give its place away twice.
+        let surplus_since = if self.as_stalled.has_ticket() { None } else { self.surplus_since };
+        let offer = || capacity.offer_surplus(owner, self.surplus);
+        self.as_surplus.poll(context, alarm, surplus_since, offer)
     }
 }
 
@@ -197,6 +253,33 @@ mod tests {
 
         let clients = [1, 2, 3].map(|host| Some(Network::of([10, 0, 0, host].into())));
         assert_eq!(clients.map(|client| fill(&capacity, &account, client)), [432, 108, 27]);
+    }
+
+    #[test]
+    fn small_app_gets_its_allowance_after_endless_requests_have_left_nothing() {
+        let capacity = Capacity::new(1024);
+        let overloads = Overloads::default();
+        let mut accounts = Accounts::default();
+        let mut account = |role: usize, app: usize| {
+            let app = format!("/{role}/{app}").into();
+            accounts.intern(&Owner { role: role.to_string().into(), app })
+        };
+
+        let mut requests = Vec::new();
+        for number in 0..30 {
+            let hung = account(number / 5, number % 5);
+            while let Ok(surplus) = capacity.admit(&hung, None, &overloads) {
+                requests.push((Arc::clone(&hung), surplus));
+            }
+        }
+        let newcomers = [account(0, 5), account(6, 0)];
+        assert_eq!(newcomers.each_ref().map(|small| fill(&capacity, small, None)), [0, 0]);
+
+        let _tickets = Vec::from_iter(
+            requests.iter().map(|(hung, surplus)| capacity.offer_surplus(&hung.owner, *surplus)),
+        );
+        assert_eq!(fill(&capacity, &account(0, 0), None), 0);
+        assert_eq!(newcomers.each_ref().map(|small| fill(&capacity, small, None)), [16, 16]);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The idle connections or stalled requests whose places newcomers may take.
+//! The idle connections, or the stalled or surplus requests, whose places newcomers may take.
 //!
 //! A candidate joins the queue itself, after it has waited for its client for [`EVICTION_GRACE`].
 //! A busy client therefore never takes the queue's lock, and an eviction needs no search.
@@ -147,7 +147,7 @@ impl Candidate {
         self.0.borrow_mut().take_if(|ticket| ticket.members.lock().remove(ticket.number).is_some());
     }
 
-    fn has_ticket(&self) -> bool {
+    pub(crate) fn has_ticket(&self) -> bool {
         self.0.borrow().is_some()
     }
 }

@@ -89,6 +89,10 @@ pub(crate) const REQUESTS_MIN: usize = 16;
 /// needs a lock.
 pub(crate) const UNCOUNTED_DIVISOR: usize = 16;
 
+/// The allowances of a client, an app and a role, as divisors of the limit on requests. By default,
+/// a flood needs 256 addresses to keep other clients away from an app.
+pub(crate) const ALLOWANCE_DIVISORS: [usize; 3] = [512, 64, 16];
+
 /// Time for which a client may keep the router waiting before it can be evicted. It covers several
 /// round trips. A longer time would let a slower flood keep the router full.
 pub(crate) const EVICTION_GRACE: Duration = Duration::from_secs(1);

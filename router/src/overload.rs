@@ -23,6 +23,8 @@ pub enum Overload {
     ClientRequests(Owner),
     /// A connection was refused, because its client has used up its share.
     ClientConnections,
+    /// A request for this owner has replaced a request of a larger client, app or role.
+    SurplusRequests(Owner),
     /// A request for this owner has replaced a stalled request.
     StalledRequests(Owner),
     /// A new connection has replaced an idle connection.
@@ -45,6 +47,7 @@ impl Overload {
             Self::AppRequests(owner)
             | Self::RoleRequests(owner)
             | Self::ClientRequests(owner)
+            | Self::SurplusRequests(owner)
             | Self::StalledRequests(owner) => Some(owner),
             Self::Full | Self::ClientConnections | Self::IdleConnections => None,
         }
@@ -67,6 +70,9 @@ impl fmt::Display for Overload {
             Self::ClientConnections => {
                 formatter.write_str("refuses connections: a client has used up its share")
             }
+            Self::SurplusRequests(owner) => {
+                write!(formatter, "ends requests of heavy users to make room for {owner}")
+            }
             Self::StalledRequests(owner) => {
                 write!(formatter, "ends stalled requests to make room for {owner}")
             }
@@ -83,7 +89,9 @@ impl Overloads {
                 totals.refused_requests += 1;
             }
             Overload::ClientConnections => totals.refused_connections += 1,
-            Overload::StalledRequests(_) => totals.evicted_requests += 1,
+            Overload::SurplusRequests(_) | Overload::StalledRequests(_) => {
+                totals.evicted_requests += 1;
+            }
             Overload::IdleConnections => totals.evicted_connections += 1,
             Overload::Full => {}
         }

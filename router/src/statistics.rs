@@ -75,7 +75,7 @@ pub struct Totals {
     pub evicted_connections: u64,
     /// Number of requests that were refused because their role, app or client had too many.
     pub refused_requests: u64,
-    /// Number of stalled requests that were ended to make room.
+    /// Number of requests that were ended to make room.
     pub evicted_requests: u64,
     /// Number of TLS handshakes that failed or timed out.
     pub failed_handshakes: u64,

@@ -11,7 +11,7 @@ use crate::fixture::*;
 use crate::overload::{APP_SHARE, start_small};
 use crate::{GET, OK, SHORT};
 
-fn sleeping(app: &str) -> Route {
+pub fn sleeping(app: &str) -> Route {
     let on_demand = OnDemand { reason: "the reason" };
     Route { on_demand: Some(on_demand), ..route_of(app) }
 }

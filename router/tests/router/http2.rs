@@ -15,6 +15,7 @@ use mezzo_router::{Limits, Route};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::fixture::*;
+use crate::holding::sleeping;
 use crate::overload::{APP_SHARE, start_small, wait_for_admission};
 use crate::transparency::{FIRST_CHUNK, REFUSAL};
 use crate::{OK, SHORT, is_pending, tls};
@@ -243,6 +244,31 @@ async fn new_request_replaces_stream_with_closed_window() {
     wait_for_admission(address, &backend).await;
     assert_eq!(router.totals().evicted_requests, 1);
     eventually(async || router.statistics()[0].1.in_flight < u64::from(APP_SHARE)).await;
+}
+
+#[tokio::test]
+async fn few_addresses_cannot_keep_an_app_with_quiet_streams() {
+    let (router, address) = start(Limits { connections: 512, ..Limits::default() });
+    router.set(&key("web"), &sleeping("web")).unwrap();
+
+    // These streams are the app's whole share, and none is stalled.
+    let mut flood = Vec::new();
+    let mut total = 0;
+    for (host, streams) in (1..).zip([128, 96, 40, 16, 5, 2, 1]) {
+        flood.push(open_without_window(host, address, streams).await);
+        total += u64::from(streams);
+        eventually(async || router.statistics().iter().any(|(_, web)| web.in_flight == total))
+            .await;
+    }
+
+    let mut newcomer = connect(Wire::open_from(200, address, "").await).await;
+    let retrying =
+        eventually(async || newcomer.send_request(upload(0)).await.unwrap().status() != 503);
+    tokio::select! {
+        () = retrying => panic!("the router did not hold the new request"),
+        reset = flood[0].next_frame(RESET) => assert!(reset.is_some()),
+    }
+    eventually(async || router.totals().evicted_requests == 1).await;
 }
 
 #[tokio::test]
