@@ -197,7 +197,12 @@ impl State {
             self.subscribers.send_certificate(update);
         }
         self.needs_checkpoint = true;
-        self.node.routers.change(Fleet::await_certificates);
+
+        let hosts = self.certificates.published().hosts.keys();
+        let expiries = BTreeMap::from_iter(hosts.filter_map(|host| {
+            Some((host.clone(), self.certificates.status(host, now)?.expires?))
+        }));
+        self.node.routers.change(|fleet| fleet.await_certificates(expiries));
 
         // The updates may have removed certificates that the routers had confirmed. Any input can
         // cause effects, so another round follows.
@@ -213,13 +218,10 @@ impl State {
         if !is_delivered || self.certificates.suspension().is_some() {
             return;
         }
-        routers.change(Fleet::stop_awaiting_certificates);
 
-        let now = self.now();
-        let expiries = self.certificates.published().hosts.keys().filter_map(|host| {
-            Some((host.clone(), self.certificates.status(host, now.into())?.expires?))
-        });
-        self.core.handle(now, Input::Certificates(expiries.collect()));
+        let mut expiries = BTreeMap::new();
+        routers.change(|fleet| expiries = fleet.finish_delivery());
+        self.core.handle(self.now(), Input::Certificates(expiries));
     }
 
     /// Asks the routers to confirm the updates so far, unless the last checkpoint covers them.

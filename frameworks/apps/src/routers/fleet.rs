@@ -5,7 +5,7 @@ mod load;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use mezzo_apps_model::{PathId, RouteKey};
+use mezzo_apps_model::{PathId, RouteKey, Timestamp};
 use mezzo_router_protocol::{Checkpoint, REPORT_INTERVAL, Report, RouterInfo};
 use tokio::time::Instant;
 
@@ -45,12 +45,30 @@ impl Process {
     }
 }
 
+/// The expiry of each host's certificate.
+type Expiries = BTreeMap<String, Timestamp>;
+
+/// Certificates that the routers have yet to confirm. Later certificates do not move the
+/// checkpoint, or the steady changes of one tenant would prevent every confirmation.
+struct Delivery {
+    checkpoint: Checkpoint,
+    /// The certificates that were sent before the checkpoint, and have not changed since.
+    covered: Expiries,
+    /// All current certificates.
+    latest: Expiries,
+}
+
+impl Delivery {
+    fn new(checkpoint: Checkpoint, latest: Expiries) -> Delivery {
+        Delivery { checkpoint, covered: latest.clone(), latest }
+    }
+}
+
 /// The routers of one term.
 #[derive(Default)]
 pub(crate) struct Fleet {
     checkpoint: Checkpoint,
-    /// The first checkpoint after the latest certificates, until all routers have applied it.
-    awaited_certificates: Option<Checkpoint>,
+    delivery: Option<Delivery>,
     /// The time by which the routers of the previous leader should have reported.
     gathered_at: Option<Instant>,
     /// The processes by principal, so that a router cannot displace the reports of another router.
@@ -80,26 +98,38 @@ impl Fleet {
         self.checkpoint.number += 1;
     }
 
-    /// Notes that certificates were sent, which the next checkpoint covers.
-    pub(crate) fn await_certificates(&mut self) {
-        let number = self.checkpoint.number + 1;
-        self.awaited_certificates = Some(Checkpoint { number, ..self.checkpoint });
+    /// Notes that the `latest` certificates were sent. A checkpoint must follow in the same round.
+    pub(crate) fn await_certificates(&mut self, latest: Expiries) {
+        if let Some(delivery) = &mut self.delivery {
+            delivery.covered.retain(|host, expiry| latest.get(host).copied() == Some(*expiry));
+            delivery.latest = latest;
+        } else {
+            let next = Checkpoint { number: self.checkpoint.number + 1, ..self.checkpoint };
+            self.delivery = Some(Delivery::new(next, latest));
+        }
     }
 
     /// Returns whether all live routers can present the awaited certificates. One router is not
     /// enough, because its redirect may lead a client to any other router.
     pub(crate) fn has_awaited_certificates(&self, now: Instant) -> bool {
-        let Some(wanted) = self.awaited_certificates else { return false };
+        let Some(delivery) = &self.delivery else { return false };
         let mut live = self.latest_processes(now);
         live.retain(|process| process.is_live(now));
 
         !live.is_empty()
             && live.iter().all(|process| https_obstacle(&process.report).is_none())
-            && self.blocked_until(now, wanted, &[]).is_none()
+            && self.blocked_until(now, delivery.checkpoint, &[]).is_none()
     }
 
-    pub(crate) fn stop_awaiting_certificates(&mut self) {
-        self.awaited_certificates = None;
+    /// Returns the awaited certificates, and begins to await the certificates that were sent later.
+    pub(crate) fn finish_delivery(&mut self) -> Expiries {
+        let Some(Delivery { covered, latest, .. }) = self.delivery.take() else {
+            return Expiries::new();
+        };
+        if covered != latest {
+            self.delivery = Some(Delivery::new(self.checkpoint, latest));
+        }
+        covered
     }
 
     pub(crate) fn record(&mut self, now: Instant, principal: Option<&str>, mut report: Report) {
@@ -219,7 +249,7 @@ mod tests {
     fn certificates_are_awaited_until_every_live_router_can_present_them() {
         let now = Instant::now();
         let mut fleet = Fleet::new(now, 7, false);
-        fleet.await_certificates();
+        fleet.await_certificates(Expiries::new());
         assert!(!fleet.has_awaited_certificates(now));
 
         for (name, number, https_port, gets_no_certificates, expected) in [
@@ -234,6 +264,27 @@ mod tests {
             let report = Report { router, applied, gets_no_certificates, ..Report::default() };
             fleet.record(now, Some(name), report.clone());
             assert_eq!(fleet.has_awaited_certificates(now), expected, "{report:?}");
+        }
+    }
+
+    #[test]
+    fn later_certificates_do_not_delay_earlier_certificates() {
+        let now = Instant::now();
+        let mut fleet = Fleet::new(now, 7, false);
+        for hosts in [["bank", "removed"], ["bank", "shop"]] {
+            let expiries = hosts.map(|host| (host.to_owned(), Timestamp::default()));
+            fleet.await_certificates(Expiries::from(expiries));
+            fleet.advance_checkpoint();
+        }
+
+        for (number, expected) in [(1, "bank"), (2, "bank shop")] {
+            let router = RouterInfo { https_port: Some(443), ..RouterInfo::default() };
+            let applied = Some(Checkpoint { term: 7, number });
+            fleet.record(now, None, Report { router, applied, ..Report::default() });
+
+            assert!(fleet.has_awaited_certificates(now));
+            assert_eq!(Vec::from_iter(fleet.finish_delivery().into_keys()).join(" "), expected);
+            assert!(!fleet.has_awaited_certificates(now));
         }
     }
 
