@@ -33,7 +33,11 @@ pub(super) async fn load(master: &Master, ids: BTreeSet<SecretId>) -> Result<Loa
 }
 
 pub(super) fn list(state: &State, call: &Call) -> Reply {
-    let statuses = state.certificates.statuses(state.now().into(), |app| call.caller.may_view(app));
+    let mut statuses =
+        state.certificates.statuses(state.now().into(), |app| call.caller.may_view(app));
+    if call.caller.may_all(Action::ViewApps) {
+        statuses.extend(state.certificates.unrevoked_without_route());
+    }
     Ok(response::json(&statuses))
 }
 

@@ -63,6 +63,21 @@ impl Certificates {
         hosts.into_iter().filter_map(|host| self.status(host, now)).collect()
     }
 
+    /// Returns a status for each host that has no route with TLS, but a valid certificate whose
+    /// revocation has failed.
+    pub fn unrevoked_without_route(&self) -> impl Iterator<Item = CertificateStatus> {
+        let hosts = self.acme.hosts.keys().filter(|host| self.demand.of_host(host).is_none());
+        hosts.filter_map(|host| {
+            Some(CertificateStatus {
+                problem: Some(self.revocation_failure(host)?),
+                host: host.clone(),
+                state: CertificateState::Valid,
+                secret: None,
+                expires: None,
+            })
+        })
+    }
+
     /// Returns the hosts whose reissue has not ended, including those of removed routes.
     pub fn pending_revocations(&self, now: Timestamp) -> Vec<PendingRevocation> {
         let mut pending = Vec::new();

@@ -62,6 +62,21 @@ fn revokes_certificates_of_earlier_renewals_former_authorities_and_removed_route
 }
 
 #[test]
+fn reports_failed_revocation_of_removed_route() {
+    let mut leader = Leader::new();
+    leader.issue("leaked");
+    leader.remove("/shop/web");
+    leader.core.reissue(None).unwrap();
+    leader.settle(Some(FailureKind::Temporary));
+    let status = leader.core.unrevoked_without_route().next().unwrap();
+    assert!(status.problem.unwrap().contains("could not revoke"));
+
+    leader.wait(Duration::from_mins(15));
+    leader.settle(None);
+    assert_eq!(leader.core.unrevoked_without_route().count(), 0);
+}
+
+#[test]
 fn reports_why_reissue_cannot_proceed() {
     let mut leader = Leader::new();
     leader.issue("leaked");
