@@ -158,6 +158,11 @@ impl Certificates {
         self.copies.check_room(ids)
     }
 
+    /// Returns whether the accepted copy of a secret can serve `host`, even if no route uses it.
+    pub fn has_valid_copy(&self, id: &SecretId, host: &str, now: Timestamp) -> bool {
+        self.choose(host, Some(id)).is_some_and(|certificate| !certificate.has_expired(now))
+    }
+
     /// Serves `copy` on all routes that name the secret. Check the room and the hosts first.
     pub fn accept(&mut self, id: SecretId, copy: SecretCopy) {
         self.copies.accept(id, copy, &mut self.journal);

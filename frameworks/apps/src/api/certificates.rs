@@ -55,7 +55,9 @@ pub(super) fn reload(state: &mut State, call: &mut Call) -> Reply {
         return Err(ApiError::UnusedCertificate);
     }
 
-    check_secrets(state, call, [id].into(), &hosts)?;
+    let ids = BTreeSet::from([id]);
+    check_room(state, &ids)?;
+    check_secrets(call, ids, &hosts)?;
     if !call.flag("force") {
         breakage::check(state, &Plan::default(), &call.certificates)?;
     }
@@ -67,8 +69,18 @@ pub(super) fn reload(state: &mut State, call: &mut Call) -> Reply {
 
 /// Checks the secrets that a plan adds to routes, and warns about hosts that lose their
 /// certificate or can get none. The caller must be authorized for the plan.
-pub(super) fn check_plan(state: &State, call: &Call, plan: &mut Plan) -> Result<(), ApiError> {
+///
+/// A plan that `restores` earlier definitions prefers the accepted copy of a secret, because the
+/// latest version may never have worked.
+pub(super) fn check_plan(
+    state: &State,
+    call: &Call,
+    plan: &mut Plan,
+    restores: bool,
+) -> Result<(), ApiError> {
+    let now = state.now().into();
     let mut added = BTreeSet::new();
+    let mut to_load = BTreeSet::new();
     let mut hosts = Vec::new();
     let mut without_secret = BTreeSet::new();
     for transition in plan.apps.values() {
@@ -78,7 +90,12 @@ pub(super) fn check_plan(state: &State, call: &Call, plan: &mut Plan) -> Result<
 
         // A running deployment can always be undone.
         if !plan.is_rollback() {
-            added.extend(after.difference(&before).map(|(_, id)| id.clone()));
+            for (host, id) in after.difference(&before) {
+                added.insert(id.clone());
+                if !(restores && state.certificates.has_valid_copy(id, host, now)) {
+                    to_load.insert(id.clone());
+                }
+            }
         }
 
         hosts.extend(after);
@@ -93,7 +110,8 @@ pub(super) fn check_plan(state: &State, call: &Call, plan: &mut Plan) -> Result<
             .filter(|(app, ..)| !plan.apps.contains_key(app));
         hosts.extend(others.map(|(_, host, id)| (host, id.clone())));
     }
-    check_secrets(state, call, added, &hosts)?;
+    check_room(state, &added)?;
+    check_secrets(call, to_load, &hosts)?;
 
     let breakages = breakage::of_plan(state, plan, &call.certificates);
     plan.warnings.extend(breakages.iter().take(WARNINGS_MAX).map(ToString::to_string));
@@ -122,19 +140,19 @@ pub(super) fn check_storage(state: &State) -> Result<(), ApiError> {
     }
 }
 
+fn check_room(state: &State, ids: &BTreeSet<SecretId>) -> Result<(), ApiError> {
+    let Some(first) = ids.first() else { return Ok(()) };
+    check_storage(state)?;
+    state.certificates.check_room(ids).map_err(|error| refusal(first, error.into()))
+}
+
 /// Checks that exactly the secrets `ids` are loaded, and that each secret covers all of its
 /// `hosts`.
 fn check_secrets(
-    state: &State,
     call: &Call,
     ids: BTreeSet<SecretId>,
     hosts: &[(&String, SecretId)],
 ) -> Result<(), ApiError> {
-    if let Some(first) = ids.first() {
-        check_storage(state)?;
-        state.certificates.check_room(&ids).map_err(|error| refusal(first, error.into()))?;
-    }
-
     if !call.certificates.keys().eq(&ids) {
         return Err(ApiError::CertificatesNeeded(ids));
     }

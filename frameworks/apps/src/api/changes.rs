@@ -79,6 +79,7 @@ pub(super) fn plan_with_secrets(
         }
     }
 
+    let restores = matches!(change, Change::RollBackApp(..) | Change::RevertGroup(..));
     let mut plan = state.core.plan_for(state.now(), change, &|role| caller.may_view_owner(role))?;
 
     // The missing parents of a new app need no permission.
@@ -96,7 +97,7 @@ pub(super) fn plan_with_secrets(
     }
 
     secrets::pin(call, &mut plan, pending)?;
-    certificates::check_plan(state, call, &mut plan)?;
+    certificates::check_plan(state, call, &mut plan, restores)?;
     Ok(plan)
 }
 

@@ -74,6 +74,15 @@ fn rollback_finds_recent_copy_and_loads_deleted_copy() {
 }
 
 #[test]
+fn copy_is_valid_only_for_its_hosts_until_expiry() {
+    let Leader { core, now, .. } = with_wildcard();
+    let id = SecretId::new("shop", "tls");
+    assert!(core.has_valid_copy(&id, HOST, now));
+    assert!(!core.has_valid_copy(&id, "example.com", now));
+    assert!(!core.has_valid_copy(&id, HOST, now.plus(91 * DAY)));
+}
+
+#[test]
 fn expiring_secret_names_remedy() {
     let mut leader = with_wildcard();
     leader.wait(76 * DAY);
