@@ -191,7 +191,7 @@ fn reads_records_of_all_releases() {
         r#"{"quota":["renewals",[]]}"#,
         r#"{"quota":[{"domain":"a"},[{"time":TIME,"tenant":"/","directory":"d","reserved_for":"a"}]]}"#,
         r#"{"account":{"is_enabled":true,"account":ACCOUNT,"former":[ACCOUNT]}}"#,
-        r#"{"host":["a",{"failures":0,"failed_at":[],"kept":[
+        r#"{"host":["a",{"failures":0,"failed_at":[],"is_error_temporary":false,"kept":[
             {"certificate":CERTIFICATE,"directory":"d","renew_at":TIME,"revocation":"requested"},
             {"certificate":CERTIFICATE,"directory":"d","renew_at":TIME,
                 "revocation":{"failed":{"time":TIME,"error":"e"}}}]}]}"#,

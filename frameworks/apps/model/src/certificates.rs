@@ -61,7 +61,8 @@ pub struct CertificateStatus {
     /// The secret, as `NAME@VERSION` once it is loaded. `None` for ACME.
     pub secret: Option<String>,
     pub expires: Option<Timestamp>,
-    /// The cause and the remedy, unless the state is valid or pending.
+    /// The cause and the remedy. A pending certificate has a problem only after a temporary failure
+    /// of its order or a failed revocation, and a valid certificate only after a failed revocation.
     pub problem: Option<String>,
 }
 

@@ -22,6 +22,8 @@ const DELAY_MAX: Duration = Duration::from_hours(3);
 /// Maximum number of failures in an hour, even if an operator asks for retries. Let's Encrypt
 /// allows five.
 const HOURLY_FAILURES_MAX: usize = 4;
+/// Maximum number of failures after which the next attempt is near enough to wait for.
+const AWAITED_FAILURES_MAX: usize = 2;
 /// Maximum length of a stored error. It may quote the response of any web server.
 const ERROR_CHARS_MAX: usize = 500;
 /// Maximum number of kept certificates. Renewals need one place, and each further authority two.
@@ -38,6 +40,9 @@ pub(crate) struct Host {
     pub order: Option<Order>,
     /// The reason for the last failure, until an order succeeds.
     pub error: Option<String>,
+    /// True if the last failure may pass without a remedy.
+    #[serde(default)]
+    is_error_temporary: bool,
     /// Number of consecutive failures, up to the number of delays.
     failures: usize,
     /// Times of the latest failures, oldest first.
@@ -75,6 +80,7 @@ impl Host {
 
     pub fn fail(&mut self, now: Timestamp, kind: FailureKind, message: &str) {
         self.error = Some(shorten(message));
+        self.is_error_temporary = kind == FailureKind::Temporary;
         self.failures = DELAYS.len().min(self.failures + 1);
         self.failed_at.push(now);
         if self.failed_at.len() > HOURLY_FAILURES_MAX {
@@ -85,6 +91,11 @@ impl Host {
             FailureKind::RateLimited => self.failures = DELAYS.len(),
             FailureKind::Rejected => self.order = None,
         }
+    }
+
+    /// Returns whether the order has failed, but may soon succeed without a remedy.
+    pub fn may_recover_soon(&self) -> bool {
+        self.is_error_temporary && self.failed_at.len().max(self.failures) <= AWAITED_FAILURES_MAX
     }
 
     /// Returns the time of the last failure since the last certificate.

@@ -8,7 +8,7 @@ use mezzo_apps_model::{PathId, Timestamp, role_flag};
 use mezzo_types::SecretName;
 
 use super::Certificates;
-use crate::acme::Issued;
+use crate::acme::{Host, Issued};
 use crate::demand::Need;
 use crate::records::{handover_key, host_key, secret_key};
 use crate::{Obstacle, SecretId};
@@ -31,6 +31,7 @@ impl Certificates {
 
         let state = match (certificate, &failure) {
             (None, None) => CertificateState::Pending,
+            (None, Some(_)) if self.awaits_only_retry(host, need) => CertificateState::Pending,
             (None, Some(_)) => CertificateState::Missing,
             (Some(certificate), _) if certificate.has_expired(now) => CertificateState::Expired,
             (Some(certificate), _) if certificate.is_expiring(now) => CertificateState::Expiring,
@@ -131,6 +132,15 @@ impl Certificates {
             uses.insert(SecretUse { name, app: Some(app.clone()), version, kind });
         }
         uses
+    }
+
+    /// Returns whether nothing but a temporary failure delays a host's order.
+    fn awaits_only_retry(&self, host: &str, need: &Need) -> bool {
+        need.secret.is_none()
+            && self.acme.hosts.get(host).is_some_and(Host::may_recover_soon)
+            && !self.acme.waits.contains_key(host)
+            && self.obstacle(host).is_none()
+            && self.storage_failure(host, need).is_none()
     }
 
     fn revocation_failure(&self, host: &str) -> Option<String> {

@@ -58,6 +58,34 @@ fn continues_order_after_temporary_failure_or_rate_limit() {
 }
 
 #[test]
+fn first_certificate_stays_pending_through_two_temporary_failures() {
+    use CertificateState::{Missing, Pending};
+    let mut leader = Leader::new();
+    for state in [Pending, Pending, Missing] {
+        leader.settle(Some(FailureKind::Temporary));
+        leader.fail_over();
+        leader.round();
+        assert_eq!(leader.state(), state);
+        assert!(leader.problem(HOST).starts_with("refused; the next attempt"));
+        leader.wait(Duration::from_mins(2));
+    }
+}
+
+#[test]
+fn first_certificate_is_missing_if_waiting_will_not_help() {
+    for kind in [FailureKind::Rejected, FailureKind::RateLimited] {
+        let mut leader = Leader::new();
+        leader.settle(Some(kind));
+        assert_eq!(leader.state(), CertificateState::Missing);
+    }
+
+    let mut leader = Leader::new();
+    leader.settle(Some(FailureKind::Temporary));
+    leader.core.disable_acme();
+    assert_eq!(leader.state(), CertificateState::Missing);
+}
+
+#[test]
 fn fails_four_times_per_hour_despite_failovers_retries_and_removals() {
     let mut leader = Leader::new();
     let mut attempts = 0;
