@@ -25,6 +25,11 @@ const CLUSTER_LOSS: &str = "  - DESTROYS THE CLUSTER, with its apps, jobs, servi
     routes, HTTPS certificates,\n    ACME account, users, tokens and quotas; only a backup from \
     `mezzo log backup FILE` brings them back\n";
 
+const AGENT_RESTORE: &str = "This machine's agent returns with a new id, so its apps stay down. Find \
+    the old id with `mezzo agents`, and run:\n\n    \
+    mezzo mark-agent-gone ID\n    \
+    mezzo app adopt NAME    # for each held app in `mezzo status`\n\n";
+
 /// The consequences of a reset without the masters.
 const VOTER_RISK: &str = "--force erases this master although it may still be a voter; unless the \
     other masters are a majority of all voters, the cluster then stops until a disaster recovery";
@@ -189,7 +194,11 @@ impl Reset {
              Then run `mezzo cluster init` with this machine's earlier flags.\n",
             saved.path().display(),
             commands.join("\n    ")
-        ))
+        ))?;
+        if self.record.node.is_agent {
+            print_text(AGENT_RESTORE)?;
+        }
+        Ok(())
     }
 
     async fn master_work_dir(&self) -> Result<String, Failure> {
