@@ -82,7 +82,8 @@ pub(crate) async fn domain(global: &Global, arguments: DomainArguments) -> Resul
         DomainCommand::Assign { name, role, force } => {
             let path =
                 format!("{}&role={}", path_of("domains", &name, force), percent_encoded(&role));
-            let assigned: Domain = client.call(Method::PUT, &path, None).await?;
+            let assigned: Domain =
+                client.call(Method::PUT, &path, None).await.map_err(change_failure)?;
             note(&format!("assigned {} to the role {}", assigned.name, assigned.role));
             for ForeignRoute { host, app } in &assigned.foreign_routes {
                 warn(&format!(
@@ -116,8 +117,16 @@ async fn delete(client: &Client, path: &str) -> Result<(), Failure> {
         RequestError::Refused(StatusCode::NOT_FOUND, _) => Failure::from(error).hint(
             "`mezzo domain ls` lists the names for `rm`, and `mezzo domain claims` those for `free`",
         ),
-        _ => error.into(),
+        _ => change_failure(error),
     })
+}
+
+fn change_failure(error: RequestError) -> Failure {
+    match error {
+        RequestError::Refused(StatusCode::FORBIDDEN, _) => Failure::from(error)
+            .hint("only administrators can change who owns a domain, host or port"),
+        _ => error.into(),
+    }
 }
 
 fn path_of(collection: &str, name: &str, force: bool) -> String {

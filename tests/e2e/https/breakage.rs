@@ -22,6 +22,7 @@ fn changes_that_would_break_a_site_need_force() -> Result<()> {
     assert_contains(&refusal(&downgrade)?, "keeps only HTTP routes");
     assert_contains(&printed(&ann, &format!("{downgrade} --dry-run"))?, "would stop working");
     assert_contains(&refusal("app update web --no-certificate")?, "and ACME is off");
+    assert_contains(&refusal(&format!("domain free {HOST} --force"))?, "only administrators");
 
     // Any app of the host can name the secret.
     let holder = "app create holder --instances 0 --certificate tls --wait --route";

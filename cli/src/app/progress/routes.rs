@@ -89,5 +89,8 @@ fn report_routes(statuses: &[AppStatus], failed_urls: &[String]) -> Result<(), F
         "the deployment has ended, but the routers cannot serve {}",
         unserved.join(", ")
     ))
-    .hint("remove the cause and repeat the command, or undo an update with `mezzo app rollback`"))
+    .hint(
+        "remove the cause and run `mezzo app update NAME --wait`, or undo an update with \
+         `mezzo app rollback NAME`",
+    ))
 }

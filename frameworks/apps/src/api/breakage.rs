@@ -15,7 +15,7 @@ use crate::leader::State;
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Breakage {
     #[error(
-        "https://{host} would stop working, because the host keeps only HTTP routes; begin the route with https://"
+        "https://{host} would stop working, because the host keeps only HTTP routes; deploy a definition with an https:// route instead"
     )]
     Downgrade { host: String },
     #[error(
