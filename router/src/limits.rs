@@ -102,8 +102,9 @@ pub(crate) const EVICTION_GRACE: Duration = Duration::from_secs(1);
 pub(crate) const EVICTIONS_MAX: usize = 64;
 
 /// Age from which a connection is asked to close while the router is full. Clients that are never
-/// idle could otherwise keep all slots for ever.
-pub(crate) const CONNECTION_TURN: Duration = Duration::from_secs(10);
+/// idle could otherwise keep all slots for ever. With a longer turn, one quick request per second
+/// would keep a slot for longer than silence does.
+pub(crate) const CONNECTION_TURN: Duration = EVICTION_GRACE;
 
 /// Minimum rate at which a client sends or reads a body. An upload of one log line per second is
 /// faster. A higher rate would not cost an attacker more packets.

@@ -148,11 +148,11 @@ async fn client_that_is_never_idle_is_asked_to_leave_a_full_router() {
     set(&router, "web", [""; 0]);
     let mut client = Wire::open(address, "").await;
 
-    eventually(async || {
+    let asked = eventually(async || {
         client.send(GET).await;
         client.head().await.unwrap().contains("connection: close")
-    })
-    .await;
+    });
+    timeout(30 * SHORT, asked).await.unwrap();
 }
 
 #[tokio::test]
