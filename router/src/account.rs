@@ -11,8 +11,15 @@ use crate::Owner;
 pub(crate) struct Account {
     pub(crate) owner: Owner,
     app: AtomicUsize,
-    role: Arc<AtomicUsize>,
+    role: Arc<RoleCounters>,
     total: Arc<AtomicUsize>,
+}
+
+#[derive(Debug, Default)]
+struct RoleCounters {
+    requests: AtomicUsize,
+    /// Number of requests when one of them last replaced a surplus request.
+    at_eviction: AtomicUsize,
 }
 
 /// Numbers of requests. Each includes the one before.
@@ -28,7 +35,7 @@ pub(crate) struct Usage {
 #[derive(Debug, Default)]
 pub(crate) struct Accounts {
     by_owner: HashMap<Owner, Arc<Account>>,
-    roles: HashMap<Arc<str>, Arc<AtomicUsize>>,
+    roles: HashMap<Arc<str>, Arc<RoleCounters>>,
     total: Arc<AtomicUsize>,
     /// Number of accounts at which the unused entries are removed.
     sweep_at: usize,
@@ -52,8 +59,17 @@ impl Account {
         }
     }
 
+    pub(crate) fn record_eviction(&self, usage: Usage) {
+        self.role.at_eviction.store(usage.role, Relaxed);
+    }
+
+    /// Returns the number of requests by which the role has shrunk since [`Self::record_eviction`].
+    pub(crate) fn vacated_places(&self) -> usize {
+        self.role.at_eviction.load(Relaxed).saturating_sub(self.role.requests.load(Relaxed))
+    }
+
     fn counters(&self) -> [&AtomicUsize; 3] {
-        [&self.app, &self.role, &self.total]
+        [&self.app, &self.role.requests, &self.total]
     }
 }
 

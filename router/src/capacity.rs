@@ -87,8 +87,12 @@ impl Capacity {
             let owner = account.owner.clone();
             if self.evict_stalled(account, of_client) {
                 overloads.record(Overload::StalledRequests(owner));
-            } else if self.evict_surplus(&owner, surplus) {
-                overloads.record(Overload::SurplusRequests(owner));
+            } else if let Some(group) = self.yielding_group(&owner, surplus) {
+                // A flood is newer than the long sessions of a healthy app.
+                if !self.has_vacated_place(account) && self.surplus.evict_newest(&group) {
+                    account.record_eviction(usage);
+                    overloads.record(Overload::SurplusRequests(owner));
+                }
             } else {
                 let (overload, error) = match holder {
                     Holder::Role => (Overload::RoleRequests(owner), ProxyError::Overloaded),
@@ -109,8 +113,12 @@ impl Capacity {
         Ok(surplus)
     }
 
+    fn allowances(&self) -> [usize; 3] {
+        ALLOWANCE_DIVISORS.map(|divisor| self.limit / divisor)
+    }
+
     fn surplus_of(&self, usage: Usage, of_client: usize) -> Surplus {
-        let [client, app, role] = ALLOWANCE_DIVISORS.map(|divisor| self.limit / divisor);
+        let [client, app, role] = self.allowances();
         [of_client >= client, usage.app >= app, usage.role >= role]
     }
 
@@ -147,11 +155,21 @@ impl Capacity {
             && groups.iter().any(|group| self.stalled.evict(group))
     }
 
-    /// Evicts the surplus of another client, app or role, but lets no holder outgrow its allowance.
-    fn evict_surplus(&self, owner: &Owner, newcomer: Surplus) -> bool {
+    /// Finds the surplus of another client, app or role, but lets no holder outgrow its allowance.
+    fn yielding_group(&self, owner: &Owner, newcomer: Surplus) -> Option<Group> {
         zip(groups_of(owner), newcomer)
             .take_while(|(_, is_surplus)| !is_surplus)
-            .any(|(group, _)| self.surplus.evict(&group))
+            .map(|(group, _)| group)
+            .find(|group| self.surplus.count(group) > 0)
+    }
+
+    /// Returns whether the place from an earlier eviction is free again. The growth of other roles
+    /// can leave a role far beyond its share, and each short request would then end a long request.
+    fn has_vacated_place(&self, account: &Account) -> bool {
+        // The upper bound keeps a role from returning to a size that it had long ago.
+        let [_, app_allowance, _] = self.allowances();
+        (1..=app_allowance).contains(&account.vacated_places())
+            && account.usage().total < self.limit
     }
 
     fn offer_surplus(&self, owner: &Owner, surplus: Surplus) -> Ticket {
@@ -280,6 +298,41 @@ mod tests {
         );
         assert_eq!(fill(&capacity, &account(0, 0), None), 0);
         assert_eq!(newcomers.each_ref().map(|small| fill(&capacity, small, None)), [16, 16]);
+    }
+
+    #[test]
+    fn short_requests_reuse_the_place_of_one_evicted_request() {
+        let capacity = Capacity::new(1024);
+        let [chat, small, flooded] = accounts([("shop", "a"), ("shop", "b"), ("bank", "c")]);
+        let sessions = fill(&capacity, &chat, None);
+        let offer = |_| capacity.offer_surplus(&chat.owner, [false, true, true]);
+        let _tickets = Vec::from_iter((0..sessions).map(offer));
+        for _ in 0..336 {
+            flooded.start_request();
+        }
+
+        for _ in 0..100 {
+            capacity.admit(&small, None, &Overloads::default()).unwrap();
+            small.end_request();
+            if capacity.surplus.count(&Group::All) < chat.usage().app {
+                chat.end_request();
+            }
+        }
+        assert_eq!(chat.usage().app, sessions - 1);
+    }
+
+    #[test]
+    fn flood_yields_before_older_sessions() {
+        let capacity = Capacity::new(1024);
+        let [chat, flooded, small] = accounts([("shop", "a"), ("shop", "b"), ("shop", "c")]);
+        let _session = capacity.offer_surplus(&chat.owner, [true; 3]);
+        let _flood = capacity.offer_surplus(&flooded.owner, [true; 3]);
+        for _ in 0..share_of(1024) {
+            flooded.start_request();
+        }
+
+        capacity.admit(&small, None, &Overloads::default()).unwrap();
+        assert_eq!(capacity.surplus.count(&Group::App("a".into())), 1);
     }
 
     #[test]

@@ -74,7 +74,21 @@ impl EvictionQueue {
 
     /// Makes the oldest candidate of a group end. Returns false if the group is empty.
     pub(crate) fn evict(&self, group: &Group) -> bool {
-        let Some(member) = self.0.lock().remove_oldest(group) else { return false };
+        self.evict_with(|members| members.numbers(group).next())
+    }
+
+    /// Like [`Self::evict`], for the newest candidate.
+    pub(crate) fn evict_newest(&self, group: &Group) -> bool {
+        self.evict_with(|members| members.numbers(group).next_back())
+    }
+
+    fn evict_with(&self, choose: impl FnOnce(&Members) -> Option<u64>) -> bool {
+        let mut members = self.0.lock();
+        let Some(member) = choose(&members).and_then(|number| members.remove(number)) else {
+            return false;
+        };
+        drop(members);
+
         for task in member.tasks {
             task.wake();
         }
@@ -83,10 +97,9 @@ impl EvictionQueue {
 }
 
 impl Members {
-    fn remove_oldest(&mut self, group: &Group) -> Option<Member> {
+    fn numbers(&self, group: &Group) -> impl DoubleEndedIterator<Item = u64> {
         let range = (group.clone(), 0)..(group.clone(), u64::MAX);
-        let &(_, number) = self.by_group.range(range).next()?;
-        self.remove(number)
+        self.by_group.range(range).map(|(_, number)| *number)
     }
 
     fn remove(&mut self, number: u64) -> Option<Member> {

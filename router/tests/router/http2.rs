@@ -264,9 +264,10 @@ async fn few_addresses_cannot_keep_an_app_with_quiet_streams() {
     let mut newcomer = connect(Wire::open_from(200, address, "").await).await;
     let retrying =
         eventually(async || newcomer.send_request(upload(0)).await.unwrap().status() != 503);
+    let resets = flood.iter_mut().map(|client| Box::pin(client.next_frame(RESET)));
     tokio::select! {
         () = retrying => panic!("the router did not hold the new request"),
-        reset = flood[0].next_frame(RESET) => assert!(reset.is_some()),
+        (reset, ..) = futures::future::select_all(resets) => assert!(reset.is_some()),
     }
     eventually(async || router.totals().evicted_requests == 1).await;
 }
