@@ -50,28 +50,31 @@ fn summarize(routers: &[RouterStatus], joined: usize) -> Finding {
     let connected = routers.iter().filter(|status| status.connected).count();
     let embedded = routers.iter().filter(|status| status.router.embedded).count();
     let expected = routers.len().max(joined + embedded);
-    let message = format!("{connected} of {expected} connected");
+    let mut message = format!("{connected} of {expected} connected");
 
-    for status in &routers {
-        if let Some(overload) = status.overloads.first() {
-            return CHECK.warning(
-                format!("{message}; {} {}", status.router.name, overload.message),
-                "see `mezzo routes`; repair a slow app, add routers, or raise their --max-connections",
-            );
-        }
+    let mut remedies = Vec::new();
+    let faulty = routers.iter().find(|status| !status.connected || !status.problems.is_empty());
+    if let Some(status) = faulty {
+        remedies.push(format!("check the router {}; see `mezzo routes`", status.router.name));
+    } else if connected < expected {
+        remedies.push("start the routers of `mezzo cluster ls` that `mezzo routes` lacks".into());
+    } else if routers.is_empty() {
+        remedies.push("start `mezzo router`, unless another proxy serves the routes".into());
     }
 
-    match routers.iter().find(|status| !status.connected || !status.problems.is_empty()) {
-        Some(status) => CHECK.warning(
-            message,
-            format!("check the router {}; see `mezzo routes`", status.router.name),
-        ),
-        None if connected < expected => CHECK
-            .warning(message, "start the routers of `mezzo cluster ls` that `mezzo routes` lacks"),
-        None if routers.is_empty() => {
-            CHECK.warning(message, "start `mezzo router`, unless another proxy serves the routes")
+    let overloaded = routers.iter().find_map(|status| Some((status, status.overloads.first()?)));
+    if let Some((status, overload)) = overloaded {
+        message = format!("{message}; {} {}", status.router.name, overload.message);
+        if remedies.is_empty() {
+            remedies.push("see `mezzo routes`".into());
         }
-        None => CHECK.ok(message),
+        remedies.push("repair a slow app, add routers, or raise their --max-connections".into());
+    }
+
+    if remedies.is_empty() {
+        CHECK.ok(message)
+    } else {
+        CHECK.warning(message, remedies.join("; "))
     }
 }
 
@@ -90,6 +93,21 @@ mod tests {
         });
         assert!(matches!(summarize(&routers, 1).level, Level::Ok));
         assert!(matches!(summarize(&routers, 0).level, Level::Warning));
+    }
+
+    #[test]
+    fn overload_does_not_hide_a_disconnected_router() {
+        let routers = [true, false].map(|connected| RouterStatus {
+            router: Default::default(),
+            connected,
+            problems: Vec::new(),
+            overloads: serde_json::from_str(r#"[{"message": "is full"}]"#).unwrap(),
+        });
+
+        let finding = serde_json::to_string(&summarize(&routers, 2)).unwrap();
+        for text in ["is full", "check the router", "--max-connections"] {
+            assert!(finding.contains(text), "{finding}");
+        }
     }
 
     #[test]
