@@ -158,12 +158,10 @@ impl ContainerTask {
             (Message::Signal(signal), Running(process)) => self.signal(process, signal),
             (Message::Signal(signal), Requested) => self.defer_signal(signal),
             (Message::Check(check), Running(process)) => self.check(process, *check),
-            // Defer a resource update that has volumes. Volumes can be mounted inside the container
-            // only once its process exists.
-            (Message::Update(update), Requested) if update.has_volumes() => {
-                self.defer_update(*update);
-            }
-            (Message::Update(update), Requested | Running(_)) => self.update(*update).await,
+            // A starting process writes its first CPU quota itself, which would undo the update.
+            // Volumes, too, can be mounted inside the container only once its process exists.
+            (Message::Update(update), Requested) => self.defer_update(*update),
+            (Message::Update(update), Running(_)) => self.update(*update).await,
             (Message::Resize(resize), Running(_)) => self.resize(*resize).await,
             (Message::Started(process), Requested) => self.handle_start(process).await,
             (Message::Failed(failure), Requested) => {

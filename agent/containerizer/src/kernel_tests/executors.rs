@@ -29,18 +29,10 @@ async fn an_executors_container_grows_and_shrinks_while_it_runs() {
     let line = "trap 'exit 3' TERM; env; while :; do sleep 0.05; done";
     f.containers.launch(executor("e1", line));
 
-    // Send an update during the launch. The containerizer defers the update until it has sent the
-    // launch request to the launcher.
+    // An update must wait for the start, because the starting process would overwrite its quota.
     f.containers.update(&"e1".into(), &"f".into(), &"e1".into(), resources(1.0, 64.0), 1);
-    let mut started = false;
-    let mut updated = false;
-    while !(started && updated) {
-        match f.next_event().await {
-            ContainerEvent::Started { .. } => started = true,
-            ContainerEvent::Updated { resize_seq: 1, .. } => updated = true,
-            other => panic!("expected a start and a change: {other:?}"),
-        }
-    }
+    f.expect_started().await;
+    assert!(matches!(f.next_event().await, ContainerEvent::Updated { resize_seq: 1, .. }));
 
     let limits = |f: &Fixture| {
         let usage = f.containers.usage(&"e1".into()).and_then(|usage| usage.memory);

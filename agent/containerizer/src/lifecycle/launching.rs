@@ -35,9 +35,6 @@ impl ContainerTask {
                 for event in launcher_events {
                     self.handle(event).await;
                 }
-                for update in take(&mut self.deferred_updates) {
-                    self.handle(Message::Update(Box::new(update))).await;
-                }
             }
             Err(_) if cancellation.is_cancelled() => {}
             Err(error) => self.handle_launch_failure(error).await,
@@ -88,7 +85,7 @@ impl ContainerTask {
         }
     }
 
-    /// Queues a resource update until the container is ready for it. The update replaces a queued
+    /// Queues a resource update until the command has started. The update replaces a queued
     /// update with the same sequence number (`resize_seq`). All other queued updates stay, because
     /// the agent expects an `Updated` event for each number.
     pub(super) fn defer_update(&mut self, update: Update) {
