@@ -265,7 +265,8 @@ mod tests {
     fn agent_without_tunnel_uses_only_backends_on_host_ports() {
         let [task, host] = [[10, 192, 0, 2], [192, 0, 2, 1]].map(Ipv4Addr::from);
         let backends = [task, host].map(|address| Backend { address: address.into(), port: 81 });
-        let ports = vec![PortBackends { port: 80, backends: backends.into() }];
+        let ports =
+            vec![PortBackends { port: 80, backends: backends.into(), unconfirmed: Vec::new() }];
         let actual = ports_of(&StableAddress { ports, ..named(1) }, "10.192.0.0/12".parse().ok());
         let reachable = BTreeSet::from([SocketAddrV4::new(host, 81)]);
         assert_eq!(actual, Ports::from([(0, BTreeSet::new()), (80, reachable)]));

@@ -64,7 +64,7 @@ pub(crate) fn stable_address(
     let ports = by_port.into_iter().take(entries_max).map(|(port, candidates)| {
         let selected = candidates.select(STABLE_BACKENDS_MAX);
         let backends = selected.map(|(address, port)| Backend { address: address.to_bits(), port });
-        PortBackends { port, backends: backends.collect() }
+        PortBackends { port, backends: backends.collect(), unconfirmed: Vec::new() }
     });
 
     let aliases = BTreeSet::from_iter(claims.iter().flat_map(|claim| &claim.published.aliases));

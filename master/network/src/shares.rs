@@ -89,7 +89,8 @@ mod tests {
         let owner = &ZoneOwner { zone: "spark".to_owned(), principal: "eve".to_owned() };
         let shares = &mut Shares::default();
         let fit = |shares: &mut Shares, address, count| {
-            let ports = vec![PortBackends { port: 1, backends: vec![Backend::default(); count] }];
+            let backends = vec![Backend::default(); count];
+            let ports = vec![PortBackends { port: 1, backends, unconfirmed: Vec::new() }];
             let mut entry = StableAddress { address, names: Vec::new(), ports };
             (shares.fit(owner, &mut entry).is_none(), entry.ports[0].backends.len())
         };
