@@ -256,6 +256,25 @@ impl Machine {
         self.start_again()
     }
 
+    /// Stops the daemons and tasks with SIGSTOP, as a hung disk would. The kernel still answers.
+    pub fn freeze(&self) {
+        self.signal_daemons_and_tasks(Signal::SIGSTOP);
+    }
+
+    /// Undoes [`freeze`](Self::freeze).
+    pub fn thaw(&self) {
+        self.signal_daemons_and_tasks(Signal::SIGCONT);
+    }
+
+    fn signal_daemons_and_tasks(&self, signal: Signal) {
+        let daemons = self.daemons().into_iter().map(|(pid, _)| pid);
+        let others = self.leftovers.processes().into_iter().map(Pid::from_raw);
+        for pid in daemons.chain(others) {
+            // The process may have exited in the meantime.
+            let _ = kill(pid, signal);
+        }
+    }
+
     /// Drops all packets from and to this machine.
     pub fn disconnect(&self) -> Result<()> {
         self.network.disconnect(self.number)
