@@ -89,7 +89,7 @@ fn repeated_partitions_add_one_spare_and_run_nothing_else_twice() -> Result<()> 
     Site::with(SiteOptions::default(), |site| {
         site.deploy(Site::SERVER)?;
         let visitors = site.visit(&site.masters)?;
-        site.run("app create single -- sleep 1000")?;
+        site.run("app create single --spare false -- sleep 1000")?;
         site.run("app create store --instances 3 --persistent-volume data:16M -- sleep 1000")?;
         site.run("job create batch --completions 3 --parallelism 3 -- sleep 1000")?;
 

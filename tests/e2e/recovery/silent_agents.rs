@@ -50,6 +50,25 @@ fn power_loss_starts_spare_and_fails_no_request() -> Result<()> {
 }
 
 #[test]
+fn single_instance_on_the_leaders_machine_gets_a_spare() -> Result<()> {
+    Site::with(SiteOptions { agents: 0, ..SiteOptions::default() }, |site| {
+        let leader = site.laptop.leading_master()?;
+        site.deploy_single(leader, Site::SERVER)?;
+        let others = Vec::from_iter(site.masters.iter().copied().filter(|ip| *ip != leader));
+        let visitors = site.visit(&others)?;
+
+        site.machine_mut(leader).power_off()?;
+        let lost_at = Instant::now();
+
+        site.wait_for_states(&["ready", "unknown"])?;
+        eventually("a response of the spare", || {
+            let mut visits = visitors.since(lost_at).into_iter();
+            visits.find(|visit| visit.started > lost_at && visit.succeeded()).map(drop)
+        })
+    })
+}
+
+#[test]
 fn app_keeps_serving_while_all_agents_are_unreachable() -> Result<()> {
     // Ten seconds pass all timeouts that take 15 minutes by default.
     let environment = &[

@@ -99,14 +99,33 @@ impl Site {
     /// Creates the app `web` with one instance on each agent. The Bash `script` must end with
     /// [`SERVER`](Self::SERVER).
     pub fn deploy(&self, script: &str) -> Result<()> {
-        let instances = self.agents.len();
-        let command = format!(
-            "app create web --instances {instances} --ports 1 --route {ROUTE} --min-healthy-time 0s --wait -- bash -c"
-        );
-        self.laptop.run(&Vec::from_iter(command.split(' ').chain([script])))?;
+        self.create_app(self.agents.len(), script)?;
         let is_spread = self.agents.iter().all(|agent| self.machine(*agent).inits().len() == 1);
         ensure!(is_spread, "the instances are not spread over the agents");
         Ok(())
+    }
+
+    /// Like [`deploy`](Self::deploy), with one instance. It starts on `agent`, but no constraint
+    /// keeps it there.
+    pub fn deploy_single(&self, agent: Ipv4Addr, script: &str) -> Result<()> {
+        let admin = self.machine(self.masters[0]);
+        let others = Vec::from_iter(self.agents.iter().filter(|other| **other != agent));
+
+        for other in &others {
+            admin.run(&["deactivate", &other.to_string()])?;
+        }
+        self.create_app(1, script)?;
+        for other in &others {
+            admin.run(&["reactivate", &other.to_string()])?;
+        }
+        Ok(())
+    }
+
+    fn create_app(&self, instances: usize, script: &str) -> Result<()> {
+        let command = format!(
+            "app create web --instances {instances} --ports 1 --route {ROUTE} --min-healthy-time 0s --wait -- bash -c"
+        );
+        self.laptop.run(&Vec::from_iter(command.split(' ').chain([script]))).map(drop)
     }
 
     /// Starts requests to the app `web`, through the routers on these `masters`.

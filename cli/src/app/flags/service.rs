@@ -51,7 +51,7 @@ pub(crate) struct ServiceFlags {
     max_restarts: Option<u32>,
 
     /// Start a spare for an instance whose machine stops answering; both may then run [default:
-    /// true for stateless apps with several instances]
+    /// true for stateless apps, after 10 s if the app has one instance]
     #[arg(long, value_name = "BOOL")]
     spare: Option<bool>,
 

@@ -58,6 +58,8 @@ pub struct Instance {
     pub(crate) evacuating: bool,
     /// Set while the agent is silent.
     pub(crate) suspicion: Option<Suspicion>,
+    /// True if the present suspicion has outlasted the [delay](App::delays_spares) of spares.
+    pub(crate) is_past_spare_delay: bool,
     pub(crate) is_spare: bool,
 }
 
@@ -172,7 +174,10 @@ impl Instance {
             (Some(known), Some(reported)) => known.spares_allowed = reported.spares_allowed,
             (Some(_), None) if !self.confirmed || self.task.state == TaskState::TaskUnreachable => {
             }
-            _ => self.suspicion = reported,
+            _ => {
+                self.suspicion = reported;
+                self.is_past_spare_delay = false;
+            }
         }
     }
 
@@ -385,6 +390,7 @@ impl InstanceRecord {
             confirmed: false,
             evacuating: false,
             suspicion: None,
+            is_past_spare_delay: false,
             is_spare: self.is_spare,
         })
     }

@@ -83,6 +83,7 @@ impl KeptReservation {
             confirmed: true,
             evacuating: false,
             suspicion: None,
+            is_past_spare_delay: false,
             is_spare: false,
         }
     }

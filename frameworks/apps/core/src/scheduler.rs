@@ -239,6 +239,9 @@ impl Scheduler {
             Timer::Instance(id) => {
                 workloads.change(&id.app, |workload| workload.handle_instance_timer(&id, cx));
             }
+            Timer::SpareDelay(id) => {
+                workloads.change(&id.app, |workload| workload.end_spare_delay(&id, cx));
+            }
             Timer::Probation(id) => {
                 workloads.change(&id.app, |workload| workload.end_probation(&id, cx));
             }

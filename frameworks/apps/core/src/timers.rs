@@ -11,6 +11,8 @@ use crate::{Claim, InstanceId};
 pub(crate) enum Timer {
     /// The end of the instance's current phase.
     Instance(InstanceId),
+    /// The end of the silence that an app's only instance waits for before it gets a spare.
+    SpareDelay(InstanceId),
     /// The stop of a spare whose original has returned.
     Probation(InstanceId),
     App(PathId, AppTimer),

@@ -1,7 +1,7 @@
 //! The apps whose instances get a spare when their agent is suspect.
 //!
-//! The agent may only be cut off, so that an instance and its spare run together. By default,
-//! spares are therefore limited to the apps whose definitions show that they tolerate this.
+//! The agent may only be cut off, so that an instance and its spare run together. An app therefore
+//! gets no spares if its definition shows that it keeps data, or must not run twice.
 
 use thiserror::Error;
 
@@ -22,8 +22,6 @@ pub enum NoSpares {
     SoleWriter,
     #[error("the app's setting `spare` is false")]
     TurnedOff,
-    #[error("the app has only one instance")]
-    OneInstance,
     #[error("the app's maximumOverCapacity is 0")]
     NoOverCapacity,
     #[error("the app has its own unreachableStrategy")]
@@ -61,7 +59,6 @@ impl App {
             (self.is_sole_writer(), NoSpares::SoleWriter),
             (self.mezzo.spare == Some(false), NoSpares::TurnedOff),
             (self.writes_outside_sandbox(), NoSpares::WritableVolume),
-            (self.max_instances() < 2, NoSpares::OneInstance),
             (self.upgrade_strategy.maximum_over_capacity <= 0.0, NoSpares::NoOverCapacity),
             (has_own_strategy, NoSpares::UnreachableStrategy),
         ];
@@ -73,6 +70,12 @@ impl App {
             }
         }
         Ok(())
+    }
+
+    /// Returns whether a spare waits for a longer silence than a suspicion needs. An app with one
+    /// instance rarely runs twice, so a short network fault should not cause that.
+    pub fn delays_spares(&self) -> bool {
+        self.max_instances() < 2 && self.mezzo.spare.is_none()
     }
 
     /// Returns whether the definition shows that an instance must not run twice, unless a user

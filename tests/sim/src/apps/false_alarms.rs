@@ -61,13 +61,16 @@ pub(super) fn simulate(world: &mut World, rng: &mut Rng, faults: u64) {
 }
 
 fn define_apps(world: &mut World, rng: &mut Rng) {
-    for number in 0..2 {
-        let instances = rng.between(2, 4);
+    for (number, instances) in [1, rng.between(2, 4)].into_iter().enumerate() {
         let mut app = plain_app(rng, GUEST, 0.5, instances);
         app["id"] = json!(format!("/{GUEST}/{SPARED}/a{number}"));
         world.define_app(app);
     }
-    world.define_app(plain_app(rng, GUEST, 0.1, 1));
+
+    let mut singleton = plain_app(rng, GUEST, 0.1, 1);
+    singleton["mezzo"]["spare"] = json!(false);
+    world.define_app(singleton);
+
     let mut database = plain_app(rng, GUEST, 0.1, 2);
     let volume = json!({"containerPath": "data", "mode": "RW", "persistent": {"size": 16}});
     database["container"] = json!({"type": "MESOS", "volumes": [volume]});

@@ -10,6 +10,7 @@ use mezzo_proto::v1::{TaskState, TaskStatus};
 use mezzo_types::is_terminal;
 
 use super::slots::{SlotKey, Slots};
+use super::spares::remaining_delay;
 use super::target::{Kind, Target};
 use crate::context::Context;
 use crate::instance::{Phase, VolumeState, message_of};
@@ -128,6 +129,10 @@ impl Instances {
             |instance: &Instance| (instance.phase(), instance.confirmed, instance.is_suspect());
         if timed(old) != timed(&new) {
             self.set_timer(&new, cx);
+        }
+        if old.suspicion.is_some() != new.suspicion.is_some() {
+            let delay = new.suspicion.map(|suspicion| remaining_delay(suspicion, cx.now));
+            cx.set_timer(Timer::SpareDelay(id.clone()), delay);
         }
 
         if new.is_unreachable() && !old.is_unreachable() {
@@ -282,6 +287,7 @@ impl Instances {
             cx.agents.remove(&instance);
             cx.writers.remove(&instance);
             cx.set_timer(Timer::Instance(id.clone()), None);
+            cx.set_timer(Timer::SpareDelay(id.clone()), None);
             cx.set_timer(Timer::Probation(id.clone()), None);
         }
     }

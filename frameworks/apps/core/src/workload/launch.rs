@@ -401,6 +401,7 @@ impl Workload {
             confirmed: true,
             evacuating: false,
             suspicion: None,
+            is_past_spare_delay: false,
             is_spare: self.instances.has((run, index), Mark::NeedsSpare),
         };
         self.instances.launch(instance, cx);

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use mezzo_toolkit::Suspicion;
+use mezzo_types::Now;
 
 use super::instances::Instances;
 use super::slots::SlotKey;
@@ -19,6 +20,17 @@ use crate::{Goal, Instance, InstanceId};
 /// Time for which an original must be ready before its spare stops. An agent that comes and goes
 /// then causes one spare, and not one spare each time.
 const PROBATION: Duration = Duration::from_secs(30);
+/// Silence after which an app that [delays spares](mezzo_apps_model::App::delays_spares) gets a
+/// spare.
+const SPARE_DELAY: Duration = Duration::from_secs(10);
+
+/// Returns the rest of [`SPARE_DELAY`]. The master's clock dates the silence, so a difference
+/// between the clocks can change the result, but never beyond the whole delay.
+pub(super) fn remaining_delay(suspicion: Suspicion, now: Now) -> Duration {
+    let silent_ns = now.unix_ns.saturating_sub(suspicion.silent_since_unix_ns);
+    let silence = Duration::from_nanos(u64::try_from(silent_ns).unwrap_or(0));
+    SPARE_DELAY.saturating_sub(silence)
+}
 
 /// Returns the instances that `spare` stands in for. An instance that must go anyway has a
 /// replacement instead.
@@ -69,6 +81,11 @@ impl Workload {
         self.restart_deadline(cx);
     }
 
+    /// Notes that an instance's agent has been silent for [`SPARE_DELAY`].
+    pub fn end_spare_delay(&mut self, id: &InstanceId, cx: &mut Context) {
+        self.instances.edit(id, cx, |instance| instance.is_past_spare_delay = true);
+    }
+
     /// Stops a spare whose original has passed its probation.
     pub fn end_probation(&mut self, id: &InstanceId, cx: &mut Context) {
         let Some(spare) = self.instances.get(id).filter(|instance| instance.is_spare) else {
@@ -92,7 +109,12 @@ impl Workload {
             return None;
         }
 
-        let reason = match self.instances.target().spares {
+        let target = self.instances.target();
+        let reason = match target.spares {
+            Ok(()) if self.unknown().any(|instance| target.delays_spare_of(instance)) => {
+                let delay_s = SPARE_DELAY.as_secs();
+                return Some(format!("a spare starts after {delay_s} s of silence"));
+            }
             Ok(()) => "too many agents are silent at once".to_owned(),
             Err(reason) if reason.can_be_overridden() => {
                 format!(

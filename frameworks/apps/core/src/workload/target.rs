@@ -131,7 +131,13 @@ impl Target {
 
     fn may_have_spare(&self, instance: &Instance) -> bool {
         let is_allowed = instance.suspicion.is_some_and(|suspicion| suspicion.spares_allowed);
-        self.spares.is_ok() && is_allowed && !instance.is_unreachable()
+        let is_due = is_allowed && !self.delays_spare_of(instance);
+        self.spares.is_ok() && is_due && !instance.is_unreachable()
+    }
+
+    /// Returns whether a suspect instance has not been silent long enough for a spare.
+    pub fn delays_spare_of(&self, instance: &Instance) -> bool {
+        self.app.delays_spares() && !instance.is_past_spare_delay
     }
 
     /// Returns whether an instance counts toward the minimum health. Only new instances must prove

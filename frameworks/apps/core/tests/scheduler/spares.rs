@@ -108,14 +108,18 @@ fn suspect_spare_gets_a_spare_until_it_returns() {
 fn app_that_must_not_run_twice_gets_no_spare_and_says_why() {
     let volume = json!({"containerPath": "data", "hostPath": "/srv", "mode": "RW"});
     let label = json!({"labels": {"MARATHON_SINGLE_INSTANCE_APP": "true"}});
+    let patient = json!({"inactiveAfterSeconds": 300, "expungeAfterSeconds": 600});
     for (definition, reason) in [
-        (app("/a", 1, json!({})), "only one instance; if an instance may run twice"),
         (app("/a", 1, label), "the label"),
-        (app("/a", 2, json!({"mezzo": {"spare": false}})), "is false"),
+        (
+            app("/a", 1, json!({"mezzo": {"spare": false}})),
+            "is false; if an instance may run twice",
+        ),
         (app("/a", 2, json!({"mezzo": {"instances": "every"}})), "per agent"),
         (app("/a", 2, json!({"unreachableStrategy": "disabled"})), "unreachableStrategy"),
-        (app("/a", 2, json!({"upgradeStrategy": {"maximumOverCapacity": 0}})), "OverCapacity"),
-        (app("/a", 2, json!({"container": {"type": "MESOS", "volumes": [volume]}})), "sandbox"),
+        (app("/a", 1, json!({"unreachableStrategy": patient})), "unreachableStrategy"),
+        (app("/a", 1, json!({"upgradeStrategy": {"maximumOverCapacity": 0}})), "OverCapacity"),
+        (app("/a", 1, json!({"container": {"type": "MESOS", "volumes": [volume]}})), "sandbox"),
         (resident("/a", 2), "persistent volumes"),
         (job(json!({}), "endless"), "run twice"),
     ] {
@@ -131,6 +135,35 @@ fn app_that_must_not_run_twice_gets_no_spare_and_says_why() {
         world.run(1.0);
         assert_eq!(world.ids(name), originals, "{reason}");
     }
+}
+
+#[test]
+fn single_instance_gets_a_spare_after_ten_seconds_of_unbroken_silence() {
+    let mut world = World::running(2, &[app("/web", 1, json!({}))]);
+    let originals = world.ids("/web");
+    for _ in 0..2 {
+        world.cluster.suspect(0, true);
+        world.run(9.0);
+        assert!(world.explain("/web").ends_with("a spare starts after 10 s of silence"));
+        world.cluster.trust(0);
+        world.run(0.5);
+    }
+    assert_eq!(world.checker.launches(), 1);
+
+    // A new scheduler does not begin the wait again.
+    world.cluster.suspect(0, true);
+    world.run(6.0);
+    world.fail_over();
+    world.run(5.0);
+    assert_eq!(spares(&world).len(), 1);
+
+    world.cluster.trust(0);
+    world.run(31.0);
+    assert_eq!(world.ids("/web"), originals);
+
+    world.cluster.suspect(0, true);
+    world.run(9.0);
+    assert_eq!(world.ids("/web"), originals);
 }
 
 #[test]
