@@ -19,7 +19,7 @@
 //! - `log`: commits of the replicated log.
 //! - `network`: launches, throughput and connections on the bridge and on the cluster network.
 //! - `plugins`: the cost of agent plugins and of an allocation policy.
-//! - `recovery`: the time to recover from the power loss of a machine.
+//! - `recovery`: the time to recover from the failure of a machine.
 //! - `rivals`: the same workload on Mezzo, Mesos and Nomad.
 //! - `router`: the router against nginx and Traefik.
 //! - `scheduling`: commits, resizes, lending and preemption.
@@ -76,7 +76,7 @@ use self::scheduling::lending;
 type Bench = fn(&Sizes, &mut dyn FnMut(Measurement)) -> Result<()>;
 
 /// All benchmarks. The argument `api` selects every name that starts with `api/`.
-const BENCHES: [(&str, Bench); 43] = [
+const BENCHES: [(&str, Bench); 47] = [
     ("allocator", allocator::run),
     ("api/state", api::state),
     ("api/watchers", api::watchers),
@@ -107,6 +107,10 @@ const BENCHES: [(&str, Bench); 43] = [
     ("recovery/stopped-agent", recovery::agents::stopped),
     ("recovery/two-agents", recovery::agents::two),
     ("recovery/leader", recovery::leader::run),
+    ("recovery/single", recovery::single::run),
+    ("recovery/power-loss", recovery::clients::power_loss),
+    ("recovery/freeze", recovery::clients::freeze),
+    ("recovery/boot-without-agent", recovery::clients::boot_without_agent),
     ("rivals", rivals::run),
     ("router", router::run),
     ("scheduling/commit/latency", scheduling::commits::latency),

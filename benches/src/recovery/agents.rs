@@ -7,9 +7,9 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use mezzo_tests_harness::{Site, SiteOptions};
 
-use super::nomad;
 use super::outage::{HEARTBEAT_INTERVAL, Outage, Workload, resolve_app};
 use super::series::{Phase, Series, range};
+use super::{REPLICAS, nomad};
 use crate::launch::Sizes;
 use crate::result::{Baseline, Measurement};
 use crate::rivals;
@@ -35,7 +35,7 @@ pub fn one(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let prefix = rivals::install()?.join("nomad");
     let series = Series::measure(sizes, |phase| {
         let mezzo = Site::with(SiteOptions::default(), |site| lose_one(site, phase))?;
-        Ok((mezzo, nomad::lose_client(&prefix, phase).context("cannot measure Nomad")?))
+        Ok((mezzo, nomad::lose_client(&prefix, REPLICAS, phase).context("cannot measure Nomad")?))
     })?;
     let note = |event: &str| format!("time from the power loss of 1 of 3 agents until {event}");
 

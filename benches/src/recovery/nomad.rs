@@ -26,28 +26,37 @@ const LAPTOP: usize = 2 * REPLICAS;
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Returns the time from the power loss of a client until the command of a new instance runs. Nomad
-/// is installed in `prefix`.
-pub fn lose_client(prefix: &Path, phase: Phase) -> Result<Duration> {
+/// is installed in `prefix`, and its job has `count` instances.
+pub fn lose_client(prefix: &Path, count: usize, phase: Phase) -> Result<Duration> {
     let network = Network::new(LAPTOP + 1)?;
     network.host(LAPTOP).run(|| {
         let servers = start_servers(&network, prefix)?;
         let clients = start_clients(&network, prefix)?;
         let probe = Probe::bind(Network::address(LAPTOP))?;
 
-        request(SERVERS.start, "POST", "/v1/jobs", &job(&instance_script(&probe)?).to_string())?;
-        probe.wait_for(REPLICAS).with_context(|| clients[0].logs())?;
+        let job = job(count, &instance_script(&probe)?);
+        request(SERVERS.start, "POST", "/v1/jobs", &job.to_string())?;
+        probe.wait_for(count).with_context(|| clients[0].logs())?;
         servers[0].until_ready(|| {
             let deployment = get(SERVERS.start, "/v1/job/web/deployment")?;
             ensure!(deployment["Status"] == "successful", "unfinished: {deployment}");
             Ok(())
         })?;
+        let lost = client_with_instance()?;
         phase.wait(HEARTBEAT_INTERVAL);
 
         let begin = Instant::now();
-        network.disconnect(CLIENTS.start)?;
+        network.disconnect(lost)?;
         probe.wait_for(1).with_context(|| servers[0].logs())?;
         Ok(begin.elapsed())
     })
+}
+
+fn client_with_instance() -> Result<usize> {
+    let allocations = get(SERVERS.start, "/v1/job/web/allocations")?;
+    let mut clients = CLIENTS;
+    let client = clients.find(|number| allocations[0]["NodeName"] == format!("host{number}"));
+    client.with_context(|| format!("no client has an instance: {allocations}"))
 }
 
 /// Returns when each server knows the leader.
@@ -103,13 +112,13 @@ fn request(server: usize, method: &str, path: &str, body: &str) -> Result<Value>
 }
 
 /// Returns a service job, whose instances Nomad spreads over the clients.
-fn job(script: &str) -> Value {
+fn job(count: usize, script: &str) -> Value {
     json!({"Job": {
         "ID": "web",
         "Type": "service",
         "TaskGroups": [{
             "Name": "web",
-            "Count": REPLICAS,
+            "Count": count,
             // As in Mezzo, this setting only shortens the first deployment.
             "Update": {"MinHealthyTime": 0},
             "Networks": [{"DynamicPorts": [{"Label": "http"}]}],
