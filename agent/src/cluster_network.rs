@@ -209,6 +209,7 @@ fn request(agent_id: &str, address: Option<Ipv4Addr>, report: ClusterReport) -> 
         roles: report.roles.into_iter().collect(),
         routes: report.routes.iter().take(REPORTED_ROUTES_MAX).map(ToString::to_string).collect(),
         problem: report.problem.unwrap_or_default(),
+        paths: None,
     }
 }
 

@@ -105,7 +105,7 @@ pub(super) async fn run(global: &Global, command: Option<NetworkCommand>) -> Res
 }
 
 fn show(format: Format, response: GetNetworkResponse) -> Result<(), Failure> {
-    let GetNetworkResponse { settings, names, mut machines } = response;
+    let GetNetworkResponse { settings, names, mut machines, .. } = response;
     machines.sort_by(|first, second| first.hostname.cmp(&second.hostname));
     let machines = Vec::from_iter(machines.into_iter().map(MachineRow::new));
 

@@ -229,7 +229,12 @@ impl Network {
             machines = self.machines(cluster);
         }
         let names = names.into_iter().filter_map(|name| tables.name_status(name)).collect();
-        GetNetworkResponse { settings: Some(tables.settings.to_proto()), names, machines }
+        GetNetworkResponse {
+            settings: Some(tables.settings.to_proto()),
+            names,
+            machines,
+            ..Default::default()
+        }
     }
 
     fn machines(&self, cluster: &dyn Cluster) -> Vec<NetworkMachine> {
