@@ -13,7 +13,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use mezzo_limits::{Budget, fits_share, share_of};
+use mezzo_limits::{Budget, fits_share, room_in_share};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -124,9 +124,8 @@ impl Capacity {
 
     /// Checks that one more request fits all three shares.
     fn check(&self, usage: Usage, of_client: usize) -> Result<(), Holder> {
-        let room = |held: usize, free| share_of(held.saturating_add(free)).saturating_sub(held);
-        let role_room = room(usage.role, self.limit.saturating_sub(usage.total));
-        let app_room = room(usage.app, role_room);
+        let role_room = room_in_share(usage.role, self.limit.saturating_sub(usage.total));
+        let app_room = room_in_share(usage.app, role_room);
 
         if app_room == 0 {
             // The app is the cause only if it has most of its role's requests.
@@ -327,7 +326,7 @@ mod tests {
         let [chat, flooded, small] = accounts([("shop", "a"), ("shop", "b"), ("shop", "c")]);
         let _session = capacity.offer_surplus(&chat.owner, [true; 3]);
         let _flood = capacity.offer_surplus(&flooded.owner, [true; 3]);
-        for _ in 0..share_of(1024) {
+        for _ in 0..room_in_share(0, 1024) {
             flooded.start_request();
         }
 

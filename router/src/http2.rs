@@ -167,7 +167,7 @@ impl Tails {
         }
     }
 
-    /// Watches only the oldest request, whose end frees all others too.
+    /// Watches only the oldest request. Its abort closes the connection, which ends the others.
     fn poll_aborted(&self, context: &mut Context<'_>, alarm: &mut Alarm) -> Poll<()> {
         let mut tails = self.0.borrow_mut();
         tails.retain(|tail| tail.upgrade().is_some_and(|tail| tail.unsent_chunks.get() > 0));

@@ -6,5 +6,5 @@ mod shares;
 mod token_bucket;
 
 pub use budget::Budget;
-pub use shares::{Excess, Shares, fits_share, share_of};
+pub use shares::{Excess, Shares, fits_share, room_in_share, share_of};
 pub use token_bucket::{Rate, TokenBucket};

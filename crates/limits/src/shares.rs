@@ -18,6 +18,11 @@ pub fn fits_share(held: usize, amount: usize, free: usize) -> bool {
     held.saturating_add(amount) <= share_of(held.saturating_add(free))
 }
 
+/// Returns how much more a tenant that holds `held` may take of a capacity that has `free` left.
+pub fn room_in_share(held: usize, free: usize) -> usize {
+    share_of(held.saturating_add(free)).saturating_sub(held)
+}
+
 /// A fixed capacity, such as a range of ports, of which each tenant may hold its
 /// [share](share_of).
 #[derive(Debug)]

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use mezzo_limits::{Budget, share_of};
+use mezzo_limits::{Budget, room_in_share};
 use mezzo_master_state::ZoneOwner;
 use mezzo_proto::internal::v1::StableAddress;
 use mezzo_types::PRIMARY_ZONE;
@@ -74,12 +74,12 @@ impl Shares {
 
 fn room(usage: &Budget<String>, owner: &ZoneOwner, capacity: usize) -> usize {
     let held = usage.usage(&owner.principal);
-    let available = (capacity / 2).saturating_sub(usage.total() - held);
-    share_of(available).saturating_sub(held)
+    room_in_share(held, (capacity / 2).saturating_sub(usage.total()))
 }
 
 #[cfg(test)]
 mod tests {
+    use mezzo_limits::share_of;
     use mezzo_proto::internal::v1::{Backend, PortBackends};
 
     use super::*;

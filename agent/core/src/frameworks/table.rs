@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use mezzo_limits::{fits_share, share_of};
+use mezzo_limits::{fits_share, room_in_share};
 use mezzo_proto::v1::TaskState;
 use mezzo_proto::v1::framework_info::capability;
 use mezzo_proto::{memory_of, v1};
@@ -207,8 +207,7 @@ impl Frameworks {
     ) -> Result<(), AdmissionError> {
         self.check_principal_count(info, count)?;
         let members = self.by_id.get(id).map_or(0, |framework| framework.members);
-        let available = MEMBERS_MAX.saturating_sub(self.members - members);
-        let free = share_of(available).saturating_sub(members);
+        let free = room_in_share(members, MEMBERS_MAX.saturating_sub(self.members));
         if self.members_by_role.fits(id, role, count, free) {
             return Ok(());
         }

@@ -67,8 +67,8 @@ pub(super) fn reload(state: &mut State, call: &mut Call) -> Reply {
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
-/// Checks the secrets that a plan adds to routes, and warns about hosts that lose their
-/// certificate or can get none. The caller must be authorized for the plan.
+/// Checks the secrets that a plan adds to routes, and warns about hosts that will have no
+/// certificate. The caller must be authorized for the plan.
 ///
 /// A plan that `restores` earlier definitions prefers the accepted copy of a secret, because the
 /// latest version may never have worked.
