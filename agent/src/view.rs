@@ -175,9 +175,8 @@ impl View {
             ViewChange::Drain(drain) => state.drain = drain,
             ViewChange::Framework(id, mut info) => {
                 // The view shares the description with the core, unless it must differ.
-                let hidden = v1::framework_info::capability::Type::AgentConditions;
-                if info.capabilities.iter().any(|capability| capability.r#type() == hidden) {
-                    mezzo_legacy_json::hide_agent_conditions(Arc::make_mut(&mut info));
+                if info.capabilities.iter().any(mezzo_legacy_json::is_hidden_capability) {
+                    mezzo_legacy_json::hide_capabilities(Arc::make_mut(&mut info));
                 }
 
                 if state.framework_user(&id).as_ref() != Some(&info.user) {

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use mezzo_proto::internal::v1::{Acknowledge, StatusUpdate, agent_to_master};
 use mezzo_proto::v1;
 use mezzo_proto::v1::TaskState;
+use mezzo_proto::v1::framework_info::capability::Type as Capability;
 use mezzo_proto::v1::task_status::Source;
 use mezzo_status_updates::AcknowledgeOutcome;
 use mezzo_types::{Now, Position, Uuid16, is_terminal};
@@ -32,13 +33,16 @@ impl Core {
         self.report_with_uuid(now, key, uuid, status, changes);
     }
 
-    /// Reports `TASK_STARTING` and `TASK_RUNNING` for a command task. Both updates are stored in
-    /// one checkpoint write.
+    /// Reports `TASK_RUNNING` for a command task. As in Mesos, `TASK_STARTING` comes first, unless
+    /// the framework has the capability `COMPACT_UPDATES`. One checkpoint write stores the updates.
     pub(crate) fn report_running(&mut self, now: Now, key: &TaskKey, mut changes: Vec<Change>) {
-        let starting = self.status(now, key, TaskState::TaskStarting, Source::Executor);
-        let uuid = self.ids.next_uuid();
-        // The task record need not be written here, because reporting TASK_RUNNING below writes it.
-        self.add_update(now, key, uuid, starting, &mut changes);
+        if !self.frameworks.has_capability(&key.0, Capability::CompactUpdates) {
+            let starting = self.status(now, key, TaskState::TaskStarting, Source::Executor);
+            let uuid = self.ids.next_uuid();
+            // Reporting TASK_RUNNING below writes the task record.
+            self.add_update(now, key, uuid, starting, &mut changes);
+        }
+
         let running = self.status(now, key, TaskState::TaskRunning, Source::Executor);
         self.report(now, key, running, changes);
     }

@@ -92,10 +92,15 @@ pub fn capabilities(object: &mut Object<'_>, info: &v1::FrameworkInfo) {
     });
 }
 
-/// Removes the capability `AGENT_CONDITIONS` from a framework that the APIs show. Mezzo's
-/// schedulers have it on almost every cluster, and the tools for Mesos cannot decode it.
-pub fn hide_agent_conditions(info: &mut v1::FrameworkInfo) {
-    info.capabilities.retain(|capability| capability.r#type() != Capability::AgentConditions);
+/// Returns whether the APIs leave this capability out. Mezzo's schedulers have it on almost every
+/// cluster, and the tools for Mesos cannot decode it.
+pub fn is_hidden_capability(capability: &v1::framework_info::Capability) -> bool {
+    matches!(capability.r#type(), Capability::AgentConditions | Capability::CompactUpdates)
+}
+
+/// Removes the [hidden capabilities](is_hidden_capability) from a framework that the APIs show.
+pub fn hide_capabilities(info: &mut v1::FrameworkInfo) {
+    info.capabilities.retain(|capability| !is_hidden_capability(capability));
 }
 
 /// Returns whether the framework lists its roles in `roles` rather than in `role`.

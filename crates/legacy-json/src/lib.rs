@@ -21,8 +21,8 @@ mod task;
 use mezzo_proto::{json, v1};
 
 pub use entities::{
-    AGENT_CAPABILITIES, agent_info, capabilities, command, executor, hide_agent_conditions,
-    is_multi_role, offer, roles_of, seconds, time,
+    AGENT_CAPABILITIES, agent_info, capabilities, command, executor, hide_capabilities,
+    is_hidden_capability, is_multi_role, offer, roles_of, seconds, time,
 };
 pub use file_mode::mode_text;
 pub use object::{Object, list, number, object, text};

@@ -18,7 +18,8 @@ use prost::Message;
 use crate::refusal::{Refusal, too_large};
 
 pub(crate) use calls::{
-    LISTED_ROLES_MAX, call, check_parsing_cost, is_cheap_to_parse, resource_lists, tasks_of,
+    ACKNOWLEDGEMENTS_MAX, LISTED_ROLES_MAX, call, check_parsing_cost, is_cheap_to_parse,
+    resource_lists, tasks_of,
 };
 pub use commands::COMMAND_BYTES_MAX;
 pub(crate) use commands::operator_command;

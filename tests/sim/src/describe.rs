@@ -199,7 +199,7 @@ pub(crate) fn call(call: &Call) -> String {
             let _ = write!(text, " {}", id.unwrap_or_default());
         }
         call::Type::Acknowledge => {
-            if let Some(acknowledge) = &call.acknowledge {
+            for acknowledge in call.acknowledge.iter().chain(&call.more_acknowledgements) {
                 let uuid = short_uuid(&acknowledge.uuid);
                 let _ = write!(text, " {} #{uuid}", acknowledge.task_id.value);
             }

@@ -53,6 +53,8 @@ pub(crate) enum FrameworkAction {
         task: String,
         uuid: bytes::Bytes,
     },
+    /// Acknowledges the updates in `Framework::batch` with one call.
+    AcknowledgeBatch,
     AcknowledgeOperation {
         agent: String,
         operation: String,
@@ -115,6 +117,11 @@ pub(crate) struct Framework {
     /// UUIDs of received status updates. A framework with `Profile::Lying` reuses them in invalid
     /// acknowledgements.
     received_uuids: Vec<bytes::Bytes>,
+    /// True if the framework has the capability COMPACT_UPDATES. Each subscription draws it anew,
+    /// as if schedulers of two releases took turns.
+    is_compact: bool,
+    /// The acknowledgements that wait for `FrameworkAction::AcknowledgeBatch`.
+    batch: Vec<call::Acknowledge>,
     /// Sequence number of the most recently scheduled `FrameworkAction::Tick`. Older actions are
     /// ignored.
     round: u64,
@@ -160,6 +167,8 @@ impl Framework {
             last_call_arrival_ns: 0,
             latency_ns,
             received_uuids: Vec::new(),
+            is_compact: false,
+            batch: Vec::new(),
             round: 0,
         }
     }
@@ -179,6 +188,9 @@ impl Framework {
         }
         if self.strategy == Strategy::Borrow {
             capabilities.push(Capability::RevocableResources);
+        }
+        if self.is_compact {
+            capabilities.push(Capability::CompactUpdates);
         }
         if self.profile != Profile::Slow {
             capabilities.push(Capability::OptimisticOffers);
@@ -247,6 +259,10 @@ impl World {
                 return;
             }
         };
+
+        let framework = &mut self.frameworks[number];
+        framework.is_compact = framework.rng.chance(50);
+        framework.batch.clear();
 
         let info = framework.info();
         let call = Call {

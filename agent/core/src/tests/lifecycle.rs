@@ -49,6 +49,19 @@ fn task_runs_from_launch_to_acknowledgement() {
 }
 
 #[test]
+fn compact_updates_omit_task_starting() {
+    let mut world = World::registered();
+    world.run(&task("t"), framework(&[capability::Type::CompactUpdates]));
+    world.transcript();
+
+    world.started(&world.container_of("t"));
+    assert_eq!(
+        world.transcript(),
+        "persist container with pid 42, t RUNNING [RUNNING]\nsend t RUNNING (RUNNING) after 3"
+    );
+}
+
+#[test]
 fn status_has_ids_address_and_timestamp() {
     let mut world = World::registered();
     let container = world.running("t");

@@ -124,7 +124,9 @@ impl Master {
             Some(Type::Demand) => self.state_demands(now, id, &call.demand.unwrap_or_default())?,
             Some(Type::Kill) => self.kill(now, id, call.kill.unwrap_or_default()),
             Some(Type::Acknowledge) => {
-                self.acknowledge(id, &call.acknowledge.unwrap_or_default());
+                for acknowledge in call.acknowledge.iter().chain(&call.more_acknowledgements) {
+                    self.acknowledge(id, acknowledge);
+                }
             }
             Some(Type::Reconcile) => {
                 self.reconcile(now, id, &call.reconcile.unwrap_or_default());

@@ -24,6 +24,7 @@ use crate::frameworks::{Framework, FrameworkBytes, has_capability, roles_of};
 use crate::input::StreamId;
 use crate::master::Master;
 use crate::refusal::{Refusal, invalid};
+use crate::size::ACKNOWLEDGEMENTS_MAX;
 use crate::timers::Timer;
 use crate::validation::{self, ConstraintsOfRoles};
 
@@ -385,6 +386,7 @@ impl Master {
             _ => framework.reregistered_unix_ns = Some(now.unix_ns),
         }
 
+        let is_compact = framework.has_capability(Capability::CompactUpdates);
         let failover_due = framework.failover_due_ns.take();
         let mut after = after.max(framework.admitted_position);
         if is_on(Bug::MasterSubscribesEarly) {
@@ -409,6 +411,7 @@ impl Master {
             heartbeat_interval_seconds: Some(self.config.heartbeat_interval.as_secs_f64()),
             master_info: Some(self.config.master_info.clone()),
             generation: Some(generation.0),
+            acknowledgements_max: is_compact.then_some(ACKNOWLEDGEMENTS_MAX),
         };
         let event = Event {
             r#type: Some(event::Type::Subscribed as i32),

@@ -16,6 +16,10 @@ const EXECUTOR_MESSAGE_BYTES_MAX: usize = 16 << 20;
 /// If a call lists a known task or operation twice, the master answers once.
 const RECONCILED_MAX: usize = 100_000;
 
+/// Maximum number of updates that one ACKNOWLEDGE confirms. A larger batch would save no more time,
+/// and would hold up other calls.
+pub(crate) const ACKNOWLEDGEMENTS_MAX: u32 = 256;
+
 /// Maximum number of operations, and of launched tasks, in one ACCEPT. Each becomes a message to
 /// the agent.
 const OPERATIONS_MAX: usize = 10_000;
@@ -43,6 +47,7 @@ pub(crate) fn call(call: &Call) -> Result<(), Refusal> {
     let operations = call.reconcile_operations.as_ref().map_or(0, |call| call.operations.len());
     let revived = call.revive.as_ref().map_or(0, |call| call.roles.len());
     let suppressed = call.suppress.as_ref().map_or(0, |call| call.roles.len());
+    let more_acknowledgements = call.more_acknowledgements.len();
 
     for (field, count, limit) in [
         ("revive.roles", revived, LISTED_ROLES_MAX),
@@ -52,6 +57,7 @@ pub(crate) fn call(call: &Call) -> Result<(), Refusal> {
         ("accept.operations.launch_group.task_group.tasks", group_tasks, OPERATIONS_MAX),
         ("reconcile.tasks", tasks, RECONCILED_MAX),
         ("reconcile_operations.operations", operations, RECONCILED_MAX),
+        ("more_acknowledgements", more_acknowledgements, ACKNOWLEDGEMENTS_MAX as usize - 1),
     ] {
         if count > limit {
             return Err(too_large!(

@@ -8,10 +8,12 @@ use mezzo_proto::internal::v1::agent_to_master::Message as ToMaster;
 use mezzo_proto::internal::v1::master_to_agent::Message as ToAgent;
 use mezzo_proto::v1;
 use mezzo_proto::v1::TaskState;
+use mezzo_proto::v1::framework_info::{Capability, capability};
 use mezzo_proto::v1::scheduler::call;
 use mezzo_proto::v1::task_status::{Reason, Source};
 
 use super::cluster::{Cluster, RunningTask, framework_info, running_task};
+use crate::size::ACKNOWLEDGEMENTS_MAX;
 use crate::{Input, RequestId};
 
 #[test]
@@ -31,6 +33,39 @@ fn an_update_is_forwarded_and_its_acknowledgement_goes_back() {
     cluster.acknowledge(stream, &id, &agent, "t", 1);
     let messages = cluster.take_messages(link);
     assert!(matches!(messages.as_slice(), [ToAgent::Acknowledge(_)]), "{messages:?}");
+}
+
+#[test]
+fn only_framework_with_compact_updates_learns_of_batches() {
+    let RunningTask { mut cluster, .. } = running_task();
+    let mut compact = framework_info(true);
+    compact.capabilities.push(Capability { r#type: Some(capability::Type::CompactUpdates as i32) });
+
+    for (info, expected) in [(framework_info(true), None), (compact, Some(ACKNOWLEDGEMENTS_MAX))] {
+        let stream = cluster.subscribe(info);
+        let subscribed = cluster.take_subscription_result(stream).subscribed.unwrap();
+        assert_eq!(subscribed.acknowledgements_max, expected);
+    }
+}
+
+#[test]
+fn batch_of_acknowledgements_is_limited_and_skips_stale_entries() {
+    let RunningTask { mut cluster, stream, id, link, agent } = running_task();
+    let entry = |uuid: u8| call::Acknowledge {
+        agent_id: v1::AgentId { value: agent.clone() },
+        task_id: v1::TaskId { value: "t".to_owned() },
+        uuid: vec![uuid; 16].into(),
+    };
+
+    let limit = ACKNOWLEDGEMENTS_MAX as usize;
+    for (length, is_accepted) in [(limit + 1, false), (limit, true)] {
+        let result = cluster.call(stream, &id, call::Type::Acknowledge, |call| {
+            call.acknowledge = Some(entry(9));
+            call.more_acknowledgements = vec![entry(1); length - 1];
+        });
+        assert_eq!(result.is_ok(), is_accepted);
+        assert_eq!(cluster.take_messages(link).len(), usize::from(is_accepted));
+    }
 }
 
 #[test]

@@ -77,6 +77,9 @@ fn check_fields(call: &Call) -> Result<(), Refusal> {
 
     if let (Type::Acknowledge, Some(acknowledge)) = (kind, &call.acknowledge) {
         check_uuid("acknowledge.uuid", &acknowledge.uuid)?;
+        for acknowledge in &call.more_acknowledgements {
+            check_uuid("more_acknowledgements.uuid", &acknowledge.uuid)?;
+        }
     }
     if let (Type::AcknowledgeOperationStatus, Some(acknowledge)) =
         (kind, &call.acknowledge_operation_status)

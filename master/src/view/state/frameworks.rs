@@ -24,7 +24,7 @@ impl State {
     }
 
     pub(super) fn put_framework(&mut self, mut facts: FrameworkFacts) {
-        mezzo_legacy_json::hide_agent_conditions(&mut facts.info);
+        mezzo_legacy_json::hide_capabilities(&mut facts.info);
         let Some(id) = facts.info.id.as_ref().map(FrameworkId::from) else { return };
         let facts = Arc::new(facts);
 

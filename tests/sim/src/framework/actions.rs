@@ -9,6 +9,9 @@ use crate::fact::Fact;
 use crate::host::Behaviour;
 use crate::world::{MS, SimEvent, World};
 
+/// Time for which a framework with COMPACT_UPDATES collects acknowledgements.
+const BATCH_DELAY_NS: u64 = 20 * MS;
+
 impl World {
     pub(crate) fn run_framework_action(&mut self, number: usize, action: FrameworkAction) {
         match action {
@@ -16,6 +19,7 @@ impl World {
             FrameworkAction::Acknowledge { agent, task, uuid } => {
                 self.acknowledge(number, agent, task, uuid);
             }
+            FrameworkAction::AcknowledgeBatch => self.acknowledge_batch(number),
             FrameworkAction::AcknowledgeOperation { agent, operation, uuid } => {
                 self.acknowledge_operation(number, agent, operation, uuid);
             }
@@ -154,16 +158,31 @@ impl World {
     }
 
     fn acknowledge(&mut self, number: usize, agent: String, task: String, uuid: bytes::Bytes) {
-        if !self.frameworks[number].subscribed {
-            return;
-        }
-        let acknowledge = call::Acknowledge {
+        let framework = &mut self.frameworks[number];
+        framework.batch.push(call::Acknowledge {
             agent_id: v1::AgentId { value: agent },
             task_id: v1::TaskId { value: task },
             uuid,
-        };
-        let kind = call::Type::Acknowledge;
-        self.call(number, kind, |call| call.acknowledge = Some(acknowledge));
+        });
+
+        if framework.is_compact {
+            self.act_later(number, BATCH_DELAY_NS, FrameworkAction::AcknowledgeBatch);
+        } else {
+            self.acknowledge_batch(number);
+        }
+    }
+
+    fn acknowledge_batch(&mut self, number: usize) {
+        let framework = &mut self.frameworks[number];
+        let mut batch = std::mem::take(&mut framework.batch);
+        if batch.is_empty() || !framework.subscribed {
+            return;
+        }
+
+        self.call(number, call::Type::Acknowledge, |call| {
+            call.acknowledge = Some(batch.remove(0));
+            call.more_acknowledgements = batch;
+        });
     }
 
     fn acknowledge_operation(

@@ -112,9 +112,9 @@ impl Invariant for UpdatesInOrder {
                 }
             }
             Fact::FrameworkCalls { call, .. } => {
-                let acknowledge = call.acknowledge.as_ref();
-                let id = acknowledge.and_then(|call| Uuid16::from_slice(&call.uuid));
-                self.acknowledged.extend(id);
+                for acknowledge in call.acknowledge.iter().chain(&call.more_acknowledgements) {
+                    self.acknowledged.extend(Uuid16::from_slice(&acknowledge.uuid));
+                }
             }
             Fact::Committed { command, .. } => {
                 let Some(Kind::PutFramework(put)) = &command.command else { return Ok(()) };

@@ -7,6 +7,9 @@ use mezzo_tests_sim::{Outcome, STEPS, fresh_seeds, invariants::deterministic, ru
 
 /// Number of fixed seeds, which every test run simulates.
 const FIXED_SEEDS: u64 = 60;
+/// A seed in which the master preempts a task, which is rare in this tier. If a change shifts the
+/// random numbers, search the output of `cargo xtask sim --seed N --trace` for `Preempt`.
+const PREEMPTION_SEED: u64 = 149;
 /// Time budget for seeds that are derived from the clock, and so differ in every test run.
 const FRESH_TIME: Duration = Duration::from_secs(40);
 
@@ -61,7 +64,8 @@ fn suspicions_change_nothing_for_mesos_frameworks() {
 /// always passes.
 #[test]
 fn fixed_seeds_pass_and_cover_expected_faults() {
-    let runs = Vec::from_iter((0..FIXED_SEEDS).map(|seed| run(seed, STEPS, true)));
+    let seeds = (0..FIXED_SEEDS).chain([PREEMPTION_SEED]);
+    let runs = Vec::from_iter(seeds.map(|seed| run(seed, STEPS, true)));
     if let Some(report) = runs.iter().find_map(Outcome::report) {
         panic!("{report}");
     }
