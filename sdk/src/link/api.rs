@@ -55,6 +55,18 @@ pub(crate) trait Api: Send + Sync + Sized + 'static {
     fn connect(channel: AuthChannel, requests: Requests<Self>) -> ConnectFuture<Self>;
     fn liveness(event: &Self::Event) -> Liveness;
     fn call_context(call: &Self::Call) -> Option<Self::CallContext>;
+
+    /// Returns the number of calls that the server takes as one call, according to the `first`
+    /// event of a subscription.
+    fn batch_max(_first: &Self::Event) -> u32 {
+        1
+    }
+
+    /// Moves the content of `next` into `batch`, if one call can express both within
+    /// `batch_max`. Otherwise changes nothing, and returns false.
+    fn merge(_batch: &mut Self::Call, _next: &mut Self::Call, _batch_max: u32) -> bool {
+        false
+    }
 }
 
 /// A message from the server.

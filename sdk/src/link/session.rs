@@ -61,6 +61,10 @@ pub(crate) struct Session<A: Api> {
     /// application's calls.
     backlog: VecDeque<(&'static str, A::Call)>,
     next_to_send: Option<NumberedCall<A>>,
+    /// The command that ended the last batch. It precedes the commands in the queue.
+    next_command: Option<Command<A>>,
+    /// See [`Api::batch_max`].
+    batch_max: u32,
     sequence: u64,
     watchdog: Watchdog,
 }
@@ -73,6 +77,8 @@ impl<A: Api> Session<A> {
             pending: HashMap::new(),
             backlog: VecDeque::new(),
             next_to_send: None,
+            next_command: None,
+            batch_max: A::batch_max(first),
             sequence: FIRST_SEQUENCE,
             watchdog: Watchdog::new(A::HEARTBEAT_INTERVAL),
         };
@@ -94,11 +100,12 @@ impl<A: Api> Session<A> {
     ) -> Result<Step<A>, LinkError> {
         loop {
             let has_capacity = self.pending.len() < MAX_PENDING;
-            if has_capacity
-                && self.next_to_send.is_none()
-                && let Some((name, call)) = self.backlog.pop_front()
-            {
-                self.queue(name, call, None);
+            if has_capacity && self.next_to_send.is_none() {
+                if let Some((name, call)) = self.backlog.pop_front() {
+                    self.queue(name, call, None);
+                } else if let Some(command) = self.next_command.take() {
+                    self.queue_batch(command, commands);
+                }
             }
 
             let deadline = self.watchdog.deadline();
@@ -128,13 +135,30 @@ impl<A: Api> Session<A> {
                 }
                 // Cancel-safe: a command is either received or still in the queue.
                 Some(command) = commands.recv(), if has_capacity && self.next_to_send.is_none() => {
-                    self.queue(command.name, command.call, Some(command.reply));
+                    self.queue_batch(command, commands);
                 }
                 () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {
                     return Err(LinkError::Silent(A::SERVER));
                 }
             }
         }
+    }
+
+    /// Queues `first`, together with the waiting commands that fit into the same call. A command
+    /// whose result is awaited cannot join, because a batch has only one result.
+    fn queue_batch(&mut self, mut first: Command<A>, commands: &mut mpsc::Receiver<Command<A>>) {
+        while self.batch_max > 1
+            && let Ok(mut next) = commands.try_recv()
+        {
+            let is_merged =
+                next.reply.is_closed() && A::merge(&mut first.call, &mut next.call, self.batch_max);
+            if !is_merged {
+                self.next_command = Some(next);
+                break;
+            }
+        }
+
+        self.queue(first.name, first.call, Some(first.reply));
     }
 
     fn queue(

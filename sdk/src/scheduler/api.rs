@@ -9,6 +9,7 @@ use crate::v1::scheduler::connect_response::Message;
 use crate::v1::scheduler::scheduler_client::SchedulerClient;
 use crate::v1::scheduler::{Call, ConnectRequest, ConnectResponse, Event, call, event};
 use mezzo_access::AuthChannel;
+use mezzo_types::Uuid16;
 
 pub(crate) struct Api;
 
@@ -88,6 +89,28 @@ impl link::Api for Api {
             _ => None,
         }
     }
+
+    fn batch_max(first: &Event) -> u32 {
+        first.subscribed.as_ref().and_then(|event| event.acknowledgements_max).unwrap_or(1)
+    }
+
+    fn merge(batch: &mut Call, next: &mut Call, batch_max: u32) -> bool {
+        let is_mergeable = is_valid_acknowledgement(batch)
+            && is_valid_acknowledgement(next)
+            && next.more_acknowledgements.is_empty()
+            && 1 + batch.more_acknowledgements.len() < batch_max as usize;
+        if is_mergeable {
+            batch.more_acknowledgements.extend(next.acknowledge.take());
+        }
+        is_mergeable
+    }
+}
+
+/// Returns whether the call is an ACKNOWLEDGE with a valid uuid. Agents choose the uuids, and the
+/// master would refuse a whole batch for one invalid uuid.
+fn is_valid_acknowledgement(call: &Call) -> bool {
+    call.r#type() == call::Type::Acknowledge
+        && call.acknowledge.as_ref().is_some_and(|body| Uuid16::from_slice(&body.uuid).is_some())
 }
 
 /// Builds the DECLINE call for the offers of an ACCEPT call. It has the default filter, because the

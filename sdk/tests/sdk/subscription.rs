@@ -697,3 +697,48 @@ async fn every_call_reaches_master_with_its_arguments() {
         sent.expect("all calls should be accepted");
     }
 }
+
+#[tokio::test]
+async fn batches_consecutive_acknowledgements_up_to_the_limit_of_the_master() {
+    let acknowledge = |task: &str, uuid_bytes: usize| v1::scheduler::Call {
+        r#type: Some(call::Type::Acknowledge as i32),
+        acknowledge: Some(call::Acknowledge {
+            task_id: task_id(task),
+            uuid: vec![1; uuid_bytes].into(),
+            ..Default::default()
+        }),
+        ..Default::default()
+    };
+    let revive =
+        v1::scheduler::Call { r#type: Some(call::Type::Revive as i32), ..Default::default() };
+
+    for (acknowledgements_max, expected) in [(None, "a,b,c,d,,e,f,g"), (Some(3), "abc,d,,e,f,g")] {
+        let mut master = FakeMaster::start().await;
+        let builder = scheduler(&master.address, Transport::Grpc);
+        let (started, mut session) = tokio::join!(builder.start(), async {
+            let mut session = master.accept().await;
+            let (seq, _) = session.next_call().await;
+            session.answer(seq, 200, "").await;
+            let body = event::Subscribed { acknowledgements_max, ..Default::default() };
+            let event = WireEvent { subscribed: Some(Box::new(body)), ..Default::default() };
+            session.send_event(event::Type::Subscribed, event).await;
+            session
+        });
+        let (calls, _events) = started.expect("subscribed");
+
+        // The runtime has one thread, so the connection finds all these calls waiting.
+        for task in ["a", "b", "c", "d"] {
+            calls.queue(acknowledge(task, 16)).await;
+        }
+        calls.queue(revive.clone()).await;
+        for (task, uuid_bytes) in [("e", 16), ("f", 3), ("g", 16)] {
+            calls.queue(acknowledge(task, uuid_bytes)).await;
+        }
+
+        for tasks in expected.split(',') {
+            let (_, call) = session.next_call().await;
+            let batch = call.acknowledge.into_iter().chain(call.more_acknowledgements);
+            assert_eq!(String::from_iter(batch.map(|entry| entry.task_id.value)), tasks);
+        }
+    }
+}
