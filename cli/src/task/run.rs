@@ -81,6 +81,7 @@ pub(crate) async fn run(global: &Global, mut arguments: RunArguments) -> Result<
     let name = arguments.name();
     let framework = Framework::new(format!("mezzo run {name}"), user)
         .roles([role])
+        .capability(Capability::CompactUpdates)
         .label(instances::COUNT_LABEL, arguments.instances.to_string())
         .hostname(platform::hostname().unwrap_or_else(|| "localhost".to_owned()));
     // The master offers agents that have GPUs only to frameworks with the GPU_RESOURCES capability.

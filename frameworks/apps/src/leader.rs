@@ -59,6 +59,7 @@ impl Framework for Apps {
         let framework = mezzo_sdk::Framework::new(&flags.framework_name, &flags.mesos_user)
             .roles([&flags.mesos_role])
             .capability(Capability::AgentConditions)
+            .capability(Capability::CompactUpdates)
             .capability(Capability::GpuResources)
             .capability(Capability::RegionAware);
         let id = state.core.framework_id().map(Into::into);

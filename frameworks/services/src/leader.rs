@@ -71,6 +71,7 @@ impl Framework for Services {
         // The core adds its roles afterwards, so that a denied role cannot prevent the
         // subscription.
         let framework = mezzo_sdk::Framework::new(&daemon.replica.name, &daemon.user)
+            .capability(v1::framework_info::capability::Type::CompactUpdates)
             .capability(v1::framework_info::capability::Type::AgentConditions);
         let info = v1::FrameworkInfo {
             id: core.framework_id().map(Into::into),

@@ -111,6 +111,23 @@ fn invalid_requests_change_nothing() {
 }
 
 #[test]
+fn events_report_task_starting_although_the_agent_omits_it() {
+    let fixture = Fixture::start();
+    let events = fixture
+        .marathon
+        .events("/v2/events?event_type=status_update_event")
+        .expect("the stream should open");
+
+    fixture.expect(201, "POST", "/v2/apps", &sleeper("/web", 1));
+    let states = events.map(|mut event| event["taskStatus"].take()).filter(Value::is_string);
+    assert_eq!(Vec::from_iter(states.take(2)), ["TASK_STARTING", "TASK_RUNNING"]);
+
+    fixture.wait_until_deployed();
+    let updates = fixture.cluster.master_metric("master/valid_status_updates");
+    assert_eq!(updates.ok(), Some(1.0));
+}
+
+#[test]
 fn group_starts_in_order_of_dependencies_and_rolls_back() {
     let fixture = Fixture::start();
     let events = fixture

@@ -133,7 +133,7 @@ fn new_leader_knows_running_and_ended_tasks() {
         assert_output_contains(cluster, &["logs", "crashed"], "last words");
         let leader = masters.leader().expect("a master should be leader");
         let state = cluster.get(masters.address(leader), "/state").expect("the state");
-        assert_eq!(state.matches(r#""ip_address":"#).count(), 5, "one for each status: {state}");
+        assert_eq!(state.matches(r#""ip_address":"#).count(), 3, "one for each status: {state}");
     };
 
     mezzo(&cluster, &["master", "hand-over"]);

@@ -7,6 +7,7 @@ mod task;
 use std::sync::Arc;
 
 use mezzo_apps_model::{App, PodResources, Timestamp, UnreachableStrategy, VolumeAccess};
+use mezzo_proto::v1::task_status::Source;
 use mezzo_proto::v1::{TaskState, TaskStatus};
 use mezzo_toolkit::{AgentProfile, OwnedVolume, Suspicion};
 use mezzo_types::TaskId;
@@ -155,11 +156,34 @@ impl Instance {
         if live.is_empty() { vec![self.task_id()] } else { live }
     }
 
+    /// Returns the position of the pod's container that `status` is about.
+    fn container_index(&self, status: &TaskStatus) -> Option<usize> {
+        let is_meant = |container| self.container_id(container) == *status.task_id.value;
+        self.task.containers.iter().position(is_meant)
+    }
+
+    /// Returns the TASK_STARTING that the agent has left out before `status`, because the scheduler
+    /// has the capability `COMPACT_UPDATES`.
+    pub(crate) fn omitted_starting(&self, status: &TaskStatus) -> Option<TaskStatus> {
+        let task = match self.container_index(status) {
+            Some(index) => &self.task.containers[index].task,
+            None => &self.task,
+        };
+        let is_start = status.state() == TaskState::TaskRunning
+            && status.source() == Source::Executor
+            && task.started_at.is_none();
+
+        // A custom executor decides by itself which updates it sends.
+        let is_omitted = is_start
+            && task.state != TaskState::TaskStarting
+            && self.app.custom_executor().is_none();
+        is_omitted.then(|| TaskStatus { state: TaskState::TaskStarting as i32, ..status.clone() })
+    }
+
     /// Applies a status of one of the [`task_ids`](Self::task_ids).
     pub(crate) fn apply(&mut self, status: &TaskStatus, time: Timestamp) {
         let was_routed = self.is_routed();
-        let is_meant = |container| self.container_id(container) == *status.task_id.value;
-        match self.task.containers.iter().position(is_meant) {
+        match self.container_index(status) {
             Some(index) => self.task.apply_to_container(index, status, time),
             None => self.task.apply(status, time),
         }

@@ -66,6 +66,7 @@ impl AppScheduler {
         let capabilities = [
             Capability::PartitionAware,
             Capability::MultiRole,
+            Capability::CompactUpdates,
             Capability::TaskKillingState,
             Capability::ReservationRefinement,
             Capability::RegionAware,

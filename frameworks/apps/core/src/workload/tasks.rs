@@ -35,6 +35,11 @@ impl Workload {
             return false;
         }
 
+        // Clients of `/v2/events` expect each state that Marathon reports.
+        if let Some(starting) = instance.omitted_starting(status) {
+            self.instances.update(id, &starting, cx);
+        }
+
         if let Some(size) = &status.size {
             resize::observe(&mut self.instances, id, size, cx);
         }
