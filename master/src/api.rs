@@ -43,7 +43,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use mezzo_access::CurrentAcls;
-use mezzo_http_server::{Budget, BudgetExhausted, BufferedBody, Charge, Limits};
+use mezzo_http_server::{Budget, BudgetExhausted, Charge, Limits, parse_body};
 use mezzo_master_authority::Authority;
 use mezzo_master_relay::Relay;
 use mezzo_master_secrets::Secrets;
@@ -139,6 +139,5 @@ async fn parse_message<T: Send + 'static>(
     charge: Charge,
     parse: impl FnOnce(Bytes) -> T + Send + 'static,
 ) -> T {
-    let received = BufferedBody { bytes, charge: Arc::new(charge) };
-    received.parse(parse).await
+    parse_body(bytes, charge, parse).await
 }

@@ -129,7 +129,7 @@ async fn acquire_permits() -> Option<WorkPermits> {
 /// Parses a request body. Large bodies are parsed on blocking threads, a few at a time.
 /// `memory_guard` reserves the body's memory. It is dropped only when parsing ends, even if the
 /// client disconnects earlier.
-pub(crate) async fn parse<B, T>(
+pub async fn parse<B, T>(
     body: B,
     memory_guard: impl Send + 'static,
     parse: impl FnOnce(B) -> T + Send + 'static,

@@ -46,7 +46,7 @@ pub use connections::open_files::{Share, connection_limit_for, raise_open_files}
 pub use connections::upgrades::{Upgraded, on_upgrade};
 pub use grpc::messages::{Messages, SMALL_MESSAGE_BYTES, detach_messages};
 pub use grpc::outgoing_messages::{attach_messages, send_messages};
-pub use heavy_work::{HeavyWork, for_same_connection};
+pub use heavy_work::{HeavyWork, for_same_connection, parse as parse_body};
 pub use limits::{FREE_BYTES, Limits, MEMORY_BYTES, PEER_TIMEOUT_MIN};
 pub use log_toggle::{LogToggleError, parse_log_toggle};
 pub use memory::budget::{Budget, BudgetExhausted, Charge};

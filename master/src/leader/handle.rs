@@ -42,6 +42,10 @@ pub(crate) const INPUT_QUEUE: usize = 4096;
 /// Maximum memory of the decoded agent messages that wait for the leader loop. At the limit, agents
 /// wait.
 const AGENT_INPUT_BYTES_MAX: u32 = 512 << 20;
+/// Decoded size up to which an agent's message, such as a heartbeat or a status update, needs no
+/// share of [`AGENT_INPUT_BYTES_MAX`]. The number of such messages limits their memory: at most
+/// [`INPUT_QUEUE`] are queued, and one more waits on each link.
+const UNCOUNTED_INPUT_BYTES: usize = 4096;
 
 /// A message to the leader loop: an input for the core, a reply channel, or both. Where a variant
 /// has a `charge` field, it keeps the input's memory reserved in the request budget while the
@@ -53,7 +57,7 @@ pub(crate) enum Message {
     /// is dropped.
     Agent {
         input: Input,
-        memory: OwnedSemaphorePermit,
+        memory: Option<OwnedSemaphorePermit>,
     },
     Stream {
         stream: StreamId,
@@ -450,20 +454,26 @@ pub(crate) struct LinkSender {
 }
 
 impl LinkSender {
-    /// Waits until a message that takes `bytes` of memory may be decoded and queued.
-    pub(crate) async fn reserve(&self, bytes: usize) -> Result<OwnedSemaphorePermit, LeaderGone> {
+    /// Waits until a message that takes `bytes` of memory may be decoded and queued. A small
+    /// message needs no permit, so it never waits behind large registrations.
+    pub(crate) async fn reserve(
+        &self,
+        bytes: usize,
+    ) -> Result<Option<OwnedSemaphorePermit>, LeaderGone> {
+        if bytes <= UNCOUNTED_INPUT_BYTES {
+            return Ok(None);
+        }
+
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).min(AGENT_INPUT_BYTES_MAX);
-        Arc::clone(&self.handle.agent_memory)
-            .acquire_many_owned(bytes)
-            .await
-            .map_err(|_| LeaderGone)
+        let permit = Arc::clone(&self.handle.agent_memory).acquire_many_owned(bytes).await;
+        permit.map(Some).map_err(|_| LeaderGone)
     }
 
     /// Queues a message. `memory` is the result of [`reserve`](Self::reserve).
     pub(crate) async fn send(
         &self,
         message: AgentToMaster,
-        memory: OwnedSemaphorePermit,
+        memory: Option<OwnedSemaphorePermit>,
     ) -> Result<(), LeaderGone> {
         let principal = self.principal.clone();
         let input = Input::AgentMessage {
@@ -517,14 +527,16 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn agent_waits_while_queued_messages_fill_memory() {
+    async fn only_large_message_waits_while_queued_messages_fill_memory() {
         let (handle, mut inbox) = Handle::new();
         let link = handle.link(None, None).await.expect("queued");
         let memory = link.sender.reserve(AGENT_INPUT_BYTES_MAX as usize).await.expect("room");
         link.sender.send(AgentToMaster::default(), memory).await.expect("queued");
-        let mut next = Box::pin(link.sender.reserve(1));
+        assert!(link.sender.reserve(UNCOUNTED_INPUT_BYTES).now_or_never().is_some());
+
+        let mut next = Box::pin(link.sender.reserve(UNCOUNTED_INPUT_BYTES + 1));
         assert!(futures::poll!(&mut next).is_pending());
         while inbox.try_recv().is_some() {}
-        assert_eq!(next.await.expect("room").num_permits(), 1);
+        assert!(next.await.expect("room").is_some());
     }
 }

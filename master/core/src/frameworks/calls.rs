@@ -18,28 +18,25 @@ use crate::size;
 use crate::validation;
 
 impl Master {
-    /// Verifies the caller, then processes the call and replies. Like Mesos, it first checks that
-    /// the framework is known, then that it is subscribed, and then that the call carries the id of
-    /// its current event stream.
+    /// Processes a call and replies. `caller` is the result of [`Self::verify_caller`].
     pub(crate) fn scheduler_call(
         &mut self,
         now: Now,
         request: RequestId,
-        stream: Option<StreamId>,
+        caller: Result<FrameworkId, Refusal>,
         call: Call,
         task_infos: Vec<Bytes>,
     ) {
-        let id = match self.verify_caller(stream, &call) {
-            Ok(id) => id,
-            Err(refusal) => return self.output.reply(request, Err(refusal)),
-        };
-        let result = self.dispatch(now, &id, call, &task_infos);
+        let result = caller.and_then(|id| self.dispatch(now, &id, call, &task_infos));
         match result {
             Ok((answer, after)) => self.output.reply_after(request, Ok(answer), after),
             Err(refusal) => self.output.reply(request, Err(refusal)),
         }
     }
 
+    /// Returns the framework that makes a call. Like Mesos, it first checks that the framework is
+    /// known, then that it is subscribed, and then that the call carries the id of its current
+    /// event stream.
     pub(crate) fn verify_caller(
         &self,
         stream: Option<StreamId>,

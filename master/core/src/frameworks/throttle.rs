@@ -148,13 +148,13 @@ impl Master {
 
         let mut throttled = ThrottledCall { request, stream, call, task_infos, bytes: 0 };
         let Some(index) = self.throttle.limit_index(principal.as_deref()) else {
-            self.process_call(now, throttled);
+            self.process_call(now, Ok(id), throttled);
             return;
         };
         let Some(limit) = self.throttle.limits.get_mut(index) else { return };
         if limit.waiting.is_empty() && limit.next_allowed_ns <= now.mono_ns {
             limit.next_allowed_ns = now.mono_ns.saturating_add(limit.interval_ns());
-            self.process_call(now, throttled);
+            self.process_call(now, Ok(id), throttled);
             return;
         }
 
@@ -204,12 +204,20 @@ impl Master {
             let Some(throttled) = limit.waiting.pop_front() else { return };
             limit.waiting_bytes -= throttled.bytes;
             limit.next_allowed_ns = limit.next_allowed_ns.saturating_add(limit.interval_ns());
-            self.process_call(now, throttled);
+
+            // The subscription may have ended while the call waited.
+            let caller = self.verify_caller(throttled.stream, &throttled.call);
+            self.process_call(now, caller, throttled);
         }
     }
 
-    fn process_call(&mut self, now: Now, throttled: ThrottledCall) {
-        let ThrottledCall { request, stream, call, task_infos, .. } = throttled;
+    fn process_call(
+        &mut self,
+        now: Now,
+        caller: Result<FrameworkId, Refusal>,
+        throttled: ThrottledCall,
+    ) {
+        let ThrottledCall { request, call, task_infos, .. } = throttled;
         let id = call.framework_id.as_ref().map(FrameworkId::from);
         // Update the principal's statistics before processing the call. A call such as TEARDOWN
         // removes the framework, which can also remove these statistics.
@@ -218,7 +226,7 @@ impl Master {
         if let Some(counts) = counts {
             counts.count_processed();
         }
-        self.scheduler_call(now, request, stream, *call, task_infos);
+        self.scheduler_call(now, request, caller, *call, task_infos);
     }
 
     /// Rejects a call and sends an ERROR event. As in Mesos, the stream stays open and queued calls
