@@ -6,6 +6,7 @@
 //! [`Outbox`] until the entry is committed. The loop itself never waits for the disk or for a peer.
 
 pub(crate) mod audit;
+pub(crate) mod call_queue;
 pub(crate) mod confirmations;
 pub(crate) mod detection;
 pub(crate) mod fair_queue;

@@ -2,7 +2,7 @@
 //!
 //! Agents have a separate channel. Otherwise ten thousand agents that register at once would delay
 //! the calls of frameworks, including the acknowledgements that these agents wait for. Frameworks
-//! and operators take turns, see [`FairQueue`].
+//! and operators take turns, see [`CallQueue`].
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,7 +14,8 @@ use mezzo_master_core::{Input, LinkId, Refusal, StreamId};
 use mezzo_types::Principal;
 use tokio::sync::mpsc;
 
-use crate::leader::fair_queue::FairQueue;
+use crate::leader::ROUND_TIME;
+use crate::leader::call_queue::{CallQueue, Kind, LAUNCH_WEIGHT, Turn};
 use crate::leader::framework_state::StateCall;
 use crate::leader::handle::Message;
 use crate::leader::link_backlog::{LinkBacklog, Unsent};
@@ -27,7 +28,7 @@ const CALLER_BYTES_MAX: usize = 256 << 20;
 /// Estimated memory of a waiting call without its content.
 const CALL_BYTES: usize = 1024;
 
-/// The identity under which messages are queued in the [`FairQueue`]. Each caller has its own
+/// The identity under which messages are queued in the [`CallQueue`]. Each caller has its own
 /// queue.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 enum Caller {
@@ -56,16 +57,19 @@ pub(crate) struct Inbox {
     /// The other end of `agents`. It is weak, so that the channel closes with the last handle.
     agents_sender: mpsc::WeakSender<Message>,
     agents_next: bool,
+    /// Remaining time for which the messages of agents go first after a launch. One ACCEPT can
+    /// cause many updates, which would pile up if agents and callers only alternated.
+    agents_credit: Duration,
     /// Waiting messages of frameworks and operators.
-    fair_queue: FairQueue<Caller, Message>,
+    fair_queue: CallQueue<Caller, Message>,
     /// Memory of each caller's calls in `fair_queue`; see [`CALLER_BYTES_MAX`].
     waiting_bytes: Budget<Caller>,
     /// Number of messages in `fair_queue`, for the metrics.
     fair_queue_len: Arc<AtomicUsize>,
     /// The caller that opened each framework stream.
     streams: HashMap<StreamId, Caller>,
-    /// Sender of the message that was taken last; `None` if that was an agent.
-    last_caller: Option<Caller>,
+    /// Origin of the message that was taken last; `None` if that was an agent.
+    last_turn: Option<Turn<Caller>>,
     backlog: LinkBacklog<Caller>,
 }
 
@@ -81,11 +85,12 @@ impl Inbox {
             agents,
             agents_sender,
             agents_next: false,
-            fair_queue: FairQueue::default(),
+            agents_credit: Duration::ZERO,
+            fair_queue: CallQueue::default(),
             waiting_bytes: Budget::default(),
             fair_queue_len,
             streams: HashMap::new(),
-            last_caller: None,
+            last_turn: None,
             backlog: LinkBacklog::default(),
         }
     }
@@ -103,7 +108,7 @@ impl Inbox {
             tokio::select! {
                 message = self.calls.recv() => self.enqueue(message?),
                 message = self.agents.recv() => {
-                    self.last_caller = None;
+                    self.last_turn = None;
                     return message;
                 }
                 () = self.backlog.relieved() => {}
@@ -116,7 +121,8 @@ impl Inbox {
         while let Ok(message) = self.calls.try_recv() {
             self.enqueue(message);
         }
-        self.agents_next = !self.agents_next;
+
+        self.agents_next = !self.agents_next || !self.agents_credit.is_zero();
         if self.agents_next {
             self.next_agent_message().or_else(|| self.next_call())
         } else {
@@ -137,19 +143,26 @@ impl Inbox {
         });
     }
 
-    /// Adds the processing time of the last message to its sender's total in the fair queue.
+    /// Records the processing time of the last message, which decides whose turn is next.
     pub(crate) fn charge(&mut self, elapsed: Duration) {
-        if let Some(caller) = self.last_caller.take() {
-            self.fair_queue.charge(caller, elapsed);
+        let Some(turn) = self.last_turn.take() else {
+            self.agents_credit = self.agents_credit.saturating_sub(elapsed);
+            return;
+        };
+
+        if turn.kind == Kind::Launch {
+            // All calls wait meanwhile, including the renewals of leases.
+            self.agents_credit = (elapsed * LAUNCH_WEIGHT).min(ROUND_TIME);
         }
+        self.fair_queue.charge(turn, elapsed);
     }
 
     /// Charges an outgoing message for an agent to the caller whose call was last taken from the
     /// inbox; see [`LinkBacklog`].
     pub(crate) fn count_unsent(&mut self, link: LinkId, bytes: usize) -> Option<Unsent> {
         // Never pause `Unattributed`: unrelated clients share that queue.
-        let caller = self.last_caller.as_ref().filter(|caller| **caller != Caller::Unattributed)?;
-        Some(self.backlog.add(caller, link, bytes))
+        let turn = self.last_turn.as_ref().filter(|turn| turn.caller != Caller::Unattributed)?;
+        Some(self.backlog.add(&turn.caller, link, bytes))
     }
 
     /// Returns the principal that opened a framework stream, or `None` if the framework did not
@@ -163,16 +176,16 @@ impl Inbox {
 
     fn next_agent_message(&mut self) -> Option<Message> {
         let message = self.agents.try_recv().ok()?;
-        self.last_caller = None;
+        self.last_turn = None;
         Some(message)
     }
 
     fn next_call(&mut self) -> Option<Message> {
         self.backlog.resume_callers();
-        let (caller, message) = self.fair_queue.pop(|caller| self.backlog.is_paused(caller))?;
+        let (turn, message) = self.fair_queue.pop(|caller| self.backlog.is_paused(caller))?;
         self.fair_queue_len.fetch_sub(1, Ordering::Relaxed);
-        self.waiting_bytes.release(&caller, bytes_of(&message));
-        self.last_caller = Some(caller);
+        self.waiting_bytes.release(&turn.caller, bytes_of(&message));
+        self.last_turn = Some(turn);
         Some(message)
     }
 
@@ -197,7 +210,7 @@ impl Inbox {
         }
 
         self.fair_queue_len.fetch_add(1, Ordering::Relaxed);
-        self.fair_queue.push(caller, message);
+        self.fair_queue.push(caller, Kind::of(&message), message);
     }
 
     fn caller_of(&self, message: &Message) -> Caller {
@@ -316,6 +329,29 @@ mod tests {
 
         while inbox.try_recv().is_some() {}
         assert_eq!(inbox.waiting_bytes.holders(), 0);
+    }
+
+    #[test]
+    fn launch_yields_to_agents_for_a_limited_time() {
+        let (_handle, mut inbox) = Handle::new();
+        let agents = inbox.agents_sender.upgrade().expect("the handle exists");
+        for number in 0..12 {
+            agents.try_send(Message::Input(Input::LinkClosed { link: LinkId(number) })).unwrap();
+
+            let request = RequestId(number);
+            let mut call = Box::<v1::scheduler::Call>::default();
+            call.set_type(v1::scheduler::call::Type::Accept);
+            let input = Input::Call { request, stream: None, call, task_infos: Vec::new() };
+            let answer = Box::new(oneshot::channel::<Result<Answer, Refusal>>().0);
+            inbox.enqueue(Message::Request { request, answer, input, charge: None });
+        }
+
+        let mut order = String::new();
+        while let Some(message) = inbox.try_recv() {
+            order.push(if Kind::of(&message) == Kind::Launch { 'L' } else { 'a' });
+            inbox.charge(Duration::from_micros(100));
+        }
+        assert_eq!(order, "aLaaaaLaaaaLaaaLLLLLLLLL");
     }
 
     /// Simulates an attack: a principal causes messages to an agent faster than the agent reads
