@@ -14,6 +14,9 @@ use mezzo_tests_harness::binary;
 /// clusters.
 pub const LARGE_PAGES: (&str, &str) = ("MALLOC_CONF", "thp:always");
 
+/// File name of the simulator.
+pub const PROGRAM: &str = "mezzo-agent-simulated";
+
 /// Timeout for all agents to register.
 const TIMEOUT: Duration = Duration::from_secs(600);
 
@@ -42,11 +45,21 @@ impl Simulators {
     /// # Errors
     /// The agents cannot be started, or do not register in time.
     pub fn start(master: &str, options: &SimulatorOptions<'_>, directory: &Path) -> Result<Self> {
+        Self::start_program(&binary(PROGRAM)?, master, options, directory)
+    }
+
+    /// Like [`Self::start`], but `program` is the build of the simulator.
+    pub fn start_program(
+        program: &Path,
+        master: &str,
+        options: &SimulatorOptions<'_>,
+        directory: &Path,
+    ) -> Result<Self> {
         let SimulatorOptions { agents, resources, niceness, flags } = options;
         let begin = Instant::now();
         let mut process = Command::new("nice")
             .args(["-n", &niceness.to_string()])
-            .arg(binary("mezzo-agent-simulated")?)
+            .arg(program)
             .args(["--master", master, "--agents", &agents.to_string()])
             .args(["--resources", resources, "--log-level", "warn"])
             .args(*flags)

@@ -1,6 +1,6 @@
 //! Runs a master process and a process with simulated agents.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -12,6 +12,8 @@ use crate::simulators::{self, LARGE_PAGES, SimulatorOptions, Simulators};
 pub struct Fixture {
     cluster: Cluster,
     simulators: Option<Simulators>,
+    /// The build of the simulator that `start_agents` runs; `None` for the current build.
+    pub simulator: Option<PathBuf>,
     /// Resident memory of the master right after its start, before any agent or framework has
     /// connected.
     pub empty_kib: f64,
@@ -45,7 +47,7 @@ impl Fixture {
         cluster.start_master()?;
         let master = cluster.master_pid().context("the master is not running")?;
         let empty_kib = counters::resident_kib(master)?;
-        Ok(Fixture { cluster, simulators: None, empty_kib, agent_flags })
+        Ok(Fixture { cluster, simulators: None, simulator: None, empty_kib, agent_flags })
     }
 
     /// Starts the simulated agents and waits until all are registered.
@@ -53,7 +55,10 @@ impl Fixture {
         let master = self.cluster.address();
         let directory = self.cluster.directory();
         let options = SimulatorOptions { agents, resources, niceness: 0, flags: &self.agent_flags };
-        self.simulators = Some(Simulators::start(master, &options, directory)?);
+        self.simulators = Some(match &self.simulator {
+            Some(program) => Simulators::start_program(program, master, &options, directory)?,
+            None => Simulators::start(master, &options, directory)?,
+        });
         Ok(())
     }
 

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use mezzo_sdk::v1::framework_info::capability::Type::CompactUpdates;
 use mezzo_sdk::v1::{Offer, TaskState};
 use mezzo_sdk::{
     CallError, Calls, Event, Events, Framework, Identity, OfferCapacity, Scheduler, Task,
@@ -117,7 +118,8 @@ impl Load {
 
         let mut workers = JoinSet::new();
         for number in 0..frameworks {
-            let framework = Framework::new(format!("load-{number}"), "nobody");
+            let framework =
+                Framework::new(format!("load-{number}"), "nobody").capability(CompactUpdates);
             let scheduler = Scheduler::new(master, framework).identity(identity.clone());
             let connected = scheduler.event_queue(65_536).start().await;
             let (calls, events) = connected.context("cannot subscribe the framework")?;

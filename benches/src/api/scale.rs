@@ -23,6 +23,8 @@ pub struct Size {
     /// A lower launch rate that does not saturate the machine. The benchmark measures this rate
     /// first.
     pub light_load_per_second: u32,
+    /// Distance between the rates that the benchmark tries between the light and the full load.
+    pub step_per_second: usize,
     /// Mean run time of a task. The standard deviation is a third of the mean.
     pub mean_s: f64,
     pub warm_up_s: u32,
@@ -35,6 +37,8 @@ const NEW_FRAMEWORKS: u32 = 5;
 /// from the Mesos paper. The benchmark caps it at a quarter of the measurement's duration.
 const NEW_FRAMEWORK_RUN_TIME: Duration = Duration::from_secs(10);
 const TIMEOUT: Duration = Duration::from_secs(120);
+/// The 99th percentile of the time from ACCEPT to TASK_RUNNING that a sustained rate stays below.
+const DELAY_GOAL_MS: f64 = 50.0;
 const MIB: f64 = 1024.0;
 const LIGHT_LOAD_CPU_ROW: &str = "api/scale-cpu-calm";
 
@@ -49,11 +53,13 @@ async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measuremen
     let pids = PerProcess { master: fixture.master_pid()?, simulators: fixture.simulators_pid()? };
     let idle_kib = pids.read(counters::resident_kib)?;
 
-    let light_load = measure_light_load(&mut load, pids.master, size).await?;
+    let light_load = measure_rate(&mut load, pids.master, size.light_load_per_second, size).await?;
+    let steps = measure_steps(&mut load, pids.master, size).await?;
     let full_load = measure_full_load(&mut load, fixture.address(), pids, size).await?;
 
-    let report = Report { size, idle_kib, light_load, full_load };
+    let report = Report { size, idle_kib, light_load, steps, full_load };
     let mut rows = report.throughput_rows();
+    rows.push(report.sustained_row());
     rows.extend(report.latency_rows());
     rows.extend(report.memory_rows(fixture.empty_kib));
     rows.push(report.registration_row(fixture.registration_time()));
@@ -79,7 +85,8 @@ struct Report<'a> {
     size: &'a Size,
     /// Resident memory before the first launch.
     idle_kib: PerProcess<f64>,
-    light_load: LightLoad,
+    light_load: PartialLoad,
+    steps: Vec<PartialLoad>,
     full_load: FullLoad,
 }
 
@@ -126,6 +133,26 @@ impl Report<'_> {
         ]
     }
 
+    /// Reports the highest rate up to which all measured rates met [`DELAY_GOAL_MS`], or 0.
+    fn sustained_row(&self) -> Measurement {
+        let Self { light_load, steps, full_load, .. } = self;
+        let mut results = Vec::new();
+        for step in std::iter::once(light_load).chain(steps) {
+            results.push((step.started_per_second, step.to_running.quantile_ms(0.99)));
+        }
+        results.push((full_load.started_per_second, full_load.to_running.quantile_ms(0.99)));
+
+        let sustained = results.iter().take_while(|(_, delay_ms)| *delay_ms < DELAY_GOAL_MS);
+        let highest = sustained.map(|(rate, _)| *rate).fold(0.0, f64::max);
+        let delays = results.iter().map(|(rate, ms)| format!("{ms:.1} ms at {rate:.0}/s"));
+        let note = format!(
+            "highest launch rate at which 99 % of the tasks run within {DELAY_GOAL_MS} ms of their \
+             ACCEPT; 99th percentiles: {}",
+            Vec::from_iter(delays).join(", "),
+        );
+        self.row("api/scale-sustained", highest, "tasks/s", None, note)
+    }
+
     fn latency_rows(&self) -> Vec<Measurement> {
         let Self { size, light_load, .. } = self;
         let FullLoad { to_running, overhead, new_framework_times, .. } = &self.full_load;
@@ -135,7 +162,7 @@ impl Report<'_> {
                 "api/scale-delay",
                 to_running.quantile_ms(0.99),
                 "ms",
-                Some(Goal::AtMost(50.0)),
+                Some(Goal::AtMost(DELAY_GOAL_MS)),
                 format!(
                     "time from ACCEPT until the framework receives TASK_RUNNING, 99th percentile \
                      of {} tasks; median {:.3} ms, longest {:.3} ms; simulated tasks start \
@@ -149,7 +176,7 @@ impl Report<'_> {
                 "api/scale-delay-calm",
                 light_load.to_running.quantile_ms(0.99),
                 "ms",
-                Some(Goal::AtMost(50.0)),
+                Some(Goal::AtMost(DELAY_GOAL_MS)),
                 format!(
                     "as api/scale-delay, with {} launches/s requested and {:.0} achieved; median \
                      {:.3} ms, longest {:.3} ms",
@@ -262,8 +289,8 @@ async fn populate(fixture: &mut Fixture, size: &Size) -> Result<Load> {
     Ok(load)
 }
 
-/// The results at a launch rate that does not saturate the machine.
-struct LightLoad {
+/// The results at a launch rate below the full rate.
+struct PartialLoad {
     started_per_second: f64,
     /// CPU time of the master for each started task.
     cpu_us_per_task: f64,
@@ -271,9 +298,28 @@ struct LightLoad {
     to_running: Times,
 }
 
-/// Launches tasks at `size.light_load_per_second`.
-async fn measure_light_load(load: &mut Load, master_pid: i32, size: &Size) -> Result<LightLoad> {
-    let rate = size.light_load_per_second;
+/// Raises the launch rate step by step from the light load, until a rate misses [`DELAY_GOAL_MS`].
+async fn measure_steps(load: &mut Load, master_pid: i32, size: &Size) -> Result<Vec<PartialLoad>> {
+    let rates = size.light_load_per_second..size.launches_per_second;
+    let mut steps = Vec::new();
+    for rate in rates.step_by(size.step_per_second).skip(1) {
+        let step = measure_rate(load, master_pid, rate, size).await?;
+        let delay_ms = step.to_running.quantile_ms(0.99);
+        steps.push(step);
+        if delay_ms >= DELAY_GOAL_MS {
+            break;
+        }
+    }
+    Ok(steps)
+}
+
+/// Launches `rate` tasks per second.
+async fn measure_rate(
+    load: &mut Load,
+    master_pid: i32,
+    rate: u32,
+    size: &Size,
+) -> Result<PartialLoad> {
     eprintln!("  {rate} launches/s");
     load.request_at_rate(rate, Duration::from_secs(size.warm_up_s.into())).await?;
 
@@ -291,7 +337,7 @@ async fn measure_light_load(load: &mut Load, master_pid: i32, size: &Size) -> Re
     if to_running.len() == 0 {
         bail!("no task started at {rate} launches/s: {:?}", load.counts());
     }
-    Ok(LightLoad { started_per_second, cpu_us_per_task: cpu_used * 1e6 / started, to_running })
+    Ok(PartialLoad { started_per_second, cpu_us_per_task: cpu_used * 1e6 / started, to_running })
 }
 
 /// The results at the full launch rate.

@@ -30,8 +30,8 @@ pub struct Size {
 }
 
 const CALL: &str = r#"{"type":"SUBSCRIBE"}"#;
-/// Number of updates per task: TASK_STARTING, TASK_RUNNING and TASK_FINISHED.
-const UPDATES_PER_TASK: u32 = 3;
+/// Number of updates per task: TASK_RUNNING and TASK_FINISHED.
+const UPDATES_PER_TASK: u32 = 2;
 /// Only one in this many watchers (event subscribers) decodes the events. The other watchers only
 /// count bytes, so that the benchmark process is not the bottleneck.
 const DECODER_RATIO: usize = 50;
@@ -198,7 +198,7 @@ fn record_lag(statistics: &WatcherStatistics, event: &Event, now: Duration) {
     let Some(updated) = &event.task_updated else { return };
     statistics.updates.fetch_add(1, Ordering::Relaxed);
     let state = updated.status.state();
-    if !matches!(state, TaskState::TaskStarting | TaskState::TaskFinished) {
+    if !matches!(state, TaskState::TaskRunning | TaskState::TaskFinished) {
         return;
     }
     let Some(created_at) = updated.status.timestamp else { return };
