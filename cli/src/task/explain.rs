@@ -246,6 +246,7 @@ fn reason(verdict: &AgentsVerdict) -> String {
         Obstacle::Constraints => "excluded by the framework's offer constraints",
         Obstacle::Kept => "held back for another framework that waits for a large offer",
         Obstacle::Condition => "does not answer, or is shutting down",
+        Obstacle::Demands => "fits none of the framework's waiting tasks",
         Obstacle::Policy => "excluded by the allocation policy",
     };
     text.to_owned()

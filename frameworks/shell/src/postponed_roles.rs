@@ -65,7 +65,8 @@ mod tests {
         let demand = |count| {
             let role = "bank".to_owned();
             let demands = vec![Default::default(); count];
-            Call { demand: Some(Box::new(call::Demands { role, demands })), ..Call::default() }
+            let list = call::Demands { role, demands, limit_offers: None };
+            Call { demand: Some(Box::new(list)), ..Call::default() }
         };
         let suppress = Some(call::Suppress { roles: names(&["shop"]) });
 

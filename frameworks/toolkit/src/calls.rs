@@ -46,7 +46,10 @@ pub fn suppress(roles: Vec<String>) -> Call {
 
 /// Returns DEMAND, which replaces the demands of `role`.
 pub fn demand(role: String, demands: Vec<v1::scheduler::Demand>) -> Call {
-    Call { demand: Some(Box::new(call::Demands { role, demands })), ..of_type(Type::Demand) }
+    Call {
+        demand: Some(Box::new(call::Demands { role, demands, limit_offers: None })),
+        ..of_type(Type::Demand)
+    }
 }
 
 pub fn kill(task: &TaskId) -> Call {

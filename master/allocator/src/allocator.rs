@@ -58,6 +58,10 @@ pub trait Allocator: Send {
     /// framework is deactivated or leaves the role.
     fn set_demands(&mut self, now: Now, framework: &FrameworkId, role: &str, demands: Vec<Demand>);
 
+    /// Sets whether the framework's demands in `role` describe all its waiting tasks. If so, free
+    /// agents that fit no demand need not be offered. The limit ends together with the demands.
+    fn limit_offers(&mut self, now: Now, framework: &FrameworkId, role: &str, is_limited: bool);
+
     /// Adds an agent that registered. It starts active.
     ///
     /// `used` lists the resources already in use, by framework and role; the frameworks need not be
@@ -381,6 +385,9 @@ pub struct AllocatorConfig {
     /// Age from which an unanswered offer is rescinded for another framework's demand. `None`
     /// disables that.
     pub rescind_after: Option<Duration>,
+    /// Number of agents up to which [`Allocator::limit_offers`] has no effect. So few offers are
+    /// cheap, and let a framework compare all agents.
+    pub small_cluster_agents: usize,
     /// Offer agents with GPUs only to frameworks with the `GPU_RESOURCES` capability.
     pub filter_gpu_resources: bool,
     /// Scalar resources that do not count towards a share.
@@ -401,6 +408,7 @@ impl Default for AllocatorConfig {
             hold_back_after: Some(Duration::from_secs(30)),
             preempt_after: None,
             rescind_after: Some(Duration::from_secs(5)),
+            small_cluster_agents: 32,
             filter_gpu_resources: true,
             excluded_from_shares: BTreeSet::new(),
         }

@@ -40,6 +40,9 @@ pub struct Demand {
     pub revocable: bool,
     /// True if the allocator may evict tasks, and hold back an agent, for this task.
     pub preempt: bool,
+    /// Number of unanswered offers at which the scan for this demand pauses, if the framework
+    /// limits its offers. `None` asks for all agents that fit.
+    pub max_offers: Option<u32>,
 }
 
 impl Demand {
@@ -102,8 +105,8 @@ impl Demand {
         ports.count() >= self.port_count && ports.contains(&self.ports)
     }
 
-    /// Returns whether the demands differ at most in the constraints and excluded agents, which
-    /// change as instances are placed.
+    /// Returns whether the demands differ at most in the constraints, the excluded agents and the
+    /// number of offers, which change as instances are placed.
     pub(crate) fn is_same_task(&self, other: &Demand) -> bool {
         let Demand {
             quantities,
@@ -118,6 +121,7 @@ impl Demand {
             local_region_only,
             revocable,
             preempt,
+            max_offers: _,
         } = other;
         self.quantities == *quantities
             && self.port_count == *port_count

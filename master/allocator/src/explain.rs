@@ -133,6 +133,8 @@ pub enum Obstacle {
     Policy,
     /// The agent is held back for another framework that waits for a large offer.
     HeldBack,
+    /// The framework limits its offers to its demands, and the agent fits none of these demands.
+    Demands,
 }
 
 impl Obstacle {
@@ -157,6 +159,7 @@ impl fmt::Display for Obstacle {
             }
             Obstacle::Refused { .. } => "the framework declined these resources",
             Obstacle::Constraints => "the offer constraints exclude the agent",
+            Obstacle::Demands => "the agent fits none of the framework's demands",
             Obstacle::Policy => "the allocation policy excludes the agent",
             Obstacle::HeldBack => "the agent is held back for another framework",
         })

@@ -33,8 +33,10 @@ mod preemption;
 mod preferences;
 mod quotas;
 mod requests;
+mod reserved_agents;
 mod roles;
 mod scan_cache;
+mod scans;
 mod searches;
 mod stale_offers;
 #[cfg(test)]
@@ -44,6 +46,7 @@ mod victims;
 mod work_queue;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use mezzo_types::{AgentId, FrameworkId, IdMap, Now, Resources};
@@ -57,7 +60,9 @@ use self::offer_cache::OfferCache;
 use self::offer_filters::OfferFilters;
 use self::preferences::{Preferences, meets_minimum};
 use self::quotas::{QuotaPriority, Quotas, open_amounts};
+use self::reserved_agents::ReservedAgents;
 use self::roles::{NodeId, RoleTree};
+use self::scans::Scans;
 use self::work_queue::WorkQueue;
 use crate::{AllocatorConfig, FrameworkOptions, PolicyPeriod, Violation};
 
@@ -85,8 +90,11 @@ pub struct HierarchicalAllocator {
     /// Set while a plugin's policy applies. The tree holds the policy itself.
     policy_period: Option<PolicyPeriod>,
     demands: Demands,
-    /// Monotonic time of the next allocation pass; `Some` if and only if the work queue is not
-    /// empty.
+    /// The clients that have asked to limit their offers to their demands.
+    limited_clients: BTreeSet<NodeId>,
+    scans: Scans,
+    reserved_agents: ReservedAgents,
+    /// Monotonic time of the next allocation pass; `Some` if and only if that pass has work.
     due: Option<u64>,
     /// Monotonic time of the last allocation pass during which a framework wanted offers.
     last_pass: Option<u64>,
@@ -137,6 +145,9 @@ impl HierarchicalAllocator {
             work_queue: WorkQueue::default(),
             changed_agents: None,
             offer_cache: OfferCache::default(),
+            limited_clients: BTreeSet::new(),
+            scans: Scans::default(),
+            reserved_agents: ReservedAgents::default(),
             policy_period: None,
             due: None,
             last_pass: None,
@@ -166,11 +177,44 @@ impl HierarchicalAllocator {
     fn schedule_clients(&mut self, now: Now, clients: Vec<NodeId>) {
         for client in clients {
             if self.tree.is_live(client) {
-                self.work_queue.start_round(client);
                 self.start_demands(now, client);
+                self.reconsider_agents(client);
             }
         }
         self.schedule(now);
+    }
+
+    /// Returns whether scans replace the rounds of a client (a framework in a role).
+    fn is_limited(&self, client: NodeId) -> bool {
+        self.limited_clients.contains(&client)
+            && self.agent_numbers.len() > self.config.small_cluster_agents
+    }
+
+    /// Considers the free agents again for the clients (frameworks in roles) below `node`.
+    fn reconsider_agents(&mut self, node: NodeId) {
+        let mut clients = Vec::new();
+        let search = self.tree.visit(node, |client, _| {
+            if !self.is_limited(client) {
+                return ControlFlow::Break(());
+            }
+            clients.push(client);
+            ControlFlow::Continue(())
+        });
+        if search.is_break() {
+            self.work_queue.start_round(node);
+            return;
+        }
+
+        for client in clients {
+            for (id, _) in self.demands.of(client) {
+                self.scans.invalidate(id);
+            }
+            self.renew_limited_offers(client);
+        }
+    }
+
+    fn has_work(&self) -> bool {
+        !self.work_queue.is_empty() || !self.scans.is_idle()
     }
 
     /// Updates the work queue and the allocation order after quota consumption changed. Roles that
@@ -181,7 +225,7 @@ impl HierarchicalAllocator {
             let is_full = self.quotas.quota_priority(role) == QuotaPriority::Full
                 && self.custom_minimum_count == 0;
             if !is_full && self.tree.is_live(role) {
-                self.work_queue.start_round(role);
+                self.reconsider_agents(role);
             }
         }
 
@@ -192,7 +236,7 @@ impl HierarchicalAllocator {
                 && !self.tree.policy.role_constraints.is_empty()
                 && self.tree.is_live(role)
             {
-                self.work_queue.start_round(role);
+                self.reconsider_agents(role);
             }
             if quota_priority == QuotaPriority::Full && self.custom_minimum_count == 0 {
                 self.work_queue.end_round(role);
@@ -213,7 +257,7 @@ impl HierarchicalAllocator {
     /// Schedules the next allocation pass: immediately after an idle period, otherwise the
     /// `coalesce` interval after the previous pass.
     fn schedule(&mut self, now: Now) {
-        if self.work_queue.is_empty() {
+        if !self.has_work() {
             self.due = None;
             return;
         }
@@ -248,10 +292,11 @@ impl HierarchicalAllocator {
                 _ => !remaining.resources.is_empty(),
             };
         self.work_queue.set_candidate(number, is_candidate);
+        self.reserved_agents.update(number, is_candidate.then_some(remaining));
         if !is_candidate {
             self.quotas.forget_agent(number);
         }
-        if self.work_queue.is_empty() {
+        if !self.has_work() {
             self.due = None;
         }
     }
@@ -282,6 +327,9 @@ impl HierarchicalAllocator {
 
         if !subscribed || !is_active && self.demands.is_stated(client) {
             self.replace_demands(client, Vec::new(), false);
+        }
+        if !subscribed || !is_active {
+            self.limited_clients.remove(&client);
         }
         if preferences.is_none() {
             self.stop_demands(client);

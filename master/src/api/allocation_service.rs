@@ -157,6 +157,7 @@ fn agent_group_to_wire(now: Now, group: AgentGroup) -> wire::AgentsVerdict {
         Some(Obstacle::Headroom) => WireObstacle::Headroom,
         Some(Obstacle::Refused { .. }) => WireObstacle::Refused,
         Some(Obstacle::Constraints) => WireObstacle::Constraints,
+        Some(Obstacle::Demands) => WireObstacle::Demands,
         Some(Obstacle::Policy) => WireObstacle::Policy,
         Some(Obstacle::HeldBack) => WireObstacle::Kept,
     };

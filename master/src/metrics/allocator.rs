@@ -94,6 +94,10 @@ impl Allocator for TimedAllocator {
         self.inner.set_revocable(now, agent, pool);
     }
 
+    fn limit_offers(&mut self, now: Now, framework: &FrameworkId, role: &str, is_limited: bool) {
+        self.inner.limit_offers(now, framework, role, is_limited);
+    }
+
     fn set_demands(&mut self, now: Now, framework: &FrameworkId, role: &str, demands: Vec<Demand>) {
         self.inner.set_demands(now, framework, role, demands);
     }

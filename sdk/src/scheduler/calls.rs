@@ -139,7 +139,11 @@ impl Calls {
     ) -> Result<(), CallError> {
         self.call(Call {
             r#type: Some(call::Type::Demand as i32),
-            demand: Some(Box::new(call::Demands { role: role.into(), demands })),
+            demand: Some(Box::new(call::Demands {
+                role: role.into(),
+                demands,
+                limit_offers: None,
+            })),
             ..Default::default()
         })
         .await

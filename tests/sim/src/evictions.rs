@@ -93,7 +93,7 @@ impl World {
         let quantities = [("cpus".to_owned(), v1::value::Scalar { value: cpus.to_f64() })].into();
         let demand = Demand { quantities, preempt: Some(true), ..Demand::default() };
         let demands = if self.settling { Vec::new() } else { vec![demand] };
-        let body = call::Demands { role: role.to_owned(), demands };
+        let body = call::Demands { role: role.to_owned(), demands, limit_offers: None };
         self.call(number, call::Type::Demand, |call| call.demand = Some(Box::new(body)));
     }
 

@@ -54,6 +54,7 @@ export type Obstacle =
   | "REFUSED"
   | "CONSTRAINTS"
   | "KEPT"
+  | "DEMANDS"
   | "POLICY";
 
 export type FeatureOff = { name: string; reason: string; instead: string };

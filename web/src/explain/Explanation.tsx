@@ -11,6 +11,7 @@ const OBSTACLES: Record<Obstacle, [cause: string, remedy: string]> = {
   TOO_LITTLE: ["Almost full, or reserved for other roles", "Stop other tasks, or add an agent."],
   LIMIT: ["The role has reached its quota limit", "Raise the limit, or stop tasks of the role."],
   HEADROOM: ["Kept free for other roles", "Lower their quota guarantees, or add an agent."],
+  DEMANDS: ["Fits no waiting task", "Check the resources and constraints of the tasks."],
   REFUSED: ["Declined by the framework", "The framework can call REVIVE to clear its filters."],
   CONSTRAINTS: ["Excluded by offer constraints", "Relax the framework's offer constraints."],
   CONDITION: ["Not answering, or shutting down", "Check the machine and its agent."],

@@ -76,6 +76,7 @@ fn describe(obstacle: Obstacle) -> &'static str {
         Obstacle::Headroom => "kept free for the quota guarantees of other roles",
         Obstacle::Kept => "held back for another framework",
         Obstacle::Condition => "not answering or shutting down",
+        Obstacle::Demands => "too full or excluded by constraints",
         Obstacle::Policy => "excluded by the allocation policy",
         Obstacle::Gpus | Obstacle::Region | Obstacle::Constraints => {
             "not available to the scheduler"

@@ -11,7 +11,9 @@ use slab::Slab;
 
 use super::amounts::Amounts;
 use super::offer_cache::has_uncompared_fields;
+use super::pass::RESOURCES_PER_CHECK;
 use super::roles::NodeId;
+use super::scan_cache::scan_length;
 use crate::{AgentOptions, Demand};
 
 /// Index of an agent. Indexes are reused.
@@ -201,10 +203,25 @@ impl Agent {
         {
             return false;
         }
+        self.is_allowed_by(demand)
+    }
+
+    /// Like [`suits`](Self::suits), but ignores maintenance, so that time cannot change the result.
+    pub(super) fn is_allowed_by(&self, demand: &Demand) -> bool {
         demand.agent.as_ref().is_none_or(|only| *only == self.id)
             && !demand.excluded_agents.contains(&self.id)
             && !(demand.local_region_only && self.options.remote_region)
             && demand.constraints.as_ref().is_none_or(|rules| rules.allows(&self.options))
+    }
+
+    /// Returns whether the demand allows this agent and fits its free resources.
+    pub(super) fn has_room_for(&self, demand: &Demand) -> bool {
+        self.is_allowed_by(demand) && demand.fits(&self.free.resources)
+    }
+
+    /// Returns the cost of [`has_room_for`](Self::has_room_for) in an allocation pass.
+    pub(super) fn checks_for(&self, demand: &Demand) -> usize {
+        demand.work() * (1 + scan_length(&self.free.resources) / RESOURCES_PER_CHECK)
     }
 
     /// Returns whether more than the total is allocated of a resource that the demand needs.

@@ -52,6 +52,8 @@ pub(super) struct Demands {
 /// A demand and its history.
 pub(super) struct Wait {
     pub(super) demand: Demand,
+    /// Number of changes of `demand`.
+    pub(super) revision: u64,
     /// The current waiting time.
     pub(super) delay: Duration,
     /// Monotonic time since which a stated demand has wanted an offer that fits.
@@ -123,6 +125,7 @@ impl Demands {
                 let Some(wait) = self.waits.get_mut(id) else { return false };
                 let found = demands.iter().position(|new| is_match(new, &wait.demand));
                 if let Some(index) = found {
+                    wait.revision += u64::from(demands[index] != wait.demand);
                     wait.demand = demands.remove(index);
                 }
                 found.is_none()
@@ -138,6 +141,7 @@ impl Demands {
             self.last_serial += 1;
             let wait = Wait {
                 demand,
+                revision: 0,
                 delay: self.preempt_after.unwrap_or_default(),
                 waiting_since: None,
                 target: None,

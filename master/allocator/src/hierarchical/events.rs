@@ -70,10 +70,26 @@ impl Allocator for HierarchicalAllocator {
         let Some(state) = self.frameworks.get_mut(framework) else { return };
         let roles = state.select_roles(roles);
         state.options.suppressed.retain(|role| !roles.contains(role));
-        self.forget_filters(framework, &roles);
         self.sync_clients(framework);
-        let clients = roles.iter().filter_map(|role| self.tree.find(framework, role)).collect();
-        self.schedule_clients(now, clients);
+
+        let clients =
+            Vec::from_iter(roles.iter().filter_map(|role| self.tree.find(framework, role)));
+        for client in &clients {
+            self.rescan_declined(*client);
+        }
+        self.forget_filters(framework, &roles);
+
+        let (limited, unlimited): (Vec<_>, _) =
+            clients.into_iter().partition(|client| self.is_limited(*client));
+        for client in limited {
+            self.start_demands(now, client);
+            self.renew_limited_offers(client);
+        }
+        self.schedule_clients(now, unlimited);
+    }
+
+    fn limit_offers(&mut self, now: Now, framework: &FrameworkId, role: &str, is_limited: bool) {
+        self.set_limited(now, framework, role, is_limited);
     }
 
     fn set_demands(&mut self, now: Now, framework: &FrameworkId, role: &str, demands: Vec<Demand>) {
@@ -166,6 +182,14 @@ impl Allocator for HierarchicalAllocator {
             self.offer_filters.forget_agent(number);
             self.quotas.forget_agent(number);
             self.hold_back.forget_agent(number);
+            self.scans.offer_ended(number);
+            if self.agent_numbers.len() == self.config.small_cluster_agents {
+                // The limits end, so offer the agents that they have left out.
+                for client in &self.limited_clients {
+                    self.work_queue.start_round(*client);
+                }
+            }
+
             if let Some(removed) = self.agents.remove(number) {
                 self.tree.cluster.shrink(&Amounts::from(removed.total()));
                 self.quotas.unreserve(removed.total(), &self.tree);
@@ -331,6 +355,11 @@ impl Allocator for HierarchicalAllocator {
             changed.insert(agent.clone());
         }
         self.unmark_shared_offered(now, agent, resources);
+
+        if let Some(number) = self.agent_numbers.get(agent) {
+            self.scans.offer_ended(*number);
+            self.schedule(now);
+        }
     }
 
     fn offer_answered(&mut self, now: Now, framework: &FrameworkId, answer: &OfferAnswer<'_>) {

@@ -8,7 +8,7 @@ use mezzo_types::{Quantities, Resources};
 use super::HierarchicalAllocator;
 use super::agents::{Agent, AgentIndex};
 use super::filter_cache::FilterCache;
-use super::pass::RESOURCES_PER_CHECK;
+use super::pass::{EligibleResources, RESOURCES_PER_CHECK};
 use super::roles::{Client, NodeId, ROOT};
 use super::scan_cache::scan_length;
 use crate::{AgentGroup, Claim, ClaimStanding, Explanation, Obstacle, QuotaUsage, Subject};
@@ -137,6 +137,9 @@ impl HierarchicalAllocator {
             if obstacle.is_some() && hold.is_some_and(|hold| hold.id.client != id) {
                 obstacle = Some(Obstacle::HeldBack);
             }
+            if obstacle.is_none() && self.is_limited(id) {
+                obstacle = self.demand_obstacle(id, agent, &eligible);
+            }
 
             let has_same_obstacle = |group: &&mut AgentGroup| match (&group.obstacle, &obstacle) {
                 (Some(left), Some(right)) => left.is_same_variant(right),
@@ -153,6 +156,30 @@ impl HierarchicalAllocator {
 
         groups.sort_by_key(|group| std::cmp::Reverse(group.agents));
         groups
+    }
+
+    /// Returns why the scans of a client (a framework in a role) pass the agent.
+    fn demand_obstacle(
+        &self,
+        client: NodeId,
+        agent: &Agent,
+        eligible: &EligibleResources,
+    ) -> Option<Obstacle> {
+        let mut obstacle = Obstacle::Demands;
+        for (_, wait) in self.demands.of(client) {
+            if !agent.has_room_for(&wait.demand) {
+                continue;
+            }
+
+            if wait.demand.fits(eligible.resources(agent)) {
+                return None;
+            } else if eligible.by_limit {
+                obstacle = Obstacle::Limit;
+            } else if eligible.by_headroom {
+                obstacle = Obstacle::Headroom;
+            }
+        }
+        Some(obstacle)
     }
 
     /// Returns the position in the allocation order of each client (a framework in a role) that

@@ -132,6 +132,11 @@ impl OfferFilters {
         expired
     }
 
+    /// Returns the agents on which a client (a framework in a role) has decline filters.
+    pub(super) fn agents_of(&self, client: NodeId) -> impl Iterator<Item = AgentIndex> {
+        self.agents_by_client.get(&client).into_iter().flat_map(AgentSet::iter)
+    }
+
     pub(super) fn next_expiry(&self) -> Option<u64> {
         self.expiries.first().map(|(until, _)| *until)
     }

@@ -10,6 +10,7 @@ use smallvec::SmallVec;
 use super::HierarchicalAllocator;
 use super::agents::{Agent, AgentIndex};
 use super::amounts::Amounts;
+use super::demands::DemandId;
 use super::filter_cache::FilterCache;
 use super::held_agents::{Hold, Starving, unheld};
 use super::preferences::{Preferences, meets_minimum};
@@ -63,9 +64,15 @@ impl HierarchicalAllocator {
 
         let mut offers = Vec::with_capacity(self.work_queue.changed_count().min(OFFERS_MAX));
         let mut checks = 0;
-        while offers.len() < OFFERS_MAX && checks < CHECKS_MAX {
-            let Some(item) = self.work_queue.next() else { break };
-            self.offer_agent(now, item, &mut offers, &mut checks);
+        while offers.len() < OFFERS_MAX && checks < CHECKS_MAX && self.has_work() {
+            if let Some(item) = self.work_queue.next() {
+                self.offer_agent(now, item, &mut offers, &mut checks);
+            }
+            if let Some((id, number)) =
+                self.scans.step(&self.demands, &self.agents, &mut self.work_queue, &mut checks)
+            {
+                self.offer_found_agent(now, id, number, &mut offers, &mut checks);
+            }
         }
         self.quotas.reset_recheck_limit();
 
@@ -73,7 +80,7 @@ impl HierarchicalAllocator {
         // If agents are left in the work queue, the next allocation pass is due immediately. Test
         // this before calling `recheck_quotas`: the agents that it adds to the queue should wait
         // for the normal interval between passes.
-        if !self.work_queue.is_empty() {
+        if self.has_work() {
             self.due = Some(now.mono_ns);
         }
         self.recheck_quotas(now);
@@ -98,6 +105,56 @@ impl HierarchicalAllocator {
 
         self.recheck_quotas(now);
         offers
+    }
+
+    /// Offers an agent that has room for the demand `id`, if the quotas leave enough of that room.
+    fn offer_found_agent(
+        &mut self,
+        now: Now,
+        id: DemandId,
+        number: AgentIndex,
+        offers: &mut Vec<Allocation>,
+        checks: &mut usize,
+    ) {
+        let Some(agent) = self.agents.get(number) else { return };
+        let Some(wait) = self.demands.get(id) else { return };
+        let Some(client) = self.tree.client_of(id.client) else { return };
+        let Some(preferences) = &client.preferences else { return };
+
+        let eligible = self.eligible(agent, client, preferences, None);
+        if !wait.demand.fits(eligible.resources(agent)) {
+            if eligible.by_headroom {
+                self.quotas.withhold(number, &agent.free().open);
+            }
+            if eligible.by_limit {
+                self.quotas.mark_limited(client.quota_role);
+                self.scans.await_answer(id, number);
+            }
+            self.scans.add_example(id, number);
+            return;
+        }
+
+        // The allocation order decides between the scans, regardless of which came here first.
+        self.work_queue.add_for_client(number, id.client);
+        for rival in self.scans.rivals(id.client) {
+            let Some(other) = self.demands.get(rival) else { continue };
+            *checks += agent.checks_for(&other.demand);
+            if agent.has_room_for(&other.demand) {
+                self.work_queue.add_for_client(number, rival.client);
+            }
+        }
+
+        let framework = client.framework.clone();
+        let role = client.role.clone();
+        let max_offers = wait.demand.max_offers;
+        let earlier = offers.len();
+        if let Some(item) = self.work_queue.take(number) {
+            self.offer_agent(now, item, offers, checks);
+        }
+        if offers[earlier..].iter().any(|offer| offer.framework == framework && offer.role == role)
+        {
+            self.scans.offered(id, number, max_offers);
+        }
     }
 
     fn offer_agent(

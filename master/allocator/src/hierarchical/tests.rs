@@ -5,6 +5,7 @@ mod examples;
 mod explain;
 mod fairness;
 mod hold_back;
+mod limited_offers;
 mod nested_quotas;
 mod policy;
 mod properties;

@@ -84,6 +84,11 @@ impl WorkQueue {
         self.candidates.contains(agent)
     }
 
+    /// Returns the first candidate at or after `from`.
+    pub(super) fn next_candidate(&self, from: AgentIndex) -> Option<AgentIndex> {
+        self.candidates.next(from)
+    }
+
     pub(super) fn is_changed(&self, agent: AgentIndex) -> bool {
         self.changed.contains(agent)
     }
@@ -106,7 +111,10 @@ impl WorkQueue {
     /// Queues the agent for one client (a framework in a role).
     pub(super) fn add_for_client(&mut self, agent: AgentIndex, client: NodeId) {
         if self.is_candidate(agent) && !self.changed.contains(agent) {
-            self.per_client.entry(agent).or_default().push(client);
+            let clients = self.per_client.entry(agent).or_default();
+            if clients.last() != Some(&client) {
+                clients.push(client);
+            }
         }
     }
 

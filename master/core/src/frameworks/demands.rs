@@ -11,8 +11,19 @@ use crate::validation;
 
 impl Master {
     /// Replaces the framework's demands in one role. A refused call leaves the earlier demands in
-    /// place.
+    /// place. They may lack a waiting task, so they no longer limit the offers.
     pub(super) fn state_demands(
+        &mut self,
+        now: Now,
+        id: &FrameworkId,
+        call: &call::Demands,
+    ) -> Result<(), Refusal> {
+        let outcome = self.replace_demands(now, id, call);
+        self.allocator.limit_offers(now, id, &call.role, outcome.is_ok() && call.limit_offers());
+        outcome
+    }
+
+    fn replace_demands(
         &mut self,
         now: Now,
         id: &FrameworkId,

@@ -149,7 +149,7 @@ impl World {
 
     fn state(&mut self, index: usize, role: &str, demands: Vec<Demand>) -> Result<Answer, Refusal> {
         let Scheduler { stream, id, .. } = &self.schedulers[index];
-        let demands = call::Demands { role: role.to_owned(), demands };
+        let demands = call::Demands { role: role.to_owned(), demands, limit_offers: None };
         self.cluster.call(*stream, id, call::Type::Demand, |call| {
             call.demand = Some(Box::new(demands));
         })

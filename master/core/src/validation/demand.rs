@@ -70,6 +70,10 @@ fn demand(
     }
     quantities.subtract(&ResourceName::PORTS, port_count);
 
+    if message.max_offers == Some(0) {
+        return Err(invalid!("invalid {field}.max_offers 0: must be positive or unset"));
+    }
+
     let maintenance_margin = match message.maintenance_margin_seconds {
         Some(value) if value.is_nan() || value < 0.0 => {
             return Err(invalid!(
@@ -95,6 +99,7 @@ fn demand(
         local_region_only: message.local_region_only(),
         revocable: message.revocable(),
         preempt: message.preempt(),
+        max_offers: message.max_offers,
     })
 }
 

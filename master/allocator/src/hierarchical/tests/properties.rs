@@ -5,6 +5,7 @@ use proptest::prelude::*;
 
 use super::reference::Reference;
 use super::*;
+use crate::Demand;
 
 const ROLES: [&str; 6] = ["a", "a/x", "a/x/deep", "a/y", "b", "c"];
 
@@ -40,6 +41,12 @@ enum Event {
     },
     Suppress(usize),
     Revive(usize),
+    /// States one demand for each number of CPUs, in all roles of the framework.
+    Demand {
+        framework: usize,
+        cpus: Vec<u32>,
+        is_limited: bool,
+    },
     Weight {
         role: usize,
         weight: u32,
@@ -112,6 +119,16 @@ fn event_or_operation() -> impl Strategy<Value = Event> {
             .prop_map(|(allocation, unreserve)| Event::ConvertAllocated { allocation, unreserve }),
         1 => (any::<usize>(), 0..ROLES.len(), any::<bool>())
             .prop_map(|(agent, role, unreserve)| Event::ConvertFree { agent, role, unreserve }),
+    ]
+}
+
+/// Like `event`, but also generates demands, most of which limit the offers.
+fn event_or_demand() -> impl Strategy<Value = Event> {
+    let demand = |(framework, cpus, is_limited)| Event::Demand { framework, cpus, is_limited };
+    prop_oneof![
+        6 => event(),
+        1 => (0..2usize).prop_map(Event::Revive),
+        2 => (0..2usize, vec(1..9u32, 0..3), prop::bool::weighted(0.9)).prop_map(demand),
     ]
 }
 
@@ -226,6 +243,10 @@ impl AllocatorHarness {
                 self.allocator.revive(now, &id(*framework), &[]);
                 self.forget_filters(*framework, |_| true);
             }
+            Event::Demand { framework, cpus, is_limited } => {
+                self.demand(&id(*framework), cpus, *is_limited);
+                self.forget_filters(*framework, |_| true);
+            }
             Event::Weight { role, weight } => {
                 self.allocator.set_weight(now, ROLES[*role], f64::from(*weight));
             }
@@ -244,6 +265,32 @@ impl AllocatorHarness {
             }
             Event::ConvertAllocated { .. } | Event::ConvertFree { .. } => {}
             Event::Wait { ms } => self.ms += ms,
+        }
+    }
+
+    fn demand(&mut self, framework: &FrameworkId, cpus: &[u32], is_limited: bool) {
+        let now = at_ms(self.ms);
+        let demand = |cpus: &u32| Demand {
+            quantities: cpus_mem(*cpus, 0).quantities(),
+            max_offers: Some(1),
+            ..Demand::default()
+        };
+
+        for role in ROLES {
+            self.allocator.set_demands(now, framework, role, cpus.iter().map(demand).collect());
+            self.allocator.limit_offers(now, framework, role, is_limited);
+        }
+    }
+
+    /// Uses all offers, until the allocator has no more work.
+    fn use_offers(&mut self) -> Result<(), TestCaseError> {
+        loop {
+            for Allocation { agent, resources, .. } in &self.allocations {
+                self.allocator.offer_ended(at_ms(self.ms), agent, resources);
+            }
+            let Some(next) = self.allocator.poll_timeout() else { return Ok(()) };
+            self.ms = self.ms.max(next.div_ceil(1_000_000));
+            self.allocate()?;
         }
     }
 
@@ -303,6 +350,7 @@ impl AllocatorHarness {
 
         let released = Allocation { resources: recovered.clone(), ..held.clone() };
         self.allocations.retain(|allocation| !allocation.resources.is_empty());
+        self.allocator.offer_ended(at_ms(self.ms), &released.agent, &recovered);
         let refuse_for = refuse_ms.map(Duration::from_millis);
         self.allocator.recover(
             at_ms(self.ms),
@@ -459,6 +507,34 @@ proptest! {
             AllocatorHarness::run_all(sorter, &events)?.log,
             AllocatorHarness::run_all(sorter, &events)?.log
         );
+    }
+
+    #[test]
+    fn limited_offers_leave_no_agent_that_fits_a_demand(
+        sizes in vec(1..9u32, 30..45),
+        events in vec(event_or_demand(), 1..80),
+    ) {
+        let agents = sizes.into_iter().map(|cpus| Event::AddAgent { cpus, mem: 64 });
+        let mut harness = AllocatorHarness::run_all(Sorter::Fair, &Vec::from_iter(agents))?;
+        for framework in 0..2 {
+            harness.apply(&Event::AddFramework { framework, roles: vec![framework] });
+            harness.demand(&id(framework), &[], true);
+        }
+
+        // A further framework would take all agents at once.
+        for event in events.iter().filter(|event| !matches!(event, Event::AddFramework { .. })) {
+            harness.apply(event);
+            harness.allocate()?;
+        }
+        harness.use_offers()?;
+
+        let HierarchicalAllocator { tree, demands, agents, .. } = &harness.allocator;
+        let waiting = tree.clients().filter(|client| tree.is_live(*client));
+        for (_, wait) in waiting.flat_map(|client| demands.of(client)) {
+            for (_, agent) in agents.iter().filter(|(_, agent)| agent.active) {
+                prop_assert!(!agent.has_room_for(&wait.demand), "{} was left out", agent.id);
+            }
+        }
     }
 
     /// Once all decline filters have expired, every resource that can be offered is offered.

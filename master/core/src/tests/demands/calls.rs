@@ -15,6 +15,7 @@ fn rejects_invalid_demands() {
         (vec![Demand { ports: vec![70_000], ..one() }], "invalid port 70000"),
         (vec![Demand { excluded_agent_ids: vec![agent_id("a"); 1025], ..one() }], "1025 entries"),
         (vec![Demand { maintenance_margin_seconds: Some(f64::NAN), ..one() }], "margin_seconds"),
+        (vec![Demand { max_offers: Some(0), ..one() }], "max_offers 0"),
         (vec![Demand { constraints: Some(Default::default()), ..one() }], "groups is empty"),
     ];
 
@@ -61,7 +62,8 @@ fn demands_of_one_team_leave_room_for_the_demands_of_another_team() {
     let amounts = Vec::from_iter((0..64).map(|number| format!("r{number}:1"))).join(";");
     let mut answers = Vec::new();
     for role in roles {
-        let demands = call::Demands { role, demands: vec![demand(&amounts); 32] };
+        let demands =
+            call::Demands { role, demands: vec![demand(&amounts); 32], limit_offers: None };
         answers.push(world.cluster.call(stream, &id, call::Type::Demand, |call| {
             call.demand = Some(Box::new(demands));
         }));
@@ -99,4 +101,27 @@ fn demands_survive_an_update_and_end_with_the_role_or_the_subscription() {
     assert!(world.reason(web).starts_with("may preempt"));
     world.cluster.subscribe(info("web"));
     assert!(world.reason(web).contains("no waiting task"));
+}
+
+#[test]
+fn refused_demands_end_the_limit_on_offers() {
+    let mut world = World::new(&["cpus:1"; 40]);
+    let web = world.scheduler("web");
+    world.call(web, call::Type::Suppress);
+    world.run(0.1);
+    let Scheduler { stream, id, .. } = world.schedulers.remove(web);
+
+    let valid = Demand { max_offers: Some(3), ..demand("cpus:1") };
+    for (demand, offers) in [(valid, 3), (Demand::default(), 40)] {
+        let role = "web".to_owned();
+        let list = call::Demands { role, demands: vec![demand], limit_offers: Some(true) };
+        let cluster = &mut world.cluster;
+        cluster
+            .call(stream, &id, call::Type::Demand, |call| call.demand = Some(Box::new(list)))
+            .ok();
+        cluster.call(stream, &id, call::Type::Revive, |_| {}).unwrap();
+
+        cluster.advance(STEP);
+        assert_eq!(cluster.master.statistics().outstanding_offers, offers);
+    }
 }
