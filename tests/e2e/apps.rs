@@ -11,6 +11,7 @@ mod failover;
 mod full_disks;
 mod imports;
 mod instances;
+mod offers;
 mod pods;
 mod quotas;
 mod rest;

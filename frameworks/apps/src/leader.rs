@@ -76,8 +76,8 @@ impl Framework for Apps {
 
     async fn finish_round(&mut self, state: &mut State, term: &mut Term) -> Result<(), StateError> {
         if !term.is_read_only()
-            && let Some(revive) = state.core.take_early_revive()
-            && let Some(event) = term.connection.request_offers(revive).await
+            && let Some(calls) = state.core.take_early_calls()
+            && let Some(event) = term.connection.request_offers(calls).await
         {
             state.handle(event);
         }

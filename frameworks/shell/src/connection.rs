@@ -110,10 +110,12 @@ impl Connection {
         self.outbox.push(Outgoing::Call(call));
     }
 
-    /// Sends `revive` at once, and waits briefly for the next event, which usually has the offers.
-    /// A REVIVE confirms no change, so it need not wait until the round is stored.
-    pub async fn request_offers(&mut self, revive: Call) -> Option<Event> {
-        self.send_outgoing(Outgoing::Call(revive)).await;
+    /// Sends `calls` at once, and waits briefly for the next event, which usually has the offers.
+    /// DEMAND and REVIVE confirm no change, so they need not wait until the round is stored.
+    pub async fn request_offers(&mut self, calls: Vec<Call>) -> Option<Event> {
+        for call in calls {
+            self.send_outgoing(Outgoing::Call(call)).await;
+        }
         // The next call of `next` repeats an error.
         tokio::time::timeout(OFFERS_WAIT, self.events.next()).await.ok()?.ok()
     }
@@ -196,6 +198,7 @@ impl Connection {
             for demand in call.demand.iter_mut().flat_map(|list| &mut list.demands) {
                 if demand.constraints.take().is_some() {
                     demand.preempt = None;
+                    demand.max_offers = None;
                 }
             }
         }

@@ -66,6 +66,15 @@ impl AgentFilter {
         }
     }
 
+    /// Requires that `field` exists and has none of `values`.
+    pub fn exclude_values<'a>(&mut self, field: &str, values: impl Iterator<Item = &'a String>) {
+        let mut predicates = vec![Predicate::Exists(Exists {})];
+        for value in values {
+            predicates.push(Predicate::TextNotEquals(TextNotEquals { value: value.clone() }));
+        }
+        self.add_alternatives(field, vec![predicates]);
+    }
+
     /// Adds a constraint. `counts` and `by_agent` hold the numbers of placed instances, by value
     /// and by agent.
     pub fn add(
@@ -135,11 +144,8 @@ impl AgentFilter {
         counts: &BTreeMap<String, u32>,
         target: u32,
     ) {
-        let mut predicates = vec![Predicate::Exists(Exists {})];
-        for value in counts.keys().filter(|value| !rule.allows(Some(value), counts, target)) {
-            predicates.push(Predicate::TextNotEquals(TextNotEquals { value: value.clone() }));
-        }
-        self.add_alternatives(rule.field(), vec![predicates]);
+        let full = counts.keys().filter(|value| !rule.allows(Some(value), counts, target));
+        self.exclude_values(rule.field(), full);
     }
 
     /// Does the same for a field that has another value on each agent.

@@ -44,12 +44,11 @@ pub fn suppress(roles: Vec<String>) -> Call {
     Call { suppress: Some(call::Suppress { roles }), ..of_type(Type::Suppress) }
 }
 
-/// Returns DEMAND, which replaces the demands of `role`.
-pub fn demand(role: String, demands: Vec<v1::scheduler::Demand>) -> Call {
-    Call {
-        demand: Some(Box::new(call::Demands { role, demands, limit_offers: None })),
-        ..of_type(Type::Demand)
-    }
+/// Returns DEMAND, which replaces the demands of `role`. Set `limit_offers` only if they describe
+/// all offers that the role needs.
+pub fn demand(role: String, demands: Vec<v1::scheduler::Demand>, limit_offers: bool) -> Call {
+    let list = call::Demands { role, demands, limit_offers: limit_offers.then_some(true) };
+    Call { demand: Some(Box::new(list)), ..of_type(Type::Demand) }
 }
 
 pub fn kill(task: &TaskId) -> Call {

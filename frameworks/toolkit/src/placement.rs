@@ -68,7 +68,7 @@ impl Placement {
     }
 
     /// Returns the agents that have instances.
-    pub fn agents(&self) -> impl Iterator<Item = &AgentId> {
+    pub fn agents(&self) -> impl ExactSizeIterator<Item = &AgentId> {
         self.by_agent.keys()
     }
 
@@ -97,6 +97,25 @@ impl Placement {
         }
     }
 
+    /// Excludes the groups with the most instances. Without `GROUP_BY`, each agent is a group.
+    pub(crate) fn exclude_most_crowded(&self, filter: &mut AgentFilter) {
+        for (constraint, counts) in self.groups() {
+            filter.exclude_values(constraint.field(), most_frequent(counts));
+        }
+        if !self.has_groups() {
+            filter.exclude(most_frequent(&self.by_agent).cloned());
+        }
+    }
+
+    pub(crate) fn has_groups(&self) -> bool {
+        self.groups().next().is_some()
+    }
+
+    fn groups(&self) -> impl Iterator<Item = &(Constraint, BTreeMap<String, u32>)> {
+        let constraints = self.constraints.iter();
+        constraints.filter(|(constraint, _)| matches!(constraint.operator(), Operator::GroupBy(_)))
+    }
+
     /// A replacement may start while the target is already reached.
     fn widened(&self, target: u32) -> u32 {
         target.max(self.total + 1)
@@ -105,9 +124,7 @@ impl Placement {
     /// Returns how many instances are on `agent` and in its groups.
     pub fn crowding(&self, agent: &AgentProfile) -> Crowding {
         let in_groups = self
-            .constraints
-            .iter()
-            .filter(|(constraint, _)| matches!(constraint.operator(), Operator::GroupBy(_)))
+            .groups()
             .filter_map(|(constraint, counts)| counts.get(agent.field(constraint.field())?))
             .sum();
         Crowding { in_groups, on_agent: self.instances_on(&agent.id) }
@@ -151,6 +168,11 @@ impl Placement {
             }
         })
     }
+}
+
+fn most_frequent<K>(counts: &BTreeMap<K, u32>) -> impl Iterator<Item = &K> {
+    let most = counts.values().max();
+    counts.iter().filter(move |(_, count)| Some(*count) == most).map(|(key, _)| key)
 }
 
 /// Lowers a count, and removes it at zero. Returns false if the key has no count.

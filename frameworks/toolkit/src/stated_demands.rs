@@ -17,15 +17,17 @@ const STATED_MAX: usize = 32;
 /// starts again with each new demand.
 const TURN: Duration = Duration::from_secs(10);
 
-/// An encoded demand. Unlike the message, it can be the key of a map.
+/// An encoded demand without `max_offers`. Unlike the message, it can be the key of a map.
 type Encoding = Arc<[u8]>;
 
 /// The demands of all waiters, such as apps, by role. Equal demands are stated once. If a role has
 /// more demands than the master accepts, they take turns, so that a demand that cannot be met
 /// blocks no other demand for ever.
+///
+/// A list limits the role's offers if it describes the needs of all waiters.
 #[derive(Debug)]
 pub struct StatedDemands<W> {
-    by_waiter: BTreeMap<W, (String, Vec<Encoding>)>,
+    by_waiter: BTreeMap<W, Waiter>,
     by_role: BTreeMap<String, RoleDemands>,
     /// Roles whose lists may have to be sent.
     changed: BTreeSet<String>,
@@ -33,15 +35,29 @@ pub struct StatedDemands<W> {
     turn_ends_ns: Option<u64>,
 }
 
+#[derive(Debug)]
+struct Waiter {
+    role: String,
+    encodings: Vec<Encoding>,
+    needs_all_offers: bool,
+}
+
 #[derive(Debug, Default)]
 struct RoleDemands {
     entries: BTreeMap<Encoding, Entry>,
     /// The demands by position. The first demands are stated.
     queue: BTreeMap<u64, (Encoding, Demand)>,
-    /// The list that was sent last.
-    stated: Vec<Encoding>,
-    /// True if the master may have forgotten that list.
-    is_forgotten: bool,
+    /// Number of waiters that need the offers of all agents.
+    unlimited_waiters: usize,
+    /// The list that was sent last, unless the master may have forgotten that list.
+    stated: Option<List>,
+}
+
+#[derive(Debug, PartialEq)]
+struct List {
+    /// The demands, each with its `max_offers`.
+    demands: Vec<(Encoding, Option<u32>)>,
+    limits_offers: bool,
 }
 
 #[derive(Debug)]
@@ -63,16 +79,27 @@ impl<W> Default for StatedDemands<W> {
 
 impl<W: Ord + Clone> StatedDemands<W> {
     /// Replaces the demands of a waiter. A demand that stays keeps its position.
-    pub fn set(&mut self, now: Now, waiter: &W, role: &str, demands: Vec<Demand>) {
-        if demands.is_empty() {
+    /// `needs_all_offers` says that the waiter can use an offer that fits none of its demands.
+    pub fn set(
+        &mut self,
+        now: Now,
+        waiter: &W,
+        role: &str,
+        demands: Vec<Demand>,
+        needs_all_offers: bool,
+    ) {
+        if demands.is_empty() && !needs_all_offers {
             self.remove(waiter);
             return;
         }
 
         let list = self.by_role.entry(role.to_owned()).or_default();
         let encodings = demands.into_iter().map(|demand| list.add(demand)).collect();
+        list.unlimited_waiters += usize::from(needs_all_offers);
+
         self.remove(waiter);
-        self.by_waiter.insert(waiter.clone(), (role.to_owned(), encodings));
+        let entry = Waiter { role: role.to_owned(), encodings, needs_all_offers };
+        self.by_waiter.insert(waiter.clone(), entry);
         self.changed.insert(role.to_owned());
 
         if self.by_role.get(role).is_some_and(RoleDemands::takes_turns) {
@@ -82,8 +109,13 @@ impl<W: Ord + Clone> StatedDemands<W> {
 
     /// Withdraws the demands of a waiter.
     pub fn remove(&mut self, waiter: &W) {
-        let Some((role, encodings)) = self.by_waiter.remove(waiter) else { return };
+        let Some(Waiter { role, encodings, needs_all_offers }) = self.by_waiter.remove(waiter)
+        else {
+            return;
+        };
         let Some(list) = self.by_role.get_mut(&role) else { return };
+
+        list.unlimited_waiters -= usize::from(needs_all_offers);
         for encoding in &encodings {
             list.remove(encoding);
         }
@@ -92,14 +124,14 @@ impl<W: Ord + Clone> StatedDemands<W> {
 
     /// Returns whether a waiter has demands.
     pub fn contains(&self, waiter: &W) -> bool {
-        self.by_waiter.contains_key(waiter)
+        self.by_waiter.get(waiter).is_some_and(|waiter| !waiter.encodings.is_empty())
     }
 
     /// Repeats all lists. Call this after each SUBSCRIBE and UPDATE_FRAMEWORK, which can end
     /// demands.
     pub fn restate(&mut self) {
         for (role, list) in &mut self.by_role {
-            list.is_forgotten = !list.stated.is_empty();
+            list.stated = None;
             self.changed.insert(role.clone());
         }
     }
@@ -120,11 +152,12 @@ impl<W: Ord + Clone> StatedDemands<W> {
         while let Some(role) = self.changed.pop_first() {
             let Some(list) = self.by_role.get_mut(&role) else { continue };
             let demands = list.take_change();
-            if list.queue.is_empty() {
+            let limits_offers = list.limits_offers();
+            if list.queue.is_empty() && limits_offers {
                 self.by_role.remove(&role);
             }
             if let Some(demands) = demands {
-                return Some(calls::demand(role, demands));
+                return Some(calls::demand(role, demands, limits_offers));
             }
         }
         None
@@ -144,18 +177,29 @@ impl RoleDemands {
         self.queue.len() > STATED_MAX
     }
 
+    fn limits_offers(&self) -> bool {
+        self.unlimited_waiters == 0 && !self.takes_turns()
+    }
+
     fn next_position(&self) -> u64 {
         self.queue.last_key_value().map_or(0, |(position, _)| position + 1)
     }
 
-    fn add(&mut self, demand: Demand) -> Encoding {
+    fn add(&mut self, mut demand: Demand) -> Encoding {
+        let max_offers = demand.max_offers.take();
         let encoding = Encoding::from(demand.encode_to_vec());
+
         if let Some(entry) = self.entries.get_mut(&encoding) {
             entry.waiters += 1;
+            // The number only grows, so that a launch does not cause another call.
+            if let Some((_, shared)) = self.queue.get_mut(&entry.position) {
+                shared.max_offers =
+                    shared.max_offers.zip(max_offers).map(|(old, new)| old.max(new));
+            }
         } else {
             let position = self.next_position();
             self.entries.insert(encoding.clone(), Entry { position, waiters: 1 });
-            self.queue.insert(position, (encoding.clone(), demand));
+            self.queue.insert(position, (encoding.clone(), Demand { max_offers, ..demand }));
         }
         encoding
     }
@@ -182,13 +226,14 @@ impl RoleDemands {
     /// Returns the list to send, unless the master has it.
     fn take_change(&mut self) -> Option<Vec<Demand>> {
         let first = || self.queue.values().take(STATED_MAX);
-        let encodings = Vec::from_iter(first().map(|(encoding, _)| encoding.clone()));
-        if encodings == self.stated && !self.is_forgotten {
+        let keys = first().map(|(encoding, demand)| (encoding.clone(), demand.max_offers));
+        let list = Some(List { demands: keys.collect(), limits_offers: self.limits_offers() });
+        if list == self.stated {
             return None;
         }
+
         let demands = first().map(|(_, demand)| demand.clone()).collect();
-        self.stated = encodings;
-        self.is_forgotten = false;
+        self.stated = list;
         Some(demands)
     }
 }

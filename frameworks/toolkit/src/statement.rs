@@ -11,6 +11,9 @@ use crate::{AcceptedResources, Demand, DiskType, Owner, Placement, PortDemand};
 
 /// The master's limit on the fixed ports of one demand.
 const PORTS_MAX: usize = 64;
+/// Bounds on the number of offers beyond one for each instance. They give the scheduler a choice.
+const EXTRA_OFFERS_MIN: u32 = 7;
+const EXTRA_OFFERS_MAX: u32 = 32;
 
 /// One entry of the call DEMAND, while a scheduler builds that entry.
 ///
@@ -77,12 +80,7 @@ impl Statement {
             }
         }
 
-        let uses_default_disk = demand.volumes.iter().all(|volume| {
-            volume.disk == DiskType::Root
-                && volume.profile.is_none()
-                && volume.constraints.is_empty()
-        });
-        let may_preempt = uses_default_disk && ports.len() <= PORTS_MAX;
+        let may_preempt = demand.uses_default_disk() && ports.len() <= PORTS_MAX;
 
         let message = scheduler::Demand {
             quantities,
@@ -120,6 +118,30 @@ impl Statement {
         self.message.local_region_only = Some(true);
     }
 
+    /// Asks for just enough offers to add `count` instances to `placement` and keep it spread. Call
+    /// this after all restrictions.
+    ///
+    /// If these offers could all come from crowded agents, returns a second demand for the other
+    /// agents.
+    pub fn limit_offers(&mut self, count: u32, placement: &Placement) -> Option<scheduler::Demand> {
+        let used_agents = u32::try_from(placement.agents().len()).unwrap_or(u32::MAX);
+        let extra = if self.has_exact_agents() { used_agents } else { EXTRA_OFFERS_MAX };
+        let extra = extra.clamp(EXTRA_OFFERS_MIN, EXTRA_OFFERS_MAX);
+        self.message.max_offers = Some(count.saturating_add(extra));
+        if !placement.has_groups() && used_agents <= extra {
+            return None;
+        }
+
+        let mut uncrowded = self.clone();
+        placement.exclude_most_crowded(&mut uncrowded.agents);
+        if placement.has_groups() && (count > 1 || !uncrowded.has_exact_agents()) {
+            // Only the offers of all agents show which groups exist.
+            self.message.max_offers = None;
+            return None;
+        }
+        uncrowded.into_message(false)
+    }
+
     /// Returns whether the message can describe exactly the agents that the instance accepts.
     pub fn has_exact_agents(&self) -> bool {
         self.agents.is_exact()
@@ -139,6 +161,15 @@ impl Statement {
 }
 
 impl Demand {
+    /// Returns whether all volumes fit on any root disk. A [`Statement`] describes no other disks.
+    pub fn uses_default_disk(&self) -> bool {
+        self.volumes.iter().all(|volume| {
+            volume.disk == DiskType::Root
+                && volume.profile.is_none()
+                && volume.constraints.is_empty()
+        })
+    }
+
     /// Returns the amounts by resource name. `disk` includes the volumes, and `ports` is the number
     /// of ports.
     pub fn quantities(&self) -> Quantities {

@@ -105,6 +105,8 @@ fn new_world(rng: &mut Rng, faults: u64, keep_trace: bool) -> World {
 fn start(world: &mut World, rng: &mut Rng) {
     world.allocator_config = AllocatorConfig {
         preempt_after: Some(Duration::from_millis(rng.between(200, 2_000))),
+        // Let the demands limit the offers, although the cluster is small.
+        small_cluster_agents: 1,
         ..AllocatorConfig::default()
     };
     let quotas = command::Command::PutQuotas(PutQuotas { quotas: users::empty_quotas() });

@@ -247,7 +247,7 @@ impl Context {
         // The master may preempt again as soon as an offer is used, so a demand must end before its
         // launch.
         if let Some(demands) = self.roles.poll_demands(self.now) {
-            return Some(demands);
+            return Some(Effect::Call(demands));
         }
 
         if self.effects.is_empty() && self.subscribed {

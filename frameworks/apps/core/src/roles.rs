@@ -1,7 +1,7 @@
 //! The roles for which the master sends offers.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::mem::take;
+use std::mem::{replace, take};
 
 use mezzo_apps_model::PathId;
 use mezzo_proto::v1::scheduler::Call;
@@ -38,20 +38,23 @@ impl Roles {
 
     /// Returns the next changed list of demands. The list of a new role follows the update that
     /// adds the role.
-    pub fn poll_demands(&mut self, now: Now) -> Option<Effect> {
+    pub fn poll_demands(&mut self, now: Now) -> Option<Call> {
         while let Some(call) = self.demands.poll_call(now) {
             if call.demand.as_ref().is_some_and(|list| self.subscribed.contains(&list.role)) {
-                return Some(Effect::Call(call));
+                return Some(call);
             }
         }
         None
     }
 
-    fn update(&self) -> Effect {
+    /// A role that is not among the `former` roles starts suppressed. It would otherwise get the
+    /// offers of all agents before its demands arrive.
+    fn update(&self, former: &BTreeSet<String>) -> Effect {
+        let is_active = |role: &String| self.waiting.contains_key(role) && former.contains(role);
         let roles = || self.subscribed.iter().cloned();
         Effect::Roles {
             roles: roles().collect(),
-            suppressed: roles().filter(|role| !self.waiting.contains_key(role)).collect(),
+            suppressed: roles().filter(|role| !is_active(role)).collect(),
         }
     }
 
@@ -87,11 +90,11 @@ impl Roles {
         {
             // Dropping the idle roles keeps the list short. Tasks keep running when their role is
             // dropped.
-            self.subscribed = self.waiting.keys().cloned().collect();
+            let former = replace(&mut self.subscribed, self.waiting.keys().cloned().collect());
             self.subscribed.insert(default_role.to_owned());
-            effects.push_back(self.update());
+            effects.push_back(self.update(&former));
             self.demands.restate();
-            effects.extend(std::iter::from_fn(|| self.poll_demands(now)));
+            effects.extend(std::iter::from_fn(|| self.poll_demands(now)).map(Effect::Call));
         }
 
         suppressed.retain(|role| self.subscribed.contains(role));

@@ -40,12 +40,20 @@ pub(super) async fn explain(leader: &Handle, call: Call) -> Reply {
                 ),
             };
             explanation.summary = format!("{}: {cause}", explanation.summary);
-        } else if let Some(holders) = holders {
-            explanation.summary = format!("{}; {holders}", explanation.summary);
+        } else {
+            for phrase in claim.and_then(unoffered_agents).into_iter().chain(holders) {
+                explanation.summary = format!("{}; {phrase}", explanation.summary);
+            }
         }
     }
 
     Ok(response::json(&explanation))
+}
+
+/// In a large cluster, the core sees only a few of the agents that do not fit.
+fn unoffered_agents(claim: &Claim) -> Option<String> {
+    let verdict = claim.agents.iter().find(|verdict| verdict.obstacle() == Obstacle::Demands)?;
+    Some(format!("{} more not offered: {}", verdict.agents, describe(Obstacle::Demands)))
 }
 
 fn obstacles(answer: &ExplainResponse, claim: &Claim, holders: Option<String>) -> String {

@@ -101,7 +101,7 @@ fn states_ports_volumes_and_accepted_roles() {
 }
 
 fn set(demands: &mut StatedDemands<u32>, waiter: u32, size: u32) {
-    demands.set(START, &waiter, ROLE, Vec::from_iter(message(&cpus(size))));
+    demands.set(START, &waiter, ROLE, Vec::from_iter(message(&cpus(size))), false);
 }
 
 /// Returns the CPUs of the demands in the next call.
@@ -140,5 +140,23 @@ fn demands_beyond_limit_take_turns() {
         let later = START.advanced(Duration::from_nanos(demands.poll_timeout().unwrap()));
         let expected = (1..=40).cycle().skip(turn).take(32).collect();
         assert_eq!(poll(&mut demands, later), Some(expected));
+    }
+}
+
+#[test]
+fn list_limits_offers_only_while_it_describes_all_waiters() {
+    let limits = |demands: &mut StatedDemands<u32>| {
+        demands.poll_call(START).unwrap().demand.unwrap().limit_offers()
+    };
+    let demands = &mut StatedDemands::default();
+
+    demands.set(START, &0, ROLE, Vec::new(), true);
+    assert!(!limits(demands));
+    demands.remove(&0);
+    assert!(limits(demands));
+
+    for waiter in 1..=33 {
+        set(demands, waiter, waiter);
+        assert_eq!(limits(demands), waiter <= 32);
     }
 }

@@ -205,8 +205,8 @@ impl World {
         let Some(mut apps) = self.apps.take() else { return };
         action(&mut apps, now(self.now_ns));
 
-        if let Some(revive) = apps.core.take_early_revive() {
-            self.send_app_call(&mut apps, revive);
+        for call in apps.core.take_early_calls().unwrap_or_default() {
+            self.send_app_call(&mut apps, call);
         }
         while let Some(effect) = apps.core.poll_effect() {
             self.carry_out(&mut apps, effect);

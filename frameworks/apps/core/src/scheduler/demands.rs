@@ -10,15 +10,19 @@ use crate::quota::{CHECK_INTERVAL, Quotas};
 use crate::timers::Timer;
 
 impl Scheduler {
-    /// Returns a REVIVE to send before the round is stored, if a task has ended and an app needs
-    /// offers. If the shell adds the offers to the same round, one write stores both the task's end
-    /// and its replacement.
-    pub fn take_early_revive(&mut self) -> Option<Call> {
+    /// Returns the calls that ask for offers before the round is stored, if a task has ended and an
+    /// app needs offers. If the shell adds the offers to the same round, one write stores both the
+    /// task's end and its replacement.
+    pub fn take_early_calls(&mut self) -> Option<Vec<Call>> {
         // A REVIVE must follow the answers to earlier offers, because it clears their filters.
         if self.cx.ended_endpoints.is_empty() || self.cx.answers_offers() {
             return None;
         }
-        self.cx.roles.take_revive()
+        let revive = self.cx.roles.take_revive()?;
+
+        self.update_demands();
+        let demands = std::iter::from_fn(|| self.cx.roles.poll_demands(self.cx.now));
+        Some(demands.chain([revive]).collect())
     }
 
     /// Computes the demands of the apps that have changed in this round.
@@ -30,7 +34,8 @@ impl Scheduler {
                 && let Some([first_id, _]) = &self.framework_ids
             {
                 let demands = workload.demands(need, &offers.rejections, first_id, cx);
-                cx.roles.demands.set(cx.now, &id, &need.app.role, demands);
+                let needs_all_offers = workload.needs_all_offers(need, &demands);
+                cx.roles.demands.set(cx.now, &id, &need.app.role, demands, needs_all_offers);
             } else {
                 cx.roles.demands.remove(&id);
             }

@@ -1,7 +1,7 @@
 //! The offers that a workload waits for, in the terms of the call DEMAND.
 //!
-//! The master rescinds offers and evicts tasks for these demands, so they must follow the checks in
-//! `launch`.
+//! The master chooses offers, rescinds offers and evicts tasks for these demands, so they must
+//! follow the checks in `launch`.
 
 use mezzo_apps_model::App;
 use mezzo_proto::v1::scheduler;
@@ -28,11 +28,11 @@ impl Workload {
     ) -> Vec<scheduler::Demand> {
         let mut demands = Vec::new();
         if self.wants_any_agent(need, rejections, cx) {
-            demands.extend(self.demands_on_any_agent(&need.app, false, rejections, cx));
+            demands.extend(self.demands_on_any_agent(need, false, rejections, cx));
         } else if self.kind() == Kind::PerAgent && self.bans(cx).is_empty() {
             // The scheduler knows only the agents that it was offered. Another agent may be full,
             // or on offer to an idle framework.
-            demands.extend(self.demands_on_any_agent(&need.app, true, rejections, cx));
+            demands.extend(self.demands_on_any_agent(need, true, rejections, cx));
         }
         if self.seeks_move() {
             demands.extend(self.demand_for_move(&need.app));
@@ -55,6 +55,19 @@ impl Workload {
             }
         }
         demands
+    }
+
+    /// Returns whether the workload may have a use for an offer that fits none of its `demands`.
+    pub fn needs_all_offers(&self, need: &Need, demands: &[scheduler::Demand]) -> bool {
+        if demands.is_empty() || self.seeks_move() {
+            return true;
+        }
+
+        if demands.iter().all(|demand| demand.agent_id.is_some()) {
+            self.kind() == Kind::PerAgent
+        } else {
+            !need.app.demand().uses_default_disk()
+        }
     }
 
     /// Asks for the agents to which a rebalancing could move an instance, which may be on offer to
@@ -102,11 +115,12 @@ impl Workload {
     /// the app refuses.
     fn demands_on_any_agent(
         &self,
-        app: &App,
+        need: &Need,
         only_if_exact: bool,
         rejections: &Rejections,
         cx: &Context,
     ) -> Vec<scheduler::Demand> {
+        let app = &need.app;
         let Some(mut statement) = Statement::new(&app.demand()) else { return Vec::new() };
         let desired = self.capacity().desired;
         statement.constrain(self.instances.placement(app), desired);
@@ -135,8 +149,12 @@ impl Workload {
         // lacks them.
         let preempt = cx.config.preempt && !only_spares && app.plugin_volumes().is_empty();
 
-        // An agent on which starts fail is still worth a try, but not an eviction.
         let mut demands = Vec::new();
+        if self.kind() != Kind::PerAgent {
+            demands.extend(statement.limit_offers(need.count, self.instances.placement(app)));
+        }
+
+        // An agent on which starts fail is still worth a try, but not an eviction.
         let avoided = self.failed_starts.avoided(cx.now);
         if preempt && !avoided.is_empty() {
             demands.extend(statement.clone().into_message(false));

@@ -141,3 +141,13 @@ fn eviction_and_rescinded_offer_are_no_failures_of_app() {
         assert_eq!(world.scheduler.last_failure(&id("/web")), None);
     }
 }
+
+#[test]
+fn widespread_app_also_demands_agents_without_its_instances() {
+    let mut world = World::running(40, &[app("/web", 40, json!({"cpus": 10}))]);
+    deploy(&mut world, &[app("/web", 42, json!({"cpus": 10}))]);
+
+    let demands = world.cluster.demands.iter();
+    let demands = demands.map(|demand| (demand.excluded_agent_ids.len(), demand.max_offers()));
+    assert_eq!(Vec::from_iter(demands), [(40, 34), (0, 34)]);
+}

@@ -338,12 +338,15 @@ impl World {
 
     /// Sends an early REVIVE. Its offers join the round only if no other message is on its way.
     fn request_offers(&mut self) {
-        let Some(revive) = self.scheduler.take_early_revive() else { return };
-        self.trace(&revive);
+        let Some(calls) = self.scheduler.take_early_calls() else { return };
+        self.trace(&calls);
         if !self.calls.is_empty() || !self.cluster.events.is_empty() {
-            return self.calls.push_back(revive);
+            return self.calls.extend(calls);
         }
-        self.cluster.call(revive);
+
+        for call in calls {
+            self.cluster.call(call);
+        }
         self.cluster.allocate();
         if let Some(offers) = self.cluster.events.pop_front() {
             self.handle(offers);

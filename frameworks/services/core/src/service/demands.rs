@@ -44,7 +44,11 @@ impl Service {
                 demands.extend(statement.into_message(false));
             }
         }
-        cx.demands.set(cx.now, &self.name().to_owned(), &self.role(), demands);
+
+        // A node keeps its agent for life, so that choice is worth the offers of all agents.
+        let bound = demands.iter().filter(|demand| demand.agent_id.is_some());
+        let needs_all_offers = bound.count() < self.session.needs.len();
+        cx.demands.set(cx.now, &self.name().to_owned(), &self.role(), demands, needs_all_offers);
     }
 
     fn statement(&self, need: &Need, cx: &Context) -> Result<Option<Statement>, Error> {
