@@ -45,6 +45,9 @@ pub struct Config {
     /// True if the agent listens on any free port (`--port=0`). A different port after a restart
     /// then does not count as a configuration change.
     pub any_port: bool,
+    /// Time at which the masters last accepted a new address of the machine, in milliseconds since
+    /// 1970. After a move, the agent keeps its id under another host name, and ends its tasks.
+    pub moved_ms: Option<u64>,
     /// True if the agent has a source of secrets of its own (`--secrets`).
     pub resolves_secrets: bool,
     /// The drivers of external volumes (`--volume-drivers`).
@@ -109,6 +112,7 @@ impl Config {
             backoff: Backoff::default(),
             reconfiguration_policy: ReconfigurationPolicy::default(),
             any_port: false,
+            moved_ms: None,
             resolves_secrets: false,
             volume_drivers: Vec::new(),
             lending: LendingConfig::default(),

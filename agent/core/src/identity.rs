@@ -30,6 +30,7 @@ pub(crate) struct IdentityState {
     info: v1::AgentInfo,
     explicit: PropertyNames,
     boot_id: String,
+    moved_ms: u64,
     /// The id that the agent gave up at this start, if any.
     former_id: Option<v1::AgentId>,
     highest_term: u64,
@@ -42,7 +43,8 @@ pub(crate) enum Startup {
     /// The agent joins the cluster under a new id. Any task records in the checkpoint belong to an
     /// earlier agent id.
     NewAgent,
-    /// The host rebooted: the agent keeps its id, but no container has survived.
+    /// The host rebooted: the agent keeps its id, but no container has survived. A change of
+    /// address counts as a reboot, because frameworks know each task under its first address.
     Reboot,
     /// Only the agent process restarted: the agent keeps its id, and its containers may still run.
     Restart,
@@ -61,6 +63,7 @@ impl IdentityState {
             info: config.info.clone(),
             explicit: config.explicit.clone(),
             boot_id: config.boot_id.clone(),
+            moved_ms: config.moved_ms.unwrap_or_default(),
             former_id: None,
             highest_term: record.as_ref().map_or(0, |old| old.highest_term),
             last_launch,
@@ -74,7 +77,11 @@ impl IdentityState {
                     identity.persist(output);
                 }
                 let same_boot = old.boot_id == config.boot_id || is_on(Bug::AgentIgnoresReboots);
-                if same_boot { Startup::Restart } else { Startup::Reboot }
+                if same_boot && !has_moved(config, &old) {
+                    Startup::Restart
+                } else {
+                    Startup::Reboot
+                }
             }
             old => {
                 identity.former_id = old.and_then(|old| old.info?.id);
@@ -166,6 +173,7 @@ impl IdentityState {
             boot_id: self.boot_id.clone(),
             highest_term: self.highest_term,
             explicit: Some(self.explicit.clone()),
+            moved_ms: self.moved_ms,
         }
     }
 
@@ -183,10 +191,20 @@ pub(crate) fn launch_order(position: LaunchPosition) -> (u64, u64) {
     (position.term, position.sequence)
 }
 
+/// Returns whether the machine has changed its address since the run that wrote `record`.
+fn has_moved(config: &Config, record: &AgentIdentity) -> bool {
+    // `mezzo agent repair` restores neither the host name nor the time of an earlier move.
+    let is_complete = record.info.as_ref().is_some_and(|info| !info.hostname.is_empty());
+    is_complete && config.moved_ms.is_some_and(|moved_ms| moved_ms != record.moved_ms)
+}
+
 fn keeps_id(config: &Config, record: &AgentIdentity) -> Result<bool, RecoverError> {
     let [old, mut new] = explicit::governed(record, config);
     if config.any_port {
         new.port = old.port;
+    }
+    if has_moved(config, record) {
+        new.hostname.clone_from(&old.hostname);
     }
 
     match compatibility::check(config.reconfiguration_policy, &old, &new) {

@@ -233,6 +233,7 @@ fn reconstruct_identity(
         boot_id: container_records.next().map(|record| record.boot_id).unwrap_or_default(),
         highest_term: last_launch.term,
         explicit: None,
+        moved_ms: 0,
     })
 }
 

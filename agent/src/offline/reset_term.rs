@@ -68,6 +68,7 @@ mod tests {
             boot_id: "boot".to_owned(),
             highest_term: u64::MAX,
             explicit: None,
+            moved_ms: 0,
         };
         let mut batch = Batch::new();
         add_change(&mut batch, Change::PutIdentity(Box::new(identity.clone())));

@@ -248,6 +248,7 @@ pub(super) fn agent_records() -> Vec<Vec<u8>> {
         }),
         boot_id: "boot".to_owned(),
         highest_term: 3,
+        moved_ms: 0,
         explicit: Some(Default::default()),
     };
     let last = LastLaunch { position: Some(LaunchPosition { term: 3, sequence: 9 }) };

@@ -302,6 +302,25 @@ fn rejects_incompatible_configuration() {
 }
 
 #[test]
+fn moved_agent_keeps_its_id_and_ends_its_tasks_once() {
+    let moved = || Config { moved_ms: Some(1), ..config_with_other_hostname() };
+    let mut world = World::registered();
+    let container = world.running("before");
+    world.transcript();
+
+    world.restart(moved(), &[(&container, alive())]);
+    assert!(world.core.info().is_some_and(|info| info.id.is_some()));
+    assert!(world.transcript().contains("destroy"));
+    assert!(world.records.tasks.is_empty());
+    world.destroyed(&container);
+
+    world.register(LINK, TERM);
+    let container = world.running("after");
+    world.restart(moved(), &[(&container, alive())]);
+    assert_eq!(world.records.tasks.len(), 1);
+}
+
+#[test]
 fn port_may_change_with_any_port() {
     let world = World::registered();
     let mut other = config();
