@@ -1,7 +1,7 @@
 //! `mezzo login`.
 
 use mezzo_authorization::Grant;
-use mezzo_enrollment::{Directory, Holder, Token, TokenKind};
+use mezzo_enrollment::{Checks, Directory, Holder, Token, TokenKind};
 use mezzo_sdk::IdentityFlags;
 
 use super::tokens::{TokenArgument, wrong_command};
@@ -30,8 +30,13 @@ pub(crate) async fn login(arguments: LoginArguments) -> Result<(), Failure> {
     let contexts = ContextsFile::locate()?;
     let directory = Directory::new(contexts.identity_directory(&name));
 
-    let joined =
-        mezzo_enrollment::join(&token, None, &[], &[(Holder::User, directory.clone())]).await?;
+    let joined = mezzo_enrollment::join(
+        &token,
+        None,
+        &Checks::default(),
+        &[(Holder::User, directory.clone())],
+    )
+    .await?;
     let user = joined.user.ok_or_else(|| Failure::new("the master's response names no user"))?;
 
     save_context(&contexts, &name, context(&directory, &user.grant))?;

@@ -5,7 +5,7 @@
 //! also works while no master leads.
 //!
 //! - `node`: this machine's address and daemons
-//! - `network`: the initial cluster network, and the check of this machine's routes
+//! - `network`: the initial cluster network, and the checks of this machine's address and routes
 //! - `router`, `add_router`: the router's ports, and `mezzo cluster add-router`
 //! - `daemon`: the names and settings of each daemon
 //! - `config_dir`, `lock`, `saved_keys`: the files in `/etc/mezzo`
@@ -40,7 +40,7 @@ use self::config_dir::{ConfigDir, Origin, Record};
 pub(crate) use self::daemon::Daemon;
 use self::daemon::Settings;
 use self::foreground::Supervisor;
-use self::network::{NetworkFlags, RouteFlags};
+use self::network::{CheckFlags, NetworkFlags};
 use self::node::{Node, NodeFlags};
 pub(crate) use self::saved_keys::SavedKeys;
 use super::tokens::{Expiry, TokenArgument, wrong_command};
@@ -60,7 +60,7 @@ pub(crate) struct InitArguments {
     #[command(flatten)]
     network: NetworkFlags,
     #[command(flatten)]
-    routes: RouteFlags,
+    checks: CheckFlags,
 
     /// Lifetime of the cluster's certificates, which renew themselves [default: 30d]
     #[arg(long, value_name = "TIME", value_parser = positive_duration)]
@@ -76,7 +76,7 @@ pub(crate) struct JoinArguments {
     #[command(flatten)]
     start: StartFlags,
     #[command(flatten)]
-    routes: RouteFlags,
+    checks: CheckFlags,
 }
 
 #[derive(Debug, clap::Args)]
@@ -92,10 +92,11 @@ struct StartFlags {
 }
 
 pub(super) async fn init(arguments: InitArguments) -> Result<(), Failure> {
-    let InitArguments { node, start, expiry, network, routes, certificate_lifetime } = arguments;
+    let InitArguments { node, start, expiry, network, checks, certificate_lifetime } = arguments;
     let (config, previous) = start.prepare()?;
-    let node =
-        node.resolve(TokenKind::Master, &[], previous.as_ref().map(|record| &record.node))?;
+    let old_node = previous.as_ref().map(|record| &record.node);
+    let node = node.resolve(TokenKind::Master, &[], old_node)?;
+    checks.check_family(&node, old_node)?;
     if let Some(Record { origin: Origin::Init { .. }, .. }) = previous {
         network.check_unchanged(&config.settings(Daemon::Master)?)?;
     }
@@ -112,7 +113,7 @@ pub(super) async fn init(arguments: InitArguments) -> Result<(), Failure> {
         Some(record) => return Err(record.conflict("a cluster")),
         None => {
             let lifetime = certificate_lifetime.unwrap_or(DEFAULT_LIFETIME);
-            create_cluster(&config, &node, lifetime, &network.resolve(&node, &routes)?)?
+            create_cluster(&config, &node, lifetime, &network.resolve(&node, &checks)?)?
         }
     };
 
@@ -155,15 +156,16 @@ fn create_cluster(
 }
 
 pub(super) async fn join(arguments: JoinArguments) -> Result<(), Failure> {
-    let JoinArguments { token, node, start, routes } = arguments;
+    let JoinArguments { token, node, start, checks } = arguments;
     let token = token.parse()?;
     if token.kind == TokenKind::User {
         return Err(wrong_command(token.kind));
     }
 
     let (config, previous) = start.prepare()?;
-    let node =
-        node.resolve(token.kind, &token.masters, previous.as_ref().map(|record| &record.node))?;
+    let old_node = previous.as_ref().map(|record| record.node.clone());
+    let node = node.resolve(token.kind, &token.masters, old_node.as_ref())?;
+    checks.check_family(&node, old_node.as_ref())?;
 
     let origin = Origin::Join { token_id: token.secret.id() };
     match previous {
@@ -180,14 +182,14 @@ pub(super) async fn join(arguments: JoinArguments) -> Result<(), Failure> {
         Some(_) if node.is_master && token.kind == TokenKind::Agent => {}
         Some(record) if record.origin == origin && record.node == node => {}
         _ => {
-            let routes = routes.for_join()?;
+            let checks = checks.for_leader(&node, old_node.as_ref())?;
             let ca = config.identity(Holder::Master).ca();
             if node.is_master && !ca.is_ok_and(|ca| ca.fingerprint() == token.ca) {
                 config.save_earlier_keys(&node)?;
             }
 
             let identities = config.create_identities(&node)?;
-            let joined = node.join(&token, &routes, &identities).await?;
+            let joined = node.join(&token, &checks, &identities).await?;
             let acls = joined.acls.as_deref().unwrap_or(CLUSTER_ACLS);
             let record = Record { ca: token.ca, node: node.clone(), origin, reset: None };
             configure(&config, &record, acls, &joined.masters, &Settings::new())?;

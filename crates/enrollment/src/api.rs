@@ -2,6 +2,7 @@
 //! since 1970.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::time::Duration;
 
 use ipnet::IpNet;
@@ -42,9 +43,18 @@ pub struct JoinRequest {
     /// `None` for a user's login.
     pub machine: Option<Machine>,
     pub requests: BTreeMap<Holder, SigningRequest>,
+    #[serde(flatten)]
+    pub checks: Checks,
+}
+
+/// The parts of a machine's network that the leader checks, so that the machine can serve.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Checks {
     /// The destinations of the machine's routes, which must not overlap the cluster network.
-    #[serde(default)]
     pub routes: Vec<String>,
+    /// The address of the machine's agent and tasks, which the leader must reach.
+    pub agent_ip: Option<IpAddr>,
 }
 
 /// Certificates and keys are in PEM format.

@@ -6,8 +6,8 @@ use http::StatusCode;
 use mezzo_access::{Identity, IdentityFlags};
 
 use crate::api::{
-    JOIN_PATH, JoinRequest, JoinResponse, LEAVE_PATH, LeaveRequest, LeaveStep, RENEW_PATH, Renewal,
-    SigningRequest,
+    Checks, JOIN_PATH, JoinRequest, JoinResponse, LEAVE_PATH, LeaveRequest, LeaveStep, RENEW_PATH,
+    Renewal, SigningRequest,
 };
 use crate::transport::{Transport, Trust};
 use crate::validity::is_valid_at;
@@ -27,7 +27,7 @@ pub struct Joined {
 }
 
 /// Redeems a token, and fills the directories. A user passes no machine, and one directory for
-/// [`Holder::User`]. The leader refuses a machine whose `routes` overlap the cluster network.
+/// [`Holder::User`]. The leader refuses a machine that fails the `checks`.
 ///
 /// The keys are stored before the request is sent. A join can therefore be repeated at any point,
 /// even if its token works only once or has expired since.
@@ -38,7 +38,7 @@ pub struct Joined {
 pub async fn join(
     token: &Token,
     machine: Option<&Machine>,
-    routes: &[String],
+    checks: &Checks,
     directories: &[(Holder, Directory)],
 ) -> Result<Joined> {
     let transport = Transport::new(Trust::Pinned(token.ca), &token.masters.join(","))?;
@@ -50,7 +50,7 @@ pub async fn join(
             secret: token.secret.clone(),
             machine: machine.cloned(),
             requests,
-            routes: routes.to_vec(),
+            checks: checks.clone(),
         })
     };
 

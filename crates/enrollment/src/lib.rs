@@ -32,7 +32,7 @@ mod transport;
 mod upkeep;
 mod validity;
 
-pub use api::{LeaveStep, Member, Purpose, TokenInfo, User};
+pub use api::{Checks, LeaveStep, Member, Purpose, TokenInfo, User};
 #[cfg(feature = "daemon")]
 pub use bootstrap::{DEFAULT_LIFETIME, init};
 pub use ca::{CA_LIFETIME, Ca, Certified, ProvenKey};

@@ -32,7 +32,7 @@ use crate::error::{AuthorityError, Result};
 use crate::records::{Change, Records};
 use crate::resolver::Resolver;
 use crate::store::{Store, now};
-use crate::{AgentClaim, Evidence, Leader};
+use crate::{AgentClaim, Evidence, Leader, reachability};
 
 /// Maximum size of a request: a join with all signing requests and the longest host names.
 pub const REQUEST_BYTES_MAX: usize = 16 << 10;
@@ -141,19 +141,28 @@ impl Authority {
 
     async fn join(
         &self,
-        JoinRequest { secret, machine, requests, routes }: JoinRequest,
+        JoinRequest { secret, machine, requests, checks }: JoinRequest,
         mut evidence: Evidence,
     ) -> Result<Response> {
         let keys = requests.iter().map(|(holder, request)| Ok((*holder, verify(request)?)));
         let keys = keys.collect::<Result<BTreeMap<_, _>>>()?;
         let fingerprints = keys.iter().map(|(holder, key)| (*holder, key.fingerprint())).collect();
-        let routes_checked = self.check_routes(routes).await;
+        let routes_checked = self.check_routes(checks.routes).await;
 
         if let Some(machine) = &machine {
             // Strangers must not make the leader look up names.
             self.store.lock().await?.token(&secret)?;
             let hosts = machine.normalized()?.hosts;
             evidence = evidence.with_resolved(self.resolver.resolve(&hosts).await);
+
+            // Both results show that the hosts are verified. The probe must not hold the lock.
+            let trial =
+                self.store.lock().await?.join(now(), &secret, machine, &fingerprints, &evidence);
+            if matches!(trial, Ok(_) | Err(AuthorityError::NameTaken { .. }))
+                && keys.contains_key(&Holder::Agent)
+            {
+                reachability::check(machine, checks.agent_ip, &evidence).await?;
+            }
         }
 
         let mut records = self.store.lock().await?;

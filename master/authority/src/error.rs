@@ -11,6 +11,8 @@ use mezzo_types::ClusterRange;
 
 /// Length of the longest DNS name. Errors cut off a longer claim.
 const HOST_CHARS_MAX: usize = 253;
+const WIREGUARD: &str = "connect them with WireGuard (docs/operations/wireguard.md), and pass this \
+    machine's WireGuard address as --ip";
 const NEW_TOKEN: &str = "an administrator can create a new token with `mezzo cluster token create` or `mezzo users add`";
 
 /// A refused request. The client shows the message to its user.
@@ -72,10 +74,17 @@ pub enum AuthorityError {
     NotRoutable { host: String, address: IpAddr },
     #[error(
         "the masters cannot verify that '{host}' belongs to this machine, which connects from \
-         {peer}; correct --ip or --hostname, or, behind NAT or with several addresses, join with a \
-         token from `mezzo cluster token create agent --addresses {network}`"
+         {peer}; correct --ip or --hostname, or join with a token from `mezzo cluster token create \
+         agent --addresses {network}`; if NAT separates the machines, {WIREGUARD}"
     )]
     Unproven { host: String, network: IpNet, peer: IpAddr },
+    #[error(
+        "the masters cannot reach this machine at {ip}, where routers and other agents would \
+         connect to its tasks; it connects from {peer}. If NAT separates the machines, \
+         {WIREGUARD}. Otherwise open TCP port 5051 to the masters, or pass --skip-address-check \
+         if routers and agents do reach {ip}"
+    )]
+    Unreachable { ip: IpAddr, peer: IpAddr },
     #[error(
         "the agent announces '{host:.HOST_CHARS_MAX$}', which is neither a routable host in its \
          certificate nor the source of its connection ({peer}); remove MEZZO_ADVERTISE_IP, and set \
@@ -126,6 +135,7 @@ impl IntoResponse for AuthorityError {
             NotManaged | UnknownEndpoint | NotFound { .. } => StatusCode::NOT_FOUND,
             KeyTaken(_)
             | NameTaken { .. }
+            | Unreachable { .. }
             | RouteOverlap { .. }
             | Limit { .. }
             | IsLeader(_)

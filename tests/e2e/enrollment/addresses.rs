@@ -1,7 +1,7 @@
 //! The addresses that an agent claims when it joins and when it registers.
 
 use anyhow::{Result, ensure};
-use mezzo_tests_harness::{JoinedCluster, eventually, http_request, retry};
+use mezzo_tests_harness::{JoinedCluster, eventually, http_request, ip, retry};
 
 use super::assert_contains;
 
@@ -50,4 +50,44 @@ fn false_address_of_an_agent_gets_no_requests() -> Result<()> {
         ensure!(reply.status == 200, "{reply:?}");
         Ok(())
     })
+}
+
+#[test]
+fn agent_behind_nat_joins_only_with_a_private_route() -> Result<()> {
+    let mut cluster = JoinedCluster::init(&["--no-router"])?;
+    let token = cluster.token(&["agent", "--addresses=192.168.7.0/24"])?;
+    let mut machine = cluster.machine()?;
+    // As behind NAT, the masters see the machine only under its other address.
+    machine.host().run(|| ip("address add 192.168.7.2/32 dev lo"))?;
+    cluster.first.host().run(|| ip("route add 192.168.7.0/24 via 10.78.0.254"))?;
+
+    let public = machine.ip().to_string();
+    let join = ["cluster", "join", &token, "--ip=192.168.7.2", "--hostname", &public];
+    let refusal = machine.start(&join).unwrap_err().to_string();
+    assert_contains(&refusal, "cannot reach this machine at 192.168.7.2");
+    assert_contains(&refusal, "WireGuard");
+    assert_eq!(cluster.first.rows(&["cluster", "ls"])?.len(), 1);
+
+    cluster.first.host().run(|| ip(&format!("route replace 192.168.7.0/24 via {public}")))?;
+    machine.start_again()
+}
+
+#[test]
+fn machine_without_ipv4_needs_a_flag_for_its_first_start() -> Result<()> {
+    let mut cluster = JoinedCluster::init(&["--no-router"])?;
+    let token = cluster.token(&["agent"])?;
+    let mut machine = cluster.machine()?;
+    machine.host().run(|| {
+        ip("-4 address flush dev wire")?;
+        ip("address add fd00::2/64 dev wire nodad")?;
+        ip("-6 route add default dev wire")
+    })?;
+
+    for command in [["cluster", "init", "--agent"], ["cluster", "join", &token]] {
+        assert_contains(&machine.start(&command).unwrap_err().to_string(), "need IPv4");
+    }
+
+    machine.start(&["cluster", "init", "--no-router", "--skip-address-check"])?;
+    machine.stop()?;
+    machine.start(&["cluster", "init"]).map(drop)
 }

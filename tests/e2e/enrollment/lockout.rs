@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::process::{Child, Stdio};
 
 use anyhow::{Context, Result, bail};
-use mezzo_enrollment::Holder;
+use mezzo_enrollment::{Checks, Holder};
 use mezzo_proto::v1::AgentId;
 use mezzo_proto::v1::master::IssueAgentTokenRequest;
 use mezzo_proto::v1::master::operator_client::OperatorClient;
@@ -184,7 +184,9 @@ fn removed_machines_are_disconnected_and_refused() -> Result<()> {
     let name = agent.ip().to_string();
     let names = mezzo_enrollment::Machine { hosts: vec![name.clone()], name };
     let own = [(Holder::Agent, directory(&agent, Holder::Agent)?)];
-    block_on(&agent, async || mezzo_enrollment::join(&token, Some(&names), &[], &own).await)?;
+    block_on(&agent, async || {
+        mezzo_enrollment::join(&token, Some(&names), &Checks::default(), &own).await
+    })?;
     Curl::with_certificate(&agent, Holder::Agent)?.wait_for("200", &url(first, "5050/version"))
 }
 

@@ -3,7 +3,7 @@
 use std::fs;
 
 use anyhow::Result;
-use mezzo_enrollment::{Ca, Directory, Holder, Secret, Token, TokenKind, join};
+use mezzo_enrollment::{Ca, Checks, Directory, Holder, Secret, Token, TokenKind, join};
 use mezzo_proto::internal::v1::agent_link_client::AgentLinkClient;
 use mezzo_proto::internal::v1::agent_to_master::Message;
 use mezzo_proto::internal::v1::{AgentToMaster, Register};
@@ -61,7 +61,7 @@ fn used_token_repeats_only_its_own_join() -> Result<()> {
     let join_into = |name| {
         let directories = [(Holder::Master, Directory::new(path(name)))];
         let outcome = block_on(&cluster.first, async || {
-            join(&token, Some(&machine), &[], &directories).await
+            join(&token, Some(&machine), &Checks::default(), &directories).await
         });
         outcome.map_or_else(|error| error.to_string(), |_| "joined".to_owned())
     };
@@ -77,7 +77,9 @@ fn used_token_repeats_only_its_own_join() -> Result<()> {
 
     let forged = Token { secret: Secret::generate(), ..token.clone() };
     let own = [(Holder::Master, Directory::new(path("own")))];
-    let replay = block_on(&cluster.first, async || join(&forged, Some(&machine), &[], &own).await);
+    let replay = block_on(&cluster.first, async || {
+        join(&forged, Some(&machine), &Checks::default(), &own).await
+    });
     assert_contains(&replay.unwrap_err().to_string(), "do not know this token");
     Ok(())
 }
@@ -96,9 +98,11 @@ fn agent_cannot_join_or_register_as_another_machine() -> Result<()> {
     };
 
     block_on(first, async || {
-        let refusal = join(&token, Some(&machine(&hostname)), &[], &directories).await.unwrap_err();
+        let refusal = join(&token, Some(&machine(&hostname)), &Checks::default(), &directories)
+            .await
+            .unwrap_err();
         assert_contains(&refusal.to_string(), "belongs to the machine");
-        join(&token, Some(&machine("a1")), &[], &directories).await?;
+        join(&token, Some(&machine("a1")), &Checks::default(), &directories).await?;
 
         let identity = Identity::read(&own.identity_flags())?;
         let endpoint = identity.endpoint(ServerKind::Master, first.master_address())?;

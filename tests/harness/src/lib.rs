@@ -48,5 +48,5 @@ pub use throttle::{Speed, Throttle};
 pub use timeouts::{end_of, first_line, output, output_of, scaled_timeout};
 pub use visitors::{Visit, Visitors};
 pub use wait::{Wait, assert_becomes, eventually, retry};
-pub use wire::{FAR, Host, NEAR, Wire};
+pub use wire::{FAR, Host, NEAR, Wire, ip};
 pub use wrong_clock::WrongClock;

@@ -103,7 +103,8 @@ impl Wire {
     }
 }
 
-pub(crate) fn ip(arguments: &str) -> Result<()> {
+/// Runs `ip` in the calling thread's network namespace. Spaces separate the `arguments`.
+pub fn ip(arguments: &str) -> Result<()> {
     let output = Command::new("ip").args(arguments.split(' ')).output();
     let output = output.context("cannot run ip (package iproute2)")?;
     ensure!(nix::unistd::geteuid().is_root(), "network namespaces need root: run as root");

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use mezzo_authorization::{Grant, PermissionSet};
-use mezzo_enrollment::{Client, Holder, Purpose};
+use mezzo_enrollment::{Checks, Client, Holder, Purpose};
 use mezzo_sdk::Identity;
 
 use super::config_dir::ConfigDir;
@@ -48,7 +48,7 @@ pub(super) async fn enroll(config: &ConfigDir, node: &Node, added: Holder) -> Re
     // The masters recognise the machine by root's key. The other directories belong to running
     // daemons.
     let identities = [Holder::Admin, added].map(|holder| (holder, config.identity(holder)));
-    node.join(&token, &[], &identities).await?;
+    node.join(&token, &Checks::default(), &identities).await?;
     Ok(())
 }
 

@@ -1,6 +1,7 @@
 //! The cluster network in `mezzo cluster init` and `join`.
 
 use ipnet::Ipv4Net;
+use mezzo_enrollment::Checks;
 use mezzo_types::{ClusterRange, DEFAULT_TUNNEL_PORT, TUNNEL_PORTS};
 
 use super::daemon::Settings;
@@ -33,7 +34,7 @@ pub(super) struct NetworkFlags {
 
 impl NetworkFlags {
     /// Checks the range against this machine, and returns the settings of the first master.
-    pub(super) fn resolve(&self, node: &Node, routes: &RouteFlags) -> Result<Settings, Failure> {
+    pub(super) fn resolve(&self, node: &Node, checks: &CheckFlags) -> Result<Settings, Failure> {
         if self.no_network {
             return Ok(Settings::new());
         }
@@ -45,7 +46,7 @@ impl NetworkFlags {
             return Ok(Settings::new());
         }
 
-        check_routes(self.range(), &routes.read()?)?;
+        check_routes(self.range(), &checks.routes()?)?;
         Ok(self.settings())
     }
 
@@ -75,20 +76,53 @@ impl NetworkFlags {
 }
 
 #[derive(Debug, clap::Args)]
-pub(super) struct RouteFlags {
+pub(super) struct CheckFlags {
     /// Accept a route that overlaps the cluster network, such as 10.0.0.0/8. Agents then no longer
     /// reach the hosts in the network's range.
     #[arg(long)]
     ignore_routes: bool,
+
+    /// Accept an IPv6 address, or an agent's address that the masters cannot reach. Routes and
+    /// calls between apps may then fail.
+    #[arg(long)]
+    skip_address_check: bool,
 }
 
-impl RouteFlags {
-    /// Returns the routes for the leader to check.
-    pub(super) fn for_join(&self) -> Result<Vec<String>, Failure> {
-        Ok(self.read()?.iter().take(JOIN_ROUTES_MAX).map(ToString::to_string).collect())
+impl CheckFlags {
+    /// Refuses IPv6, unless the machine already runs with it. The tunnel needs IPv4, and the bridge
+    /// cannot translate between the two families.
+    pub(super) fn check_family(&self, node: &Node, previous: Option<&Node>) -> Result<(), Failure> {
+        let is_established =
+            previous.is_some_and(|old| old.ip.is_ipv6() && old.is_agent == node.is_agent);
+        if node.ip.is_ipv4() || is_established || self.skip_address_check {
+            return Ok(());
+        }
+
+        let message = format!(
+            "cannot use the IPv6 address {}: the cluster network and the published ports of \
+             containers need IPv4",
+            node.ip
+        );
+        Err(Failure::new(message).hint(
+            "pass an IPv4 address as --ip; WireGuard provides such addresses over IPv6 \
+             (docs/operations/wireguard.md). If all apps use the host's network and listen on \
+             IPv6, pass --skip-address-check",
+        ))
     }
 
-    fn read(&self) -> Result<Vec<Ipv4Net>, Failure> {
+    /// Returns the checks for the leader. An agent that already runs at its address is not probed.
+    pub(super) fn for_leader(
+        &self,
+        node: &Node,
+        previous: Option<&Node>,
+    ) -> Result<Checks, Failure> {
+        let is_established = previous.is_some_and(|old| old.is_agent && old.ip == node.ip);
+        let needs_probe = node.is_agent && !is_established && !self.skip_address_check;
+        let routes = self.routes()?.iter().take(JOIN_ROUTES_MAX).map(ToString::to_string).collect();
+        Ok(Checks { routes, agent_ip: needs_probe.then_some(node.ip) })
+    }
+
+    fn routes(&self) -> Result<Vec<Ipv4Net>, Failure> {
         if self.ignore_routes {
             return Ok(Vec::new());
         }

@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket}
 use std::{fmt, io};
 
 use mezzo_access::is_local_address;
-use mezzo_enrollment::{Directory, Holder, Joined, Machine, Token, TokenKind};
+use mezzo_enrollment::{Checks, Directory, Holder, Joined, Machine, Token, TokenKind};
 use serde::{Deserialize, Serialize};
 
 use super::daemon::Daemon;
@@ -62,7 +62,7 @@ impl NodeFlags {
             return Err(Failure::new(format!(
                 "invalid --ip {ip}: must be an address of this machine"
             ))
-            .hint("behind NAT, pass the public address as --hostname"));
+            .hint("omit the flag, or pass an address that `ip address` lists"));
         }
 
         let router = self.router_mode(kind, ip, previous)?;
@@ -116,8 +116,10 @@ impl NodeFlags {
 
 fn detect_ip(masters: &[String]) -> Option<IpAddr> {
     let destinations = masters.iter().map(String::as_str).chain(REMOTE_ADDRESSES);
-    let mut addresses = destinations.filter_map(|host| host.to_socket_addrs().ok()).flatten();
-    addresses.find_map(|address| source_address(address).ok())
+    destinations.filter_map(|host| host.to_socket_addrs().ok()).find_map(|addresses| {
+        // Prefer IPv4 if a name has both families.
+        addresses.filter_map(|address| source_address(address).ok()).min_by_key(IpAddr::is_ipv6)
+    })
 }
 
 /// Asks the kernel for the source address of its route to `destination`. Connecting a UDP socket
@@ -176,10 +178,10 @@ impl Node {
     pub(super) async fn join(
         &self,
         token: &Token,
-        routes: &[String],
+        checks: &Checks,
         identities: &[(Holder, Directory)],
     ) -> Result<Joined, Failure> {
-        let joined = mezzo_enrollment::join(token, Some(&self.names()), routes, identities).await;
+        let joined = mezzo_enrollment::join(token, Some(&self.names()), checks, identities).await;
         joined.map_err(|error| Failure::of(&error))
     }
 
