@@ -126,10 +126,7 @@ pub enum AgentError {
     OfferedPorts(#[source] ProtectionGap),
     #[error("could not determine the ephemeral ports")]
     EphemeralPorts(#[source] EphemeralRangeError),
-    #[error(
-        "could not listen on {address}: another program uses it, such as another agent; find it with `ss -ltnp`, \
-         or choose another --port"
-    )]
+    #[error("could not listen on {address}: {}", mezzo_access::listen_advice(.source, "--port"))]
     Listen {
         address: SocketAddr,
         #[source]
@@ -499,7 +496,10 @@ impl AgentWithContainers {
             self;
         let mut id_source = random_id_source().map_err(AgentError::Seed)?;
         let ip = prepared.advertised_ip.to_string();
+        let member =
+            prepared.upkeep.as_ref().and_then(|upkeep| upkeep.enrollment().member.as_ref());
         let config = Config {
+            moved_ms: member.and_then(|member| member.moved_ms),
             explicit: prepared.explicit.clone(),
             ..core_config(flags, prepared.info.clone(), containers.boot_id(), &ip)
         };

@@ -3,7 +3,7 @@
 //!
 //! | module | purpose |
 //! |---|---|
-//! | `machine` | `mezzo cluster init`, `join`, `add-router` and `reset`, which configure this machine's daemons |
+//! | `machine` | `mezzo cluster init`, `join`, `add-router`, `readdress` and `reset`, which configure this machine's daemons |
 //! | `members` | listing and removing machines |
 //! | `network` | the settings and the state of the cluster network |
 //! | `tokens`, `users`, `login` | the commands with these names |
@@ -59,6 +59,11 @@ pub(crate) enum ClusterCommand {
     #[cfg(feature = "daemons")]
     #[command(args(crate::arguments::hidden_global_flags()))]
     AddRouter(machine::add_router::AddRouterArguments),
+    /// Bring this machine back after its IP address has changed. It keeps its identity and volumes,
+    /// and its tasks start again.
+    #[cfg(feature = "daemons")]
+    #[command(args(crate::arguments::hidden_global_flags()))]
+    Readdress(machine::readdress::ReaddressArguments),
     /// Take this machine out of its cluster: stop its daemons and tasks, and delete its keys and
     /// state, but keep the files of its volumes.
     #[cfg(feature = "daemons")]
@@ -100,6 +105,8 @@ pub(crate) async fn cluster(global: &Global, command: ClusterCommand) -> Result<
         ClusterCommand::Join(arguments) => machine::join(arguments).await,
         #[cfg(feature = "daemons")]
         ClusterCommand::AddRouter(arguments) => machine::add_router::add_router(arguments).await,
+        #[cfg(feature = "daemons")]
+        ClusterCommand::Readdress(arguments) => machine::readdress::readdress(arguments).await,
         #[cfg(feature = "daemons")]
         ClusterCommand::Reset(arguments) => machine::reset::reset(arguments).await,
         #[cfg(feature = "daemons")]

@@ -75,10 +75,7 @@ pub enum MasterError {
     },
     #[error("could not start the replicated log")]
     Log(#[source] anyhow::Error),
-    #[error(
-        "could not listen on {address}: check with `ss -ltnp` whether another program uses the \
-         port, or choose another --port"
-    )]
+    #[error("could not listen on {address}: {}", mezzo_access::listen_advice(.source, "--port"))]
     Listen {
         address: SocketAddr,
         #[source]

@@ -2,6 +2,7 @@
 
 mod addresses;
 mod lockout;
+mod moves;
 mod network;
 mod renewal;
 mod reset;

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 use std::{fs, io};
 
-use mezzo_access::IdentityFlags;
+use mezzo_access::{IdentityFlags, is_local_address};
 use mezzo_agent_containerizer::StartError;
 use mezzo_agent_containerizer::leftovers::{self, RemovalError};
 use mezzo_agent_containerizer::volumes::MountedVolume;
@@ -56,7 +56,12 @@ impl Reset {
     ///
     /// # Errors
     /// `--resources` is invalid.
-    pub fn new(flags: Flags) -> Result<Self, ResetError> {
+    pub fn new(mut flags: Flags) -> Result<Self, ResetError> {
+        // The agent's last run needs no other machine, so it also works after a change of address.
+        if matches!(is_local_address(flags.ip), Ok(false)) {
+            flags.ip = Ipv4Addr::LOCALHOST.into();
+        }
+
         let resources =
             machine::explicit(flags.machine.resources.as_deref(), &flags.machine.default_role);
         let resources = resources.map_err(|error| Box::new(AgentError::Resources(error)))?;

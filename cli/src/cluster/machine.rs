@@ -12,6 +12,7 @@
 //! - `environment`: the operator's own settings
 //! - `admin`: root's context, and the first tokens
 //! - `systemd`, `foreground`: the two ways to run the daemons
+//! - `readdress`: `mezzo cluster readdress`, which changes this machine's address
 //! - `reset`, `reset_step`: `mezzo cluster reset`, which undoes both commands
 
 pub(super) mod add_router;
@@ -23,6 +24,7 @@ mod foreground;
 mod lock;
 mod network;
 mod node;
+pub(super) mod readdress;
 pub(super) mod reset;
 pub(super) mod reset_step;
 mod router;
@@ -42,6 +44,7 @@ use self::daemon::Settings;
 use self::foreground::Supervisor;
 use self::network::{CheckFlags, NetworkFlags};
 use self::node::{Node, NodeFlags};
+use self::readdress::AddressChange;
 pub(crate) use self::saved_keys::SavedKeys;
 use super::tokens::{Expiry, TokenArgument, wrong_command};
 use crate::arguments::values::positive_duration;
@@ -95,6 +98,10 @@ pub(super) async fn init(arguments: InitArguments) -> Result<(), Failure> {
     let InitArguments { node, start, expiry, network, checks, certificate_lifetime } = arguments;
     let (config, previous) = start.prepare()?;
     let old_node = previous.as_ref().map(|record| &record.node);
+    if let Some(old_node) = old_node {
+        start.check_address(old_node)?;
+    }
+
     let node = node.resolve(TokenKind::Master, &[], old_node)?;
     checks.check_family(&node, old_node)?;
     if let Some(Record { origin: Origin::Init { .. }, .. }) = previous {
@@ -162,7 +169,14 @@ pub(super) async fn join(arguments: JoinArguments) -> Result<(), Failure> {
         return Err(wrong_command(token.kind));
     }
 
-    let (config, previous) = start.prepare()?;
+    let (config, mut previous) = start.prepare()?;
+    if let Some(record) = &mut previous
+        && record.ca == token.ca
+    {
+        let change = AddressChange { config: &config, start: &start, checks: &checks };
+        change.before_join(record, &node.address, &token).await?;
+    }
+
     let old_node = previous.as_ref().map(|record| record.node.clone());
     let node = node.resolve(token.kind, &token.masters, old_node.as_ref())?;
     checks.check_family(&node, old_node.as_ref())?;
@@ -249,6 +263,20 @@ impl StartFlags {
             systemd::check_stopped()?;
         }
         Ok((config, record))
+    }
+
+    /// Refuses to start the daemons at an address that the machine has lost.
+    fn check_address(&self, node: &Node) -> Result<(), Failure> {
+        if !node.has_lost_address() {
+            return Ok(());
+        }
+
+        let flag = if self.foreground { " --foreground" } else { "" };
+        let message = format!("this machine no longer has the address {}", node.ip);
+        Err(Failure::new(message).hint(format!(
+            "if its address has changed, run `mezzo cluster readdress{flag}`, which keeps its \
+             volumes; otherwise bring up its network interface"
+        )))
     }
 
     /// Starts the daemons, and then runs `announce`. In the foreground, returns when the daemons

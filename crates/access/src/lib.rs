@@ -33,6 +33,7 @@ pub use client::identity::{
 };
 pub use client::scheduler_kind::SchedulerKind;
 pub use error_code::ErrorCode;
+pub use local::listen_advice::listen_advice;
 #[cfg(target_os = "linux")]
 pub use local::local_address::is_local_address;
 pub use local::local_server::is_untrusted_peer;

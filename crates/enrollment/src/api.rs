@@ -23,6 +23,10 @@ pub const RENEW_PATH: &str = "/cluster/v1/renew";
 /// Executes a [`LeaveRequest`], or answers 410 (Gone) if the machine is no member. The caller needs
 /// no valid certificate.
 pub const LEAVE_PATH: &str = "/cluster/v1/leave";
+/// Answers a [`MoveRequest`] with a [`JoinResponse`], with 410 (Gone) if the machine is no member,
+/// or with 423 (Locked) while another machine has the address. The caller needs no valid
+/// certificate.
+pub const MOVE_PATH: &str = "/cluster/v1/move";
 /// Streams a line with the [`Roster`] to a daemon, at once and after each change.
 pub const ROSTER_PATH: &str = "/cluster/v1/roster";
 /// Executes an administrator's [`Call`].
@@ -31,6 +35,9 @@ pub const ADMIN_PATH: &str = "/cluster/v1/admin";
 /// Interval of the empty lines in the roster's stream, without which a daemon would not notice a
 /// frozen leader.
 pub const HEARTBEAT: Duration = Duration::from_secs(5);
+
+/// Interval at which a machine repeats a [`MoveRequest`] for the address of another machine.
+pub const MOVE_RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A certificate signing request (PKCS #10) in PEM format. Its signature proves that the sender has
 /// the private key.
@@ -79,6 +86,18 @@ pub struct JoinResponse {
 pub struct Renewal {
     pub certificate: String,
     pub masters: Vec<String>,
+}
+
+/// A machine's request to replace its addresses.
+#[derive(Serialize, Deserialize)]
+pub struct MoveRequest {
+    /// The names after the move.
+    pub machine: Machine,
+    /// Includes the key of the [machine's main daemon](Member::main_holder).
+    pub proofs: BTreeMap<Holder, SigningRequest>,
+    /// A token that vouches for the addresses from which the machine does not connect.
+    pub secret: Option<Secret>,
+    pub checks: Checks,
 }
 
 /// A machine's request to remove itself.
@@ -178,6 +197,12 @@ pub struct Member {
     /// True if the machine's agents were marked gone, and no agent has registered since.
     #[serde(default)]
     pub is_gone: bool,
+    /// Overrides the machine's name in its principals, which must outlast a change of address.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub alias: Option<String>,
+    /// Time of the last change of address, in milliseconds since 1970.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub moved_ms: Option<u64>,
 }
 
 impl Member {
@@ -185,11 +210,32 @@ impl Member {
     pub fn new(machine: Machine, keys: BTreeMap<Holder, Fingerprint>, now: Duration) -> Self {
         let joined = now.as_secs();
         let joined_subsec_ms = now.subsec_millis();
-        Self { machine, keys, joined, joined_subsec_ms, is_gone: false }
+        Self {
+            machine,
+            keys,
+            joined,
+            joined_subsec_ms,
+            is_gone: false,
+            alias: None,
+            moved_ms: None,
+        }
     }
 
-    /// Returns the time of the join since 1970.
-    pub fn joined_at(&self) -> Duration {
+    /// Returns the name in the machine's principals, which never changes.
+    pub fn principal_name(&self) -> &str {
+        self.alias.as_ref().unwrap_or(&self.machine.name)
+    }
+
+    pub fn subject(&self, holder: Holder) -> Subject {
+        Subject { name: self.principal_name().to_owned(), ..self.machine.subject(holder) }
+    }
+
+    /// Returns the time since 1970 at which the machine got its address, by its join or by a move.
+    pub fn arrived_at(&self) -> Duration {
+        if let Some(moved_ms) = self.moved_ms {
+            return Duration::from_millis(moved_ms);
+        }
+
         let fraction = Duration::from_millis(self.joined_subsec_ms.into());
         Duration::from_secs(self.joined).saturating_add(fraction)
     }

@@ -24,9 +24,22 @@ const BACKDATE: Duration = Duration::from_hours(1);
 /// The start of 2026, as the time since 1970. A clock that shows an earlier time has not been set.
 const EARLIEST_TIME: Duration = Duration::from_hours(20_454 * 24);
 
-/// The common name in a request to leave. A replayed request of a join or renewal thus cannot
-/// remove a machine.
-const LEAVE_NAME: &str = "leave the cluster";
+/// The action that a signing request states as its common name. A replayed request of a join or
+/// renewal thus cannot remove or move a machine.
+#[derive(Debug, Clone, Copy)]
+pub enum Intent {
+    Leave,
+    Move,
+}
+
+impl Intent {
+    fn common_name(self) -> &'static str {
+        match self {
+            Self::Leave => "leave the cluster",
+            Self::Move => "change the address",
+        }
+    }
+}
 
 /// The identity that a certificate states.
 #[derive(Debug)]
@@ -51,18 +64,18 @@ impl SigningRequest {
         CertificateParams::default().serialize_request(key)?.pem().map(Self)
     }
 
-    pub(crate) fn for_leaving(key: &KeyPair) -> Result<Self, Error> {
+    pub(crate) fn with_intent(key: &KeyPair, intent: Intent) -> Result<Self, Error> {
         let mut params = CertificateParams::default();
-        params.distinguished_name.push(DnType::CommonName, LEAVE_NAME);
+        params.distinguished_name.push(DnType::CommonName, intent.common_name());
         params.serialize_request(key)?.pem().map(Self)
     }
 
-    /// Returns the signer's key if this is a correctly signed request to leave.
+    /// Returns the signer's key if this is a correctly signed request with that `intent`.
     #[cfg(feature = "daemon")]
-    pub fn verify_leave(&self) -> Option<ProvenKey> {
+    pub fn verify_intent(&self, intent: Intent) -> Option<ProvenKey> {
         let request = rcgen::CertificateSigningRequestParams::from_pem(&self.0).ok()?;
         let name = request.params.distinguished_name.get(&DnType::CommonName)?;
-        (*name == LEAVE_NAME.into()).then_some(ProvenKey(request.public_key))
+        (*name == intent.common_name().into()).then_some(ProvenKey(request.public_key))
     }
 
     /// Checks the signature, and discards the requested names and extensions.
@@ -167,9 +180,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn renewal_request_is_no_request_to_leave() {
+    fn request_proves_only_its_own_intent() {
         let key = KeyPair::generate().unwrap();
-        assert!(SigningRequest::new(&key).unwrap().verify_leave().is_none());
-        assert!(SigningRequest::for_leaving(&key).unwrap().verify_leave().is_some());
+        assert!(SigningRequest::new(&key).unwrap().verify_intent(Intent::Leave).is_none());
+
+        let request = SigningRequest::with_intent(&key, Intent::Leave).unwrap();
+        assert!(request.verify_intent(Intent::Leave).is_some());
+        assert!(request.verify_intent(Intent::Move).is_none());
     }
 }

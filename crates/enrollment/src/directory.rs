@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::Ca;
 use crate::api::{JoinResponse, SigningRequest};
 use crate::validity::is_valid_at;
-use crate::{EnrollmentError, Holder, Member, Subject};
+use crate::{EnrollmentError, Holder, Intent, Member, Subject};
 
 const CA: &str = "ca.pem";
 const CA_KEY: &str = "ca-key.pem";
@@ -131,6 +131,21 @@ impl Directory {
         Ok(Ca::from_pem(self.read(CA)?, &self.read(CA_KEY)?)?)
     }
 
+    /// Gives a master a certificate for other `hosts` from its own copy of the CA.
+    ///
+    /// # Errors
+    /// The directory is not a master's, or a file cannot be written.
+    #[cfg(feature = "daemon")]
+    pub fn certify_master(&self, hosts: Vec<String>) -> Result<()> {
+        let mut enrollment = self.enrollment()?;
+        enrollment.subject.hosts = hosts;
+
+        let key = self.renewal_request()?.verify()?;
+        let certificate = self.ca()?.issue(&enrollment.subject, &key, enrollment.lifetime())?;
+        self.save_certificate(&certificate)?;
+        self.write_json(ENROLLMENT, &enrollment)
+    }
+
     /// Reads a daemon's copy of the roster.
     pub fn roster(&self) -> Result<Roster> {
         self.read_json(ROSTER)
@@ -163,8 +178,8 @@ impl Directory {
         self.request_for(KEY)
     }
 
-    pub(crate) fn leave_request(&self) -> Result<SigningRequest> {
-        Ok(SigningRequest::for_leaving(&KeyPair::from_pem(&self.read(KEY)?)?)?)
+    pub(crate) fn proof(&self, intent: Intent) -> Result<SigningRequest> {
+        Ok(SigningRequest::with_intent(&KeyPair::from_pem(&self.read(KEY)?)?, intent)?)
     }
 
     /// Returns a request for the key of the previous attempt, if there was an attempt. The masters

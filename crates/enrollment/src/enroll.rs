@@ -11,7 +11,7 @@ use crate::api::{
 };
 use crate::transport::{Transport, Trust};
 use crate::validity::is_valid_at;
-use crate::{Directory, EnrollmentError, Holder, Machine, Token, User};
+use crate::{Directory, EnrollmentError, Holder, Intent, Machine, Token, User};
 
 type Result<T> = std::result::Result<T, EnrollmentError>;
 
@@ -110,7 +110,7 @@ pub(crate) async fn request_renewal(directory: &Directory, identity: &Identity) 
 /// The masters are unreachable, or would have no quorum without this machine.
 pub async fn leave(directory: &Directory, step: LeaveStep) -> Result<()> {
     let transport = anonymous_transport(directory, &Identity::read(&directory.identity_flags())?)?;
-    let request = LeaveRequest { proof: directory.leave_request()?, step };
+    let request = LeaveRequest { proof: directory.proof(Intent::Leave)?, step };
     match transport.call(LEAVE_PATH, &request).await {
         Err(EnrollmentError::Refused { status: StatusCode::GONE, .. }) => Ok(()),
         outcome => outcome,

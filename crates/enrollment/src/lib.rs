@@ -14,6 +14,7 @@
 //! | `directory` | the files of a daemon or user |
 //! | `client`, `transport`, `pinned` | calls to the leading master |
 //! | `bootstrap`, `enroll` | init, join, renewal and leaving |
+//! | `relocation` | a change of a machine's address |
 //! | `upkeep` | the background work of a daemon |
 
 pub mod api;
@@ -25,6 +26,7 @@ mod directory;
 mod enroll;
 mod error;
 mod pinned;
+mod relocation;
 mod subject;
 mod token;
 mod transport;
@@ -35,11 +37,12 @@ mod validity;
 pub use api::{Checks, LeaveStep, Member, Purpose, TokenInfo, User};
 #[cfg(feature = "daemon")]
 pub use bootstrap::{DEFAULT_LIFETIME, init};
-pub use ca::{CA_LIFETIME, Ca, Certified, ProvenKey};
+pub use ca::{CA_LIFETIME, Ca, Certified, Intent, ProvenKey};
 pub use client::Client;
 pub use directory::{Directory, Enrollment};
 pub use enroll::{Joined, join, leave, renew_if_due};
 pub use error::EnrollmentError;
+pub use relocation::{MoveOutcome, Relocation};
 pub use subject::{Holder, Machine, NameError, Subject, check_user_name};
 pub use token::{Secret, Token, TokenError, TokenKind};
 #[cfg(feature = "daemon")]

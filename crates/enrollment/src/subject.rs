@@ -136,7 +136,7 @@ impl Machine {
         Self::canonical_host(host).is_ok_and(|host| self.hosts.contains(&host))
     }
 
-    pub fn subject(&self, holder: Holder) -> Subject {
+    pub(crate) fn subject(&self, holder: Holder) -> Subject {
         // With the machine's hosts, a compromised router could pose as the other daemons of its
         // machine.
         let is_server = holder.is_daemon() && holder != Holder::Router;
@@ -149,7 +149,7 @@ impl Machine {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Subject {
     pub holder: Holder,
-    /// The name of the machine or user.
+    /// The name of the user, or the [machine's lasting name](crate::Member::principal_name).
     pub name: String,
     /// Empty if the certificate is only for a client.
     pub hosts: Vec<String>,

@@ -35,10 +35,7 @@ pub enum ShellError {
     Tls(#[from] AcceptorError),
     #[error(transparent)]
     Enrollment(#[from] mezzo_enrollment::EnrollmentError),
-    #[error(
-        "could not listen on {address}: check with `ss -ltnp` whether another program uses the \
-         port, or choose another {flag}"
-    )]
+    #[error("could not listen on {address}: {}", mezzo_access::listen_advice(.source, .flag))]
     Listen {
         address: SocketAddr,
         flag: &'static str,

@@ -18,7 +18,7 @@ pub struct AgentClaim<'a> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Presence {
     Connected,
-    /// The agent is disconnected or unreachable, and may return.
+    /// The agent is silent, disconnected or unreachable, and may return.
     Absent,
     /// The agent was marked gone at this time since 1970.
     Gone(Duration),
@@ -48,8 +48,8 @@ impl Agents {
         let mut is_gone = member.is_gone;
         for (_, presence) in self.on(&member.machine) {
             let Presence::Gone(since) = presence else { return false };
-            // An agent that was gone before the join belonged to an earlier machine.
-            is_gone |= *since > member.joined_at();
+            // An agent that was gone before the join or move belonged to an earlier machine.
+            is_gone |= *since > member.arrived_at();
         }
         // A master or a router may still run beside an agent that is gone.
         is_gone && member.keys.keys().all(|holder| *holder == Holder::Agent)

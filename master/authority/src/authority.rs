@@ -16,11 +16,12 @@ use http::header::CONTENT_TYPE;
 use ipnet::IpNet;
 use mezzo_access::{AuditGuard, Caller, CurrentRoster, Roster};
 use mezzo_enrollment::api::{
-    ADMIN_PATH, Call, HEARTBEAT, JOIN_PATH, JoinRequest, JoinResponse, LEAVE_PATH, RENEW_PATH,
-    ROSTER_PATH, Renewal, SigningRequest,
+    ADMIN_PATH, Call, HEARTBEAT, JOIN_PATH, JoinRequest, JoinResponse, LEAVE_PATH, MOVE_PATH,
+    MoveRequest, RENEW_PATH, ROSTER_PATH, Renewal, SigningRequest,
 };
 use mezzo_enrollment::{
-    Ca, Enrollment, EnrollmentError, Holder, ProvenKey, Purpose, Secret, Subject, Token, Upkeep,
+    Ca, Enrollment, EnrollmentError, Holder, Intent, ProvenKey, Purpose, Secret, Subject, Token,
+    Upkeep,
 };
 use mezzo_telemetry::chain;
 use serde::Serialize;
@@ -29,9 +30,10 @@ use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
 
 use crate::error::{AuthorityError, Result};
+use crate::moves::{Move, WaitingMoves};
 use crate::records::{Change, Records};
 use crate::resolver::Resolver;
-use crate::store::{Store, now};
+use crate::store::{Locked, Store, now};
 use crate::{AgentClaim, Evidence, Leader, reachability};
 
 /// Maximum size of a request: a join with all signing requests and the longest host names.
@@ -50,6 +52,7 @@ pub struct Authority {
     /// Held while a master leaves, so that two leaving masters do not count each other towards the
     /// quorum.
     leaving_master: Mutex<()>,
+    waiting_moves: Mutex<WaitingMoves>,
 }
 
 impl Authority {
@@ -64,7 +67,15 @@ impl Authority {
         let own = upkeep.enrollment().clone();
         let store = Arc::new(Store::new(Arc::clone(&leader), own.clone(), roster));
         let resolver = Resolver::new();
-        Some(Arc::new(Self { leader, ca, own, store, resolver, leaving_master: Mutex::default() }))
+        Some(Arc::new(Self {
+            leader,
+            ca,
+            own,
+            store,
+            resolver,
+            leaving_master: Mutex::default(),
+            waiting_moves: Mutex::default(),
+        }))
     }
 
     /// Does the background work. Abort this future when the term ends.
@@ -126,6 +137,11 @@ impl Authority {
                     None => format!("LOGIN with token {}", request.secret.id()),
                 };
                 audited(AuditGuard::new(caller, description), self.join(request, evidence)).await
+            }
+            MOVE_PATH => {
+                let request: MoveRequest = from_slice(body)?;
+                let audit = AuditGuard::new(caller, format!("MOVE to {:?}", request.machine));
+                audited(audit, self.move_machine(request, &evidence)).await
             }
             RENEW_PATH => self.renew(&from_slice(body)?).await,
             LEAVE_PATH => self.leave(caller, from_slice(body)?).await,
@@ -190,6 +206,57 @@ impl Authority {
         json(self.join_response(&records, &keys)?)
     }
 
+    async fn move_machine(&self, request: MoveRequest, evidence: &Evidence) -> Result<Response> {
+        let MoveRequest { machine, proofs, secret, checks } = request;
+        let mut keys = BTreeMap::new();
+        for (holder, proof) in proofs {
+            let denied = AuthorityError::Denied("a signed request to move may change an address");
+            keys.insert(holder, proof.verify_intent(Intent::Move).ok_or(denied)?);
+        }
+
+        let fingerprints = keys.iter().map(|(holder, key)| (*holder, key.fingerprint())).collect();
+        let verify_move = |records: &Records| {
+            let vouched = secret.as_ref().map(|secret| records.vouched_networks(now(), secret));
+            Move::verify(records, &fingerprints, &machine, evidence, vouched.unwrap_or_default())
+        };
+
+        // A deposed leader would tell a newer machine that it is no member.
+        self.leader.confirm().await?;
+        let wanted = verify_move(&*self.store.lock().await?)?;
+        let is_waiting = self.waiting_moves.lock().await.of(now(), &wanted.from).is_some();
+        if !wanted.is_done() && !is_waiting {
+            // These checks are slow, so they must not hold the lock of the records.
+            self.check_routes(checks.routes).await?;
+            reachability::check(&wanted.to, checks.agent_ip, evidence).await?;
+            let agents = self.leader.agents().await?;
+            wanted.check_vacated(&agents, &self.leader.master_statuses())?;
+        }
+
+        let mut records = self.store.lock().await?;
+        let wanted = verify_move(&records)?;
+        if !wanted.is_done() {
+            let moves = self.waiting_moves.lock().await.submit(now(), &records, wanted)?;
+            records = self.commit_moves(records, &moves).await?;
+        }
+        json(JoinResponse { ca_key: None, ..self.join_response(&records, &keys)? })
+    }
+
+    async fn commit_moves(&self, records: Locked, moves: &[Move]) -> Result<Locked> {
+        // A leader of 0.2 would derive a machine's principals from its new address.
+        let masters = self.leader.master_statuses();
+        if masters.iter().any(|master| master.release.starts_with("0.2.")) {
+            return Err(EnrollmentError::CannotMove.into());
+        }
+
+        // The records change last, so that a repeated request still finds the old addresses.
+        for master in masters {
+            if let Some(address) = moves.iter().find_map(|next| next.new_address_of(&master)) {
+                self.leader.move_master(master.node_id, address).await?;
+            }
+        }
+        self.store.commit(records, Move::changes(now(), moves)).await
+    }
+
     async fn check_routes(&self, routes: Vec<String>) -> Result<()> {
         let Some(range) = self.leader.network_range().await? else { return Ok(()) };
         for route in routes {
@@ -224,7 +291,7 @@ impl Authority {
         if subject.holder == Holder::User {
             response.user = Some(records.user(&subject.name)?.clone());
         } else {
-            response.member = Some(records.machine(&subject.name)?.clone());
+            response.member = records.machine_of_principal(&subject.name).cloned();
             response.roster = records.roster().clone();
             response.acls = self.leader.acls();
         }
@@ -311,7 +378,7 @@ impl Authority {
 
     async fn remove_machine(&self, name: &str) -> Result<Response> {
         let member = self.store.lock().await?.machine(name)?.clone();
-        if member.machine.name == self.own.subject.name {
+        if member.principal_name() == self.own.subject.name {
             return Err(AuthorityError::IsLeader(member.machine.name));
         }
         // Revoke the keys last, because the group may need this master's vote to commit its

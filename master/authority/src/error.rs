@@ -13,6 +13,8 @@ use mezzo_types::ClusterRange;
 const HOST_CHARS_MAX: usize = 253;
 const WIREGUARD: &str = "connect them with WireGuard (docs/operations/wireguard.md), and pass this \
     machine's WireGuard address as --ip";
+const COPY: &str = "if this machine is a copy of that machine, move its /etc/mezzo and \
+    /var/lib/mezzo away, and join with a token";
 const NEW_TOKEN: &str = "an administrator can create a new token with `mezzo cluster token create` or `mezzo users add`";
 
 /// A refused request. The client shows the message to its user.
@@ -57,16 +59,36 @@ pub enum AuthorityError {
     #[error("the key belongs to another user; generate a new key")]
     KeyOfOtherUser,
     #[error(
-        "this machine has already joined as '{0}'; use that name, or run `mezzo cluster rm {0}`, \
-         which ends its tasks and gives up its persistent volumes"
+        "this machine has already joined as '{0}'; use that name, or run `mezzo cluster readdress` \
+         if its address has changed; `mezzo cluster rm {0}` would end its tasks and give up its \
+         persistent volumes"
     )]
     KeyTaken(String),
     #[error(
-        "the name or address '{name}' belongs to the machine '{owner}'; use another, or run `mezzo \
-         cluster rm {owner}` if this machine replaces it, which ends the tasks of '{owner}' and \
-         gives up its persistent volumes"
+        "the name or address '{name}' belongs to the machine '{owner}'; if that machine has a new \
+         address, run `mezzo cluster readdress` there first; otherwise use another name or address, \
+         or run `mezzo cluster rm {owner}` if this machine replaces it, which ends the tasks of \
+         '{owner}' and gives up its persistent volumes"
     )]
     NameTaken { name: String, owner: String },
+    #[error(
+        "the address {address} still belongs to the machine that the cluster knows as '{owner}'; \
+         run `mezzo cluster readdress` on that machine too; only if it is lost for ever, run \
+         `mezzo cluster rm {owner}`, which gives up its persistent volumes"
+    )]
+    AddressTaken { address: String, owner: String },
+    #[error("a machine that has joined cannot get the new name '{0}'; omit --hostname")]
+    NewName(String),
+    #[error(
+        "the machine with these keys still runs at {0}; if that is this machine, stop its daemons, \
+         and try again; {COPY}"
+    )]
+    StillRunning(String),
+    #[error(
+        "the machine with this agent's key has moved to {0}; if that is this machine, run `mezzo \
+         cluster readdress`; {COPY}"
+    )]
+    Moved(String),
     #[error(
         "other machines cannot reach an agent at '{host}', because {address} is a loopback, \
          link-local or other special address; pass another --ip or --hostname"
@@ -111,7 +133,9 @@ pub enum AuthorityError {
          machines permanently with `mezzo cluster rm`"
     )]
     NoQuorum { live: usize, remaining: usize },
-    #[error("agent {0} is still connected from this machine's address; stop that agent")]
+    #[error(
+        "agent {0} is still connected from the machine with these keys; stop that agent, or, {COPY}"
+    )]
     AgentConnected(String),
     #[error("the master has not left the Raft group yet; check `mezzo masters`, and try again")]
     StillInGroup,
@@ -133,7 +157,10 @@ impl IntoResponse for AuthorityError {
             }
             NotRoutable { .. } | Unproven { .. } | NotCertified { .. } => StatusCode::FORBIDDEN,
             NotManaged | UnknownEndpoint | NotFound { .. } => StatusCode::NOT_FOUND,
+            AddressTaken { .. } => StatusCode::LOCKED,
             KeyTaken(_)
+            | NewName(_)
+            | Moved(_)
             | NameTaken { .. }
             | Unreachable { .. }
             | RouteOverlap { .. }
@@ -142,7 +169,7 @@ impl IntoResponse for AuthorityError {
             | LastMaster
             | NoQuorum { .. } => StatusCode::CONFLICT,
             KeyRevoked | KeyUnknown | KeyOfOtherUser => StatusCode::GONE,
-            AgentConnected(_) | StillInGroup | NoLeader | Store(_) => {
+            AgentConnected(_) | StillRunning(_) | StillInGroup | NoLeader | Store(_) => {
                 StatusCode::SERVICE_UNAVAILABLE
             }
         };

@@ -37,6 +37,9 @@ pub trait Leader: Debug + Send + Sync {
     /// Removes the masters on `machine`, and waits until they have left the Raft group.
     async fn remove_masters(&self, machine: &Machine) -> Result<(), AuthorityError>;
 
+    /// Changes the `host:port` of a master.
+    async fn move_master(&self, node_id: u64, address: String) -> Result<(), AuthorityError>;
+
     /// Returns the range of the cluster network, if it has one.
     async fn network_range(&self) -> Result<Option<ClusterRange>, AuthorityError>;
 

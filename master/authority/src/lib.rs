@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `records` | the records and the rules for changing them, without I/O |
 //! | `agents`, `quorum` | the conditions for replacing a machine and for leaving, without I/O |
+//! | `moves` | the rules for changing a machine's address, without I/O |
 //! | `evidence`, `resolver` | the check that an address or a name belongs to a machine |
 //! | `reachability` | the check that an agent is not hidden behind NAT |
 //! | `store` | loads and commits the records, and publishes the roster |
@@ -18,6 +19,7 @@ mod authority;
 mod error;
 mod evidence;
 mod leader;
+mod moves;
 mod quorum;
 mod reachability;
 mod records;

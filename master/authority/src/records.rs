@@ -62,6 +62,8 @@ pub(crate) struct Records {
     subjects: HashMap<Fingerprint, Subject>,
     /// The name of the machine that has each name or host.
     name_owners: HashMap<String, String>,
+    /// The name of each machine, by the name in its principals.
+    principal_owners: HashMap<String, String>,
 }
 
 impl Records {
@@ -90,6 +92,11 @@ impl Records {
         let owner = self.name_owners.get(&Machine::canonical_host(name)?);
         let member = owner.and_then(|owner| self.machines.get(owner));
         member.ok_or_else(|| not_found("machine", name, "cluster"))
+    }
+
+    /// Finds a machine by the `name` in its principals.
+    pub(crate) fn machine_of_principal(&self, name: &str) -> Option<&Member> {
+        self.machines.get(self.principal_owners.get(name)?)
     }
 
     pub(crate) fn user(&self, name: &str) -> Result<&User> {
@@ -130,7 +137,7 @@ impl Records {
         evidence: &Evidence,
     ) -> Result<()> {
         let is_own =
-            |member: &&Member| principal == Some(&Holder::Agent.principal(&member.machine.name));
+            |member: &&Member| principal == Some(&Holder::Agent.principal(member.principal_name()));
         if let Ok(other) = self.machine(host)
             && !is_own(&other)
         {
@@ -140,10 +147,19 @@ impl Records {
 
         // An agent has no record if its machine is newer than a restored backup, or if an operator
         // has issued its credential. A token leads to neither case.
-        let own =
-            principal.and_then(|name| self.machines.get(name.split_once('/')?.1)).filter(is_own);
+        let own = principal
+            .and_then(|name| self.machine_of_principal(name.split_once('/')?.1))
+            .filter(is_own);
         let canonical = Machine::canonical_host(host).unwrap_or_default();
         let is_certified = own.is_none_or(|own| own.machine.hosts.contains(&canonical));
+
+        // Two copies of a disk would otherwise take the agent's id from each other for ever.
+        if let Some(own) = own
+            && own.moved_ms.is_some()
+            && !is_certified
+        {
+            return Err(AuthorityError::Moved(own.machine.name.clone()));
+        }
 
         let is_accepted = match canonical.parse() {
             Ok(address) => evidence.allows(address) && (is_certified || evidence.proves(address)),
@@ -185,17 +201,20 @@ impl Records {
     }
 
     fn set_machine(&mut self, name: String, member: Option<Member>) {
-        if let Some(Member { machine, keys, .. }) = self.machines.get(&name) {
-            for key in keys.values() {
+        if let Some(old) = self.machines.get(&name) {
+            self.principal_owners.remove(old.principal_name());
+            for key in old.keys.values() {
                 self.subjects.remove(key);
             }
-            for name in machine.all_names() {
+            for name in old.machine.all_names() {
                 self.name_owners.remove(name);
             }
         }
 
-        if let Some(Member { machine, keys, .. }) = &member {
-            self.subjects.extend(keys.iter().map(|(holder, key)| (*key, machine.subject(*holder))));
+        if let Some(new) = &member {
+            let Member { machine, keys, .. } = new;
+            self.principal_owners.insert(new.principal_name().to_owned(), name.clone());
+            self.subjects.extend(keys.iter().map(|(holder, key)| (*key, new.subject(*holder))));
             self.name_owners.extend(machine.all_names().map(|host| (host.clone(), name.clone())));
         }
         set(&mut self.machines, name, member);

@@ -248,9 +248,9 @@ impl HostCheck {
         };
         let admitted = self.authority.admit_agent(principal, claim, &self.evidence).await;
         let replacement = admitted.map_err(|error| match error {
-            AuthorityError::NameTaken { .. } | AuthorityError::NotCertified { .. } => {
-                Status::invalid_argument(error.to_string())
-            }
+            AuthorityError::NameTaken { .. }
+            | AuthorityError::NotCertified { .. }
+            | AuthorityError::Moved(_) => Status::invalid_argument(error.to_string()),
             _ => Status::unavailable(error.to_string()),
         })?;
 

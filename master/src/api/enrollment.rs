@@ -140,6 +140,12 @@ impl Leader for Term {
         }
     }
 
+    async fn move_master(&self, node_id: u64, address: String) -> Result<(), AuthorityError> {
+        let answer = self.handle.execute(OperatorCommand::MoveMaster { node_id, address }).await;
+        let result = answer.map_err(|_| AuthorityError::NoLeader)?;
+        result.map(drop).map_err(|refusal| AuthorityError::Store(refusal.into()))
+    }
+
     async fn network_range(&self) -> Result<Option<ClusterRange>, AuthorityError> {
         let get = |answer| NetworkCall::Get(GetNetworkRequest::default(), answer);
         let network = self.handle.call_network(get).await.map_err(|_| AuthorityError::NoLeader)?;

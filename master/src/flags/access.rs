@@ -9,7 +9,7 @@ use mezzo_access::{
 };
 use mezzo_discovery::NEXT_LEADER_PATH;
 use mezzo_enrollment::Directory;
-use mezzo_enrollment::api::{JOIN_PATH, LEAVE_PATH, RENEW_PATH};
+use mezzo_enrollment::api::{JOIN_PATH, LEAVE_PATH, MOVE_PATH, RENEW_PATH};
 use mezzo_master_relay::API_PATH;
 use mezzo_master_secrets::MasterKey;
 use mezzo_proto::v1;
@@ -286,7 +286,7 @@ impl RequiredAuthentication {
             return Realm::Open;
         }
         // These requests contain a token or a signature.
-        if matches!(path, JOIN_PATH | RENEW_PATH | LEAVE_PATH) {
+        if matches!(path, JOIN_PATH | RENEW_PATH | LEAVE_PATH | MOVE_PATH) {
             return Realm::CheckedByHandler;
         }
 

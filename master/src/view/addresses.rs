@@ -31,7 +31,11 @@ impl View {
             let facts = &agent.facts;
             let Some(id) = &facts.info.id else { continue };
             let since = Duration::from_nanos(facts.since_unix_ns.try_into().unwrap_or(0));
+            // The connection from an address that has vanished stays open until its timeout.
+            let is_silent =
+                facts.condition.as_ref().is_some_and(|condition| condition.suspicion.is_some());
             let presence = match facts.state {
+                AgentState::Active if is_silent => Presence::Absent,
                 AgentState::Active => Presence::Connected,
                 AgentState::Disconnected | AgentState::Recovered | AgentState::Unreachable => {
                     Presence::Absent

@@ -10,7 +10,7 @@ use mezzo_enrollment::EnrollmentError;
 /// Reason why the router could not start.
 #[derive(Debug, thiserror::Error)]
 pub enum RouterError {
-    #[error("could not listen on {address} (choose another port with {flag})")]
+    #[error("could not listen on {address}: {}", mezzo_access::listen_advice(.source, .flag))]
     Listen { address: SocketAddr, flag: &'static str, source: io::Error },
     #[error("could not use the --work-dir {path}")]
     WorkDir { path: PathBuf, source: DirectoryError },

@@ -53,7 +53,8 @@ impl Record {
     /// "another cluster".
     pub(super) fn conflict(&self, cluster: &str) -> Failure {
         let mut hint =
-            "to set it up again, run `mezzo cluster reset`, which first lists what is lost"
+            "to change its address, run `mezzo cluster readdress`; to set it up again, run \
+            `mezzo cluster reset`, which first lists what is lost"
                 .to_owned();
         if self.node.is_master && !self.node.is_router() {
             hint += "; to add a router, run `mezzo cluster add-router`";

@@ -16,7 +16,7 @@ const DEFAULT_PORT: u16 = 5050;
 const REMOTE_ADDRESSES: [&str; 2] = ["203.0.113.1:9", "[2001:db8::1]:9"];
 
 #[derive(Debug, clap::Args)]
-pub(super) struct NodeFlags {
+pub(super) struct AddressFlags {
     /// IP address to listen on [default: the address of the route to the masters, or of the default
     /// route]
     #[arg(long)]
@@ -26,6 +26,49 @@ pub(super) struct NodeFlags {
     /// address]
     #[arg(long, value_name = "HOST", value_parser = Machine::canonical_host)]
     hostname: Option<String>,
+}
+
+impl AddressFlags {
+    /// Returns whether the user has chosen an address that `node` does not have.
+    pub(super) fn has_other_ip(&self, node: &Node) -> bool {
+        self.ip.is_some_and(|ip| ip != node.ip)
+    }
+
+    /// Returns the node `old` at this machine's current address.
+    pub(super) fn relocate(&self, masters: &[String], old: &Node) -> Result<Node, Failure> {
+        let ip = self.choose_ip(masters, Some(old))?;
+        let hostname = match &self.hostname {
+            Some(hostname) => hostname.clone(),
+            None if old.hostname == old.ip.to_string() => ip.to_string(),
+            None => old.hostname.clone(),
+        };
+        Ok(Node { ip, hostname, router: old.router.moved(old.ip, ip), ..old.clone() })
+    }
+
+    fn choose_ip(&self, masters: &[String], previous: Option<&Node>) -> Result<IpAddr, Failure> {
+        let kept = previous.filter(|node| !node.has_lost_address()).map(|node| node.ip);
+        let ip = self.ip.or(kept).or_else(|| detect_ip(masters));
+        let ip = ip.ok_or_else(|| {
+            Failure::new(
+                "could not choose this machine's IP address, because it has no default route",
+            )
+            .hint("pass --ip ADDRESS")
+        })?;
+
+        if ip.is_unspecified() || matches!(is_local_address(ip), Ok(false)) {
+            return Err(Failure::new(format!(
+                "invalid --ip {ip}: must be an address of this machine"
+            ))
+            .hint("omit the flag, or pass an address that `ip address` lists"));
+        }
+        Ok(ip)
+    }
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct NodeFlags {
+    #[command(flatten)]
+    pub(super) address: AddressFlags,
 
     /// Port of this machine's master [default: 5050]
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
@@ -51,22 +94,9 @@ impl NodeFlags {
         masters: &[String],
         previous: Option<&Node>,
     ) -> Result<Node, Failure> {
-        let ip = self.ip.or(previous.map(|node| node.ip)).or_else(|| detect_ip(masters));
-        let ip = ip.ok_or_else(|| {
-            Failure::new(
-                "could not choose this machine's IP address, because it has no default route",
-            )
-            .hint("pass --ip ADDRESS")
-        })?;
-        if ip.is_unspecified() || matches!(is_local_address(ip), Ok(false)) {
-            return Err(Failure::new(format!(
-                "invalid --ip {ip}: must be an address of this machine"
-            ))
-            .hint("omit the flag, or pass an address that `ip address` lists"));
-        }
-
+        let ip = self.address.choose_ip(masters, previous)?;
         let router = self.router_mode(kind, ip, previous)?;
-        let hostname = self.hostname.or(previous.map(|node| node.hostname.clone()));
+        let hostname = self.address.hostname.or(previous.map(|node| node.hostname.clone()));
         Ok(Node {
             ip,
             hostname: hostname.unwrap_or_else(|| ip.to_string()),
@@ -145,6 +175,10 @@ pub(super) struct Node {
 }
 
 impl Node {
+    pub(super) fn has_lost_address(&self) -> bool {
+        matches!(is_local_address(self.ip), Ok(false))
+    }
+
     pub(super) fn is_router(&self) -> bool {
         matches!(self.router, RouterMode::Separate(_))
     }
@@ -162,6 +196,15 @@ impl Node {
     /// Returns the holders of this machine's keys.
     pub(super) fn holders(&self) -> impl Iterator<Item = Holder> {
         self.daemons().map(Daemon::holder).chain(self.is_master.then_some(Holder::Admin))
+    }
+
+    /// Returns the daemon whose key speaks for the whole machine.
+    pub(super) fn main_holder(&self) -> Holder {
+        match (self.is_master, self.is_agent) {
+            (true, _) => Holder::Master,
+            (false, true) => Holder::Agent,
+            (false, false) => Holder::Router,
+        }
     }
 
     /// Returns whether this node is the master `previous` with an agent added.

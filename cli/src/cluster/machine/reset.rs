@@ -103,6 +103,14 @@ struct Reset {
 impl Reset {
     async fn describe(&self) -> Result<(), Failure> {
         let node = &self.record.node;
+        if node.has_lost_address() && self.record.reset.is_none() {
+            warn(&format!(
+                "this machine no longer has the address {}; a new address needs no reset, because \
+                 `mezzo cluster readdress` brings the machine back with its volumes",
+                node.ip
+            ));
+        }
+
         let path = self.arguments.config_dir.display();
         print_text(&format!("This machine is {node}. A reset:\n"))?;
         if self.is_last_master() {
@@ -247,11 +255,7 @@ impl Reset {
             return Ok(());
         }
 
-        let holder = match (self.record.node.is_master, self.record.node.is_agent) {
-            (true, _) => Holder::Master,
-            (false, true) => Holder::Agent,
-            (false, false) => Holder::Router,
-        };
+        let holder = self.record.node.main_holder();
         if let Err(error) = mezzo_enrollment::leave(&self.config.identity(holder), step).await {
             let failure = Failure::from_error("cannot leave the cluster", &error);
             // The masters have just passed the check, so another attempt is safer than erasing a

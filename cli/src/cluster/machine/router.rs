@@ -18,6 +18,16 @@ pub(super) enum RouterMode {
     Off,
 }
 
+impl RouterMode {
+    /// Replaces the address `old`. A router on any other address stays there.
+    pub(super) fn moved(self, old: IpAddr, new: IpAddr) -> Self {
+        match self {
+            Self::Separate(ports) if ports.ip == old => Self::Separate(Ports { ip: new, ..ports }),
+            _ => self,
+        }
+    }
+}
+
 /// The public address and ports of a separate router.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Ports {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::response::Response;
 use mezzo_access::{AuditGuard, Caller, Fingerprint};
 use mezzo_enrollment::api::LeaveRequest;
-use mezzo_enrollment::{LeaveStep, Machine, Member};
+use mezzo_enrollment::{Intent, LeaveStep, Machine, Member};
 use mezzo_telemetry::chain;
 use tokio::time::sleep;
 
@@ -21,7 +21,7 @@ const NOTE_INTERVAL: Duration = Duration::from_mins(15);
 
 impl Authority {
     pub(super) async fn leave(&self, caller: &Caller, request: LeaveRequest) -> Result<Response> {
-        let key = request.proof.verify_leave();
+        let key = request.proof.verify_intent(Intent::Leave);
         let key =
             key.ok_or(AuthorityError::Denied("a signed request to leave may remove a machine"))?;
         let key = key.fingerprint();

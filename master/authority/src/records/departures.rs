@@ -21,7 +21,7 @@ impl Records {
     /// Returns the machine that the holder of `key` may remove.
     pub(crate) fn leaving_machine(&self, key: Fingerprint) -> Result<&Member> {
         let subject = self.subject(key)?;
-        let member = self.machines.get(&subject.name);
+        let member = self.machine_of_principal(&subject.name);
         let member = member.filter(|member| member.main_holder() == Some(subject.holder));
         member.ok_or(AuthorityError::Denied(
             "a machine's master, or else its agent, or else its router, may remove that machine",

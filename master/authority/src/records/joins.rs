@@ -52,10 +52,13 @@ impl Records {
             // valid.
             member.machine.hosts.extend(own.machine.hosts.clone());
             member.keys.extend(&own.keys);
-            member = Member { machine: member.machine.normalized()?, keys: member.keys, ..*own };
+            member =
+                Member { machine: member.machine.normalized()?, keys: member.keys, ..own.clone() };
             if member == *own {
                 return Ok(used.into_iter().flatten().collect());
             }
+        } else {
+            member.alias = self.alias_for(&member.machine.name);
         }
 
         let used = used?;
@@ -113,6 +116,14 @@ impl Records {
         if is_new { self.put_machine(now, member.clone()) } else { Vec::new() }
     }
 
+    /// Returns another name for the principals of a new machine, if a machine that has moved away
+    /// from the address `name` still has these principals.
+    fn alias_for(&self, name: &str) -> Option<String> {
+        self.machine_of_principal(name)?;
+        let mut aliases = (2..=MACHINES_MAX).map(|number| format!("{name}@{number}"));
+        aliases.find(|alias| self.machine_of_principal(alias).is_none())
+    }
+
     /// Stores a machine. If a machine with that name was removed, allows new sessions of its
     /// principals.
     fn put_machine(&self, now: Duration, member: Member) -> Vec<Change> {
@@ -138,7 +149,8 @@ impl Records {
         for (holder, key) in keys {
             if let Some(subject) = self.subjects.get(key) {
                 own = self.machines.get(name).filter(|member| member.keys.get(holder) == Some(key));
-                own.ok_or_else(|| AuthorityError::KeyTaken(subject.name.clone()))?;
+                let owner = self.principal_owners.get(&subject.name).unwrap_or(&subject.name);
+                own.ok_or_else(|| AuthorityError::KeyTaken(owner.clone()))?;
             }
         }
 

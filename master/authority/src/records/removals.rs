@@ -72,5 +72,5 @@ pub(super) fn own_principals(member: &Member) -> impl Iterator<Item = String> {
         .keys
         .keys()
         .filter(|holder| matches!(holder, Holder::Admin | Holder::Agent | Holder::Router));
-    holders.map(|holder| holder.principal(&member.machine.name))
+    holders.map(|holder| holder.principal(member.principal_name()))
 }

@@ -1,3 +1,5 @@
+mod moves;
+
 use mezzo_authorization::PermissionSet;
 use mezzo_enrollment::{Purpose, Secret};
 

@@ -71,6 +71,14 @@ impl Records {
         token.ok_or(AuthorityError::TokenUnknown)
     }
 
+    /// Returns the networks for which a token vouches, unless the token is no longer valid.
+    pub(crate) fn vouched_networks(&self, now: Duration, secret: &Secret) -> &[IpNet] {
+        match self.token(secret) {
+            Ok(token) if token.redeem(now, &[]).is_ok() => &token.info.addresses,
+            _ => &[],
+        }
+    }
+
     /// Adds a token, and deletes the tokens that expired long ago.
     pub(crate) fn create_token(
         &self,

@@ -45,6 +45,8 @@ pub enum OperatorCommand {
     AddMaster(MasterRecord),
     /// Permanently removes the master with this node id.
     RemoveMaster(u64),
+    /// Changes the `host:port` of a master.
+    MoveMaster { node_id: u64, address: String },
     /// Records the `release` and `format` that masters report, by `node_id`.
     RecordMasterVersions(Vec<MasterRecord>),
 }
@@ -76,6 +78,7 @@ impl Master {
             OperatorCommand::Deactivate(agent) => self.deactivate_agent(now, &agent),
             OperatorCommand::Reactivate(agent) => self.reactivate_agent(now, &agent),
             OperatorCommand::RemoveMaster(node_id) => self.remove_master(node_id),
+            OperatorCommand::MoveMaster { node_id, address } => self.move_master(node_id, address),
             OperatorCommand::RecordMasterVersions(versions) => {
                 self.record_master_versions(versions)
             }
@@ -103,6 +106,7 @@ impl Master {
             command,
             OperatorCommand::AddMaster(_)
                 | OperatorCommand::RemoveMaster(_)
+                | OperatorCommand::MoveMaster { .. }
                 | OperatorCommand::RecordMasterVersions(_)
         );
         if !changes_masters {

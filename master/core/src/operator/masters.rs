@@ -78,11 +78,19 @@ impl Master {
         Ok((node_id, self.output.persist(CommandKind::PutMasters(put))))
     }
 
+    /// Changes the address of a master, which keeps its log and its vote.
+    pub(crate) fn move_master(&mut self, node_id: u64, address: String) -> Outcome {
+        let master =
+            self.masters.by_node.get_mut(&node_id).ok_or_else(|| unknown_master(node_id))?;
+        master.address = address;
+
+        let put = PutMasters { masters: vec![master.clone()] };
+        Ok(self.output.persist(CommandKind::PutMasters(put)))
+    }
+
     pub(crate) fn remove_master(&mut self, node_id: u64) -> Outcome {
         if !self.masters.by_node.contains_key(&node_id) {
-            return Err(Refusal::not_found(format!(
-                "no master has the number {node_id}: `mezzo masters` lists them"
-            )));
+            return Err(unknown_master(node_id));
         }
         if self.masters.by_node.len() == 1 {
             return Err(conflict!(
@@ -96,4 +104,8 @@ impl Master {
         // format, so try to raise the format.
         self.record_master_versions(Vec::new())
     }
+}
+
+fn unknown_master(node_id: u64) -> Refusal {
+    Refusal::not_found(format!("no master has the number {node_id}: `mezzo masters` lists them"))
 }

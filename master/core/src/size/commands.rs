@@ -57,5 +57,6 @@ fn log_bytes(command: &OperatorCommand) -> usize {
         | OperatorCommand::Deactivate(_)
         | OperatorCommand::Reactivate(_)
         | OperatorCommand::RemoveMaster(_) => FRAME,
+        OperatorCommand::MoveMaster { address, .. } => FRAME + address.len(),
     }
 }

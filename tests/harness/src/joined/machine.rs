@@ -27,6 +27,7 @@ use crate::wire::{Host, ip};
 pub struct Machine {
     network: Arc<Network>,
     number: usize,
+    address: Ipv4Addr,
     /// The `mezzo` that is installed on this machine.
     pub(super) program: PathBuf,
     directory: Directory,
@@ -62,6 +63,7 @@ impl Machine {
         Ok(Self {
             network,
             number,
+            address: Network::address(number),
             program,
             directory,
             environment,
@@ -72,7 +74,17 @@ impl Machine {
     }
 
     pub fn ip(&self) -> Ipv4Addr {
-        Network::address(self.number)
+        self.address
+    }
+
+    /// Replaces the machine's address, as DHCP does.
+    pub fn set_ip(&mut self, address: Ipv4Addr) -> Result<()> {
+        self.address = address;
+        self.host().run(|| {
+            ip("-4 address flush dev wire")?;
+            ip(&format!("address add {address}/24 dev wire"))?;
+            ip("route replace default dev wire")
+        })
     }
 
     /// Returns the `host:port` of this machine's master.
