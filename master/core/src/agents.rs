@@ -268,6 +268,11 @@ impl Master {
         let Some(agent) = self.agents.get(id) else { return Position(0) };
 
         let drain = agent.drain;
+        let unconfirmed_since_unix_ns = if self.supports_unconfirmed_agents() {
+            self.conditions.get(id).unconfirmed_since_unix_ns
+        } else {
+            None
+        };
         let record = AgentRecord {
             info: Some(agent.info.clone()),
             state: state as i32,
@@ -284,6 +289,7 @@ impl Master {
             drain_info: drain.map(|(info, _)| info),
             peer_ip: agent.peer.map(|ip| ip.to_string()).unwrap_or_default(),
             port_blocked: agent.port_blocked && agent.peer.is_some(),
+            unconfirmed_since_unix_ns,
         };
         self.output.persist(CommandKind::PutAgent(PutAgent { agent: Some(record) }))
     }

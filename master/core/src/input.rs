@@ -58,6 +58,9 @@ pub enum Input {
     /// The failure detector began, changed or ended its suspicion of an agent. A registration also
     /// ends a suspicion.
     Suspicion { agent: AgentId, suspicion: Option<Suspicion> },
+    /// The failure detector turns traffic away from the tasks of an agent that has been silent
+    /// since this time. `None` confirms the agent, as a registration does.
+    Unconfirmed { agent: AgentId, since_unix_ns: Option<i64> },
     /// The failure detector found out whether probes reach a connected agent.
     PortChecked { agent: AgentId, blocked: bool },
     /// The master's disk became full, or has space again. While it is full, `shortage` is the error
@@ -130,6 +133,7 @@ impl Input {
             Self::StreamClosed { .. }
             | Self::LinkClosed { .. }
             | Self::Suspicion { .. }
+            | Self::Unconfirmed { .. }
             | Self::PortChecked { .. }
             | Self::DiskSpace { .. }
             | Self::Acls(_)

@@ -86,4 +86,4 @@ pub use statistics::{
     AgentMessages, CALL_TYPES, Count, EVENT_TYPES, FrameworkCounts, MessageCounts,
     OPERATION_STATES, OPERATION_TYPES, OperationCounts, Statistics, TaskEndCause,
 };
-pub use tasks::{STATUS_BYTES_MAX, TaskLocation, truncated_status};
+pub use tasks::{STATUS_BYTES_MAX, Standing, TaskLocation, truncated_status};

@@ -120,6 +120,9 @@ impl Master {
             Input::Suspicion { agent, suspicion } => {
                 self.change_condition(now, &agent, |condition| condition.suspicion = suspicion);
             }
+            Input::Unconfirmed { agent, since_unix_ns } => {
+                self.set_unconfirmed(now, &agent, since_unix_ns);
+            }
             Input::PortChecked { agent, blocked } => self.set_port_blocked(now, &agent, blocked),
             Input::DiskSpace { shortage } => {
                 if shortage.is_none() {

@@ -284,6 +284,7 @@ impl Standby {
             master.agents.insert_unreachable(record.since_unix_ns, agent);
         } else {
             master.agents.insert_recovered(now, agent);
+            master.conditions.restore(id, record, &mut master.output);
         }
         if !unreachable && !master.quotas.is_empty() {
             master.charge_recovered_agent(id);
@@ -295,6 +296,7 @@ impl Standby {
     fn take_agent(&mut self, id: &AgentId) -> Option<Agent> {
         let master = &mut self.master;
         master.allocator.remove_agent(id);
+        master.conditions.forget(id, &mut master.output);
         master.agents.unban(id);
         master.agents.remove(id)
     }

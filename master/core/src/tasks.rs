@@ -23,7 +23,7 @@ mod updates;
 
 pub(crate) use self::executor::{Executor, ExecutorKey};
 pub(crate) use self::history::{completed_views, described_view};
-pub use self::location::TaskLocation;
+pub use self::location::{Standing, TaskLocation};
 pub(crate) use self::reported::{reported_resources, reported_role};
 pub use self::status::{STATUS_BYTES_MAX, truncated_status};
 pub(crate) use self::status::{from_master, lost_or, time_info};

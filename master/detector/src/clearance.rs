@@ -58,6 +58,11 @@ impl Clearance {
         self.allowed.contains(suspect)
     }
 
+    /// Postpones a monotonic time until the brake is off. Returns `None` while it is engaged.
+    pub(crate) fn after_brake(&self, due_ns: u64) -> Option<u64> {
+        Some(due_ns.max(self.brake.release_ns()?))
+    }
+
     pub(crate) fn poll_timeout(&self) -> Option<u64> {
         self.next_release_ns().into_iter().chain(self.next_allowance_ns()).min()
     }
@@ -97,10 +102,10 @@ impl Clearance {
     }
 
     fn next_release_ns(&self) -> Option<u64> {
-        Some(self.held.earliest_ns()?.min(self.settled_ns).max(self.brake.release_ns()?))
+        self.after_brake(self.held.earliest_ns()?.min(self.settled_ns))
     }
 
     fn next_allowance_ns(&self) -> Option<u64> {
-        Some(self.queued.earliest_ns()?.max(self.next_token_ns).max(self.brake.release_ns()?))
+        self.after_brake(self.queued.earliest_ns()?.max(self.next_token_ns))
     }
 }

@@ -12,7 +12,7 @@ use crate::probes::{Probe, Probes, Verdict};
 use crate::schedule::Schedule;
 use crate::timing::{
     HEARTBEAT_GRACE, LATENESS_MAX, PORT_CHECK_INTERVAL, PROBE_INTERVAL, SUSPECT_PROBE_INTERVAL,
-    daemon_timeout, heartbeat_interval,
+    confirmation_timeout, daemon_timeout, heartbeat_interval,
 };
 
 /// An action for the shell.
@@ -22,6 +22,9 @@ pub enum Effect {
     Probe(Probe),
     /// Tell the core that a suspicion began, changed or ended.
     Suspicion { agent: AgentId, suspicion: Option<Suspicion> },
+    /// Tell the core that traffic should avoid an agent that has been silent since this time, or
+    /// with `None` that the silence has ended.
+    Unconfirmed { agent: AgentId, since_unix_ns: Option<i64> },
     /// Tell the core that probes have begun or ceased to reach an agent's port.
     PortChanged { agent: AgentId, blocked: bool },
 }
@@ -42,6 +45,8 @@ pub struct Detector {
     roll_call: Option<(Now, Duration)>,
     /// The times at which overdue agents become suspect even if their machines answer.
     deadlines: Schedule,
+    /// The overdue agents that are still confirmed, by the time at which that ends.
+    confirmations: Schedule,
     probes: Probes,
     clearance: Clearance,
     /// Agents whose suspicion has changed since its last [`Effect::Suspicion`].
@@ -62,6 +67,8 @@ struct Silence {
     since_unix_ns: i64,
     /// `Some` once the agent is suspect.
     cause: Option<Cause>,
+    /// Stays true if the machine answers again, because it may have booted without its tasks.
+    has_failed_probe: bool,
 }
 
 impl Detector {
@@ -149,6 +156,7 @@ impl Detector {
         let times = [
             self.roll_call.map(|(election, silence)| election.plus(silence)),
             self.deadlines.earliest_ns(),
+            self.next_expiry_ns(),
             self.probes.poll_timeout(),
             self.clearance.poll_timeout(),
         ];
@@ -177,6 +185,7 @@ impl Detector {
         }
 
         self.advance(now);
+        self.expire_confirmations(now);
     }
 
     /// Takes the next effect.
@@ -194,7 +203,7 @@ impl Detector {
             cause,
             silent_since_unix_ns: silence.since_unix_ns,
             spares_allowed: self.clearance.allows_spares(id),
-            affects_dns: cause == Cause::Machine && !self.clearance.is_held(id),
+            is_presumed_lost: silence.has_failed_probe && !self.clearance.is_held(id),
         })
     }
 
@@ -206,11 +215,13 @@ impl Detector {
 
         let silent_ns = i64::try_from(silent_for.as_nanos()).unwrap_or(i64::MAX);
         let since_unix_ns = now.unix_ns.saturating_sub(silent_ns);
-        self.silences.insert(id.clone(), Silence { since_unix_ns, cause: None });
+        let silence = Silence { since_unix_ns, cause: None, has_failed_probe: false };
+        self.silences.insert(id.clone(), silence);
         self.silent_leaving_count += usize::from(self.leaving.contains(id));
 
         let remaining = daemon_timeout(self.agents.len()).saturating_sub(silent_for);
         self.deadlines.set(id, now.plus(remaining));
+        self.confirmations.set(id, now.plus(confirmation_timeout(self.agents.len())));
         self.clearance.note_overdue(now);
         if agent.answers_probes {
             self.probes.of_silent.set(id, now.mono_ns);
@@ -225,10 +236,41 @@ impl Detector {
             self.clearance.remove(id);
             self.unreported.insert(id.clone());
         }
+
+        if self.confirmations.contains(id) {
+            self.confirmations.remove(id);
+        } else {
+            self.effects.push_back(Effect::Unconfirmed { agent: id.clone(), since_unix_ns: None });
+        }
+    }
+
+    fn next_expiry_ns(&self) -> Option<u64> {
+        self.clearance.after_brake(self.confirmations.earliest_ns()?)
+    }
+
+    fn expire_confirmations(&mut self, now: Now) {
+        while let Some(due_ns) = self.next_expiry_ns()
+            && now.reached(due_ns)
+            && let Some((_, id)) = self.confirmations.pop_earliest()
+        {
+            if now.since(due_ns) >= LATENESS_MAX {
+                // This master was stalled.
+                self.confirmations.set(&id, now.plus(PROBE_INTERVAL));
+            } else {
+                self.unconfirm(id);
+            }
+        }
+    }
+
+    fn unconfirm(&mut self, agent: AgentId) {
+        self.confirmations.remove(&agent);
+        let since_unix_ns = self.silences.get(&agent).map(|silence| silence.since_unix_ns);
+        self.effects.push_back(Effect::Unconfirmed { agent, since_unix_ns });
     }
 
     fn suspect(&mut self, now: Now, id: &AgentId, cause: Cause) {
         let Some(silence) = self.silences.get_mut(id) else { return };
+        silence.has_failed_probe |= cause == Cause::Machine;
         if silence.cause.is_none() {
             self.clearance.insert(now, id);
         }
@@ -277,8 +319,14 @@ impl Detector {
                 self.effects.push_back(Effect::Probe(self.probes.start(now, id, address)));
             }
         }
+
         let overdue_count = self.silences.len() - self.silent_leaving_count;
         let agent_count = self.agents.len() - self.leaving.len();
-        self.unreported.extend(self.clearance.advance(now, overdue_count, agent_count));
+        for suspect in self.clearance.advance(now, overdue_count, agent_count) {
+            if self.confirmations.contains(&suspect) {
+                self.unconfirm(suspect.clone());
+            }
+            self.unreported.insert(suspect);
+        }
     }
 }

@@ -6,6 +6,9 @@
 //! answering ──────────────────────▶ overdue ───────────────▶ suspect ───────────▶ spares allowed
 //! ```
 //!
+//! Unless the brake applies, an agent that is suspect, or overdue for 2 s, is also *unconfirmed*.
+//! Routers, stable addresses and DNS all follow this one verdict, and prefer other agents' tasks.
+//!
 //! Only a message from the agent leads back. The shell exchanges the heartbeats, runs the probes,
 //! and passes the detector's findings to the master's core. A detector lives for one term, so a
 //! timer of an earlier leadership cannot accuse an agent.

@@ -24,6 +24,7 @@ struct World {
     running: Vec<(Probe, Verdict)>,
     probe_count: usize,
     suspects: BTreeMap<AgentId, Suspicion>,
+    unconfirmed: BTreeSet<AgentId>,
     blocked: BTreeSet<AgentId>,
 }
 
@@ -44,6 +45,7 @@ impl World {
             running: Vec::new(),
             probe_count: 0,
             suspects: BTreeMap::new(),
+            unconfirmed: BTreeSet::new(),
             blocked: BTreeSet::new(),
         }
     }
@@ -112,8 +114,16 @@ impl World {
                 Effect::Suspicion { agent, suspicion } => {
                     self.suspects.remove(&agent);
                     if let Some(suspicion) = suspicion {
+                        let is_cleared = suspicion.is_presumed_lost || suspicion.spares_allowed;
+                        assert!(!is_cleared || self.unconfirmed.contains(&agent));
                         self.suspects.insert(agent, suspicion);
                     }
+                }
+                Effect::Unconfirmed { agent, since_unix_ns: Some(_) } => {
+                    assert!(self.unconfirmed.insert(agent));
+                }
+                Effect::Unconfirmed { agent, since_unix_ns: None } => {
+                    assert!(self.unconfirmed.remove(&agent));
                 }
                 Effect::PortChanged { agent, blocked: true } => assert!(self.blocked.insert(agent)),
                 Effect::PortChanged { agent, blocked: false } => {
@@ -127,12 +137,12 @@ impl World {
         Some(self.suspects.get(&id(agent))?.cause)
     }
 
-    /// Returns the numbers of all suspects, of those that affect DNS, and of those that may get
-    /// spares.
+    /// Returns the numbers of all suspects, of those that are presumed lost, and of those that may
+    /// get spares.
     fn counts(&self) -> [usize; 3] {
-        let in_dns = self.suspects.values().filter(|suspicion| suspicion.affects_dns);
+        let lost = self.suspects.values().filter(|suspicion| suspicion.is_presumed_lost);
         let spared = self.suspects.values().filter(|suspicion| suspicion.spares_allowed);
-        [self.suspects.len(), in_dns.count(), spared.count()]
+        [self.suspects.len(), lost.count(), spared.count()]
     }
 }
 
@@ -171,6 +181,8 @@ fn only_a_message_ends_a_suspicion() {
     assert_eq!(world.cause(0), Some(Cause::Machine));
     world.pass_ms(10_000);
     assert_eq!(world.cause(0), Some(Cause::Daemon));
+    assert_eq!((world.counts(), world.unconfirmed.len()), ([2, 2, 2], 2));
+
     world.heal(0..1);
     world.set_link(1, Some(LinkId(2)));
     assert_eq!(world.counts(), [0, 0, 0]);
@@ -220,6 +232,7 @@ fn stalled_master_accuses_no_agent() {
     world.now = world.now.advanced(SECOND * 60);
     world.pass_ms(1000);
     assert_eq!(world.cause(0), None);
+    assert!(world.unconfirmed.is_empty());
     world.pass_ms(50);
     assert_eq!(world.cause(0), Some(Cause::Daemon));
 }
@@ -267,6 +280,7 @@ fn brake_covers_agents_that_leave_and_return_one_by_one() {
 
     world.pass_ms(60_000);
     assert_eq!(world.counts(), [3, 0, 0]);
+    assert!(world.unconfirmed.is_empty());
 
     world.heal(0..2);
     world.pass_ms(29_000);
@@ -295,4 +309,34 @@ fn limits_concurrent_probes_and_rate_of_spares() {
     assert_eq!(world.running.len(), PROBES_MAX);
     world.pass_ms(3000);
     assert_eq!(world.counts(), [1200, 1200, 30]);
+}
+
+#[test]
+fn frozen_agent_is_unconfirmed_after_3_seconds_until_it_answers() {
+    let mut world = World::with_agents(3);
+    world.detector.overdue(world.now, &id(0), SECOND);
+    world.pass_ms(1950);
+    assert!(world.unconfirmed.is_empty());
+
+    world.pass_ms(50);
+    assert_eq!((world.unconfirmed.len(), world.cause(0)), (1, None));
+
+    world.heal(0..1);
+    assert!(world.unconfirmed.is_empty());
+}
+
+#[test]
+fn brake_neither_confirms_nor_unconfirms_an_agent() {
+    let mut world = World::with_agents(6);
+    world.set_link(0, None);
+    world.pass_ms(2000);
+    for agent in 1..4 {
+        world.set_link(agent, None);
+    }
+    world.pass_ms(60_000);
+    assert_eq!(world.unconfirmed, [id(0)].into());
+
+    world.set_link(1, Some(LinkId(2)));
+    world.pass_ms(30_000);
+    assert_eq!(world.unconfirmed, [id(0), id(2), id(3)].into());
 }

@@ -19,6 +19,9 @@ pub(crate) const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) const SUSPECT_PROBE_INTERVAL: Duration = Duration::from_secs(5);
 /// Time between two checks of a blocked port, so that the master notices a corrected firewall.
 pub(crate) const PORT_CHECK_INTERVAL: Duration = Duration::from_secs(60);
+/// Time for which an agent is overdue before traffic avoids its tasks. It covers a lost packet, and
+/// lets the brake engage first if many agents fall silent together.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(2);
 /// Silence that makes an agent suspect although its machine answers. A restart or an upgrade takes
 /// less time.
 const DAEMON_TIMEOUT: Duration = Duration::from_secs(15);
@@ -29,8 +32,17 @@ pub fn heartbeat_interval(agent_count: usize) -> Duration {
         .max(HEARTBEAT_INTERVAL_MIN)
 }
 
-/// Returns [`DAEMON_TIMEOUT`], extended in a large cluster by the longer normal silence between
-/// heartbeats.
+/// Returns [`DAEMON_TIMEOUT`], extended in a large cluster.
 pub(crate) fn daemon_timeout(agent_count: usize) -> Duration {
-    DAEMON_TIMEOUT + heartbeat_interval(agent_count).saturating_sub(HEARTBEAT_INTERVAL_MIN)
+    DAEMON_TIMEOUT + extra_silence(agent_count)
+}
+
+/// Returns [`CONFIRMATION_TIMEOUT`], extended in a large cluster.
+pub(crate) fn confirmation_timeout(agent_count: usize) -> Duration {
+    CONFIRMATION_TIMEOUT + extra_silence(agent_count)
+}
+
+/// Returns the time that a large cluster adds to the normal silence between heartbeats.
+fn extra_silence(agent_count: usize) -> Duration {
+    heartbeat_interval(agent_count).saturating_sub(HEARTBEAT_INTERVAL_MIN)
 }

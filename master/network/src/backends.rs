@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
+use mezzo_master_core::Standing;
 use mezzo_master_state::cluster_names::{ALIASES_MAX, literal_address};
-use mezzo_master_state::{CANDIDATES_MAX, INSTANCES_MAX};
+use mezzo_master_state::{CANDIDATES_MAX, Candidates, INSTANCES_MAX};
 use mezzo_proto::internal::v1::{Backend, Instance, PortBackends, StableAddress};
 use mezzo_types::{STABLE_BACKENDS_MAX, STABLE_PORTS_MAX};
 
@@ -14,23 +15,22 @@ use crate::endpoints::{Endpoint, Endpoints};
 /// The port of the entry for all other ports, and of the backends that keep the client's port.
 const ANY_PORT: u32 = 0;
 
-/// Addresses and ports. A silent agent counts only if all candidates are silent, because the fault
-/// may be the master's.
+/// Distinct addresses and ports. The tasks of a pod share an address.
 #[derive(Default)]
-struct Candidates {
-    trusted: BTreeSet<(Ipv4Addr, u32)>,
-    doubted: BTreeSet<(Ipv4Addr, u32)>,
-}
+struct Targets(BTreeMap<(Ipv4Addr, u32), Standing>);
 
-impl Candidates {
+impl Targets {
     fn insert(&mut self, endpoint: Endpoint, port: u32) {
-        let set = if endpoint.is_doubted { &mut self.doubted } else { &mut self.trusted };
-        set.insert((endpoint.address, port));
+        let standing = self.0.entry((endpoint.address, port)).or_insert(endpoint.standing);
+        *standing = endpoint.standing.min(*standing);
     }
 
-    fn select(self, max: usize) -> impl Iterator<Item = (Ipv4Addr, u32)> {
-        let selected = if self.trusted.is_empty() { self.doubted } else { self.trusted };
-        selected.into_iter().take(max)
+    fn into_backends(self, port: u32) -> PortBackends {
+        let all = self.0.into_iter().map(|((address, port), standing)| {
+            (Backend { address: address.to_bits(), port }, standing)
+        });
+        let (backends, unconfirmed) = Candidates::new(all, STABLE_BACKENDS_MAX).split();
+        PortBackends { port, backends, unconfirmed }
     }
 }
 
@@ -41,7 +41,7 @@ pub(crate) fn stable_address(
     claims: &[&Claim],
     endpoints: &Endpoints,
 ) -> StableAddress {
-    let mut by_port = BTreeMap::<u32, Candidates>::new();
+    let mut by_port = BTreeMap::<u32, Targets>::new();
     for claim in claims {
         let tasks = claim.published.task_ids.iter();
         let running = tasks.filter_map(|id| endpoints.get(&claim.task_key(id)));
@@ -51,21 +51,18 @@ pub(crate) fn stable_address(
         }
 
         for port in &claim.published.ports {
-            let candidates = by_port.entry(port.number).or_default();
+            let targets = by_port.entry(port.number).or_default();
             for backend in &port.backends {
                 if let Some(endpoint) = endpoints.get(&claim.task_key(&backend.task_id)) {
-                    candidates.insert(endpoint, backend.port);
+                    targets.insert(endpoint, backend.port);
                 }
             }
         }
     }
 
     let entries_max = STABLE_PORTS_MAX + usize::from(by_port.contains_key(&ANY_PORT));
-    let ports = by_port.into_iter().take(entries_max).map(|(port, candidates)| {
-        let selected = candidates.select(STABLE_BACKENDS_MAX);
-        let backends = selected.map(|(address, port)| Backend { address: address.to_bits(), port });
-        PortBackends { port, backends: backends.collect(), unconfirmed: Vec::new() }
-    });
+    let ports =
+        by_port.into_iter().take(entries_max).map(|(port, targets)| targets.into_backends(port));
 
     let aliases = BTreeSet::from_iter(claims.iter().flat_map(|claim| &claim.published.aliases));
     let mut names = Vec::new();
@@ -83,10 +80,12 @@ pub(crate) fn instances<'a>(
     endpoints: &Endpoints,
 ) -> Vec<Instance> {
     let tasks = claims.take(CANDIDATES_MAX).flat_map(Claim::tasks).take(CANDIDATES_MAX);
-    let mut candidates = Candidates::default();
+    let mut targets = Targets::default();
     for endpoint in tasks.filter_map(|task| endpoints.get(&task)) {
-        candidates.insert(endpoint, ANY_PORT);
+        targets.insert(endpoint, ANY_PORT);
     }
-    let addresses = candidates.select(INSTANCES_MAX).map(|(address, _)| address.to_string());
+
+    let preferred = Candidates::new(targets.0, INSTANCES_MAX).preferred();
+    let addresses = preferred.into_iter().map(|(address, _)| address.to_string());
     addresses.map(|address| Instance { addresses: vec![address], ..Instance::default() }).collect()
 }

@@ -10,7 +10,7 @@ use std::mem::take;
 use std::net::{IpAddr, Ipv4Addr};
 
 use mezzo_limits::Budget;
-use mezzo_master_core::TaskLocation;
+use mezzo_master_core::{Standing, TaskLocation};
 use mezzo_master_state::{Records, delete, keys, put};
 use mezzo_proto::storage::v1::TaskAddressRecord;
 use mezzo_proto::storage::v1::state_record::Value;
@@ -28,8 +28,7 @@ pub(crate) struct Endpoint {
     pub(crate) address: Ipv4Addr,
     /// False if `address` belongs to the task's host.
     pub(crate) is_own: bool,
-    /// True if the task's agent is suspect or unreachable.
-    pub(crate) is_doubted: bool,
+    pub(crate) standing: Standing,
 }
 
 /// A role, and the address of a task of that role.
@@ -218,8 +217,7 @@ fn endpoint(task: &TaskLocation, own: Option<Ipv4Addr>) -> Option<Endpoint> {
         _ => return None,
     };
 
-    let is_doubted = task.doubted_state.is_some();
-    is_running.then_some(Endpoint { address, is_own: own.is_some(), is_doubted })
+    is_running.then_some(Endpoint { address, is_own: own.is_some(), standing: task.standing })
 }
 
 fn cluster_network(networks: &[NetworkInfo]) -> Option<&NetworkInfo> {

@@ -60,8 +60,9 @@ impl Shares {
         let mut wanted = 0;
         entry.ports.retain_mut(|port| {
             let left = room.saturating_sub(wanted);
-            wanted += port.backends.len().max(1);
+            wanted += (port.backends.len() + port.unconfirmed.len()).max(1);
             port.backends.truncate(left);
+            port.unconfirmed.truncate(left - port.backends.len());
             left > 0
         });
 

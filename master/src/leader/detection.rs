@@ -115,6 +115,12 @@ impl<L: Log> Leader<L> {
                     }
                     self.core.handle(self.clock.now(), Input::Suspicion { agent, suspicion });
                 }
+                Effect::Unconfirmed { agent, since_unix_ns } => {
+                    if since_unix_ns.is_some() {
+                        tracing::info!(%agent, "traffic avoids the tasks of a silent agent");
+                    }
+                    self.core.handle(self.clock.now(), Input::Unconfirmed { agent, since_unix_ns });
+                }
                 Effect::PortChanged { agent, blocked } => {
                     if blocked {
                         tracing::warn!(

@@ -31,6 +31,6 @@ mod state;
 mod tests;
 
 pub use error::{StateError, at_most};
-pub use names::{CANDIDATES_MAX, INSTANCES_MAX, ZoneOwner, Zones};
+pub use names::{CANDIDATES_MAX, Candidates, INSTANCES_MAX, ZoneOwner, Zones};
 pub use records::{Effect, Records, delete, put};
 pub use state::State;

@@ -1,10 +1,12 @@
 //! The DNS names below `FRAMEWORK.mesos`, which is the framework's *zone*.
 
+mod candidates;
 mod instances;
 mod published;
 mod task_index;
 mod zones;
 
+pub use candidates::Candidates;
 pub(crate) use instances::lookup;
 pub use instances::{CANDIDATES_MAX, INSTANCES_MAX};
 pub(crate) use published::{list, publish};

@@ -36,7 +36,7 @@ impl World {
             cause: if rng.chance(50) { Cause::Machine } else { Cause::Daemon },
             silent_since_unix_ns: EPOCH_NS + self.now_ns as i64,
             spares_allowed: rng.chance(80),
-            affects_dns: false,
+            is_presumed_lost: false,
         };
         let suspicion = rng.chance(suspect_percent).then_some(suspicion);
         self.master_input(leader, Input::Suspicion { agent, suspicion });

@@ -1,11 +1,13 @@
-//! Agents that are suspect, are shutting down or have problems, and the frameworks that want to
-//! know.
+//! Agents that are unconfirmed, suspect, shutting down or have problems, and the frameworks that
+//! want to know.
 //!
-//! A condition changes neither the state of an agent nor the states of its tasks. The registry does
-//! not store it.
+//! A condition changes neither the state of an agent nor the states of its tasks. The registry
+//! stores only that an agent is unconfirmed, so that an election returns no traffic to its tasks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use mezzo_proto::storage::v1::AgentRecord;
+use mezzo_proto::storage::v1::agent_record::State;
 use mezzo_proto::v1;
 use mezzo_proto::v1::agent_condition::suspicion::Cause;
 use mezzo_proto::v1::framework_info::capability::Type as Capability;
@@ -30,13 +32,15 @@ pub struct Suspicion {
     pub silent_since_unix_ns: i64,
     /// True if frameworks may start spares for the agent's tasks.
     pub spares_allowed: bool,
-    /// True if DNS prefers the tasks of other agents.
-    pub affects_dns: bool,
+    /// True if the machine has failed a probe during this silence, and the brake does not apply.
+    pub is_presumed_lost: bool,
 }
 
 /// The condition of one agent. The default is the normal condition.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Condition {
+    /// The start of the silence, once traffic should avoid the agent's tasks.
+    pub(crate) unconfirmed_since_unix_ns: Option<i64>,
     pub(crate) suspicion: Option<Suspicion>,
     pub(crate) shutting_down: bool,
     pub(crate) problems: AgentProblems,
@@ -56,9 +60,13 @@ impl Condition {
             silent_since: Some(time_info(suspicion.silent_since_unix_ns)),
             spares_allowed: Some(suspicion.spares_allowed),
         });
-        let shutting_down = self.shutting_down.then_some(true);
-        let problems = self.problems.to_proto();
-        v1::AgentCondition { agent_id: agent.into(), suspicion, shutting_down, problems }
+        v1::AgentCondition {
+            agent_id: agent.into(),
+            suspicion,
+            shutting_down: self.shutting_down.then_some(true),
+            problems: self.problems.to_proto(),
+            unconfirmed_since: self.unconfirmed_since_unix_ns.map(time_info),
+        }
     }
 }
 
@@ -106,8 +114,14 @@ impl Conditions {
 
     /// Ends the condition of an agent that became unreachable or was removed. Call this after the
     /// status updates of its tasks, or frameworks would take the tasks for healthy in between.
-    pub(super) fn forget(&mut self, agent: &AgentId, output: &mut Output) {
+    pub(crate) fn forget(&mut self, agent: &AgentId, output: &mut Output) {
         self.set(agent, Condition::default(), output);
+    }
+
+    /// Sets the stored part of an agent's condition.
+    pub(crate) fn restore(&mut self, agent: &AgentId, record: &AgentRecord, output: &mut Output) {
+        let unconfirmed_since_unix_ns = record.unconfirmed_since_unix_ns;
+        self.set(agent, Condition { unconfirmed_since_unix_ns, ..Condition::default() }, output);
     }
 
     fn set(&mut self, agent: &AgentId, condition: Condition, output: &mut Output) {
@@ -173,6 +187,15 @@ impl Master {
         }
     }
 
+    /// Marks an agent as unconfirmed, or with `None` as confirmed. The time of an earlier leader
+    /// stays, because a new leader dates each silence from its election.
+    pub(crate) fn set_unconfirmed(&mut self, now: Now, id: &AgentId, since_unix_ns: Option<i64>) {
+        self.change_condition(now, id, |condition| {
+            let known = condition.unconfirmed_since_unix_ns;
+            condition.unconfirmed_since_unix_ns = since_unix_ns.map(|new| known.unwrap_or(new));
+        });
+    }
+
     /// Sets an agent's condition, and keeps a suspect or leaving agent away from the frameworks
     /// with the capability.
     pub(super) fn set_condition(&mut self, now: Now, id: &AgentId, condition: Condition) {
@@ -181,11 +204,17 @@ impl Master {
         }
 
         let is_withheld = condition.withholds_offers();
-        if condition.suspicion.is_some() && self.conditions.get(id).suspicion.is_none() {
+        let old = self.conditions.get(id);
+        let changes_record = condition.unconfirmed_since_unix_ns != old.unconfirmed_since_unix_ns;
+        if condition.suspicion.is_some() && old.suspicion.is_none() {
             self.statistics.suspicions += 1;
         }
 
         self.conditions.set(id, condition, &mut self.output);
+        if changes_record && self.supports_unconfirmed_agents() {
+            self.persist_agent(now, id, State::Admitted);
+        }
+
         self.allocator.set_condition(now, id, is_withheld);
         self.availability.condition_changed(id, &self.frameworks);
         if is_withheld {

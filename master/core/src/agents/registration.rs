@@ -301,6 +301,7 @@ impl Master {
     fn put_into_service(&mut self, now: Now, id: &AgentId, register: &Register) {
         self.add_to_allocator(now, id);
         let condition = Condition {
+            unconfirmed_since_unix_ns: None,
             suspicion: None,
             shutting_down: register.shutting_down,
             problems: self.read_problems(&register.problems),

@@ -8,12 +8,25 @@ use mezzo_types::{AgentId, FrameworkId, Resources, TaskId};
 
 use crate::master::Master;
 
+/// The evidence that a task still runs, best first. Names and stable addresses lead to the tasks
+/// with the best standing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Standing {
+    /// The agent is in touch with the masters, or has lost them together with most agents.
+    Confirmed,
+    /// The agent is silent.
+    Unconfirmed,
+    /// The agent is unreachable, or its machine has failed a probe during its silence.
+    PresumedLost,
+}
+
 /// The state of a task, and the place at which it runs.
 #[derive(Debug, Clone, Copy)]
 pub struct TaskLocation<'a> {
     pub state: TaskState,
-    /// The last known state, if the task has probably failed with its machine or is unreachable.
-    /// Always `None` unless the framework has the capability AGENT_CONDITIONS.
+    /// Always `Confirmed` unless the framework has the capability AGENT_CONDITIONS.
+    pub standing: Standing,
+    /// The last known state, unless the task is confirmed.
     pub doubted_state: Option<TaskState>,
     /// False after a failover, until the agent has reported the task's details.
     pub is_described: bool,
@@ -31,15 +44,24 @@ impl Master {
         let task = self.frameworks.task(framework, id)?;
         let container =
             task.last_status.as_ref().and_then(|status| status.container_status.as_ref());
-        let suspicion = self.conditions.get(&task.agent).suspicion;
-        let is_silent = task.unreachable_since_unix_ns.is_some()
-            || suspicion.is_some_and(|suspicion| suspicion.affects_dns);
-        let is_doubted = is_silent
-            && self.frameworks.get(framework)?.has_capability(Capability::AgentConditions);
+
+        let condition = self.conditions.get(&task.agent);
+        let is_presumed_lost = task.unreachable_since_unix_ns.is_some()
+            || condition.suspicion.is_some_and(|suspicion| suspicion.is_presumed_lost);
+        let has_opted_in =
+            self.frameworks.get(framework)?.has_capability(Capability::AgentConditions);
+        let standing = if has_opted_in && is_presumed_lost {
+            Standing::PresumedLost
+        } else if has_opted_in && condition.unconfirmed_since_unix_ns.is_some() {
+            Standing::Unconfirmed
+        } else {
+            Standing::Confirmed
+        };
 
         Some(TaskLocation {
             state: task.visible_state(),
-            doubted_state: is_doubted.then_some(task.state),
+            standing,
+            doubted_state: (standing != Standing::Confirmed).then_some(task.state),
             is_described: task.described,
             agent: &task.agent,
             agent_address: self.agents.get(&task.agent).and_then(|agent| agent.routable_address()),

@@ -16,14 +16,15 @@ use mezzo_proto::v1::scheduler::event::Type::{self, AgentConditions, Offers, Res
 
 use super::agents::{RESOURCES, reported_task};
 use super::cluster::{Cluster, RunningTask, framework_info, running_task};
-use crate::{AgentContact, Input, LinkId, StreamId, Suspicion};
+use super::formats::upgrade;
+use crate::{AgentContact, Input, LinkId, Standing, StreamId, Suspicion};
 
 const SECOND: Duration = Duration::from_secs(1);
 const DEAD: Suspicion = Suspicion {
     cause: Cause::Machine,
     silent_since_unix_ns: 7,
     spares_allowed: true,
-    affects_dns: true,
+    is_presumed_lost: true,
 };
 
 pub(super) fn opted_in(mut info: v1::FrameworkInfo) -> v1::FrameworkInfo {
@@ -181,4 +182,28 @@ fn new_leader_knows_source_address_and_blocked_port() {
     let address = Some(([192, 0, 2, 1], 5051).into());
     let expected = AgentContact { link: None, address, port_blocked: true };
     assert_eq!(cluster.fail_over().master.agent_contact(&agent), Some(expected));
+}
+
+#[test]
+fn task_stays_unconfirmed_across_elections_until_its_agent_registers() {
+    let RunningTask { mut cluster, id, agent, .. } = running_task();
+    upgrade(&mut cluster);
+    cluster.framework(opted_in(v1::FrameworkInfo { id: Some(id.clone()), ..framework_info(true) }));
+    let standing = |cluster: &Cluster| {
+        cluster.master.locate_task(&(&id).into(), &"t".into()).expect("a task").standing
+    };
+
+    cluster.input(Input::Unconfirmed { agent: agent.as_str().into(), since_unix_ns: Some(7) });
+    let mut cluster = cluster.fail_over();
+    assert_eq!(standing(&cluster), Standing::Unconfirmed);
+
+    cluster.input(Input::Unconfirmed { agent: agent.as_str().into(), since_unix_ns: Some(9) });
+    let since = initial_conditions(&mut cluster)[0].unconfirmed_since;
+    assert_eq!(since, Some(v1::TimeInfo { nanoseconds: 7 }));
+
+    let tasks = vec![reported_task(&id, &agent, TaskState::TaskRunning)];
+    let last_launch = LaunchPosition { term: 1, sequence: 1 };
+    cluster.register(Some(&agent), RESOURCES, last_launch, tasks, "boot-1");
+    assert_eq!(standing(&cluster), Standing::Confirmed);
+    assert_eq!(standing(&cluster.fail_over()), Standing::Confirmed);
 }

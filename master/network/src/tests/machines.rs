@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
-use mezzo_master_core::{AgentIdentity, TaskLocation, ViewChange};
+use mezzo_master_core::{AgentIdentity, Standing, TaskLocation, ViewChange};
 use mezzo_proto::v1::{self, NetworkInfo, TaskState};
 use mezzo_types::{AgentId, FrameworkId, Resources, TaskId};
 
@@ -119,6 +119,7 @@ impl Cluster for Machines {
         let agent = self.agents.get(&task.agent)?;
         Some(TaskLocation {
             state: task.state,
+            standing: if agent.is_suspect { Standing::Unconfirmed } else { Standing::Confirmed },
             doubted_state: agent.is_suspect.then_some(task.state),
             is_described: task.is_described,
             agent: &task.agent,

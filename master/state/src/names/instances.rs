@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use mezzo_master_core::TaskLocation;
+use mezzo_master_core::{Standing, TaskLocation};
 use mezzo_proto::internal::v1::{Instance, LookupRequest};
 use mezzo_proto::v1::state::{Name, Port};
 use mezzo_proto::v1::{NetworkInfo, TaskState};
@@ -11,7 +11,7 @@ use mezzo_types::{
 };
 
 use super::zones::Zones;
-use super::{ADDRESSES_MAX, PORTS_MAX, published};
+use super::{ADDRESSES_MAX, Candidates, PORTS_MAX, published};
 use crate::records::Records;
 
 /// Maximum number of instances in an answer. Their SRV records fill about a third of the largest
@@ -69,7 +69,7 @@ pub(crate) fn lookup<'a>(
             of_task(&task, zones.framework(framework)?.tasks.ports(&id), is_reachable)?;
         instance.framework_id = framework.to_string();
         instance.task_id = id.to_string();
-        Some((instance, task))
+        Some((instance, task.standing))
     });
 
     // A new leader knows only the ids of a task until the task's agent reports. Meanwhile the
@@ -80,32 +80,12 @@ pub(crate) fn lookup<'a>(
             && matches!(state_of(&task), TaskState::TaskStaging | TaskState::TaskRunning)
             && published
                 .is_none_or(|(_, name)| name.task_ids.binary_search(&cached.task_id).is_ok());
-        is_valid.then_some((cached, task))
+        is_valid.then_some((cached, task.standing))
     });
 
-    select(published.and_then(|(_, name)| of_addresses(name)), running.chain(unreported))
-}
-
-/// Chooses the instances of an answer. Leaves out the tasks of silent agents, unless the answer
-/// would then be empty.
-fn select<'a>(
-    fixed: Option<Instance>,
-    tasks: impl Iterator<Item = (Instance, TaskLocation<'a>)>,
-) -> Vec<Instance> {
-    let mut trusted = Vec::from_iter(fixed);
-    let mut doubted = Vec::new();
-    for (instance, task) in tasks {
-        if task.doubted_state.is_none() {
-            trusted.push(instance);
-        } else if doubted.len() < INSTANCES_MAX {
-            doubted.push(instance);
-        }
-        if trusted.len() == INSTANCES_MAX {
-            break;
-        }
-    }
-
-    if trusted.is_empty() { doubted } else { trusted }
+    let fixed = published.and_then(|(_, name)| Some((of_addresses(name)?, Standing::Confirmed)));
+    let all = fixed.into_iter().chain(running).chain(unreported);
+    Candidates::new(all, INSTANCES_MAX).preferred()
 }
 
 fn of_addresses(name: &Name) -> Option<Instance> {

@@ -1,6 +1,6 @@
 //! Zones and lookups.
 
-use mezzo_master_core::{ClaimedPrincipal, FrameworkOwner, TaskLocation};
+use mezzo_master_core::{ClaimedPrincipal, FrameworkOwner, Standing, TaskLocation};
 use mezzo_proto::internal::v1::{Instance, LookupRequest};
 use mezzo_proto::json;
 use mezzo_proto::v1::state::{Name, Port, Publish};
@@ -67,6 +67,7 @@ impl Masters {
         let resources = Resources::default();
         let location = TaskLocation {
             state: TaskState::TaskRunning,
+            standing: Standing::Confirmed,
             doubted_state: None,
             is_described: true,
             agent: &agent,
@@ -259,6 +260,7 @@ fn tasks_of_silent_agents_count_only_if_the_name_would_be_empty() {
         let instances = masters.look_up_with("", &[], |id, location| {
             if silent.contains(&id) {
                 location.state = state;
+                location.standing = Standing::Unconfirmed;
                 location.doubted_state = Some(TaskState::TaskRunning);
             }
         });

@@ -199,6 +199,7 @@ impl Cluster {
             suspicion: agent.suspicion,
             shutting_down: Some(agent.is_shutting_down),
             problems: agent.problems.to_proto(),
+            unconfirmed_since: None,
         }];
         self.events.push_back(Input::AgentConditions(AgentConditions { reset: None, conditions }));
     }

@@ -151,6 +151,7 @@ impl Cluster {
             suspicion: (agent.condition == Condition::Suspect).then(Default::default),
             shutting_down: Some(agent.condition == Condition::ShuttingDown),
             problems: agent.problems.to_proto(),
+            unconfirmed_since: None,
         });
         let event = event::AgentConditions { reset: Some(true), conditions: conditions.collect() };
         self.events.push_back(Input::AgentConditions(event));

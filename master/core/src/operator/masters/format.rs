@@ -11,6 +11,7 @@
 //! | format | what came with it |
 //! |---|---|
 //! | 6 | everything that Mezzo 0.2 stores |
+//! | 7 | `AgentRecord.unconfirmed_since_unix_ns` |
 //!
 //! To add a command or field, follow `docs/checklists/registry-format.md`. This includes new fields
 //! of existing commands, which older masters would drop.
@@ -24,7 +25,7 @@ use crate::refusal::{Refusal, conflict};
 use crate::registry::Registry;
 
 /// The newest format that this release understands.
-pub const NEWEST_FORMAT: u32 = 6;
+pub const NEWEST_FORMAT: u32 = 7;
 
 /// The oldest release whose data, masters and agents this release supports.
 pub const OLDEST_RELEASE: &str = "0.2";
@@ -97,6 +98,11 @@ impl Registry {
 }
 
 impl Master {
+    /// Returns whether all masters can store that an agent is unconfirmed.
+    pub(crate) fn supports_unconfirmed_agents(&self) -> bool {
+        self.masters.format >= 7
+    }
+
     /// Checks whether a master that supports formats up to `format` may join.
     pub(super) fn check_joining_master(&self, format: u32) -> Result<(), Refusal> {
         let format = format.max(FIRST_FORMAT);
