@@ -8,7 +8,7 @@ use aya_ebpf::macros::cgroup_sock_addr;
 use aya_ebpf::programs::SockAddrContext;
 
 use crate::backends::{self, Endpoint};
-use crate::maps::{CLUSTER_NETWORK, TRANSLATIONS};
+use crate::maps::{CLUSTER_NETWORK, TRANSLATIONS, USED_ADDRESSES};
 
 const DENY: i32 = 0;
 const ALLOW: i32 = 1;
@@ -76,11 +76,20 @@ fn connect(ctx: &SockAddrContext, family: Family) -> i32 {
     let Some(requested) = peer(ctx, family) else { return ALLOW };
     let Some(backend) = backends::choose(requested) else { return ALLOW };
     set_peer(ctx, family, backend);
+    note_use(requested.address);
     // SAFETY: the context is the program's own, and the result is null or refers to a map value.
     if let Some(stored) = unsafe { TRANSLATIONS.get_or_insert_ptr_mut(ctx, None).as_mut() } {
         *stored = Translation { requested, backend };
     }
     ALLOW
+}
+
+#[inline(always)]
+fn note_use(address: u32) {
+    // Unlike an update, a lookup takes no lock.
+    if USED_ADDRESSES.get_ptr(address).is_none() {
+        let _ = USED_ADDRESSES.insert(address, 0, 0);
+    }
 }
 
 /// Reports the address that the socket asked for, because some clients compare it or use it for

@@ -17,6 +17,7 @@ use crate::addresses::Translation;
 const TASKS_MAX: u32 = 4096;
 const DEVICES_MAX: u32 = 65_536;
 const BACKENDS_MAX: u32 = 65_536;
+const USED_ADDRESSES_MAX: u32 = 1024;
 /// Size of the ring buffer for denials; a power of two. Events that do not fit are dropped and
 /// counted.
 const DENIALS_BYTES: u32 = 256 * 1024;
@@ -57,6 +58,11 @@ pub static DEVICES: HashMap<DeviceKey, u32> = HashMap::pinned(DEVICES_MAX, BPF_F
 
 #[map]
 pub static BACKENDS: HashMap<Slot, Backend> = HashMap::pinned(BACKENDS_MAX, BPF_F_NO_PREALLOC);
+
+/// The stable addresses to which tasks have connected since the agent last emptied this map. If it
+/// is full, the agent only learns of an address later.
+#[map]
+pub static USED_ADDRESSES: HashMap<u32, u8> = HashMap::pinned(USED_ADDRESSES_MAX, 0);
 
 #[map]
 pub static CLUSTER_NETWORK: Array<ClusterNetwork> = Array::pinned(1, 0);

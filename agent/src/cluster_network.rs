@@ -2,33 +2,39 @@
 //! eBPF maps and DNS.
 //!
 //! The stream uses the connection of the agent's link and ends with the registration, so it needs
-//! no failure detector. Without a stream, everything stays as it is.
+//! no failure detector. Without a stream, only the agent's own probes change the backends.
 //!
 //! - `topology`: settings and peers;
 //! - `addresses`: stable addresses and their names;
+//! - `probes`, `usage`: the results and the targets of the probes of other machines;
 //! - `failures`: the pauses between failed streams.
 
 mod addresses;
 mod failures;
+mod probes;
 mod topology;
+mod usage;
 
 use std::hash::{BuildHasher, RandomState};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use futures::StreamExt;
+use futures::{Stream, StreamExt};
 use mezzo_access::AuthChannel;
 use mezzo_agent_containerizer::Containerizer;
 use mezzo_agent_dns::StableNames;
-use mezzo_agent_network::{Assignment, ClusterNetwork, ClusterReport, RoleUpdate};
+use mezzo_agent_network::{Assignment, ClusterNetwork, ClusterReport, PathFault, RoleUpdate};
 use mezzo_proto::internal::v1::names_client::NamesClient;
-use mezzo_proto::internal::v1::{RoleAddresses, WatchRequest, WatchResponse};
+use mezzo_proto::internal::v1::{
+    FailingPeer, PathReport, RoleAddresses, WatchRequest, WatchResponse,
+};
+use mezzo_proto::v1::master::broken_path::Fault;
 use mezzo_types::REPORTED_ROUTES_MAX;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::WatchStream;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Code, Status};
@@ -40,6 +46,8 @@ use crate::dns::{AgentDns, MasterDirectory, Registration};
 
 /// Maximum size of a response. The master splits its snapshot into much smaller parts.
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
+/// Time in which the peers of an agent that has returned withdraw their reports about it.
+const SETTLE_TIME: Duration = Duration::from_secs(5);
 const ROOTLESS: &str = "the agent runs without root; start it as root to use the cluster network";
 
 /// Follows the leading master until the result is dropped. `address` is this machine's end of the
@@ -61,10 +69,16 @@ pub(crate) fn start(
 
     AbortOnDropHandle::new(tokio::spawn(async move {
         let maps = containers.accounts().stable_addresses().await;
-        let addresses = Addresses::new(maps, names.clone(), containers.runtime_dir());
-        let addresses = Arc::new(Mutex::new(addresses));
         let network = containers.cluster_network();
-        Follower { registrations, address, network, addresses, names, gateway }.run().await;
+        let verdicts = network.as_ref().map(|network| network.verdicts().borrow().clone());
+        let runtime_dir = containers.runtime_dir();
+        let addresses =
+            Addresses::new(maps, names.clone(), runtime_dir, verdicts.unwrap_or_default());
+        let addresses = Arc::new(Mutex::new(addresses));
+
+        let probes = probes::run(network.clone(), Arc::clone(&addresses));
+        let follower = Follower { registrations, address, network, addresses, names, gateway };
+        tokio::join!(probes, follower.run());
     }))
 }
 
@@ -136,11 +150,8 @@ impl Follower {
 
     /// Applies the responses of one stream. Returns `Ok` when the registration ends.
     async fn follow_stream(&self, channel: AuthChannel, agent_id: String) -> Result<(), Status> {
-        let address = self.address;
         let mut reports = self.reports().await;
-        let requests = WatchStream::new(reports.clone())
-            .map(move |report| request(&agent_id, address, report))
-            .chain(futures::stream::pending());
+        let requests = requests(agent_id, self.address, reports.clone());
 
         let mut client = NamesClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
         let mut responses = tokio::select! {
@@ -198,6 +209,33 @@ impl Follower {
             self.names.set_syncing(false);
         }
     }
+}
+
+/// Returns a request for each report. The stream never ends.
+fn requests(
+    agent_id: String,
+    address: Option<Ipv4Addr>,
+    reports: watch::Receiver<ClusterReport>,
+) -> impl Stream<Item = WatchRequest> {
+    let settled = WatchStream::new(reports.clone()).map(|report| (Some(paths(&report)), report));
+    WatchStream::new(reports)
+        .map(|report| (None, report))
+        .take_until(sleep(SETTLE_TIME))
+        .chain(settled)
+        .map(move |(paths, report)| WatchRequest { paths, ..request(&agent_id, address, report) })
+        .chain(futures::stream::pending())
+}
+
+fn paths(report: &ClusterReport) -> PathReport {
+    let failing = report.failing_peers.iter().map(|(subnet, fault)| {
+        let fault = match fault {
+            PathFault::Silent => Fault::Silent,
+            PathFault::OneWay => Fault::OneWay,
+            PathFault::Mtu => Fault::Mtu,
+        };
+        FailingPeer { subnet: subnet.to_string(), fault: fault.into() }
+    });
+    PathReport { failing: failing.collect() }
 }
 
 fn request(agent_id: &str, address: Option<Ipv4Addr>, report: ClusterReport) -> WatchRequest {

@@ -30,6 +30,7 @@ const REFUSAL: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, 0);
 pub struct StableAddresses {
     backends: NamedMap,
     network: NamedMap,
+    used: NamedMap,
     /// A copy of the map, by frontend and index.
     lists: BTreeMap<SocketAddrV4, BTreeMap<u16, Backend>>,
 }
@@ -49,7 +50,8 @@ impl StableAddresses {
         let path = pins.map(backends.name);
         read.map_err(|source| OpenError::Pin { action: "read", path, source })?;
 
-        Ok(Self { backends, network: NamedMap::open(pins, "CLUSTER_NETWORK")?, lists })
+        let network = NamedMap::open(pins, "CLUSTER_NETWORK")?;
+        Ok(Self { backends, network, used: NamedMap::open(pins, "USED_ADDRESSES")?, lists })
     }
 
     /// Returns all frontends, including those of the agent's previous run.
@@ -61,6 +63,29 @@ impl StableAddresses {
     pub fn frontends_of(&self, address: Ipv4Addr) -> impl Iterator<Item = SocketAddrV4> {
         let ports = SocketAddrV4::new(address, 0)..=SocketAddrV4::new(address, u16::MAX);
         self.lists.range(ports).map(|(frontend, _)| *frontend)
+    }
+
+    /// Returns the present backends of a frontend.
+    pub fn backends_of(&self, frontend: SocketAddrV4) -> impl Iterator<Item = SocketAddrV4> {
+        let entries = self.lists.get(&frontend).into_iter().flat_map(BTreeMap::values);
+        entries.map(|entry| decode(entry.address, entry.port)).filter(|backend| *backend != REFUSAL)
+    }
+
+    /// Returns the stable addresses to which tasks have connected since the previous call.
+    ///
+    /// # Errors
+    /// Fails if the map cannot be read or updated.
+    pub fn take_used(&self) -> Result<Vec<Ipv4Addr>, AddressError> {
+        let mut used = Vec::new();
+        let read = self.used.map.visit_entries(|key, _| {
+            used.extend(<[u8; 4]>::try_from(key).map(Ipv4Addr::from));
+        });
+        read.map_err(AddressError::Update)?;
+
+        for address in &used {
+            self.used.map.remove(&address.octets()).map_err(AddressError::Update)?;
+        }
+        Ok(used)
     }
 
     /// Replaces the backends of a frontend; an empty set refuses connections. A backend with port 0

@@ -1,10 +1,12 @@
 //! The information that an agent exchanges with the master about the cluster network.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
+
+use crate::PathFault;
 
 /// The agent's place in the cluster network. Running containers keep their network after every
 /// assignment.
@@ -105,4 +107,6 @@ pub struct ClusterReport {
     pub routes: Vec<Ipv4Net>,
     /// The cause and the remedy while the network is broken.
     pub problem: Option<String>,
+    /// The subnets of the peers whose probes have failed for some time.
+    pub failing_peers: BTreeMap<Ipv4Net, PathFault>,
 }

@@ -10,6 +10,7 @@
 //!   `services` (DNS and the agent's API).
 //! - Kinds of networks: `bridge` (both built-in networks), `cni`.
 //! - Shared by both: `namespace`, `host_ports`, `records` (the stored state), `blocking`.
+//! - The judgement of other machines, without I/O: `peers`.
 //! - Kernel access: `netlink` (requests and replies), `links` (interfaces, addresses and routes),
 //!   `nftables`, `sysctl`.
 
@@ -25,6 +26,7 @@ mod namespace;
 mod netlink;
 mod networks;
 mod nftables;
+mod peers;
 mod records;
 mod request;
 mod services;
@@ -39,6 +41,7 @@ pub use error::{NetworkError, PluginError};
 pub use ipnet::{Ipv4Net, Ipv6Net};
 pub use namespace::Namespace;
 pub use networks::Networks;
+pub use peers::{PathFault, PeerVerdicts};
 pub use records::FAMILY;
 pub use request::{
     Access, Attachment, BRIDGE, Bandwidth, CLUSTER, Clients, Dns, Interface, Membership,

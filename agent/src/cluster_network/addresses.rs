@@ -6,13 +6,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::path::{Path, PathBuf};
+use std::time::Instant;
 
 use mezzo_agent_accounting::{AddressError, StableAddresses};
 use mezzo_agent_dns::{AddressNames, StableNames};
-use mezzo_agent_network::Ipv4Net;
-use mezzo_proto::internal::v1::{StableAddress, WatchResponse};
+use mezzo_agent_network::{Ipv4Net, PeerVerdicts};
+use mezzo_proto::internal::v1::{Backend, PortBackends, StableAddress, WatchResponse};
 use mezzo_telemetry::chain;
 
+use super::usage::Usage;
 use crate::dns::names_file;
 
 /// The backends of each port of one address. Port 0 stands for all other ports.
@@ -36,8 +38,12 @@ pub(super) struct Addresses {
     runtime_dir: PathBuf,
     has_unsaved_names: bool,
     conditions: Option<Conditions>,
-    /// The addresses of the current stream.
+    verdicts: PeerVerdicts,
+    usage: Usage,
+    /// The latest news of each address.
     announced: BTreeMap<Ipv4Addr, StableAddress>,
+    /// The addresses that only earlier streams have announced.
+    leftovers: BTreeSet<Ipv4Addr>,
     /// True if a snapshot has ended, and the addresses that it lacks are not removed yet.
     needs_sweep: bool,
     /// The addresses that the map lacks in whole or in part, usually because it is full.
@@ -45,11 +51,12 @@ pub(super) struct Addresses {
 }
 
 impl Addresses {
-    /// Takes over the maps and the names of the agent's previous run.
+    /// Takes over the maps, the names and the verdicts of the agent's previous run.
     pub(super) fn new(
         maps: Option<StableAddresses>,
         names: StableNames,
         runtime_dir: &Path,
+        verdicts: PeerVerdicts,
     ) -> Self {
         let mut has_unsaved_names = false;
         for address in names.entries().into_keys() {
@@ -58,13 +65,17 @@ impl Addresses {
             }
         }
 
+        let announced = maps.as_ref().map(|maps| inherited(maps, &names)).unwrap_or_default();
         Self {
             maps,
             names,
             runtime_dir: runtime_dir.to_owned(),
             has_unsaved_names,
             conditions: None,
-            announced: BTreeMap::new(),
+            verdicts,
+            usage: Usage::default(),
+            announced,
+            leftovers: BTreeSet::new(),
             needs_sweep: false,
             incomplete: BTreeSet::new(),
         }
@@ -72,8 +83,7 @@ impl Addresses {
 
     /// Starts a new stream. The present addresses keep working until its snapshot is complete.
     pub(super) fn begin_snapshot(&mut self) {
-        self.announced.clear();
-        self.incomplete.clear();
+        self.leftovers = self.announced.keys().copied().collect();
         self.needs_sweep = false;
     }
 
@@ -92,6 +102,7 @@ impl Addresses {
         for entry in response.addresses {
             let address = Ipv4Addr::from_bits(entry.address);
             self.announced.insert(address, entry);
+            self.leftovers.remove(&address);
             changed.insert(address);
         }
 
@@ -100,9 +111,31 @@ impl Addresses {
             changed.extend(self.announced.keys());
         }
         if std::mem::take(&mut self.needs_sweep) {
-            changed.extend(self.leftovers());
+            self.announced.retain(|address, _| !self.leftovers.contains(address));
+            changed.append(&mut self.leftovers);
         }
 
+        self.update_all(changed);
+    }
+
+    /// Chooses all backends again, if the results of the probes have changed. Blocks.
+    pub(super) fn set_verdicts(&mut self, verdicts: PeerVerdicts) {
+        if self.verdicts != verdicts {
+            self.verdicts = verdicts;
+            self.update_all(self.announced.keys().copied().collect());
+        }
+    }
+
+    /// Returns the backends of the addresses that this agent's tasks use, the most important first.
+    /// Blocks.
+    pub(super) fn used_backends(&mut self, now: Instant) -> Result<Vec<Ipv4Addr>, AddressError> {
+        if let Some(maps) = &self.maps {
+            self.usage.record(now, maps.take_used()?);
+        }
+        Ok(self.usage.backends(&self.announced))
+    }
+
+    fn update_all(&mut self, changed: BTreeSet<Ipv4Addr>) {
         for address in changed {
             self.update(address);
         }
@@ -122,14 +155,6 @@ impl Addresses {
             let error = chain(&error).to_string();
             tracing::warn!(error, "could not pass the cluster network's settings to eBPF");
         }
-    }
-
-    /// Returns the addresses that only earlier streams have announced.
-    fn leftovers(&self) -> impl Iterator<Item = Ipv4Addr> {
-        let frontends = self.maps.iter().flat_map(|maps| maps.frontends());
-        let present =
-            frontends.map(|frontend| *frontend.ip()).chain(self.names.entries().into_keys());
-        present.filter(|address| !self.announced.contains_key(address))
     }
 
     /// Writes or removes one address, and returns whether that succeeded.
@@ -157,7 +182,8 @@ impl Addresses {
         let mut names = AddressNames { names: entry.names.clone(), is_translated: false };
         let mut outcome = Ok(());
         if let Some(maps) = &mut self.maps {
-            let ports = ports_of(entry, self.conditions.unwrap_or_default().unreachable);
+            let unreachable = self.conditions.unwrap_or_default().unreachable;
+            let ports = ports_of(entry, unreachable, &self.verdicts);
             outcome = write_ports(maps, address, &ports);
             names.is_translated = maps.frontends_of(address).count() == ports.len();
         }
@@ -172,6 +198,28 @@ impl Addresses {
             tracing::warn!(%error, "could not save the names of stable addresses");
         }
     }
+}
+
+/// Reads the addresses of the agent's previous run, so that probes take effect without a master.
+fn inherited(maps: &StableAddresses, names: &StableNames) -> BTreeMap<Ipv4Addr, StableAddress> {
+    let mut names = names.entries();
+    let mut addresses = BTreeMap::new();
+    for frontend in maps.frontends() {
+        let address = *frontend.ip();
+        let entry = addresses.entry(address).or_insert_with(|| StableAddress {
+            address: address.to_bits(),
+            names: names.remove(&address).map(|entry| entry.names).unwrap_or_default(),
+            ports: Vec::new(),
+        });
+
+        let backends = maps
+            .backends_of(frontend)
+            .map(|backend| Backend { address: backend.ip().to_bits(), port: backend.port().into() })
+            .collect();
+        let port = frontend.port().into();
+        entry.ports.push(PortBackends { port, backends, unconfirmed: Vec::new() });
+    }
+    addresses
 }
 
 /// Continues after an error, so that no port keeps a backend that has ended.
@@ -193,7 +241,7 @@ fn write_ports(
     outcome
 }
 
-fn ports_of(entry: &StableAddress, unreachable: Option<Ipv4Net>) -> Ports {
+fn ports_of(entry: &StableAddress, unreachable: Option<Ipv4Net>, verdicts: &PeerVerdicts) -> Ports {
     let mut ports = Ports::new();
     // Refuse all other ports, except at a literal address, which may also belong to a real machine.
     if !entry.names.is_empty() {
@@ -202,22 +250,39 @@ fn ports_of(entry: &StableAddress, unreachable: Option<Ipv4Net>) -> Ports {
 
     for list in &entry.ports {
         let Ok(port) = u16::try_from(list.port) else { continue };
-        let backends = ports.entry(port).or_default();
-        for backend in &list.backends {
-            let address = Ipv4Addr::from_bits(backend.address);
-            if let Ok(port) = u16::try_from(backend.port)
-                && unreachable.is_none_or(|range| !range.contains(&address))
-            {
-                backends.insert(SocketAddrV4::new(address, port));
-            }
-        }
+        ports.insert(port, choose_backends(list, unreachable, verdicts));
     }
     ports
 }
 
+/// Returns the backends that get the new connections to one port.
+fn choose_backends(
+    list: &PortBackends,
+    unreachable: Option<Ipv4Net>,
+    verdicts: &PeerVerdicts,
+) -> BTreeSet<SocketAddrV4> {
+    let routable = |backend: &Backend| {
+        let address = Ipv4Addr::from_bits(backend.address);
+        let port = u16::try_from(backend.port).ok()?;
+        let has_route = unreachable.is_none_or(|range| !range.contains(&address));
+        has_route.then_some(SocketAddrV4::new(address, port))
+    };
+
+    for backends in [&list.backends, &list.unconfirmed] {
+        let mut passing = BTreeSet::from_iter(backends.iter().filter_map(routable));
+        passing.retain(|backend| verdicts.passes(*backend.ip()));
+        if !passing.is_empty() {
+            return passing;
+        }
+    }
+
+    // The probes can be wrong, for example if only the peer's agent hangs.
+    list.backends.iter().chain(&list.unconfirmed).filter_map(routable).collect()
+}
+
 #[cfg(test)]
 mod tests {
-    use mezzo_proto::internal::v1::{Backend, PortBackends};
+    use mezzo_agent_network::{PathFault, Peer};
 
     use super::*;
 
@@ -232,7 +297,8 @@ mod tests {
         let known = || Vec::from_iter(names.entries().into_keys().map(Ipv4Addr::to_bits));
         let part = |addresses, synced| WatchResponse { addresses, synced, ..Default::default() };
         let on = Some(Conditions::default());
-        let mut addresses = Addresses::new(None, names.clone(), directory.path());
+        let mut addresses =
+            Addresses::new(None, names.clone(), directory.path(), PeerVerdicts::default());
         addresses.apply(on, part(vec![named(1), named(2)], true));
         assert!(names.entries().values().all(|entry| !entry.is_translated));
 
@@ -257,8 +323,31 @@ mod tests {
         let restored = StableNames::default();
         names_file::load(directory.path(), &restored);
         assert_eq!(restored.entries(), saved.entries());
-        Addresses::new(None, restored.clone(), directory.path());
+        Addresses::new(None, restored.clone(), directory.path(), PeerVerdicts::default());
         assert!(restored.entries().is_empty());
+    }
+
+    #[test]
+    fn prefers_passing_backends_and_then_confirmed_backends() {
+        // The port of a backend is the number of its machine. Machine 2 has a host port.
+        let backend = |address, port| Backend { address: u32::from_be_bytes(address), port };
+        let list = PortBackends {
+            port: 80,
+            backends: vec![backend([10, 1, 0, 9], 1), backend([192, 0, 2, 2], 2)],
+            unconfirmed: vec![backend([10, 3, 0, 9], 3)],
+        };
+        let mut verdicts = PeerVerdicts::default();
+        let mut fail = |machine: u8, fault| {
+            let subnet = Ipv4Net::new_assert([10, machine, 0, 0].into(), 22);
+            let address = [192, 0, 2, machine].into();
+            verdicts.insert(&Peer { subnet, address, mtu: 1500, hostname: String::new() }, fault);
+            Vec::from_iter(choose_backends(&list, None, &verdicts).iter().map(SocketAddrV4::port))
+        };
+
+        assert_eq!(fail(2, PathFault::OneWay), [1, 2]);
+        assert_eq!(fail(1, PathFault::Mtu), [2]);
+        assert_eq!(fail(2, PathFault::Silent), [3]);
+        assert_eq!(fail(3, PathFault::Silent), [1, 3, 2]);
     }
 
     #[test]
@@ -267,7 +356,11 @@ mod tests {
         let backends = [task, host].map(|address| Backend { address: address.into(), port: 81 });
         let ports =
             vec![PortBackends { port: 80, backends: backends.into(), unconfirmed: Vec::new() }];
-        let actual = ports_of(&StableAddress { ports, ..named(1) }, "10.192.0.0/12".parse().ok());
+        let actual = ports_of(
+            &StableAddress { ports, ..named(1) },
+            "10.192.0.0/12".parse().ok(),
+            &PeerVerdicts::default(),
+        );
         let reachable = BTreeSet::from([SocketAddrV4::new(host, 81)]);
         assert_eq!(actual, Ports::from([(0, BTreeSet::new()), (80, reachable)]));
     }

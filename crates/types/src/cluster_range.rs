@@ -14,6 +14,9 @@ pub const DEFAULT_TUNNEL_PORT: u16 = 4797;
 pub const TUNNEL_PORTS: RangeInclusive<i64> = 1024..=30_999;
 /// Maximum number of routes that an agent reports to the master.
 pub const REPORTED_ROUTES_MAX: usize = 1024;
+/// Maximum number of peers that an agent probes, and can report as failing. Each peer costs a
+/// socket, and about two probes a second.
+pub const PROBED_PEERS_MAX: usize = 128;
 /// Maximum number of roles whose task addresses one agent follows.
 pub const FOLLOWED_ROLES_MAX: usize = 1024;
 

@@ -70,6 +70,8 @@ udp.send(b'unchanged')
 assert udp.recv(9) == b'unchanged'
 ";
     run(&task, program);
+    assert_eq!(addresses.take_used().unwrap(), [STABLE]);
+    assert!(addresses.take_used().unwrap().is_empty());
 
     addresses.set(ALL_PORTS, &backends(1..=3, 0)).unwrap();
     assert_eq!(reached(&task, 100), "127.1.0.1 127.1.0.2 127.1.0.3");

@@ -6,15 +6,18 @@
 //! - `filters`: the additions to the nftables table, without I/O.
 //! - `tunnel`: the VXLAN link and its peers.
 //! - `underlay`: the host's own routes and MTU.
-//! - `trial`: test packets to all peers.
+//! - `echo`: test packets, which `prober` sends to some peers all the time, and `trial` to all
+//!   peers once.
 //!
 //! An event changes the state, and [`Bridge::reconcile`] then makes the kernel match the state.
 //! Only the addresses of roles are too many to compare, so their changes go straight to the kernel.
 
+mod echo;
 mod filters;
 mod free_list;
 mod handle;
 mod journal;
+mod prober;
 mod roles;
 mod state;
 mod trial;
@@ -27,6 +30,7 @@ use tokio::sync::watch;
 
 pub(super) use self::filters::Filters;
 pub use self::handle::ClusterNetwork;
+use self::prober::Prober;
 pub(super) use self::state::Cluster;
 pub use self::trial::TunnelTrial;
 pub(super) use self::tunnel::Tunnel;
@@ -61,6 +65,17 @@ impl Bridge {
         });
 
         let (Some(host), Some(settings)) = (host, &cluster.settings) else { return Ok(()) };
+
+        // The probes also matter if the tunnel cannot be set up.
+        replace_if_different(&cluster.prober.tunnel, settings.tunnel.clone());
+        if settings.tunnel.is_some()
+            && host.prober.is_none()
+            && let Some(probe) = &host.probe
+        {
+            let prober = Prober::spawn(probe.clone(), cluster);
+            host.prober = log_failure(prober.map_err(failed_to("probe the other machines")));
+        }
+
         // The link must never listen on a port that the rules do not protect.
         host.tunnel.close_if_outdated(settings)?;
         host.rules.set_filters(Filters::new(cluster, pool, host.gateway, host.subnets.v4), pool)?;
@@ -167,4 +182,9 @@ fn update_report(sender: &watch::Sender<ClusterReport>, change: impl FnOnce(&mut
         change(report);
         *report != former
     });
+}
+
+/// Wakes the receivers only if `value` is new.
+fn replace_if_different<T: PartialEq>(sender: &watch::Sender<T>, value: T) {
+    sender.send_if_modified(|current| std::mem::replace(current, value) != *current);
 }

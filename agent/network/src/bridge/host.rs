@@ -34,6 +34,8 @@ pub(super) struct Host {
     /// Unused on the bridge network.
     pub tunnel: Tunnel,
     pub probe: Option<Arc<Probe>>,
+    /// The task that probes other machines, if the network has a tunnel.
+    pub prober: Option<AbortOnDropHandle<()>>,
     _dns: AbortOnDropHandle<()>,
 }
 
@@ -121,7 +123,16 @@ impl Bridge {
 
         let name = self.kind.name();
         tracing::info!(link = gateway.name(), subnet = %subnets.v4, "the {name} network is ready");
-        Ok(Host { gateway, subnets, mtu, rules, tunnel: Tunnel::new(gateway), probe, _dns: dns })
+        Ok(Host {
+            gateway,
+            subnets,
+            mtu,
+            rules,
+            tunnel: Tunnel::new(gateway),
+            probe,
+            prober: None,
+            _dns: dns,
+        })
     }
 
     fn serve_dns(&self, subnets: Subnets) -> io::Result<(SocketAddrV4, AbortOnDropHandle<()>)> {

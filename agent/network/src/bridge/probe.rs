@@ -53,6 +53,10 @@ impl Probe {
         Ok(Self { namespace, address, gateway: lease.subnets.gateway_v4() })
     }
 
+    pub(super) fn namespace(&self) -> &Namespace {
+        &self.namespace
+    }
+
     /// Fails with [`NetworkError::ForwardingBlocked`] if the host does not forward packets between
     /// containers.
     pub(super) fn check_forwarding(&self) -> Result<(), NetworkError> {

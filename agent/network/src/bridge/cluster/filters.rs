@@ -11,6 +11,7 @@ use ipnet::Ipv4Net;
 use sha2::{Digest, Sha256};
 
 use super::Cluster;
+use super::echo::PEER_PORT;
 use super::roles::Roles;
 use super::tunnel::SOURCE_PORTS;
 use crate::bridge::gateway::Gateway;
@@ -249,6 +250,9 @@ fn template(settings: &ClusterSettings, gateway: Gateway, subnet: Ipv4Net) -> St
     (policy + include_str!("tunnel.nft"))
         .replace("$range", &tunnel.range.to_string())
         .replace("$subnet", &subnet.to_string())
+        .replace("$hostmask", &subnet.hostmask().to_string())
+        .replace("$prober", &subnet.network().to_string())
+        .replace("$peer_port", &PEER_PORT.to_string())
         .replace("$tunnel", &gateway.tunnel_name())
         .replace("$port", &tunnel.port.to_string())
         .replace("$source_ports", &format!("{}-{}", SOURCE_PORTS.start(), SOURCE_PORTS.end()))

@@ -8,12 +8,13 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::Cluster;
+use super::prober::ProberChannels;
+use super::{Cluster, replace_if_different};
 use crate::blocking::unblock;
 use crate::bridge::pool::Pool;
 use crate::bridge::{Bridge, Lease};
 use crate::error::log_failure;
-use crate::{Assignment, ClusterReport, RoleUpdate};
+use crate::{Assignment, ClusterReport, PeerVerdicts, RoleUpdate};
 
 /// Time that a launch waits for the first assignment after the agent's start.
 const ASSIGNMENT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -28,13 +29,19 @@ const GRANT_TIMEOUT: Duration = Duration::from_secs(2);
 pub struct ClusterNetwork {
     pub(crate) bridge: Arc<Bridge>,
     report: watch::Sender<ClusterReport>,
+    prober: ProberChannels,
     /// `None` until the first assignment has been applied.
     is_granted: watch::Sender<Option<bool>>,
 }
 
 impl ClusterNetwork {
     pub(crate) fn new(bridge: Arc<Bridge>) -> Self {
-        Self { bridge, report: watch::Sender::default(), is_granted: watch::Sender::default() }
+        Self {
+            bridge,
+            report: watch::Sender::default(),
+            prober: ProberChannels::default(),
+            is_granted: watch::Sender::default(),
+        }
     }
 
     /// Begins a conversation with a master, and returns the information for that master. `address`
@@ -70,6 +77,22 @@ impl ClusterNetwork {
         .await;
     }
 
+    /// Returns the results of this agent's probes of other machines. They need no master.
+    pub fn verdicts(&self) -> watch::Receiver<PeerVerdicts> {
+        self.prober.verdicts.subscribe()
+    }
+
+    /// Waits until the cluster has so many machines that the probes cover only a part of them.
+    pub async fn needs_used_backends(&self) {
+        self.prober.needs_used_backends.subscribe().wait_for(|needs| *needs).await.ok();
+    }
+
+    /// Replaces the addresses of tasks and hosts whose machines are probed. If these machines are
+    /// too many, the first addresses count.
+    pub fn set_used_backends(&self, backends: Vec<Ipv4Addr>) {
+        replace_if_different(&self.prober.used_backends, backends);
+    }
+
     /// Resumes the network with the stored settings. `guests` are the running containers on CNI
     /// networks. Blocks.
     pub(crate) fn recover(
@@ -79,7 +102,7 @@ impl ClusterNetwork {
         ended: Vec<Lease>,
         guests: impl Iterator<Item = (String, Vec<Ipv4Addr>)>,
     ) {
-        let mut cluster = Cluster::load(namespace_dir, self.report.clone());
+        let mut cluster = Cluster::load(namespace_dir, self.report.clone(), self.prober.clone());
         cluster.guests.extend(guests);
         for lease in &ended {
             cluster.release(lease);

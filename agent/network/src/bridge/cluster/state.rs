@@ -18,6 +18,7 @@ use tokio::sync::watch;
 
 use super::free_list::FreeList;
 use super::journal::Journal;
+use super::prober::ProberChannels;
 use super::roles::{Roles, check_share, needed_roles};
 use crate::bridge::conntrack::Conntrack;
 use crate::bridge::pool::{Lease, Pool};
@@ -28,12 +29,13 @@ use crate::{Access, Assignment, ClusterReport, ClusterSettings, NetworkError, Ro
 
 // The extensions of the files.
 pub(super) const SETTINGS: &str = "cluster";
+pub(super) const FAULTS: &str = "faults";
 const ROLES: &str = "roles";
 const FREE_LIST: &str = "free";
 
 pub(in crate::bridge) struct Cluster {
     /// Path of the files, without the extension.
-    stem: PathBuf,
+    pub(super) stem: PathBuf,
     /// The master's latest word since the agent's start.
     pub(super) assignment: Option<Assignment>,
     /// The settings that are in effect.
@@ -44,12 +46,17 @@ pub(in crate::bridge) struct Cluster {
     /// The addresses of the containers on CNI networks, by container id.
     pub(super) guests: BTreeMap<String, Vec<Ipv4Addr>>,
     pub report: watch::Sender<ClusterReport>,
+    pub(super) prober: ProberChannels,
     journal: Journal,
     free: FreeList,
 }
 
 impl Cluster {
-    pub(super) fn load(stem: &Path, report: watch::Sender<ClusterReport>) -> Self {
+    pub(super) fn load(
+        stem: &Path,
+        report: watch::Sender<ClusterReport>,
+        prober: ProberChannels,
+    ) -> Self {
         let journal = Journal::new(stem.with_extension(ROLES));
         let roles = journal.read().map_err(failed_to("read the addresses of allowed roles"));
         Self {
@@ -61,6 +68,7 @@ impl Cluster {
             journal,
             guests: BTreeMap::new(),
             report,
+            prober,
             free: log_failure(read(stem, FREE_LIST)).flatten().unwrap_or_default(),
         }
     }
@@ -68,7 +76,7 @@ impl Cluster {
     /// Makes the next start wait for a master. The free list stays, because peers may still know
     /// its addresses.
     pub fn forget(self) {
-        for extension in [SETTINGS, ROLES] {
+        for extension in [SETTINGS, ROLES, FAULTS] {
             let deleted =
                 optional(libc::ENOENT, fs::remove_file(self.stem.with_extension(extension)));
             log_failure(deleted.map_err(failed_to("delete the state of the cluster network")));
@@ -116,7 +124,7 @@ impl Cluster {
 
     pub fn release(&mut self, lease: &Lease) {
         self.free.release(lease.number);
-        self.write(FREE_LIST, &self.free);
+        write(&self.stem, FREE_LIST, &self.free);
     }
 
     /// Returns whether the assignment has another subnet or range than the network.
@@ -142,7 +150,7 @@ impl Cluster {
         if self.settings.as_ref().is_some_and(|current| current.subnet() != assigned.subnet()) {
             self.free = FreeList::default();
         }
-        self.write(SETTINGS, assigned);
+        write(&self.stem, SETTINGS, assigned);
         self.settings = Some(assigned.clone());
         true
     }
@@ -154,7 +162,7 @@ impl Cluster {
             && current.isolate_roles != assigned.isolate_roles
         {
             current.isolate_roles = assigned.isolate_roles;
-            self.write(SETTINGS, &self.settings);
+            write(&self.stem, SETTINGS, &self.settings);
         }
     }
 
@@ -183,16 +191,16 @@ impl Cluster {
     fn isolates_roles(&self) -> bool {
         self.settings.as_ref().is_some_and(|settings| settings.isolate_roles)
     }
+}
 
-    /// Only logs a failure, because the running agent does not need the files.
-    fn write(&self, extension: &str, value: &impl Serialize) {
-        let write = || -> io::Result<()> {
-            let mut draft = Draft::at(&self.stem.with_extension("draft"), 0o600)?;
-            draft.write_all(&serde_json::to_vec(value)?)?;
-            draft.commit_without_sync(&self.stem.with_extension(extension))
-        };
-        log_failure(write().map_err(failed_to("save the state of the cluster network")));
-    }
+/// Only logs a failure, because the running agent does not need the files.
+pub(super) fn write(stem: &Path, extension: &str, value: &impl Serialize) {
+    let write = || -> io::Result<()> {
+        let mut draft = Draft::at(&stem.with_extension(format!("{extension}-draft")), 0o600)?;
+        draft.write_all(&serde_json::to_vec(value)?)?;
+        draft.commit_without_sync(&stem.with_extension(extension))
+    };
+    log_failure(write().map_err(failed_to("save the state of the cluster network")));
 }
 
 /// Returns `None` if the file does not exist.
@@ -210,6 +218,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::{Ipv4Net, PathFault};
 
     /// An upgraded agent must read these files, so never change the samples.
     #[test]
@@ -222,8 +231,10 @@ mod tests {
         let stored = json!([
             {"stable_range": "10.207.0.0/16", "isolate_roles": true, "tunnel": tunnel},
             {"released": [3, 2]},
+            {"10.192.4.0/22": "silent", "10.192.8.0/22": "one_way", "10.192.12.0/22": "mtu"},
         ]);
-        let read: (ClusterSettings, FreeList) = serde_json::from_value(stored.clone()).unwrap();
+        let read: (ClusterSettings, FreeList, BTreeMap<Ipv4Net, PathFault>) =
+            serde_json::from_value(stored.clone()).unwrap();
         assert_eq!(json!(read), stored);
     }
 }

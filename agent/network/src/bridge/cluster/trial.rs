@@ -1,18 +1,17 @@
 //! Tests the tunnel to every peer.
 //!
-//! The peer's rules answer a datagram for its gateway with "port unreachable". The test thus needs
-//! neither a running agent nor a master.
+//! The test sends the probes of `echo` from the host, so it needs neither a running agent nor a
+//! master.
 
-use std::io;
-use std::net::{Ipv4Addr, UdpSocket};
+use std::io::ErrorKind;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use super::echo::EchoClient;
 use super::state::{self, SETTINGS};
-use crate::bridge::probe::ECHO_PORT;
-use crate::bridge::subnets::Subnets;
 use crate::bridge::{Kind, problem_file};
 use crate::error::failed_to;
+use crate::peers::Size;
 use crate::{ClusterSettings, NetworkError, Peer};
 
 /// The attempts together last longer than a second, after which the kernel's rate limit allows
@@ -22,8 +21,6 @@ const TIMEOUT: Duration = Duration::from_millis(400);
 
 /// Maximum number of peers that are tested at once. Each needs a file descriptor.
 const SOCKETS_MAX: usize = 256;
-
-const IP_AND_UDP_HEADER_BYTES: usize = 28;
 
 /// The results of test packets through the tunnel.
 #[derive(Debug)]
@@ -56,8 +53,8 @@ impl TunnelTrial {
         };
 
         let peers = Vec::from_iter(tunnel.remote_peers().cloned());
-        let mut failed = silent_peers(&peers, tunnel.mtu() as usize - IP_AND_UDP_HEADER_BYTES)?;
-        let unreachable = silent_peers(&failed, 1)?;
+        let mut failed = silent_peers(&peers, Size::Full, tunnel.mtu())?;
+        let unreachable = silent_peers(&failed, Size::Small, tunnel.mtu())?;
         failed.retain(|peer| !unreachable.contains(peer));
 
         Ok(Some(Self {
@@ -71,41 +68,31 @@ impl TunnelTrial {
     }
 }
 
-fn silent_peers(peers: &[Peer], payload_bytes: usize) -> Result<Vec<Peer>, NetworkError> {
-    let payload = vec![0; payload_bytes];
+fn silent_peers(peers: &[Peer], size: Size, mtu: u32) -> Result<Vec<Peer>, NetworkError> {
     let mut silent = Vec::new();
     for part in peers.chunks(SOCKETS_MAX) {
         let mut waiting = Vec::new();
         for peer in part {
-            let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0));
-            waiting.push((peer, socket.map_err(failed_to("open a socket to test the tunnel"))?));
+            match EchoClient::open(peer.subnet) {
+                Ok(client) => waiting.push((peer, client)),
+                Err(error) if error.kind() == ErrorKind::NetworkUnreachable => {
+                    silent.push(peer.clone())
+                }
+                Err(error) => return Err(failed_to("open a socket to test the tunnel")(error)),
+            }
         }
 
         for _ in 0..ATTEMPTS {
-            // A late answer appears as the result of the next `send`.
-            waiting.retain(|(peer, socket)| !is_answer(send(socket, peer, &payload)));
-            let deadline = Instant::now() + TIMEOUT;
-            waiting.retain(|(_, socket)| !is_answer(receive(socket, deadline)));
+            for (_, client) in &waiting {
+                client.send(size, mtu);
+            }
+            let start = Instant::now();
+            waiting.retain(|(_, client)| {
+                client.wait(TIMEOUT.saturating_sub(start.elapsed())).is_none()
+            });
         }
 
         silent.extend(waiting.into_iter().map(|(peer, _)| peer.clone()));
     }
     Ok(silent)
-}
-
-fn send(socket: &UdpSocket, peer: &Peer, payload: &[u8]) -> io::Result<usize> {
-    socket.connect((Subnets { v4: peer.subnet, v6: None }.gateway_v4(), ECHO_PORT))?;
-    socket.send(payload)
-}
-
-fn receive(socket: &UdpSocket, deadline: Instant) -> io::Result<usize> {
-    // A timeout of zero is invalid.
-    let remaining =
-        deadline.saturating_duration_since(Instant::now()).max(Duration::from_micros(1));
-    socket.set_read_timeout(Some(remaining))?;
-    socket.recv(&mut [0])
-}
-
-fn is_answer(result: io::Result<usize>) -> bool {
-    result.is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
 }
