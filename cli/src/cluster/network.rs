@@ -2,12 +2,14 @@
 
 use mezzo_sdk::v1::master::update_network_request::Ranges;
 use mezzo_sdk::v1::master::{
-    GetNetworkRequest, GetNetworkResponse, NetworkMachine, NetworkSettings, UpdateNetworkRequest,
+    BrokenPath, GetNetworkRequest, GetNetworkResponse, NetworkMachine, NetworkSettings,
+    UpdateNetworkRequest,
 };
 use mezzo_types::ClusterRange;
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use super::broken_paths::BrokenPaths;
 use crate::arguments::Global;
 use crate::output::failure::{Failure, note, warn};
 use crate::output::terminal::escape_json;
@@ -105,7 +107,9 @@ pub(super) async fn run(global: &Global, command: Option<NetworkCommand>) -> Res
 }
 
 fn show(format: Format, response: GetNetworkResponse) -> Result<(), Failure> {
-    let GetNetworkResponse { settings, names, mut machines, .. } = response;
+    let faults = BrokenPaths::of(&response);
+    let GetNetworkResponse { settings, names, mut machines, broken_paths, broken_path_count } =
+        response;
     machines.sort_by(|first, second| first.hostname.cmp(&second.hostname));
     let machines = Vec::from_iter(machines.into_iter().map(MachineRow::new));
 
@@ -115,6 +119,8 @@ fn show(format: Format, response: GetNetworkResponse) -> Result<(), Failure> {
             "settings": settings.as_ref().map(settings_json),
             "machines": machines,
             "names": Vec::from_iter(names),
+            "broken_paths": Vec::from_iter(broken_paths.into_iter().map(PathJson::new)),
+            "broken_path_count": broken_path_count,
         }));
     }
 
@@ -124,6 +130,9 @@ fn show(format: Format, response: GetNetworkResponse) -> Result<(), Failure> {
         );
     };
     print_text(&format!("{}\n{}", settings_text(&settings), table(&machines)))?;
+    for paths in faults {
+        warn(&format!("{}; {}", paths.message(), paths.remedy));
+    }
     for name in names {
         warn(&format!("stable address of {}: {}", name.name, name.problem));
     }
@@ -167,6 +176,20 @@ fn print_json(value: &Value) -> Result<(), Failure> {
 
 fn non_empty(text: String) -> Option<String> {
     (!text.is_empty()).then_some(text)
+}
+
+#[derive(Debug, Serialize)]
+struct PathJson {
+    reporter: String,
+    peer: String,
+    fault: String,
+}
+
+impl PathJson {
+    fn new(path: BrokenPath) -> Self {
+        let fault = path.fault().as_str_name().to_lowercase();
+        Self { reporter: path.reporter, peer: path.peer, fault }
+    }
 }
 
 #[derive(Debug, Serialize)]

@@ -9,6 +9,7 @@
 //! - `schedulers`: apps and services.
 //! - `secrets`: the masters' key, and secrets that apps or services miss.
 //! - `tally`: counts by state, whose length does not depend on the size of the cluster.
+//! - `tunnel`: broken paths between agents.
 //! - `volumes`, `volume_owner`: persistent volumes that are almost full, and their apps and
 //!   services.
 
@@ -21,6 +22,7 @@ mod routers;
 mod schedulers;
 mod secrets;
 mod tally;
+mod tunnel;
 mod volume_owner;
 mod volumes;
 
@@ -55,6 +57,7 @@ pub(crate) async fn status(global: &Global) -> Result<u8, Failure> {
 
     let mut findings = vec![cluster::masters(&masters), cluster::storage(&metrics)];
     findings.extend(agents::findings(&agents, &conditions));
+    findings.extend(tunnel::findings(&master).await);
     findings.extend(releases::finding(&masters, &agents));
     findings.extend([
         cluster::resources(&agents, &conditions),

@@ -11,6 +11,7 @@
 //! | `settings` | validation and changes of the settings |
 //! | `cluster` | the facts that come from the core |
 //! | `members` | the reports of the watching agents |
+//! | `paths` | the faults of the tunnel between agents |
 //! | `subnets`, `stable` | the assignment of subnets and stable addresses, each from a `pool` |
 //! | `shares` | the limits of each principal's addresses and backends |
 //! | `claims` | the index of published cluster names |
@@ -27,6 +28,7 @@ mod error;
 mod feed;
 mod members;
 mod network;
+mod paths;
 mod pool;
 mod settings;
 mod shares;

@@ -5,9 +5,12 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::Ipv4Net;
 use mezzo_master_state::at_most;
-use mezzo_proto::internal::v1::WatchRequest;
+use mezzo_proto::internal::v1::{PathReport, WatchRequest};
 use mezzo_proto::v1::master::NetworkMachine;
-use mezzo_types::{AgentId, FOLLOWED_ROLES_MAX, REPORTED_ROUTES_MAX, route_conflicts};
+use mezzo_proto::v1::master::broken_path::Fault;
+use mezzo_types::{
+    AgentId, FOLLOWED_ROLES_MAX, PROBED_PEERS_MAX, REPORTED_ROUTES_MAX, route_conflicts,
+};
 
 use crate::{Cluster, NetworkError, Settings};
 
@@ -33,6 +36,8 @@ pub(crate) struct Member {
     /// The subnet of the agent's bridge, which may differ from the assigned subnet.
     pub(crate) subnet: Option<Ipv4Net>,
     pub(crate) problem: String,
+    /// `None` if the agent has only just connected, or sends no probes.
+    pub(crate) failing_peers: Option<BTreeMap<Ipv4Net, Fault>>,
     routes: Vec<Ipv4Net>,
 }
 
@@ -90,6 +95,7 @@ impl Members {
             mtu: *mtu,
             subnet: subnet.parse().ok(),
             problem: problem[..problem.floor_char_boundary(PROBLEM_BYTES_MAX)].to_owned(),
+            failing_peers: request.paths.as_ref().map(failing_peers),
             routes: routes
                 .iter()
                 .take(REPORTED_ROUTES_MAX)
@@ -133,4 +139,9 @@ impl Members {
         }
         Ok(())
     }
+}
+
+fn failing_peers(report: &PathReport) -> BTreeMap<Ipv4Net, Fault> {
+    let peers = report.failing.iter().take(PROBED_PEERS_MAX);
+    peers.filter_map(|peer| Some((peer.subnet.parse().ok()?, peer.fault()))).collect()
 }

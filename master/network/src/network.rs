@@ -17,11 +17,14 @@ use mezzo_types::AgentId;
 use crate::cluster::TaskKey;
 use crate::error::SubnetProblem;
 use crate::members::Members;
+use crate::paths::{Paths, Witness};
 use crate::tables::Tables;
 use crate::{Cluster, NetworkError, Settings, Watcher, backends, subnets};
 
 /// Maximum number of names that wait for an address in one response.
 const WAITING_NAMES_MAX: usize = 100;
+/// Maximum number of broken paths in one response.
+const BROKEN_PATHS_MAX: usize = 1000;
 
 /// A change that agents may see once all earlier records are committed. `None` removes the entry.
 #[derive(Debug, Clone, PartialEq)]
@@ -43,6 +46,7 @@ pub struct Network {
     /// `None` while the network is off.
     tables: Option<Tables>,
     members: Members,
+    paths: Paths,
     stale_agents: BTreeSet<AgentId>,
     /// The changes from loading the tables, until the next refresh returns them.
     changes: Vec<NetworkChange>,
@@ -157,6 +161,9 @@ impl Network {
                 tables.endpoints.mark_agent(&agent);
             }
 
+            let witness = self.witness(cluster, &agent);
+            self.paths.set(&agent, witness);
+
             if member.is_some() {
                 let membership = self.membership(&agent);
                 changes.push(NetworkChange::Membership(agent, Some(membership)));
@@ -167,6 +174,22 @@ impl Network {
             tables.refresh(records, zones, cluster, changed_names, &mut changes);
         }
         changes
+    }
+
+    fn witness(&self, cluster: &dyn Cluster, id: &AgentId) -> Option<Witness> {
+        let agent = cluster.agent(id).filter(|agent| !agent.is_suspect)?;
+        let member = self.members.get(id).filter(|member| member.problem.is_empty())?;
+        Some(Witness {
+            agent: id.clone(),
+            hostname: agent.hostname.to_owned(),
+            subnet: self.tables.as_ref()?.subnets.of(id)?,
+            failing_peers: member.failing_peers.clone()?,
+        })
+    }
+
+    /// Returns the number of faults in the tunnel between agents that are in touch with the master.
+    pub fn broken_path_count(&self) -> usize {
+        self.paths.broken_count()
     }
 
     fn membership(&self, agent: &AgentId) -> Membership {
@@ -224,16 +247,20 @@ impl Network {
         let Some(tables) = &self.tables else { return GetNetworkResponse::default() };
         let mut names = BTreeSet::from_iter(&request.names);
         let mut machines = Vec::new();
+        let mut broken_paths = Vec::new();
         if request.details {
             names.extend(tables.stable.waiting().take(WAITING_NAMES_MAX));
             machines = self.machines(cluster);
+            broken_paths.extend(self.paths.broken().take(BROKEN_PATHS_MAX));
         }
+
         let names = names.into_iter().filter_map(|name| tables.name_status(name)).collect();
         GetNetworkResponse {
             settings: Some(tables.settings.to_proto()),
             names,
             machines,
-            ..Default::default()
+            broken_paths,
+            broken_path_count: self.broken_path_count() as u32,
         }
     }
 

@@ -2,6 +2,7 @@
 
 mod addresses;
 mod machines;
+mod paths;
 mod properties;
 mod subnets;
 

@@ -71,6 +71,7 @@ impl<L: Log> Leader<L> {
     pub(super) fn refresh_network(&mut self) {
         let FrameworkState { state, network, .. } = &mut self.frameworks;
         self.network_feeds.add(network.refresh(state, &self.core));
+        self.meters.broken_paths.set(network.broken_path_count() as f64);
         self.apply_state_effects();
     }
 }

@@ -23,6 +23,8 @@ pub(crate) struct Meters {
     pub(crate) queued: Gauge,
     /// Size of the state that frameworks have stored.
     pub(crate) framework_state: Gauge,
+    /// Number of faults in the tunnel between agents.
+    pub(crate) broken_paths: Gauge,
     /// Time from appending a log entry until the leader loop learns that the entry is committed and
     /// applied.
     pub(crate) store: Timer,
@@ -34,6 +36,7 @@ impl Meters {
             dispatches: metrics.gauge("master/event_queue_dispatches"),
             queued: metrics.gauge("registrar/queued_operations"),
             framework_state: metrics.gauge("registrar/framework_state_bytes"),
+            broken_paths: metrics.gauge("master/network_broken_paths"),
             store: metrics.timer("registrar/state_store_ms"),
         }
     }

@@ -26,6 +26,19 @@ tests:
       - {alertname: MezzoTaskFailed, eval_time: 6m, exp_alerts: []}
       - {alertname: MezzoTaskFailed, eval_time: 12m, exp_alerts: []}
 
+  - name: MezzoTunnelBroken fires only for a fault that lasts
+    interval: 1m
+    input_series:
+      - series: mezzo_master_network_broken_paths{instance="a"}
+        values: 0 1 0 2 2
+    alert_rule_test:
+      - {alertname: MezzoTunnelBroken, eval_time: 1m, exp_alerts: []}
+      - alertname: MezzoTunnelBroken
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: {instance: a, severity: page}
+            exp_annotations: {summary: "Tasks cannot reach the tasks of another machine. Run: mezzo status"}
+
   - name: MezzoAgentSuspect fires even if the suspicion ends between two scrapes
     interval: 1m
     input_series:

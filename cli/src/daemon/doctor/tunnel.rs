@@ -5,6 +5,7 @@ use std::path::Path;
 use mezzo_agent_containerizer::NETWORK_NAMESPACES;
 use mezzo_agent_network::{Peer, TunnelTrial};
 
+use crate::cluster::broken_paths::MTU_REMEDY;
 use crate::output::failure::Failure;
 use crate::output::findings::{Check, Finding, Level};
 
@@ -48,8 +49,7 @@ fn findings(trial: TunnelTrial) -> Vec<Finding> {
         let names = names(&losing_large_packets);
         findings.push(MTU.error(
             format!("packets of {mtu} bytes do not reach {names}, but small packets do"),
-            "lower the MTU of the interface that has the agent's address to the MTU of the path \
-             (`ip link set INTERFACE mtu BYTES`); the tunnels of all machines follow",
+            MTU_REMEDY,
         ));
     } else if unreachable.len() < peer_count {
         findings.push(MTU.ok(format!("packets of {mtu} bytes pass the tunnel")));

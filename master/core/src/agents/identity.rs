@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use mezzo_types::AgentId;
 
 use super::Agent;
+use super::conditions::Conditions;
 use crate::master::Master;
 
 /// An agent that is neither gone nor removed.
@@ -21,21 +22,23 @@ pub struct AgentIdentity<'a> {
     /// The source address of the agent's last connection.
     pub peer: Option<IpAddr>,
     pub is_connected: bool,
+    /// True if the agent has fallen silent, although its connection may still be open.
+    pub is_suspect: bool,
 }
 
 impl Master {
     /// Returns the identity of an agent, which may be unreachable.
     pub fn agent_identity(&self, id: &AgentId) -> Option<AgentIdentity<'_>> {
-        self.agents.get(id).map(identity)
+        self.agents.get(id).map(|agent| identity(agent, &self.conditions))
     }
 
     /// Returns the identities of all agents.
     pub fn agent_identities(&self) -> impl Iterator<Item = AgentIdentity<'_>> {
-        self.agents.iter().map(identity)
+        self.agents.iter().map(|agent| identity(agent, &self.conditions))
     }
 }
 
-fn identity(agent: &Agent) -> AgentIdentity<'_> {
+fn identity<'a>(agent: &'a Agent, conditions: &Conditions) -> AgentIdentity<'a> {
     AgentIdentity {
         id: &agent.id,
         principal: agent.principal().map(|principal| &**principal),
@@ -44,5 +47,6 @@ fn identity(agent: &Agent) -> AgentIdentity<'_> {
         address: agent.routable_address().map(|address| address.to_canonical()),
         peer: agent.peer.map(|peer| peer.to_canonical()),
         is_connected: agent.link().is_some(),
+        is_suspect: conditions.get(&agent.id).suspicion.is_some(),
     }
 }

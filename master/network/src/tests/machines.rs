@@ -107,6 +107,7 @@ impl Cluster for Machines {
             address: Some(agent.address.into()),
             peer: Some(agent.address.into()),
             is_connected: agent.is_connected,
+            is_suspect: agent.is_suspect,
         })
     }
 
