@@ -3,13 +3,16 @@
 //!
 //! - `testbed`: the machines and the servers
 //! - `client`: a task that runs the test's scripts
+//! - `spread_app`: the exception, an app that also has an instance beside its client
 //! - `suite`: the suite `network`
 
 mod client;
+mod spread_app;
 mod testbed;
 mod suite {
     mod forgery;
     mod names;
+    mod peers;
     mod policy;
     mod programs;
     mod setup;
@@ -23,6 +26,7 @@ use anyhow::{Context, Result, ensure};
 use mezzo_tests_harness::Machine;
 use serde_json::Value;
 
+use self::spread_app::SpreadApp;
 use self::testbed::{ECHO_PORT, FAR, NEAR, Testbed, address_of};
 
 /// Time after which a connection counts as dropped.
@@ -64,6 +68,16 @@ fn stable_address_and_policy_survive_updates_and_killed_daemons() -> Result<()> 
             bed.run("app update web -e PAGE=third --wait")?;
             client.wait_for_page("web", "third")
         })
+    })
+}
+
+#[test]
+fn calls_avoid_lost_machine_without_leader() -> Result<()> {
+    Testbed::with_two_agents(|bed| {
+        let app = SpreadApp::deploy(bed)?;
+        bed.cluster.first.kill();
+        bed.agents[FAR].power_off()?;
+        app.check_recovers_within(3)
     })
 }
 

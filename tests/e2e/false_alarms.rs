@@ -20,7 +20,7 @@ const PARTITIONS: usize = 3;
 
 #[test]
 fn busy_processors_start_no_spare() -> Result<()> {
-    check_no_spare(|_| {
+    check_no_spare(|site| {
         let loops = BUSY_LOOPS_PER_PROCESSOR * thread::available_parallelism()?.get();
         let end = Instant::now() + FAULT;
         thread::scope(|scope| {
@@ -28,6 +28,11 @@ fn busy_processors_start_no_spare() -> Result<()> {
                 scope.spawn(|| while Instant::now() < end {});
             }
         });
+
+        for agent in &site.agents {
+            let log = site.machine(*agent).log();
+            ensure!(!log.contains("avoiding a machine"), "{log}");
+        }
         Ok(())
     })
 }

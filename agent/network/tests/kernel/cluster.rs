@@ -2,6 +2,7 @@
 
 mod attacks;
 mod policy;
+mod probes;
 mod tunnel;
 
 use std::net::{IpAddr, Ipv4Addr, UdpSocket};
