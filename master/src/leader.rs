@@ -54,6 +54,7 @@ use crate::leader::outbox::{Destination, Outbox};
 use crate::leader::spans::Spans;
 use crate::metrics::Meters;
 use crate::registry::replica::LogNotification;
+use crate::registry::standby::Takeover;
 use crate::view::View;
 
 mod slow_frameworks;
@@ -199,7 +200,7 @@ impl<L: Log> Leader<L> {
     /// # Errors
     /// See [`Leader::run`].
     pub(crate) fn begin(
-        (core, frameworks): (Master, FrameworkState),
+        Takeover { core, frameworks, network_feeds, roster }: Takeover,
         clock: Clock,
         log: L,
         view: View,
@@ -208,10 +209,10 @@ impl<L: Log> Leader<L> {
         meters: Meters,
     ) -> anyhow::Result<Self> {
         let mut leader = Self {
-            detection: Detection::new(clock.now(), &core),
+            detection: Detection::new(clock.now(), roster),
             core,
             frameworks,
-            network_feeds: network::Feeds::default(),
+            network_feeds,
             clock,
             log,
             view,

@@ -212,3 +212,14 @@ pub enum ViewChange {
     /// The complete maintenance schedule, with the frameworks' responses to inverse offers.
     Maintenance { schedule: v1::maintenance::Schedule, status: v1::maintenance::ClusterStatus },
 }
+
+impl ViewChange {
+    /// Returns the id of the agent that this change adds, updates or removes.
+    pub fn agent_id(&self) -> Option<AgentId> {
+        match self {
+            ViewChange::Agent { info, .. } => info.id.as_ref().map(AgentId::from),
+            ViewChange::AgentRemoved(id) => Some(id.clone()),
+            _ => None,
+        }
+    }
+}

@@ -144,6 +144,11 @@ impl Standby {
         &self.cluster_state
     }
 
+    /// Returns the agents, frameworks and tasks with which this master would begin to lead.
+    pub fn master(&self) -> &Master {
+        &self.master
+    }
+
     /// Turns the standby into the leader of `term`. `info` describes this master.
     ///
     /// Known frameworks and agents start disconnected. Each agent is reconciled and offered as soon

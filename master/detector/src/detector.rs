@@ -54,6 +54,24 @@ pub struct Detector {
     effects: VecDeque<Effect>,
 }
 
+/// The agents that would have to register after an election. A follower keeps this table, so that
+/// its [`Detector`] can start without visiting them.
+#[derive(Debug, Default)]
+pub struct Roster {
+    agents: IdMap<AgentId, Agent>,
+}
+
+impl Roster {
+    /// Follows the record of an agent. `contact` is `None` if the agent is unreachable or removed.
+    pub fn set(&mut self, id: AgentId, contact: Option<AgentContact>) {
+        if let Some(contact) = contact {
+            self.agents.insert(id, Agent { contact, answers_probes: !contact.port_blocked });
+        } else {
+            self.agents.swap_remove(&id);
+        }
+    }
+}
+
 #[derive(Debug, Default)]
 struct Agent {
     contact: AgentContact,
@@ -74,11 +92,8 @@ struct Silence {
 impl Detector {
     /// Creates the detector of a leader that was elected `now`, and expects the `recovered` agents
     /// to register.
-    pub fn new(now: Now, recovered: impl IntoIterator<Item = (AgentId, AgentContact)>) -> Self {
-        let agents =
-            IdMap::from_iter(recovered.into_iter().map(|(id, contact)| {
-                (id, Agent { contact, answers_probes: !contact.port_blocked })
-            }));
+    pub fn new(now: Now, recovered: Roster) -> Self {
+        let Roster { agents } = recovered;
         let silence = heartbeat_interval(agents.len()) + HEARTBEAT_GRACE;
         Self { agents, roll_call: Some((now, silence)), ..Self::default() }
     }

@@ -31,6 +31,6 @@ mod schedule;
 mod tests;
 mod timing;
 
-pub use detector::{Detector, Effect};
+pub use detector::{Detector, Effect, Roster};
 pub use probes::{Probe, Verdict};
 pub use timing::{HEARTBEAT_GRACE, LATENESS_MAX, heartbeat_interval};

@@ -9,7 +9,7 @@ use mezzo_proto::v1::agent_condition::suspicion::Cause;
 use mezzo_types::{AgentId, Now};
 
 use crate::probes::PROBES_MAX;
-use crate::{Detector, Effect, Probe, Verdict, heartbeat_interval};
+use crate::{Detector, Effect, Probe, Roster, Verdict, heartbeat_interval};
 
 const START: Now = Now { mono_ns: 0, unix_ns: 0 };
 const SECOND: Duration = Duration::from_secs(1);
@@ -38,9 +38,14 @@ fn contact(agent: u16, link: Option<LinkId>) -> AgentContact {
 
 impl World {
     fn elected(recovered: Vec<(AgentId, AgentContact)>) -> Self {
+        let mut roster = Roster::default();
+        for (id, contact) in recovered {
+            roster.set(id, Some(contact));
+        }
+
         Self {
             now: START,
-            detector: Detector::new(START, recovered),
+            detector: Detector::new(START, roster),
             verdicts: BTreeMap::new(),
             running: Vec::new(),
             probe_count: 0,

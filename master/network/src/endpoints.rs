@@ -44,6 +44,8 @@ pub(crate) struct Endpoints {
     /// The number of tasks at each address. The tasks of a pod share an address.
     sharers: Budget<RoleAddress>,
     stale: BTreeSet<TaskKey>,
+    /// The tasks whose records a leader must change.
+    unsettled: BTreeSet<TaskKey>,
 }
 
 impl Endpoints {
@@ -52,11 +54,29 @@ impl Endpoints {
         let mut endpoints = Self::default();
         for value in records.copy_values(keys::TASK_ADDRESSES) {
             let Value::TaskAddress(record) = value else { continue };
-            let key = (FrameworkId::from(record.framework_id), TaskId::from(record.task_id));
-            endpoints.index(&key, Some((record.role, record.address.into())), changes);
-            endpoints.mark(key);
+            endpoints.add_record(&record, changes);
         }
         endpoints
+    }
+
+    pub(crate) fn add_record(
+        &mut self,
+        record: &TaskAddressRecord,
+        changes: &mut Vec<NetworkChange>,
+    ) {
+        let task = task_of(record);
+        self.index(&task, Some((record.role.clone(), record.address.into())), changes);
+        self.mark(task);
+    }
+
+    pub(crate) fn remove_record(
+        &mut self,
+        record: &TaskAddressRecord,
+        changes: &mut Vec<NetworkChange>,
+    ) {
+        let task = task_of(record);
+        self.index(&task, None, changes);
+        self.mark(task);
     }
 
     pub(crate) fn get(&self, task: &TaskKey) -> Option<Endpoint> {
@@ -76,10 +96,15 @@ impl Endpoints {
         self.stale.insert(task);
     }
 
+    pub(crate) fn mark_unsettled(&mut self) {
+        self.stale.append(&mut self.unsettled);
+    }
+
     /// Returns whether a change of a task matters, even if no claim lists the task.
     pub(crate) fn concerns(&self, task: &TaskKey, status: Option<&TaskStatus>) -> bool {
         let container = status.and_then(|status| status.container_status.as_ref());
         self.followed.contains_key(task)
+            || self.unsettled.contains(task)
             || container
                 .is_some_and(|container| cluster_network(&container.network_infos).is_some())
     }
@@ -153,6 +178,11 @@ impl Endpoints {
         changes: &mut Vec<NetworkChange>,
     ) {
         if self.addresses.get(task) == new.as_ref() {
+            self.unsettled.remove(task);
+            return;
+        }
+        if !records.is_leader() {
+            self.unsettled.insert(task.clone());
             return;
         }
 
@@ -194,6 +224,10 @@ impl Endpoints {
             changes.push(NetworkChange::RoleAddress { role, address: address.to_bits(), exists });
         }
     }
+}
+
+fn task_of(record: &TaskAddressRecord) -> TaskKey {
+    (record.framework_id.as_str().into(), record.task_id.as_str().into())
 }
 
 /// Returns the endpoint of a task whose trusted address on the cluster network is `own`.

@@ -1,9 +1,12 @@
-//! The cluster network on the leader: subnets, stable addresses, and the addresses of each role.
+//! The cluster network on the masters: subnets, stable addresses, and the addresses of each role.
 //! This crate does no I/O.
 //!
 //! Calls and changes of the core only mark agents and tasks as stale. [`Network::refresh`] then
-//! brings their records up to date, and emits the [`NetworkChange`]s for the agents. A new leader
-//! derives all indexes from the records, which [`State`](mezzo_master_state::State) replicates.
+//! brings their records up to date, and emits the [`NetworkChange`]s for the agents.
+//!
+//! A follower derives the same indexes from the records, which [`State`](mezzo_master_state::State)
+//! replicates. Where a leader would write a record, a follower notes the entry as *unsettled* until
+//! that record arrives. After an election, only the unsettled entries need work.
 //!
 //! | module | contents |
 //! |---|---|

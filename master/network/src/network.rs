@@ -5,10 +5,12 @@ use std::net::IpAddr;
 
 use ipnet::Ipv4Net;
 use mezzo_master_core::ViewChange;
-use mezzo_master_state::{Records, State};
+use mezzo_master_state::{Records, State, keys};
 use mezzo_proto::internal::v1::{
     Instance, LookupRequest, Membership, Peer, StableAddress, WatchRequest,
 };
+use mezzo_proto::storage::v1::StateRecord;
+use mezzo_proto::storage::v1::command::Command;
 use mezzo_proto::v1::master::{
     GetNetworkRequest, GetNetworkResponse, NetworkMachine, NetworkSettings, UpdateNetworkRequest,
 };
@@ -40,7 +42,8 @@ pub enum NetworkChange {
     },
 }
 
-/// The cluster network during one term of a leader. The default is a network that is off.
+/// The cluster network on a follower, and then during its term as the leader. The default is a
+/// network that is off.
 #[derive(Debug, Default)]
 pub struct Network {
     /// `None` while the network is off.
@@ -48,35 +51,65 @@ pub struct Network {
     members: Members,
     paths: Paths,
     stale_agents: BTreeSet<AgentId>,
-    /// The changes from loading the tables, until the next refresh returns them.
+    /// The changes from stored records, until the next refresh returns them.
     changes: Vec<NetworkChange>,
 }
 
 impl Network {
-    /// Loads the network of a new leader. If the cluster has no network yet, stores the `initial`
-    /// settings. Call [`State::lead`] first.
-    pub fn new(state: &mut State, initial: Option<Settings>) -> Self {
-        let records = state.records_mut();
+    /// Indexes the records of a follower. The next refresh returns all entries.
+    pub fn new(state: &mut State) -> Self {
         let mut network = Self::default();
+        network.load_stored(state.records_mut());
+        network
+    }
 
-        if let Some(stored) = Settings::stored(records) {
-            network.load(records, stored);
+    /// Applies a committed record to a follower's `state` and to the indexes.
+    pub fn apply(&mut self, state: &mut State, record: &StateRecord) {
+        let old = state.apply(record).and_then(|old| old.value);
+        if record.key == keys::NETWORK {
+            self.load_stored(state.records_mut());
+        } else if let Some(tables) = &mut self.tables {
+            self.stale_agents.extend(tables.follow(old, record, &mut self.changes));
+        }
+    }
+
+    /// Follows the tasks in a committed command. A follower's core reports no changes of tasks.
+    pub fn observe_command(&mut self, command: &Command) {
+        let Some(tables) = &mut self.tables else { return };
+        let mut observe = |framework: &str, task: &str| {
+            tables.observe_task((framework.into(), task.into()), None);
+        };
+
+        match command {
+            Command::PlaceTasks(place) => {
+                for placement in &place.placements {
+                    observe(&placement.framework_id, &placement.task_id);
+                }
+            }
+            Command::ForgetTasks(forget) => {
+                for task in &forget.tasks {
+                    observe(&task.framework_id, &task.task_id);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Takes over the work that the previous leader has left. If the cluster has no network yet,
+    /// stores the `initial` settings. Call [`State::lead`] first.
+    pub fn lead(&mut self, state: &mut State, initial: Option<Settings>) {
+        let records = state.records_mut();
+        if let Some(tables) = &mut self.tables {
+            self.stale_agents.extend(tables.lead(records));
         } else if let Some(initial) = initial {
             records.maintain(initial.to_record());
-            network.load(records, initial);
+            self.load(records, initial);
         }
-        network
     }
 
     /// Follows the core's agents, frameworks and tasks.
     pub fn observe(&mut self, change: &ViewChange) {
-        let agent = match change {
-            ViewChange::Agent { info, .. } => info.id.as_ref().map(AgentId::from),
-            ViewChange::AgentRemoved(id) => Some(id.clone()),
-            _ => None,
-        };
-
-        if let Some(agent) = agent {
+        if let Some(agent) = change.agent_id() {
             if self.tables.is_some() || self.members.get(&agent).is_some() {
                 self.stale_agents.insert(agent);
             }
@@ -134,8 +167,18 @@ impl Network {
         Ok(response)
     }
 
+    fn load_stored(&mut self, records: &mut Records) {
+        if let Some(settings) = Settings::stored(records) {
+            self.load(records, settings);
+        }
+    }
+
     fn load(&mut self, records: &mut Records, settings: Settings) {
-        let tables = Tables::load(records, settings, &mut self.changes);
+        let mut tables = Tables::load(records, settings, &mut self.changes);
+        if records.is_leader() {
+            tables.lead(records);
+        }
+
         self.stale_agents.extend(self.members.agents().cloned());
         self.stale_agents.extend(tables.subnets.agents().cloned());
         self.tables = Some(tables);

@@ -4,7 +4,7 @@
 //! created again thus gets the address that its clients already know. A new address is derived from
 //! the name, so this nearly always holds even if a restore has lost the record.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
@@ -33,10 +33,11 @@ pub(crate) struct StableAddresses {
 }
 
 impl StableAddresses {
-    /// Indexes the records, and deletes those that the settings no longer allow.
+    /// Indexes the records, and adds the keys of those that the settings forbid to `obsolete`.
     pub(crate) fn load(
-        records: &mut Records,
+        records: &Records,
         settings: &Settings,
+        obsolete: &mut BTreeSet<String>,
         changes: &mut Vec<NetworkChange>,
     ) -> Self {
         let range = settings.stable_range();
@@ -59,7 +60,7 @@ impl StableAddresses {
             if is_allowed {
                 stable.index(record);
             } else {
-                records.maintain(delete(keys::stable_address(record.address)));
+                obsolete.insert(keys::stable_address(record.address));
                 changes.push(NetworkChange::Address(record.address, None));
             }
         }
@@ -84,6 +85,14 @@ impl StableAddresses {
         self.problems.get(name)
     }
 
+    /// Returns whether `name` has no address to be assigned or released.
+    pub(crate) fn is_settled(&self, name: &str, claims: &[&Claim]) -> bool {
+        match self.assigned.get(name) {
+            Some((_, owner)) => claims.iter().any(|claim| claim.owner == *owner),
+            None => claims.is_empty(),
+        }
+    }
+
     /// Releases the address of `name` if its owner has no claim left, and returns that address.
     pub(crate) fn release_unclaimed(
         &mut self,
@@ -91,8 +100,7 @@ impl StableAddresses {
         name: &str,
         claims: &[&Claim],
     ) -> Option<u32> {
-        let (_, owner) = self.assigned.get(name)?;
-        if claims.iter().any(|claim| claim.owner == *owner) {
+        if self.is_settled(name, claims) {
             return None;
         }
 
@@ -180,7 +188,17 @@ impl StableAddresses {
         records.maintain(put(key, "", Value::StableAddress(record)));
     }
 
-    fn index(&mut self, record: StableAddressRecord) {
+    /// Forgets a record that the leader has replaced or deleted.
+    pub(crate) fn unindex(&mut self, old: &StableAddressRecord, changes: &mut Vec<NetworkChange>) {
+        if old.released != ASSIGNED {
+            self.former.remove(&(old.name.clone(), old.principal.clone()));
+        } else if let Some((address, owner)) = self.assigned.remove(&old.name) {
+            self.shares.remove(&owner, address);
+            changes.push(NetworkChange::Address(address, None));
+        }
+    }
+
+    pub(crate) fn index(&mut self, record: StableAddressRecord) {
         let StableAddressRecord { address, released, name, zone, principal } = record;
         self.pool.set(address, released);
         if released != ASSIGNED {

@@ -9,7 +9,7 @@ use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
 use mezzo_master_core::AgentIdentity;
-use mezzo_master_state::{Records, delete, keys, put};
+use mezzo_master_state::{Records, keys, put};
 use mezzo_proto::internal::v1::Peer;
 use mezzo_proto::storage::v1::SubnetRecord;
 use mezzo_proto::storage::v1::state_record::Value;
@@ -36,13 +36,16 @@ pub(crate) struct Subnets {
     by_host: BTreeSet<(String, u32)>,
     /// The watching agents that have no subnet.
     waiting: BTreeMap<AgentId, SubnetProblem>,
+    /// The removed agents whose subnets a leader must release.
+    unsettled: BTreeSet<AgentId>,
 }
 
 impl Subnets {
-    /// Indexes the records, and deletes those outside the range.
+    /// Indexes the records, and adds the keys of those outside the range to `obsolete`.
     pub(crate) fn load(
-        records: &mut Records,
+        records: &Records,
         range: Option<ClusterRange>,
+        obsolete: &mut BTreeSet<String>,
         changes: &mut Vec<NetworkChange>,
     ) -> Self {
         let first = range.map_or(0, |range| range.addresses().network().to_bits());
@@ -53,6 +56,7 @@ impl Subnets {
             assigned: BTreeMap::new(),
             by_host: BTreeSet::new(),
             waiting: BTreeMap::new(),
+            unsettled: BTreeSet::new(),
         };
 
         for value in records.copy_values(keys::SUBNETS) {
@@ -60,13 +64,17 @@ impl Subnets {
             if subnets.pool.contains(record.subnet) {
                 subnets.index(&record, changes);
             } else {
-                records.maintain(delete(keys::subnet(record.subnet)));
+                obsolete.insert(keys::subnet(record.subnet));
                 changes.push(NetworkChange::Peer(to_net(record.subnet), None));
             }
         }
-
-        subnets.pool.skip_lost(records.restored_revision());
         subnets
+    }
+
+    /// Prepares to assign subnets. Returns the agents whose subnets are still to be released.
+    pub(crate) fn lead(&mut self, records: &Records) -> BTreeSet<AgentId> {
+        self.pool.skip_lost(records.restored_revision());
+        std::mem::take(&mut self.unsettled)
     }
 
     pub(crate) fn agents(&self) -> impl Iterator<Item = &AgentId> {
@@ -96,6 +104,7 @@ impl Subnets {
         changes: &mut Vec<NetworkChange>,
     ) -> Vec<AgentId> {
         self.waiting.remove(id);
+        self.unsettled.remove(id);
         let Some(agent) = cluster.agent(id) else { return self.release(records, id, changes) };
         let Some(member) = member else { return Vec::new() };
         let Some(range) = self.range else {
@@ -186,6 +195,11 @@ impl Subnets {
     ) -> Vec<AgentId> {
         let old = self.assigned.get(agent).and_then(|subnet| stored(records, *subnet));
         let Some(old) = old.cloned() else { return Vec::new() };
+        if !records.is_leader() {
+            self.unsettled.insert(agent.clone());
+            return Vec::new();
+        }
+
         self.store(records, SubnetRecord { released: self.pool.next_release(), ..old }, changes);
         self.waiting.keys().cloned().collect()
     }
@@ -200,16 +214,21 @@ impl Subnets {
             if *old == record {
                 return;
             }
-            self.by_host.remove(&(old.hostname.clone(), old.subnet));
-            if old.released == ASSIGNED {
-                self.assigned.remove(old.agent_id.as_str());
-            }
+            self.unindex(old);
         }
         self.index(&record, changes);
         records.maintain(put(keys::subnet(record.subnet), "", Value::Subnet(record)));
     }
 
-    fn index(&mut self, record: &SubnetRecord, changes: &mut Vec<NetworkChange>) {
+    /// Forgets a record that is being replaced.
+    pub(crate) fn unindex(&mut self, old: &SubnetRecord) {
+        self.by_host.remove(&(old.hostname.clone(), old.subnet));
+        if old.released == ASSIGNED {
+            self.assigned.remove(old.agent_id.as_str());
+        }
+    }
+
+    pub(crate) fn index(&mut self, record: &SubnetRecord, changes: &mut Vec<NetworkChange>) {
         self.pool.set(record.subnet, record.released);
         self.by_host.insert((record.hostname.clone(), record.subnet));
         let subnet = to_net(record.subnet);

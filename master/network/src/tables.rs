@@ -6,9 +6,12 @@ use std::mem::take;
 use std::sync::Arc;
 
 use mezzo_master_core::ViewChange;
-use mezzo_master_state::{Records, Zones, keys};
+use mezzo_master_state::{Records, Zones, delete, keys};
+use mezzo_proto::storage::v1::StateRecord;
+use mezzo_proto::storage::v1::state_record::Value;
 use mezzo_proto::v1::TaskStatus;
 use mezzo_proto::v1::master::ClusterNameStatus;
+use mezzo_types::AgentId;
 
 use crate::claims::{Claim, Claims, is_stable};
 use crate::cluster::TaskKey;
@@ -24,26 +27,90 @@ pub(crate) struct Tables {
     pub(crate) claims: Claims,
     pub(crate) endpoints: Endpoints,
     pub(crate) stable: StableAddresses,
-    /// True until the first refresh has read all published names.
-    is_new: bool,
+    /// The keys of the published names to read again.
+    stale_records: BTreeSet<String>,
+    stale_names: BTreeSet<String>,
+    /// The names whose addresses a leader must assign or release.
+    unsettled_names: BTreeSet<String>,
+    /// The keys of the records that the settings no longer allow, until a leader deletes them.
+    obsolete: BTreeSet<String>,
     have_frameworks_changed: bool,
 }
 
 impl Tables {
     pub(crate) fn load(
-        records: &mut Records,
+        records: &Records,
         settings: Settings,
         changes: &mut Vec<NetworkChange>,
     ) -> Self {
+        let mut obsolete = BTreeSet::new();
+        let subnets = Subnets::load(records, settings.range(), &mut obsolete, changes);
+        let stable = StableAddresses::load(records, &settings, &mut obsolete, changes);
+
         Self {
-            subnets: Subnets::load(records, settings.range(), changes),
+            stale_records: records.scan(keys::NAMES, "").map(|record| record.key.clone()).collect(),
+            stale_names: stable.names().cloned().collect(),
+            unsettled_names: BTreeSet::new(),
             claims: Claims::default(),
             endpoints: Endpoints::load(records, changes),
-            stable: StableAddresses::load(records, &settings, changes),
             settings,
-            is_new: true,
+            subnets,
+            stable,
+            obsolete,
             have_frameworks_changed: false,
         }
+    }
+
+    /// Indexes a record of the leader, which replaces `old`. Returns the agents that this affects.
+    pub(crate) fn follow(
+        &mut self,
+        old: Option<Value>,
+        record: &StateRecord,
+        changes: &mut Vec<NetworkChange>,
+    ) -> Vec<AgentId> {
+        let was_obsolete = self.obsolete.remove(&record.key);
+        match &old {
+            _ if was_obsolete => {}
+            Some(Value::Subnet(old)) => self.subnets.unindex(old),
+            Some(Value::StableAddress(old)) => self.stable.unindex(old, changes),
+            Some(Value::TaskAddress(old)) => self.endpoints.remove_record(old, changes),
+            _ => {}
+        }
+        match &record.value {
+            Some(Value::Subnet(new)) => self.subnets.index(new, changes),
+            Some(Value::StableAddress(new)) => self.stable.index(new.clone()),
+            Some(Value::TaskAddress(new)) => self.endpoints.add_record(new, changes),
+            _ => {}
+        }
+
+        let mut agents = Vec::new();
+        for value in old.iter().chain(&record.value) {
+            match value {
+                Value::Subnet(subnet) => agents.push(subnet.agent_id.as_str().into()),
+                Value::StableAddress(address) => {
+                    self.stale_names.insert(address.name.clone());
+                }
+                Value::Name(_) => {
+                    self.stale_records.insert(record.key.clone());
+                }
+                Value::Zone(_) => self.have_frameworks_changed = true,
+                _ => {}
+            }
+        }
+        agents
+    }
+
+    /// Begins to write records, and marks the unsettled entries as stale. Returns the unsettled
+    /// agents.
+    pub(crate) fn lead(&mut self, records: &mut Records) -> BTreeSet<AgentId> {
+        for key in take(&mut self.obsolete) {
+            records.maintain(delete(key));
+        }
+
+        self.stale_names.append(&mut self.unsettled_names);
+        self.stale_names.extend(self.stable.waiting().cloned());
+        self.endpoints.mark_unsettled();
+        self.subnets.lead(records)
     }
 
     /// Notes a change of a framework or a task.
@@ -69,7 +136,7 @@ impl Tables {
         }
     }
 
-    fn observe_task(&mut self, task: TaskKey, status: Option<&TaskStatus>) {
+    pub(crate) fn observe_task(&mut self, task: TaskKey, status: Option<&TaskStatus>) {
         if self.endpoints.concerns(&task, status) || self.claims.listing(&task).next().is_some() {
             self.endpoints.mark(task);
         }
@@ -85,11 +152,8 @@ impl Tables {
         mut stale_records: BTreeSet<String>,
         changes: &mut Vec<NetworkChange>,
     ) {
-        let mut stale_names = BTreeSet::new();
-        if take(&mut self.is_new) {
-            stale_records.extend(records.scan(keys::NAMES, "").map(|record| record.key.clone()));
-            stale_names.extend(self.stable.names().cloned());
-        }
+        let mut stale_names = take(&mut self.stale_names);
+        stale_records.append(&mut self.stale_records);
         if take(&mut self.have_frameworks_changed) {
             stale_records.extend(self.claims.check_owners(records, zones));
         }
@@ -107,7 +171,24 @@ impl Tables {
             stale_names.extend(stable_names(self.claims.of_record(key)));
         }
 
+        if !records.is_leader() {
+            stale_names = self.set_unsettled_aside(stale_names);
+        }
         self.refresh_addresses(records, stale_names, changes);
+    }
+
+    /// Returns those `names` whose refresh writes no record.
+    fn set_unsettled_aside(&mut self, names: BTreeSet<String>) -> BTreeSet<String> {
+        let mut settled = BTreeSet::new();
+        for name in names {
+            if self.stable.is_settled(&name, &stable_claims(&self.claims, &name)) {
+                self.unsettled_names.remove(&name);
+                settled.insert(name);
+            } else {
+                self.unsettled_names.insert(name);
+            }
+        }
+        settled
     }
 
     fn refresh_addresses(

@@ -66,6 +66,18 @@ impl World {
     }
 
     fn elect(&mut self, settings: Option<Settings>) {
+        self.restart();
+        self.lead(settings);
+        self.end_round();
+    }
+
+    fn lead(&mut self, settings: Option<Settings>) {
+        self.state.lead(Now::default(), &self.counters);
+        self.network.lead(&mut self.state, settings);
+    }
+
+    /// Becomes a follower that has only the log.
+    fn restart(&mut self) {
         self.state = State::default();
         for record in &self.log {
             self.state.apply(record);
@@ -74,11 +86,9 @@ impl World {
             self.state.observe(&framework(name, name));
         }
 
-        self.state.lead(Now::default(), &self.counters);
-        self.network = Network::new(&mut self.state, settings);
+        self.network = Network::new(&mut self.state);
         self.heard = Heard::default();
         self.memberships.clear();
-        self.end_round();
     }
 
     fn end_round(&mut self) {

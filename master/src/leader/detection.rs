@@ -6,9 +6,9 @@
 use std::future::ready;
 use std::time::Duration;
 
-use mezzo_master_core::{Input, LinkId, Master, Suspicion, ViewChange};
-use mezzo_master_detector::{Detector, Effect, Probe, Verdict};
-use mezzo_types::{AgentId, Now};
+use mezzo_master_core::{Input, LinkId, Suspicion, ViewChange};
+use mezzo_master_detector::{Detector, Effect, Probe, Roster, Verdict};
+use mezzo_types::Now;
 
 use super::handle::Message;
 use super::{Leader, Log};
@@ -38,9 +38,7 @@ pub(super) struct Detection {
 }
 
 impl Detection {
-    pub(super) fn new(now: Now, core: &Master) -> Self {
-        let recovered =
-            core.recovered_agents().filter_map(|id| Some((id.clone(), core.agent_contact(id)?)));
+    pub(super) fn new(now: Now, recovered: Roster) -> Self {
         Self { detector: Detector::new(now, recovered), is_timeout_queued: false }
     }
 
@@ -81,12 +79,7 @@ impl<L: Log> Leader<L> {
 
     /// Tells the detector if `change` concerns an agent.
     pub(super) fn follow_agents(&mut self, change: &ViewChange) {
-        let id = match change {
-            ViewChange::Agent { info, .. } => info.id.as_ref().map(AgentId::from),
-            ViewChange::AgentRemoved(id) => Some(id.clone()),
-            _ => None,
-        };
-        let Some(id) = id else { return };
+        let Some(id) = change.agent_id() else { return };
 
         self.detection.detector.agent_changed(self.clock.now(), &id, self.core.agent_contact(&id));
         if let ViewChange::Agent { drain, condition, .. } = change {

@@ -85,9 +85,9 @@ impl Leadership {
     ) -> Result<Self, MasterError> {
         let SharedState { flags, clock, node, .. } = shared;
         let info = master_info(flags, node, &standby.cluster_state().counters.cluster_id);
-        let (core, frameworks, view, metrics) = standby.lead(term, info.clone());
+        let (takeover, view, metrics) = standby.lead(term, info.clone());
 
-        let (statistics, statistics_receiver) = watch::channel(core.statistics());
+        let (statistics, statistics_receiver) = watch::channel(takeover.core.statistics());
         let (handle, inbox) = Handle::new();
         let parts = TermParts {
             shared,
@@ -104,7 +104,7 @@ impl Leadership {
         let meters = parts.register_metrics();
 
         let web = parts.web_source();
-        let context = parts.api_context(&frameworks.state, &web);
+        let context = parts.api_context(&takeover.frameworks.state, &web);
         let relay = context.relay.clone();
         let drivers = Arc::clone(&context.drivers);
         let authority = context.authority.clone();
@@ -113,10 +113,9 @@ impl Leadership {
 
         let helpers = parts.spawn_helpers(web, authority);
         let (log, notifications, applying) = replica.lead();
-        let leader =
-            Leader::begin((core, frameworks), *clock, log, view, statistics, inbox, meters)
-                .map_err(MasterError::Leader)?
-                .with_acls(shared.acls.clone());
+        let leader = Leader::begin(takeover, *clock, log, view, statistics, inbox, meters)
+            .map_err(MasterError::Leader)?
+            .with_acls(shared.acls.clone());
         Ok(Self { leader, notifications, applying, helpers, api, relay, drivers })
     }
 

@@ -16,8 +16,7 @@ use mezzo_proto::v1::master::{
 };
 use tokio::sync::oneshot;
 
-pub(super) use self::feeds::Feeds;
-pub(crate) use self::feeds::RoleFeeds;
+pub(crate) use self::feeds::{Feeds, RoleFeeds};
 pub(crate) use self::reader::Reader;
 use super::framework_state::FrameworkState;
 use super::{Leader, Log};

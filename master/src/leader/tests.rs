@@ -36,12 +36,12 @@ impl Log for SilentLog {
 fn leader(registry: &Registry) -> (Leader<SilentLog>, View) {
     let clock = Clock::start();
     let standby = Standby::new(&Flags::from_args(&[]), clock, registry);
-    let (core, state, view, metrics) = standby.lead(1, MasterInfo::default());
-    let (statistics, _) = watch::channel(core.statistics());
+    let (takeover, view, metrics) = standby.lead(1, MasterInfo::default());
+    let (statistics, _) = watch::channel(takeover.core.statistics());
     let (_handle, inbox) = Handle::new();
     let shared_view = view.clone();
     let meters = Meters::new(&metrics);
-    let leader = Leader::begin((core, state), clock, SilentLog, view, statistics, inbox, meters);
+    let leader = Leader::begin(takeover, clock, SilentLog, view, statistics, inbox, meters);
     (leader.expect("begins"), shared_view)
 }
 

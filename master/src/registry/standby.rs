@@ -6,6 +6,7 @@ use std::sync::Arc;
 use mezzo_clock::Clock;
 use mezzo_master_allocator::HierarchicalAllocator;
 use mezzo_master_core::{Master, Registry};
+use mezzo_master_detector::Roster;
 use mezzo_master_network::{Network, Settings as NetworkSettings};
 use mezzo_master_state::State;
 use mezzo_proto::storage::v1::CommandBatch;
@@ -17,6 +18,7 @@ use crate::api::Readers;
 use crate::flags::Flags;
 use crate::leader::framework_state::FrameworkState;
 use crate::leader::handle::Handle;
+use crate::leader::network::Feeds;
 use crate::metrics::TimedAllocator;
 use crate::view::{HistoryLimits, View};
 
@@ -25,6 +27,9 @@ use crate::view::{HistoryLimits, View};
 pub(crate) struct Standby {
     core: mezzo_master_core::Standby,
     state: State,
+    network: Network,
+    network_feeds: Feeds,
+    roster: Roster,
     /// The cluster network that this master creates if it leads a cluster without a network.
     initial_network: Option<NetworkSettings>,
     clock: Clock,
@@ -34,13 +39,23 @@ pub(crate) struct Standby {
     metrics: Arc<Metrics>,
 }
 
+/// The tables with which a leader begins. They grow with the cluster, so the standby keeps them up
+/// to date, and an election only moves them.
+pub(crate) struct Takeover {
+    pub(crate) core: Master,
+    pub(crate) frameworks: FrameworkState,
+    pub(crate) network_feeds: Feeds,
+    pub(crate) roster: Roster,
+}
+
 impl Standby {
     /// Loads `registry`, which takes seconds for a large cluster.
     pub(crate) fn new(flags: &Flags, clock: Clock, registry: &Registry) -> Self {
         let metrics = Arc::new(Metrics::new());
         let allocator = HierarchicalAllocator::new(flags.allocation.config());
         let allocator = Box::new(TimedAllocator::new(allocator, &metrics));
-        let core = mezzo_master_core::Standby::new(flags.core_config(), allocator);
+        let mut core = mezzo_master_core::Standby::new(flags.core_config(), allocator);
+        core.load(clock.now(), registry);
 
         let history_limits = HistoryLimits {
             completed_frameworks: flags.max_completed_frameworks,
@@ -48,15 +63,24 @@ impl Standby {
             ..HistoryLimits::default()
         };
         let view = View::new(history_limits, flags.max_operator_event_stream_subscribers);
-        let state = State::new(flags.zone_owners());
-        let initial_network = flags.initial_network();
 
-        let mut standby = Self { core, state, initial_network, clock, view, metrics };
-        standby.core.load(clock.now(), registry);
+        let mut state = State::new(flags.zone_owners());
         for record in registry.state.values() {
-            standby.state.apply(record);
+            state.apply(record);
         }
-        standby.update_view();
+
+        let mut standby = Self {
+            core,
+            network: Network::new(&mut state),
+            state,
+            network_feeds: Feeds::default(),
+            roster: Roster::default(),
+            initial_network: flags.initial_network(),
+            clock,
+            view,
+            metrics,
+        };
+        standby.follow_core();
         standby
     }
 
@@ -67,13 +91,17 @@ impl Standby {
             match &command.command {
                 Some(Command::PutState(put)) => {
                     for record in &put.records {
-                        self.state.apply(record);
+                        self.network.apply(&mut self.state, record);
                     }
                 }
-                _ => self.core.apply(now, command),
+                Some(kind) => {
+                    self.core.apply(now, command);
+                    self.network.observe_command(kind);
+                }
+                None => {}
             }
         }
-        self.update_view();
+        self.follow_core();
     }
 
     /// Returns a handle that serves stale reads (`?stale`) from this follower's copy of the cluster
@@ -91,24 +119,36 @@ impl Standby {
         &self.state
     }
 
-    /// Promotes the standby for `term`. Returns the leader's core, state of frameworks, view and
-    /// metrics.
+    /// Promotes the standby for `term`. Returns the leader's tables, view and metrics.
     pub(crate) fn lead(
-        self,
+        mut self,
         term: u64,
         info: v1::MasterInfo,
-    ) -> (Master, FrameworkState, View, Arc<Metrics>) {
-        let Self { core, mut state, initial_network, clock, view, metrics } = self;
-        state.lead(clock.now(), &core.cluster_state().counters);
-        let network = Network::new(&mut state, initial_network);
+    ) -> (Takeover, View, Arc<Metrics>) {
+        let now = self.clock.now();
+        self.state.lead(now, &self.core.cluster_state().counters);
+        self.network.lead(&mut self.state, self.initial_network);
 
-        (core.lead(clock.now(), term, info), FrameworkState::new(state, network), view, metrics)
+        let takeover = Takeover {
+            core: self.core.lead(now, term, info),
+            frameworks: FrameworkState::new(self.state, self.network),
+            network_feeds: self.network_feeds,
+            roster: self.roster,
+        };
+        (takeover, self.view, self.metrics)
     }
 
-    fn update_view(&mut self) {
+    fn follow_core(&mut self) {
         while let Some(change) = self.core.poll_view() {
+            if let Some(id) = change.agent_id() {
+                let contact = self.core.master().agent_contact(&id);
+                self.roster.set(id, contact);
+            }
+            self.network.observe(&change);
             self.state.observe(&change);
             self.view.apply(change);
         }
+
+        self.network_feeds.publish(self.network.refresh(&mut self.state, self.core.master()));
     }
 }

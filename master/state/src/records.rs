@@ -130,6 +130,11 @@ impl Records {
         }
     }
 
+    /// Returns whether this master may write records.
+    pub fn is_leader(&self) -> bool {
+        self.is_leader
+    }
+
     /// Returns `Counters.restored_revision`, which is 0 unless the masters were restored.
     pub fn restored_revision(&self) -> u64 {
         self.restored_revision

@@ -32,9 +32,9 @@ impl State {
         State { zones: Zones::new(zone_owners), ..State::default() }
     }
 
-    /// Applies a stored or committed record on a follower.
-    pub fn apply(&mut self, record: &StateRecord) {
-        self.records.apply(record);
+    /// Applies a stored or committed record on a follower, and returns the record that it replaces.
+    pub fn apply(&mut self, record: &StateRecord) -> Option<StateRecord> {
+        self.records.apply(record)
     }
 
     /// Follows the core's frameworks and tasks, on followers and on the leader.

@@ -36,11 +36,6 @@ impl Master {
         self.agents.of_link(link)
     }
 
-    /// Returns the agents that have not registered since the election.
-    pub fn recovered_agents(&self) -> impl Iterator<Item = &AgentId> {
-        self.agents.recovered().iter()
-    }
-
     pub(crate) fn set_port_blocked(&mut self, now: Now, id: &AgentId, blocked: bool) {
         let Some(agent) = self.agents.get_mut(id) else { return };
         if agent.is_unreachable() || agent.port_blocked == blocked {

@@ -9,13 +9,14 @@ use mezzo_types::{AgentId, FrameworkId, Resources, TaskId};
 
 use crate::Cluster;
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Machines {
     pub(super) agents: BTreeMap<AgentId, Agent>,
     pub(super) tasks: BTreeMap<TaskId, Task>,
     resources: Resources,
 }
 
+#[derive(Clone)]
 pub(super) struct Agent {
     pub(super) hostname: String,
     pub(super) address: Ipv4Addr,
@@ -41,6 +42,7 @@ impl Agent {
     }
 }
 
+#[derive(Clone)]
 pub(super) struct Task {
     agent: AgentId,
     state: TaskState,

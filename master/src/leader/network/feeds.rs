@@ -74,9 +74,9 @@ impl Feeds {
         }
     }
 
-    /// Holds the lock of the common entries throughout, so that no stream ends its snapshot within
-    /// a round.
-    fn publish(&mut self, changes: Vec<NetworkChange>) {
+    /// Applies committed changes. Holds the lock of the common entries throughout, so that no
+    /// stream ends its snapshot within a round.
+    pub(crate) fn publish(&mut self, changes: Vec<NetworkChange>) {
         self.common.clone().send_if_modified(|common| {
             let mut is_modified = false;
             for change in changes {

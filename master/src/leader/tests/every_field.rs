@@ -206,13 +206,13 @@ impl World {
         let registry = Registry { counters, ..registry };
         let clock = Clock::start();
         let standby = Standby::new(&Flags::from_args(&[]), clock, &registry);
-        let (core, state, view, metrics) = standby.lead(1, MasterInfo::default());
+        let (takeover, view, metrics) = standby.lead(1, MasterInfo::default());
 
-        let (statistics, _) = watch::channel(core.statistics());
+        let (statistics, _) = watch::channel(takeover.core.statistics());
         let (_handle, inbox) = Handle::new();
         let meters = Meters::new(&metrics);
         let leader = Leader::begin(
-            (core, state),
+            takeover,
             clock,
             SizeLimitedLog::default(),
             view,
