@@ -2,7 +2,7 @@
 //!
 //! - `start`: many instances of one app, compared with a bare framework.
 //! - `updates`: rolling updates and replacements, compared with Nomad.
-//! - `scale`: many apps on simulated agents, running or sleeping.
+//! - `scale`: many apps on simulated agents, running or sleeping; a replacement among many agents.
 //! - `wake`: the first request to a sleeping app, compared with Podman.
 //! - `deployer`: the client of the scheduler.
 

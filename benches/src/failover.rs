@@ -88,6 +88,8 @@ impl Fixture {
         let mut masters = Masters::prepare(3)?;
         let (name, value) = simulators::LARGE_PAGES;
         masters.set_variable(name, value);
+        // No range has a subnet for each of so many agents, and a local network needs no subnets.
+        masters.set_flags(&["--cluster-network=local"]);
         masters.start_founders()?;
         let addresses = masters.addresses();
         let directory = tempfile::tempdir().context("cannot create a temporary directory")?;
@@ -149,8 +151,11 @@ impl Fixture {
         let offer = select_times(|gap| gap.offer);
         let reregistration = select_times(|gap| gap.reregistration);
 
-        let state =
-            format!("{} agents and {} tasks", size.agents, size.agents * size.tasks_per_agent);
+        let state = format!(
+            "{} agents and {} tasks on the cluster network",
+            size.agents,
+            size.agents * size.tasks_per_agent
+        );
         let row = |name, value, unit, goal, note: String| Measurement {
             name,
             value,

@@ -87,6 +87,7 @@ const BENCHES: [(&str, Bench); 47] = [
     ("apps/start", apps::start::run),
     ("apps/updates", apps::updates::run),
     ("apps/scale", apps::scale::run),
+    ("apps/agents", apps::scale::run_agents),
     ("apps/sleeping", apps::scale::run_sleeping),
     ("apps/wake", apps::wake::run),
     ("disks", disks::run),

@@ -5,12 +5,15 @@
 //! immediately.
 
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 
 use mezzo_agent_container::{
     CheckOutcome, CommandExit, ContainerEvent, ContainerSpec, LaunchStage, Probe, Workload,
 };
 use mezzo_agent_core::{Checkpoint, Config, Core, Effect, Input, LinkId, RecoverError, ViewChange};
 use mezzo_proto::internal::v1::{AgentToMaster, MasterToAgent};
+use mezzo_proto::v1::NetworkInfo;
+use mezzo_proto::v1::network_info::IpAddress;
 use mezzo_types::{ContainerId, Now};
 
 use crate::behaviour::CommandBehaviour;
@@ -26,6 +29,8 @@ pub(crate) struct Machine {
     running: BTreeMap<ContainerId, CommandBehaviour>,
     /// The next fake process id.
     next_pid: i32,
+    /// Counts the fake addresses from a random start, so that agents rarely share an address.
+    last_address: u32,
 }
 
 /// A request or notification from a simulated agent to the driver, the async task that drives its
@@ -45,7 +50,7 @@ pub(crate) enum DriverRequest {
 impl Machine {
     pub(crate) fn new(now: Now, config: Config, seed: [u64; 2]) -> Result<Machine, RecoverError> {
         let core = Core::recover(now, config, Checkpoint::default(), &BTreeMap::new(), seed)?;
-        Ok(Machine { core, running: BTreeMap::new(), next_pid: 1 })
+        Ok(Machine { core, running: BTreeMap::new(), next_pid: 1, last_address: seed[0] as u32 })
     }
 
     pub(crate) fn link_up(&mut self, now: Now, link: LinkId, requests: &mut Vec<DriverRequest>) {
@@ -176,6 +181,12 @@ impl Machine {
         self.next_pid = self.next_pid.checked_add(1).unwrap_or(1);
         self.running.insert(container.clone(), behaviour);
 
+        let networks = self.join_networks(spec);
+        if !networks.is_empty() {
+            let attached = ContainerEvent::Attached { container: container.clone(), networks };
+            self.core.handle(now, Input::Container(attached));
+        }
+
         let started = Input::Container(ContainerEvent::Started {
             container: container.clone(),
             pid,
@@ -186,6 +197,21 @@ impl Machine {
         if let Some(run_time) = behaviour.run_time {
             requests.push(DriverRequest::EndAt(now.plus(run_time), container));
         }
+    }
+
+    /// Returns the networks of a task, each with a fake address.
+    fn join_networks(&mut self, spec: &ContainerSpec) -> Vec<NetworkInfo> {
+        let Workload::Task(task) = &spec.workload else { return Vec::new() };
+        let Some(container) = &task.container else { return Vec::new() };
+
+        let mut networks = container.network_infos.clone();
+        for network in &mut networks {
+            self.last_address = self.last_address.wrapping_add(1);
+            let [_, second, third, fourth] = self.last_address.to_be_bytes();
+            let ip_address = Some(Ipv4Addr::new(10, second, third, fourth).to_string());
+            network.ip_addresses = vec![IpAddress { ip_address, ..IpAddress::default() }];
+        }
+        networks
     }
 
     /// Ends the container's command, if it runs.

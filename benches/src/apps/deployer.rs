@@ -2,7 +2,9 @@
 
 use anyhow::{Context, Result, ensure};
 use mezzo_tests_harness::{Cluster, Marathon, retry};
-use serde_json::Value;
+use serde_json::{Value, json};
+
+use super::time_ms;
 
 pub struct Deployer {
     marathon: Marathon,
@@ -31,6 +33,21 @@ impl Deployer {
             let tasks = self.marathon.request("GET", "/v2/tasks", &Value::Null)?.json();
             ensure!(tasks["tasks"].as_array().is_some_and(Vec::is_empty), "tasks still run");
             Ok(())
+        })
+    }
+
+    /// Kills a task, and returns the time until another task runs.
+    pub fn time_replacement_ms(&self) -> Result<f64> {
+        let tasks = self.marathon.request("GET", "/v2/tasks", &Value::Null)?.json();
+        let id = &tasks["tasks"][0]["id"];
+        let mut updates = self.marathon.events("/v2/events?event_type=status_update_event")?;
+
+        time_ms(|| {
+            let reply = self.marathon.request("POST", "/v2/tasks/delete", &json!({"ids": [id]}))?;
+            ensure!(reply.status < 300, "the kill was refused: {reply:?}");
+            updates
+                .find(|event| event["taskStatus"] == "TASK_RUNNING" && event["taskId"] != *id)
+                .context("the task was not replaced")
         })
     }
 

@@ -1,5 +1,5 @@
 //! Measures how the cost of a change, the scheduler's memory and its idle work depend on the number
-//! of apps.
+//! of apps, and how a replacement depends on the number of agents.
 
 use std::time::Duration;
 
@@ -18,6 +18,9 @@ use crate::simulators::{SimulatorOptions, Simulators};
 const FEW_APPS: usize = 10;
 const APPS_PER_REQUEST: usize = 500;
 const AGENTS: u32 = 100;
+const FEW_AGENTS: u32 = 3;
+/// Lets the declines of one replacement end before the next replacement is timed.
+const PAUSE: Duration = Duration::from_secs(1);
 const IDLE_WINDOW: Duration = Duration::from_secs(3);
 
 /// A master, simulated agents and a scheduler with running apps.
@@ -89,17 +92,43 @@ pub fn run_sleeping(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Resul
     Ok(())
 }
 
+/// Runs `apps/agents`. A large and a small cluster run side by side, and take turns.
+pub fn run_agents(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
+    let agents = if sizes.quick { 1000 } else { 5000 };
+    let start = |agents| Installation::start(agents, 1, |number| app(number, 0));
+    let installations = [start(agents)?, start(FEW_AGENTS)?];
+
+    let conditions = Conditions::now()?;
+    let mut times_ms = [Vec::new(), Vec::new()];
+    for _ in 0..if sizes.quick { 5 } else { 31 } {
+        for (installation, times_ms) in installations.iter().zip(&mut times_ms) {
+            std::thread::sleep(PAUSE);
+            times_ms.push(installation.deployer.time_replacement_ms()?);
+        }
+    }
+
+    let note = format!(
+        "from the request to kill an instance until its successor runs, with {agents} simulated \
+         agents; baseline: {FEW_AGENTS} agents"
+    );
+    report(compare("apps/agents", &times_ms, 1.1, &conditions, &note));
+    Ok(())
+}
+
 impl Installation {
     /// Starts an installation with this number of apps, and a small installation.
     fn start_pair(apps: usize, define: fn(usize) -> Value) -> Result<[Installation; 2]> {
-        Ok([Installation::start(apps, define)?, Installation::start(FEW_APPS, define)?])
+        Ok([
+            Installation::start(AGENTS, apps, define)?,
+            Installation::start(AGENTS, FEW_APPS, define)?,
+        ])
     }
 
-    fn start(apps: usize, define: fn(usize) -> Value) -> Result<Installation> {
+    fn start(agents: u32, apps: usize, define: fn(usize) -> Value) -> Result<Installation> {
         let mut cluster = Cluster::prepare(Options::default())?;
         cluster.start_master()?;
         let resources = "cpus:32;mem:131072;ports:[31000-32000]";
-        let options = SimulatorOptions { agents: AGENTS, resources, ..SimulatorOptions::default() };
+        let options = SimulatorOptions { agents, resources, ..SimulatorOptions::default() };
         let agents = Simulators::start(cluster.address(), &options, cluster.directory())?;
         let mut deployer = Deployer::start(&cluster)?;
         for numbers in Vec::from_iter(0..apps).chunks(APPS_PER_REQUEST) {

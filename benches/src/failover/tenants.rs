@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use mezzo_sdk::v1::TaskState;
 use mezzo_sdk::{Calls, Event, Events, Framework, OfferCapacity, Scheduler, Task};
+use mezzo_types::CLUSTER_NETWORK;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -92,7 +93,7 @@ async fn run_framework(
             let mut capacity = OfferCapacity::of(&offer);
             let task = |n: usize| {
                 let task = Task::command(format!("{number}.{n}"), "tenant");
-                task.cpus(1.0).mem(1.0).shell("sleep infinity")
+                task.cpus(1.0).mem(1.0).network(CLUSTER_NETWORK).shell("sleep infinity")
             };
             let task_infos = (launched..launched + tasks).map_while(|n| capacity.fit(&task(n)));
             let task_infos = Vec::from_iter(task_infos);
