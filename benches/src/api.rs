@@ -29,6 +29,7 @@ pub use self::fixture::Fixture;
 pub use self::http::Chunks;
 pub use self::load::{Load, TaskDuration};
 pub use self::pollers::run_batch;
+pub use self::secured::Keys;
 use crate::launch;
 use crate::result::Measurement;
 

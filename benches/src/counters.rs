@@ -15,6 +15,23 @@ pub fn cpu_seconds(pid: i32, children: bool) -> Result<f64> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat"))
         .context("cannot read /proc/PID/stat; the process may have exited")?;
     let ticks = ticks(&stat, children).context("cannot parse /proc/PID/stat")?;
+    seconds(ticks)
+}
+
+/// Returns the CPU seconds that all processors have spent on processes and interrupts.
+///
+/// # Errors
+/// `/proc` cannot be read.
+pub fn machine_cpu_seconds() -> Result<f64> {
+    let stat = fs::read_to_string("/proc/stat").context("cannot read /proc/stat")?;
+    let totals = stat.split_whitespace().skip(1).map_while(|field| field.parse::<u64>().ok());
+    let [user, nice, system, _idle, _iowait, irq, softirq, ..] = Vec::from_iter(totals)[..] else {
+        anyhow::bail!("cannot parse /proc/stat");
+    };
+    seconds(user + nice + system + irq + softirq)
+}
+
+fn seconds(ticks: u64) -> Result<f64> {
     let per_second =
         sysconf(SysconfVar::CLK_TCK)?.context("sysconf returned no value for CLK_TCK")?;
     Ok(ticks as f64 / per_second as f64)

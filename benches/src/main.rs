@@ -8,6 +8,8 @@
 //! - `allocator`: the cost of allocation.
 //! - `api`: a master under load.
 //! - `apps`: the app scheduler.
+//! - `control_plane`: the CPU time of master and scheduler per task, against Kubernetes.
+//! - `default_app`: an app with an image on a secure cluster, against Nomad and Docker Swarm.
 //! - `launch`: the latency and cost of tasks.
 //! - `disks`: the cost of disk limits.
 //! - `drivers`: the drivers of old frameworks.
@@ -39,7 +41,9 @@ mod api;
 mod apps;
 mod baseline;
 mod conditions;
+mod control_plane;
 mod counters;
+mod default_app;
 mod disks;
 mod drivers;
 mod ebpf;
@@ -76,7 +80,7 @@ use self::scheduling::lending;
 type Bench = fn(&Sizes, &mut dyn FnMut(Measurement)) -> Result<()>;
 
 /// All benchmarks. The argument `api` selects every name that starts with `api/`.
-const BENCHES: [(&str, Bench); 47] = [
+const BENCHES: [(&str, Bench); 50] = [
     ("allocator", allocator::run),
     ("api/state", api::state),
     ("api/watchers", api::watchers),
@@ -90,6 +94,8 @@ const BENCHES: [(&str, Bench); 47] = [
     ("apps/agents", apps::scale::run_agents),
     ("apps/sleeping", apps::scale::run_sleeping),
     ("apps/wake", apps::wake::run),
+    ("control-plane", control_plane::run),
+    ("default-app", default_app::run),
     ("disks", disks::run),
     ("drivers", drivers::run),
     ("ebpf", ebpf::run),
@@ -164,7 +170,10 @@ fn compare(other: &Path, names: &[String]) -> Result<()> {
     match names.join(" ").as_str() {
         "" | "launch" => launch::comparison::run(other, &Sizes::FULL, report),
         "api/scale" => api::compare_scale(other, report),
-        names => bail!("cannot compare builds in `{names}`; choose either launch or api/scale"),
+        "default-app" => default_app::compare(other, report),
+        names => {
+            bail!("cannot compare builds in `{names}`; choose launch, api/scale or default-app")
+        }
     }
 }
 

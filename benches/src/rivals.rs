@@ -55,7 +55,8 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     Ok(())
 }
 
-/// Installs the rivals, and returns the parent of their directories `nomad` and `proxies`.
+/// Installs the rivals, and returns the parent of their directories `nomad`, `kubernetes` and
+/// `proxies`.
 pub fn install() -> Result<PathBuf> {
     install_with(INSTALL_SCRIPT, "rivals")
 }

@@ -12,7 +12,7 @@ use std::process::Stdio;
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
 
-use crate::packages::{BENCHMARKS, BROWSER, CLIENTS, EXAMPLES, IMAGES, LIBMESOS, PODMAN};
+use crate::packages::{BENCHMARKS, BROWSER, CLIENTS, DOCKER, EXAMPLES, IMAGES, LIBMESOS, PODMAN};
 use crate::{cargo, host, web};
 
 const RESULTS_FILE: &str = "docs/development/benchmarks.jsonl";
@@ -44,7 +44,8 @@ pub struct Options {
     #[arg(long)]
     release: bool,
     /// Only compare the cost per task with another build of `mezzo`, which needs its
-    /// `mezzo-launcher` beside it; for the benchmarks `launch` (the default) and `api/scale`
+    /// `mezzo-launcher` beside it; for the benchmarks `launch` (the default), `api/scale` and
+    /// `default-app`
     #[arg(long, value_name = "PROGRAM", conflicts_with = "quick")]
     against: Option<PathBuf>,
     /// Also write the results to this file as JSON Lines
@@ -56,7 +57,13 @@ pub struct Options {
 /// When building or a bench fails, or a result cannot be read or written.
 pub fn run(options: &Options) -> Result<()> {
     let Options { names, quick, release, against, json } = options;
-    if against.is_none() && (names.is_empty() || names.iter().any(|name| name == "web")) {
+    let runs = |bench: &str| {
+        against.is_none() && (names.is_empty() || names.iter().any(|name| name == bench))
+    };
+    if runs("default-app") {
+        host::prepare(&[DOCKER])?;
+    }
+    if runs("web") {
         host::prepare_to_test(&[PODMAN, LIBMESOS, BENCHMARKS, CLIENTS, BROWSER])?;
         web::prepare()?;
     } else {

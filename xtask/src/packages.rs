@@ -203,6 +203,9 @@ pub const BENCHMARKS: &[Package] = &[
     program("crun", "crun", "is the baseline of the launch benchmarks"),
 ];
 
+pub const DOCKER: &[Package] =
+    &[program("docker.io", "dockerd", "runs the containers of Swarm and Nomad")];
+
 pub const LIBMESOS: &[Package] = &[
     custom("libsvn1", || library("libsvn_delta-1.so.1").exists(), "is linked to Mesos"),
     custom("libsasl2-modules", || library("sasl2/libcrammd5.so").exists(), "is loaded by Mesos"),

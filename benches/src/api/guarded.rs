@@ -24,7 +24,7 @@ const LIMITS_ONLY: &str = "--isolation=cpu,memory,pids,namespaces,ports,devices"
 const AGENT_RESOURCES: &str = "cpus:4000;mem:4096000;disk:4000000";
 
 pub async fn measure(size: &Size) -> Result<Vec<Measurement>> {
-    let keys = Keys::make()?;
+    let keys = Keys::for_principal("bench")?;
     let unsecured = Options {
         resources: AGENT_RESOURCES.to_owned(),
         agent_flags: vec![LIMITS_ONLY.to_owned()],

@@ -80,7 +80,7 @@ impl Side {
 }
 
 pub async fn measure(size: &Size) -> Result<Vec<Measurement>> {
-    let keys = Keys::make()?;
+    let keys = Keys::for_principal("bench")?;
     let mut unsecured = Side::new(Fixture::start()?, Identity::default(), size).await?;
     let fixture = Fixture::start_with(keys.master_flags(), keys.agent_flags())?;
     let mut secured = Side::new(fixture, keys.identity()?, size).await?;
@@ -140,14 +140,16 @@ pub async fn measure(size: &Size) -> Result<Vec<Measurement>> {
 /// An ACL file, and one loopback certificate that all processes share.
 pub struct Keys {
     directory: TempDir,
+    certificate_file: String,
+    key_file: String,
 }
 
 impl Keys {
-    pub fn make() -> Result<Keys> {
+    pub fn for_principal(principal: &str) -> Result<Keys> {
         let directory = tempfile::tempdir().context("cannot create a temporary directory")?;
         let mut mezzo = Command::new(binary("mezzo")?);
         mezzo
-            .args(["certs", "bench", "--host", "127.0.0.1,master.mezzo", "--dir"])
+            .args(["certs", principal, "--host", "127.0.0.1,master.mezzo,marathon.mezzo", "--dir"])
             .arg(directory.path());
         let output = mezzo.output().context("cannot run mezzo certs")?;
         ensure!(
@@ -157,22 +159,30 @@ impl Keys {
         );
 
         std::fs::write(directory.path().join("acls"), ACLS).context("cannot write the ACLs")?;
-        Ok(Keys { directory })
+        Ok(Keys {
+            directory,
+            certificate_file: format!("{principal}.pem"),
+            key_file: format!("{principal}-key.pem"),
+        })
     }
 
     pub fn identity(&self) -> Result<Identity> {
-        let file = |name| Some(self.directory.path().join(name));
+        let file = |name: &str| Some(self.directory.path().join(name));
         Ok(Identity::read(&IdentityFlags {
             tls_ca: file("ca.pem"),
-            tls_cert: file("bench.pem"),
-            tls_key: file("bench-key.pem"),
+            tls_cert: file(&self.certificate_file),
+            tls_key: file(&self.key_file),
             ..IdentityFlags::default()
         })?)
     }
 
     /// Returns the TLS flags for an agent.
     pub fn agent_flags(&self) -> Vec<String> {
-        let files = [("tls-ca", "ca.pem"), ("tls-cert", "bench.pem"), ("tls-key", "bench-key.pem")];
+        let files = [
+            ("tls-ca", "ca.pem"),
+            ("tls-cert", self.certificate_file.as_str()),
+            ("tls-key", self.key_file.as_str()),
+        ];
         files.map(|(name, file)| self.flag(name, file)).into()
     }
 

@@ -112,6 +112,11 @@ impl Machine {
         self.directory.path()
     }
 
+    /// Returns the name of the top-level cgroups that are removed together with this machine.
+    pub fn cgroup(&self) -> &str {
+        &self.leftovers.cgroup
+    }
+
     pub fn master_work_dir(&self) -> PathBuf {
         master_work_dir(&self.directory)
     }
