@@ -13,7 +13,7 @@ use anyhow::{Context, Result, bail};
 use serde_json::Value;
 
 use crate::packages::{BENCHMARKS, BROWSER, CLIENTS, DOCKER, EXAMPLES, IMAGES, LIBMESOS, PODMAN};
-use crate::{cargo, host, web};
+use crate::{cargo, host, provenance, web};
 
 const RESULTS_FILE: &str = "docs/development/benchmarks.jsonl";
 const PAGE: &str = "docs/development/benchmarks.md";
@@ -71,6 +71,13 @@ pub fn run(options: &Options) -> Result<()> {
     }
 
     let profile = if *release { RELEASE_PROFILE } else { DEFAULT_PROFILE };
+    let origin = [
+        ("profile", profile.to_owned()),
+        ("commit", provenance::commit(&[RESULTS_FILE, PAGE])?),
+        ("date", provenance::utc_now("%Y-%m-%d")?),
+        ("kernel", provenance::kernel()?),
+    ];
+
     let arguments = ["build", "--locked", "--profile", profile];
     let mut build =
         if *release { cargo::release_command(arguments) } else { cargo::command(arguments) };
@@ -99,7 +106,9 @@ pub fn run(options: &Options) -> Result<()> {
         let line = line.context("cannot read the benchmark output")?;
         let mut result: Value = serde_json::from_str(&line)
             .with_context(|| format!("a benchmark printed invalid JSON: {line}"))?;
-        result["profile"] = profile.into();
+        for (column, value) in &origin {
+            result[*column] = value.as_str().into();
+        }
         println!("{}", row(&result));
         results.push(result);
     }
@@ -174,18 +183,20 @@ fn page<'a>(results: impl Iterator<Item = &'a Value>) -> String {
          rows of the profile `release`.\n\
          - *Class* is the benchmark's Linux CPU scheduling class. *Load* is the machine's one-minute load average when\n  \
          the measurement began, including the benchmark's own work.\n\
+         - *Commit*, *Date* and *Kernel* say what was measured, and when. A row without a kernel is older than these\n  \
+         columns, and names the commit that first published its value.\n\
          - In units and notes, *us* means microseconds, *p90* and *p99* are percentiles, and *PSS* (proportional set\n  \
          size) is resident memory with shared pages divided among the processes that share them. *ACCEPT* is the call\n  \
          with which a framework launches tasks. An *allocation cycle* is one pass in which the master turns free\n  \
          resources into offers.\n\n\
-         | Bench | Value | Unit | Goal | Met | Baseline | Ratio | Profile | Class | Load | Note |\n\
-         |---|---:|---|---|---|---:|---:|---|---|---:|---|\n",
+         | Bench | Value | Unit | Goal | Met | Baseline | Ratio | Profile | Class | Load | Commit | Date | Kernel | Note |\n\
+         |---|---:|---|---|---|---:|---:|---|---|---:|---|---|---|---|\n",
     );
 
     for result in results {
         let columns = [
             "name", "value", "unit", "goal", "met", "baseline", "ratio", "profile", "class",
-            "load", "note",
+            "load", "commit", "date", "kernel", "note",
         ];
         let cells = columns.map(|column| text(&result[column]).replace('|', "\\|"));
         // Writing to a string does not fail.
@@ -232,14 +243,15 @@ mod tests {
         let result = serde_json::json!({
             "name": "launch/accept-to-running", "value": 4.25, "unit": "ms", "goal": "< 10",
             "met": true, "baseline": 1, "ratio": null, "class": "FIFO", "load": 0.5,
-            "note": "p50 | idle", "profile": "release",
+            "note": "p50 | idle", "profile": "release", "commit": "72862044", "date": "2026-12-31",
+            "kernel": "6.1.0",
         });
 
         let page = page([&result].into_iter());
         let last = page.lines().last().unwrap();
         assert_eq!(
             last,
-            "| launch/accept-to-running | 4.250 | ms | < 10 | yes | 1 |  | release | FIFO | 0.500 | p50 \\| idle |"
+            "| launch/accept-to-running | 4.250 | ms | < 10 | yes | 1 |  | release | FIFO | 0.500 | 72862044 | 2026-12-31 | 6.1.0 | p50 \\| idle |"
         );
         assert!(
             row(&result)

@@ -4,6 +4,7 @@
 //! - `host`, `packages`, `apt`: install missing Debian packages.
 //! - `environment`: sets the variables of all builds, including a plain `cargo build`.
 //! - `prebuilt`: installs RocksDB, nextest, mdBook and Node.js from conda-forge.
+//! - `provenance`: the commit, time and kernel of a recorded result.
 //! - `cargo`: runs child commands.
 //! - `metadata`: lists the workspace's packages and targets.
 //! - `scope`: builds only the selected tests.
@@ -47,6 +48,7 @@ mod outages;
 mod packages;
 mod prebuilt;
 mod preflight;
+mod provenance;
 mod registry;
 mod rocksdb;
 mod scope;

@@ -7,7 +7,7 @@ use anyhow::{Context, Result, bail, ensure};
 use clap::ValueEnum;
 
 use super::suite::Suite;
-use crate::cargo;
+use crate::{cargo, provenance};
 
 pub const PAGE: &str = "docs/development/suites.md";
 /// The table begins with these lines, and ends the page.
@@ -30,9 +30,7 @@ impl Pass {
     /// # Errors
     /// When `date` fails.
     pub fn now(commit: String, duration: Duration) -> Result<Pass> {
-        let mut date = cargo::in_workspace("date");
-        date.args(["--utc", "+%Y-%m-%d %H:%M"]);
-        Ok(Pass { time: cargo::read(date)?.trim().to_owned(), commit, duration })
+        Ok(Pass { time: provenance::utc_now("%Y-%m-%d %H:%M")?, commit, duration })
     }
 }
 
@@ -41,13 +39,7 @@ impl Pass {
 /// # Errors
 /// When the sources are not in a Git repository.
 pub fn current_commit() -> Result<String> {
-    let mut head = cargo::in_workspace("git");
-    head.args(["rev-parse", "--short=8", "HEAD"]);
-    let mut status = cargo::in_workspace("git");
-    status.args(["status", "--porcelain", "--", &format!(":!{PAGE}")]);
-
-    let mark = if cargo::read(status)?.is_empty() { "" } else { "+" };
-    Ok(format!("{}{mark}", cargo::read(head)?.trim()))
+    provenance::commit(&[PAGE])
 }
 
 /// The page with the last pass of each suite.
