@@ -198,6 +198,8 @@ impl Follower {
             self.assign(assignment).await;
         }
         if let Some(network) = &self.network {
+            let removed = response.removed_peers.iter().filter_map(|subnet| subnet.parse().ok());
+            network.confirm_removal(removed.collect()).await;
             network.update_roles(response.roles.iter().map(role_update).collect()).await;
         }
 

@@ -40,6 +40,10 @@ impl ClusterSettings {
     pub(crate) fn subnet(&self) -> Option<Ipv4Net> {
         self.tunnel.as_ref().map(|tunnel| tunnel.subnet)
     }
+
+    pub(crate) fn peer_subnets(&self) -> impl Iterator<Item = Ipv4Net> {
+        self.tunnel.iter().flat_map(|tunnel| &tunnel.peers).map(|peer| peer.subnet)
+    }
 }
 
 /// Settings of a network that spans machines.

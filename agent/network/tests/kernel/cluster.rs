@@ -3,6 +3,7 @@
 mod attacks;
 mod policy;
 mod probes;
+mod resets;
 mod tunnel;
 
 use std::net::{IpAddr, Ipv4Addr, UdpSocket};

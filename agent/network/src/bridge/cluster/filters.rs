@@ -43,6 +43,7 @@ pub(in crate::bridge) struct Filters {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Set {
     Peers,
+    RemoteSubnets,
     Guests,
     Role(String),
 }
@@ -62,6 +63,10 @@ impl Filters {
         sets.insert(Set::Guests, cluster.guests.values().flatten().copied().collect());
         if let Some(tunnel) = &settings.tunnel {
             sets.insert(Set::Peers, tunnel.remote_peers().map(|peer| peer.address).collect());
+
+            let current = tunnel.remote_peers().map(|peer| &peer.subnet);
+            let subnets = current.chain(&cluster.missing_subnets);
+            sets.insert(Set::RemoteSubnets, subnets.map(Ipv4Net::network).collect());
         }
 
         let accesses = || pool.leases().filter_map(|lease| Some((lease, lease.access.as_ref()?)));
@@ -176,6 +181,7 @@ impl Set {
     fn name(&self) -> String {
         match self {
             Self::Peers => "peers".to_owned(),
+            Self::RemoteSubnets => "remote_subnets".to_owned(),
             Self::Guests => "guests".to_owned(),
             // A tenant chooses the role, which may be long or contain the syntax of `nft`.
             Self::Role(role) => {
@@ -242,17 +248,17 @@ impl Filter {
 }
 
 fn template(settings: &ClusterSettings, gateway: Gateway, subnet: Ipv4Net) -> String {
-    let policy =
-        include_str!("policy.nft").replace("$stable_range", &settings.stable_range.to_string());
+    let policy = include_str!("policy.nft");
     let Some(tunnel) = &settings.tunnel else {
         return policy.replace("$range", &subnet.to_string());
     };
-    (policy + include_str!("tunnel.nft"))
+    (policy.to_owned() + include_str!("tunnel.nft"))
         .replace("$range", &tunnel.range.to_string())
         .replace("$subnet", &subnet.to_string())
         .replace("$hostmask", &subnet.hostmask().to_string())
         .replace("$prober", &subnet.network().to_string())
         .replace("$peer_port", &PEER_PORT.to_string())
+        .replace("$netmask", &subnet.netmask().to_string())
         .replace("$tunnel", &gateway.tunnel_name())
         .replace("$port", &tunnel.port.to_string())
         .replace("$source_ports", &format!("{}-{}", SOURCE_PORTS.start(), SOURCE_PORTS.end()))

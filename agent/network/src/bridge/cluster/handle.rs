@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ipnet::Ipv4Net;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -63,6 +64,20 @@ impl ClusterNetwork {
         self.change(move |cluster, _| cluster.assignment = Some(assignment)).await;
         self.is_granted.send_replace(Some(is_granted));
         self.bridge.probe_request.notify_one();
+    }
+
+    /// Rejects the packets for `subnets`, whose machines the master has removed. Call it after the
+    /// assignment that lacks these peers, which by itself only drops their packets.
+    pub async fn confirm_removal(&self, subnets: Vec<Ipv4Net>) {
+        if subnets.is_empty() {
+            return;
+        }
+        self.change(move |cluster, _| {
+            for subnet in &subnets {
+                cluster.missing_subnets.remove(subnet);
+            }
+        })
+        .await;
     }
 
     /// Changes the addresses that filters allow. Ignores roles that are not in

@@ -11,6 +11,7 @@ use std::io::{self, Write};
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
+use ipnet::Ipv4Net;
 use mezzo_atomic_file::Draft;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -42,6 +43,9 @@ pub(in crate::bridge) struct Cluster {
     pub settings: Option<ClusterSettings>,
     /// This machine's end of the tunnel.
     pub(super) address: Option<Ipv4Addr>,
+    /// The subnets that have left the settings, although no master has reported their removal.
+    /// Their containers may still run: masters that were restored from a backup lack newer agents.
+    pub(super) missing_subnets: BTreeSet<Ipv4Net>,
     pub(super) roles: Roles,
     /// The addresses of the containers on CNI networks, by container id.
     pub(super) guests: BTreeMap<String, Vec<Ipv4Addr>>,
@@ -64,6 +68,7 @@ impl Cluster {
             assignment: None,
             settings: log_failure(read(stem, SETTINGS)).flatten(),
             address: None,
+            missing_subnets: BTreeSet::new(),
             roles: log_failure(roles).unwrap_or_default(),
             journal,
             guests: BTreeMap::new(),
@@ -147,9 +152,16 @@ impl Cluster {
         if self.settings.as_ref() == Some(assigned) {
             return false;
         }
+
+        self.missing_subnets.extend(self.settings.iter().flat_map(ClusterSettings::peer_subnets));
+        for subnet in assigned.peer_subnets().chain(assigned.subnet()) {
+            self.missing_subnets.remove(&subnet);
+        }
         if self.settings.as_ref().is_some_and(|current| current.subnet() != assigned.subnet()) {
             self.free = FreeList::default();
+            self.missing_subnets.clear();
         }
+
         write(&self.stem, SETTINGS, assigned);
         self.settings = Some(assigned.clone());
         true

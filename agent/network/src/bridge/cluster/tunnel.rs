@@ -83,8 +83,8 @@ impl Tunnel {
         let links = &mut Links::open().map_err(failed_to("open a netlink socket"))?;
         let routes = links.routes().map_err(failed_to("list the host's routes"))?;
 
-        // This route keeps unknown addresses from the default route, and brings stable addresses to
-        // the rules.
+        // This route keeps unknown addresses from the default route, and brings them to the rules
+        // that reject them.
         let range = settings.routed_range();
         if !destinations(&routes, self.gateway.index).contains(&range) {
             links
