@@ -8,6 +8,7 @@ use aya_ebpf::macros::cgroup_sock_addr;
 use aya_ebpf::programs::SockAddrContext;
 
 use crate::backends::{self, Endpoint};
+use crate::keepalive;
 use crate::maps::{CLUSTER_NETWORK, TRANSLATIONS, USED_ADDRESSES};
 
 const DENY: i32 = 0;
@@ -77,6 +78,8 @@ fn connect(ctx: &SockAddrContext, family: Family) -> i32 {
     let Some(backend) = backends::choose(requested) else { return ALLOW };
     set_peer(ctx, family, backend);
     note_use(requested.address);
+    keepalive::enable(ctx);
+
     // SAFETY: the context is the program's own, and the result is null or refers to a map value.
     if let Some(stored) = unsafe { TRANSLATIONS.get_or_insert_ptr_mut(ctx, None).as_mut() } {
         *stored = Translation { requested, backend };

@@ -4,7 +4,8 @@
 //! - `scope`: finds the task of a process, a socket or a packet;
 //! - `scheduler`, `network`, `block`, `processes`, `memory`: accounting;
 //! - `ports`, `devices`: access control;
-//! - `addresses`, `backends`: stable addresses, for every process in the agent's cgroup;
+//! - `addresses`, `backends`, `keepalive`: stable addresses, for every process in the agent's
+//!   cgroup;
 //! - `report`: sends events to the agent.
 //!
 //! Each program is attached once, to the agent's cgroup or to a tracepoint, and identifies the task
@@ -24,6 +25,7 @@ mod addresses;
 mod backends;
 mod block;
 mod devices;
+mod keepalive;
 mod kernel;
 mod maps;
 mod memory;

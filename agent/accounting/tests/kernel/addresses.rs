@@ -84,6 +84,28 @@ assert udp.recv(9) == b'unchanged'
 }
 
 #[test]
+fn connection_to_stable_address_gets_keepalive_unless_it_has_its_own() {
+    let fixture = Fixture::new("keepalive");
+    let accounting = fixture.open();
+    let task = fixture.unrestricted_task(&accounting, "task");
+    accounting.stable_addresses().unwrap().set(ALL_PORTS, &backends([1], 0)).unwrap();
+
+    let program = "
+def keepalive(host, idle=None):
+    client = socket(AF_INET6 if ':' in host else AF_INET)
+    if idle: client.setsockopt(SOL_TCP, TCP_KEEPIDLE, idle)
+    client.connect((host, 80))
+    return client.getsockopt(SOL_SOCKET, SO_KEEPALIVE), client.getsockopt(SOL_TCP, TCP_KEEPIDLE)
+
+assert keepalive('127.9.9.9') == (1, 15)
+assert keepalive('::ffff:127.9.9.9') == (1, 15)
+assert keepalive('127.9.9.9', idle=300) == (0, 300)
+assert keepalive('127.0.0.1') == (0, 7200)
+";
+    run(&task, program);
+}
+
+#[test]
 fn every_connection_reaches_own_backend_while_lists_change() {
     let fixture = Fixture::new("churn");
     let accounting = fixture.open();
