@@ -448,7 +448,7 @@ impl PreparedAgent {
             leaves_external_volumes: flags.is_resetting,
             allow_privileged: flags.images.allow_privileged,
             networks: Some(NetworkSettings {
-                config: flags.networks.config(),
+                config: flags.networks.config(flags.ebpf.enabled),
                 store: self.records.store().clone(),
                 services: Arc::clone(&namespaces) as _,
                 api_port: self.address.port(),

@@ -23,7 +23,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use mezzo_tests_harness::Machine;
+use mezzo_tests_harness::{Machine, retry};
 use serde_json::Value;
 
 use self::spread_app::SpreadApp;
@@ -78,6 +78,35 @@ fn calls_avoid_lost_machine_without_leader() -> Result<()> {
         bed.cluster.first.kill();
         bed.agents[FAR].power_off()?;
         app.check_recovers_within(3)
+    })
+}
+
+#[test]
+fn packets_take_fast_path_by_default_and_count_once_on_both_paths() -> Result<()> {
+    const METER: &str =
+        "table ip tally { chain c { type filter hook forward priority 0; udp dport 9 counter; }; }";
+    const SEND: &str = "import socket, sys; socket.socket(type=socket.SOCK_DGRAM).sendto(bytes(972), (sys.argv[1], 9))";
+
+    Testbed::with_two_agents(|bed| {
+        bed.serve("web", FAR, "")?;
+        let address = address_of(&bed.task("web")?)?;
+        bed.agents[NEAR].host().shell(&format!("nft '{METER}'"))?;
+
+        for (flags, forwarded) in [("", 0), ("--allow-from shop", 1)] {
+            let client = bed.client("shop", NEAR, &format!("--network cluster {flags}"))?;
+            client.wait_for_page(&address.to_string(), "first")?;
+            client.run(&format!("/usr/bin/python3 -c '{SEND}' {address}"))?;
+
+            let meter = bed.agents[NEAR].host().shell("nft list table ip tally")?;
+            ensure!(meter.contains(&format!("packets {forwarded} ")), "with '{flags}': {meter}");
+            retry("the count of the datagram", || {
+                let task = format!("{}.shop", client.name);
+                let rows = bed.laptop.rows(&["stats", &task, "--interval=10ms"])?;
+                ensure!(rows.iter().any(|row| row["net_ipv4_udp_out_bytes"] == 1000), "{rows:#?}");
+                Ok(())
+            })?;
+        }
+        Ok(())
     })
 }
 

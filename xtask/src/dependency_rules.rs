@@ -126,7 +126,7 @@ const AGENT_LAYERS: &[(&str, &[&str])] = &[
     ("mezzo-agent-disk", &["sys"]),
     ("mezzo-agent-fetcher", &["container", "images", "sys"]),
     ("mezzo-agent-images", &[]),
-    ("mezzo-agent-network", &["sys"]),
+    ("mezzo-agent-network", &["accounting", "sys"]),
     ("mezzo-agent-launcher", &["container", "sys"]),
     ("mezzo-agent-accounting", &["ebpf-common", "sys"]),
 ];

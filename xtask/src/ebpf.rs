@@ -1,4 +1,4 @@
-//! The eBPF object: built by `cargo xtask build-ebpf`, committed, embedded by every ordinary build.
+//! The eBPF objects: built by `cargo xtask build-ebpf`, committed, embedded by every other build.
 //!
 //! The build is reproducible: local paths are remapped, and only the debug information that the
 //! kernel reads is kept. The same sources and tool versions produce the same bytes.
@@ -21,7 +21,9 @@ use crate::scope::Scope;
 
 /// Source directory of the programs, relative to the repository's root.
 const SOURCES: &str = "agent-ebpf";
-const OBJECT: &str = "agent-ebpf/object/mezzo-agent-ebpf.o";
+const OBJECT_DIR: &str = "agent-ebpf/object";
+/// Names of the objects. The manifest has the digest of their concatenation.
+const OBJECTS: [&str; 2] = ["mezzo-agent-ebpf", "mezzo-agent-fast-path"];
 const TARGET: &str = "bpfel-unknown-none";
 
 /// Compiler flags, except those that contain local paths. They are hashed with the sources into the
@@ -34,18 +36,16 @@ const FLAGS: &[&str] = &[
     "-Clink-arg=--btf",
 ];
 
-/// Builds the object and writes it with its manifest.
+/// Builds the objects and writes them with their manifest.
 ///
 /// # Errors
 /// When tools are missing and cannot be installed, or the programs do not compile.
 pub fn build() -> Result<()> {
     let toolchain = Toolchain::prepare()?;
-    let object = compile(&toolchain)?;
-    let manifest = Manifest::new(&object, &sources_digest()?, &toolchain);
-    let path = cargo::root().join(OBJECT);
-    std::fs::write(&path, &object).with_context(|| format!("cannot write {path:?}"))?;
+    let objects = compile(&toolchain, &cargo::root().join(OBJECT_DIR))?;
+    let manifest = Manifest::new(&objects, &sources_digest()?, &toolchain);
     manifest.write()?;
-    println!("{OBJECT}: {} bytes, sha256 {}", object.len(), manifest.object);
+    println!("{OBJECT_DIR}: {} bytes, sha256 {}", objects.len(), manifest.object);
     Ok(())
 }
 
@@ -59,8 +59,9 @@ pub fn check(report: &mut Report) -> Result<()> {
     verify()?;
     let committed = Manifest::read()?;
     let toolchain = Toolchain::prepare()?;
-    let object = compile(&toolchain)?;
-    let built = Manifest::new(&object, &sources_digest()?, &toolchain);
+    let directory = cargo::target()?.join("ebpf");
+    let objects = compile(&toolchain, &directory)?;
+    let built = Manifest::new(&objects, &sources_digest()?, &toolchain);
 
     if built.same_tools(&committed) {
         if built.object != committed.object {
@@ -82,8 +83,7 @@ pub fn check(report: &mut Report) -> Result<()> {
         built.tools(),
         committed.tools()
     );
-    let path = cargo::target()?.join("ebpf/fresh.o");
-    std::fs::write(&path, &object).with_context(|| format!("cannot write {path:?}"))?;
+    let path = object_path(&directory, OBJECTS[0]);
     let tests = Run::new("default", &Scope::test_program("kernel")?)?;
     tests.variable("MEZZO_EBPF_OBJECT", &path).execute(&[], report)
 }
@@ -94,10 +94,9 @@ pub fn check(report: &mut Report) -> Result<()> {
 /// When a digest differs.
 pub fn verify() -> Result<()> {
     let manifest = Manifest::read()?;
-    let path = cargo::root().join(OBJECT);
-    let object = std::fs::read(&path).with_context(|| format!("cannot read {path:?}"))?;
-    if digest(&object) != manifest.object {
-        bail!("{OBJECT} does not match its manifest; run `cargo xtask build-ebpf`");
+    let objects = read_objects(&cargo::root().join(OBJECT_DIR))?;
+    if digest(&objects) != manifest.object {
+        bail!("{OBJECT_DIR} does not match its manifest; run `cargo xtask build-ebpf`");
     }
     if sources_digest()? != manifest.sources {
         bail!("{SOURCES} changed after its object file was built; run `cargo xtask build-ebpf`");
@@ -112,8 +111,8 @@ fn sources_digest() -> Result<String> {
     Ok(digest(listing.as_bytes()))
 }
 
-/// Compiles the programs and returns the stripped object.
-fn compile(toolchain: &Toolchain) -> Result<Vec<u8>> {
+/// Compiles the programs into stripped objects in `directory`, and returns their concatenation.
+fn compile(toolchain: &Toolchain, directory: &Path) -> Result<Vec<u8>> {
     let sources = cargo::root().join(SOURCES);
     let target = cargo::target()?.join("ebpf/build");
     // Fetch the dependencies before calling `flags`. That function remaps the paths of cargo's
@@ -141,12 +140,27 @@ fn compile(toolchain: &Toolchain) -> Result<Vec<u8>> {
     }
     cargo::run(build)?;
 
-    let built = target.join(TARGET).join("release/mezzo-agent-ebpf");
-    let stripped = cargo::target()?.join("ebpf/stripped.o");
-    let mut strip = Command::new(toolchain.strip_program());
-    strip.arg("-g").arg("-o").arg(&stripped).arg(&built);
-    cargo::run(strip)?;
-    std::fs::read(&stripped).with_context(|| format!("cannot read {stripped:?}"))
+    for name in OBJECTS {
+        let built = target.join(TARGET).join("release").join(name);
+        let mut strip = Command::new(toolchain.strip_program());
+        strip.arg("-g").arg("-o").arg(object_path(directory, name)).arg(built);
+        cargo::run(strip)?;
+    }
+    read_objects(directory)
+}
+
+/// Returns the concatenation of the objects in `directory`.
+fn read_objects(directory: &Path) -> Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    for name in OBJECTS {
+        let path = object_path(directory, name);
+        bytes.extend(std::fs::read(&path).with_context(|| format!("cannot read {path:?}"))?);
+    }
+    Ok(bytes)
+}
+
+fn object_path(directory: &Path, name: &str) -> PathBuf {
+    directory.join(name).with_extension("o")
 }
 
 /// Returns [`FLAGS`] plus the flags that remap local paths.

@@ -88,6 +88,19 @@ impl From<AdmitError> for AddressError {
     }
 }
 
+/// Failure to load or update the fast path of the cluster network.
+#[derive(Debug, thiserror::Error)]
+pub enum ForwardError {
+    #[error("could not load the maps of the eBPF object")]
+    Object(#[from] aya::EbpfError),
+    #[error("the eBPF object lacks '{0}'")]
+    NotInObject(&'static str),
+    #[error("could not load an eBPF program")]
+    Program(#[from] ProgramError),
+    #[error("could not update an eBPF map")]
+    Map(#[from] aya::maps::MapError),
+}
+
 /// Failure to read counters from an eBPF map.
 #[derive(Debug, thiserror::Error)]
 #[error("could not read the eBPF map '{map}'")]

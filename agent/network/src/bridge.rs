@@ -4,7 +4,7 @@
 //! - `kind`, `cluster`: the two networks, and the additions of the cluster network.
 //! - `subnets`, `pool`: addresses, without I/O.
 //! - `gateway`: the link that holds the host's addresses.
-//! - `veth`, `shaping`: the links of one container, and their rate limits.
+//! - `veth`, `shaping`, `ingress`: the links of one container, their rate limits and their filter.
 //! - `host`: setup and removal of the parts that all containers share.
 //! - `rules`, `elements`, `owned_table`, `conntrack`: port mappings, masquerading and filters.
 //! - `forwarding`: the host's setting for IP forwarding.
@@ -20,6 +20,7 @@ mod forwarding;
 mod gateway;
 mod health;
 mod host;
+mod ingress;
 mod kind;
 mod monitor;
 mod owned_table;
@@ -181,13 +182,14 @@ impl Bridge {
         network: Membership,
         bandwidth: Bandwidth,
     ) -> Result<Lease, NetworkError> {
-        let (lease, gateway, mtu) = {
+        let (mut lease, gateway, mtu, block) = {
             let state = &mut *self.state.lock();
             if let Some(cluster) = &state.cluster {
                 cluster.check_assignment(&state.pool)?;
             }
 
-            let &Host { subnets, gateway, mut mtu, .. } = self.set_up(state)?;
+            let &Host { subnets, gateway, mut mtu, ref fast_path, .. } = self.set_up(state)?;
+            let block = fast_path.block();
             if let Some(ClusterSettings { tunnel: Some(tunnel), .. }) = state.settings() {
                 mtu = mtu.min(tunnel.mtu().max(subnets.mtu_min()));
             }
@@ -200,12 +202,13 @@ impl Bridge {
                 }
                 None => state.pool.allocate(subnets, network.ports)?,
             };
-            (lease, gateway, mtu)
+            (lease, gateway, mtu, block)
         };
 
-        let connect = || {
-            veth::create(gateway, &lease, namespace, mtu, bandwidth)?;
+        let mut connect = || {
+            lease.fast_link = veth::create(gateway, &lease, namespace, mtu, bandwidth, block)?;
             if let State { pool, host: Some(host), .. } = &mut *self.state.lock() {
+                pool.update(&lease);
                 host.rules.add(&lease, pool)?;
             }
             self.reconcile_lease(&lease)?;

@@ -21,6 +21,9 @@ pub struct Config {
     pub cni_plugin_dirs: Vec<PathBuf>,
     /// Time after which one run of a CNI plugin is killed.
     pub cni_timeout: Duration,
+    /// Lets eBPF forward packets between containers of the cluster network, past the host's
+    /// firewall.
+    pub fast_path: bool,
 }
 
 impl Config {
@@ -44,6 +47,7 @@ impl Default for Config {
                 .map(PathBuf::from)
                 .into(),
             cni_timeout: Duration::from_secs(30),
+            fast_path: true,
         }
     }
 }

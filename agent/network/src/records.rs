@@ -114,4 +114,14 @@ mod tests {
             assert_eq!(json!(Record::deserialize(&stored).unwrap()), stored);
         }
     }
+
+    #[test]
+    fn reads_first_record_of_fast_path() {
+        let lease = json!({
+            "subnets": {"v4": "10.192.0.0/22", "v6": null}, "number": 2, "ports": [],
+            "access": {"role": "shop", "clients": "all"}, "fast_link": 7,
+        });
+        let stored = json!({"lease": null, "cluster_lease": lease, "cni": [], "attachment": null});
+        assert_eq!(json!(Record::deserialize(&stored).unwrap()), stored);
+    }
 }

@@ -8,8 +8,8 @@ use mezzo_agent_containerizer::accounts::AccountsOptions;
 /// The part of [`Flags`](super::Flags) that concerns eBPF.
 #[derive(Clone, Debug, clap::Args)]
 pub struct EbpfFlags {
-    /// Use eBPF for task accounting and for port and device control; `auto` enables it if the
-    /// machine supports it.
+    /// Use eBPF for task accounting, port and device control, and the cluster network; `auto`
+    /// enables it if the machine supports it.
     #[arg(id = "ebpf", long = "ebpf", env = "MEZZO_EBPF", default_value = "auto", value_name = "auto|off", value_parser = ebpf, action = clap::ArgAction::Set)]
     #[arg(help_heading = "eBPF")]
     pub enabled: bool,

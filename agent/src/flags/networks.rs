@@ -43,7 +43,7 @@ pub struct NetworkFlags {
     /// Keep getting tasks for a network that fails the agent's checks.
     ///
     /// Use this if the firewall restricts forwarding on purpose, or if only this machine must reach
-    /// the tasks.
+    /// the tasks. All packets between tasks then pass the firewall, without the fast path in eBPF.
     #[arg(long, env = "MEZZO_TOLERATE_BROKEN_NETWORKS", num_args = 0..=1, require_equals = true)]
     #[arg(default_value_t = false, default_missing_value = "true", action = clap::ArgAction::Set)]
     #[arg(help_heading = "Networks")]
@@ -51,13 +51,15 @@ pub struct NetworkFlags {
 }
 
 impl NetworkFlags {
-    pub(crate) fn config(&self) -> Config {
+    pub(crate) fn config(&self, uses_ebpf: bool) -> Config {
         Config {
             bridge_subnet: self.bridge_subnet,
             bridge_subnet_v6: self.bridge_subnet_v6,
             cni_config_dir: self.network_cni_config_dir.clone(),
             cni_plugin_dirs: self.network_cni_plugins_dir.clone(),
             cni_timeout: self.network_cni_timeout,
+            // A firewall that restricts forwarding on purpose must see all packets.
+            fast_path: uses_ebpf && !self.tolerate_broken_networks,
         }
     }
 

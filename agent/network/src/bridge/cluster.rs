@@ -5,6 +5,7 @@
 //! - `state`, `free_list`, `roles`, `journal`: the data that outlasts a restart.
 //! - `filters`: the additions to the nftables table, without I/O.
 //! - `tunnel`: the VXLAN link and its peers.
+//! - `fast_path`: forwarding in eBPF.
 //! - `underlay`: the host's own routes and MTU.
 //! - `echo`: test packets, which `prober` sends to some peers all the time, and `trial` to all
 //!   peers once.
@@ -13,6 +14,7 @@
 //! Only the addresses of roles are too many to compare, so their changes go straight to the kernel.
 
 mod echo;
+mod fast_path;
 mod filters;
 mod free_list;
 mod handle;
@@ -28,6 +30,7 @@ use std::net::Ipv4Addr;
 
 use tokio::sync::watch;
 
+pub(super) use self::fast_path::FastPath;
 pub(super) use self::filters::Filters;
 pub use self::handle::ClusterNetwork;
 use self::prober::Prober;
@@ -77,9 +80,19 @@ impl Bridge {
         }
 
         // The link must never listen on a port that the rules do not protect.
-        host.tunnel.close_if_outdated(settings)?;
-        host.rules.set_filters(Filters::new(cluster, pool, host.gateway, host.subnets.v4), pool)?;
-        host.tunnel.configure(settings, host.subnets.gateway_v4())
+        let filters = Filters::new(cluster, pool, host.gateway, host.subnets.v4);
+        let outcome = host
+            .tunnel
+            .close_if_outdated(settings)
+            .and_then(|()| host.rules.set_filters(filters, pool))
+            .and_then(|()| host.tunnel.configure(settings, host.subnets.gateway_v4()));
+
+        // A filter must take effect even if the tunnel has failed. The wait for the master keeps
+        // the loading of programs out of the agent's recovery.
+        if cluster.assignment.is_some() {
+            host.fast_path.update(settings, pool, &host.tunnel, &self.conntrack);
+        }
+        outcome
     }
 
     /// Reconciles after a lease was added or removed, if that can change anything. The comparison
@@ -87,6 +100,10 @@ impl Bridge {
     pub(super) fn reconcile_lease(&self, lease: &Lease) -> Result<(), NetworkError> {
         let state = &mut *self.state.lock();
         let (Some(cluster), Some(access)) = (&state.cluster, &lease.access) else { return Ok(()) };
+        if let (Some(host), Some(settings)) = (&mut state.host, &cluster.settings) {
+            host.fast_path.update_lease(settings, &state.pool, lease);
+        }
+
         let is_configured = state.host.as_ref().is_some_and(|host| host.tunnel.is_current());
         // A new subnet may be waiting for the last container to end.
         if !is_configured || state.pool.is_empty() || cluster.affects_filters(access) {

@@ -6,7 +6,7 @@
 
 use std::collections::HashSet;
 use std::io;
-use std::net::{IpAddr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 
 use netlink_packet_core::{DefaultNla, Emitable, NLA_F_NESTED};
 use netlink_packet_netfilter::conntrack::ConntrackAttribute::{CtaTupleOrig, CtaTupleReply};
@@ -64,6 +64,23 @@ impl Conntrack {
                 .map_err(failed_to("delete the flows of ended containers"))?;
         }
         Ok(())
+    }
+
+    /// Deletes the IPv4 flows from one member to another member. Reads all IPv4 flows of the host.
+    pub(super) fn forget_flows_among(
+        &self,
+        is_member: impl Fn(Ipv4Addr) -> bool,
+    ) -> io::Result<()> {
+        let names_member = |field: &IPTuple| match field {
+            IPTuple::SourceAddress(IpAddr::V4(ip))
+            | IPTuple::DestinationAddress(IpAddr::V4(ip)) => is_member(*ip),
+            _ => false,
+        };
+        let names_members =
+            |part: &Tuple| matches!(part, Tuple::Ip(fields) if fields.iter().all(names_member));
+
+        let select = |flow| original_tuple(flow).filter(|tuple| tuple.iter().any(names_members));
+        self.forget(NetfilterProtoFamily::IPv4, ConntrackMessage::Get(Vec::new()), select)
     }
 
     /// Deletes the results of `query` for which `select` returns the original tuple.

@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use tokio_util::task::AbortOnDropHandle;
 
-use super::cluster::{Filters, Tunnel};
+use super::cluster::{FastPath, Filters, Tunnel};
 use super::forwarding::Family;
 use super::gateway::{Gateway, Owner};
 use super::pool::{Lease, Pool};
@@ -33,6 +33,8 @@ pub(super) struct Host {
     pub rules: Rules,
     /// Unused on the bridge network.
     pub tunnel: Tunnel,
+    /// Off on the bridge network.
+    pub fast_path: FastPath,
     pub probe: Option<Arc<Probe>>,
     /// The task that probes other machines, if the network has a tunnel.
     pub prober: Option<AbortOnDropHandle<()>>,
@@ -129,6 +131,7 @@ impl Bridge {
             mtu,
             rules,
             tunnel: Tunnel::new(gateway),
+            fast_path: FastPath::new(gateway, self.kind == Kind::Cluster && self.config.fast_path),
             probe,
             prober: None,
             _dns: dns,

@@ -20,13 +20,23 @@ pub(crate) struct Lease {
     /// `None` on the bridge network.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) access: Option<Access>,
+    /// Index of the container's link, if the link has the filter of the fast path.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) fast_link: Option<u32>,
 }
 
 impl Lease {
     /// Returns a lease of the subnet's lowest address, which no container gets.
     pub(super) fn for_probe(subnets: Subnets) -> Self {
         let subnets = Subnets { v6: None, ..subnets };
-        Self { subnets, number: 0, ports: Vec::new(), address_ports: Vec::new(), access: None }
+        Self {
+            subnets,
+            number: 0,
+            ports: Vec::new(),
+            address_ports: Vec::new(),
+            access: None,
+            fast_link: None,
+        }
     }
 
     pub(super) fn mappings(&self) -> impl Iterator<Item = &PortMapping> {
@@ -85,7 +95,7 @@ impl Pool {
     ) -> Lease {
         let (ports, address_ports) =
             ports.into_iter().partition(|mapping| mapping.host_ip.is_none());
-        let lease = Lease { subnets, number, ports, address_ports, access };
+        let lease = Lease { subnets, number, ports, address_ports, access, fast_link: None };
         self.insert(lease.clone());
         lease
     }
@@ -97,6 +107,15 @@ impl Pool {
 
     pub(super) fn remove(&mut self, number: u32) {
         self.leases.remove(&number);
+    }
+
+    /// Stores a change of `lease`, which is in the pool.
+    pub(super) fn update(&mut self, lease: &Lease) {
+        self.leases.insert(lease.number, lease.clone());
+    }
+
+    pub(super) fn get(&self, number: u32) -> Option<&Lease> {
+        self.leases.get(&number)
     }
 
     pub(super) fn contains(&self, number: u32) -> bool {

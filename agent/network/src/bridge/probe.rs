@@ -49,7 +49,7 @@ impl Probe {
             .enter(accept_own_address)
             .map_err(failed_to("configure the probe's namespace"))?;
 
-        veth::create(gateway, lease, &namespace, veth::ETHERNET_MTU, Bandwidth::default())?;
+        veth::create(gateway, lease, &namespace, veth::ETHERNET_MTU, Bandwidth::default(), None)?;
         Ok(Self { namespace, address, gateway: lease.subnets.gateway_v4() })
     }
 

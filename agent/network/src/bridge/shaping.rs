@@ -117,7 +117,12 @@ fn redirect(from: u32, to: u32) -> TcMessage {
     filter
 }
 
-fn message(link: u32, parent: TcHandle, kind: &str, options: Vec<TcOption>) -> TcMessage {
+pub(super) fn message(
+    link: u32,
+    parent: TcHandle,
+    kind: &str,
+    options: Vec<TcOption>,
+) -> TcMessage {
     let mut message = TcMessage::with_index(link.cast_signed());
     message.header.parent = parent;
     message.attributes = vec![TcAttribute::Kind(kind.to_owned()), TcAttribute::Options(options)];

@@ -9,9 +9,10 @@ use netlink_packet_route::link::{
 };
 
 use super::gateway::Gateway;
+use super::ingress::IngressBlock;
 use super::subnets::GATEWAY;
 use super::{Lease, shaping};
-use crate::error::failed_to;
+use crate::error::{failed_to, log_failure};
 use crate::links::{Links, Route, link_message};
 use crate::namespace::Namespace;
 use crate::netlink::optional;
@@ -29,14 +30,16 @@ const FLAGS: LinkFlags = LinkFlags::Up.union(LinkFlags::Noarp);
 const ACTIVATION_TIMEOUT: Duration = Duration::from_secs(1);
 const ACTIVATION_PAUSE: Duration = Duration::from_millis(1);
 
-/// Connects `namespace` to the host.
+/// Connects `namespace` to the host. Returns the index of the host's end if that has joined
+/// `block`.
 pub(super) fn create(
     gateway: Gateway,
     lease: &Lease,
     namespace: &Namespace,
     mtu: u32,
     bandwidth: Bandwidth,
-) -> Result<(), NetworkError> {
+    block: Option<IngressBlock>,
+) -> Result<Option<u32>, NetworkError> {
     let [name, ifb_name] = gateway.link_names(lease.number);
     let links = &mut Links::open().map_err(failed_to("open a netlink socket"))?;
 
@@ -51,12 +54,22 @@ pub(super) fn create(
         .map_err(failed_to("create a veth pair"))?;
     shaping::limit(links, index, &ifb_name, bandwidth).map_err(failed_to("limit the bandwidth"))?;
 
+    // The fast path would skip the queues of the limits.
+    let mut fast_link = None;
+    if let Some(block) = block
+        && bandwidth == Bandwidth::default()
+    {
+        let joined = block.join(links, index).map(|()| index);
+        fast_link = log_failure(joined.map_err(failed_to("connect a container to the fast path")));
+    }
+
     configure_host(links, &name, index, lease)
         .map_err(failed_to("route packets to the container"))?;
     namespace
         .enter(|| configure_container(lease))
         .map_err(failed_to("configure the container's interface"))?;
-    activate(links, &name).map_err(failed_to("activate the veth pair"))
+    activate(links, &name).map_err(failed_to("activate the veth pair"))?;
+    Ok(fast_link)
 }
 
 /// Waits until the host's end passes packets. A query makes newer kernels activate it at once;
@@ -87,11 +100,8 @@ pub(super) fn mtu(links: &mut Links, routes: &[Route]) -> io::Result<u32> {
 /// Describes a pair whose second end is created inside `namespace`. Moving a link there later is as
 /// slow as a deletion.
 fn attributes(lease: &Lease, namespace: &Namespace, mtu: u32) -> Vec<LinkAttribute> {
-    const MAC_PREFIX: &[u8] = &[0x02, 0x6d];
-
-    let address = lease.subnets.address_v4(lease.number);
     let mut attributes = vec![
-        LinkAttribute::Address([MAC_PREFIX, &address.octets()].concat()),
+        LinkAttribute::Address(mac_address(lease).into()),
         LinkAttribute::Mtu(mtu),
         // By default the kernel creates a queue for each CPU, and then waits while it removes all
         // but one.
@@ -104,6 +114,12 @@ fn attributes(lease: &Lease, namespace: &Namespace, mtu: u32) -> Vec<LinkAttribu
     let peer = LinkInfo::Data(InfoData::Veth(InfoVeth::Peer(peer)));
     attributes.push(LinkAttribute::LinkInfo(vec![LinkInfo::Kind(InfoKind::Veth), peer]));
     attributes
+}
+
+/// Returns the MAC address of both ends of the pair.
+pub(super) fn mac_address(lease: &Lease) -> [u8; 6] {
+    let [a, b, c, d] = lease.subnets.address_v4(lease.number).octets();
+    [0x02, 0x6d, a, b, c, d]
 }
 
 fn configure_host(links: &mut Links, name: &str, index: u32, lease: &Lease) -> io::Result<()> {

@@ -1,6 +1,28 @@
 //! The cluster network between two machines, for which the tests play the master.
 
+/// Runs each function as two tests: with the fast path, and without it.
+macro_rules! test_on_both_paths {
+    ($($test:ident),+ $(,)?) => {$(
+        mod $test {
+            use crate::fixture::Machine;
+
+            #[test]
+            fn with_ebpf() {
+                super::$test(&Machine::new());
+            }
+
+            #[test]
+            fn without_ebpf() {
+                let mut machine = Machine::new();
+                machine.has_ebpf = false;
+                super::$test(&machine);
+            }
+        }
+    )+};
+}
+
 mod attacks;
+mod fast_path;
 mod policy;
 mod probes;
 mod resets;

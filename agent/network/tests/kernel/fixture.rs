@@ -25,6 +25,8 @@ use crate::node::{Node, ip, transfer, wait_until};
 /// Private network and mount namespaces for the calling thread and the threads that it starts.
 pub struct Machine {
     pub host: Node,
+    /// False turns [`Config::fast_path`] off for all agents.
+    pub has_ebpf: bool,
     directory: TempDir,
 }
 
@@ -37,7 +39,7 @@ impl Machine {
             "mount --make-rslave /; mount -t tmpfs tmpfs {}; ip link set lo up; echo 0 | tee /proc/sys/net/ipv?/conf/all/forwarding",
             directory.path().display()
         ));
-        Machine { host, directory }
+        Machine { host, has_ebpf: true, directory }
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
@@ -86,6 +88,7 @@ impl Machine {
             .build()
             .unwrap();
 
+        let config = Config { fast_path: config.fast_path && self.has_ebpf, ..config };
         let store = Store::open(self.path(name), &Layout::new("agent", 1, [FAMILY])).unwrap();
         let pins = self.path(&format!("{name}-pins"));
         let live = live.iter().map(|id| id.to_string()).collect();

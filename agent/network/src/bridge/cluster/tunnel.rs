@@ -10,6 +10,7 @@ use std::ops::RangeInclusive;
 use std::{fs, io};
 
 use ipnet::Ipv4Net;
+use mezzo_agent_accounting::Hop;
 use netlink_packet_route::link::{
     InfoData, InfoKind, InfoVxlan, LinkAttribute, LinkFlags, LinkInfo,
 };
@@ -36,17 +37,28 @@ pub(in crate::bridge) struct Tunnel {
     gateway: Gateway,
     /// The addresses of the peers that this process has configured, by subnet.
     peers: BTreeMap<Ipv4Net, Ipv4Addr>,
+    /// Index of the link that has these peers.
+    link: Option<u32>,
     is_current: bool,
 }
 
 impl Tunnel {
     pub fn new(gateway: Gateway) -> Self {
-        Self { gateway, peers: BTreeMap::new(), is_current: false }
+        Self { gateway, peers: BTreeMap::new(), link: None, is_current: false }
     }
 
     /// Returns whether the link and the routes match the settings.
     pub(super) fn is_current(&self) -> bool {
         self.is_current
+    }
+
+    /// Returns the way of the fast path to the subnet of each configured peer.
+    pub(super) fn hops(&self, settings: &ClusterSettings) -> BTreeMap<Ipv4Net, Hop> {
+        let (Some(link), Some(tunnel)) = (self.link, &settings.tunnel) else {
+            return BTreeMap::new();
+        };
+        let hop = |subnet| Hop { link, tunnel_port: tunnel.port, mac: mac_address(subnet) };
+        self.peers.keys().map(|&subnet| (subnet, hop(subnet))).collect()
     }
 
     /// Makes the next calls compare the settings with the kernel.
@@ -119,7 +131,7 @@ impl Tunnel {
             let options = LinkInfo::Data(InfoData::Vxlan(vxlan_options(links, tunnel)?));
             let kind = LinkAttribute::LinkInfo(vec![LinkInfo::Kind(InfoKind::Vxlan), options]);
             // systemd replaces a MAC address that the kernel has chosen.
-            links.add(&name, &[kind, LinkAttribute::Address(mac_address(tunnel.subnet))])?;
+            links.add(&name, &[kind, LinkAttribute::Address(mac_address(tunnel.subnet).into())])?;
         }
 
         let link = links.get(&name)?;
@@ -184,6 +196,7 @@ impl Tunnel {
         }
 
         self.peers = peers;
+        self.link = Some(index);
         Ok(())
     }
 
@@ -229,7 +242,7 @@ fn entries(index: u32, subnet: Ipv4Net, address: Ipv4Addr) -> [NeighbourMessage;
         message.header.ifindex = index;
         message.header.state = NeighbourState::Permanent;
         message.attributes.push(NeighbourAttribute::Destination(destination.into()));
-        message.attributes.push(NeighbourAttribute::LinkLayerAddress(mac_address(subnet)));
+        message.attributes.push(NeighbourAttribute::LinkLayerAddress(mac_address(subnet).into()));
         message
     };
 
@@ -245,9 +258,9 @@ fn network_id(subnet: Ipv4Net) -> u32 {
     subnet.network().to_bits() >> 8
 }
 
-fn mac_address(subnet: Ipv4Net) -> Vec<u8> {
-    const PREFIX: &[u8] = &[0x02, 0x76];
-    [PREFIX, &subnet.network().octets()].concat()
+fn mac_address(subnet: Ipv4Net) -> [u8; 6] {
+    let [a, b, c, d] = subnet.network().octets();
+    [0x02, 0x76, a, b, c, d]
 }
 
 /// VMware's adapter corrupts the checksums of tunnels on unusual ports. Other machines keep the

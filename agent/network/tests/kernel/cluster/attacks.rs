@@ -6,6 +6,13 @@ use super::{PORT, Pair, assert_denied, assert_silent, member, settings, v4};
 use crate::fixture::{Machine, bridge};
 use crate::node::{Node, ip, receive};
 
+test_on_both_paths!(
+    no_container_or_host_program_forges_tunnel_packets,
+    tunnel_accepts_only_peers_and_addresses_of_cluster,
+    outsider_reaches_no_container_and_tunnel_reaches_no_host_service,
+    container_forges_no_address_and_reaches_no_tunnel_port,
+);
+
 /// A source port that the tunnel itself uses.
 const SOURCE_PORT: u16 = 800;
 
@@ -30,10 +37,8 @@ fn send(attacker: &Node, source: &str, target: &str, packet: &[u8]) {
     }
 }
 
-#[test]
-fn no_container_or_host_program_forges_tunnel_packets() {
-    let machine = Machine::new();
-    let Pair { near, far, remote } = Pair::start(&machine, Config::default());
+fn no_container_or_host_program_forges_tunnel_packets(machine: &Machine) {
+    let Pair { near, far, remote } = Pair::start(machine, Config::default());
     let victim = near.attach("victim", member("a", &[], &[]));
     let server = victim.udp(victim.ip(), 80);
     let packet = forged_packet("10.192.4.9", &victim);
@@ -64,9 +69,7 @@ fn no_container_or_host_program_forges_tunnel_packets() {
     assert_silent(&server);
 }
 
-#[test]
-fn tunnel_accepts_only_peers_and_addresses_of_cluster() {
-    let machine = Machine::new();
+fn tunnel_accepts_only_peers_and_addresses_of_cluster(machine: &Machine) {
     let remote = machine.remote();
     let near = machine.agent(Config::default());
     near.assign(settings(0, |_| {}));
@@ -114,10 +117,8 @@ fn tunnel_accepts_both_ends_of_its_source_ports() {
     }
 }
 
-#[test]
-fn outsider_reaches_no_container_and_tunnel_reaches_no_host_service() {
-    let machine = Machine::new();
-    let Pair { near, far, .. } = Pair::start(&machine, Config::default());
+fn outsider_reaches_no_container_and_tunnel_reaches_no_host_service(machine: &Machine) {
+    let Pair { near, far, .. } = Pair::start(machine, Config::default());
     let containers = [&near, &far].map(|agent| agent.attach("a", member("a", &[], &[])));
 
     let outsider = machine.host.run(Node::unshare);
@@ -131,4 +132,25 @@ fn outsider_reaches_no_container_and_tunnel_reaches_no_host_service() {
         assert_denied(&outsider, container.ip(), container);
     }
     assert_denied(&containers[1], containers[0].gateway(), &machine.host);
+}
+
+fn container_forges_no_address_and_reaches_no_tunnel_port(machine: &Machine) {
+    let Pair { near, far, .. } = Pair::start(machine, Config::default());
+    let attacker = near.attach("attacker", member("a", &[], &[]));
+    let victims = [&near, &far].map(|agent| agent.attach("victim", member("a", &[], &[])));
+    let friends = [&near, &far].map(|agent| agent.attach("friend", member("a", &[], &[])));
+
+    for victim in &victims {
+        let server = victim.udp(victim.ip(), 80);
+        for source in [friends[0].ip(), friends[1].ip(), ip("192.0.2.7")] {
+            attacker.sh(&format!("ip address replace {source} dev eth0"));
+            attacker.udp(source, 0).send_to(b"forged", (victim.ip(), 80)).unwrap();
+        }
+        attacker.udp(attacker.ip(), 0).send_to(b"honest", (victim.ip(), 80)).unwrap();
+        assert_eq!(receive(&server), "honest");
+    }
+
+    let server = victims[1].udp(victims[1].ip(), PORT);
+    attacker.udp(attacker.ip(), 0).send_to(b"nested", (victims[1].ip(), PORT)).unwrap();
+    assert_silent(&server);
 }

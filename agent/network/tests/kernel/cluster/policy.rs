@@ -9,15 +9,20 @@ use super::{Pair, assert_denied, assert_silent, member, settings};
 use crate::fixture::{Machine, bridge, dual_stack};
 use crate::node::{ip, receive, transfer, wait_until};
 
+test_on_both_paths!(
+    only_allowed_roles_connect_and_mapped_ports_stay_open,
+    changed_default_applies_to_running_containers,
+    filters_and_peers_survive_reloads_and_restart_without_master,
+    address_loses_its_flows_with_its_role,
+);
+
 /// Returns more addresses than fit into the default send buffer of a netlink socket.
 fn many_addresses() -> impl Iterator<Item = IpAddr> {
     (0..20_000).map(|number| (Ipv4Addr::new(10, 193, 0, 0) | Ipv4Addr::from_bits(number)).into())
 }
 
-#[test]
-fn only_allowed_roles_connect_and_mapped_ports_stay_open() {
-    let machine = Machine::new();
-    let Pair { near, far, remote } = Pair::start(&machine, dual_stack());
+fn only_allowed_roles_connect_and_mapped_ports_stay_open(machine: &Machine) {
+    let Pair { near, far, remote } = Pair::start(machine, dual_stack());
     let load = || machine.host.sh("nft list chain inet mezzo100 forward");
     let first_load = load();
 
@@ -51,9 +56,7 @@ fn only_allowed_roles_connect_and_mapped_ports_stay_open() {
     assert_eq!(load(), first_load, "a change has needed the program nft");
 }
 
-#[test]
-fn changed_default_applies_to_running_containers() {
-    let machine = Machine::new();
+fn changed_default_applies_to_running_containers(machine: &Machine) {
     let agent = machine.agent(Config::default());
     let report = agent.runtime.block_on(agent.networks.cluster().report(None));
     agent.assign(settings(0, |_| {}));
@@ -69,10 +72,8 @@ fn changed_default_applies_to_running_containers() {
     stranger.reach(Tcp, (server.ip(), 80), &server);
 }
 
-#[test]
-fn filters_and_peers_survive_reloads_and_restart_without_master() {
-    let machine = Machine::new();
-    let Pair { near, far, .. } = Pair::start(&machine, Config::default());
+fn filters_and_peers_survive_reloads_and_restart_without_master(machine: &Machine) {
+    let Pair { near, far, .. } = Pair::start(machine, Config::default());
     let db = near.attach("db", member("db", &["shop"], &[]));
     let [friend, stranger] = ["shop", "blog"].map(|role| far.attach(role, member(role, &[], &[])));
 
@@ -107,10 +108,8 @@ fn filters_and_peers_survive_reloads_and_restart_without_master() {
     assert_eq!(machine.host.sh("ip link show mezzovx100"), link);
 }
 
-#[test]
-fn address_loses_its_flows_with_its_role() {
-    let machine = Machine::new();
-    let Pair { near, far, .. } = Pair::start(&machine, Config::default());
+fn address_loses_its_flows_with_its_role(machine: &Machine) {
+    let Pair { near, far, .. } = Pair::start(machine, Config::default());
     let db = near.attach("db", member("db", &["shop"], &[]));
     let client = far.attach("client", member("shop", &[], &[]));
     near.set_role("shop", [client.ip()]);

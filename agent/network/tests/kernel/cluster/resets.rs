@@ -10,6 +10,13 @@ use super::{Pair, member, settings};
 use crate::fixture::{Agent, Machine, bridge, dual_stack};
 use crate::node::{Node, ip, transfer};
 
+test_on_both_paths!(
+    ended_container_resets_clients_on_all_networks,
+    ended_container_resets_clients_of_its_mapped_port,
+    rebooted_machine_resets_connections_that_it_has_never_seen,
+    missing_peer_keeps_connections_until_its_removal_is_confirmed,
+);
+
 /// Ends a container before its kernel can close any connection.
 fn end_silently(agent: &Agent, id: &str, container: &Node) {
     container.sh("ip link delete eth0");
@@ -40,11 +47,9 @@ fn assert_refused(client: &Node, address: IpAddr) {
     assert_eq!(error.kind(), ErrorKind::ConnectionRefused, "{address}");
 }
 
-#[test]
-fn ended_container_resets_clients_on_all_networks() {
-    let machine = Machine::new();
-    let Pair { near, far, .. } = Pair::start(&machine, dual_stack());
-    let clients = clients(&machine, &near);
+fn ended_container_resets_clients_on_all_networks(machine: &Machine) {
+    let Pair { near, far, .. } = Pair::start(machine, dual_stack());
+    let clients = clients(machine, &near);
 
     for (agent, id, request) in [
         (&near, "a", bridge(&[])),
@@ -72,11 +77,9 @@ fn ended_container_resets_clients_on_all_networks() {
     }
 }
 
-#[test]
-fn ended_container_resets_clients_of_its_mapped_port() {
-    let machine = Machine::new();
-    let Pair { near, remote, .. } = Pair::start(&machine, Config::default());
-    let [open, filtered, bridged, _] = clients(&machine, &near);
+fn ended_container_resets_clients_of_its_mapped_port(machine: &Machine) {
+    let Pair { near, remote, .. } = Pair::start(machine, Config::default());
+    let [open, filtered, bridged, _] = clients(machine, &near);
 
     for (id, port, request) in
         [("a", 8000, bridge(&[8000])), ("b", 9000, member("a", &[], &[9000]))]
@@ -92,11 +95,9 @@ fn ended_container_resets_clients_of_its_mapped_port() {
     }
 }
 
-#[test]
-fn rebooted_machine_resets_connections_that_it_has_never_seen() {
-    let machine = Machine::new();
-    let Pair { near, far, .. } = Pair::start(&machine, Config::default());
-    let clients = clients(&machine, &near);
+fn rebooted_machine_resets_connections_that_it_has_never_seen(machine: &Machine) {
+    let Pair { near, far, .. } = Pair::start(machine, Config::default());
+    let clients = clients(machine, &near);
     let server = far.attach("server", member("a", &[], &[]));
     let connect = |client: &Node| client.stream_to((server.ip(), 80), &server);
     let sending = clients.each_ref().map(connect);
@@ -117,11 +118,9 @@ fn rebooted_machine_resets_connections_that_it_has_never_seen() {
     }
 }
 
-#[test]
-fn missing_peer_keeps_connections_until_its_removal_is_confirmed() {
-    let machine = Machine::new();
-    let Pair { near, far, .. } = Pair::start(&machine, Config::default());
-    let clients = clients(&machine, &near);
+fn missing_peer_keeps_connections_until_its_removal_is_confirmed(machine: &Machine) {
+    let Pair { near, far, .. } = Pair::start(machine, Config::default());
+    let clients = clients(machine, &near);
     let server = far.attach("server", member("a", &[], &[]));
     let connections = clients.each_ref().map(|node| node.stream_to((server.ip(), 80), &server));
     let without_far = || settings(0, |tunnel| tunnel.peers.truncate(1));

@@ -13,10 +13,16 @@ use super::{Pair, member, settings};
 use crate::fixture::{Machine, bridge};
 use crate::node::{ip, transfer, wait_until};
 
-#[test]
-fn clients_on_all_networks_reach_other_machine_and_are_refused_without_backend() {
-    let machine = Machine::new();
-    let Pair { near, far, .. } = Pair::start(&machine, Config::default());
+test_on_both_paths!(
+    clients_on_all_networks_reach_other_machine_and_are_refused_without_backend,
+    tunnel_carries_thousands_of_flows,
+    two_agents_share_machine_with_vpn,
+    connection_survives_new_port_smaller_mtu_and_deleted_link,
+    sender_learns_smaller_mtu_and_fragments_arrive,
+);
+
+fn clients_on_all_networks_reach_other_machine_and_are_refused_without_backend(machine: &Machine) {
+    let Pair { near, far, .. } = Pair::start(machine, Config::default());
     let server = far.attach("server", member("a", &[], &[]));
     let gateway = ip("10.192.0.1");
     assert_eq!(machine.host.reach(Tcp, (server.ip(), 80), &server), gateway);
@@ -39,10 +45,8 @@ fn clients_on_all_networks_reach_other_machine_and_are_refused_without_backend()
 }
 
 /// The kernel derives the outer source port from the flow, so one flow tests one port of 301.
-#[test]
-fn tunnel_carries_thousands_of_flows() {
-    let machine = Machine::new();
-    let Pair { near, far, .. } = Pair::start(&machine, Config::default());
+fn tunnel_carries_thousands_of_flows(machine: &Machine) {
+    let Pair { near, far, .. } = Pair::start(machine, Config::default());
     let client = near.attach("client", member("a", &[], &[]));
     let server = far.attach("server", member("a", &[], &[]));
     let receiver = server.udp(server.ip(), 80);
@@ -57,13 +61,11 @@ fn tunnel_carries_thousands_of_flows() {
     });
 }
 
-#[test]
-fn two_agents_share_machine_with_vpn() {
-    let machine = Machine::new();
+fn two_agents_share_machine_with_vpn(machine: &Machine) {
     machine
         .host
         .sh("ip route add 10.0.0.0/8 dev lo; echo 1 >/proc/sys/net/ipv4/conf/all/rp_filter");
-    let Pair { near, far, .. } = Pair::start(&machine, Config::default());
+    let Pair { near, far, .. } = Pair::start(machine, Config::default());
     let second = machine.start("second", Config::default(), &[]);
     second.assign(settings(2, |_| {}));
 
@@ -97,10 +99,8 @@ fn local_networks_choose_subnets_and_leave_nothing_behind() {
     assert_eq!(machine.host.sh("ip route; nft list tables inet"), "");
 }
 
-#[test]
-fn connection_survives_new_port_smaller_mtu_and_deleted_link() {
-    let machine = Machine::new();
-    let Pair { near, far, remote } = Pair::start(&machine, Config::default());
+fn connection_survives_new_port_smaller_mtu_and_deleted_link(machine: &Machine) {
+    let Pair { near, far, remote } = Pair::start(machine, Config::default());
     let report = near.runtime.block_on(near.networks.cluster().report("192.0.2.1".parse().ok()));
     let [client, server] = [&near, &far].map(|agent| agent.attach("a", member("a", &[], &[])));
     let (from, to) = client.stream_to((server.ip(), 80), &server);
@@ -170,4 +170,18 @@ fn trial_tells_closed_port_from_wrong_mtu() {
     assert_eq!(failures(), (0, 1));
     remote.sh("nft add rule ip wall in udp dport 4797 reject");
     assert_eq!(failures(), (1, 0));
+}
+
+fn sender_learns_smaller_mtu_and_fragments_arrive(machine: &Machine) {
+    let Pair { near, far, .. } = Pair::start(machine, Config::default());
+    let [client, server] = [&near, &far].map(|agent| agent.attach("a", member("a", &[], &[])));
+    let (from, to) = client.stream_to((server.ip(), 80), &server);
+
+    near.assign(settings(0, |tunnel| tunnel.peers[1].mtu = 1499));
+    transfer(&from, &to);
+    assert!(client.sh(&format!("ip route get {}", server.ip())).contains("mtu 1449"));
+
+    let receiver = server.udp(server.ip(), 80);
+    client.udp(client.ip(), 0).send_to(&[0; 5000], (server.ip(), 80)).unwrap();
+    assert_eq!(receiver.recv(&mut [0; 6000]).unwrap(), 5000);
 }
