@@ -82,6 +82,21 @@ fn calls_avoid_lost_machine_without_leader() -> Result<()> {
 }
 
 #[test]
+fn connection_ends_when_machine_of_its_server_is_removed() -> Result<()> {
+    Testbed::with_two_agents(|bed| {
+        bed.serve("web", FAR, "")?;
+        let in_image = format!("--image {}", bed.busybox);
+        let client = bed.client("shop", NEAR, &in_image)?;
+        client.wait_for_page("web", "first")?;
+        let connection = client.connect_to_echo("web")?;
+
+        bed.agents[FAR].power_off()?;
+        bed.operate(&format!("mark-agent-gone {}", bed.agents[FAR].ip()))?;
+        connection.check_has_ended()
+    })
+}
+
+#[test]
 fn packets_take_fast_path_by_default_and_count_once_on_both_paths() -> Result<()> {
     const METER: &str =
         "table ip tally { chain c { type filter hook forward priority 0; udp dport 9 counter; }; }";

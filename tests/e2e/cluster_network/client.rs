@@ -1,7 +1,7 @@
 //! A task that serves a shell on a port of its machine. Unlike `mezzo exec`, the shell needs no
 //! daemon.
 
-use std::io::{Read, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddrV4, TcpStream};
 use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -124,5 +124,14 @@ impl EchoConnection {
     pub(super) fn check(&mut self) -> Result<()> {
         self.0.write_all(b".")?;
         Ok(self.0.read_exact(&mut [0])?)
+    }
+
+    /// Fails unless the task loses its connection when it sends a byte.
+    pub(super) fn check_has_ended(mut self) -> Result<()> {
+        self.0.write_all(b".")?;
+        let outcome = self.0.read_to_end(&mut Vec::new());
+        let is_open = outcome.is_err_and(|error| error.kind() == ErrorKind::WouldBlock);
+        ensure!(!is_open, "the connection hangs");
+        Ok(())
     }
 }
