@@ -30,7 +30,7 @@
 //! - `web`: the web interface of a large cluster.
 //! - `administrator`: connections to a secure cluster.
 //! - `baseline`: baselines for `launch`.
-//! - `counters`, `tracepoints`: resource usage and system calls of processes.
+//! - `counters`: resource usage of processes.
 //! - `conditions`: scheduling class and system load.
 //! - `simulators`: simulated agents.
 //! - `result`: the output format and statistics.
@@ -63,7 +63,6 @@ mod scheduling;
 mod secrets;
 mod services;
 mod simulators;
-mod tracepoints;
 mod web;
 
 use std::path::Path;

@@ -2,12 +2,12 @@
 
 use anyhow::Result;
 use mezzo_tests_harness::Cluster;
+use mezzo_tests_harness::tracepoints::{CALLS, Tracefs};
 
 use super::Driver;
 use crate::conditions::Conditions;
 use crate::counters;
 use crate::result::Measurement;
-use crate::tracepoints::{CALLS, Tracefs};
 
 pub(super) async fn measure(
     driver: &mut Driver,

@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use mezzo_sdk::v1::TaskState;
 use mezzo_tests_harness::Cluster;
+use mezzo_tests_harness::tracepoints::{SYNCS, Tracefs};
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::driver::is_finished;
 use super::{Driver, Sizes};
 use crate::conditions::Conditions;
 use crate::result::{Goal, Measurement, Times};
-use crate::tracepoints::{SYNCS, Tracefs};
 
 const STARTS_PER_SECOND: u32 = 50;
 const SYNCED_STARTS_PER_SECOND: u32 = 100;

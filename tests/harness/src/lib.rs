@@ -21,6 +21,7 @@ mod site;
 mod tab;
 mod throttle;
 mod timeouts;
+pub mod tracepoints;
 mod visitors;
 mod wait;
 mod wire;

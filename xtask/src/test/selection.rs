@@ -50,7 +50,8 @@ const PRIVILEGED: &[Group] = &[
         description: "the tests of containers, cgroups, networks, images and eBPF",
         requirement: Requirement::Privileges,
         filterset: "binary(kernel) | binary(launcher) | binary(images) - test(/^references::/)
-            | package(mezzo-benches) & test(/^api::tests::|::syncs_of_this_process/)
+            | package(mezzo-benches) & test(/^api::tests::/)
+            | package(mezzo-tests-harness) & test(syncs_of_this_process)
             | package(mezzo-agent-containerizer) & (
                 test(/^(kernel_tests|accounts::pin_directory|host::user_namespace)::/)
                 | test(/^volumes::(link|host_paths)::|in_any_bpffs/)

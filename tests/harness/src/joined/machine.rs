@@ -312,6 +312,15 @@ impl Machine {
         inits(&self.leftovers)
     }
 
+    /// Returns the pids of this machine's daemons, launcher and tasks.
+    pub fn processes(&self) -> Vec<i32> {
+        let mut pids = self.leftovers.processes();
+        pids.extend(self.daemons().iter().map(|(pid, _)| pid.as_raw()));
+        pids.sort_unstable();
+        pids.dedup();
+        pids
+    }
+
     /// Sends a signal to `init` or `join`, which passes SIGHUP on to the daemons.
     pub fn signal(&self, signal: Signal) -> Result<()> {
         let supervisor = self.supervisor.as_ref().context("the daemons are not running")?;

@@ -1,17 +1,20 @@
 //! Counts the system calls of selected processes with kernel tracepoints.
 //!
 //! Each counter has its own tracing instance in a temporary tracefs mount, so it does not disturb
-//! other tracing. The events are never read: the ring buffer's statistics give their number,
-//! including overwritten events.
+//! other tracing. The ring buffer's statistics give the number of events, including overwritten
+//! events. The buffer itself holds about the last 20,000 events of each CPU.
 
-use std::fs;
+use std::fs::{self, File};
+use std::io::{ErrorKind, Read};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
+use nix::fcntl::OFlag;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use tempfile::TempDir;
 
-use crate::counters;
+use crate::wait::retry;
 
 /// Tracepoints of the system calls that flush data to disk. Mezzo's on-disk store uses `fdatasync`.
 pub const SYNCS: &[&str] = &[
@@ -48,7 +51,7 @@ impl Tracefs {
     /// # Errors
     /// The kernel does not have these tracepoints.
     pub fn count(&self, events: &[&str], pids: &[i32], children: bool) -> Result<Counter<'_>> {
-        let name = format!("mezzo-bench-{}-{}", std::process::id(), events.len() + pids.len());
+        let name = format!("mezzo-{}-{}", std::process::id(), events.len() + pids.len());
         let instances = self.directory.path().join("instances");
         let candidates = (0..).map(|number| instances.join(format!("{name}-{number}")));
         let instance = candidates.into_iter().find(|path| !path.exists()).unwrap_or_default();
@@ -58,17 +61,37 @@ impl Tracefs {
         if children {
             write(&counter.instance.join("options/event-fork"), "1")?;
         }
-        let mut threads = Vec::new();
-        for pid in pids {
-            threads.extend(counters::threads(*pid)?.iter().map(i32::to_string));
-        }
-        write(&counter.instance.join("set_event_pid"), &threads.join(" "))?;
+        // A thread that starts between the listing and the write would never be traced.
+        retry("a stable list of threads", || {
+            let listed = threads(pids);
+            // An empty list would select all processes of the machine.
+            ensure!(!listed.is_empty(), "the processes {pids:?} have exited");
+            write(&counter.instance.join("set_event_pid"), &listed.join(" "))?;
+            ensure!(threads(pids).iter().all(|id| listed.contains(id)), "a thread has started");
+            Ok(())
+        })?;
 
         for event in events {
             let enable = counter.instance.join("events").join(event).join("enable");
             write(&enable, "1").with_context(|| format!("cannot enable the tracepoint {event}"))?;
         }
         Ok(counter)
+    }
+
+    /// Traces `pids` and their future descendants for [`Counter::take_system_calls`].
+    ///
+    /// # Errors
+    /// The kernel was built without `CONFIG_FTRACE_SYSCALLS`.
+    pub fn trace_system_calls(&self, pids: &[i32]) -> Result<Counter<'_>> {
+        let entries = fs::read_dir(self.directory.path().join("events/syscalls"))
+            .context("cannot list the system calls; the kernel needs CONFIG_FTRACE_SYSCALLS")?;
+        let mut events = Vec::new();
+        for entry in entries {
+            events.push(format!("syscalls/{}", entry?.file_name().display()));
+        }
+
+        events.retain(|event| event.starts_with("syscalls/sys_enter_"));
+        self.count(&Vec::from_iter(events.iter().map(String::as_str)), pids, true)
     }
 }
 
@@ -99,6 +122,48 @@ impl Counter<'_> {
         }
         Ok(sum)
     }
+
+    /// Returns the system calls since the last call of this method, the oldest first. A process
+    /// that traces itself must [`stop`](Self::stop) first, because each read adds a call.
+    ///
+    /// # Errors
+    /// When the trace cannot be read.
+    pub fn take_system_calls(&self) -> Result<Vec<SystemCall>> {
+        let mut pipe = File::options()
+            .read(true)
+            .custom_flags(OFlag::O_NONBLOCK.bits())
+            .open(self.instance.join("trace_pipe"))
+            .context("cannot open the trace")?;
+
+        let mut trace = Vec::new();
+        if let Err(error) = pipe.read_to_end(&mut trace)
+            && error.kind() != ErrorKind::WouldBlock
+        {
+            return Err(error).context("cannot read the trace");
+        }
+        Ok(String::from_utf8_lossy(&trace).lines().filter_map(SystemCall::parse).collect())
+    }
+
+    /// Stops the counting, and keeps the events.
+    ///
+    /// # Errors
+    /// When the kernel refuses.
+    pub fn stop(&self) -> Result<()> {
+        write(&self.instance.join("tracing_on"), "0")
+    }
+
+    /// Returns whether a traced thread runs, or waits for a processor or a disk.
+    ///
+    /// # Errors
+    /// When the list of traced threads cannot be read.
+    pub fn has_busy_thread(&self) -> Result<bool> {
+        let threads = fs::read_to_string(self.instance.join("set_event_pid"))
+            .context("cannot list the traced threads")?;
+        Ok(threads.lines().any(|id| {
+            let status = fs::read_to_string(format!("/proc/{id}/status")).unwrap_or_default();
+            status.contains("State:\tR") || status.contains("State:\tD")
+        }))
+    }
 }
 
 impl Drop for Counter<'_> {
@@ -106,6 +171,43 @@ impl Drop for Counter<'_> {
         let _ = write(&self.instance.join("events/enable"), "0");
         let _ = fs::remove_dir(&self.instance);
     }
+}
+
+/// A thread's entry into a system call.
+#[derive(Debug)]
+pub struct SystemCall {
+    /// The thread's name, or `<...>` if the kernel has forgotten it.
+    pub thread: String,
+    pub thread_id: i32,
+    /// The kernel's name of the call, such as `openat` or `newfstatat`.
+    pub name: String,
+    arguments: String,
+}
+
+impl SystemCall {
+    /// Parses a line such as `mezzo-init-42 [001] ..... 7.5: sys_close(fd: 3)`.
+    fn parse(line: &str) -> Option<Self> {
+        let (context, call) = line.split_once(": sys_")?;
+        let (task, _) = context.rsplit_once('[')?;
+        let (thread, thread_id) = task.trim().rsplit_once('-')?;
+        let (name, arguments) = call.split_once('(')?;
+        Some(Self {
+            thread: thread.to_owned(),
+            thread_id: thread_id.parse().ok()?,
+            name: name.to_owned(),
+            arguments: arguments.to_owned(),
+        })
+    }
+
+    pub fn writes_to_stdout(&self) -> bool {
+        self.name == "write" && self.arguments.starts_with("fd: 1,")
+    }
+}
+
+/// Returns the ids of the threads of those `pids` that still exist.
+fn threads(pids: &[i32]) -> Vec<String> {
+    let lists = pids.iter().flat_map(|pid| fs::read_dir(format!("/proc/{pid}/task")));
+    lists.flatten().flatten().map(|entry| entry.file_name().display().to_string()).collect()
 }
 
 /// Returns the number of events that one CPU's ring buffer received, including lost and consumed
@@ -124,8 +226,6 @@ fn write(file: &Path, value: &str) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use std::fs::File;
-
     use super::*;
 
     #[test]
