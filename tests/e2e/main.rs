@@ -8,6 +8,7 @@ mod cluster_network;
 mod comparisons;
 mod compose;
 mod conformance;
+mod costs;
 mod diagnostics;
 mod disks;
 mod drivers;

@@ -169,6 +169,9 @@ pub const SYSTEMD: &[Package] =
 pub const MUSL: &[Package] =
     &[program("musl-tools", "musl-gcc", "builds a task that looks names up with musl")];
 
+pub const VALGRIND: &[Package] =
+    &[program("valgrind", "valgrind", "counts the instructions of the cores")];
+
 pub const DEBOOTSTRAP: &[Package] = &[
     program("debootstrap", "debootstrap", "creates a Debian root file system"),
     program("git", "git", "clones the repository"),

@@ -7,6 +7,7 @@ use futures::FutureExt;
 use mezzo_master_core::Registry;
 use mezzo_proto::v1::{self, MasterInfo};
 
+mod costs;
 mod every_field;
 
 use super::*;
@@ -35,7 +36,10 @@ impl Log for SilentLog {
 /// that it updates.
 fn leader(registry: &Registry) -> (Leader<SilentLog>, View) {
     let clock = Clock::start();
-    let standby = Standby::new(&Flags::from_args(&[]), clock, registry);
+    promote(Standby::new(&Flags::from_args(&[]), clock, registry), clock)
+}
+
+fn promote(standby: Standby, clock: Clock) -> (Leader<SilentLog>, View) {
     let (takeover, view, metrics) = standby.lead(1, MasterInfo::default());
     let (statistics, _) = watch::channel(takeover.core.statistics());
     let (_handle, inbox) = Handle::new();

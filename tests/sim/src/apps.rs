@@ -16,8 +16,8 @@
 mod capacity;
 mod fairness;
 mod false_alarms;
-mod scheduler;
-mod users;
+pub(crate) mod scheduler;
+pub(crate) mod users;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;

@@ -21,6 +21,7 @@
 //! | `fact` | The events that the invariant checkers observe |
 //! | `invariants` | One checker for each invariant of the design |
 //! | `trace` | The event trace of a run |
+//! | `costs` | Tests that count the work of the cores |
 //!
 //! `docs/development/simulation.md` explains how to run, replay and extend the simulation.
 
@@ -29,6 +30,8 @@ mod agent;
 #[path = "../../../agent/src/event_loop/outbox.rs"]
 mod agent_outbox;
 pub mod apps;
+#[cfg(test)]
+mod costs;
 mod describe;
 mod evictions;
 pub mod fact;

@@ -9,7 +9,7 @@ use super::selection::ECOSYSTEM;
 use crate::nextest::{Report, Run};
 use crate::packages::{
     BROWSER, CLIENTS, DEBOOTSTRAP, GO, LIBMESOS, MUSL, NETWORK, PACKAGING, PODMAN, ROUTER, SAMPLES,
-    SYSTEMD, WINE,
+    SYSTEMD, VALGRIND, WINE,
 };
 use crate::preflight::Requirement;
 use crate::scope::Scope;
@@ -24,6 +24,8 @@ const SUITE_OUTAGE_COUNT: u32 = 440;
 pub enum Suite {
     /// Run the tests that need conda, npm, pip, Maven or a browser
     Ecosystem,
+    /// Compare the system calls, messages and allocations of operations with their budgets
+    Costs,
     /// Run the demo and the tests on a minimal Debian 12, with and without root
     Fresh,
     /// Kill 1,000 processes of a cluster under load
@@ -93,7 +95,9 @@ impl Suite {
     pub fn estimated_duration(self) -> Duration {
         match self {
             Suite::Fresh | Suite::Vm => Duration::from_hours(2),
-            Suite::Compose | Suite::Accessibility | Suite::Ebpf => Duration::from_mins(5),
+            Suite::Costs | Suite::Compose | Suite::Accessibility | Suite::Ebpf => {
+                Duration::from_mins(5)
+            }
             _ => Duration::from_mins(15),
         }
     }
@@ -108,6 +112,9 @@ impl Suite {
             Suite::Vm | Suite::Seeds | Suite::Stress => Scope::Workspace,
             Suite::DeliberateBugs => Scope::test_program("simulation")?,
             Suite::Comparisons => Scope::of(&[], &["e2e", "images"].map(String::from))?,
+            Suite::Costs => {
+                Scope::of(&["master", "tests/sim", "tests/e2e"].map(String::from), &[])?
+            }
             _ => Scope::test_program("e2e")?,
         };
         Ok(Some(scope))
@@ -152,6 +159,7 @@ impl Suite {
                 host::prepare_to_test(&[])
             }
             Suite::Package => host::prepare_to_test(&[PACKAGING, SYSTEMD, MUSL]),
+            Suite::Costs => host::prepare_to_test(&[VALGRIND]),
             Suite::Network => host::prepare_to_test(&[NETWORK]),
             Suite::Compose => {
                 prebuilt::require_manager().context("install micromamba first")?;
@@ -207,6 +215,7 @@ impl Suite {
             }
             Suite::Ecosystem => profile("default")?.filterset(ECOSYSTEM).execute(filters, report),
             Suite::Package
+            | Suite::Costs
             | Suite::DeliberateBugs
             | Suite::Shop
             | Suite::Network

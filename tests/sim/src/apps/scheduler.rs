@@ -63,30 +63,60 @@ impl AppScheduler {
     }
 
     fn info(&self) -> v1::FrameworkInfo {
-        let capabilities = [
-            Capability::PartitionAware,
-            Capability::MultiRole,
-            Capability::CompactUpdates,
-            Capability::TaskKillingState,
-            Capability::ReservationRefinement,
-            Capability::RegionAware,
-            Capability::AgentConditions,
-        ];
-        v1::FrameworkInfo {
-            user: "nobody".to_owned(),
-            name: "marathon".to_owned(),
-            id: self.core.framework_id().map(Into::into),
-            roles: self.roles.clone(),
-            failover_timeout: Some(604_800.0),
-            capabilities: capabilities
-                .map(|kind| v1::framework_info::Capability { r#type: Some(kind as i32) })
-                .into(),
-            ..v1::FrameworkInfo::default()
-        }
+        framework_info(&self.core, self.roles.clone())
     }
 }
 
-pub(super) fn now(now_ns: u64) -> Now {
+pub(crate) fn framework_info(core: &Scheduler, roles: Vec<String>) -> v1::FrameworkInfo {
+    let capabilities = [
+        Capability::PartitionAware,
+        Capability::MultiRole,
+        Capability::CompactUpdates,
+        Capability::TaskKillingState,
+        Capability::ReservationRefinement,
+        Capability::RegionAware,
+        Capability::AgentConditions,
+    ];
+    v1::FrameworkInfo {
+        user: "nobody".to_owned(),
+        name: "marathon".to_owned(),
+        id: core.framework_id().map(Into::into),
+        roles,
+        failover_timeout: Some(604_800.0),
+        capabilities: capabilities
+            .map(|kind| v1::framework_info::Capability { r#type: Some(kind as i32) })
+            .into(),
+        ..v1::FrameworkInfo::default()
+    }
+}
+
+pub(crate) fn subscribe_call(framework_info: v1::FrameworkInfo) -> Call {
+    Call {
+        framework_id: framework_info.id.clone(),
+        r#type: Some(call::Type::Subscribe as i32),
+        subscribe: Some(Box::new(call::Subscribe {
+            suppressed_roles: framework_info.roles.clone(),
+            framework_info,
+            ..call::Subscribe::default()
+        })),
+        ..Call::default()
+    }
+}
+
+pub(crate) fn update_call(
+    framework_info: v1::FrameworkInfo,
+    suppressed_roles: Vec<String>,
+) -> Call {
+    let update =
+        call::UpdateFramework { framework_info, suppressed_roles, offer_constraints: None };
+    Call {
+        r#type: Some(call::Type::UpdateFramework as i32),
+        update_framework: Some(Box::new(update)),
+        ..Call::default()
+    }
+}
+
+pub(crate) fn now(now_ns: u64) -> Now {
     Now { mono_ns: now_ns, unix_ns: EPOCH_NS + now_ns as i64 }
 }
 
@@ -131,17 +161,7 @@ impl World {
 
         let conn = self.network.open(Client::Apps, master);
         apps.stream = Some(conn);
-        let framework_info = apps.info();
-        let call = Call {
-            framework_id: framework_info.id.clone(),
-            r#type: Some(call::Type::Subscribe as i32),
-            subscribe: Some(Box::new(call::Subscribe {
-                suppressed_roles: framework_info.roles.clone(),
-                framework_info,
-                ..call::Subscribe::default()
-            })),
-            ..Call::default()
-        };
+        let call = subscribe_call(apps.info());
 
         self.note(format_args!("the app scheduler dials master {master}: stream {conn}"));
         if let Some(at) = self.network.send(self.now_ns, conn, End::Master) {
@@ -240,16 +260,7 @@ impl World {
             Effect::Call(call) => self.send_app_call(apps, call),
             Effect::Roles { roles, suppressed } => {
                 apps.roles = roles;
-                let update = call::UpdateFramework {
-                    framework_info: apps.info(),
-                    suppressed_roles: suppressed,
-                    offer_constraints: None,
-                };
-                let call = Call {
-                    r#type: Some(call::Type::UpdateFramework as i32),
-                    update_framework: Some(Box::new(update)),
-                    ..Call::default()
-                };
+                let call = update_call(apps.info(), suppressed);
                 self.send_app_call(apps, call);
             }
             Effect::ReadQuotas => {
@@ -281,7 +292,7 @@ impl World {
     }
 }
 
-fn input_of(event: Event) -> Option<Input> {
+pub(crate) fn input_of(event: Event) -> Option<Input> {
     Some(match event.r#type() {
         event::Type::Subscribed => {
             Input::Subscribed { id: (&event.subscribed?.framework_id).into(), region: None }

@@ -112,7 +112,7 @@ fn batch_job(rng: &mut Rng) -> Value {
 }
 
 /// Returns the change that creates an app, or updates the given fields.
-fn define(scheduler: &Scheduler, app: Value) -> Change {
+pub(crate) fn define(scheduler: &Scheduler, app: Value) -> Change {
     let settings = Settings::default();
     let app = Parser::new(&settings, scheduler)
         .update(None, app)
