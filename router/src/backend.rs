@@ -1,6 +1,7 @@
 //! One backend of a route, and the task that probes it while its health is in question.
 
 use std::io;
+use std::pin::pin;
 use std::sync::{Arc, Weak};
 
 use http::uri::Authority;
@@ -11,9 +12,12 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::connector::Connector;
 use crate::endpoint::Endpoint;
-use crate::health::{Contact, Health, Rank};
-use crate::limits::{CONNECT_STAGGER, PROBE_INTERVAL, RESPONSE_PATIENCE, ROUTINE_PROBES_MAX};
-use crate::probe::probe;
+use crate::health::{Contact, Health, Process, Rank};
+use crate::limits::{
+    CLOSE_PATIENCE, CLOSE_TIMEOUT, CONNECT_STAGGER, PROBE_INTERVAL, RESPONSE_PATIENCE,
+    ROUTINE_PROBES_MAX,
+};
+use crate::probe::{contact_of, probe, reaction};
 
 /// Lasts until it has left its route and its requests have ended.
 #[derive(Debug)]
@@ -83,14 +87,22 @@ impl Backend {
         });
     }
 
-    /// Probes the backend while a response is overdue. Completes when the backend's machine does
-    /// not answer. A refusal does not count, because a server that shuts down closes its port
-    /// before it finishes its requests.
+    /// Notes that the process has begun a response.
+    pub(crate) fn record_response(self: &Arc<Self>) {
+        // Most responses change nothing, and should not take the write lock.
+        if self.health.borrow().process != Process::Responsive {
+            self.update(|health| health.process = Process::Responsive);
+        }
+    }
+
+    /// Probes the backend while a response is overdue. Completes when the backend's machine is
+    /// frozen or does not answer. A refusal does not count, because a server that shuts down closes
+    /// its port before it finishes its requests.
     pub(crate) async fn silence(self: &Arc<Self>) {
         let mut health = self.health.subscribe();
         let mut patience = RESPONSE_PATIENCE;
         loop {
-            self.update(|health| health.is_probe_requested = true);
+            self.update(Health::record_overdue);
             patience *= 2;
             if timeout(patience, health.wait_for(Health::is_silent)).await.is_ok() {
                 return;
@@ -113,9 +125,17 @@ async fn monitor(backend: Weak<Backend>, mut health: watch::Receiver<Health>, pr
         && health.borrow().needs_probe()
     {
         backend.update(|health| health.is_probe_requested = false);
-        let contact = probe(&backend).await;
+        let connected = probe(&backend).await;
+        let contact = contact_of(&connected);
         tracing::debug!(backend = %backend.address(), ?contact, "probed a backend");
         backend.update(|health| health.record(contact));
+
+        if let Ok(stream) = connected
+            && health.borrow().needs_watch()
+        {
+            backend.update(|health| health.is_watched = true);
+            probes.runtime.spawn(watch_process(Arc::downgrade(&backend), health.clone(), stream));
+        }
     }
 
     sleep_until(start + CONNECT_STAGGER).await;
@@ -124,4 +144,31 @@ async fn monitor(backend: Weak<Backend>, mut health: watch::Receiver<Health>, pr
     if let Some(backend) = backend.upgrade() {
         backend.update(|health| health.is_monitored = false);
     }
+}
+
+/// Marks a process as unresponsive until it reacts to a probe or answers a request. One connection
+/// serves for the whole wait, because further probes would fill the accept queue of a busy server.
+async fn watch_process(
+    backend: Weak<Backend>,
+    mut health: watch::Receiver<Health>,
+    probe: TcpStream,
+) {
+    let update = |change: fn(&mut Health)| {
+        if let Some(backend) = backend.upgrade() {
+            backend.update(change);
+        }
+    };
+    // The second arm also completes when the backend is gone.
+    let mut sign_of_life = pin!(async {
+        tokio::select! {
+            () = reaction(probe) => update(|health| health.process = Process::Responsive),
+            _ = health.wait_for(|health| health.process == Process::Responsive) => {}
+        }
+    });
+
+    if timeout(CLOSE_PATIENCE, &mut sign_of_life).await.is_err() {
+        update(|health| health.process = Process::Unresponsive);
+        timeout(CLOSE_TIMEOUT, sign_of_life).await.ok();
+    }
+    update(|health| health.is_watched = false);
 }

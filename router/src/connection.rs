@@ -62,7 +62,10 @@ impl Connection {
                 self.poll_with(context, |context| response.poll_unpin(context))
             });
             let mut failure = match result.await {
-                Ok(response) => return Ok((response, self)),
+                Ok(response) => {
+                    self.lease.backend.record_response();
+                    return Ok((response, self));
+                }
                 Err(failure) => failure,
             };
 

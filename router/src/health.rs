@@ -17,11 +17,27 @@ pub(crate) enum Contact {
     Silent,
 }
 
+/// The evidence about the backend's process. The kernel accepts connections even for a frozen
+/// process.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Process {
+    #[default]
+    Responsive,
+    /// A response is overdue, which may be normal for the app.
+    Overdue,
+    /// The process has not even closed the connection of a probe.
+    Unresponsive,
+}
+
 /// The order in which requests prefer backends, best first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Rank {
     Up,
     RecentlyFailed,
+    Unresponsive,
+    Unconfirmed,
+    /// Both unresponsive and unconfirmed.
+    Frozen,
     Doubted,
     Down,
 }
@@ -29,16 +45,21 @@ pub(crate) enum Rank {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Health {
     contact: Contact,
+    pub(crate) process: Process,
     failed_at: Option<Instant>,
+    /// True if the masters are out of touch with the backend's agent.
+    pub(crate) is_unconfirmed: bool,
     is_suspect: bool,
     is_stale: bool,
-    /// True if the port was closed while the backend was unconfirmed. A later listener may belong
-    /// to another app.
+    /// True if the port was closed while the backend was suspect or stale. A later listener may
+    /// belong to another app.
     is_dropped: bool,
     /// True from the time that a request asks for a probe until the probe starts.
     pub(crate) is_probe_requested: bool,
     /// True while a task probes the backend.
     pub(crate) is_monitored: bool,
+    /// True while a task waits for the process to close a probe's connection.
+    pub(crate) is_watched: bool,
 }
 
 impl Health {
@@ -47,6 +68,9 @@ impl Health {
         let has_failed = self.failed_at.is_some_and(|time| now < time + FAILURE_PAUSE);
         match self.contact {
             _ if self.is_dropped => None,
+            Contact::Accepted if self.is_frozen() => Some(Rank::Frozen),
+            Contact::Accepted if self.is_unconfirmed => Some(Rank::Unconfirmed),
+            Contact::Accepted if self.process == Process::Unresponsive => Some(Rank::Unresponsive),
             Contact::Accepted if has_failed => Some(Rank::RecentlyFailed),
             Contact::Accepted => Some(Rank::Up),
             Contact::Unknown => Some(Rank::Doubted),
@@ -54,12 +78,24 @@ impl Health {
         }
     }
 
+    /// Returns whether a request should stop waiting. An unresponsive process is not enough,
+    /// because repeated requests would add to the load of a busy app.
     pub(crate) fn is_silent(&self) -> bool {
-        self.contact == Contact::Silent
+        self.contact == Contact::Silent || self.is_frozen()
+    }
+
+    fn is_frozen(&self) -> bool {
+        self.process == Process::Unresponsive && self.is_unconfirmed
+    }
+
+    /// Returns whether the connection of the next probe should test the process.
+    pub(crate) fn needs_watch(&self) -> bool {
+        self.process != Process::Responsive && !self.is_watched
     }
 
     pub(crate) fn needs_probe(&self) -> bool {
-        let is_in_question = self.contact != Contact::Accepted || self.is_unconfirmed();
+        let is_in_question =
+            self.contact != Contact::Accepted || self.may_end_unnoticed() || self.needs_watch();
         self.is_probe_requested || is_in_question && !self.is_dropped
     }
 
@@ -68,7 +104,12 @@ impl Health {
         if contact != Contact::Unknown || self.contact == Contact::Accepted {
             self.contact = contact;
         }
-        self.is_dropped |= contact == Contact::Refused && self.is_unconfirmed();
+        self.is_dropped |= contact == Contact::Refused && self.may_end_unnoticed();
+    }
+
+    pub(crate) fn record_overdue(&mut self) {
+        self.process = self.process.max(Process::Overdue);
+        self.is_probe_requested = true;
     }
 
     pub(crate) fn record_failure(&mut self, now: Instant) {
@@ -80,16 +121,16 @@ impl Health {
             self.record(Contact::Unknown);
         }
         self.is_suspect = is_suspect;
-        self.is_dropped &= self.is_unconfirmed();
+        self.is_dropped &= self.may_end_unnoticed();
     }
 
     pub(crate) fn set_stale(&mut self, is_stale: bool) {
         self.is_stale = is_stale;
-        self.is_dropped &= self.is_unconfirmed();
+        self.is_dropped &= self.may_end_unnoticed();
     }
 
     /// Returns whether the backend could end without being removed from the table.
-    fn is_unconfirmed(&self) -> bool {
+    fn may_end_unnoticed(&self) -> bool {
         self.is_suspect || self.is_stale
     }
 }

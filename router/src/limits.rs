@@ -50,6 +50,13 @@ pub(crate) const CONCURRENCY_WINDOW: Duration = Duration::from_secs(1);
 /// probes fill the accept queue of a server that handles one request at a time.
 pub(crate) const RESPONSE_PATIENCE: Duration = Duration::from_millis(500);
 
+/// Time in which a process with an overdue response must close the connection of a probe.
+pub(crate) const CLOSE_PATIENCE: Duration = Duration::from_secs(1);
+
+/// Time after which an unresponsive process gets a new probe, because a reboot does not end the
+/// connection of the old probe.
+pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// Maximum duration of a probe, and minimum time between the starts of two probes of a backend.
 pub(crate) const PROBE_INTERVAL: Duration = mezzo_net::PROBE_TIMEOUT;
 

@@ -1,5 +1,6 @@
 //! The description of a route.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,6 +33,8 @@ pub struct Route {
     pub owner: Owner,
     /// Addresses as `HOST:PORT`. Without backends, requests get 503, unless `on_demand` is set.
     pub backends: Vec<String>,
+    /// The backends that get requests only if no other backend accepts connections.
+    pub unconfirmed: BTreeSet<String>,
     /// Redirects plain requests to HTTPS.
     pub requires_tls: bool,
     /// Uses HTTP/2 without TLS towards the backends.

@@ -88,10 +88,18 @@ impl Table {
             backend.update(|health| health.set_stale(changes.is_stale));
             backend
         };
+        let set_backends = |balancer: &Balancer| {
+            balancer.replace(addresses, new_backend);
+            for backend in balancer.backends() {
+                let is_unconfirmed = route.unconfirmed.contains(backend.address().as_str());
+                backend.update(|health| health.is_unconfirmed = is_unconfirmed);
+            }
+        };
+
         if let Some(entry) = self.get(key) {
             *entry.options.write() = options;
             *entry.account.write() = account;
-            entry.queue.update(on_demand, || entry.balancer.replace(addresses, new_backend));
+            entry.queue.update(on_demand, || set_backends(&entry.balancer));
             return Ok(());
         }
 
@@ -104,7 +112,7 @@ impl Table {
             counters: Counters::default(),
             tracking: Tracking::default(),
         };
-        entry.queue.update(on_demand, || entry.balancer.replace(addresses, new_backend));
+        entry.queue.update(on_demand, || set_backends(&entry.balancer));
 
         self.index.write().insert(Arc::new(entry));
         Ok(())

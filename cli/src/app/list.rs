@@ -19,7 +19,7 @@ const PROGRAM_CHARS_MAX: usize = 40;
 pub(crate) struct AppRow {
     id: PathId,
     ready: usize,
-    /// Number of instances on suspect agents.
+    /// Number of instances on silent agents.
     unknown: usize,
     instances: u32,
     pub(crate) state: &'static str,

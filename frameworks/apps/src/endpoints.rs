@@ -57,13 +57,18 @@ fn without_instances(core: &Scheduler, id: &PathId) -> Update {
     Update::Undefined { id: id.into(), addresses }
 }
 
-/// Returns the published routes of an app, and their suspect backends.
+/// Returns the published routes of an app, and their suspect and unconfirmed backends.
 pub(crate) fn of_routes(core: &Scheduler, id: &PathId) -> Endpoints {
-    let suspects =
-        core.instances(id).filter(|instance| instance.is_suspect() && instance.is_routed());
-    let suspects = suspects.flat_map(addresses).flatten().collect();
-    let role = core.catalog().app(id).map(|app| top_level_role(&app.role).to_owned());
-    Endpoints { role, suspects, ..Endpoints::new(id.into(), rules(core, id)) }
+    let backends = |matches: fn(&Instance) -> bool| {
+        let routed = core.instances(id).filter(|instance| instance.is_routed());
+        routed.filter(|instance| matches(instance)).flat_map(addresses).flatten().collect()
+    };
+    Endpoints {
+        role: core.catalog().app(id).map(|app| top_level_role(&app.role).to_owned()),
+        suspects: backends(Instance::is_suspect),
+        unconfirmed: backends(Instance::is_out_of_touch),
+        ..Endpoints::new(id.into(), rules(core, id))
+    }
 }
 
 /// Returns the published routes of an app with their backends.

@@ -58,7 +58,7 @@ impl Instruments {
                 .count()
         });
         set("marathon/instances_ready", |core| {
-            core.all_instances().filter(|instance| instance.is_ready()).count()
+            core.all_instances().filter(|instance| instance.is_shown_ready()).count()
         });
     }
 

@@ -11,6 +11,9 @@ use crate::Mismatch;
 /// The condition of an agent. The default is the normal condition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Condition {
+    /// `Some` if the agent's tasks should get requests only as the last resort: the start of the
+    /// agent's silence, in nanoseconds since the Unix epoch on the master's clock.
+    pub unconfirmed_since_unix_ns: Option<i64>,
     /// `Some` if the agent has stopped answering. Its tasks may still be running.
     pub suspicion: Option<Suspicion>,
     /// True if the machine is about to power off or reboot, and waits for its tasks to stop.
@@ -95,6 +98,11 @@ impl From<&v1::AgentCondition> for Condition {
             spares_allowed: suspicion.spares_allowed(),
         });
         let problems = AgentProblems::from_proto(&reported.problems);
-        Condition { suspicion, shutting_down: reported.shutting_down(), problems }
+        Condition {
+            unconfirmed_since_unix_ns: reported.unconfirmed_since.map(|time| time.nanoseconds),
+            suspicion,
+            shutting_down: reported.shutting_down(),
+            problems,
+        }
     }
 }

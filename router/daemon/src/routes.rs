@@ -20,6 +20,9 @@ pub(crate) struct AppRoutes {
     /// The backends whose agents do not answer.
     #[serde(default)]
     suspects: BTreeSet<String>,
+    /// The backends that should get requests only if no other backend can take them.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    unconfirmed: BTreeSet<String>,
     /// Set if the app may sleep.
     #[serde(skip_serializing_if = "Option::is_none")]
     wake: Option<WakeState>,
@@ -81,6 +84,7 @@ impl Routes {
                     rules: app.rules.clone(),
                     role: app.role.clone(),
                     suspects: app.suspects.clone(),
+                    unconfirmed: app.unconfirmed.clone(),
                     wake: app.wake,
                 };
                 self.set(&app.id, routes);
@@ -99,6 +103,7 @@ impl Routes {
                 let mut app = self.table.apps().get(id).cloned().unwrap_or_default();
                 app.retain_backends(|_, backend| addresses.contains(backend));
                 app.suspects.clear();
+                app.unconfirmed.clear();
                 app.wake = None;
                 self.set(id, app);
             }

@@ -83,6 +83,9 @@ pub struct Endpoints {
     /// The backends whose agents do not answer.
     #[serde(default)]
     pub suspects: BTreeSet<String>,
+    /// The backends that should get requests only if no other backend can take them.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub unconfirmed: BTreeSet<String>,
     /// Set if the app may sleep, also while it is awake. Routers then hold the requests that no
     /// backend accepts.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -124,6 +127,7 @@ impl Endpoints {
             routes,
             rules,
             suspects: BTreeSet::new(),
+            unconfirmed: BTreeSet::new(),
             wake: None,
             instances: Vec::new(),
         }

@@ -1,11 +1,12 @@
-//! Backends whose machines lose power, and routes that are out of date.
+//! Backends whose machines lose power or freeze, and routes that are out of date.
 
 use std::net::SocketAddr;
 
-use mezzo_router::{Limits, Router};
+use mezzo_router::{Limits, Route, Router};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::mpsc;
 
+use crate::fixture::eventually;
 use crate::{GET, OK, SHORT, Wire, key, name, new_backend, serve, set, start};
 
 const POST: &str = "POST / HTTP/1.1\r\nHost: web\r\n\r\n";
@@ -155,4 +156,77 @@ async fn stale_route_avoids_reused_port_until_it_is_confirmed() {
     serve_in_background(port.listen(128).unwrap());
     assert_eq!(Wire::open(address, GET).await.status().await, 503);
     wait_for_status(address, 204, || router.confirm()).await;
+}
+
+fn set_with_unconfirmed(router: &Router, backends: &[String], unconfirmed: &str) {
+    let unconfirmed = [unconfirmed.to_owned()].into();
+    let route = Route { backends: backends.to_vec(), unconfirmed, ..Route::default() };
+    router.set(&key("web"), &route).unwrap();
+}
+
+/// Returns whether two requests in a row get prompt responses.
+async fn serves_promptly(router: SocketAddr) -> bool {
+    let requests = async {
+        for _ in 0..2 {
+            assert_eq!(Wire::open(router, POST).await.status().await, 204);
+        }
+    };
+    tokio::time::timeout(5 * SHORT, requests).await.is_ok()
+}
+
+#[tokio::test]
+async fn unconfirmed_backend_is_the_last_resort() {
+    let (router, address) = start(Limits::default());
+    let frozen = closed_port().listen(128).unwrap();
+    let live = serve_in_background(closed_port().listen(128).unwrap());
+    set_with_unconfirmed(&router, &[name(&frozen), live.clone()], &name(&frozen));
+    assert_eq!(Wire::open(address, POST).await.status().await, 204);
+
+    let dead = closed_port();
+    set_with_unconfirmed(&router, &[dead.local_addr().unwrap().to_string(), live.clone()], &live);
+    assert_eq!(Wire::open(address, POST).await.status().await, 204);
+}
+
+#[tokio::test]
+async fn frozen_process_is_avoided_and_loses_its_get_once_it_is_unconfirmed() {
+    let (router, address) = start(Limits::default());
+    let frozen = closed_port().listen(1024).unwrap();
+    let backends = [name(&frozen), serve_in_background(closed_port().listen(128).unwrap())];
+    set(&router, "web", backends.clone());
+
+    let mut get = Wire::open(address, GET).await;
+    let _server = next_request(&frozen).await;
+    eventually(async || serves_promptly(address).await).await;
+
+    set_with_unconfirmed(&router, &backends, &backends[0]);
+    assert_eq!(get.status().await, 204);
+
+    // The process thaws, and gets its turns again.
+    set(&router, "web", backends);
+    tokio::spawn(answer_with_created(frozen));
+    wait_for_status(address, 201, || ()).await;
+}
+
+async fn answer_with_created(backend: TcpListener) {
+    loop {
+        let mut server = next_request(&backend).await;
+        server.send("HTTP/1.1 201 Created\r\nContent-Length: 0\r\n\r\n").await;
+    }
+}
+
+#[tokio::test]
+async fn slow_response_costs_a_backend_no_turn() {
+    let (router, address) = start(Limits::default());
+    let slow = [closed_port().listen(128).unwrap()];
+    add_live_backend(&router, &slow);
+    let _long_poll = Wire::open(address, GET).await;
+    let _server = next_request(&slow[0]).await;
+
+    // The third probe comes long after the verdict on the first probe.
+    for _ in 0..3 {
+        assert_eq!(Wire::accept(&slow[0]).await.head().await, None);
+    }
+    assert_eq!(Wire::open(address, GET).await.status().await, 204);
+    let _client = Wire::open(address, GET).await;
+    next_request(&slow[0]).await;
 }

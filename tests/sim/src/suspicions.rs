@@ -42,9 +42,19 @@ impl World {
         self.master_input(leader, Input::Suspicion { agent, suspicion });
     }
 
+    /// Makes a random agent unconfirmed or confirmed.
+    pub(crate) fn change_confirmation(&mut self, rng: &mut Rng) {
+        let agents = Vec::from_iter(self.log.registry.agents.keys().cloned());
+        let (Some(leader), Some(agent)) = (self.leader, rng.pick(&agents).cloned()) else { return };
+        let since_unix_ns = rng.chance(60).then_some(EPOCH_NS + self.now_ns as i64);
+        self.master_input(leader, Input::Unconfirmed { agent, since_unix_ns });
+    }
+
     pub(crate) fn end_suspicions(&mut self) {
         let Some(leader) = self.leader else { return };
         for agent in Vec::from_iter(self.log.registry.agents.keys().cloned()) {
+            let confirmation = Input::Unconfirmed { agent: agent.clone(), since_unix_ns: None };
+            self.master_input(leader, confirmation);
             self.master_input(leader, Input::Suspicion { agent, suspicion: None });
         }
     }

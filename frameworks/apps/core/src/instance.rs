@@ -9,7 +9,7 @@ use std::sync::Arc;
 use mezzo_apps_model::{App, PodResources, Timestamp, UnreachableStrategy, VolumeAccess};
 use mezzo_proto::v1::task_status::Source;
 use mezzo_proto::v1::{TaskState, TaskStatus};
-use mezzo_toolkit::{AgentProfile, OwnedVolume, Suspicion};
+use mezzo_toolkit::{AgentProfile, Condition, OwnedVolume, Suspicion};
 use mezzo_types::TaskId;
 use serde::{Deserialize, Serialize};
 
@@ -57,7 +57,10 @@ pub struct Instance {
     pub(crate) confirmed: bool,
     /// True if the instance must leave its agent.
     pub(crate) evacuating: bool,
-    /// Set while the agent is silent.
+    /// The start of the agent's silence, while the master calls the agent unconfirmed. It is
+    /// stored, so that a new leader returns no traffic to the instance.
+    pub(crate) out_of_touch_since: Option<Timestamp>,
+    /// Set while the agent is suspect.
     pub(crate) suspicion: Option<Suspicion>,
     /// True if the present suspicion has outlasted the [delay](App::delays_spares) of spares.
     pub(crate) is_past_spare_delay: bool,
@@ -191,15 +194,21 @@ impl Instance {
     }
 
     /// Applies the master's view of the agent. A new master has no suspicion yet, and an
-    /// unreachable agent has no suspicion any more. The instance therefore stays suspect until the
-    /// master has reported a reachable task.
-    pub(crate) fn set_suspicion(&mut self, reported: Option<Suspicion>) {
-        match (&mut self.suspicion, reported) {
+    /// unreachable agent has no condition any more. The instance therefore stays suspect and out of
+    /// touch until the master has reported a reachable task.
+    pub(crate) fn set_condition(&mut self, condition: &Condition) {
+        let is_reported = self.confirmed && !self.is_unreachable();
+        if let Some(since_ns) = condition.unconfirmed_since_unix_ns {
+            self.out_of_touch_since.get_or_insert(Timestamp::from_unix_ms(since_ns / 1_000_000));
+        } else if is_reported {
+            self.out_of_touch_since = None;
+        }
+
+        match (&mut self.suspicion, condition.suspicion) {
             (Some(known), Some(reported)) => known.spares_allowed = reported.spares_allowed,
-            (Some(_), None) if !self.confirmed || self.task.state == TaskState::TaskUnreachable => {
-            }
+            (Some(_), None) if !is_reported => {}
             _ => {
-                self.suspicion = reported;
+                self.suspicion = condition.suspicion;
                 self.is_past_spare_delay = false;
             }
         }
@@ -219,6 +228,21 @@ impl Instance {
         }
     }
 
+    /// Returns whether the instance should get requests only if no other instance can take them.
+    pub fn is_out_of_touch(&self) -> bool {
+        self.out_of_touch_since.is_some()
+    }
+
+    /// Returns whether users see the instance as `unknown`.
+    pub(crate) fn is_unknown(&self) -> bool {
+        self.shown_phase() == Phase::Suspect
+    }
+
+    /// Returns whether users see the instance as `ready`.
+    pub fn is_shown_ready(&self) -> bool {
+        self.shown_phase() >= Phase::Ready
+    }
+
     /// Returns whether the agent is suspect or unreachable.
     pub fn is_suspect(&self) -> bool {
         self.suspicion.is_some() || self.is_unreachable()
@@ -234,7 +258,7 @@ impl Instance {
     pub(crate) fn silent_since(&self) -> Option<Timestamp> {
         match self.suspicion {
             Some(known) => Some(Timestamp::from_unix_ms(known.silent_since_unix_ns / 1_000_000)),
-            None => self.task.unreachable_since,
+            None => self.out_of_touch_since.or(self.task.unreachable_since),
         }
     }
 
@@ -286,6 +310,12 @@ impl Instance {
     pub(crate) fn phase(&self) -> Phase {
         let reported = self.reported_phase();
         if self.suspicion.is_some() { reported.min(Phase::Suspect) } else { reported }
+    }
+
+    /// Returns the phase for users, who learn of a silence as soon as traffic avoids the instance.
+    /// The scheduler waits for a suspicion, so that the restart of an agent changes no decision.
+    pub(crate) fn shown_phase(&self) -> Phase {
+        if self.is_out_of_touch() { self.phase().min(Phase::Suspect) } else { self.phase() }
     }
 
     /// Returns the phase according to the last status.
@@ -352,6 +382,7 @@ impl Instance {
             is_foreign: self.is_foreign,
             found_size: self.found_size,
             is_spare: self.is_spare,
+            out_of_touch_since: self.out_of_touch_since,
         }
     }
 }
@@ -379,6 +410,8 @@ pub(crate) struct InstanceRecord {
     found_size: Option<PodResources>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_spare: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    out_of_touch_since: Option<Timestamp>,
 }
 
 impl InstanceRecord {
@@ -416,6 +449,7 @@ impl InstanceRecord {
             suspicion: None,
             is_past_spare_delay: false,
             is_spare: self.is_spare,
+            out_of_touch_since: self.out_of_touch_since,
         })
     }
 }

@@ -82,6 +82,7 @@ impl KeptReservation {
             follows_failure: false,
             confirmed: true,
             evacuating: false,
+            out_of_touch_since: None,
             suspicion: None,
             is_past_spare_delay: false,
             is_spare: false,

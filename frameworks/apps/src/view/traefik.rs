@@ -188,13 +188,15 @@ enum Server {
     Address(String),
 }
 
-/// Joins the backends of shared routes. Traefik does not probe backends, so it gets suspects only
-/// as the last resort.
+/// Joins the backends of shared routes. Traefik does not probe backends, so it gets suspect and
+/// unconfirmed backends only as the last resort.
 fn merge(apps: impl Iterator<Item = Endpoints>) -> Vec<Rule> {
     let mut rules = BTreeMap::new();
     let mut suspects = BTreeSet::new();
+    let mut unconfirmed = BTreeSet::new();
     for app in apps {
         suspects.extend(app.suspects);
+        unconfirmed.extend(app.unconfirmed);
         for mut rule in app.rules {
             let backends = std::mem::take(&mut rule.backends);
             rules.entry(rule.key.clone()).or_insert(rule).backends.extend(backends);
@@ -202,8 +204,10 @@ fn merge(apps: impl Iterator<Item = Endpoints>) -> Vec<Rule> {
     }
 
     for Rule { backends, .. } in rules.values_mut() {
-        if !backends.iter().all(|backend| suspects.contains(backend)) {
-            backends.retain(|backend| !suspects.contains(backend));
+        for avoided in [&suspects, &unconfirmed] {
+            if !backends.iter().all(|backend| avoided.contains(backend)) {
+                backends.retain(|backend| !avoided.contains(backend));
+            }
         }
     }
 

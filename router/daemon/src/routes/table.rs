@@ -103,6 +103,8 @@ impl Table {
             route.timeout = route.timeout.max(rule.timeout.map(|timeout| timeout.0));
         }
 
+        route.unconfirmed.extend(apps.iter().flat_map(|app| &app.unconfirmed).cloned());
+
         if let Some(backend) = route.backends.iter().find(|backend| self.router.forbids(backend)) {
             self.forbidden.insert(key.clone(), backend.clone());
         }

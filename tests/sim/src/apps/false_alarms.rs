@@ -43,6 +43,7 @@ pub(super) fn simulate(world: &mut World, rng: &mut Rng, faults: u64) {
             0 => world.restart_app_scheduler(),
             1 => world.break_app_stream(),
             2 => replace_leader(world),
+            3 | 4 => world.change_confirmation(rng),
             _ => world.change_suspicion(rng, 40),
         }
         watch(world, &originals, rng.skewed(10 * MS, 60_000 * MS));

@@ -48,7 +48,8 @@ impl Scheduler {
     }
 
     fn condition_changed(&mut self, agent: &AgentId, former: &Condition) {
-        let Condition { suspicion, shutting_down, .. } = self.cx.conditions.get(agent);
+        let condition = self.cx.conditions.get(agent);
+        let Condition { suspicion, shutting_down, .. } = condition;
         if (suspicion, shutting_down) != (former.suspicion, former.shutting_down) {
             if suspicion.is_none() && !shutting_down {
                 self.cx.missing_agents.suspicion_ended(self.cx.now, agent);
@@ -66,7 +67,7 @@ impl Scheduler {
         }
 
         // This visit also resumes the updates that have waited for the end of a problem.
-        self.for_instances_on(agent, |workload, id, cx| workload.set_suspicion(id, suspicion, cx));
+        self.for_instances_on(agent, |workload, id, cx| workload.set_condition(id, &condition, cx));
 
         if shutting_down != former.shutting_down {
             for (step, delay) in SHUTDOWN_STEPS {

@@ -43,7 +43,12 @@ impl Scheduler {
         let mut instances = Vec::from_iter(self.instances(id));
         instances.retain(|instance| instance.is_routed() || instance.task.started_at.is_some());
         instances.sort_by_key(|instance| {
-            let doubts = (instance.is_suspect(), instance.task.stopping, !instance.is_routed());
+            let doubts = (
+                instance.is_suspect(),
+                instance.task.stopping,
+                !instance.is_routed(),
+                instance.is_out_of_touch(),
+            );
             (doubts, Reverse(instance.run), instance.task.started_at)
         });
 

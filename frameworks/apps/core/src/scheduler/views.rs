@@ -78,7 +78,7 @@ impl Scheduler {
     /// Returns whether an app is held, or has fewer ready instances than it should.
     pub fn needs_attention(&self, app: &PathId) -> bool {
         let expected = self.workloads.get(app).map_or(0, Workload::expected);
-        let ready = self.instances(app).filter(|instance| instance.is_ready()).count();
+        let ready = self.instances(app).filter(|instance| instance.is_shown_ready()).count();
         self.is_held(app) || ready < expected as usize
     }
 
@@ -151,7 +151,7 @@ impl Scheduler {
                 .deployments
                 .of(id)
                 .map(|running| self.status_of(running, vec![id.clone()])),
-            ready: self.instances(id).filter(|instance| instance.is_ready()).count(),
+            ready: self.instances(id).filter(|instance| instance.is_shown_ready()).count(),
             down: self.is_down(now, app),
             unknown: workload.map_or(0, |workload| workload.unknown().count()),
             silent_agents: workload.map(Workload::silent_agents).unwrap_or_default(),

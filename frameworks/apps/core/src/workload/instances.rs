@@ -100,7 +100,7 @@ impl Instances {
             && old.task.live_containers().count() == new.task.live_containers().count();
         let settings = |instance: &Instance| {
             let Instance { goal, app, has_surplus, is_spare, precedence, .. } = instance;
-            (*goal, app.version, *has_surplus, *is_spare, *precedence)
+            (*goal, app.version, *has_surplus, *is_spare, *precedence, instance.is_out_of_touch())
         };
         if settings(old) != settings(&new) || (old.task != new.task && !is_staging) {
             cx.changed_instances.insert(id.clone());
@@ -110,6 +110,7 @@ impl Instances {
             (
                 instance.is_routed(),
                 instance.is_suspect(),
+                instance.is_out_of_touch(),
                 instance.is_idle(),
                 instance.task.stopping,
                 instance.task.health.healthy,
@@ -174,7 +175,7 @@ impl Instances {
             instance.volume_state =
                 instance.volume_state.max(VolumeState::implied_by(status.state()));
             instance.confirmed = true;
-            instance.set_suspicion(condition.suspicion);
+            instance.set_condition(&condition);
         })?;
 
         let health = &instance.task.health;

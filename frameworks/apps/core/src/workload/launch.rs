@@ -400,6 +400,7 @@ impl Workload {
             }),
             confirmed: true,
             evacuating: false,
+            out_of_touch_since: None,
             suspicion: None,
             is_past_spare_delay: false,
             is_spare: self.instances.has((run, index), Mark::NeedsSpare),

@@ -223,7 +223,9 @@ impl Workload {
             let running = self.instances.counts().tasks - self.unknown().count() as u32;
             return format!("{} running", counted(running, "task"));
         }
-        let ready = self.instances().filter(|instance| self.serves(instance)).count();
+
+        let known = self.instances().filter(|instance| !instance.is_unknown());
+        let ready = known.filter(|instance| self.serves(instance)).count();
         format!("{ready} of {} ready", counted(self.expected(), "instance"))
     }
 
@@ -318,7 +320,7 @@ fn replacement_suffix(Instance { id, index, agent, .. }: &Instance) -> String {
 }
 
 fn state_of(instance: &Instance) -> Option<InstanceState> {
-    Some(match instance.phase() {
+    Some(match instance.shown_phase() {
         Phase::Idle => return None,
         Phase::Inactive | Phase::Unreachable => InstanceState::Unreachable,
         Phase::Suspect => InstanceState::Unknown,

@@ -12,6 +12,11 @@ use crate::instance::Phase;
 impl Workload {
     /// Returns the instances in the state `unknown`.
     pub fn unknown(&self) -> impl Iterator<Item = &Instance> {
+        self.instances().filter(|instance| instance.is_unknown())
+    }
+
+    /// Returns the unknown instances whose agents are suspect.
+    pub(super) fn suspects(&self) -> impl Iterator<Item = &Instance> {
         self.instances().filter(|instance| instance.phase() == Phase::Suspect)
     }
 

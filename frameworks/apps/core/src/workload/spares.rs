@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use mezzo_toolkit::Suspicion;
+use mezzo_toolkit::{Condition, Suspicion};
 use mezzo_types::Now;
 
 use super::instances::Instances;
@@ -70,14 +70,9 @@ impl Instances {
 }
 
 impl Workload {
-    /// Records the start, a change or the end of the suspicion of an instance's agent.
-    pub fn set_suspicion(
-        &mut self,
-        id: &InstanceId,
-        suspicion: Option<Suspicion>,
-        cx: &mut Context,
-    ) {
-        self.instances.edit(id, cx, |instance| instance.set_suspicion(suspicion));
+    /// Records a change in the condition of an instance's agent.
+    pub fn set_condition(&mut self, id: &InstanceId, condition: &Condition, cx: &mut Context) {
+        self.instances.edit(id, cx, |instance| instance.set_condition(condition));
         self.restart_deadline(cx);
     }
 
@@ -104,14 +99,14 @@ impl Workload {
         let is_alone = |instance: &&Instance| {
             self.instances.slot(instance.slot()).iter().all(|other| other.phase() <= Phase::Suspect)
         };
-        let count = self.unknown().filter(is_alone).count() as u32;
+        let count = self.suspects().filter(is_alone).count() as u32;
         if count == 0 || self.instances.count(Mark::NeedsSpare) > 0 {
             return None;
         }
 
         let target = self.instances.target();
         let reason = match target.spares {
-            Ok(()) if self.unknown().any(|instance| target.delays_spare_of(instance)) => {
+            Ok(()) if self.suspects().any(|instance| target.delays_spare_of(instance)) => {
                 let delay_s = SPARE_DELAY.as_secs();
                 return Some(format!("a spare starts after {delay_s} s of silence"));
             }

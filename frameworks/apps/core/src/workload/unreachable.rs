@@ -66,6 +66,6 @@ impl Workload {
         let mut with_task =
             self.instances().filter(|instance| instance.phase() != Phase::Idle).peekable();
         let is_cut_off = with_task.peek().is_some() && with_task.all(Instance::is_suspect);
-        is_cut_off || self.unknown().next().is_some()
+        is_cut_off || self.suspects().next().is_some()
     }
 }

@@ -33,6 +33,7 @@ pub struct Agent {
     /// A suspect agent receives no kills, and the master says nothing about its tasks, as after an
     /// election.
     pub suspicion: Option<Suspicion>,
+    pub unconfirmed_since: Option<v1::TimeInfo>,
     problems: AgentProblems,
     offer: Option<v1::OfferId>,
     /// End of the decline filter. Freed resources end it early.
@@ -152,6 +153,7 @@ impl Cluster {
         self.agents[agent].is_unreachable = is_unreachable;
         self.agents[agent].offer = None;
         self.agents[agent].suspicion = None;
+        self.agents[agent].unconfirmed_since = None;
         self.agents[agent].is_shutting_down = false;
 
         for id in self.tasks_on(agent) {
@@ -172,9 +174,16 @@ impl Cluster {
         self.announce_condition(agent);
     }
 
-    /// Ends the suspicion of an agent.
+    pub fn unconfirm(&mut self, agent: usize) {
+        let nanoseconds = START.unix_ns + self.now_ms as i64 * 1_000_000;
+        self.agents[agent].unconfirmed_since.get_or_insert(v1::TimeInfo { nanoseconds });
+        self.announce_condition(agent);
+    }
+
+    /// Ends the suspicion of an agent, and confirms the agent.
     pub fn trust(&mut self, agent: usize) {
         self.agents[agent].suspicion = None;
+        self.agents[agent].unconfirmed_since = None;
         self.announce_condition(agent);
         for id in self.tasks_on(agent) {
             self.forward(&id);
@@ -199,7 +208,7 @@ impl Cluster {
             suspicion: agent.suspicion,
             shutting_down: Some(agent.is_shutting_down),
             problems: agent.problems.to_proto(),
-            unconfirmed_since: None,
+            unconfirmed_since: agent.unconfirmed_since,
         }];
         self.events.push_back(Input::AgentConditions(AgentConditions { reset: None, conditions }));
     }

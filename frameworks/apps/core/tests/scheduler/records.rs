@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::world::{Records, World, app, id, job, resident};
 
-const SAMPLES: [&str; 8] = [
+const SAMPLES: [&str; 9] = [
     include_str!("records/1.tsv"),
     include_str!("records/2.tsv"),
     include_str!("records/3.tsv"),
@@ -21,6 +21,7 @@ const SAMPLES: [&str; 8] = [
     include_str!("records/6.tsv"),
     include_str!("records/7.tsv"),
     include_str!("records/8.tsv"),
+    include_str!("records/9.tsv"),
 ];
 
 fn parse(sample: &str) -> Records {
@@ -131,6 +132,7 @@ fn records_of_scaling() -> Records {
 fn records_of_silent_agents() -> Records {
     let fields = json!({"unreachableStrategy": "disabled", "mezzo": {"spare": true}});
     let mut world = World::running(2, &[app("/spared", 1, fields)]);
+    world.cluster.unconfirm(0);
     world.cluster.suspect(0, true);
     world.run(1.0);
     world.cluster.set_unreachable(0, true);

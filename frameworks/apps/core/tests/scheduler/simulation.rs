@@ -248,6 +248,9 @@ fn fault(world: &mut World) {
         9..=11 if world.cluster.agents[agent].is_silent() => world.cluster.trust(agent),
         9..=11 => {
             let spares_allowed = world.below(4) > 0;
+            if spares_allowed {
+                world.cluster.unconfirm(agent);
+            }
             world.cluster.suspect(agent, spares_allowed);
         }
         12 => world.cluster.set_shutting_down(agent, !world.cluster.agents[agent].is_shutting_down),

@@ -262,3 +262,28 @@ fn only_a_singleton_makes_a_deployment_wait_for_a_silent_agent() {
         }
     }
 }
+
+#[test]
+fn unconfirmed_instance_is_unknown_until_its_agent_reports_and_gets_no_spare() {
+    let (mut world, originals) = spread(json!({}));
+    let avoided = |world: &World| {
+        world.scheduler.all_instances().filter(|instance| instance.is_out_of_touch()).count()
+    };
+
+    world.cluster.unconfirm(0);
+    world.run(4.0);
+    assert!(world.checker.published["/web"].contains(&originals[0]));
+    assert_eq!(
+        world.explain("/web"),
+        "2 of 3 instances ready, 1 unknown: host0 has not answered for 4 s"
+    );
+
+    world.fail_over();
+    assert_eq!(avoided(&world), 1);
+    world.run(1.0);
+    assert_eq!(avoided(&world), 1);
+
+    world.cluster.trust(0);
+    world.run(1.0);
+    assert_eq!((avoided(&world), world.checker.launches()), (0, 3));
+}
