@@ -10,6 +10,8 @@ use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 
+use crate::RouteKey;
+use crate::broken_path::FailingRoutes;
 use crate::connector::Connector;
 use crate::endpoint::Endpoint;
 use crate::health::{Contact, Health, Process, Rank};
@@ -23,6 +25,7 @@ use crate::probe::{contact_of, probe, reaction};
 #[derive(Debug)]
 pub(crate) struct Backend {
     pub(crate) endpoint: Arc<Endpoint>,
+    route: Arc<RouteKey>,
     health: watch::Sender<Health>,
     probes: Arc<Probes>,
 }
@@ -33,17 +36,27 @@ pub(crate) struct Probes {
     runtime: Handle,
     connector: Connector,
     routine_permits: Semaphore,
+    pub(crate) failing_routes: FailingRoutes,
 }
 
 impl Probes {
     pub(crate) fn new(runtime: Handle, connector: Connector) -> Self {
-        Probes { runtime, connector, routine_permits: Semaphore::new(ROUTINE_PROBES_MAX) }
+        Probes {
+            runtime,
+            connector,
+            routine_permits: Semaphore::new(ROUTINE_PROBES_MAX),
+            failing_routes: FailingRoutes::default(),
+        }
     }
 }
 
 impl Backend {
-    pub(crate) fn new(endpoint: Arc<Endpoint>, probes: Arc<Probes>) -> Arc<Self> {
-        Arc::new(Backend { endpoint, health: watch::Sender::default(), probes })
+    pub(crate) fn new(
+        endpoint: Arc<Endpoint>,
+        route: Arc<RouteKey>,
+        probes: Arc<Probes>,
+    ) -> Arc<Self> {
+        Arc::new(Backend { endpoint, route, health: watch::Sender::default(), probes })
     }
 
     pub(crate) fn address(&self) -> &Authority {
@@ -56,6 +69,10 @@ impl Backend {
 
     pub(crate) fn rank(&self, now: Instant) -> Option<Rank> {
         self.health.borrow().rank(now)
+    }
+
+    pub(crate) fn path_failure(&self, now: Instant) -> Option<Contact> {
+        self.health.borrow().path_failure(now)
     }
 
     /// Changes the health, and starts probing if the new health calls for that.
@@ -128,7 +145,10 @@ async fn monitor(backend: Weak<Backend>, mut health: watch::Receiver<Health>, pr
         let connected = probe(&backend).await;
         let contact = contact_of(&connected);
         tracing::debug!(backend = %backend.address(), ?contact, "probed a backend");
-        backend.update(|health| health.record(contact));
+        backend.update(|health| health.record_probe(contact, start));
+        if contact.is_failure() {
+            probes.failing_routes.insert(&backend.route);
+        }
 
         if let Ok(stream) = connected
             && health.borrow().needs_watch()

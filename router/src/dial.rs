@@ -38,7 +38,7 @@ pub(crate) async fn dial(
     let mut connects = FuturesUnordered::from_iter([connect(first)]);
     loop {
         let more = match timeout(CONNECT_STAGGER, connects.next()).await {
-            Ok(None) => return Err(ProxyError::Backend),
+            Ok(None) => return Err(ProxyError::Unreachable),
             Ok(Some(Ok(connection))) => return Ok(connection),
             Ok(Some(Err(error))) => {
                 tracing::debug!(%error, "could not connect to a backend");

@@ -34,6 +34,8 @@ pub(crate) enum ProxyError {
     NotStarted(&'static str),
     #[error("the app has too many requests in progress")]
     Overloaded,
+    #[error("the router could not connect to any instance of the app")]
+    Unreachable,
     #[error("the app did not send a valid response")]
     Backend,
     #[error("the app did not complete its response")]
@@ -58,7 +60,7 @@ impl ProxyError {
             Self::NoBackend | Self::NotStarted(_) | Self::Overloaded => {
                 StatusCode::SERVICE_UNAVAILABLE
             }
-            Self::Backend | Self::Truncated => StatusCode::BAD_GATEWAY,
+            Self::Unreachable | Self::Backend | Self::Truncated => StatusCode::BAD_GATEWAY,
             Self::Timeout => StatusCode::GATEWAY_TIMEOUT,
         }
     }

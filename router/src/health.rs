@@ -2,7 +2,7 @@
 
 use tokio::time::Instant;
 
-use crate::limits::FAILURE_PAUSE;
+use crate::limits::{BROKEN_PATH_DELAY, FAILURE_PAUSE};
 
 /// The outcome of the latest connect or probe.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -15,6 +15,12 @@ pub(crate) enum Contact {
     Refused,
     /// The machine does not answer.
     Silent,
+}
+
+impl Contact {
+    pub(crate) fn is_failure(self) -> bool {
+        matches!(self, Contact::Refused | Contact::Silent)
+    }
 }
 
 /// The evidence about the backend's process. The kernel accepts connections even for a frozen
@@ -47,6 +53,8 @@ pub(crate) struct Health {
     contact: Contact,
     pub(crate) process: Process,
     failed_at: Option<Instant>,
+    /// The time of the first failed probe since the backend last accepted a connection.
+    down_since: Option<Instant>,
     /// True if the masters are out of touch with the backend's agent.
     pub(crate) is_unconfirmed: bool,
     is_suspect: bool,
@@ -93,6 +101,12 @@ impl Health {
         self.process != Process::Responsive && !self.is_watched
     }
 
+    /// Returns the way in which connects keep failing, unless the masters miss the agent too.
+    pub(crate) fn path_failure(&self, now: Instant) -> Option<Contact> {
+        let is_lasting = now >= self.down_since? + BROKEN_PATH_DELAY;
+        (is_lasting && !self.is_unconfirmed && !self.is_suspect).then_some(self.contact)
+    }
+
     pub(crate) fn needs_probe(&self) -> bool {
         let is_in_question =
             self.contact != Contact::Accepted || self.may_end_unnoticed() || self.needs_watch();
@@ -104,7 +118,17 @@ impl Health {
         if contact != Contact::Unknown || self.contact == Contact::Accepted {
             self.contact = contact;
         }
+        if contact == Contact::Accepted {
+            self.down_since = None;
+        }
         self.is_dropped |= contact == Contact::Refused && self.may_end_unnoticed();
+    }
+
+    pub(crate) fn record_probe(&mut self, contact: Contact, start: Instant) {
+        self.record(contact);
+        if contact.is_failure() {
+            self.down_since.get_or_insert(start);
+        }
     }
 
     pub(crate) fn record_overdue(&mut self) {

@@ -16,6 +16,7 @@
 //! | `route`, `path`, `table` | routes, and the search for a request's route |
 //! | `balancer`, `endpoint` | the choice of a backend, and the requests in progress |
 //! | `backend`, `health`, `probe` | the evidence of whether a backend is alive |
+//! | `broken_path` | the report of backends that accept no connections |
 //! | `certificate`, `tls`, `challenges` | certificates, their selection, and ACME challenges |
 //! | `listener`, `worker` | accepting connections, and the threads that serve them |
 //! | `admission`, `network` | the limit on connections, and each client's share |
@@ -39,6 +40,7 @@ mod attempts;
 mod backend;
 mod balancer;
 mod batch;
+mod broken_path;
 mod capacity;
 mod certificate;
 mod challenges;
@@ -85,6 +87,7 @@ mod worker;
 
 pub use access_log::AccessLog;
 pub use activity::Activity;
+pub use broken_path::BrokenPath;
 pub use certificate::{Certificate, InvalidCertificate};
 pub use challenges::Challenges;
 pub use config::Config;

@@ -57,6 +57,10 @@ pub(crate) const CLOSE_PATIENCE: Duration = Duration::from_secs(1);
 /// connection of the old probe.
 pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Time for which the connects to a backend must fail before the router reports them. The scheduler
+/// notices the end of a task or of its machine sooner.
+pub(crate) const BROKEN_PATH_DELAY: Duration = Duration::from_secs(2);
+
 /// Maximum duration of a probe, and minimum time between the starts of two probes of a backend.
 pub(crate) const PROBE_INTERVAL: Duration = mezzo_net::PROBE_TIMEOUT;
 

@@ -21,8 +21,8 @@ use crate::table::Table;
 use crate::tls::Certificates;
 use crate::worker::WorkerThread;
 use crate::{
-    Activity, Certificate, Config, InvalidCertificate, InvalidRoute, Listening, Protocol, Route,
-    RouteKey, Statistics, Totals, listener,
+    Activity, BrokenPath, Certificate, Config, InvalidCertificate, InvalidRoute, Listening,
+    Protocol, Route, RouteKey, Statistics, Totals, listener,
 };
 
 /// A running proxy. Clones share it, and dropping the last clone closes all listeners and
@@ -211,6 +211,12 @@ impl Router {
     /// Returns the ways in which the router has lacked room in the last ten seconds, gravest first.
     pub fn overloads(&self) -> Vec<Overload> {
         self.shared.overloads.recent(Instant::now())
+    }
+
+    /// Returns the backends to which connects have failed for two seconds, gravest first. Suspect
+    /// and unconfirmed backends are left out.
+    pub fn broken_paths(&self) -> Vec<BrokenPath> {
+        self.shared.table.broken_paths()
     }
 
     /// Stops accepting, asks the clients to reconnect, and waits for the last connection to end.

@@ -23,7 +23,7 @@ use crate::error::ProxyError;
 use crate::hold::Queue;
 use crate::limits::FOREVER;
 use crate::statistics::Counters;
-use crate::{InvalidRoute, Route, RouteKey, Statistics};
+use crate::{BrokenPath, InvalidRoute, Route, RouteKey, Statistics};
 
 #[derive(Debug)]
 pub(crate) struct Table {
@@ -83,8 +83,10 @@ impl Table {
 
         let mut changes = self.changes.lock();
         let account = changes.accounts.intern(&route.owner);
+        let shared_key = Arc::new(key.clone());
         let new_backend = |address| {
-            let backend = Backend::new(changes.endpoints.intern(address), Arc::clone(&self.probes));
+            let endpoint = changes.endpoints.intern(address);
+            let backend = Backend::new(endpoint, Arc::clone(&shared_key), Arc::clone(&self.probes));
             backend.update(|health| health.set_stale(changes.is_stale));
             backend
         };
@@ -148,6 +150,10 @@ impl Table {
         let index = self.index.read();
         let used = index.entries().filter(|entry| entry.counters.requests() > 0);
         used.map(|entry| (entry.key.clone(), entry.counters.read())).collect()
+    }
+
+    pub(crate) fn broken_paths(&self) -> Vec<BrokenPath> {
+        self.probes.failing_routes.broken_paths(self, Instant::now())
     }
 
     pub(crate) fn confirm(&self) {

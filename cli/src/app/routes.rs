@@ -59,6 +59,9 @@ fn problems(overview: &Overview) -> String {
         for problem in status.problems.iter().chain(overloads) {
             add(&status.router.name, problem);
         }
+        for path in &status.broken_paths {
+            add(&status.router.name, &format!("{path}; {}", path.remedy()));
+        }
     }
     lines
 }

@@ -43,6 +43,7 @@ fn add_totals(families: &mut Families, node: &Node) {
     families.counter("router_refused_requests", none, totals.refused_requests as f64);
     families.counter("router_evicted_requests", none, totals.evicted_requests as f64);
     families.gauge("router_overloads", none, node.router.overloads().len() as f64);
+    families.gauge("router_broken_paths", none, node.router.broken_paths().len() as f64);
     families.counter("router_failed_handshakes", none, totals.failed_handshakes as f64);
     families.counter("router_unrouted_requests", none, totals.unrouted_requests as f64);
 }

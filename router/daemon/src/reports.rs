@@ -7,7 +7,8 @@ use std::sync::atomic::Ordering;
 use http::Method;
 use mezzo_router::{Activity, RouteKey as TableKey};
 use mezzo_router_protocol::{
-    Checkpoint, Overload, REPORT_INTERVAL, REPORTS_PATH, Report, RouteKey, RouteTraffic, Traffic,
+    BrokenPath, Checkpoint, Overload, REPORT_INTERVAL, REPORTS_PATH, Report, RouteKey,
+    RouteTraffic, Traffic,
 };
 use mezzo_telemetry::chain;
 use parking_lot::Mutex;
@@ -19,7 +20,8 @@ use uuid::Uuid;
 use crate::leader::{Connection, FollowError, Leader};
 use crate::node::Node;
 
-/// Maximum number of problems in a report. A wrong clock can cause a problem for each host.
+/// Maximum number of problems in a report, and of broken paths. A wrong clock can cause a problem
+/// for each host.
 const PROBLEMS_MAX: usize = 100;
 
 pub(crate) struct Reports {
@@ -60,6 +62,16 @@ fn route_traffic(Activity { route, increase, concurrency }: Activity) -> RouteTr
     };
     let latencies = increase.latency.map(|count| u32::try_from(count).unwrap_or(u32::MAX));
     RouteTraffic { route: route_key(&route), traffic, concurrency, latencies }
+}
+
+fn broken_path(path: mezzo_router::BrokenPath) -> BrokenPath {
+    BrokenPath {
+        app: (&*path.owner.app).into(),
+        host: path.host,
+        ports: path.ports,
+        refused: path.is_refused,
+        fails_clients: path.fails_clients,
+    }
 }
 
 fn route_key(key: &TableKey) -> RouteKey {
@@ -116,6 +128,7 @@ fn next_report(node: &Node) -> Report {
         app: overload.owner().map(|owner| (&*owner.app).into()),
         message: overload.to_string(),
     });
+    let broken_paths = node.router.broken_paths().into_iter().take(PROBLEMS_MAX).map(broken_path);
 
     let progress = node.reports.progress.lock();
     let busy = node.routes.lock().table.busy_backends(progress.is_draining);
@@ -128,6 +141,7 @@ fn next_report(node: &Node) -> Report {
         gets_no_certificates: node.gets_no_certificates.load(Ordering::Relaxed),
         problems,
         overloads: overloads.collect(),
+        broken_paths: broken_paths.collect(),
         traffic: node.router.take_activity().into_iter().map(route_traffic).collect(),
         holds_requests: true,
     }

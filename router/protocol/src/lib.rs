@@ -19,7 +19,7 @@ pub use certificates::{
     CHALLENGES_PATH, CertificateFeed, CertificateSet, CertificateUpdate, Challenge, Pem,
 };
 pub use report::{
-    LATENCY_BOUNDS_MS, LatencyCounts, Overload, REPORT_INTERVAL, REPORTS_PATH, Report,
+    BrokenPath, LATENCY_BOUNDS_MS, LatencyCounts, Overload, REPORT_INTERVAL, REPORTS_PATH, Report,
     RouteProblem, RouteTraffic, RouterInfo, Traffic,
 };
 pub use route::{RouteKey, RouteProtocol};

@@ -1,6 +1,7 @@
 //! The reports that routers send to the leading scheduler.
 
 use std::collections::BTreeSet;
+use std::fmt;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -42,6 +43,8 @@ pub struct Report {
     pub problems: Vec<RouteProblem>,
     /// The recent refusals and evictions, gravest first.
     pub overloads: Vec<Overload>,
+    /// The ready instances to which the router cannot connect, gravest first.
+    pub broken_paths: Vec<BrokenPath>,
     /// The traffic since the previous report, without the idle routes. Each entry wakes the apps of
     /// its route.
     pub traffic: Vec<RouteTraffic>,
@@ -79,6 +82,45 @@ pub struct Overload {
     pub app: Option<AppId>,
     /// A text that continues "The router …".
     pub message: String,
+}
+
+/// The ports of an app on one machine, to which a router cannot connect. The text continues "The
+/// router …".
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct BrokenPath {
+    pub app: AppId,
+    pub host: String,
+    pub ports: BTreeSet<u16>,
+    /// True if the connects are refused, and false if they get no answer.
+    pub refused: bool,
+    /// True if the router reaches no other instance of the route.
+    pub fails_clients: bool,
+}
+
+impl BrokenPath {
+    /// Returns the next step for an operator.
+    pub fn remedy(&self) -> String {
+        let Self { app, host, .. } = self;
+        let firewall = format!(
+            "allow TCP from the routers to the task ports of {host} (31000-32000 by default)"
+        );
+        if self.refused {
+            format!("make {app} listen on its port at all addresses, or {firewall}")
+        } else {
+            format!("{firewall}; if they are open, {app} is too busy to accept connections")
+        }
+    }
+}
+
+impl fmt::Display for BrokenPath {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { app, host, .. } = self;
+        let noun = if self.ports.len() == 1 { "port" } else { "ports" };
+        let ports = Vec::from_iter(self.ports.iter().map(u16::to_string)).join(", ");
+        let outcome = if self.refused { "refused" } else { "no answer" };
+        write!(formatter, "cannot connect to {app} at {host}, TCP {noun} {ports} ({outcome})")
+    }
 }
 
 /// The traffic of one route.

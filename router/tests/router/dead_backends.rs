@@ -230,3 +230,24 @@ async fn slow_response_costs_a_backend_no_turn() {
     let _client = Wire::open(address, GET).await;
     next_request(&slow[0]).await;
 }
+
+#[tokio::test]
+async fn reports_a_broken_path_until_it_works() {
+    let (router, address) = start(Limits::default());
+    let blocked = [mortal_backend()];
+    power_off(&blocked[0]).await;
+    set(&router, "web", [name(&blocked[0])]);
+    assert_eq!(Wire::open(address, GET).await.status().await, 502);
+
+    eventually(async || !router.broken_paths().is_empty()).await;
+    let path = router.broken_paths().remove(0);
+    assert_eq!(path.ports, [blocked[0].local_addr().unwrap().port()].into());
+    assert!(path.fails_clients && !path.is_refused);
+
+    add_live_backend(&router, &blocked);
+    assert!(!router.broken_paths()[0].fails_clients);
+
+    let [backend] = blocked;
+    serve_in_background(backend);
+    eventually(async || router.broken_paths().is_empty()).await;
+}

@@ -1,4 +1,5 @@
-//! Reports routers that are missing, silent or overloaded, and routes that no router can serve.
+//! Reports routers that are missing, silent, overloaded or cut off from instances, and routes that
+//! no router can serve.
 
 use mezzo_access::SchedulerKind;
 use mezzo_apps_model::api::{AppStatus, PREFIX};
@@ -71,11 +72,39 @@ fn summarize(routers: &[RouterStatus], joined: usize) -> Finding {
         remedies.push("repair a slow app, add routers, or raise their --max-connections".into());
     }
 
-    if remedies.is_empty() {
+    let broken = gravest_broken_path(&routers);
+    if let Some(broken) = &broken {
+        message = format!("{message}; {}", broken.message);
+        remedies.push(broken.remedy.clone());
+    }
+
+    if broken.is_some_and(|broken| broken.fails_clients) {
+        CHECK.error(message, remedies.join("; "))
+    } else if remedies.is_empty() {
         CHECK.ok(message)
     } else {
         CHECK.warning(message, remedies.join("; "))
     }
+}
+
+/// The description of a broken path.
+struct PathSummary {
+    message: String,
+    remedy: String,
+    fails_clients: bool,
+}
+
+fn gravest_broken_path(routers: &[&RouterStatus]) -> Option<PathSummary> {
+    let firsts = routers.iter().filter_map(|status| Some((status, status.broken_paths.first()?)));
+    let (status, path) = firsts.min_by_key(|(_, path)| !path.fails_clients)?;
+    let effect = if path.fails_clients { "requests fail" } else { "other instances serve" };
+    let message = format!("the router {} {path}, so {effect}", status.router.name);
+
+    let remedy = match routers.iter().map(|status| status.broken_paths.len()).sum::<usize>() {
+        1 => path.remedy(),
+        count => format!("{}; `mezzo routes` lists {count} broken paths", path.remedy()),
+    };
+    Some(PathSummary { message, remedy, fails_clients: path.fails_clients })
 }
 
 #[cfg(test)]
@@ -89,6 +118,7 @@ mod tests {
             router: Default::default(),
             connected,
             problems: Vec::new(),
+            broken_paths: Vec::new(),
             overloads: Vec::new(),
         });
         assert!(matches!(summarize(&routers, 1).level, Level::Ok));
@@ -101,6 +131,7 @@ mod tests {
             router: Default::default(),
             connected,
             problems: Vec::new(),
+            broken_paths: Vec::new(),
             overloads: serde_json::from_str(r#"[{"message": "is full"}]"#).unwrap(),
         });
 
@@ -116,6 +147,7 @@ mod tests {
             router: Default::default(),
             connected: true,
             problems: Vec::new(),
+            broken_paths: Vec::new(),
             overloads: Vec::new(),
         }];
         assert!(matches!(summarize(&routers, 1).level, Level::Ok));

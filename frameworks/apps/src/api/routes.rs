@@ -51,6 +51,7 @@ fn visible<'a>(state: &'a State, call: &Call) -> Result<RouteView<'a>, ApiError>
         for router in &mut view.routers {
             router.problems.clear();
             router.overloads.retain(|overload| overload.app.as_ref().is_none_or(may_view));
+            router.broken_paths.retain(|path| may_view(&path.app));
         }
     }
     Ok(view)

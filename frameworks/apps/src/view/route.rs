@@ -43,7 +43,7 @@ impl RouteView<'_> {
                 https_failures.push(format!("the router {} {obstacle}", report.router.name));
             }
 
-            let Report { router, problems, overloads, .. } = report;
+            let Report { router, problems, overloads, broken_paths, .. } = report;
             let mut general = Vec::new();
             if problems.iter().any(|problem| problem.route.is_some()) {
                 general.push("does not serve all routes".to_owned());
@@ -62,7 +62,14 @@ impl RouteView<'_> {
             }
 
             let overloads = if connected { overloads } else { Vec::new() };
-            routers.push(RouterStatus { router, connected, problems: general, overloads });
+            let broken_paths = if connected { broken_paths } else { Vec::new() };
+            routers.push(RouterStatus {
+                router,
+                connected,
+                problems: general,
+                overloads,
+                broken_paths,
+            });
         }
 
         let best = routers.iter().min_by_key(|status| (!status.connected, status.router.embedded));

@@ -1,6 +1,6 @@
 //! The state of routes and routers, as `mezzo routes` shows it.
 
-use mezzo_router_protocol::{Overload, RouterInfo, Traffic};
+use mezzo_router_protocol::{BrokenPath, Overload, RouterInfo, Traffic};
 use serde::{Deserialize, Serialize};
 
 use crate::certificates::CertificateStatus;
@@ -50,6 +50,9 @@ pub struct RouterStatus {
     /// The recent refusals and evictions, without those of apps that the caller may not view.
     #[serde(default)]
     pub overloads: Vec<Overload>,
+    /// The ready instances to which the router cannot connect, of apps that the caller may view.
+    #[serde(default, rename = "brokenPaths")]
+    pub broken_paths: Vec<BrokenPath>,
 }
 
 /// The recent traffic of an app's routes, over all routers. A shared route counts fully for each of
