@@ -2,6 +2,7 @@
 
 pub(crate) mod cache_file;
 pub(crate) mod names_file;
+pub(crate) mod stand_in;
 
 use std::fs;
 use std::net::{self, IpAddr, Ipv4Addr, SocketAddr};
@@ -105,7 +106,7 @@ impl AgentDns {
         dns
     }
 
-    /// Answers the open queries, and saves the cache. Later queries wait for the agent's next run.
+    /// Answers the open queries, and saves the cache. Later queries wait for the next server.
     pub(crate) async fn stop(self) {
         if let Some((server, cache_file)) = self.server.zip(self.cache_file) {
             server.dns.stop().await;

@@ -40,6 +40,7 @@ mod view;
 pub use api::RoutesError;
 pub use checkpoint::CheckpointError;
 pub use checkpoint::marker::MarkerError;
+pub use dns::stand_in::DnsStandIn;
 pub use event_loop::Shutdown;
 pub use flags::Flags;
 pub use flags::access::{AccessError, AccessFlags};

@@ -84,7 +84,7 @@ pub use input::Input;
 pub(crate) use launch::{CommandLine, plain_value};
 pub use launch::{ExecutorSettings, User, UserError, describe_pull};
 pub use launcher_link::LAUNCHER_SOCKET;
-pub use mezzo_agent_launcher::SocketStore;
+pub use mezzo_agent_launcher::{SocketLoan, SocketStore};
 pub use networks::{NETWORK_NAMESPACES, NamespaceKey, NetworkSettings};
 pub use paths::ContainerPaths;
 pub use process::Process;

@@ -52,6 +52,11 @@ impl HeldSockets {
         send_packet(receiver, &packet, &sockets.each_ref().map(AsFd::as_fd), false)
     }
 
+    /// Returns the connection that has sent the sockets. It may have closed.
+    pub fn owner(&self) -> Option<u64> {
+        self.owner
+    }
+
     pub fn open_files(&self) -> usize {
         2 * self.by_name.len()
     }

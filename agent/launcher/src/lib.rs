@@ -24,7 +24,7 @@
 //! - [`Launcher`]: starts the daemon and waits until it answers;
 //! - [`create_exit_file`], [`read_exit_file`]: how a container ended, known even if the launcher
 //!   was dead;
-//! - [`SocketStore`]: keeps the DNS sockets open while the agent restarts;
+//! - [`SocketStore`], [`SocketLoan`]: keep the DNS sockets open while the agent is down;
 //! - [`LastOutput`]: the last output of a killed container;
 //! - [`serve`], [`resume`]: the daemon, which `mezzo-launcher` runs.
 //!
@@ -75,6 +75,7 @@ mod secrets;
 mod server;
 mod session;
 mod socket;
+mod socket_loan;
 mod socket_store;
 mod spawn;
 mod state;
@@ -100,6 +101,7 @@ pub use log::Chain;
 pub use protocol::KILL_REQUEST;
 pub use secrets::{IMAGE_FILE_MODE, PRIVATE_FILE_MODE, SECRETS};
 pub use session::{InputPacket, OutputPacket, SessionOptions};
+pub use socket_loan::SocketLoan;
 pub use socket_store::SocketStore;
 pub use spawn::{Launcher, SpawnError};
 pub use state::formats_line;

@@ -377,7 +377,7 @@ impl Server {
                 done
             }
             Some(Call::HoldSockets(call)) => self.hold_sockets(requester, call.name, descriptors),
-            Some(Call::NextSockets(call)) => self.next_sockets(call.name, &descriptors),
+            Some(Call::NextSockets(call)) => self.next_sockets(requester, call.name, &descriptors),
             Some(Call::Forget(call)) => {
                 self.table.forget(&call.container).map_or_else(CallReply::from, |()| done)
             }
@@ -417,11 +417,24 @@ impl Server {
         CallReply::Done { pid: 0 }
     }
 
-    fn next_sockets(&self, previous: String, descriptors: &[OwnedFd]) -> CallReply {
+    fn next_sockets(
+        &mut self,
+        requester: u64,
+        previous: String,
+        descriptors: &[OwnedFd],
+    ) -> CallReply {
         let [receiver] = descriptors else {
             let message = "a request for held sockets must carry exactly one file descriptor";
             return CallReply::from((RefusalCode::Invalid, message.to_owned()));
         };
+
+        // A new agent fetches the sockets, which ends their loan.
+        if let Some(owner) = self.held_sockets.owner()
+            && owner != requester
+        {
+            self.close(owner);
+        }
+
         match self.held_sockets.send_next(previous, receiver.as_fd()) {
             Ok(()) => CallReply::Done { pid: 0 },
             Err(error) => syscall_refusal(errno_of(&error), "send the held sockets".to_owned()),

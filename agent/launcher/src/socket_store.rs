@@ -33,11 +33,7 @@ impl SocketStore {
     pub fn inherit(path: &Path) -> SocketStore {
         let mut state = State::default();
         if let Ok(client) = LauncherClient::connect(path, drop) {
-            let mut previous = String::new();
-            while let Some((name, sockets)) = fetch_next(&client, &previous) {
-                previous.clone_from(&name);
-                state.inherited.insert(name, sockets);
-            }
+            state.inherited = fetch_all(&client);
         }
         SocketStore(Mutex::new(state))
     }
@@ -91,6 +87,17 @@ impl State {
             client.hold_sockets(name, sockets, Box::new(drop));
         }
     }
+}
+
+/// Returns copies of the sockets that the launcher holds.
+pub(crate) fn fetch_all(client: &LauncherClient) -> BTreeMap<String, SocketPair> {
+    let mut by_name = BTreeMap::new();
+    let mut previous = String::new();
+    while let Some((name, sockets)) = fetch_next(client, &previous) {
+        previous.clone_from(&name);
+        by_name.insert(name, sockets);
+    }
+    by_name
 }
 
 fn fetch_next(client: &LauncherClient, previous: &str) -> Option<(String, SocketPair)> {

@@ -27,14 +27,10 @@ pub(super) struct CacheFile {
 }
 
 impl CacheFile {
-    /// Fills the cache with the readable part of the file.
+    /// Loads the file, and starts to save changes.
     pub(super) fn open(runtime_dir: &Path, dns: Dns) -> Self {
         let path = runtime_dir.join(FILE);
-        let bytes = fs::read(&path).unwrap_or_default();
-        let mut rest = bytes.as_slice();
-        while let Ok(name) = LookupRequest::decode_length_delimited(&mut rest) {
-            dns.import_name(name);
-        }
+        load(runtime_dir, &dns);
         let stop = CancellationToken::new();
         let saver = tokio::spawn(save_changes(dns, path, stop.clone()));
         Self { stop: stop.drop_guard(), saver }
@@ -44,6 +40,15 @@ impl CacheFile {
     pub(super) async fn close(self) {
         drop(self.stop);
         self.saver.await.ok();
+    }
+}
+
+/// Fills the cache with the readable part of the file.
+pub(super) fn load(runtime_dir: &Path, dns: &Dns) {
+    let bytes = fs::read(runtime_dir.join(FILE)).unwrap_or_default();
+    let mut rest = bytes.as_slice();
+    while let Ok(name) = LookupRequest::decode_length_delimited(&mut rest) {
+        dns.import_name(name);
     }
 }
 

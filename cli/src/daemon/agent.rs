@@ -1,5 +1,7 @@
 //! `mezzo agent`.
 
+mod stand_in;
+
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -7,6 +9,7 @@ use mezzo_agent::{Shutdown, ShutdownError, cancel_shutdown, prepare_shutdown};
 use mezzo_telemetry::{ServiceManager, init_logging};
 use tokio::signal::unix::{SignalKind, signal};
 
+use self::stand_in::StandIn;
 use super::signals::Signals;
 use super::{announce, repair};
 use crate::arguments::values::positive_duration;
@@ -77,6 +80,10 @@ and its tasks. Before you restart it, stop the rogue master and check that --mas
 right cluster.")]
     #[command(args(hidden_global_flags()))]
     ResetTerm(StoreArguments),
+
+    /// Answer the DNS queries of tasks until the agent is back. A stopping agent runs this.
+    #[command(hide = true)]
+    DnsStandIn(StandIn),
 }
 
 #[derive(Debug, clap::Args)]
@@ -149,6 +156,7 @@ pub(crate) async fn run(global: &Global, flags: Flags) -> Result<(), Failure> {
                  finds\n"
             ));
         }
+        Some(AgentCommand::DnsStandIn(stand_in)) => return stand_in.run().await,
         None => {}
     }
 
@@ -175,9 +183,15 @@ pub(crate) async fn run(global: &Global, flags: Flags) -> Result<(), Failure> {
     };
 
     let agent = mezzo_agent::Flags { identity: global.identity.clone(), ..flags.agent };
+    let stand_in = StandIn::of(&agent);
     let running = mezzo_agent::run(agent, heartbeat, Box::new(ready), Box::pin(shutdown));
     running.await.map_err(|error| match &error {
         mezzo_agent::AgentError::ReopenStore(_) => Failure::of(&error).with_restart(),
         _ => Failure::of(&error),
-    })
+    })?;
+
+    if let Err(error) = stand_in.spawn().await {
+        tracing::warn!(%error, "could not start the DNS stand-in, so lookups wait for the next agent");
+    }
+    Ok(())
 }

@@ -1,0 +1,73 @@
+//! [`DnsStandIn`]: answers the DNS queries of tasks while their agent is stopped.
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use std::{fs, io};
+
+use mezzo_agent_containerizer::{LAUNCHER_SOCKET, SocketLoan};
+use mezzo_agent_dns::Dns;
+use tokio::net::{TcpListener, UdpSocket};
+use tokio::task::{JoinSet, spawn_blocking};
+use tokio::time::timeout;
+
+use super::{MasterDirectory, cache_file, names_file};
+
+/// Time for which queries wait for the next agent, which can also look up new names.
+const RESTART_PATIENCE: Duration = Duration::from_secs(1);
+
+/// A server for a process that outlives the agent. It answers like an agent without a master: from
+/// the saved names, and through the host's resolvers.
+#[derive(Debug)]
+pub struct DnsStandIn {
+    dns: Dns,
+    loan: SocketLoan,
+    sockets: Vec<(UdpSocket, TcpListener)>,
+}
+
+impl DnsStandIn {
+    /// Returns whether a stopped agent has left a launcher and names of stable addresses.
+    pub fn is_needed(runtime_dir: &Path) -> bool {
+        let names = fs::metadata(runtime_dir.join(names_file::FILE));
+        names.is_ok_and(|file| file.len() > 0) && runtime_dir.join(LAUNCHER_SOCKET).exists()
+    }
+
+    /// Takes over the sockets and the names of a stopped agent.
+    ///
+    /// # Errors
+    /// The launcher does not lend the sockets, or the runtime cannot watch them.
+    pub fn take_over(runtime_dir: &Path, resolvers: Vec<SocketAddr>) -> io::Result<Self> {
+        let (loan, pairs) =
+            SocketLoan::begin(&runtime_dir.join(LAUNCHER_SOCKET)).map_err(io::Error::other)?;
+        let mut sockets = Vec::new();
+        for [udp, tcp] in pairs {
+            sockets.push((UdpSocket::from_std(udp.into())?, TcpListener::from_std(tcp.into())?));
+        }
+
+        let dns = Dns::new(Arc::new(MasterDirectory::default()), resolvers);
+        names_file::load(runtime_dir, dns.stable_names());
+        cache_file::load(runtime_dir, &dns);
+        Ok(Self { dns, loan, sockets })
+    }
+
+    /// Serves until an agent is back, or no task is left.
+    pub async fn serve(self) {
+        let Self { dns, loan, sockets } = self;
+        if sockets.is_empty() {
+            return;
+        }
+
+        let mut end = spawn_blocking(move || loan.wait_for_end());
+        if timeout(RESTART_PATIENCE, &mut end).await.is_ok() {
+            return;
+        }
+
+        let mut servers = JoinSet::new();
+        for (udp, tcp) in sockets {
+            servers.spawn(dns.clone().serve(udp, tcp));
+        }
+        end.await.ok();
+        dns.stop().await;
+    }
+}
