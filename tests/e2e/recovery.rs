@@ -9,4 +9,5 @@ mod rolling;
 mod silent_agents;
 mod silent_leader;
 mod survival;
+mod unconfirmed;
 mod upgrade;

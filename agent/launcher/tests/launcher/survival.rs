@@ -6,8 +6,8 @@ use std::os::fd::AsFd;
 use std::sync::Arc;
 
 use mezzo_agent_launcher::{
-    ClientError, ContainerState, Event, Launcher, LauncherClient, RefusalCode, SocketStore,
-    SpawnError, read_exit_file,
+    ClientError, ContainerState, Event, Launcher, LauncherClient, RefusalCode, SocketLoan,
+    SocketStore, SpawnError, read_exit_file,
 };
 use mezzo_agent_sys::{PidFd, start_time};
 use nix::libc::{SIGKILL, SIGTERM};
@@ -275,4 +275,26 @@ fn one_socket_has_one_launcher_in_a_session_of_its_own() {
         Err(SpawnError::Run { .. }) => {}
         other => panic!("there is no such program: {other:?}"),
     }
+}
+
+#[test]
+fn loan_of_sockets_ends_with_the_next_agent_or_the_last_container() {
+    let fixture = Fixture::new();
+    let path = &fixture.launcher.socket;
+    fixture.shell("live", "sleep 1000").launch();
+    fixture.expect_started("live");
+
+    let socket = UdpSocket::bind("127.0.0.1:0").expect("bind");
+    let store = SocketStore::default();
+    store.insert("dns", socket.as_fd(), socket.as_fd()).expect("insert");
+    store.attach(&Arc::new(LauncherClient::connect(path, drop).expect("connect"))).expect("attach");
+
+    let (loan, sockets) = SocketLoan::begin(path).expect("loan");
+    assert_eq!(sockets.len(), 1);
+    assert!(SocketStore::inherit(path).take_inherited("dns").is_some());
+    loan.wait_for_end();
+
+    let (loan, _) = SocketLoan::begin(path).expect("loan");
+    fixture.client().kill("live").expect("kill");
+    loan.wait_for_end();
 }

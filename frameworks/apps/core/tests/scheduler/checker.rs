@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mezzo_apps_core::Input;
+use mezzo_apps_core::{Input, Instance};
 use mezzo_apps_model::App;
 use mezzo_proto::v1::scheduler::Call;
 use mezzo_proto::v1::{AgentCondition, TaskState};
@@ -120,6 +120,17 @@ impl Checker {
 
     fn condition(&self, task: &str) -> Option<&AgentCondition> {
         self.conditions.get(&self.launched.get(task)?.status.agent_id.as_ref()?.value)
+    }
+
+    /// Checks that traffic avoids a reported task exactly while its agent is unconfirmed.
+    pub fn standing(&self, instance: &Instance) {
+        let task = instance.task_id().to_string();
+        if instance.is_routed()
+            && self.states.get(&task) == Some(&TaskState::TaskRunning)
+            && let Some(condition) = self.condition(&task)
+        {
+            assert_eq!(instance.is_out_of_touch(), condition.unconfirmed_since.is_some(), "{task}");
+        }
     }
 
     fn is_known_healthy(&self, task: &str) -> bool {

@@ -333,7 +333,14 @@ impl World {
     fn handle(&mut self, input: Input) {
         self.trace(&input);
         self.checker.input(&input);
+        let changes_conditions = matches!(input, Input::AgentConditions(_));
         self.scheduler.handle(self.now(), input);
+
+        if changes_conditions {
+            for instance in self.scheduler.all_instances() {
+                self.checker.standing(instance);
+            }
+        }
     }
 
     /// Sends an early REVIVE. Its offers join the round only if no other message is on its way.
