@@ -10,9 +10,9 @@ use anyhow::{Context, Result, ensure};
 use mezzo_tests_harness::{Machine, Site, SiteOptions, retry};
 use nix::sys::signal::{Signal, kill};
 
-/// Longer than the detection of a lost machine, and shorter than the 15 s after which a silent
+/// Longer than the detection of a lost machine, and shorter than the 10 s after which a silent
 /// daemon is suspect.
-const PAUSE: Duration = Duration::from_secs(10);
+const PAUSE: Duration = Duration::from_secs(7);
 /// Longer than any suspicion takes, and shorter than the 75 s after which an agent is unreachable.
 const FAULT: Duration = Duration::from_secs(30);
 const BUSY_LOOPS_PER_PROCESSOR: usize = 10;

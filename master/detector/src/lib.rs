@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!           late heartbeat,                 failed probe,
-//!           closed link, election           15 s of silence          brake, rate
+//!           closed link, election           10 s of silence          brake, rate
 //! answering ──────────────────────▶ overdue ───────────────▶ suspect ───────────▶ spares allowed
 //! ```
 //!

@@ -182,7 +182,7 @@ fn only_a_message_ends_a_suspicion() {
     let mut world = World::with_agents(3);
     world.cut(0..2);
     world.verdicts.clear();
-    world.pass_ms(10_000);
+    world.pass_ms(8000);
     assert_eq!(world.cause(0), Some(Cause::Machine));
     world.pass_ms(10_000);
     assert_eq!(world.cause(0), Some(Cause::Daemon));
@@ -195,15 +195,15 @@ fn only_a_message_ends_a_suspicion() {
 }
 
 #[test]
-fn stopped_agent_is_suspect_after_15_seconds_and_then_probed_rarely() {
+fn stopped_agent_is_suspect_after_10_seconds_and_then_probed_rarely() {
     let mut world = World::with_agents(3);
     world.set_link(0, None);
-    world.pass_ms(14_950);
-    assert_eq!((world.cause(0), world.probe_count), (None, 15));
+    world.pass_ms(9950);
+    assert_eq!((world.cause(0), world.probe_count), (None, 10));
     world.pass_ms(50);
     assert_eq!(world.counts(), [1, 0, 1]);
     world.pass_ms(50_000);
-    assert_eq!(world.probe_count, 26);
+    assert_eq!(world.probe_count, 21);
     world.detector.agent_changed(world.now, &id(0), None);
     assert_eq!(world.detector.poll_timeout(), None);
 }
@@ -249,7 +249,7 @@ fn blocked_port_allows_only_the_cause_daemon_until_it_opens() {
     world.set_link(0, Some(LinkId(1)));
 
     world.cut(0..1);
-    world.pass_ms(13_000);
+    world.pass_ms(8000);
     assert_eq!((world.cause(0), world.blocked.len()), (None, 1));
     world.pass_ms(1000);
     assert_eq!(world.cause(0), Some(Cause::Daemon));
@@ -270,7 +270,7 @@ fn new_leader_probes_missing_agents_unless_their_port_is_blocked() {
     world.set_link(2, Some(LinkId(1)));
     world.pass_ms(2000);
     assert_eq!((world.cause(0), world.counts()), (Some(Cause::Machine), [1, 1, 1]));
-    world.pass_ms(13_000);
+    world.pass_ms(8000);
     assert_eq!((world.cause(1), world.cause(2)), (Some(Cause::Daemon), None));
 }
 

@@ -24,7 +24,7 @@ pub(crate) const PORT_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(2);
 /// Silence that makes an agent suspect although its machine answers. A restart or an upgrade takes
 /// less time.
-const DAEMON_TIMEOUT: Duration = Duration::from_secs(15);
+const DAEMON_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns the time between two heartbeats of one agent, in a cluster of `agent_count` agents.
 pub fn heartbeat_interval(agent_count: usize) -> Duration {
