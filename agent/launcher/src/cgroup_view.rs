@@ -8,11 +8,11 @@
 
 use std::ffi::CStr;
 use std::os::fd::{AsFd, OwnedFd};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::{fs, io};
 
-use mezzo_agent_sys::{attach_mount, attach_mount_at, create_tmpfs, seal_read_only};
-use nix::fcntl::{OFlag, openat};
+use mezzo_agent_sys::{attach_mount, attach_mount_at, copy_mount, create_tmpfs, seal_read_only};
+use nix::fcntl::{OFlag, open, openat};
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::stat::{Mode, mkdirat};
 use nix::sys::statfs::{CGROUP2_SUPER_MAGIC, statfs};
@@ -33,7 +33,7 @@ pub(crate) struct CgroupView {
 impl CgroupView {
     /// Copies the mounts of all cgroups of the host.
     pub fn of_host() -> io::Result<Self> {
-        Self::of_directory(path(MOUNT_POINT.to_bytes()))
+        copy_mounts_at(path(MOUNT_POINT.to_bytes())).map(Self::of_mount)
     }
 
     /// Moves this process into a new cgroup namespace, and copies the mounts of its own cgroups.
@@ -47,7 +47,8 @@ impl CgroupView {
         if statfs(top)?.filesystem_type() == CGROUP2_SUPER_MAGIC {
             let unified = cgroups.find(|(controllers, _)| controllers.is_empty());
             let directory = unified.and_then(|(_, cgroup)| find_directory(top, cgroup));
-            return Self::of_directory(&directory.ok_or(io::ErrorKind::NotFound)?);
+            let directory = directory.ok_or(io::ErrorKind::NotFound)?;
+            return copy_mount(directory.as_fd()).map(Self::of_mount);
         }
 
         let mut hierarchies = Vec::new();
@@ -58,14 +59,14 @@ impl CgroupView {
                 controllers.trim_start_matches("name=")
             };
             if let Some(directory) = find_directory(&top.join(name), cgroup) {
-                hierarchies.push((name.to_owned(), copy_mounts_at(&directory)?));
+                hierarchies.push((name.to_owned(), copy_mount(directory.as_fd())?));
             }
         }
         Ok(CgroupView { top: create_tmpfs(&[(c"mode", c"755")])?, hierarchies })
     }
 
-    fn of_directory(directory: &Path) -> io::Result<Self> {
-        Ok(CgroupView { top: copy_mounts_at(directory)?, hierarchies: Vec::new() })
+    fn of_mount(top: OwnedFd) -> Self {
+        CgroupView { top, hierarchies: Vec::new() }
     }
 
     /// Attaches the mounts in the container's `/sys`.
@@ -84,20 +85,22 @@ impl CgroupView {
     }
 }
 
-/// Returns the directory of `cgroup`, or `None` if its hierarchy is not at `mount_point`.
+/// Opens the directory of `cgroup`. Returns `None` if its hierarchy is not at `mount_point`.
 ///
 /// If the agent itself runs in a container, the mount may show only a subtree of the hierarchy. The
 /// directory is therefore the longest suffix of `cgroup` that exists.
-fn find_directory(mount_point: &Path, cgroup: &str) -> Option<PathBuf> {
+fn find_directory(mount_point: &Path, cgroup: &str) -> Option<OwnedFd> {
     let suffixes = cgroup.match_indices('/').map(|(slash, _)| &cgroup[slash + 1..]).chain([""]);
     let suffixes = suffixes.filter(|suffix| !suffix.starts_with(".."));
-    suffixes
-        .map(|suffix| mount_point.join(suffix))
-        .find_map(|directory| directory.canonicalize().ok())
+    suffixes.map(|suffix| mount_point.join(suffix)).find_map(|directory| {
+        open(&directory, OFlag::O_PATH | OFlag::O_CLOEXEC, Mode::empty()).ok()
+    })
 }
 
 #[cfg(test)]
 mod tests {
+    use nix::sys::stat::{fstat, stat};
+
     use super::*;
 
     #[test]
@@ -109,8 +112,9 @@ mod tests {
         for (cgroup, expected) in
             [("/mezzo/c", &*own), ("/outer/mezzo/c", &own), ("/outer", top), ("/..", top)]
         {
-            assert_eq!(find_directory(top, cgroup).as_deref(), Some(expected), "{cgroup}");
+            let found = fstat(find_directory(top, cgroup).expect(cgroup)).unwrap();
+            assert_eq!(found.st_ino, stat(expected).unwrap().st_ino, "{cgroup}");
         }
-        assert_eq!(find_directory(&top.join("unmounted"), "/"), None);
+        assert!(find_directory(&top.join("unmounted"), "/").is_none());
     }
 }
