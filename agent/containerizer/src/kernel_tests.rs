@@ -1,5 +1,6 @@
 //! Tests with the real kernel and launcher. They require root.
 
+mod cgroup_entry;
 mod checks;
 mod commands;
 mod escapes;

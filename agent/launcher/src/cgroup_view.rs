@@ -85,6 +85,19 @@ impl CgroupView {
     }
 }
 
+/// Opens the directory of this process's cgroup in the v2 hierarchy.
+pub(crate) fn open_unified_cgroup() -> io::Result<OwnedFd> {
+    let mut mount_point = path(MOUNT_POINT.to_bytes()).to_owned();
+    if statfs(&mount_point)?.filesystem_type() != CGROUP2_SUPER_MAGIC {
+        mount_point.push("unified");
+    }
+
+    let table = fs::read_to_string("/proc/self/cgroup")?;
+    let cgroup = table.lines().find_map(|line| line.strip_prefix("0::"));
+    let directory = cgroup.and_then(|cgroup| find_directory(&mount_point, cgroup));
+    Ok(directory.ok_or(io::ErrorKind::NotFound)?)
+}
+
 /// Opens the directory of `cgroup`. Returns `None` if its hierarchy is not at `mount_point`.
 ///
 /// If the agent itself runs in a container, the mount may show only a subtree of the hierarchy. The

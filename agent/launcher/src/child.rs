@@ -7,7 +7,7 @@ use std::path::Path;
 
 use mezzo_agent_container::Namespaces;
 use mezzo_agent_sys::{
-    KeptFds, Parent, execute, fork, fork_into_namespaces, kill_unless_exec_within, proc_directory,
+    KeptFds, Parent, execute, fork_into_namespaces, kill_unless_exec_within, proc_directory,
 };
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, open};
@@ -16,8 +16,10 @@ use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::prctl::set_dumpable;
 use nix::sys::resource::{Resource, rlim_t, setrlimit};
 use nix::sys::stat::{Mode, SFlag, fstat, umask};
-use nix::unistd::{chdir, fchdir, read, sethostname, setsid, write};
+use nix::sys::wait::{WaitStatus, waitpid};
+use nix::unistd::{Pid, chdir, fchdir, read, sethostname, setsid, write};
 
+use crate::cgroup_entry::{CgroupEntry, RemainingCgroups, fork_into};
 use crate::enter::{BaseEnvironment, EnterPlan, merge_environments};
 use crate::failure::{Failure, Step, failure_record};
 use crate::launch::ExecPlan;
@@ -50,6 +52,7 @@ pub(crate) struct ChildContext {
     /// True if the launcher has a negative OOM score adjustment. Its children must then reset the
     /// adjustment, so that containers do not inherit it.
     pub oom_protected: bool,
+    pub cgroup_entry: CgroupEntry,
 }
 
 /// Forks the first process of a container. The process reports the outcome to `status`.
@@ -60,8 +63,16 @@ pub(crate) fn start(
 ) -> io::Result<i32> {
     let mut keep = plan.descriptors();
     keep.extend([child_context.init.as_fd(), status]);
-    let child = || run(plan, child_context, status);
-    fork(Parent::Caller, clone_flags(plan.spec.namespaces()), KeptFds::only(&keep), child)
+    let cgroup = child_context.cgroup_entry.initial_cgroup(&plan.files.cgroup_procs);
+    let namespaces = clone_flags(plan.spec.namespaces());
+
+    let child = |remaining| run(plan, remaining, child_context, status);
+    fork_into(cgroup.as_ref(), Parent::Caller, namespaces, KeptFds::only(&keep), child)
+}
+
+/// Waits for a child, and returns whether it has exited with code 0.
+pub(crate) fn exits_successfully(pid: i32) -> io::Result<bool> {
+    Ok(matches!(waitpid(Pid::from_raw(pid), None)?, WaitStatus::Exited(_, 0)))
 }
 
 /// Returns the namespaces to create at the fork. The process creates its mount namespace later, in
@@ -77,8 +88,13 @@ pub(crate) fn clone_flags(namespaces: Namespaces) -> CloneFlags {
 /// Sets up the container and executes `mezzo-init`. Runs in the forked child, which is already in
 /// the new namespaces that [`clone_flags`] selects. Returns only after a failure, which it writes
 /// to the pipe `status`.
-pub(crate) fn run(plan: &ExecPlan, child_context: &ChildContext, status: BorrowedFd<'_>) -> i32 {
-    let proc_socket = match prepare(plan, child_context, status) {
+pub(crate) fn run(
+    plan: &ExecPlan,
+    cgroups: RemainingCgroups,
+    child_context: &ChildContext,
+    status: BorrowedFd<'_>,
+) -> i32 {
+    let proc_socket = match prepare(plan, cgroups, child_context, status) {
         Ok(socket) => socket,
         Err(failure) => {
             report(status, failure);
@@ -120,13 +136,14 @@ pub(crate) fn report(status: BorrowedFd<'_>, failure: Failure) {
 /// Returns the socket for [`PROC_FD`] if the command gets a nested pid namespace.
 fn prepare(
     plan: &ExecPlan,
+    cgroups: RemainingCgroups,
     child_context: &ChildContext,
     status: BorrowedFd<'_>,
 ) -> Result<Option<OwnedFd>, Failure> {
     let ExecPlan { spec, files, .. } = plan;
     let failed_at = |step| move |errno| Failure::new(step, errno);
     setsid().map_err(failed_at(Step::Session))?;
-    join_cgroups(&files.cgroup_procs)?;
+    cgroups.join(&files.cgroup_procs)?;
 
     let proc_socket = if spec.has_separate_init() {
         let socket = nested_namespace::create(spec, files.pid_namespace.as_ref(), status);
@@ -188,17 +205,6 @@ fn pause(socket: &OwnedFd) -> Result<(), Errno> {
     }
 }
 
-fn join_cgroups(cgroup_procs: &[OwnedFd]) -> Result<(), Failure> {
-    for (index, procs) in cgroup_procs.iter().enumerate() {
-        // Writing "0" to `cgroup.procs` moves the writing process, in any pid namespace.
-        write(procs, b"0").map_err(|errno| Failure {
-            index: u8::try_from(index).unwrap_or(u8::MAX),
-            ..Failure::new(Step::Cgroup, errno)
-        })?;
-    }
-    Ok(())
-}
-
 fn set_oom_score(child_context: &ChildContext, score: u32) -> Result<(), Failure> {
     if !child_context.oom_protected && score == 0 {
         return Ok(());
@@ -220,14 +226,38 @@ pub(crate) fn errno_of(error: &io::Error) -> Errno {
 }
 
 /// Starts a command, such as a health check, in a running container. Runs in a temporary child of
-/// the launcher, which joins the container's cgroups and namespaces and forks the command's process
-/// there. Returns the exit code of the temporary child. Reports failures on the socket
+/// the launcher, and returns the exit code of that child. Reports failures on the socket
 /// `plan.report`.
+///
+/// The launcher does not create this child in the container's cgroup. That cgroup may be throttled
+/// or frozen, and the child would hold all descriptors of the launcher until it first runs.
 pub(crate) fn enter(plan: &EnterPlan, child_context: &ChildContext) -> i32 {
+    let child = |remaining| join_container(plan, remaining, child_context);
+    if let Some(cgroup) = child_context.cgroup_entry.initial_cgroup(&plan.cgroup_procs) {
+        let mut keep = plan.descriptors();
+        keep.push(child_context.init.as_fd());
+        let keep = KeptFds::only(&keep);
+
+        let forked =
+            fork_into(Some(&cgroup), Parent::CallersParent, CloneFlags::empty(), keep, child);
+        if forked.is_ok() {
+            return 0;
+        }
+    }
+    child(RemainingCgroups::default())
+}
+
+/// Joins the container's cgroups and namespaces, and forks the command's process there. Returns the
+/// exit code for the calling process.
+fn join_container(
+    plan: &EnterPlan,
+    cgroups: RemainingCgroups,
+    child_context: &ChildContext,
+) -> i32 {
     let enter_failure = |error: io::Error| Failure::new(Step::Enter, errno_of(&error));
     let try_enter = || -> Result<i32, Failure> {
         kill_unless_exec_within(ENTER_TIMEOUT_SECONDS).map_err(enter_failure)?;
-        join_cgroups(&plan.cgroup_procs)?;
+        cgroups.join(&plan.cgroup_procs)?;
 
         // The container's process could exit, and its pid be reused, while its `/proc` directory is
         // read below. That is harmless: `fork_into_namespaces` uses the pidfd and would then fail,

@@ -14,6 +14,7 @@ use nix::sys::prctl::{set_dumpable, set_name};
 use nix::sys::signal::SigSet;
 use nix::unistd::{chdir, dup2_stderr, dup2_stdin, dup2_stdout, setsid};
 
+use crate::cgroup_entry::CgroupEntry;
 use crate::child::ChildContext;
 use crate::log::{Chain, log_line};
 use crate::server::{Endpoint, RestoreError, Server, roll_back};
@@ -110,7 +111,12 @@ pub fn serve(config: ServerConfig) -> Result<(), ServeError> {
         let endpoint = Endpoint { socket: config.socket, lock, listener };
         let mut server = Server::new(
             endpoint,
-            ChildContext { init, open_files, oom_protected: is_oom_protected() },
+            ChildContext {
+                init,
+                open_files,
+                oom_protected: is_oom_protected(),
+                cgroup_entry: CgroupEntry::detect(),
+            },
         )
         .map_err(ServeError::Events)?;
 

@@ -45,7 +45,7 @@ pub struct EnterSpec<'a> {
     /// Socket on which the command's start and exit are reported. Create a socket pair with
     /// [`check_socket`], and pass its second socket here.
     pub report: BorrowedFd<'a>,
-    /// `cgroup.procs` of each cgroup to join, open for writing; at most 16.
+    /// `cgroup.procs` (or `tasks`, for v1) of each cgroup to join, open for writing; at most 16.
     pub cgroup_procs: Vec<BorrowedFd<'a>>,
     /// Exchanges the command's input and output in packets. `stdin` must then be `report`, and
     /// `output` must be `None`.

@@ -22,7 +22,7 @@ pub struct LaunchFiles<F> {
     /// The file in which `mezzo-init` records the command's exit status; see
     /// [`create_exit_file`](crate::create_exit_file).
     pub exit_file: F,
-    /// `cgroup.procs` of each cgroup to join, open for writing; at most 16.
+    /// `cgroup.procs` (or `tasks`, for v1) of each cgroup to join, open for writing; at most 16.
     pub cgroup_procs: Vec<F>,
     /// The cgroup file for the CPU quota. The quota, [`ProcessSpec::late_limit`], is written to it
     /// just before the command starts. `None` if there is no quota to write.
@@ -50,6 +50,12 @@ impl<F: AsFd> LaunchFiles<F> {
 }
 
 impl LaunchFiles<OwnedFd> {
+    /// Returns the `count` descriptors for [`cgroup_procs`](Self::cgroup_procs), without the need
+    /// to decode their request.
+    pub(crate) fn peek_cgroup_procs(descriptors: &[OwnedFd], count: usize) -> &[OwnedFd] {
+        descriptors.get(REQUIRED_DESCRIPTORS..REQUIRED_DESCRIPTORS + count).unwrap_or_default()
+    }
+
     /// Assigns the descriptors that came with `spec` to their fields.
     pub(crate) fn from_descriptors(
         spec: &ProcessSpec,

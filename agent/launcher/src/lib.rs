@@ -39,6 +39,7 @@
 //! children that exit meanwhile are reaped afterwards. A new binary that cannot read the state
 //! rolls back by executing the old binary.
 
+mod cgroup_entry;
 mod cgroup_view;
 mod channel;
 mod child;
@@ -84,6 +85,7 @@ mod terminals;
 mod upgrade;
 mod wire;
 mod zygote;
+mod zygote_filter;
 
 pub use client::{ClientError, LauncherClient, LauncherInfo};
 pub use container::{Container, ContainerState, Event};

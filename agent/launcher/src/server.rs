@@ -587,13 +587,7 @@ impl Server {
         if let Some(confinement) = confinement
             && is_inline(request)
         {
-            match self.zygotes.launch(
-                confinement,
-                &self.child_context,
-                request,
-                plan.descriptors(),
-                status,
-            ) {
+            match self.zygotes.launch(confinement, &self.child_context, request, plan, status) {
                 Ok(pid) => return Ok(pid),
                 Err(ZygoteError::Failed(errno)) => return Err(fork_failed(errno)),
                 Err(ZygoteError::Unknown) => {

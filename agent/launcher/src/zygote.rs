@@ -5,17 +5,17 @@
 //! inheriting it is free. The launcher cannot install the filter on itself, because some containers
 //! need a different filter or no filter.
 //!
-//! The launcher validates each launch request and forwards it in encoded form. The zygote forks
-//! first and the child decodes the request, which avoids copy-on-write page faults. The zygote
-//! replies with a pid or a negative errno.
+//! The launcher validates each launch request and forwards it in encoded form, after one byte with
+//! the number of its cgroups. The zygote forks first and the child decodes the request, which
+//! avoids copy-on-write page faults. The zygote replies with a pid or a negative errno.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use mezzo_agent_container::{Namespaces, ProcessSpec};
 use mezzo_agent_sys::{
-    KeptFds, Parent, PidFd, bound_capabilities, filter_system_calls, fork,
-    join_new_session_keyring, receive_packet, send_packet,
+    KeptFds, Parent, PidFd, bound_capabilities, fork, join_new_session_keyring, receive_packet,
+    send_packet,
 };
 use nix::errno::Errno;
 use nix::sched::CloneFlags;
@@ -24,13 +24,16 @@ use nix::sys::signal::Signal;
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, setsockopt, socketpair, sockopt};
 use nix::sys::time::TimeVal;
 
+use crate::cgroup_entry::{CgroupEntry, RemainingCgroups, fork_into};
 use crate::channel::{PACKET_BUFFER, parse_packet, receive_raw_packet};
 use crate::child::{self, ChildContext, errno_of};
 use crate::credentials::init_needs_kill;
 use crate::devices::needs_devices;
 use crate::launch::ExecPlan;
+use crate::launch_files::LaunchFiles;
 use crate::protocol::CAP_KILL;
 use crate::wire::{Call, Request};
+use crate::zygote_filter;
 
 /// The set of all capabilities.
 const ALL_CAPABILITIES: u64 = u64::MAX;
@@ -66,12 +69,13 @@ impl ZygoteConfinement {
         })
     }
 
-    fn apply(&self) -> io::Result<()> {
+    /// Confines this process. Returns the seccomp filter that each container must add.
+    fn apply(&self, entry: CgroupEntry) -> io::Result<Vec<u8>> {
         // Leave the launcher's session keyring now, so that containers do not inherit its keys.
         // They cannot leave it themselves, because the inherited seccomp filter blocks keyctl(2).
         join_new_session_keyring()?;
         bound_capabilities(self.capabilities)?;
-        filter_system_calls(&self.system_calls)
+        zygote_filter::install(&self.system_calls, entry)
     }
 }
 
@@ -91,19 +95,19 @@ pub(crate) struct Zygotes(Vec<Zygote>);
 
 impl Zygotes {
     /// Calls [`Zygote::launch`] on the zygote with `confinement`, which it starts if necessary.
-    pub fn launch<'a>(
+    pub fn launch(
         &mut self,
         confinement: ZygoteConfinement,
         child_context: &ChildContext,
         request: &[u8],
-        descriptors: Vec<BorrowedFd<'a>>,
-        status: BorrowedFd<'a>,
+        plan: &ExecPlan,
+        status: BorrowedFd<'_>,
     ) -> Result<i32, ZygoteError> {
         let zygote = match self.0.iter().position(|zygote| zygote.confinement == confinement) {
             Some(index) => self.0.remove(index),
             None => Zygote::start(confinement, child_context).map_err(|_| ZygoteError::Gone)?,
         };
-        let result = zygote.launch(request, descriptors, status);
+        let result = zygote.launch(request, plan, status);
         if matches!(result, Ok(_) | Err(ZygoteError::Failed(_))) {
             self.0.insert(0, zygote);
             self.0.truncate(MAX_ZYGOTES);
@@ -129,11 +133,12 @@ impl Zygote {
         setsockopt(&socket, sockopt::ReceiveTimeout, &REPLY_TIMEOUT)?;
 
         let keep = KeptFds::only(&[child_socket.as_fd(), child_context.init.as_fd()]);
-        let zygote_main =
-            || match confinement.apply().and_then(|()| event_loop(&child_socket, child_context)) {
-                Ok(()) => 0,
-                Err(_) => 1,
-            };
+        let zygote_main = || {
+            let confined = confinement.apply(child_context.cgroup_entry);
+            let served =
+                confined.and_then(|filter| event_loop(&child_socket, &filter, child_context));
+            i32::from(served.is_err())
+        };
         let process = PidFd::open(fork(Parent::Caller, CloneFlags::empty(), keep, zygote_main)?)?;
         drop(child_socket);
 
@@ -147,16 +152,19 @@ impl Zygote {
     }
 
     /// Asks the zygote to fork the first process of a container, and returns the pid. The process
-    /// becomes a child of the launcher. `request` and `descriptors` are the raw launch request and
-    /// the files that came with it.
-    fn launch<'a>(
+    /// becomes a child of the launcher. `request` is the encoded form of `plan`.
+    fn launch(
         &self,
         request: &[u8],
-        mut descriptors: Vec<BorrowedFd<'a>>,
-        status: BorrowedFd<'a>,
+        plan: &ExecPlan,
+        status: BorrowedFd<'_>,
     ) -> Result<i32, ZygoteError> {
+        let mut packet = vec![u8::try_from(plan.files.cgroup_procs.len()).unwrap_or(0)];
+        packet.extend_from_slice(request);
+        let mut descriptors = plan.descriptors();
         descriptors.push(status);
-        send_packet(self.socket.as_fd(), request, &descriptors, true)
+
+        send_packet(self.socket.as_fd(), &packet, &descriptors, true)
             .map_err(|_| ZygoteError::Gone)?;
         match self.receive_reply().ok_or(ZygoteError::Unknown)? {
             pid @ 1.. => Ok(pid),
@@ -181,25 +189,34 @@ impl Drop for Zygote {
 }
 
 /// Main loop of the zygote: forks containers until the launcher exits.
-fn event_loop(socket: &OwnedFd, child_context: &ChildContext) -> io::Result<()> {
+fn event_loop(
+    socket: &OwnedFd,
+    remaining_filter: &[u8],
+    child_context: &ChildContext,
+) -> io::Result<()> {
     set_name(c"mezzo-zygote")?;
     let reply = |number: i32| send_packet(socket.as_fd(), &number.to_ne_bytes(), &[], true);
     reply(0)?;
 
-    let mut buffer = vec![0; PACKET_BUFFER];
+    let mut buffer = vec![0; 1 + PACKET_BUFFER];
     loop {
         let received = receive_raw_packet(socket.as_fd(), &mut buffer, true);
-        let (request, descriptors) = received.map_err(io::Error::other)?;
-        if request.is_empty() {
-            return Ok(());
-        }
+        let (packet, descriptors) = received.map_err(io::Error::other)?;
+        let Some((&cgroup_count, request)) = packet.split_first() else { return Ok(()) };
+        let cgroup_procs = LaunchFiles::peek_cgroup_procs(&descriptors, cgroup_count.into());
+        let cgroup = child_context.cgroup_entry.initial_cgroup(cgroup_procs);
 
         let mut keep: Vec<BorrowedFd<'_>> = descriptors.iter().map(AsFd::as_fd).collect();
         keep.push(child_context.init.as_fd());
         let keep = KeptFds::only(&keep);
-        let child = || run(request, descriptors, child_context).unwrap_or(255);
+        let namespaces = child::clone_flags(Namespaces::ALL);
+        let child = |cgroups| {
+            run(request, descriptors, cgroups, remaining_filter, child_context).unwrap_or(255)
+        };
         let fork_result =
-            fork(Parent::CallersParent, child::clone_flags(Namespaces::ALL), keep, child);
+            fork_into(cgroup.as_ref(), Parent::CallersParent, namespaces, keep, child);
+        drop(cgroup);
+
         mezzo_fault_points::hit!("launcher.zygote.made");
         reply(fork_result.unwrap_or_else(|error| -(errno_of(&error) as i32)))?;
     }
@@ -207,15 +224,21 @@ fn event_loop(socket: &OwnedFd, child_context: &ChildContext) -> io::Result<()> 
 
 /// Runs in a container's first process. Returns `None` for an invalid request, which the launcher
 /// never forwards.
-fn run(request: &[u8], descriptors: Vec<OwnedFd>, child_context: &ChildContext) -> Option<i32> {
+fn run(
+    request: &[u8],
+    descriptors: Vec<OwnedFd>,
+    cgroups: RemainingCgroups,
+    remaining_filter: &[u8],
+    child_context: &ChildContext,
+) -> Option<i32> {
     let (request, mut descriptors) = parse_packet::<Request>(request, descriptors).ok()??;
     let status = descriptors.pop()?;
     let Call::Launch(mut spec) = request.call? else { return None };
 
-    // Do not apply the seccomp filter and the capability bounding set again: this process has
-    // inherited both from the zygote. The exception is a container with a user namespace, because
-    // entering the namespace resets the bounding set.
-    spec.system_calls.clear();
+    // Do not apply the restrictions again that this process has inherited from the zygote. A
+    // container with a user namespace still drops its capabilities, because entering the namespace
+    // resets the bounding set.
+    spec.system_calls = remaining_filter.to_vec();
     if let Some(confinement) = &mut spec.confinement
         && !spec.user_namespace
     {
@@ -224,5 +247,5 @@ fn run(request: &[u8], descriptors: Vec<OwnedFd>, child_context: &ChildContext) 
 
     let devices = descriptors.pop_if(|_| needs_devices(&spec));
     let plan = ExecPlan { devices, ..ExecPlan::new(spec, descriptors).ok()? };
-    Some(child::run(&plan, child_context, status.as_fd()))
+    Some(child::run(&plan, cgroups, child_context, status.as_fd()))
 }

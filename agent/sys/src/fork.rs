@@ -1,9 +1,10 @@
-//! fork(2) into new namespaces.
+//! fork(2) into new namespaces, and into a cgroup.
 
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use nix::errno::Errno;
 use nix::sched::CloneFlags;
 
 use crate::process::threads;
@@ -13,6 +14,26 @@ const NAMESPACE_FLAGS: CloneFlags = CloneFlags::CLONE_NEWPID
     .union(CloneFlags::CLONE_NEWNS)
     .union(CloneFlags::CLONE_NEWIPC)
     .union(CloneFlags::CLONE_NEWUTS);
+
+/// A flag of clone3(2). The constant of the crate `libc` overflows its type.
+const CLONE_INTO_CGROUP: u64 = 1 << 33;
+
+/// `struct clone_args` of Linux 5.7.
+#[repr(C)]
+#[derive(Default)]
+struct CloneArguments {
+    flags: u64,
+    pidfd: u64,
+    child_tid: u64,
+    parent_tid: u64,
+    exit_signal: u64,
+    stack: u64,
+    stack_size: u64,
+    tls: u64,
+    set_tid: u64,
+    set_tid_size: u64,
+    cgroup: u64,
+}
 
 /// The descriptors that a child keeps.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,9 +74,7 @@ pub enum Parent {
 /// panic).
 ///
 /// Returns the child's pid as seen from the caller's pid namespace. The child shares no memory with
-/// the caller. To join a cgroup, the child writes to `cgroup.procs`, which works on every hierarchy
-/// and kernel. `CLONE_INTO_CGROUP` is not used: it needs cgroup v2, and some kernels reject it for
-/// a cgroup on which `cgroup.kill` was used before.
+/// the caller.
 ///
 /// `child` must use only the descriptors in `keep`.
 ///
@@ -67,8 +86,29 @@ pub fn fork(
     keep: KeptFds,
     child: impl FnOnce() -> i32,
 ) -> io::Result<i32> {
+    fork_into_cgroup(parent, namespaces, None, keep, |_| child())
+}
+
+/// Forks like [`fork`], but creates the child in `cgroup`, a directory of cgroup v2.
+///
+/// If that is refused, for example by a seccomp filter or by the cgroup's process limit, the child
+/// starts in the caller's cgroup. The argument of `child` is true if the child is in `cgroup`.
+pub fn fork_into_cgroup(
+    parent: Parent,
+    namespaces: CloneFlags,
+    cgroup: Option<BorrowedFd<'_>>,
+    keep: KeptFds,
+    child: impl FnOnce(bool) -> i32,
+) -> io::Result<i32> {
     check_threads()?;
-    copy_process(parent, namespaces, keep, child)
+    copy_process(parent, namespaces, cgroup, keep, child)
+}
+
+/// Returns whether clone3(2) fails with `ENOSYS`, as it does under most seccomp filters.
+pub fn lacks_clone3() -> bool {
+    // SAFETY: the kernel rejects the size 0 before it reads the arguments or creates a process.
+    let result = unsafe { libc::syscall(libc::SYS_clone3, 0_usize, 0_usize) };
+    Errno::result(result) == Err(Errno::ENOSYS)
 }
 
 pub(crate) fn check_threads() -> io::Result<()> {
@@ -78,13 +118,14 @@ pub(crate) fn check_threads() -> io::Result<()> {
     }
 }
 
-/// Forks like [`fork`], but does not count the threads. The caller must have
+/// Forks like [`fork_into_cgroup`], but does not count the threads. The caller must have
 /// [checked](check_threads) that this process has only one thread.
 pub(crate) fn copy_process(
     parent: Parent,
     namespaces: CloneFlags,
+    cgroup: Option<BorrowedFd<'_>>,
     keep: KeptFds,
-    child: impl FnOnce() -> i32,
+    child: impl FnOnce(bool) -> i32,
 ) -> io::Result<i32> {
     if !NAMESPACE_FLAGS.contains(namespaces) {
         return Err(io::Error::other(format!(
@@ -93,18 +134,35 @@ pub(crate) fn copy_process(
         )));
     }
 
-    let parent = match parent {
-        Parent::Caller => 0,
-        Parent::CallersParent => libc::CLONE_PARENT,
-    };
-    let flags = libc::c_long::from(namespaces.bits() | parent | libc::SIGCHLD);
+    let mut flags = namespaces;
+    flags.set(CloneFlags::CLONE_PARENT, parent == Parent::CallersParent);
 
-    // JUSTIFICATION: libc's fork() cannot create the child in new namespaces, and
-    // unshare(CLONE_NEWPID) would cost a second fork.
-    // SAFETY: clone without CLONE_VM and without a stack behaves like fork. The process has one
-    // thread (checked), so the child inherits no lock that another thread holds. glibc's fork
-    // handlers do not run, but this program registers none.
-    let pid = unsafe { libc::syscall(libc::SYS_clone, flags, 0, 0, 0, 0) };
+    let pid_in_cgroup = cgroup.and_then(|cgroup| {
+        let arguments = CloneArguments {
+            flags: u64::from(flags.bits().cast_unsigned()) | CLONE_INTO_CGROUP,
+            exit_signal: match parent {
+                Parent::Caller => libc::SIGCHLD.cast_unsigned().into(),
+                // A sibling inherits the caller's exit signal, and must not name its own.
+                Parent::CallersParent => 0,
+            },
+            cgroup: cgroup.as_raw_fd().cast_unsigned().into(),
+            ..CloneArguments::default()
+        };
+        let size = size_of::<CloneArguments>();
+        // SAFETY: as for clone below. The kernel reads `size` bytes, which contain no pointers.
+        Errno::result(unsafe { libc::syscall(libc::SYS_clone3, &raw const arguments, size) }).ok()
+    });
+
+    let pid = pid_in_cgroup.unwrap_or_else(|| {
+        let flags = libc::c_long::from(flags.bits() | libc::SIGCHLD);
+        // JUSTIFICATION: libc's fork() cannot create the child in new namespaces, and
+        // unshare(CLONE_NEWPID) would cost a second fork.
+        // SAFETY: clone without CLONE_VM and without a stack behaves like fork. The process has one
+        // thread (checked), so the child inherits no lock that another thread holds. glibc's fork
+        // handlers do not run, but this program registers none.
+        unsafe { libc::syscall(libc::SYS_clone, flags, 0, 0, 0, 0) }
+    });
+
     match pid {
         -1 => Err(io::Error::last_os_error()),
         0 => {
@@ -114,6 +172,7 @@ pub(crate) fn copy_process(
                 // unaffected.
                 unsafe { libc::syscall(libc::SYS_close_range, first, last, 0) };
             }
+            let child = || child(pid_in_cgroup.is_some());
             let code = catch_unwind(AssertUnwindSafe(child)).unwrap_or(255);
             // SAFETY: ends the child without running the exit handlers that it inherited from the
             // parent.

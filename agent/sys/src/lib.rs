@@ -1,6 +1,7 @@
 //! System calls that nix does not offer safely, each behind a safe function.
 //!
 //! - [`fork`], [`Parent`], [`KeptFds`]: fork of a single-threaded process into new namespaces;
+//! - [`fork_into_cgroup`], [`lacks_clone3`]: a fork whose child starts in another cgroup;
 //! - [`kill_unless_exec_within`]: a time limit for a forked process;
 //! - [`fork_into_namespaces`], [`tcp_socket_in_namespace`]: creating a process or a socket in the
 //!   namespaces of another process;
@@ -80,7 +81,7 @@ pub use capabilities::{
 };
 pub use exec::execute;
 pub use file_access::{FileAccess, with_file_access};
-pub use fork::{KeptFds, Parent, fork};
+pub use fork::{KeptFds, Parent, fork, fork_into_cgroup, lacks_clone3};
 pub use inherited::inherited_descriptors;
 pub use kcmp::share_descriptors;
 pub use keyring::join_new_session_keyring;

@@ -32,8 +32,11 @@ pub fn fork_into_namespaces(pidfd: BorrowedFd<'_>, child: impl FnOnce() -> i32) 
     // Count the threads before `setns`. Afterwards `/proc` is the container's, which does not show
     // this process.
     check_threads()?;
+    let fork = || {
+        copy_process(Parent::CallersParent, CloneFlags::empty(), None, KeptFds::all(), |_| child())
+    };
     if crate::is_rootless() {
-        return copy_process(Parent::CallersParent, CloneFlags::empty(), KeptFds::all(), child);
+        return fork();
     }
 
     // If the pid has been reused, this opens the wrong namespace, but `setns` with the pidfd then
@@ -45,7 +48,7 @@ pub fn fork_into_namespaces(pidfd: BorrowedFd<'_>, child: impl FnOnce() -> i32) 
     }
     setns(pid_namespace?, CloneFlags::CLONE_NEWPID)?;
 
-    copy_process(Parent::CallersParent, CloneFlags::empty(), KeptFds::all(), child)
+    fork()
 }
 
 /// Returns the directory in `/proc` of the process that `pidfd` refers to.

@@ -244,14 +244,19 @@ impl ContainerCgroup {
         devices::set(&self.cgroup_dir(Controller::Devices)?.dir, allowed)
     }
 
-    /// Opens `cgroup.procs` of each hierarchy for writing. A process joins the cgroup by writing
-    /// "0" to every file.
+    /// Opens one file of each hierarchy for writing. A process with a single thread joins the
+    /// cgroup by writing "0" to every file.
     pub fn procs_files(&self) -> Result<Vec<OwnedFd>, CgroupError> {
         self.cgroup_dirs
             .iter()
             .chain(&self.inherited)
             .map(|cgroup_dir| {
-                let path = cgroup_dir.dir.join("cgroup.procs");
+                let path = cgroup_dir.dir.join(match cgroup_dir.version {
+                    // Since Linux 6.0, a thread that moves only itself waits for no RCU grace
+                    // period.
+                    Version::V1 => "tasks",
+                    Version::V2 => "cgroup.procs",
+                });
                 fs::OpenOptions::new()
                     .write(true)
                     .open(&path)

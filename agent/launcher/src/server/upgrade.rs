@@ -25,6 +25,7 @@ use prost::Message;
 use super::{
     CallReply, ChildContext, Endpoint, FIRST_SOURCE_TOKEN, Poller, Server, Source, syscall_refusal,
 };
+use crate::cgroup_entry::CgroupEntry;
 use crate::channel::PACKET_BUFFER;
 use crate::connection::Connection;
 use crate::container::{Container, ContainerState, container_of, failure_of};
@@ -294,7 +295,12 @@ impl Server {
         let mut server = Server {
             endpoint,
             poller,
-            child_context: ChildContext { init, open_files, oom_protected: is_oom_protected() },
+            child_context: ChildContext {
+                init,
+                open_files,
+                oom_protected: is_oom_protected(),
+                cgroup_entry: CgroupEntry::detect(),
+            },
             zygotes: Zygotes::default(),
             devices: Devices::default(),
             sources,
