@@ -38,8 +38,9 @@ use crate::zygote_filter;
 /// The set of all capabilities.
 const ALL_CAPABILITIES: u64 = u64::MAX;
 
-/// The agent has two default seccomp filters, and each filter needs its own zygote.
-const MAX_ZYGOTES: usize = 2;
+/// The agent has two default seccomp filters and two default sets of capabilities. Each combination
+/// needs its own zygote.
+const MAX_ZYGOTES: usize = 4;
 
 /// Reply timeout, so that a stopped zygote cannot block the launcher. A fork takes less than a
 /// millisecond.

@@ -117,14 +117,14 @@ impl Cluster {
 
     /// Lists what ended tasks have leaked: processes, cgroups, mounts below the cluster's
     /// directory, files with a container's exit status, and eBPF map entries. Call this after all
-    /// tasks have ended and been cleaned up. The daemons, the launcher and its two zygotes do not
+    /// tasks have ended and been cleaned up. The daemons, the launcher and its four zygotes do not
     /// count as leaks.
     pub fn leaks(&self) -> Vec<String> {
         let daemons = [&self.master, &self.agent].into_iter().flatten();
         let mut expected_pids: Vec<i32> =
             daemons.filter_map(|child| i32::try_from(child.id()).ok()).collect();
         expected_pids.extend(self.launcher());
-        expected_pids.extend(self.launcher_processes("mezzo-zygote").take(2));
+        expected_pids.extend(self.launcher_processes("mezzo-zygote").take(4));
         let processes = self.leftovers.processes().into_iter().filter(|pid| {
             // Ignore zombies: reaping them is up to the machine's PID 1.
             !expected_pids.contains(pid) && state(*pid).is_some_and(|state| state != 'Z')

@@ -157,10 +157,9 @@ fn set_capabilities(
         }
     }
 
-    // To speed up launches, the launcher forks containers from a prepared process, the zygote. The
-    // zygote has the default capabilities, so do not use it for a container that needs other
-    // capabilities.
-    process.use_zygote &= bounding_set == confinement.capabilities;
+    // Each set of capabilities needs its own zygote, and the launcher keeps only a few. Reserve
+    // them for the two default sets: without and with the capability for `ping`.
+    process.use_zygote &= bounding_set == confinement.capabilities || bounding_set == allowed;
     confinement.capabilities = bounding_set;
     confinement.no_new_privileges =
         request.no_new_privileges || (confinement.no_new_privileges && !policy.is_root);
@@ -287,6 +286,14 @@ mod tests {
         let process = plan(&request, STRICT).unwrap();
         assert!(process.user_namespace && !process.use_zygote);
         assert_eq!(process.capabilities(), 0b100);
+    }
+
+    #[test]
+    fn task_with_own_network_uses_a_zygote() {
+        let request = ContainerRequest { network: NetworkMode::None, ..Default::default() };
+        let process = plan(&request, STRICT).unwrap();
+        assert_eq!(process.capabilities(), DEFAULT | capability_bit("NET_RAW").unwrap());
+        assert!(process.use_zygote);
     }
 
     #[test]

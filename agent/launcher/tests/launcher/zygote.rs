@@ -83,14 +83,16 @@ fn default_containers_inherit_restrictions_from_zygote() {
 }
 
 #[test]
-fn keeps_the_two_most_recently_used_zygotes() {
+fn keeps_the_four_most_recently_used_zygotes() {
     let fixture = Fixture::new();
     launch_and_check(&fixture, "a", CAPABILITIES);
     let first = zygote_pid(&fixture);
     launch_and_check(&fixture, "b", 1 << 5);
     let second = children(fixture.launcher_pid()).into_iter().find(|pid| *pid != first);
     launch_and_check(&fixture, "c", CAPABILITIES);
-    launch_and_check(&fixture, "d", CAPABILITIES | 1 << 1);
+    for bit in 1..=3 {
+        launch_and_check(&fixture, &format!("d{bit}"), CAPABILITIES | 1 << bit);
+    }
     wait_gone(second.expect("a second zygote"));
     assert!(children(fixture.launcher_pid()).contains(&first));
 }
