@@ -5,15 +5,15 @@
 //! process even if the agent is down.
 
 use std::fs::{self, DirBuilder, File};
+use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
-use std::{io, panic, thread};
 
+use mezzo_agent_sys::{in_network_namespace, in_new_network_namespace};
 use netlink_packet_route::link::LinkFlags;
 use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
-use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::statfs::{NSFS_MAGIC, statfs};
 
 use crate::links::Links;
@@ -27,8 +27,7 @@ impl Namespace {
     /// send pings. A container with its own user namespace has no capabilities here that would
     /// allow either.
     pub(crate) fn create() -> io::Result<Self> {
-        on_temporary_thread(|| {
-            unshare(CloneFlags::CLONE_NEWNET)?;
+        in_new_network_namespace(|| {
             sysctl::set("ipv4/ip_unprivileged_port_start", "0")?;
             sysctl::set("ipv4/ping_group_range", &format!("0 {}", i32::MAX))?;
             Links::open()?.set_flags("lo", LinkFlags::Up)?;
@@ -40,15 +39,12 @@ impl Namespace {
         File::open(path).map(Self)
     }
 
-    /// Runs `work` inside the namespace. Sockets that it opens stay there.
+    /// Runs `work` inside the namespace. Sockets that it opens stay there. It must start no thread.
     ///
     /// # Errors
-    /// `work` fails, or no thread can be started for it.
-    pub fn enter<T: Send>(&self, work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
-        on_temporary_thread(|| {
-            setns(self, CloneFlags::CLONE_NEWNET)?;
-            work()
-        })
+    /// `work` fails, or the namespace cannot be entered.
+    pub fn enter<T>(&self, work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        in_network_namespace(self.as_fd(), work)
     }
 
     /// Keeps the namespace alive at `path` until [`unpin`].
@@ -88,13 +84,4 @@ pub(crate) fn unpin(path: &Path) -> io::Result<()> {
         Err(Errno::ENOENT) => Ok(()),
         Err(errno) => Err(errno.into()),
     }
-}
-
-/// Runs `work` on a thread that ends afterwards, so that no other code can run in the wrong
-/// namespace.
-fn on_temporary_thread<T: Send>(work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
-    thread::scope(|scope| {
-        let thread = thread::Builder::new().name("netns".to_owned()).spawn_scoped(scope, work)?;
-        thread.join().unwrap_or_else(|payload| panic::resume_unwind(payload))
-    })
 }

@@ -25,6 +25,7 @@
 //! - [`listen_queue`](fn@listen_queue): waiting and dropped connections of a listening socket;
 //! - [`send_queue_bytes`]: the data that a socket has not delivered yet;
 //! - [`in_mount_namespace`]: running code in the mount namespace of another process;
+//! - [`in_network_namespace`], [`in_new_network_namespace`]: running code in a network namespace;
 //! - [`bound_capabilities`], [`limit_capabilities`], [`filter_system_calls`]: capabilities and
 //!   seccomp filters;
 //! - [`join_new_session_keyring`]: giving up inherited kernel keys;
@@ -94,7 +95,10 @@ pub use mounts::{
     copy_mount, create_tmpfs, forbid, forbid_at, forbid_only_at, in_mount_namespace, map_ids,
     seal_read_only,
 };
-pub use net::{disable_checksum_offload, tcp_socket_in_namespace};
+pub use net::{
+    disable_checksum_offload, in_network_namespace, in_new_network_namespace,
+    tcp_socket_in_namespace,
+};
 pub use nsenter::{fork_into_namespaces, proc_directory};
 pub use open_files::{grow_descriptor_table, limit_open_files};
 pub use packet::{MAX_DESCRIPTORS, Packet, receive_packet, send_packet};

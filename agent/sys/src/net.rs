@@ -1,37 +1,59 @@
-//! Sockets in the network namespace of another process, and settings of interfaces.
+//! Work in other network namespaces, and settings of interfaces.
 
+use std::fs::File;
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
 
-use crate::descriptor::owned_fd;
+use nix::sched::{CloneFlags, setns, unshare};
+use nix::sys::socket::{AddressFamily, SockFlag, SockType, socket};
+
+/// The network namespace to which the thread returns when it drops this value, also in a panic.
+struct HomeNamespace(File);
+
+impl HomeNamespace {
+    fn open() -> io::Result<Self> {
+        let namespace = File::open("/proc/thread-self/ns/net")?;
+        // In a user namespace, a thread may have the right to leave, but not to return.
+        setns(&namespace, CloneFlags::CLONE_NEWNET)?;
+        Ok(Self(namespace))
+    }
+}
+
+impl Drop for HomeNamespace {
+    fn drop(&mut self) {
+        // Only a lack of kernel memory can prevent the return. The thread must then not go on,
+        // because it would open the agent's sockets in a task's network. Tasks survive the abort.
+        if setns(&self.0, CloneFlags::CLONE_NEWNET).is_err() {
+            std::process::abort();
+        }
+    }
+}
+
+/// Runs `work` on the calling thread in a network namespace, given as its descriptor or as the
+/// pidfd of a member. Sockets that `work` opens stay there. So would threads, so `work` must not
+/// start any.
+pub fn in_network_namespace<T>(
+    namespace: BorrowedFd<'_>,
+    work: impl FnOnce() -> io::Result<T>,
+) -> io::Result<T> {
+    let _home = HomeNamespace::open()?;
+    setns(namespace, CloneFlags::CLONE_NEWNET)?;
+    work()
+}
+
+/// Like [`in_network_namespace`], but creates the namespace.
+pub fn in_new_network_namespace<T>(work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+    let _home = HomeNamespace::open()?;
+    unshare(CloneFlags::CLONE_NEWNET)?;
+    work()
+}
 
 /// Creates a TCP socket in the network namespace of the process `pidfd`. The socket stays in that
-/// namespace when used from any thread.
-///
-/// A temporary thread enters the namespace, so other threads are unaffected. Blocks briefly.
+/// namespace when used from any thread. Blocks briefly.
 pub fn tcp_socket_in_namespace(pidfd: BorrowedFd<'_>, ipv6: bool) -> io::Result<OwnedFd> {
-    std::thread::scope(|scope| {
-        let builder = std::thread::Builder::new().name("enters-netns".to_owned());
-        let thread = builder.spawn_scoped(scope, || {
-            // SAFETY: takes no pointers; changes this thread only.
-            if unsafe { libc::setns(pidfd.as_raw_fd(), libc::CLONE_NEWNET) } != 0 {
-                return Err(io::Error::last_os_error());
-            }
-
-            let family = if ipv6 { libc::AF_INET6 } else { libc::AF_INET };
-            let kind = libc::SOCK_STREAM | libc::SOCK_CLOEXEC | libc::SOCK_NONBLOCK;
-            // SAFETY: takes no pointers.
-            let number = unsafe { libc::socket(family, kind, 0) };
-            // SAFETY: `socket` has just created this descriptor, so it has no other owner.
-            unsafe { owned_fd(number.into()) }
-        })?;
-
-        thread.join().unwrap_or_else(|_| {
-            Err(io::Error::other(
-                "the thread that entered the container's network namespace panicked",
-            ))
-        })
-    })
+    let family = if ipv6 { AddressFamily::Inet6 } else { AddressFamily::Inet };
+    let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
+    in_network_namespace(pidfd, || Ok(socket(family, SockType::Stream, flags, None)?))
 }
 
 /// Makes the kernel compute the checksums of the packets that `interface` sends, like
@@ -52,4 +74,20 @@ pub fn disable_checksum_offload(interface: &str) -> io::Result<()> {
     // numbers that it points to.
     let result = unsafe { libc::ioctl(socket.as_raw_fd(), libc::SIOCETHTOOL, &raw mut request) };
     if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn thread_returns_to_its_namespace_even_after_a_panic() {
+        let current = || std::fs::read_link("/proc/thread-self/ns/net");
+        let home = current().unwrap();
+        assert_ne!(in_new_network_namespace(current).unwrap(), home);
+        assert_eq!(current().unwrap(), home);
+
+        std::panic::catch_unwind(|| in_new_network_namespace::<()>(|| panic!())).unwrap_err();
+        assert_eq!(current().unwrap(), home);
+    }
 }

@@ -74,7 +74,7 @@ const PRIVILEGED: &[Group] = &[
             | package(mezzo-agent-fetcher) & test(in_any_bpffs)
             | package(mezzo-agent-images) & test(reserves_space_for_data)
             | package(mezzo-agent-launcher) & test(bind_mounted_ptmx)
-            | package(mezzo-agent-sys) & test(/^file_access::/)
+            | package(mezzo-agent-sys) & test(/^(file_access|net)::/)
             | package(mezzo-plugins) & test(rejects_plugin_of_another_user)
             | package(mezzo-store) & test(/^(writes_wait|lack_of_inodes|exceeded_quota|kill_9_on_full|a_read_only)/)
             | package(mezzo-tests-harness) & test(cuts_each_direction)",
