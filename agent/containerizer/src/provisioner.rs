@@ -12,6 +12,7 @@ use std::fs::{self, DirBuilder, File, Permissions};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use mezzo_agent_container::{OVERLAY_UPPER, OVERLAY_WORK, Overlay, SANDBOX_IN_IMAGE, path_bytes};
@@ -61,6 +62,8 @@ pub(crate) struct WritableLayer {
 pub(crate) struct Provisioner {
     images: Images,
     directory: PathBuf,
+    /// `directory` without symbolic links. Set when the first container needs it.
+    real_directory: OnceLock<PathBuf>,
     /// Containers that may need cleanup, because they may have a directory of writable layers or
     /// may protect images from garbage collection.
     containers: Mutex<BTreeSet<ContainerId>>,
@@ -72,6 +75,7 @@ impl Provisioner {
         Provisioner {
             images,
             directory: work_dir.join(WRITABLE_LAYERS),
+            real_directory: OnceLock::new(),
             containers: Mutex::default(),
             has_mount_points: AtomicBool::new(false),
         }
@@ -93,6 +97,7 @@ impl Provisioner {
     }
 
     /// Creates the container's directory unless it exists. [`release`](Self::release) removes it.
+    /// The returned path has no symbolic links, so the launcher accepts it for mounts.
     pub(crate) fn create_directory(&self, id: &ContainerId) -> Result<PathBuf, ProvisionError> {
         self.register(id);
         let directory = self.directory_of(id);
@@ -101,7 +106,12 @@ impl Provisioner {
             .mode(0o700)
             .create(&directory)
             .map_err(create_error(&directory))?;
-        Ok(directory)
+
+        if let Some(parent) = self.real_directory.get() {
+            return Ok(parent.join(id.as_str()));
+        }
+        let parent = self.directory.canonicalize().map_err(create_error(&directory))?;
+        Ok(self.real_directory.get_or_init(|| parent).join(id.as_str()))
     }
 
     /// Returns the directory for files that exist as long as the container. Only root can enter it.

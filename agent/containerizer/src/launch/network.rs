@@ -68,15 +68,17 @@ pub(super) fn file_mounts(
     for target in NETWORK_FILES {
         let source = match files.content(target) {
             Some(content) if is_common && target == RESOLV_CONF => {
-                store(&config.runtime_dir, target, &content, write_shared)?
+                store(&config.runtime_dir, target, &content, write_shared)?.canonicalize().ok()
             }
-            Some(content) => store(&provisioner.create_directory(id)?, target, &content, write)?,
-            None if image.is_some() => target.into(),
-            None => continue,
+            Some(content) => {
+                Some(store(&provisioner.create_directory(id)?, target, &content, write)?)
+            }
+            None if image.is_some() => fs::canonicalize(target).ok(),
+            None => None,
         };
         // If the host lacks the file, skip the mount. The container then sees the empty file that
         // is the mount point.
-        if let Ok(source) = source.canonicalize() {
+        if let Some(source) = source {
             mounts.push(Mount::new(target, MountSource::Path(path_bytes(source)), true));
         }
     }
