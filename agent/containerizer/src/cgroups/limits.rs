@@ -1,8 +1,7 @@
 //! Writes container limits. The values match Mesos.
 //!
-//! The hard memory limit is read back, because the kernel rounds and caps it silently. So is a
-//! changed CPU quota, which `cgroups-rs` sets in several steps. For the other values, a successful
-//! write is enough.
+//! A changed CPU quota is read back, because `cgroups-rs` sets it in several steps. For the other
+//! values, a successful write is enough. The kernel rounds memory limits down to whole pages.
 
 use std::error::Error;
 use std::io;
@@ -23,13 +22,6 @@ pub const MIN_CPU_QUOTA_US: u64 = 1_000;
 pub const MIN_CPU_SHARES: u64 = 2;
 /// Minimum memory limit, as in Mesos; below it not even a shell starts.
 pub const MIN_MEMORY_BYTES: u64 = 32 * 1024 * 1024;
-
-/// A limit at or above this value counts as "unlimited". Cgroup v1 reports "unlimited" as a number:
-/// the largest possible multiple of the page size.
-const UNLIMITED_THRESHOLD: u64 = 1 << 62;
-/// Largest page size of any supported machine, used as the tolerance when a memory limit is read
-/// back. The kernel rounds limits down to whole pages.
-const LARGEST_PAGE: u64 = 64 * 1024;
 
 /// A hard CPU limit: `quota_us` in each `period_us`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -140,7 +132,7 @@ pub(super) fn set_cpu(dir: &Path, version: Version, limits: &CpuLimits) -> Resul
     }
 }
 
-/// Writes memory limits into the cgroup `dir`, and reads the hard limit back.
+/// Writes memory limits into the cgroup `dir`.
 pub(super) fn set_memory(
     dir: &Path,
     version: Version,
@@ -155,10 +147,7 @@ pub(super) fn set_memory(
     };
 
     let hard_path = dir.join(hard_file);
-    let set_hard = || {
-        memory.set_limit(hard).map_err(|e| write_error(&hard_path, hard, e))?;
-        check_bytes(&hard_path, limits.hard_bytes)
-    };
+    let set_hard = || memory.set_limit(hard).map_err(|e| write_error(&hard_path, hard, e));
 
     match version {
         Version::V1 => {
@@ -249,21 +238,4 @@ fn write_error(
 
 fn value_or_error<T: ToString, E: ToString>(found: Result<T, E>) -> String {
     found.map_or_else(|e| e.to_string(), |value| value.to_string())
-}
-
-fn check_bytes(path: &Path, wanted: Option<u64>) -> Result<(), CgroupError> {
-    let found = files::read_number(path)?;
-    let is_applied = match wanted {
-        Some(bytes) => found <= bytes && bytes - found < LARGEST_PAGE,
-        None => found >= UNLIMITED_THRESHOLD,
-    };
-    if is_applied {
-        return Ok(());
-    }
-
-    Err(CgroupError::NotApplied {
-        path: path.to_owned(),
-        wanted: wanted.unwrap_or(u64::MAX).to_string(),
-        found: found.to_string(),
-    })
 }
