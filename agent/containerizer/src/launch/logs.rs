@@ -4,9 +4,6 @@ use mezzo_types::LogRequest;
 
 use crate::sandbox::{LogLimits, Sandbox};
 
-/// Smallest size at which a task may have its output rotated. Each rotation syncs a file.
-const ROTATION_BYTES_MIN: u64 = 1 << 20;
-
 /// Applies `request` within the `agent`'s limits, and warns about the rest.
 pub(super) fn configure(request: &LogRequest, agent: LogLimits, sandbox: &Sandbox) {
     if !request.ignored.is_empty() {
@@ -22,7 +19,7 @@ pub(super) fn configure(request: &LogRequest, agent: LogLimits, sandbox: &Sandbo
         return;
     }
 
-    let max_bytes = wanted.max_bytes.max(ROTATION_BYTES_MIN).min(agent.max_bytes);
+    let max_bytes = wanted.max_bytes.max(LogLimits::TASK_BYTES_MIN).min(agent.max_bytes);
     let limits = LogLimits { max_bytes, pieces: wanted.pieces.max(1).min(agent.pieces) };
     if let Err(error) = limits.store(&sandbox.stdout).and_then(|()| limits.store(&sandbox.stderr)) {
         warn(sandbox, &format!("could not apply log-opt max-size and max-file: {error}"));

@@ -71,6 +71,9 @@ pub struct LogLimits {
 }
 
 impl LogLimits {
+    /// Smallest size at which a task may have its output rotated. Each rotation syncs a file.
+    pub(crate) const TASK_BYTES_MIN: u64 = 1 << 20;
+
     /// Extended attribute of an output file that has limits of its own. It outlives a restart of
     /// the agent.
     const ATTRIBUTE: &str = "log_limits";

@@ -19,7 +19,9 @@ use std::time::{Duration, Instant};
 
 use mezzo_agent_container::Tenant;
 use mezzo_types::{ContainerId, FrameworkId};
+use nix::fcntl::{OFlag, open};
 use nix::sys::inotify::{AddWatchFlags, InotifyEvent, WatchDescriptor};
+use nix::sys::stat::Mode;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore, oneshot};
@@ -381,8 +383,8 @@ impl Rotator {
     fn check_due(self: &Arc<Self>, runtime: &Handle) {
         for key in std::iter::from_fn(|| self.state.lock().unchecked.pop_front()) {
             let Some(watched) = self.state.lock().logs.get(&key).cloned() else { continue };
-            let log = match self.open(&watched.sandbox, watched.name, Some(watched.inode)) {
-                Ok(log) => log,
+            let file = match watched.locate() {
+                Ok(file) => file,
                 Err(error) => {
                     // The task has probably removed or replaced its output file. The original file
                     // can then no longer be opened by its path, so it gets no new inotify watch.
@@ -395,37 +397,52 @@ impl Rotator {
             };
 
             // Watch before measuring, so that no write is missed.
-            let flags = AddWatchFlags::IN_MODIFY | AddWatchFlags::IN_ONESHOT;
-            match self.inotify.add(log.file(), flags) {
-                Ok(watch) => {
-                    let mut state = self.state.lock();
-                    if state.logs.contains_key(&key) {
-                        state.keys_by_watch.insert(watch, key);
-                        state.watches.insert(key, watch);
-                    } else {
-                        self.inotify.remove(watch);
-                    }
-                }
-                Err(error) => {
-                    watched.warn_once(
-                        &error,
-                        "could not watch a task's log file with inotify, polling it instead; check \
-                         fs.inotify.max_user_watches",
-                    );
-                    self.state.lock().due.insert(key);
-                    self.due.notify_one();
-                }
-            }
+            self.add_watch(key, &watched, &file);
 
             if watched.rotating.swap(true, Ordering::AcqRel) {
                 continue;
             }
-            if log.exceeds_limit(self.limits) {
+            if self.needs_rotation(&watched, &file) {
                 runtime.spawn(Arc::clone(self).rotate_with_permits(key, watched));
             } else {
                 watched.rotating.store(false, Ordering::Release);
             }
         }
+    }
+
+    fn add_watch(&self, key: u64, watched: &WatchedFile, file: &File) {
+        match self.inotify.add(file, AddWatchFlags::IN_MODIFY | AddWatchFlags::IN_ONESHOT) {
+            Ok(watch) => {
+                let mut state = self.state.lock();
+                if state.logs.contains_key(&key) {
+                    state.keys_by_watch.insert(watch, key);
+                    state.watches.insert(key, watch);
+                } else {
+                    self.inotify.remove(watch);
+                }
+            }
+            Err(error) => {
+                watched.warn_once(
+                    &error,
+                    "could not watch a task's log file with inotify, polling it instead; check \
+                     fs.inotify.max_user_watches",
+                );
+                self.state.lock().due.insert(key);
+                self.due.notify_one();
+            }
+        }
+    }
+
+    /// Returns true after an error too, so that the rotation reports the error.
+    fn needs_rotation(&self, watched: &WatchedFile, file: &File) -> bool {
+        // Most files are below every possible limit, and need not be opened.
+        let smallest_limit = self.limits.max_bytes.min(LogLimits::TASK_BYTES_MIN);
+        if file.metadata().is_ok_and(|metadata| metadata.len() <= smallest_limit) {
+            return false;
+        }
+
+        let log = self.open(&watched.sandbox, watched.name, Some(watched.inode));
+        log.map_or(true, |log| log.exceeds_limit(self.limits))
     }
 
     async fn rotate_with_permits(self: Arc<Self>, key: u64, watched: Arc<WatchedFile>) {
@@ -502,6 +519,16 @@ impl Rotator {
 }
 
 impl WatchedFile {
+    /// Opens the file with `O_PATH`, which is enough to watch and to measure it.
+    fn locate(&self) -> io::Result<File> {
+        let flags = OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
+        let file = File::from(open(&self.sandbox.join(self.name), flags, Mode::empty())?);
+        if file.metadata()?.ino() != self.inode {
+            return Err(io::Error::other(format!("the log file '{}' was replaced", self.name)));
+        }
+        Ok(file)
+    }
+
     /// Returns the delay before each rotation. It is zero at first, and doubles with every
     /// discarded copy. Otherwise a task could make the agent copy the same data every second, by
     /// truncating one byte during each copy. A successful rotation does not reset the delay,
