@@ -277,19 +277,53 @@ impl Log {
         Ok(Log { directory, file, name: name.to_owned(), lock: locks.for_inode(metadata.ino()) })
     }
 
-    /// Wraps an already opened output file for reading.
+    /// Wraps an already opened output file for reading. Repairs the rotated files if necessary,
+    /// because a restarted agent serves readers before it [recovers](Self::recover) the logs.
     pub fn reader(directory: OwnedFd, file: File, name: &str, locks: LogLocks) -> io::Result<Log> {
         let inode = file.metadata()?.ino();
-        Ok(Log { directory, file, name: name.to_owned(), lock: locks.for_inode(inode) })
+        let log = Log { directory, file, name: name.to_owned(), lock: locks.for_inode(inode) };
+
+        if let Ok(Some(_)) = log.open_piece(&log.draft_name()) {
+            let _guard = log.lock().write();
+            // Leave the draft of a running rotation alone.
+            if let Some(_turn) = log.lock.rewriting.try_lock()
+                && let Err(error) = log.repair_pieces()
+            {
+                tracing::debug!(name, %error, "could not repair the rotated files of a log");
+            }
+        }
+        Ok(log)
     }
 
     pub fn file(&self) -> &File {
         &self.file
     }
 
+    /// Returns whether a rotation has ever begun. If not, there is nothing to
+    /// [recover](Self::recover).
+    pub(crate) fn has_begun_rotation(&self) -> io::Result<bool> {
+        Ok(self.exists(&self.draft_name())? || self.exists(&self.piece_name(1))?)
+    }
+
     /// Finishes or undoes a rotation that a crash interrupted.
     pub fn recover(&self, method: Method) -> io::Result<()> {
         let _guard = self.lock().write();
+        self.repair_pieces()?;
+
+        if method.collapse
+            && let Some(newest) = self.newest()?
+            && newest.length > 0
+            && first_data(&self.file, newest.offset())?
+                >= newest.offset().saturating_add(newest.length)
+            && self.file.metadata()?.len() > newest.offset().saturating_add(newest.length)
+        {
+            collapse(&self.file, newest.offset(), newest.length)?;
+        }
+        Ok(())
+    }
+
+    /// Makes the draft the newest rotated file, or drops it. The caller holds the write lock.
+    fn repair_pieces(&self) -> io::Result<()> {
         // The rotated files need repair only if a crash left the draft behind. The draft is the
         // temporary file that a rotation renames to `.1`.
         if self.exists(&self.draft_name())? {
@@ -304,16 +338,6 @@ impl Log {
             // Remove the temporary file (the draft) last. It marks an unfinished rotation, so the
             // repair is repeated if the agent crashes before this point.
             self.remove(&self.draft_name())?;
-        }
-
-        if method.collapse
-            && let Some(newest) = self.newest()?
-            && newest.length > 0
-            && first_data(&self.file, newest.offset())?
-                >= newest.offset().saturating_add(newest.length)
-            && self.file.metadata()?.len() > newest.offset().saturating_add(newest.length)
-        {
-            collapse(&self.file, newest.offset(), newest.length)?;
         }
         Ok(())
     }

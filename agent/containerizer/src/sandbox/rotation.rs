@@ -7,29 +7,29 @@
 //! with large writes. All such calls therefore run on threads of their own, and the work on other
 //! files continues after a timeout.
 
+mod output_file;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs::File;
 use std::io;
 use std::os::fd::OwnedFd;
-use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Arc, OnceLock, mpsc};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use mezzo_agent_container::Tenant;
 use mezzo_types::{ContainerId, FrameworkId};
-use nix::fcntl::{OFlag, open};
 use nix::sys::inotify::{AddWatchFlags, InotifyEvent, WatchDescriptor};
-use nix::sys::stat::Mode;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
+use self::output_file::OutputFile;
 use super::changes::AsyncInotify;
-use super::log::{Log, LogLimits, LogLocks, Method};
+use super::log::{LogLimits, LogLocks, Method};
 use crate::blocking::spawn_detached;
 use crate::framework_permits::FrameworkPermits;
 
@@ -40,13 +40,8 @@ const ROTATIONS_AT_ONCE: usize = 2;
 /// Time after which a rotation no longer counts towards [`ROTATIONS_AT_ONCE`]. A rotation normally
 /// takes a second.
 const ROTATION_TIMEOUT: Duration = Duration::from_secs(5);
-/// Time after which size checks, or the recovery of containers, continue without waiting for the
-/// current file.
+/// Time after which size checks continue without waiting for the current file.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
-/// Maximum time that the recovery of all containers together waits for their files. Without this
-/// limit, many tasks that keep their files locked could delay a restart until the master marks the
-/// agent unreachable.
-const RECOVERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The files that tasks' output goes to.
 pub const OUTPUTS: [&str; 2] = ["stdout", "stderr"];
 
@@ -65,8 +60,6 @@ pub(crate) struct Rotation(Arc<Shared>);
 struct Shared {
     rotator: Arc<Rotator>,
     loop_task: Option<AbortHandle>,
-    /// Set when the first container is recovered.
-    recovery_deadline: OnceLock<Instant>,
 }
 
 struct Rotator {
@@ -99,13 +92,11 @@ struct State {
     unchecked: VecDeque<u64>,
 }
 
-/// A watched output file. It is not kept open, because there may be thousands.
+/// A watched output file.
 struct WatchedFile {
     container: ContainerId,
     owner: LogOwner,
-    sandbox: PathBuf,
-    name: &'static str,
-    inode: u64,
+    output: OutputFile,
     /// True while the file is measured or rotated, or waits for its rotation.
     rotating: AtomicBool,
     /// True while the file is trimmed, so that a task that delays this occupies only one thread.
@@ -163,7 +154,7 @@ impl Rotation {
         } else {
             None
         };
-        Ok(Rotation(Arc::new(Shared { rotator, loop_task, recovery_deadline: OnceLock::new() })))
+        Ok(Rotation(Arc::new(Shared { rotator, loop_task })))
     }
 
     /// Starts rotating the output of a container that is about to run.
@@ -179,10 +170,9 @@ impl Rotation {
             return;
         }
 
-        rotator.state.lock().keys_by_container.entry(container.clone()).or_default();
         for (name, output) in OUTPUTS.into_iter().zip(outputs) {
             match nix::sys::stat::fstat(output) {
-                Ok(stat) => rotator.add_file(container, owner, sandbox, name, stat.st_ino),
+                Ok(stat) => rotator.add_file(container, owner, sandbox, name, Some(stat.st_ino)),
                 Err(error) => {
                     tracing::warn!(
                         name, %error,
@@ -193,28 +183,15 @@ impl Rotation {
         }
     }
 
-    /// Resumes rotating the output of a recovered container, and completes any interrupted
-    /// rotation. Blocks for at most [`CHECK_TIMEOUT`]; all calls together block for at most
-    /// [`RECOVERY_TIMEOUT`].
-    pub(crate) fn resume(&self, container: &ContainerId, owner: LogOwner, sandbox: &Path) {
+    /// Resumes rotating the output of a recovered container. Does no I/O: the next size check opens
+    /// the files, and has any interrupted rotation completed.
+    pub(crate) fn resume(&self, container: &ContainerId, owner: &LogOwner, sandbox: &Path) {
         let rotator = &self.0.rotator;
-        let Some(method) = rotator.method else { return };
-        rotator.state.lock().keys_by_container.entry(container.clone()).or_default();
-
-        let rotator = Arc::clone(rotator);
-        let id = container.clone();
-        let sandbox = sandbox.to_owned();
-        // Use a separate channel to wait for the thread, because the receiver that `start_thread`
-        // returns has no `recv_timeout`.
-        let (running, ended) = mpsc::sync_channel::<()>(0);
-        start_thread(move || {
-            let _running = running;
-            rotator.recover(&id, &owner, &sandbox, method);
-        });
-
-        let deadline = self.0.recovery_deadline.get_or_init(|| Instant::now() + RECOVERY_TIMEOUT);
-        let remaining = deadline.saturating_duration_since(Instant::now());
-        let _ = ended.recv_timeout(remaining.min(CHECK_TIMEOUT));
+        if rotator.method.is_some() {
+            for name in OUTPUTS {
+                rotator.add_file(container, owner, sandbox, name, None);
+            }
+        }
     }
 
     /// Discards all but the newest `tail_bytes` of each output of a running container, and returns
@@ -233,6 +210,8 @@ impl Rotation {
 
     /// Stops watching the output of an ended container.
     pub(crate) fn forget(&self, container: &ContainerId) {
+        self.0.rotator.finish_recovery(container);
+
         let mut state = self.0.rotator.state.lock();
         for key in state.keys_by_container.remove(container).unwrap_or_default() {
             state.logs.remove(&key);
@@ -272,29 +251,25 @@ impl State {
 }
 
 impl Rotator {
-    fn open(&self, sandbox: &Path, name: &str, inode: Option<u64>) -> io::Result<Log> {
-        Log::open(File::open(sandbox)?.into(), name, inode, self.locks.clone())
-    }
+    /// Completes the interrupted rotations of a container that has ended before its size check.
+    fn finish_recovery(&self, container: &ContainerId) {
+        let Some(method) = self.method else { return };
+        let mut files = self.state.lock().files_of(container);
+        files.retain(|watched| watched.output.needs_recovery());
+        if files.is_empty() {
+            return;
+        }
 
-    fn recover(&self, container: &ContainerId, owner: &LogOwner, sandbox: &Path, method: Method) {
-        for name in OUTPUTS {
-            let opened = self.open(sandbox, name, None).and_then(|log| {
-                log.recover(method)?;
-                Ok(log.file().metadata()?.ino())
-            });
-            match opened {
-                Ok(inode) => self.add_file(container, owner, sandbox, name, inode),
-                // The launch failed before it created the output files.
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => {
-                    tracing::warn!(
-                        name, %error,
-                        "could not resume the rotation of a task's log file; the file will not be \
-                         rotated"
-                    );
+        start_thread(move || {
+            for watched in files {
+                // A launch may have failed before it created the output files.
+                if let Err(error) = watched.output.open_recovered(method)
+                    && error.kind() != io::ErrorKind::NotFound
+                {
+                    watched.warn_once(&error, "could not complete the rotation of a log file");
                 }
             }
-        }
+        });
     }
 
     fn add_file(
@@ -303,14 +278,12 @@ impl Rotator {
         owner: &LogOwner,
         sandbox: &Path,
         name: &'static str,
-        inode: u64,
+        inode: Option<u64>,
     ) {
         let watched = WatchedFile {
             container: container.clone(),
             owner: owner.clone(),
-            sandbox: sandbox.to_owned(),
-            name,
-            inode,
+            output: OutputFile::new(sandbox, name, inode, self.locks.clone()),
             rotating: AtomicBool::new(false),
             trimming: AtomicBool::new(false),
             failed: AtomicBool::new(false),
@@ -320,9 +293,7 @@ impl Rotator {
         let mut state = self.state.lock();
         let key = state.next_key;
         state.next_key += 1;
-        // The container may have ended while its recovery was delayed.
-        let Some(keys) = state.keys_by_container.get_mut(container) else { return };
-        keys.push(key);
+        state.keys_by_container.entry(container.clone()).or_default().push(key);
         state.logs.insert(key, Arc::new(watched));
 
         // Schedule a size check right away, because the file may already exceed its limit. The size
@@ -383,7 +354,7 @@ impl Rotator {
     fn check_due(self: &Arc<Self>, runtime: &Handle) {
         for key in std::iter::from_fn(|| self.state.lock().unchecked.pop_front()) {
             let Some(watched) = self.state.lock().logs.get(&key).cloned() else { continue };
-            let file = match watched.locate() {
+            let file = match watched.output.locate() {
                 Ok(file) => file,
                 Err(error) => {
                     // The task has probably removed or replaced its output file. The original file
@@ -402,7 +373,7 @@ impl Rotator {
             if watched.rotating.swap(true, Ordering::AcqRel) {
                 continue;
             }
-            if self.needs_rotation(&watched, &file) {
+            if watched.output.needs_recovery() || self.needs_rotation(&watched, &file) {
                 runtime.spawn(Arc::clone(self).rotate_with_permits(key, watched));
             } else {
                 watched.rotating.store(false, Ordering::Release);
@@ -441,8 +412,7 @@ impl Rotator {
             return false;
         }
 
-        let log = self.open(&watched.sandbox, watched.name, Some(watched.inode));
-        log.map_or(true, |log| log.exceeds_limit(self.limits))
+        watched.output.open().map_or(true, |log| log.exceeds_limit(self.limits))
     }
 
     async fn rotate_with_permits(self: Arc<Self>, key: u64, watched: Arc<WatchedFile>) {
@@ -465,14 +435,14 @@ impl Rotator {
             return 0;
         }
 
-        let log = self.open(&watched.sandbox, watched.name, Some(watched.inode));
+        let log = watched.output.open_recovered(method);
         let freed = log.and_then(|log| log.trim(tail_bytes, method));
         watched.trimming.store(false, Ordering::Release);
 
         match &freed {
             Ok(0) => {}
             Ok(bytes) => tracing::info!(
-                container = %watched.container, name = watched.name, bytes,
+                container = %watched.container, name = watched.output.name(), bytes,
                 "discarded a task's older output to keep --disk-reserve free"
             ),
             Err(error) => watched.warn_once(error, "could not trim a task's log file"),
@@ -481,11 +451,9 @@ impl Rotator {
     }
 
     fn rotate(&self, key: u64, watched: &WatchedFile) {
-        let log = self.open(&watched.sandbox, watched.name, Some(watched.inode));
-        let rotated = log.and_then(|log| match self.method {
-            Some(method) => log.rotate(self.limits, method),
-            None => Ok(0),
-        });
+        let Some(method) = self.method else { return };
+        let log = watched.output.open_recovered(method);
+        let rotated = log.and_then(|log| log.rotate(self.limits, method));
         let needs_recheck = match rotated {
             Ok(times) => {
                 watched.failed.store(false, Ordering::Release);
@@ -519,16 +487,6 @@ impl Rotator {
 }
 
 impl WatchedFile {
-    /// Opens the file with `O_PATH`, which is enough to watch and to measure it.
-    fn locate(&self) -> io::Result<File> {
-        let flags = OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
-        let file = File::from(open(&self.sandbox.join(self.name), flags, Mode::empty())?);
-        if file.metadata()?.ino() != self.inode {
-            return Err(io::Error::other(format!("the log file '{}' was replaced", self.name)));
-        }
-        Ok(file)
-    }
-
     /// Returns the delay before each rotation. It is zero at first, and doubles with every
     /// discarded copy. Otherwise a task could make the agent copy the same data every second, by
     /// truncating one byte during each copy. A successful rotation does not reset the delay,

@@ -93,12 +93,12 @@ impl Sandboxes {
     }
 
     /// Resumes log rotation in the sandbox of a recovered container, and protects the sandbox from
-    /// garbage collection. `sandbox` is empty if the path is unknown. Blocks briefly.
+    /// garbage collection. `sandbox` is empty if the path is unknown.
     pub(crate) fn adopt(&self, container: &ContainerId, tenant: Tenant, sandbox: &Path) {
         let ids = SandboxId::from_path(&self.work_dir, sandbox);
         if let Some(ids) = &ids {
             let owner = LogOwner { framework: ids.framework.clone(), tenant };
-            self.rotation.resume(container, owner, sandbox);
+            self.rotation.resume(container, &owner, sandbox);
         }
         self.collector.mark_live(container, ids);
     }

@@ -41,7 +41,8 @@ impl Fixture {
 
     /// Returns all retained output, oldest first, as a reader sees it.
     fn read(&self) -> Vec<u8> {
-        let log = self.log();
+        let file = File::open(self.path("stdout")).expect("opens");
+        let log = Log::reader(self.directory(), file, "stdout", self.locks.clone()).expect("opens");
         let mut position = log.span().expect("span").oldest;
         let mut output = Vec::new();
         loop {
@@ -159,9 +160,18 @@ fn a_writer_that_never_stops_loses_nothing_and_doubles_nothing() {
     }
 }
 
-/// Constructs each state that a crash can leave, and recovers from it.
 #[test]
 fn a_crash_at_any_step_loses_nothing_and_doubles_nothing() {
+    crash_at_each_step(|_, _| {});
+}
+
+#[test]
+fn reader_gets_all_output_before_the_recovery() {
+    crash_at_each_step(|fixture, output| assert!(fixture.read() == output));
+}
+
+/// Constructs each state that a crash can leave, and recovers from it.
+fn crash_at_each_step(before_recovery: impl Fn(&Fixture, &[u8])) {
     for fixture in fixtures() {
         let method = fixture.method;
         let output = lines(0..12_000);
@@ -199,6 +209,7 @@ fn a_crash_at_any_step_loses_nothing_and_doubles_nothing() {
             file.write_all(&output[written..written + 20_000]).expect("writes");
             written += 20_000;
 
+            before_recovery(&fixture, &output[..written]);
             log.recover(method).expect("recovers");
             assert!(!fixture.path(".stdout.rotating").exists(), "{step}");
             assert!(fixture.read() == output[..written], "{step}");

@@ -1,5 +1,8 @@
 use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::sync::mpsc;
 use std::thread;
+use std::time::Instant;
 
 use nix::fcntl::{FallocateFlags, fallocate};
 use tempfile::TempDir;
@@ -56,11 +59,15 @@ fn blocked_files_delay_neither_recovery_nor_other_rotations() {
 
     let deadline = Instant::now() + Duration::from_secs(60);
     for number in 0..100 {
-        rotation.resume(&format!("recovered-{number}").as_str().into(), owner("a"), blocked.path());
+        rotation.resume(
+            &format!("recovered-{number}").as_str().into(),
+            &owner("b"),
+            blocked.path(),
+        );
         assert!(Instant::now() < deadline, "recovery waits for each blocked container");
     }
 
-    rotation.resume(&"other".into(), owner("a"), other.path());
+    rotation.resume(&"other".into(), &owner("a"), other.path());
     wait_until("the other rotation", || other.path().join("stdout.1").exists());
 }
 
@@ -139,6 +146,35 @@ fn frameworks_take_turns() {
         rotation.0.rotator.rotation_permits.available_permits() == 0
     });
 
-    rotation.resume(&"other".into(), owner("other"), other.path());
+    rotation.resume(&"other".into(), &owner("other"), other.path());
     wait_until("the other rotation", || other.path().join("stdout.1").exists());
+}
+
+#[test]
+fn recovers_logs_of_running_and_of_ended_containers() {
+    let runtime = Runtime::new().unwrap();
+    let _entered = runtime.enter();
+
+    for has_ended in [false, true] {
+        let sandbox = tempfile::tempdir().unwrap();
+        let draft = sandbox.path().join(".stdout.rotating");
+        fs::write(sandbox.path().join("stdout"), "short").unwrap();
+        fs::write(&draft, "").unwrap();
+        let rotation = Rotation::start(sandbox.path(), LIMITS, LogLocks::default()).unwrap();
+
+        rotation.resume(&"c".into(), &owner("a"), sandbox.path());
+        if has_ended {
+            rotation.forget(&"c".into());
+        }
+        wait_until("the removal of the draft", || !draft.exists());
+    }
+}
+
+/// On a full disk, the agent would otherwise evict a task instead.
+#[tokio::test]
+async fn trims_recovered_log_before_its_first_check() {
+    let (sandbox, _) = full_sandbox();
+    let rotation = Rotation::start(sandbox.path(), LIMITS, LogLocks::default()).unwrap();
+    rotation.resume(&"c".into(), &owner("a"), sandbox.path());
+    assert!(rotation.trim(&"c".into(), 0).await > 0);
 }
