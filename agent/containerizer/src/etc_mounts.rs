@@ -111,6 +111,9 @@ fn restore(shared: &Shared, id: &ContainerId, process: Process) -> io::Result<()
     let mut outcome = Ok(());
     for target in NETWORK_FILES.map(Path::new) {
         let Some(source) = source_of(shared, id, target) else { continue };
+        if is_covered(process, &source, target) {
+            continue;
+        }
         match cover(&pidfd, &source, target) {
             // The host's file is gone, and its return is another event.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -136,6 +139,14 @@ fn source_of(shared: &Shared, id: &ContainerId, target: &Path) -> Option<PathBuf
     let own = shared.provisioner.directory_of(id).join(name);
     let common = shared.config.host_nameserver.map(|_| shared.config.runtime_dir.join(name));
     [own].into_iter().chain(common).find(|path| path.exists())
+}
+
+/// Returns whether `process` certainly sees `source` at `target`. Unlike [`cover`], this needs no
+/// thread in the container's namespace.
+fn is_covered(process: Process, source: &Path, target: &Path) -> bool {
+    let identity = |path: &Path| lstat(path).map(|status| (status.st_dev, status.st_ino));
+    let inside = format!("/proc/{}/root{}", process.pid, target.display());
+    identity(Path::new(&inside)).is_ok_and(|seen| identity(source) == Ok(seen))
 }
 
 /// Mounts `source` read-only at `target`, if the container sees the host's file there. So mounts
