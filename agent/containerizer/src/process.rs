@@ -6,6 +6,8 @@ use std::future;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::path::Path;
+use std::path::PathBuf;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use mezzo_agent_container::{CommandExit, Namespaces};
@@ -32,12 +34,15 @@ impl Process {
     /// Returns the namespaces that the process does not share with the agent. All fields of the
     /// result are `false` if the process has ended.
     pub(crate) fn namespaces(self) -> Namespaces {
-        let is_private = |name| {
-            let agent = fs::read_link(format!("/proc/self/ns/{name}")).ok();
+        static OF_AGENT: LazyLock<[(&str, Option<PathBuf>); 4]> = LazyLock::new(|| {
+            ["pid", "mnt", "ipc", "uts"]
+                .map(|name| (name, fs::read_link(format!("/proc/self/ns/{name}")).ok()))
+        });
+
+        let [pid, mount, ipc, uts] = OF_AGENT.each_ref().map(|(name, agent)| {
             let process = fs::read_link(format!("/proc/{}/ns/{name}", self.pid)).ok();
-            agent.zip(process).is_some_and(|(agent, process)| agent != process)
-        };
-        let [pid, mount, ipc, uts] = ["pid", "mnt", "ipc", "uts"].map(is_private);
+            agent.as_ref().zip(process).is_some_and(|(agent, process)| *agent != process)
+        });
         Namespaces { pid, mount, ipc, uts }
     }
 
