@@ -89,6 +89,8 @@ struct State {
     /// `None` until the first container needs the network.
     host: Option<Host>,
     failed_setup: Option<FailedSetup>,
+    /// True while the agent's start waits for the setup, which then omits the rules' owned copy.
+    is_recovering: bool,
     monitor: Option<AbortOnDropHandle<()>>,
     /// `None` for the bridge network, and after the removal of the cluster network.
     cluster: Option<Cluster>,
@@ -145,6 +147,7 @@ impl Bridge {
         );
 
         let mut state = self.state.lock();
+        state.is_recovering = true;
         for lease in running {
             state.pool.insert(lease);
         }
@@ -162,6 +165,7 @@ impl Bridge {
             log_failure(self.set_up(&mut state));
         }
         log_failure(self.reconcile(&mut state));
+        state.is_recovering = false;
         drop(state);
 
         match monitor::start(self) {
@@ -173,6 +177,15 @@ impl Bridge {
         for lease in ended {
             log_failure(self.conntrack.forget_udp_flows(&lease));
         }
+
+        // The owned copy takes three runs of `nft`. Running containers have done without it while
+        // the agent was down, so the agent's start need not wait.
+        let bridge = Arc::clone(self);
+        tokio::task::spawn_blocking(move || {
+            if let State { pool, host: Some(host), .. } = &mut *bridge.state.lock() {
+                log_failure(host.rules.protect(pool));
+            }
+        });
     }
 
     /// Connects `namespace` to the network. A failure leaves nothing behind.

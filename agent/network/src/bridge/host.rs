@@ -109,7 +109,9 @@ impl Bridge {
         let filters =
             state.cluster.as_ref().map(|cluster| Filters::new(cluster, pool, gateway, subnets.v4));
         let mut rules = Rules::install(gateway, dns_address, filters.unwrap_or_default(), pool)?;
-        log_failure(rules.protect(pool));
+        if !state.is_recovering {
+            log_failure(rules.protect(pool));
+        }
 
         for family in Family::all_of(subnets) {
             self.transit.lock().enable_forwarding(family)?;

@@ -90,6 +90,8 @@ fn maximum_number_of_mappings_fits_into_one_transaction() {
     let container = machine.agent(dual_stack()).attach("a", bridge(&Vec::from_iter(8000..8128)));
     let agent = machine.start("agent", dual_stack(), &["a"]);
     machine.host.reach(Tcp, (ip("127.0.0.1"), 8127), &container);
+    wait_until("the owned copy is back", || machine.host.sh("nft list tables").contains("_owned"));
+
     let stamps = || machine.host.sh("nft list ruleset | grep comment");
     let before = stamps();
     agent.detach("a");

@@ -103,7 +103,9 @@ fn filters_and_peers_survive_reloads_and_restart_without_master(machine: &Machin
 
     machine.host.sh("nft flush ruleset");
     let _near = machine.start("near", Config::default(), &["db"]);
-    assert!(machine.host.sh("nft --terse list ruleset").contains("mezzo100_owned"));
+    wait_until("the owned table is back", || {
+        machine.host.sh("nft --terse list ruleset").contains("mezzo100_owned")
+    });
     check();
     assert_eq!(machine.host.sh("ip link show mezzovx100"), link);
 }
