@@ -20,7 +20,7 @@ pub(crate) enum TokenCommand {
         /// Kind of the machines that may join.
         kind: MachineKind,
         /// Networks in which agents may claim an address without connecting from it, such as
-        /// 10.0.0.0/24. Needed behind NAT.
+        /// 10.0.0.0/24. Needed for a cloud's public addresses.
         #[arg(long, value_name = "CIDR,…", value_delimiter = ',')]
         addresses: Vec<IpNet>,
         #[command(flatten)]
