@@ -15,9 +15,14 @@ use netlink_packet_route::link::LinkFlags;
 use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::statfs::{NSFS_MAGIC, statfs};
+use parking_lot::Mutex;
 
 use crate::links::Links;
 use crate::sysctl;
+
+/// Makes launches take turns while they create and configure links. That work needs the kernel's
+/// RTNL lock anyway, and a write to `disable_ipv6` spins while other threads use that lock.
+pub(crate) static LINK_SETUP: Mutex<()> = Mutex::new(());
 
 /// An open network namespace.
 pub struct Namespace(File);
@@ -27,6 +32,7 @@ impl Namespace {
     /// send pings. A container with its own user namespace has no capabilities here that would
     /// allow either.
     pub(crate) fn create() -> io::Result<Self> {
+        let _turn = LINK_SETUP.lock();
         in_new_network_namespace(|| {
             sysctl::set("ipv4/ip_unprivileged_port_start", "0")?;
             sysctl::set("ipv4/ping_group_range", &format!("0 {}", i32::MAX))?;

@@ -14,7 +14,7 @@ use super::subnets::GATEWAY;
 use super::{Lease, shaping};
 use crate::error::{failed_to, log_failure};
 use crate::links::{Links, Route, link_message};
-use crate::namespace::Namespace;
+use crate::namespace::{LINK_SETUP, Namespace};
 use crate::netlink::optional;
 use crate::{Bandwidth, NetworkError, sysctl};
 
@@ -49,6 +49,7 @@ pub(super) fn create(
         links.delete(index).map_err(failed_to(action))?;
     }
 
+    let turn = LINK_SETUP.lock();
     let index = links
         .add(&name, &attributes(lease, namespace, mtu))
         .map_err(failed_to("create a veth pair"))?;
@@ -68,6 +69,8 @@ pub(super) fn create(
     namespace
         .enter(|| configure_container(lease))
         .map_err(failed_to("configure the container's interface"))?;
+    drop(turn);
+
     activate(links, &name).map_err(failed_to("activate the veth pair"))?;
     Ok(fast_link)
 }
