@@ -35,12 +35,16 @@ impl EchoClient {
     }
 
     /// Sends a probe through a tunnel with this `mtu`. A probe that cannot be sent counts as lost.
-    pub fn send(&self, size: Size, mtu: u32) {
+    ///
+    /// Returns the refusal of an earlier probe, which the kernel reports only once, to whichever
+    /// call comes next.
+    #[must_use]
+    pub fn send(&self, size: Size, mtu: u32) -> Option<Answer> {
         let bytes = match size {
             Size::Small => SMALL_PAYLOAD_BYTES,
             Size::Full => mtu as usize - IP_AND_UDP_HEADER_BYTES,
         };
-        self.0.send(&vec![0; bytes]).ok();
+        refusal(&self.0.send(&vec![0; bytes]).err()?)
     }
 
     /// Returns the next answer that has arrived.
@@ -48,7 +52,7 @@ impl EchoClient {
         match self.0.recv(&mut [0; SMALL_PAYLOAD_BYTES + 1]) {
             Ok(SMALL_PAYLOAD_BYTES) => Some(Answer::Echo(Size::Small)),
             Ok(_) => Some(Answer::Echo(Size::Full)),
-            Err(error) => (error.kind() == ErrorKind::ConnectionRefused).then_some(Answer::Refusal),
+            Err(error) => refusal(&error),
         }
     }
 
@@ -57,5 +61,24 @@ impl EchoClient {
         let timeout = PollTimeout::try_from(timeout).unwrap_or(PollTimeout::MAX);
         poll(&mut [PollFd::new(self.0.as_fd(), PollFlags::POLLIN)], timeout).ok();
         self.receive()
+    }
+}
+
+fn refusal(error: &io::Error) -> Option<Answer> {
+    (error.kind() == ErrorKind::ConnectionRefused).then_some(Answer::Refusal)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn refusal_that_arrives_between_two_probes_is_not_lost() {
+        let client = EchoClient::open(Ipv4Addr::LOCALHOST.into()).unwrap();
+        assert_eq!(client.send(Size::Small, ETHERNET_MTU), None);
+
+        let socket = PollFd::new(client.0.as_fd(), PollFlags::POLLIN);
+        poll(&mut [socket], PollTimeout::NONE).unwrap();
+        assert_eq!(client.send(Size::Full, ETHERNET_MTU), Some(Answer::Refusal));
     }
 }

@@ -154,7 +154,9 @@ impl Prober {
                 path.handle_answer(answer);
             }
             while let Some(size) = path.poll_probe(now_ms) {
-                client.send(size, self.mtu);
+                if let Some(answer) = client.send(size, self.mtu) {
+                    path.handle_answer(answer);
+                }
             }
         }
 

@@ -83,9 +83,7 @@ fn silent_peers(peers: &[Peer], size: Size, mtu: u32) -> Result<Vec<Peer>, Netwo
         }
 
         for _ in 0..ATTEMPTS {
-            for (_, client) in &waiting {
-                client.send(size, mtu);
-            }
+            waiting.retain(|(_, client)| client.send(size, mtu).is_none());
             let start = Instant::now();
             waiting.retain(|(_, client)| {
                 client.wait(TIMEOUT.saturating_sub(start.elapsed())).is_none()
