@@ -34,7 +34,7 @@ use mezzo_agent_containerizer::volumes::{DiskError, VolumeRoot};
 use mezzo_agent_containerizer::{Containerizer, ContainerizerConfig, NetworkSettings, StartError};
 use mezzo_agent_core::{Checkpoint, Config, Core, Lend, RecoverError};
 use mezzo_clock::Clock;
-use mezzo_enrollment::{EnrollmentError, Upkeep};
+use mezzo_enrollment::{EnrollmentError, Machine, Upkeep};
 use mezzo_http_server::raise_open_files;
 use mezzo_plugins::{AgentPlugins, Monitor, SetupError};
 use mezzo_proto::storage::v1::PropertyNames;
@@ -360,6 +360,14 @@ impl PreparedAgent {
         }
     }
 
+    /// Returns the time of the machine's last move, unless the agent still has its old host name.
+    /// A move permits one change of the name, which an interrupted command has yet to make.
+    fn moved_ms(&self) -> Option<u64> {
+        let member = self.upkeep.as_ref()?.enrollment().member.as_ref()?;
+        let host = Machine::canonical_host(&self.info.hostname).ok()?;
+        if member.machine.hosts.contains(&host) { member.moved_ms } else { None }
+    }
+
     /// Gets the descriptions of the plugins, and adds their attributes and resources.
     async fn add_plugins(&mut self, flags: &Flags, is_new: bool) -> Result<(), SetupError> {
         let directory = self.work_dir.join(PLUGINS);
@@ -496,10 +504,8 @@ impl AgentWithContainers {
             self;
         let mut id_source = random_id_source().map_err(AgentError::Seed)?;
         let ip = prepared.advertised_ip.to_string();
-        let member =
-            prepared.upkeep.as_ref().and_then(|upkeep| upkeep.enrollment().member.as_ref());
         let config = Config {
-            moved_ms: member.and_then(|member| member.moved_ms),
+            moved_ms: prepared.moved_ms(),
             explicit: prepared.explicit.clone(),
             ..core_config(flags, prepared.info.clone(), containers.boot_id(), &ip)
         };

@@ -1,5 +1,6 @@
 //! Machines whose addresses change.
 
+use std::fs;
 use std::net::Ipv4Addr;
 
 use anyhow::{Result, ensure};
@@ -101,6 +102,34 @@ fn agents_swap_their_addresses_without_a_reboot() -> Result<()> {
 
     assert_eq!([agent_id(master, &first)?, agent_id(master, &second)?], ids);
     wait_for_starts(master, 2)
+}
+
+#[test]
+fn agent_keeps_its_id_if_it_starts_during_an_interrupted_move() -> Result<()> {
+    let mut cluster = JoinedCluster::init(&["--no-router"])?;
+    let token = cluster.token(&["agent"])?;
+    let mut agent = cluster.join(&token)?;
+    let id = agent_id(&cluster.first, &agent)?;
+    let old_ip = agent.ip();
+    agent.stop()?;
+
+    // The command fails after the masters have accepted the move.
+    let settings = agent.config_dir().join("agent.env");
+    let hidden = settings.with_extension("hidden");
+    fs::rename(&settings, &hidden)?;
+    agent.set_ip(NEW_IP)?;
+    assert_contains(&agent.start(READDRESS).unwrap_err().to_string(), "agent.env");
+    fs::rename(&hidden, &settings)?;
+
+    agent.set_ip(old_ip)?;
+    agent.start(&["cluster", "join", &token])?;
+    eventually("the refusal", || agent.log().contains("has moved to").then_some(()))?;
+    agent.stop()?;
+
+    agent.set_ip(NEW_IP)?;
+    agent.start(READDRESS)?;
+    assert_eq!(agent_id(&cluster.first, &agent)?, id);
+    Ok(())
 }
 
 #[test]
