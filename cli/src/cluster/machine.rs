@@ -170,6 +170,7 @@ pub(super) async fn join(arguments: JoinArguments) -> Result<(), Failure> {
     }
 
     let (config, mut previous) = start.prepare()?;
+    let before_move = previous.as_ref().map(|record| record.node.clone());
     if let Some(record) = &mut previous
         && record.ca == token.ca
     {
@@ -196,7 +197,7 @@ pub(super) async fn join(arguments: JoinArguments) -> Result<(), Failure> {
         Some(_) if node.is_master && token.kind == TokenKind::Agent => {}
         Some(record) if record.origin == origin && record.node == node => {}
         _ => {
-            let checks = checks.for_leader(&node, old_node.as_ref())?;
+            let checks = checks.for_leader(&node, before_move.as_ref())?;
             let ca = config.identity(Holder::Master).ca();
             if node.is_master && !ca.is_ok_and(|ca| ca.fingerprint() == token.ca) {
                 config.save_earlier_keys(&node)?;

@@ -73,6 +73,21 @@ fn agent_behind_nat_joins_only_with_a_private_route() -> Result<()> {
 }
 
 #[test]
+fn removed_agent_cannot_join_again_behind_nat() -> Result<()> {
+    let mut cluster = JoinedCluster::init(&["--no-router"])?;
+    let mut machine = cluster.add_agent()?;
+    machine.stop()?;
+    cluster.first.remove_member(&machine)?;
+
+    machine.host().run(|| ip("address add 192.168.7.2/32 dev lo"))?;
+    cluster.first.host().run(|| ip("route add 192.168.7.0/24 via 10.78.0.254"))?;
+    let token = cluster.token(&["agent", "--addresses=192.168.7.0/24"])?;
+    let refusal = machine.start(&["cluster", "join", &token, "--ip=192.168.7.2"]).unwrap_err();
+    assert_contains(&refusal.to_string(), "cannot reach this machine at 192.168.7.2");
+    Ok(())
+}
+
+#[test]
 fn machine_without_ipv4_needs_a_flag_for_its_first_start() -> Result<()> {
     let mut cluster = JoinedCluster::init(&["--no-router"])?;
     let token = cluster.token(&["agent"])?;
