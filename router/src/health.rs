@@ -42,9 +42,9 @@ pub(crate) enum Rank {
     RecentlyFailed,
     Unresponsive,
     Unconfirmed,
-    /// Both unresponsive and unconfirmed.
-    Frozen,
     Doubted,
+    /// Both unresponsive and unconfirmed. Connects succeed, so a request tries no other backend.
+    Frozen,
     Down,
 }
 
@@ -186,6 +186,17 @@ mod tests {
         health.record(Contact::Accepted);
         health.set_suspect(true);
         assert_eq!((health.rank(now), health.needs_probe()), (Some(Rank::Up), true));
+    }
+
+    #[test]
+    fn backend_with_a_slow_connect_ranks_before_a_frozen_backend() {
+        let now = Instant::now();
+        let frozen =
+            Health { process: Process::Unresponsive, is_unconfirmed: true, ..Health::default() };
+        let mut busy = Health::default();
+        busy.record(Contact::Unknown);
+
+        assert!(busy.rank(now) < frozen.rank(now));
     }
 
     #[test]
