@@ -7,6 +7,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use mezzo_agent::DnsStandIn;
+use nix::sys::prctl::set_name;
 use tokio::io::AsyncReadExt;
 use tokio::process::Command;
 use tokio::time::timeout;
@@ -56,6 +57,9 @@ impl StandIn {
     }
 
     pub(super) async fn run(self) -> Result<(), Failure> {
+        // Otherwise `top` and systemd's messages call this process `exe`.
+        set_name(c"mezzo-dns").ok();
+
         let server = DnsStandIn::take_over(&self.runtime_dir, self.resolvers)
             .map_err(|error| Failure::from_error("could not take over the DNS sockets", &error))?;
         print_text("ready\n")?;
