@@ -7,7 +7,7 @@ use std::path::Path;
 
 use mezzo_agent_container::Namespaces;
 use mezzo_agent_sys::{
-    KeptFds, Parent, execute, fork_into_namespaces, kill_unless_exec_within, proc_directory,
+    KeptFds, Parent, execute, fork, fork_into_namespaces, kill_unless_exec_within, proc_directory,
 };
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, open};
@@ -56,6 +56,9 @@ pub(crate) struct ChildContext {
 }
 
 /// Forks the first process of a container. The process reports the outcome to `status`.
+///
+/// The process joins its cgroups only after it has closed the launcher's descriptors. In a
+/// throttled or frozen cgroup, it would hold the launcher's lock and sockets until it first runs.
 pub(crate) fn start(
     plan: &ExecPlan,
     child_context: &ChildContext,
@@ -63,11 +66,10 @@ pub(crate) fn start(
 ) -> io::Result<i32> {
     let mut keep = plan.descriptors();
     keep.extend([child_context.init.as_fd(), status]);
-    let cgroup = child_context.cgroup_entry.initial_cgroup(&plan.files.cgroup_procs);
     let namespaces = clone_flags(plan.spec.namespaces());
 
-    let child = |remaining| run(plan, remaining, child_context, status);
-    fork_into(cgroup.as_ref(), Parent::Caller, namespaces, KeptFds::only(&keep), child)
+    let child = || run(plan, RemainingCgroups::default(), child_context, status);
+    fork(Parent::Caller, namespaces, KeptFds::only(&keep), child)
 }
 
 /// Waits for a child, and returns whether it has exited with code 0.
@@ -229,8 +231,7 @@ pub(crate) fn errno_of(error: &io::Error) -> Errno {
 /// the launcher, and returns the exit code of that child. Reports failures on the socket
 /// `plan.report`.
 ///
-/// The launcher does not create this child in the container's cgroup. That cgroup may be throttled
-/// or frozen, and the child would hold all descriptors of the launcher until it first runs.
+/// As in [`start`], the launcher's own fork stays outside the container's cgroup.
 pub(crate) fn enter(plan: &EnterPlan, child_context: &ChildContext) -> i32 {
     let child = |remaining| join_container(plan, remaining, child_context);
     if let Some(cgroup) = child_context.cgroup_entry.initial_cgroup(&plan.cgroup_procs) {

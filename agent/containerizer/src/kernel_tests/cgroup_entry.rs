@@ -20,9 +20,8 @@ impl Isolator for ProcsWatch {
     async fn isolate(
         &self,
         container: &Container,
-        plan: &mut IsolationPlan,
+        _plan: &mut IsolationPlan,
     ) -> Result<(), BoxError> {
-        plan.process.use_zygote &= container.id.as_str() != "without-zygote";
         for directory in container.cgroup.directories() {
             self.0.add_watch(&directory.join("cgroup.procs"), AddWatchFlags::IN_MODIFY)?;
         }
@@ -53,11 +52,9 @@ async fn launches_and_checks_do_not_write_to_cgroup_procs() {
     let options = IsolationOptions { additional: vec![watch.clone()], ..Default::default() };
     let mut f = Fixture::with_options(options).await;
 
-    for id in ["with-zygote", "without-zygote"] {
-        run_in_cgroups(&mut f, id).await;
-        let events = watch.0.read_events().unwrap_or_default();
-        assert!(!events.iter().any(|event| event.mask.contains(AddWatchFlags::IN_MODIFY)), "{id}");
-    }
+    run_in_cgroups(&mut f, "c").await;
+    let events = watch.0.read_events().unwrap_or_default();
+    assert!(!events.iter().any(|event| event.mask.contains(AddWatchFlags::IN_MODIFY)));
     f.finish().await;
 }
 

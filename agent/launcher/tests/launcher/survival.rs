@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::net::UdpSocket;
 use std::os::fd::AsFd;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use mezzo_agent_launcher::{
     ClientError, ContainerState, Event, Launcher, LauncherClient, RefusalCode, SocketLoan,
@@ -13,6 +14,7 @@ use mezzo_agent_sys::{PidFd, start_time};
 use nix::libc::{SIGKILL, SIGTERM};
 
 use crate::fixture::{Fixture, Setup, WAIT_TIMEOUT, next_line, wait_gone};
+use crate::upgrade::FrozenCgroup;
 
 #[test]
 fn reconnected_agent_sees_missed_changes() {
@@ -297,4 +299,25 @@ fn loan_of_sockets_ends_with_the_next_agent_or_the_last_container() {
     let (loan, _) = SocketLoan::begin(path).expect("loan");
     fixture.client().kill("live").expect("kill");
     loan.wait_for_end();
+}
+
+#[test]
+fn frozen_launch_does_not_block_the_next_launcher() {
+    let frozen = FrozenCgroup::new("crash");
+    let procs = frozen.0.join("cgroup.procs");
+    let mut fixture = Fixture::new();
+    let mut setup = fixture.shell("frozen", "true");
+    setup.cgroup_procs.push(File::options().write(true).open(&procs).expect("open").into());
+    setup.launch();
+
+    let deadline = Instant::now() + WAIT_TIMEOUT;
+    while fs::read(&procs).expect("read").is_empty() {
+        assert!(Instant::now() < deadline, "the container should join its cgroup");
+        std::thread::sleep(Duration::from_millis(1));
+    }
+
+    let launcher = fixture.launcher_pid();
+    PidFd::open(launcher).expect("pidfd").signal(SIGKILL).expect("kill");
+    wait_gone(launcher);
+    assert!(fixture.reconnect(), "a new launcher should start");
 }

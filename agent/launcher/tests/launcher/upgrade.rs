@@ -55,10 +55,10 @@ fn expect_running_binary(pid: i32, program: &Path) {
 
 /// A frozen cgroup (v2). A container that joins it hangs in the middle of its launch until the
 /// cgroup is thawed.
-struct FrozenCgroup(PathBuf);
+pub struct FrozenCgroup(pub PathBuf);
 
 impl FrozenCgroup {
-    fn new(name: &str) -> FrozenCgroup {
+    pub fn new(name: &str) -> FrozenCgroup {
         let roots = ["/sys/fs/cgroup/unified", "/sys/fs/cgroup"].map(Path::new);
         let root = roots.into_iter().find(|root| root.join("cgroup.controllers").exists());
         let name = format!("mezzo-test-{}-{name}", std::process::id());
