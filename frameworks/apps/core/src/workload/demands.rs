@@ -66,7 +66,8 @@ impl Workload {
         if demands.iter().all(|demand| demand.agent_id.is_some()) {
             self.kind() == Kind::PerAgent
         } else {
-            !need.app.demand().uses_default_disk()
+            // Only an offer shows that an excluded agent has gained a volume driver.
+            !need.app.demand().uses_default_disk() || !need.app.plugin_volumes().is_empty()
         }
     }
 

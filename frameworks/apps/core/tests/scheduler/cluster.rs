@@ -56,6 +56,7 @@ pub struct Cluster {
     pub is_suppressed: bool,
     pub declined_drains: usize,
     pub demands: Vec<Demand>,
+    pub limits_offers: bool,
     /// The quota limit of the role, which cuts each offer.
     pub cpu_limit: Option<f64>,
     serial: u64,
@@ -374,6 +375,7 @@ impl Cluster {
                 self.reconcile(&task.task_id, task.agent_id);
             }
         } else if let Some(list) = call.demand {
+            self.limits_offers = list.limit_offers();
             self.demands = list.demands;
         } else if call.decline_inverse_offers.is_some() {
             self.declined_drains += 1;

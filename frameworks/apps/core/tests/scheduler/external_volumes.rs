@@ -159,6 +159,8 @@ fn app_waits_for_an_agent_with_its_driver() {
     assert!(world.scheduler.effects(&plan, false).concat().contains("data of /db starts empty"));
     world.run(5.0);
     assert!(world.explain("/db").contains("the volume driver ebs is not offered on 1 agent"));
+    assert!(!world.cluster.limits_offers, "the agent may gain the driver");
+
     world.cluster.add_agent();
     world.run(5.0);
     assert_eq!(world.tasks("/db", |task| task.agent), [1]);
