@@ -69,6 +69,25 @@ fn init_and_join_start_the_units() -> Result<()> {
 }
 
 #[test]
+fn master_returns_to_its_old_address_after_a_refused_move() -> Result<()> {
+    let directory = tempfile::tempdir()?;
+    let package = dist(1, directory.path());
+    let mut master = boot_with(&package)?;
+    let neighbor = Machine::boot()?;
+    master.connect(&neighbor)?;
+    shell(&master, "mezzo cluster init && ip address add 10.79.0.3/24 dev wire");
+
+    let readdress = "mezzo cluster readdress --ip 10.79.0.3";
+    shell(&master, &format!("! {readdress} --hostname new.test"));
+    let pid = property(&master, MASTER, "MainPID");
+    shell(&master, &format!("grep -z MEZZO_MASTER_IP=10.79.0.1 /proc/{pid}/environ"));
+    wait_for(&mut master, "mezzo masters | grep 10.79.0.1")?;
+
+    shell(&master, readdress);
+    wait_for(&mut master, "mezzo masters | grep 10.79.0.3")
+}
+
+#[test]
 fn reset_disables_the_units_and_keeps_volumes() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let package = dist(1, directory.path());

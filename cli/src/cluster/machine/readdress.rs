@@ -185,8 +185,12 @@ impl AddressChange<'_> {
         let outcome = asking.await;
         supervisor.stop().await;
 
-        if outcome.is_err() {
+        if !matches!(outcome, Ok(Membership::Kept)) {
             self.update_settings(Daemon::Master, new, old)?;
+            // Even a restart that fails ends the master at the new address.
+            if !self.start.foreground && systemd::start(self.config, Daemon::Master).is_err() {
+                warn(&format!("the master could not start at its old address {}", old.ip));
+            }
         }
         outcome
     }
