@@ -391,6 +391,12 @@ impl<L: Log> Leader<L> {
                 self.call_network(*message.call);
                 return;
             }
+            Message::AgentPrincipals { agents, answer } => {
+                let identities = agents.iter().map(|id| self.core.agent_identity(id));
+                let principals = identities.map(|agent| agent?.principal.map(str::to_owned));
+                answer.send(principals.collect()).ok();
+                return;
+            }
             Message::Lookup { request, answer, .. } => {
                 // The agent may have given up.
                 answer.send(self.look_up(request)).ok();

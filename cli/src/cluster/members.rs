@@ -1,6 +1,7 @@
 //! `mezzo cluster ls` and `mezzo cluster rm`.
 
 use mezzo_enrollment::{Holder, Machine, Member, Purpose};
+use mezzo_sdk::v1::AgentId;
 use serde::Serialize;
 
 use super::{client, now};
@@ -62,6 +63,10 @@ pub(super) async fn remove(global: &Global, name: &str) -> Result<(), Failure> {
             .hint("`mezzo cluster ls` lists the machines")
     })?;
 
+    if !has_name(member, name) {
+        check_reported_name(global, member, name).await?;
+    }
+
     if member.is_master() {
         move_leadership(global, member).await?;
     }
@@ -99,14 +104,36 @@ async fn move_leadership(global: &Global, member: &Member) -> Result<(), Failure
     }
 }
 
+/// Refuses a `name` that has led to `member` through the old address of another machine's agent.
+async fn check_reported_name(global: &Global, member: &Member, name: &str) -> Result<(), Failure> {
+    let all = global.connect().await?.agents().await?;
+    let Some(agent) = find::agent_on(&all, name)? else { return Ok(()) };
+    let own = agents_of(global, member).await?;
+    if agent.id.as_ref().is_some_and(|id| own.contains(id)) {
+        return Ok(());
+    }
+
+    Err(Failure::new(format!("machine {name:?} no longer has the address {}", agent.hostname))
+        .hint("pass its new address; `mezzo cluster ls` lists the machines"))
+}
+
 async fn mark_gone(global: &Global, member: &Member) -> Result<(), Failure> {
     let master = global.connect().await?;
-    let all = master.agents().await?;
-    let own_agents = find::known_agents(&all).filter(|agent| has_name(member, &agent.hostname));
-    for id in own_agents.filter_map(|agent| agent.id.clone()) {
+    for id in agents_of(global, member).await? {
         master.mark_agent_gone(id).await?;
     }
     Ok(())
+}
+
+async fn agents_of(global: &Global, member: &Member) -> Result<Vec<AgentId>, Failure> {
+    if let Some(ids) = client(global)?.agents_of(&member.machine.name).await? {
+        return Ok(ids.into_iter().map(|value| AgentId { value }).collect());
+    }
+
+    // No machine moves while a master runs 0.2, so the hosts are current.
+    let all = global.connect().await?.agents().await?;
+    let own = find::known_agents(&all).filter(|agent| has_name(member, &agent.hostname));
+    Ok(own.filter_map(|agent| agent.id.clone()).collect())
 }
 
 fn is_agent(member: &Member) -> bool {

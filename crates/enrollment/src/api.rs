@@ -144,6 +144,9 @@ pub enum Call {
         name: String,
     },
     ListMachines,
+    ListAgents {
+        machine: String,
+    },
     RemoveMachine {
         name: String,
     },

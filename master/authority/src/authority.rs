@@ -346,6 +346,7 @@ impl Authority {
             Call::ListTokens => json(self.store.lock().await?.usable_tokens(now())),
             Call::ListUsers => json(self.store.lock().await?.users()),
             Call::ListMachines => json(self.store.lock().await?.machines()),
+            Call::ListAgents { machine } => self.list_agents(&machine).await,
             Call::CreateToken { purpose, ttl_secs, addresses } => {
                 self.create_token(purpose, ttl_secs, addresses).await
             }

@@ -67,7 +67,8 @@ impl Move {
     /// Refuses a machine that still runs at its old address. The caller may be a copy of its disk.
     pub(crate) fn check_vacated(&self, agents: &Agents, masters: &[MasterStatus]) -> Result<()> {
         let old = &self.from.machine;
-        let has_agent = agents.on(old).iter().any(|(_, presence)| *presence == Presence::Connected);
+        let has_agent =
+            agents.of(&self.from).iter().any(|(_, presence)| *presence == Presence::Connected);
 
         // The only master must already run at its new address, to answer this request.
         let is_only_master = matches!(masters, [only] if self.to.has_address(&only.address));

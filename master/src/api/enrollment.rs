@@ -32,6 +32,8 @@ use crate::view::View;
 
 /// Time to wait for a master to leave the Raft group, which normally takes one commit.
 const DEPARTURE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Number of agents whose principals the leader loop looks up at once, while other inputs wait.
+const PRINCIPALS_BATCH: usize = 1024;
 
 /// Returns the authority of one term, or `None` if the cluster does not manage its certificates.
 pub(crate) fn authority(
@@ -110,8 +112,19 @@ impl Leader for Term {
     async fn agents(&self) -> Result<Agents, AuthorityError> {
         self.confirm().await?;
         let view = self.view.clone();
-        let agents = tokio::task::spawn_blocking(move || view.agents_by_host()).await;
-        agents.map_err(|error| AuthorityError::Store(error.into()))
+        let listed = tokio::task::spawn_blocking(move || view.agent_presences()).await;
+        let listed = listed.map_err(|error| AuthorityError::Store(error.into()))?;
+
+        let mut agents = Agents::default();
+        for batch in listed.chunks(PRINCIPALS_BATCH) {
+            let ids = Vec::from_iter(batch.iter().map(|(id, ..)| id.clone()));
+            let principals = self.handle.agent_principals(ids).await;
+            let principals = principals.map_err(|_| AuthorityError::NoLeader)?;
+            for ((id, host, presence), principal) in batch.iter().zip(principals) {
+                agents.insert(principal, host, id.as_str(), *presence);
+            }
+        }
+        Ok(agents)
     }
 
     async fn mark_agent_gone(&self, id: &str) -> Result<(), AuthorityError> {

@@ -82,6 +82,10 @@ pub(crate) enum Message {
     State(StateCall),
     Network(NetworkMessage),
     Observation(Observation),
+    AgentPrincipals {
+        agents: Vec<AgentId>,
+        answer: oneshot::Sender<Vec<Option<String>>>,
+    },
     /// Looks up a DNS name for an agent.
     Lookup {
         request: LookupRequest,
@@ -341,6 +345,14 @@ impl Handle {
         let charge = self.charge.clone();
         self.ask(|answer| Message::Network(NetworkMessage { call: Box::new(call(answer)), charge }))
             .await
+    }
+
+    /// Returns the principal that has registered each of `agents`. A gone agent has none.
+    pub(crate) async fn agent_principals(
+        &self,
+        agents: Vec<AgentId>,
+    ) -> Result<Vec<Option<String>>, LeaderGone> {
+        self.ask(|answer| Message::AgentPrincipals { agents, answer }).await
     }
 
     /// Looks up a DNS name.

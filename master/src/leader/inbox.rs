@@ -230,6 +230,7 @@ impl Inbox {
             Message::Agent { .. }
             | Message::Link { .. }
             | Message::Observation(_)
+            | Message::AgentPrincipals { .. }
             | Message::Confirm(_) => {
                 return Caller::Unattributed;
             }
@@ -274,6 +275,7 @@ fn bytes_of(message: &Message) -> usize {
         | Message::Agent { .. }
         | Message::Link { .. }
         | Message::Observation(_)
+        | Message::AgentPrincipals { .. }
         | Message::Confirm(_) => 0,
     }
 }

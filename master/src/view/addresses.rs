@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use mezzo_access::Caller;
-use mezzo_master_authority::{self as authority, Presence};
+use mezzo_master_authority::Presence;
 use mezzo_master_core::{AgentState, FrameworkOwner};
 use mezzo_master_relay::{Registration, TaskRoute};
+use mezzo_types::AgentId;
 
 use super::View;
 use super::pages::Pages;
@@ -23,10 +24,10 @@ impl View {
         })
     }
 
-    /// Returns the state of all agents.
-    pub(crate) fn agents_by_host(&self) -> authority::Agents {
+    /// Returns the id, host name and state of all agents.
+    pub(crate) fn agent_presences(&self) -> Vec<(AgentId, String, Presence)> {
         let Agents { registered, recovered, unreachable, gone } = self.state.lock().agents.clone();
-        let mut agents = authority::Agents::default();
+        let mut agents = Vec::new();
         for agent in [registered, recovered, unreachable, gone].iter().flat_map(Pages::iter) {
             let facts = &agent.facts;
             let Some(id) = &facts.info.id else { continue };
@@ -42,7 +43,7 @@ impl View {
                 }
                 AgentState::Gone => Presence::Gone(since),
             };
-            agents.insert(&facts.info.hostname, &id.value, presence);
+            agents.push((AgentId::from(id.value.as_str()), facts.info.hostname.clone(), presence));
         }
         agents
     }

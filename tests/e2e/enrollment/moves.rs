@@ -133,6 +133,36 @@ fn agent_keeps_its_id_if_it_starts_during_an_interrupted_move() -> Result<()> {
 }
 
 #[test]
+fn removals_find_a_moved_agent_that_has_not_registered_again() -> Result<()> {
+    let mut cluster = JoinedCluster::init(&["--no-router"])?;
+    let token = cluster.token(&["agent"])?;
+    let mut moved = cluster.join(&token)?;
+    let mut newcomer = cluster.machine()?;
+    let master = &cluster.first;
+    let id = agent_id(master, &moved)?;
+    let old_ip = moved.ip();
+    let is_gone = || -> Result<bool> {
+        let rows = master.rows(&["agents"])?;
+        Ok(rows.iter().all(|row| row["agent_id"] != id || row["state"] == "gone"))
+    };
+
+    // The command fails after the masters have accepted the move.
+    moved.stop()?;
+    fs::remove_file(moved.config_dir().join("agent.env"))?;
+    moved.set_ip(NEW_IP)?;
+    assert_contains(&moved.start(READDRESS).unwrap_err().to_string(), "agent.env");
+
+    newcomer.set_ip(old_ip)?;
+    newcomer.start(&["cluster", "join", &token])?;
+    master.remove_member(&newcomer)?;
+    assert!(!is_gone()?);
+
+    master.remove_member(&moved)?;
+    assert!(is_gone()?);
+    Ok(())
+}
+
+#[test]
 fn only_master_moves_and_its_agents_follow() -> Result<()> {
     let mut cluster = JoinedCluster::init(&["--agent"])?;
     let mut agent = cluster.add_agent()?;

@@ -48,7 +48,7 @@ impl Authority {
         }
 
         if step == LeaveStep::RemoveMachine {
-            self.mark_agents_gone(&member.machine).await?;
+            self.mark_agents_gone(member).await?;
             let records = self.store.lock().await?;
             let changes = records.depart(now(), &[records.leaving_machine(key)?])?;
             self.store.commit(records, changes).await?;
@@ -56,9 +56,9 @@ impl Authority {
         json(())
     }
 
-    async fn mark_agents_gone(&self, machine: &Machine) -> Result<()> {
+    async fn mark_agents_gone(&self, member: &Member) -> Result<()> {
         let agents = self.leader.agents().await?;
-        for (id, presence) in agents.on(machine) {
+        for (id, presence) in agents.of(member) {
             match presence {
                 Presence::Connected => return Err(AuthorityError::AgentConnected(id.clone())),
                 Presence::Absent => self.leader.mark_agent_gone(id).await?,
@@ -66,6 +66,16 @@ impl Authority {
             }
         }
         Ok(())
+    }
+
+    pub(super) async fn list_agents(&self, machine: &str) -> Result<Response> {
+        let member = self.store.lock().await?.machine(machine)?.clone();
+        let agents = self.leader.agents().await?;
+
+        let mut own = agents.of(&member);
+        own.retain(|(_, presence)| !matches!(presence, Presence::Gone(_)));
+        let ids = Vec::from_iter(own.into_iter().map(|(id, _)| id));
+        json(ids)
     }
 
     /// Removes the gone machines that have a name of `machine`.

@@ -318,8 +318,8 @@ fn two_machines() -> Cluster {
 fn agents(states: &[Presence]) -> Agents {
     let mut agents = Agents::default();
     for state in states {
-        agents.insert("A.", "id", *state);
-        agents.insert("m", "id", *state);
+        agents.insert(None, "A.", "id", *state);
+        agents.insert(None, "m", "id", *state);
     }
     agents
 }

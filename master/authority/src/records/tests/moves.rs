@@ -65,6 +65,22 @@ fn moved_machine_keeps_its_principal_and_frees_its_address() {
 }
 
 #[test]
+fn agent_under_its_old_host_belongs_to_the_moved_machine() {
+    let mut pair = Pair::new();
+    let mut agents = Agents::default();
+    agents.insert(Some(pair.principal(1)), FIRST, "S1", Presence::Absent);
+    agents.insert(Some(pair.principal(2)), SECOND, "S2", Presence::Absent);
+
+    pair.move_to(1, FREE).unwrap();
+    pair.move_to(2, FIRST).unwrap();
+
+    for (host, id) in [(FREE, "S1"), (FIRST, "S2")] {
+        let member = pair.cluster.records.machine(host).unwrap();
+        assert_eq!(agents.of(member), [&(id.to_owned(), Presence::Absent)]);
+    }
+}
+
+#[test]
 fn machines_swap_addresses_only_while_both_ask() {
     let mut pair = Pair::new();
     assert!(matches!(pair.move_to(1, SECOND), Err(AddressTaken { .. })));
@@ -102,7 +118,7 @@ fn copy_of_a_running_machine_cannot_move() {
     let wanted = Pair::new().verify((Holder::Agent, 1), FREE, FREE).unwrap();
     let check = |presence| {
         let mut agents = Agents::default();
-        agents.insert(FIRST, "S0", presence);
+        agents.insert(Some(Holder::Agent.principal(FIRST)), FIRST, "S0", presence);
         wanted.check_vacated(&agents, &[])
     };
 
