@@ -5,7 +5,10 @@ use std::net::SocketAddr;
 
 use http::uri::Authority;
 use mezzo_types::AddressScope;
-use tokio::net::{TcpStream, lookup_host};
+use socket2::SockRef;
+use tokio::net::{TcpSocket, TcpStream, lookup_host};
+
+use crate::limits::SEGMENT_BYTES_MAX;
 
 /// Keeps clients away from the servers that only the router's machine should reach. Agents report
 /// the addresses of backends, and may lie.
@@ -24,12 +27,28 @@ impl Connector {
     pub(crate) async fn connect(self, backend: &Authority) -> io::Result<TcpStream> {
         let mut addresses = Vec::from_iter(lookup_host(backend.as_str()).await?);
         addresses.retain(|address| self.allows(*address));
-        if addresses.is_empty() {
-            let message = format!("the backend {backend} has no routable address");
-            return Err(io::Error::new(ErrorKind::ConnectionRefused, message));
+
+        let mut last_error = None;
+        for address in addresses {
+            match connect_to(address).await {
+                Ok(stream) => return Ok(stream),
+                Err(error) => last_error = Some(error),
+            }
         }
-        TcpStream::connect(addresses.as_slice()).await
+
+        Err(last_error.unwrap_or_else(|| {
+            let message = format!("the backend {backend} has no routable address");
+            io::Error::new(ErrorKind::ConnectionRefused, message)
+        }))
     }
+}
+
+async fn connect_to(address: SocketAddr) -> io::Result<TcpStream> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+    if !address.ip().is_loopback() {
+        SockRef::from(&socket).set_tcp_mss(SEGMENT_BYTES_MAX)?;
+    }
+    socket.connect(address).await
 }
 
 #[cfg(test)]

@@ -50,6 +50,11 @@ pub(crate) const CONCURRENCY_WINDOW: Duration = Duration::from_secs(1);
 /// probes fill the accept queue of a server that handles one request at a time.
 pub(crate) const RESPONSE_PATIENCE: Duration = Duration::from_millis(500);
 
+/// Maximum size of a TCP segment to or from a backend. Its packet has at most 1280 bytes, which
+/// even tunnels carry (RFC 8200, section 5). A path that silently drops larger packets would pass
+/// every probe, and look like a slow app.
+pub(crate) const SEGMENT_BYTES_MAX: u32 = 1220;
+
 /// Time in which a process with an overdue response must close the connection of a probe.
 pub(crate) const CLOSE_PATIENCE: Duration = Duration::from_secs(1);
 

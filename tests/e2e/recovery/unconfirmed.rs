@@ -149,3 +149,17 @@ fn status_names_the_ports_that_routers_cannot_reach() -> Result<()> {
         retry("a good status", || site.run("status").map(drop))
     })
 }
+
+#[test]
+fn routers_serve_over_a_path_that_loses_full_sized_packets() -> Result<()> {
+    Site::with(SiteOptions { agents: 1, ..TWO_AGENTS }, |site| {
+        let agent = site.agents[0];
+        // Otherwise, a virtual link passes many segments as one packet.
+        site.machine(agent).host().shell("ip link set wire gso_max_segs 1")?;
+        let full_sized = format!("ip saddr {agent} tcp sport 31000-32000 meta length > 1280");
+        site.machine(site.masters[0]).drop_incoming(&[&full_sized])?;
+
+        site.deploy(&format!("seq 10000 > large.txt; {}", Site::SERVER))?;
+        visit(site, "site.example.org", "/large.txt")?.check_no_failure()
+    })
+}
