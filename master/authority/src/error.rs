@@ -96,8 +96,9 @@ pub enum AuthorityError {
     NotRoutable { host: String, address: IpAddr },
     #[error(
         "the masters cannot verify that '{host}' belongs to this machine, which connects from \
-         {peer}; correct --ip or --hostname, or join with a token from `mezzo cluster token create \
-         agent --addresses {network}`; if NAT separates the machines, {WIREGUARD}"
+         {peer}. If NAT separates the machines, {WIREGUARD}. Otherwise correct --ip or \
+         --hostname, or join with a token from `mezzo cluster token create agent --addresses \
+         {network}`"
     )]
     Unproven { host: String, network: IpNet, peer: IpAddr },
     #[error(

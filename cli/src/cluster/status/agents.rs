@@ -15,7 +15,7 @@ use crate::task::list::agent_state;
 /// The states of agents that are missing for an unknown reason.
 const MISSING_STATES: [&str; 3] = ["disconnected", "recovering", "unreachable"];
 const MISSING_REMEDY: &str =
-    "check that the missing agents' machines are on, and run `mezzo doctor` there";
+    "check that the missing agents run and reach the masters, with `mezzo doctor` on each";
 const SHUTDOWN_REMEDY: &str = "wait for the reboot, or switch the machines on again";
 
 pub(super) fn findings(list: &GetAgents, conditions: &Conditions<'_>) -> Vec<Finding> {
