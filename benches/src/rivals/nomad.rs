@@ -81,7 +81,7 @@ pub fn start_agent(prefix: &Path, directory: TempDir, flags: &[&str]) -> Result<
     // use the same cgroup names as any other Nomad on the machine.
     let mut command = Command::new("unshare");
     command.args(["--map-user=65534", "--map-group=65534"]).arg(prefix.join("bin/nomad"));
-    command.arg("agent").args(flags).arg("-config").arg(config);
+    command.args(["agent", "-config"]).arg(config).args(flags);
     Daemon::start(&command, directory)
 }
 
