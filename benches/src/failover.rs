@@ -88,7 +88,7 @@ impl Fixture {
         let mut masters = Masters::prepare(3)?;
         let (name, value) = simulators::LARGE_PAGES;
         masters.set_variable(name, value);
-        // No range has a subnet for each of so many agents, and a local network needs no subnets.
+        // Use a local network, because no range has enough subnets for all simulated agents.
         masters.set_flags(&["--cluster-network=local"]);
         masters.start_founders()?;
         let addresses = masters.addresses();

@@ -22,7 +22,7 @@ pub trait Service {
     /// Runs the command that asks for one instance, without waiting for that instance.
     fn scale_up(&self) -> Result<()>;
 
-    /// Scales to no instance, and waits until none runs.
+    /// Scales to 0, and waits until all instances have ended.
     fn scale_down(&self) -> Result<()>;
 
     /// Returns the machine, and the address at which the instance answers there.

@@ -17,7 +17,7 @@ use super::shaping::message;
 use crate::links::Links;
 use crate::netlink::optional;
 
-/// From `linux/rtnetlink.h`. The netlink crate has no type for this attribute.
+/// An attribute from `linux/rtnetlink.h`, for which the netlink crate has no type.
 const TCA_INGRESS_BLOCK: u16 = 13;
 
 /// Number of the block of slot 0, far from the small numbers that other programs choose.

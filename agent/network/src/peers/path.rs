@@ -41,7 +41,7 @@ pub enum PathFault {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Size {
     Small,
-    /// As large as the tunnel's MTU.
+    /// A packet as large as the tunnel's MTU.
     Full,
 }
 

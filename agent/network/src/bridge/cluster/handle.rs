@@ -97,7 +97,7 @@ impl ClusterNetwork {
         self.prober.verdicts.subscribe()
     }
 
-    /// Waits until the cluster has so many machines that the probes cover only a part of them.
+    /// Waits until the cluster has more peers than the neighbours that are always probed.
     pub async fn needs_used_backends(&self) {
         self.prober.needs_used_backends.subscribe().wait_for(|needs| *needs).await.ok();
     }
