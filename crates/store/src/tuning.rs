@@ -52,6 +52,8 @@ pub(crate) fn database() -> Options {
     options.set_db_write_buffer_size(ALL_WRITE_BUFFERS_BYTES);
     options.set_max_total_wal_size(WAL_BYTES);
     options.set_max_open_files(OPEN_FILES);
+    // By default, opening a store starts 15 threads for each column family, even an empty family.
+    options.set_max_file_opening_threads(1);
     options.set_max_background_jobs(BACKGROUND_JOBS);
     options.set_max_manifest_file_size(MANIFEST_BYTES);
 
