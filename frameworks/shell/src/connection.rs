@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use crate::Replica;
 use crate::denied_roles::subscribe_to_allowed;
+use crate::offer_requests::OfferRequests;
 use crate::postponed_roles::PostponedRoles;
 use crate::read_only::CallFilter;
 
@@ -52,6 +53,7 @@ pub struct Connection {
     /// The update of the roles that the master has refused for now, with the time of the next
     /// attempt.
     postponed: Option<(Instant, PostponedRoles)>,
+    pub(crate) offer_requests: OfferRequests,
     /// Calls of the current round.
     outbox: Vec<Outgoing>,
     delayed_kills: JoinSet<()>,
@@ -96,6 +98,7 @@ impl Connection {
             info,
             denied_roles: BTreeSet::new(),
             postponed: None,
+            offer_requests: OfferRequests::default(),
             outbox: Vec::new(),
             delayed_kills: JoinSet::new(),
             filter: is_read_only.then(CallFilter::default),
@@ -114,7 +117,7 @@ impl Connection {
     /// DEMAND and REVIVE confirm no change, so they need not wait until the round is stored.
     pub async fn request_offers(&mut self, calls: Vec<Call>) -> Option<Event> {
         for call in calls {
-            self.send_outgoing(Outgoing::Call(call)).await;
+            self.send_now(call).await;
         }
         // The next call of `next` repeats an error.
         tokio::time::timeout(OFFERS_WAIT, self.events.next()).await.ok()?.ok()
@@ -156,6 +159,11 @@ impl Connection {
         }
     }
 
+    /// Sends `call` ahead of the calls of the round.
+    pub(crate) async fn send_now(&mut self, call: Call) {
+        self.send_outgoing(Outgoing::Call(call)).await;
+    }
+
     async fn send_outgoing(&mut self, outgoing: Outgoing) {
         if let Some((_, postponed)) = &mut self.postponed
             && let Outgoing::Call(call) = &outgoing
@@ -179,7 +187,20 @@ impl Connection {
                 return;
             }
         }
-        self.calls.queue(call).await;
+
+        if let Some(suppress) = &call.suppress {
+            self.offer_requests.suppress(&suppress.roles);
+        }
+        if call.revive.is_some() {
+            self.send_offer_request(call).await;
+        } else {
+            self.calls.queue(call).await;
+        }
+    }
+
+    async fn send_offer_request(&mut self, call: Call) {
+        let answer = self.calls.pipeline(call.clone()).await;
+        self.offer_requests.track(call, answer);
     }
 
     /// Sends a list of demands. The master may refuse a regular expression or its cost, and would
@@ -193,7 +214,10 @@ impl Connection {
 
         if list.demands.iter().any(|demand| demand.constraints.is_some()) {
             let answer = self.calls.call(call.clone()).await;
-            let Err(error @ CallError::Refused { code: 400 | 413, .. }) = answer else { return };
+            let Err(error @ CallError::Refused { code: 400 | 413, .. }) = &answer else {
+                self.offer_requests.track(call, std::future::ready(answer));
+                return;
+            };
             tracing::warn!(role = list.role, %error, "stating demands without their constraints");
             for demand in call.demand.iter_mut().flat_map(|list| &mut list.demands) {
                 if demand.constraints.take().is_some() {
@@ -203,7 +227,7 @@ impl Connection {
             }
         }
 
-        self.calls.queue(call).await;
+        self.send_offer_request(call).await;
     }
 
     /// Subscribes to as many of `roles` as the master allows, so that a denied role does not stop
@@ -211,6 +235,7 @@ impl Connection {
     async fn set_roles(&mut self, roles: Vec<String>, suppressed: &[String]) {
         self.denied_roles.clear();
         self.postponed = None;
+        self.offer_requests.suppress(suppressed);
 
         let calls = &self.calls;
         let info = &self.info;

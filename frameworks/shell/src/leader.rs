@@ -154,6 +154,10 @@ impl<'a, F: Framework> Leader<'a, F> {
             // All arms are cancel-safe.
             let (event, job) = tokio::select! {
                 event = self.term.connection.events.next() => (Some(event?), None),
+                Some(call) = self.term.connection.offer_requests.next_refused() => {
+                    self.term.connection.send_now(call).await;
+                    continue;
+                }
                 Some(job) = self.jobs.recv() => (None, Some(job)),
                 () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {
                     (None, None)

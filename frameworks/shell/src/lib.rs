@@ -25,6 +25,7 @@ mod handle;
 mod leader;
 mod names;
 mod offer_holders;
+mod offer_requests;
 mod peer;
 mod postponed_roles;
 mod read_only;

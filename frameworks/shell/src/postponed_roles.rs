@@ -50,7 +50,7 @@ impl PostponedRoles {
     }
 }
 
-fn revive(roles: Vec<String>) -> Call {
+pub(crate) fn revive(roles: Vec<String>) -> Call {
     let revive = Some(call::Revive { roles });
     Call { r#type: Some(call::Type::Revive as i32), revive, ..Call::default() }
 }
