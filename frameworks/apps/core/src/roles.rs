@@ -8,7 +8,14 @@ use mezzo_proto::v1::scheduler::Call;
 use mezzo_toolkit::StatedDemands;
 use mezzo_types::Now;
 
-use crate::{Effect, calls};
+use crate::{Effect, InstanceId, calls};
+
+/// The origin of a demand.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Waiter {
+    App(PathId),
+    VolumeDeletion(InstanceId),
+}
 
 /// Suppresses each role while nothing waits for its offers. A round ends with at most one SUPPRESS
 /// and one REVIVE.
@@ -20,7 +27,7 @@ pub(crate) struct Roles {
     subscribed: BTreeSet<String>,
     /// Roles to suppress or revive at the end of the round.
     changed: BTreeSet<String>,
-    pub demands: StatedDemands<PathId>,
+    pub demands: StatedDemands<Waiter>,
 }
 
 impl Roles {

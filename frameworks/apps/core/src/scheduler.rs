@@ -253,6 +253,8 @@ impl Scheduler {
             }
             Timer::Claim(claim, role) => self.catalog.routes.ledger.remove(&claim, &role, cx),
             Timer::Reconciliation => {
+                cx.volume_deletions.demand_offers(cx.now, &mut cx.roles);
+
                 cx.call(calls::reconcile(&[]));
                 cx.searched_at_unix_ns = cx.now.unix_ns;
                 let is_urgent = cx.holds.is_recovering(cx.time())

@@ -7,6 +7,7 @@ use super::Scheduler;
 use crate::OfferStatistics;
 use crate::queue::Need;
 use crate::quota::{CHECK_INTERVAL, Quotas};
+use crate::roles::Waiter;
 use crate::timers::Timer;
 
 impl Scheduler {
@@ -29,15 +30,16 @@ impl Scheduler {
     pub(super) fn update_demands(&mut self) {
         let cx = &mut self.cx;
         while let Some(id) = self.stale_demands.pop_first() {
+            let waiter = Waiter::App(id.clone());
             if let Some((need, offers)) = self.queue.get(&id).filter(|(need, _)| !need.is_delayed)
                 && let Some(workload) = self.workloads.get(&id)
                 && let Some([first_id, _]) = &self.framework_ids
             {
                 let demands = workload.demands(need, &offers.rejections, first_id, cx);
                 let needs_all_offers = workload.needs_all_offers(need, &demands);
-                cx.roles.demands.set(cx.now, &id, &need.app.role, demands, needs_all_offers);
+                cx.roles.demands.set(cx.now, &waiter, &need.app.role, demands, needs_all_offers);
             } else {
-                cx.roles.demands.remove(&id);
+                cx.roles.demands.remove(&waiter);
             }
         }
     }

@@ -8,6 +8,7 @@ use mezzo_toolkit::{Mismatch, Rejections, mark_gone_advice};
 use mezzo_types::{AgentId, FrameworkId, Now};
 
 use super::Scheduler;
+use crate::roles::Waiter;
 use crate::volume_writers::Writer;
 use crate::workload::Workload;
 use crate::{Catalog, Deployment, DeploymentId, Error, Failure, Instance, InstanceId, QueueEntry};
@@ -128,7 +129,7 @@ impl Scheduler {
         let is_limited = self.workloads.get(id).and_then(Workload::quota_phrase).is_some();
         let lacks_resources =
             self.queue.get(id).is_some_and(|(need, offers)| self.lacks_resources(need, offers));
-        self.cx.roles.demands.contains(id) && lacks_resources && !is_limited
+        self.cx.roles.demands.contains(&Waiter::App(id.clone())) && lacks_resources && !is_limited
     }
 
     /// Returns the state of an app or job, without its routes. Its deployment lists no other apps,

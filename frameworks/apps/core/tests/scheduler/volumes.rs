@@ -347,6 +347,24 @@ fn removal_destroys_volumes() {
 }
 
 #[test]
+fn completed_deletion_demands_the_offer_that_confirms_it() {
+    let mut world = World::running(1, &[resident("/db", 1)]);
+    world.checker.wiped.push("db.".to_owned());
+    world.change(Change::RemoveApp(id("/db")));
+    world.run(1.0);
+
+    // Like a master that limits the offers, withhold the agent until a demand names it.
+    world.cluster.is_suppressed = true;
+    world.run(1300.0);
+    assert!(world.cluster.demands.iter().any(|demand| demand.agent_id.is_some()));
+    assert!(world.cluster.limits_offers);
+
+    world.cluster.is_suppressed = false;
+    world.run(5.0);
+    assert!(world.cluster.is_suppressed && world.cluster.demands.is_empty());
+}
+
+#[test]
 fn rollback_keeps_volumes_for_the_next_app_with_the_same_id() {
     for pause in [0.0, 1000.0] {
         let (mut world, plan) = unfinished_creation();
