@@ -122,10 +122,12 @@ impl Zones {
     /// Deletes the records of removed frameworks. The previous leader may have failed before it
     /// deleted them all.
     pub(crate) fn remove_orphans(&self, records: &mut Records) {
-        delete_where(records, keys::NAMES, |record| match &record.value {
-            Some(Value::Name(name)) => !self.frameworks.contains_key(name.framework_id.as_str()),
-            _ => false,
-        });
+        for id in publishers(records) {
+            if !self.has_framework(&id) {
+                delete_where(records, &keys::name(&id, ""), |_| true);
+            }
+        }
+
         delete_where(records, keys::ZONES, |record| {
             let members = self.members.get(&record.key[keys::ZONES.len()..]);
             members.is_none_or(|members| !members.contains_key(&record.principal))
@@ -232,9 +234,47 @@ impl Zones {
     }
 }
 
+/// Returns the frameworks that have published names. Reads only the first name of each framework.
+fn publishers(records: &Records) -> Vec<FrameworkId> {
+    let above_all_labels = char::MAX.to_string();
+    let mut frameworks = Vec::new();
+    let mut after = String::new();
+
+    while let Some(record) = records.scan(keys::NAMES, &after).next() {
+        after.clone_from(&record.key);
+        if let Some(Value::Name(name)) = &record.value {
+            let id = FrameworkId::from(name.framework_id.as_str());
+            after = after.max(keys::name(&id, &above_all_labels));
+            frameworks.push(id);
+        }
+    }
+    frameworks
+}
+
 fn delete_where(records: &mut Records, prefix: &str, is_obsolete: impl Fn(&StateRecord) -> bool) {
     let obsolete = records.scan(prefix, "").filter(|record| is_obsolete(record));
     for key in Vec::from_iter(obsolete.map(|record| record.key.clone())) {
         records.maintain(delete(key));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mezzo_proto::storage::v1::NameRecord;
+
+    use super::*;
+
+    #[test]
+    fn takeover_reads_one_name_of_each_framework() {
+        let ids = ["f", "f0", "g"].map(FrameworkId::from);
+        let mut records = Records::default();
+        for id in &ids {
+            for label in ["db", "web"] {
+                let name = NameRecord { framework_id: id.to_string(), ..NameRecord::default() };
+                records.apply(&put(keys::name(id, label), "ann", Value::Name(name)));
+            }
+        }
+
+        assert_eq!(publishers(&records), ids);
     }
 }
