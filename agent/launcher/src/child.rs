@@ -55,6 +55,24 @@ pub(crate) struct ChildContext {
     pub cgroup_entry: CgroupEntry,
 }
 
+impl ChildContext {
+    /// Examines the calling process, which must be in the launcher's cgroups. May fork a child.
+    pub fn new(init: OwnedFd, open_files: (rlim_t, rlim_t)) -> Self {
+        ChildContext {
+            init,
+            open_files,
+            oom_protected: is_oom_protected(),
+            cgroup_entry: CgroupEntry::detect(),
+        }
+    }
+}
+
+/// Returns whether this process has a negative OOM score adjustment.
+fn is_oom_protected() -> bool {
+    let score = std::fs::read_to_string("/proc/self/oom_score_adj").unwrap_or_default();
+    score.trim().parse().is_ok_and(|score: i32| score < 0)
+}
+
 /// Forks the first process of a container. The process reports the outcome to `status`.
 ///
 /// The process joins its cgroups only after it has closed the launcher's descriptors. In a

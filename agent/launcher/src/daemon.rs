@@ -14,7 +14,6 @@ use nix::sys::prctl::{set_dumpable, set_name};
 use nix::sys::signal::SigSet;
 use nix::unistd::{chdir, dup2_stderr, dup2_stdin, dup2_stdout, setsid};
 
-use crate::cgroup_entry::CgroupEntry;
 use crate::child::ChildContext;
 use crate::log::{Chain, log_line};
 use crate::server::{Endpoint, RestoreError, Server, roll_back};
@@ -109,16 +108,8 @@ pub fn serve(config: ServerConfig) -> Result<(), ServeError> {
         let open_files =
             default_limits::apply().map_err(|errno| ServeError::Daemon(errno.into()))?;
         let endpoint = Endpoint { socket: config.socket, lock, listener };
-        let mut server = Server::new(
-            endpoint,
-            ChildContext {
-                init,
-                open_files,
-                oom_protected: is_oom_protected(),
-                cgroup_entry: CgroupEntry::detect(),
-            },
-        )
-        .map_err(ServeError::Events)?;
+        let child_context = ChildContext::new(init, open_files);
+        let mut server = Server::new(endpoint, child_context).map_err(ServeError::Events)?;
 
         log_line(format_args!("listening at {:?}", server.socket()));
         mezzo_fault_points::hit!("launcher.start.listening");
@@ -187,12 +178,6 @@ pub fn resume(config: ResumeConfig) -> Result<(), ServeError> {
 
 fn init_memfd() -> Result<std::os::fd::OwnedFd, ServeError> {
     executable_memfd(protocol::INIT_NAME, INIT).map_err(ServeError::Init)
-}
-
-/// Returns whether this process has a negative OOM score adjustment.
-pub(crate) fn is_oom_protected() -> bool {
-    let score = std::fs::read_to_string("/proc/self/oom_score_adj").unwrap_or_default();
-    score.trim().parse().is_ok_and(|score: i32| score < 0)
 }
 
 /// Restores the process name. After an exec by descriptor, the kernel names the process after the

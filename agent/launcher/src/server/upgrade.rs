@@ -25,11 +25,10 @@ use prost::Message;
 use super::{
     CallReply, ChildContext, Endpoint, FIRST_SOURCE_TOKEN, Poller, Server, Source, syscall_refusal,
 };
-use crate::cgroup_entry::CgroupEntry;
 use crate::channel::PACKET_BUFFER;
 use crate::connection::Connection;
 use crate::container::{Container, ContainerState, container_of, failure_of};
-use crate::daemon::{ServeError, is_oom_protected};
+use crate::daemon::ServeError;
 use crate::default_limits;
 use crate::devices::Devices;
 use crate::held_sockets::HeldSockets;
@@ -295,12 +294,7 @@ impl Server {
         let mut server = Server {
             endpoint,
             poller,
-            child_context: ChildContext {
-                init,
-                open_files,
-                oom_protected: is_oom_protected(),
-                cgroup_entry: CgroupEntry::detect(),
-            },
+            child_context: ChildContext::new(init, open_files),
             zygotes: Zygotes::default(),
             devices: Devices::default(),
             sources,
