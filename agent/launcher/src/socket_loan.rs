@@ -1,5 +1,6 @@
 //! [`SocketLoan`]: lets another process serve the held sockets between two runs of the agent.
 
+use std::collections::BTreeSet;
 use std::os::fd::AsFd;
 use std::path::Path;
 use std::sync::mpsc;
@@ -35,15 +36,23 @@ impl SocketLoan {
 
     /// Blocks until an agent is back, or the last container or the launcher has ended.
     pub fn wait_for_end(self) {
-        while self.has_running_container() {
-            if matches!(self.events.recv(), Ok(Event::Disconnected) | Err(_)) {
-                return;
+        let mut running = self.running_containers();
+        while !running.is_empty() {
+            match self.events.recv() {
+                Ok(Event::Started { container, .. }) => {
+                    running.insert(container);
+                }
+                Ok(Event::Exited { container, .. } | Event::LaunchFailed { container, .. }) => {
+                    running.remove(&container);
+                }
+                Ok(Event::Disconnected) | Err(_) => return,
             }
         }
     }
 
-    fn has_running_container(&self) -> bool {
-        let containers = self.client.list().unwrap_or_default();
-        containers.iter().any(|container| matches!(container.state, ContainerState::Running))
+    fn running_containers(&self) -> BTreeSet<String> {
+        let mut containers = self.client.list().unwrap_or_default();
+        containers.retain(|container| container.state == ContainerState::Running);
+        containers.into_iter().map(|container| container.id).collect()
     }
 }
