@@ -6,9 +6,12 @@ use std::fs::{self, File};
 use std::io::{BufRead, BufReader, ErrorKind};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 use mezzo_agent_sys::share_descriptors;
-use rustix::fs::{AtFlags, CWD, FsWord, StatxFlags, makedev, statfs, statx};
+use rustix::fs::{
+    AtFlags, CWD, FsWord, MemfdFlags, StatxFlags, fstat, makedev, memfd_create, statfs, statx,
+};
 
 use crate::Usage;
 use crate::file_system::XFS_SUPER_MAGIC;
@@ -34,7 +37,7 @@ pub struct DeletedFile {
 /// Returns each deleted file of the processes once, and skips processes that exit. `proceed` is
 /// called before each descriptor and mapping. It may sleep, or return false to end the search.
 /// Files on the devices that `is_remote` accepts are skipped, because statfs(2) waits for their
-/// servers.
+/// servers. Memfds are skipped too, because they take no disk space.
 ///
 /// Misses a file whose only descriptor is in the queue of a Unix socket, because `/proc` does not
 /// show such files.
@@ -96,7 +99,10 @@ fn inspect(
         statx(CWD, link, AtFlags::STATX_DONT_SYNC, StatxFlags::BASIC_STATS | StatxFlags::MNT_ID)
             .ok()?;
     let device = makedev(stat.stx_dev_major, stat.stx_dev_minor);
-    if stat.stx_nlink > 0 || is_remote(device) || !seen.insert((device, stat.stx_ino)) {
+    if stat.stx_nlink > 0 || holds_memfds(device) {
+        return None;
+    }
+    if is_remote(device) || !seen.insert((device, stat.stx_ino)) {
         return None;
     }
 
@@ -110,12 +116,30 @@ fn inspect(
     Some(DeletedFile { path, mount_id: stat.stx_mnt_id, device, is_on_overlay, usage })
 }
 
+/// Returns whether `device` is the kernel's internal file system for memfds. Their names prove
+/// nothing, because a task can give such a name to a file on disk.
+fn holds_memfds(device: u64) -> bool {
+    static DEVICE: LazyLock<Option<u64>> = LazyLock::new(|| {
+        let memfd = memfd_create("probe", MemfdFlags::CLOEXEC).ok()?;
+        Some(fstat(&memfd).ok()?.st_dev)
+    });
+    *DEVICE == Some(device)
+}
+
 #[cfg(test)]
 mod tests {
     use std::io::Read;
     use std::process::{Command, Stdio};
 
     use super::*;
+
+    #[test]
+    fn skips_memfds() {
+        let _memfd = memfd_create("held", MemfdFlags::CLOEXEC).unwrap();
+        let pids = [std::process::id().cast_signed()];
+        let mut files = deleted_files(&pids, |_| false, || true);
+        assert!(!files.any(|file| file.path.ends_with("memfd:held")));
+    }
 
     #[test]
     fn finds_open_and_mapped_files_once() {
