@@ -6,19 +6,25 @@ use std::os::fd::{AsFd, RawFd};
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-use nix::sys::resource::{Resource, setrlimit};
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
 use crate::exec::duplicate_above;
 
-/// Size of the grown descriptor table: the usual soft limit on open files. The table takes 8 KiB.
-const TABLE_SIZE: RawFd = 1024;
+/// Size of the grown descriptor table: the kernel's default hard limit on open files. An agent with
+/// 1,000 tasks exceeds the default soft limit of 1,024. The table takes 32 KiB.
+const TABLE_SIZE: RawFd = 4096;
 
 /// Grows this process's descriptor table in advance. Call it before any thread starts: once threads
 /// share the table, each doubling waits for an RCU grace period, which stalls a burst of launches
 /// for milliseconds.
 pub fn grow_descriptor_table() {
-    // With a lower limit this fails, and the table grows on demand.
-    let _ = duplicate_above(io::stderr().as_fd(), TABLE_SIZE - 1);
+    let Ok((soft, hard)) = getrlimit(Resource::RLIMIT_NOFILE) else { return };
+    let size = RawFd::try_from(hard).map_or(TABLE_SIZE, |hard| hard.min(TABLE_SIZE));
+
+    // After a failure, the table grows on demand.
+    let _ = setrlimit(Resource::RLIMIT_NOFILE, hard, hard);
+    let _ = duplicate_above(io::stderr().as_fd(), size - 1);
+    let _ = setrlimit(Resource::RLIMIT_NOFILE, soft, hard);
 }
 
 /// Configures `command` to run with these soft and hard limits on open files, instead of inheriting
