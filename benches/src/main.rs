@@ -32,6 +32,7 @@
 //! - `baseline`: baselines for `launch`.
 //! - `counters`: resource usage of processes.
 //! - `conditions`: scheduling class and system load.
+//! - `page`: requests to an app.
 //! - `simulators`: simulated agents.
 //! - `result`: the output format and statistics.
 
@@ -54,6 +55,7 @@ mod images;
 mod launch;
 mod log;
 mod network;
+mod page;
 mod plugins;
 mod recovery;
 mod result;

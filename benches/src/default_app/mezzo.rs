@@ -7,8 +7,9 @@ use std::time::Duration;
 use anyhow::Result;
 use mezzo_tests_harness::{JoinedCluster, Machine, Registry, retry};
 
-use super::service::{HOST, Service, first_answer_ms};
+use super::service::{Service, first_answer_ms};
 use crate::counters;
+use crate::page::HOST;
 use crate::rivals::network;
 
 /// Number of instances that share the cost of the commands in a measurement of CPU time.

@@ -2,8 +2,7 @@
 //!
 //! A *request* goes through a router. A *call* goes from a task to the app's stable address.
 
-use std::io::{self, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::panic::resume_unwind;
 use std::thread::{self, ScopedJoinHandle};
 use std::time::{Duration, Instant};
@@ -15,13 +14,11 @@ use super::REPLICAS;
 use super::outage::HEARTBEAT_INTERVAL;
 use super::series::{Phase, Series};
 use crate::launch::Sizes;
+use crate::page::{HOST, TIMEOUT, get_page};
 use crate::result::Measurement;
 
-const ROUTE: &str = "site.example.org";
 /// Time between the starts of two requests or calls.
 const INTERVAL: Duration = Duration::from_millis(50);
-/// Time after which a request or call has failed.
-const TIMEOUT: Duration = Duration::from_secs(2);
 /// Time for which the clients run before the failure.
 const WARM_UP: Duration = Duration::from_secs(3);
 /// Time for which the clients run in all. It includes the start of the spare in every experiment.
@@ -110,7 +107,7 @@ impl Failure {
         let caller = deploy(site)?;
         let router = site.machine(site.masters[0]).router_address().parse()?;
         for address in [caller, router] {
-            retry("the first page", || Ok(site.laptop.host().run(|| get_page(address))?))?;
+            retry("the first page", || site.laptop.host().run(|| get_page(address, TIMEOUT)))?;
         }
 
         thread::scope(|scope| {
@@ -141,7 +138,7 @@ fn deploy(site: &Site) -> Result<SocketAddr> {
     };
 
     let server = "echo page > index.html; exec busybox httpd -f -p 8000";
-    create(format!("web --instances {REPLICAS} --route {ROUTE}"), server)?;
+    create(format!("web --instances {REPLICAS} --route {HOST}"), server)?;
     let is_spread = site.agents.iter().all(|agent| site.machine(*agent).inits().len() == 1);
     ensure!(is_spread, "the instances are not spread over the agents");
 
@@ -159,22 +156,12 @@ fn last_failed_start(address: SocketAddr) -> Option<Instant> {
         let mut attempts = Vec::new();
         while Instant::now() < end {
             let start = Instant::now();
-            attempts.push(scope.spawn(move || get_page(address).is_err().then_some(start)));
+            let attempt = move || get_page(address, TIMEOUT).is_err().then_some(start);
+            attempts.push(scope.spawn(attempt));
             thread::sleep(INTERVAL);
         }
         attempts.into_iter().filter_map(join).max()
     })
-}
-
-fn get_page(address: SocketAddr) -> io::Result<()> {
-    let mut stream = TcpStream::connect_timeout(&address, TIMEOUT)?;
-    stream.set_read_timeout(Some(TIMEOUT))?;
-    let request = format!("GET / HTTP/1.1\r\nHost: {ROUTE}\r\nConnection: close\r\n\r\n");
-    stream.write_all(request.as_bytes())?;
-
-    let mut response = String::new();
-    stream.read_to_string(&mut response)?;
-    if response.starts_with("HTTP/1.1 200") { Ok(()) } else { Err(io::Error::other(response)) }
 }
 
 fn join<T>(thread: ScopedJoinHandle<'_, T>) -> T {
