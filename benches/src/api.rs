@@ -118,7 +118,9 @@ pub fn scale(launch_sizes: &launch::Sizes, report: Report<'_>) -> Result<()> {
 
 /// Compares the master of `api/scale` with the master of the program `other`.
 pub fn compare_scale(other: &Path, report: Report<'_>) -> Result<()> {
-    run("scale", scale::comparison::measure(other, &FULL.scale), report)
+    // With shorter tasks, as many tasks end as start after a shorter warm-up.
+    let size = scale::Size { mean_s: 8.0, warm_up_s: 15, seconds: 30, ..FULL.scale };
+    run("scale", scale::comparison::measure(other, &size), report)
 }
 
 /// Runs the benchmark `api/secured`.

@@ -9,18 +9,19 @@
 mod probe;
 mod tenants;
 
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use mezzo_sdk::v1::WeightInfo;
-use mezzo_tests_harness::{Masters, Wait};
+use mezzo_tests_harness::{Masters, Wait, binary};
 use nix::sys::signal::Signal;
 
 use self::probe::{Probe, ROLE};
 use self::tenants::Tenants;
 use crate::conditions::Conditions;
 use crate::launch;
-use crate::result::{Goal, Measurement, Times};
+use crate::result::{Goal, Measurement, Samples, Times};
 use crate::simulators::{self, SimulatorOptions, Simulators};
 
 struct Size {
@@ -35,6 +36,8 @@ struct Size {
 const FULL: Size =
     Size { agents: 40_000, tasks_per_agent: 10, frameworks: 20, kills: 25, stops: 4 };
 const QUICK: Size = Size { agents: 1_000, tasks_per_agent: 10, frameworks: 5, kills: 10, stops: 2 };
+/// The size for a comparison of two builds, which has to fill two clusters.
+const COMPARED: Size = Size { tasks_per_agent: 2, kills: 7, stops: 0, ..FULL };
 
 /// Timeout for an election, and for all agents to reregister.
 const TIMEOUT: Duration = Duration::from_secs(300);
@@ -47,18 +50,49 @@ const CALL_TIMEOUT: Duration = Duration::from_millis(300);
 /// Masters or agents cannot be started, or no new leader is elected.
 pub fn run(sizes: &launch::Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let size = if sizes.quick { &QUICK } else { &FULL };
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    let result = runtime.context("cannot start the async runtime")?.block_on(measure(size));
+    let result = launch::runtime()?.block_on(measure(size));
     for measurement in result.context("bench `failover` failed")? {
         report(measurement);
     }
     Ok(())
 }
 
+/// Compares the time to the first commit with that of the masters of the program `other`.
+///
+/// The clusters run one after the other, because even an idle cluster of this size would disturb
+/// the other cluster. Both get this build's simulated agents: those of release 0.2 give their tasks
+/// no addresses.
+///
+/// # Errors
+/// Masters or agents cannot be started, or no new leader is elected.
+pub fn compare(other: &Path, report: &mut dyn FnMut(Measurement)) -> Result<()> {
+    let with = launch::runtime()?.block_on(commit_times_ms(&binary("mezzo")?))?;
+    let without = launch::runtime()?.block_on(commit_times_ms(other))?;
+    let samples = Samples { with, without };
+
+    let subject = format!(
+        "ms from kill -9 of the leader to a commit, with {} agents and {} tasks on each",
+        COMPARED.agents, COMPARED.tasks_per_agent
+    );
+    let reference = format!("with {}", other.display());
+    report(samples.ratio("failover/commit", Goal::AtMost(0.55), &subject, &reference)?);
+    Ok(())
+}
+
+async fn commit_times_ms(program: &Path) -> Result<Vec<f64>> {
+    let mut fixture = Fixture::start(program, &COMPARED).await?;
+    let killed = fixture.kill_leaders(COMPARED.kills).await;
+    let killed = killed.with_context(|| fixture.logs())?;
+
+    let times_ms = Vec::from_iter(killed.iter().map(|times| times.commit.as_secs_f64() * 1e3));
+    eprintln!("  {}: {times_ms:.1?} ms", program.display());
+    Ok(times_ms)
+}
+
 async fn measure(size: &Size) -> Result<Vec<Measurement>> {
-    let mut fixture = Fixture::start(size).await?;
+    let mut fixture = Fixture::start(&binary("mezzo")?, size).await?;
     let result = fixture.measure(size).await;
-    result.with_context(|| format!("logs: {}{}", fixture.masters.logs(), fixture.simulated_log()))
+    result.with_context(|| fixture.logs())
 }
 
 struct Fixture {
@@ -84,8 +118,9 @@ struct RecoveryTimes {
 }
 
 impl Fixture {
-    async fn start(size: &Size) -> Result<Fixture> {
+    async fn start(program: &Path, size: &Size) -> Result<Fixture> {
         let mut masters = Masters::prepare(3)?;
+        masters.set_program(program.to_owned());
         let (name, value) = simulators::LARGE_PAGES;
         masters.set_variable(name, value);
         // Use a local network, because no range has enough subnets for all simulated agents.
@@ -124,20 +159,13 @@ impl Fixture {
         })
     }
 
-    fn simulated_log(&self) -> String {
-        simulators::log(self.directory.path())
+    fn logs(&self) -> String {
+        format!("logs: {}{}", self.masters.logs(), simulators::log(self.directory.path()))
     }
 
     async fn measure(&mut self, size: &Size) -> Result<Vec<Measurement>> {
-        self.probe.wait_for_offer_after(Instant::now() - TIMEOUT).await?;
-        self.wait_until_settled()?;
         let conditions = Conditions::now()?;
-
-        eprintln!("  {} leaders killed", size.kills);
-        let mut killed = Vec::new();
-        for _ in 0..size.kills {
-            killed.push(self.kill_leader().await?);
-        }
+        let killed = self.kill_leaders(size.kills).await?;
 
         eprintln!("  {} leaders stopped", size.stops);
         let mut stopped = Vec::new();
@@ -172,16 +200,18 @@ impl Fixture {
                 "failover/commit",
                 "failover/commit-p99",
                 &commit,
+                35.0,
                 "a write issued at that moment is committed and answered",
             ),
             (
                 "failover/offer",
                 "failover/offer-p99",
                 &offer,
+                50.0,
                 "a previously connected framework receives an offer",
             ),
         ];
-        for (median_name, p99_name, times, event) in pairs {
+        for (median_name, p99_name, times, goal_ms, event) in pairs {
             let count = times.len();
             let note = format!(
                 "median of {count} failovers: time from kill -9 of the leader until {event}; {state}"
@@ -190,7 +220,7 @@ impl Fixture {
                 median_name,
                 times.quantile_ms(0.5),
                 "ms",
-                Some(Goal::AtMost(50.0)),
+                Some(Goal::AtMost(goal_ms)),
                 note,
             ));
 
@@ -231,6 +261,19 @@ impl Fixture {
             ),
         ));
         Ok(rows)
+    }
+
+    /// Waits until the cluster has settled, and then kills `count` leaders in turn.
+    async fn kill_leaders(&mut self, count: usize) -> Result<Vec<RecoveryTimes>> {
+        self.probe.wait_for_offer_after(Instant::now() - TIMEOUT).await?;
+        self.wait_until_settled()?;
+
+        eprintln!("  {count} leaders killed");
+        let mut killed = Vec::new();
+        for _ in 0..count {
+            killed.push(self.kill_leader().await?);
+        }
+        Ok(killed)
     }
 
     async fn kill_leader(&mut self) -> Result<RecoveryTimes> {

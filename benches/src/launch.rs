@@ -5,7 +5,7 @@
 //! - `rate`: completed tasks per second, compared with crun and with minimal launch
 //!   implementations.
 //! - `cost`: CPU time, system calls, context switches and bytes per task.
-//! - `comparison`: the same costs, compared with another build of Mezzo.
+//! - `comparison`: the same costs and the agent's restart, compared with another build of Mezzo.
 //! - `open_loop`: latency and disk syncs at a fixed launch rate.
 //! - `exec`: the agent's time from launch request to exec.
 //! - `many_tasks`: exit latency, memory, idle CPU and recovery with a thousand running tasks.

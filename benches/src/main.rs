@@ -81,7 +81,7 @@ use self::scheduling::lending;
 type Bench = fn(&Sizes, &mut dyn FnMut(Measurement)) -> Result<()>;
 
 /// All benchmarks. The argument `api` selects every name that starts with `api/`.
-const BENCHES: [(&str, Bench); 50] = [
+const BENCHES: [(&str, Bench); 53] = [
     ("allocator", allocator::run),
     ("api/state", api::state),
     ("api/watchers", api::watchers),
@@ -120,7 +120,10 @@ const BENCHES: [(&str, Bench); 50] = [
     ("recovery/freeze", recovery::clients::freeze),
     ("recovery/boot-without-agent", recovery::clients::boot_without_agent),
     ("rivals", rivals::run),
-    ("router", router::run),
+    ("router/nginx", router::nginx),
+    ("router/traefik", router::traefik),
+    ("router/routes", router::routes),
+    ("router/idle", router::idle),
     ("scheduling/commit/latency", scheduling::commits::latency),
     ("scheduling/commit/cost", scheduling::commits::cost),
     ("scheduling/commit/fairness", scheduling::commits::fairness),
@@ -170,11 +173,15 @@ fn compare(other: &Path, names: &[String]) -> Result<()> {
     let report = &mut |row: Measurement| println!("{}", row.to_json_line());
     match names.join(" ").as_str() {
         "" | "launch" => launch::comparison::run(other, &Sizes::FULL, report),
+        "launch/recovery" => launch::comparison::recovery(other, &Sizes::FULL, report),
         "api/scale" => api::compare_scale(other, report),
         "default-app" => default_app::compare(other, report),
-        names => {
-            bail!("cannot compare builds in `{names}`; choose launch, api/scale or default-app")
-        }
+        "failover" => failover::compare(other, report),
+        "router" => router::compare(other, &Sizes::FULL, report),
+        names => bail!(
+            "cannot compare builds in `{names}`; choose one of launch, launch/recovery, api/scale, \
+             default-app, failover and router"
+        ),
     }
 }
 

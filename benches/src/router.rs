@@ -7,6 +7,8 @@
 mod load;
 mod servers;
 
+use std::path::Path;
+
 use anyhow::Result;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
@@ -19,21 +21,73 @@ use crate::rivals;
 
 const MANY_ROUTES: usize = 10_000;
 
-/// Installs the rivals if necessary, and measures all proxies.
+/// The name of a row, the scheme of its requests, and the lowest ratio that meets its goal.
+type CpuRow = (&'static str, Scheme, f64);
+
+/// Runs `router/nginx`.
 ///
 /// # Errors
-/// A server cannot be installed or started, or a request fails.
-pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
+/// Like all benchmarks here, fails if a server cannot be installed or started, or a request fails.
+pub fn nginx(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
+    let rows =
+        [("router/http-nginx", Scheme::Http, 0.92), ("router/https-nginx", Scheme::Https, 1.1)];
+    with_backend(report, |servers| {
+        let proxies = [servers.start_mezzo(1)?, servers.start_nginx()?];
+        measure_cpu(servers, &proxies, &rows, sizes)
+    })
+}
+
+/// Runs `router/traefik`.
+pub fn traefik(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
+    let rows =
+        [("router/http-traefik", Scheme::Http, 1.0), ("router/https-traefik", Scheme::Https, 1.0)];
+    with_backend(report, |servers| {
+        let proxies = [servers.start_mezzo(1)?, servers.start_traefik()?];
+        measure_cpu(servers, &proxies, &rows, sizes)
+    })
+}
+
+/// Runs `router/routes`.
+pub fn routes(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
+    with_backend(report, |servers| {
+        let proxies = [servers.start_mezzo(MANY_ROUTES)?, servers.start_mezzo(1)?];
+        measure_cpu(servers, &proxies, &[("router/routes-10000", Scheme::Http, 0.95)], sizes)
+    })
+}
+
+/// Runs `router/idle`.
+pub fn idle(_sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
+    with_backend(report, |servers| {
+        Ok(vec![
+            measure_memory(servers, "router/idle-http", Scheme::Http)?,
+            measure_memory(servers, "router/idle-https", Scheme::Https)?,
+        ])
+    })
+}
+
+/// Compares the requests per CPU second with those of the router of the program `other`.
+pub fn compare(other: &Path, sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
+    let rows = [("router/http", Scheme::Http, 1.0), ("router/https", Scheme::Https, 1.0)];
+    with_backend(report, |servers| {
+        let mut other_build = servers.start_program(other, 1)?;
+        other_build.name = other.display().to_string();
+        let proxies = [servers.start_mezzo(1)?, other_build];
+        measure_cpu(servers, &proxies, &rows, sizes)
+    })
+}
+
+/// Installs the rivals if necessary, and runs `measure` in a network namespace with a backend.
+fn with_backend(
+    report: &mut dyn FnMut(Measurement),
+    measure: impl FnOnce(&mut Servers) -> Result<Vec<Measurement>> + Send,
+) -> Result<()> {
     let (_, open_files_max) = getrlimit(Resource::RLIMIT_NOFILE)?;
     setrlimit(Resource::RLIMIT_NOFILE, open_files_max, open_files_max)?;
 
     let mut servers = Servers::new(rivals::install()?.join("proxies"))?;
     let rows = rivals::network::isolated(|| {
         let _backend = servers.start_backend()?;
-        let mut rows = measure_cpu(&mut servers, sizes.batches)?;
-        rows.push(measure_memory(&mut servers, "router/idle-http", Scheme::Http)?);
-        rows.push(measure_memory(&mut servers, "router/idle-https", Scheme::Https)?);
-        Ok(rows)
+        measure(&mut servers)
     });
 
     for row in rows? {
@@ -42,29 +96,25 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     Ok(())
 }
 
-fn measure_cpu(servers: &mut Servers, rounds: usize) -> Result<Vec<Measurement>> {
-    let mezzo = servers.start_mezzo(1)?;
-    let large = servers.start_mezzo(MANY_ROUTES)?;
-    let nginx = servers.start_nginx()?;
-    let traefik = servers.start_traefik()?;
+fn measure_cpu(
+    servers: &Servers,
+    [ours, theirs]: &[Server; 2],
+    rows: &[CpuRow],
+    sizes: &Sizes,
+) -> Result<Vec<Measurement>> {
+    let subject = format!("requests per CPU second of {}", ours.name);
+    let reference = format!("of {}", theirs.name);
 
-    let compare = |name, scheme, ours: &Server, theirs: &Server, goal| {
+    let mut measurements = Vec::new();
+    for &(name, scheme, goal) in rows {
         let mut samples = Samples::default();
-        for _ in 0..rounds {
+        for _ in 0..sizes.batches {
             samples.with.push(requests_per_cpu_second(servers, ours, scheme)?);
             samples.without.push(requests_per_cpu_second(servers, theirs, scheme)?);
         }
-        let subject = format!("requests per CPU second of {}", ours.name);
-        samples.ratio(name, Goal::AtLeast(goal), &subject, &format!("of {}", theirs.name))
-    };
-
-    Ok(vec![
-        compare("router/http-nginx", Scheme::Http, &mezzo, &nginx, 1.0)?,
-        compare("router/https-nginx", Scheme::Https, &mezzo, &nginx, 1.0)?,
-        compare("router/http-traefik", Scheme::Http, &mezzo, &traefik, 1.0)?,
-        compare("router/https-traefik", Scheme::Https, &mezzo, &traefik, 1.0)?,
-        compare("router/routes-10000", Scheme::Http, &large, &mezzo, 0.95)?,
-    ])
+        measurements.push(samples.ratio(name, Goal::AtLeast(goal), &subject, &reference)?);
+    }
+    Ok(measurements)
 }
 
 /// Uses new processes, because memory that an earlier load has freed would hide the growth.

@@ -43,9 +43,9 @@ pub struct Options {
     /// release build
     #[arg(long)]
     release: bool,
-    /// Only compare the cost per task with another build of `mezzo`, which needs its
-    /// `mezzo-launcher` beside it; for the benchmarks `launch` (the default), `api/scale` and
-    /// `default-app`
+    /// Only compare with another build of `mezzo`, which needs its `mezzo-launcher` beside it; for
+    /// one of `launch` (the default), `launch/recovery`, `api/scale`, `default-app`, `failover` and
+    /// `router`
     #[arg(long, value_name = "PROGRAM", conflicts_with = "quick")]
     against: Option<PathBuf>,
     /// Also write the results to this file as JSON Lines

@@ -1,4 +1,4 @@
-//! Compares the cost per task of this build with that of another build
+//! Compares the cost per task and the agent's restart with those of another build
 //! (`cargo xtask bench --against`).
 //!
 //! The CPU time of a task varies by more than 10 % from one minute to the next on a shared machine,
@@ -6,16 +6,20 @@
 //! time and take turns.
 
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use mezzo_tests_harness::{Cluster, binary};
 
+use super::many_tasks::{FOREVER, restart_agent};
 use super::{Driver, Sizes, cost};
-use crate::result::{Baseline, Measurement, median};
+use crate::result::{Baseline, Goal, Measurement, Samples, median};
 
 /// Number of tasks that a build runs in one turn. The kernel reports CPU time in steps of 10 ms, so
 /// a turn must be long enough for one step to be below 1 % of its CPU time.
 const TASKS_PER_TURN: usize = 500;
+/// Time in which a restarted agent finishes its background work, which would slow the other down.
+const RESTART_PAUSE: Duration = Duration::from_secs(2);
 
 /// Runs the measurements of `cost` in turn on this build and on the program `other`, and reports
 /// the medians.
@@ -40,6 +44,44 @@ pub fn run(other: &Path, sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> 
         });
     }
     Ok(())
+}
+
+/// Restarts the agents of this build and of the program `other` in turn, each with many tasks.
+///
+/// # Errors
+/// A cluster cannot be started, or an agent does not recover all its tasks.
+pub fn recovery(other: &Path, sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
+    let task_count = sizes.concurrent_tasks;
+    let mut this_build = start(&binary("mezzo")?)?;
+    let mut other_build = start(other)?;
+    let runtime = super::runtime()?;
+    let _drivers = [
+        runtime.block_on(start_tasks(&this_build, task_count))?,
+        runtime.block_on(start_tasks(&other_build, task_count))?,
+    ];
+
+    let restart = |cluster: &mut Cluster| {
+        std::thread::sleep(RESTART_PAUSE);
+        restart_agent(cluster, task_count)
+    };
+    let mut samples = Samples::default();
+    for _ in 0..sizes.recoveries {
+        samples.with.push(restart(&mut this_build)?.total_ms);
+        samples.without.push(restart(&mut other_build)?.total_ms);
+    }
+
+    let subject = format!("ms until a restarted agent with {task_count} tasks serves");
+    let reference = format!("with {}", other.display());
+    report(samples.ratio("launch/recovery", Goal::AtMost(0.333), &subject, &reference)?);
+    Ok(())
+}
+
+/// Starts tasks that run until the returned framework is dropped.
+async fn start_tasks(cluster: &Cluster, count: usize) -> Result<Driver> {
+    let mut driver = Driver::connect(cluster.address()).await?;
+    driver.start_many(&FOREVER, count).await?;
+    driver.settle().await?;
+    Ok(driver)
 }
 
 fn start(program: &Path) -> Result<Cluster> {

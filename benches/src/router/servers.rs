@@ -2,7 +2,7 @@
 //! network namespace.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::Result;
@@ -79,6 +79,11 @@ impl Servers {
     /// Starts `mezzo router` from stored routes, without a scheduler. Each route has its own
     /// backend.
     pub fn start_mezzo(&mut self, routes: usize) -> Result<Server> {
+        self.start_program(&binary("mezzo")?, routes)
+    }
+
+    /// Like [`Self::start_mezzo`], but `program` is the absolute path of the build of `mezzo`.
+    pub fn start_program(&mut self, program: &Path, routes: usize) -> Result<Server> {
         let port = self.next_port();
         let app = |host: &str, backend: &str| {
             let rule = json!({"host": host, "path": "", "protocol": "http", "backends": [backend]});
@@ -93,7 +98,7 @@ impl Servers {
             stored["apps"][format!("/app{index}")] = other;
         }
 
-        let mut command = Command::new(binary("mezzo")?);
+        let mut command = Command::new(program);
         command.args(["router", "--ip=127.0.0.1", "--admin-port=0", "--work-dir=."]);
         // Without a scheduler, the router would soon probe all backends each second.
         command.args(["--master=127.0.0.1:1", "--stale-after=52weeks"]);

@@ -24,6 +24,7 @@ pub struct Masters {
     running: Vec<Option<Child>>,
     environment: Vec<(String, String)>,
     flags: Vec<String>,
+    program: PathBuf,
 }
 
 /// Reserves a free port for a server by binding a socket to the port without listening. The kernel
@@ -55,6 +56,7 @@ impl Masters {
             running,
             environment: Vec::new(),
             flags: Vec::new(),
+            program: binary("mezzo")?,
         })
     }
 
@@ -81,6 +83,11 @@ impl Masters {
     /// Sets additional flags for all masters, from their next start.
     pub fn set_flags(&mut self, flags: &[&str]) {
         self.flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
+    }
+
+    /// Selects the build of `mezzo` for all masters, from their next start.
+    pub fn set_program(&mut self, program: PathBuf) {
+        self.program = program;
     }
 
     pub fn address(&self, index: usize) -> &str {
@@ -211,7 +218,7 @@ impl Masters {
     fn command(&self, index: usize, subcommand: &[&str], flags: &[&str]) -> Result<Command> {
         let (_, port) =
             self.addresses[index].rsplit_once(':').context("the address has no port")?;
-        let mut command = Command::new(binary("mezzo")?);
+        let mut command = Command::new(&self.program);
         command.arg("master").args(subcommand).args(["--port", port, "--work-dir"]);
         command.arg(self.work_dir(index)).args(flags).args(&self.flags);
         command.envs(self.environment.iter().map(|(name, value)| (name, value)));

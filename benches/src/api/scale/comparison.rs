@@ -14,12 +14,14 @@ use mezzo_tests_harness::binary;
 use super::{LIGHT_LOAD_CPU_ROW, PartialLoad, Size, measure_rate, populate};
 use crate::api::Fixture;
 use crate::conditions::Conditions;
-use crate::result::{Baseline, Measurement};
+use crate::result::{Baseline, Goal, Measurement};
 use crate::simulators;
 
 /// The index of the build in each turn. The symmetric order cancels a steady drift of the machine's
 /// speed.
 const TURNS: [usize; 4] = [0, 1, 1, 0];
+/// The goal, as a share of the other build's CPU time.
+const GOAL_RATIO: f64 = 2.0 / 3.0;
 
 pub async fn measure(other: &Path, size: &Size) -> Result<Vec<Measurement>> {
     let simulator = other.with_file_name(simulators::PROGRAM);
@@ -45,7 +47,7 @@ pub async fn measure(other: &Path, size: &Size) -> Result<Vec<Measurement>> {
         name: LIGHT_LOAD_CPU_ROW,
         value: mean(ours),
         unit: "us/task",
-        goal: None,
+        goal: Some(Goal::AtMost((mean(theirs) * GOAL_RATIO).round())),
         baseline: Some(Baseline { value: mean(theirs), ratio: mean(ours) / mean(theirs) }),
         conditions,
         note: format!(
