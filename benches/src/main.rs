@@ -81,7 +81,7 @@ use self::scheduling::lending;
 type Bench = fn(&Sizes, &mut dyn FnMut(Measurement)) -> Result<()>;
 
 /// All benchmarks. The argument `api` selects every name that starts with `api/`.
-const BENCHES: [(&str, Bench); 53] = [
+const BENCHES: [(&str, Bench); 55] = [
     ("allocator", allocator::run),
     ("api/state", api::state),
     ("api/watchers", api::watchers),
@@ -109,7 +109,9 @@ const BENCHES: [(&str, Bench); 53] = [
     ("launch", launch::run),
     ("log", log::run),
     ("network/bridge", network::bridge::run),
-    ("network/cluster", network::cluster::run),
+    ("network/cluster/rate", network::cluster::run_rate),
+    ("network/cluster/throughput", network::cluster::run_throughput),
+    ("network/cluster/connect", network::cluster::run_connect),
     ("plugins", plugins::run),
     ("recovery/agent", recovery::agents::one),
     ("recovery/stopped-agent", recovery::agents::stopped),

@@ -2,9 +2,11 @@
 //!
 //! - `by_hand`: the baseline of the throughput.
 //! - `connects`: the programs that time connections.
+//! - `transfer`: one stream of iperf3.
 
 mod by_hand;
 pub mod connects;
+mod transfer;
 
 use std::ops::Range;
 
@@ -13,9 +15,9 @@ use mezzo_sdk::Master;
 use mezzo_sdk::v1::state::{ClusterName, Name};
 use mezzo_tests_harness::{JoinedCluster, Machine, retry};
 use mezzo_types::{BRIDGE_NETWORK, CLUSTER_NETWORK, cluster_domain};
-use serde_json::Value;
 
 use self::by_hand::HandMadeTunnel;
+use self::transfer::Transfer;
 use super::launch_rate;
 use crate::administrator::{self, FRAMEWORK};
 use crate::launch::{Driver, Sizes};
@@ -25,34 +27,63 @@ use crate::result::{Goal, Measurement, Samples};
 const CONNECT_ROWS: [(&str, Range<usize>); 2] =
     [("network/cluster/connect", 0..1), ("network/cluster/connect-10000", 1..10_000)];
 
-/// Measures the launch rate, the throughput, and the time of a connection to a stable address.
+/// Runs `network/cluster/rate`.
 ///
 /// # Errors
-/// The cluster cannot be started, or a task or a connection fails.
-pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
+/// Like all benchmarks here, fails if the cluster cannot be started, or a task or a connection
+/// fails.
+pub fn run_rate(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
+    on_two_machines(report, |near, _| {
+        administrator::run_on(near, async |mut driver, _| Ok(vec![rate(&mut driver, sizes).await?]))
+    })
+}
+
+/// Runs `network/cluster/throughput`.
+pub fn run_throughput(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
+    on_two_machines(report, |near, far| {
+        administrator::run_on(near, async |mut driver, _| {
+            let tasks = Tasks::start(&mut driver, near, far).await?;
+            tasks.throughput(sizes)
+        })
+    })
+}
+
+/// Runs `network/cluster/connect`.
+pub fn run_connect(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
+    on_two_machines(report, |near, far| measure_connects(near, far, sizes))
+}
+
+/// Starts a cluster, and passes the master's machine and a second machine to `measure`.
+fn on_two_machines(
+    report: &mut dyn FnMut(Measurement),
+    measure: impl FnOnce(&Machine, &Machine) -> Result<Vec<Measurement>>,
+) -> Result<()> {
     let mut cluster = JoinedCluster::init(&["--agent"])?;
     let far = cluster.add_agent()?;
     let near = cluster.first;
-    for row in measure(&near, &far, sizes).with_context(|| near.diagnosis([&near, &far]))? {
+
+    let rows = wait_for_networks(&near, &far).and_then(|()| measure(&near, &far));
+    for row in rows.with_context(|| near.diagnosis([&near, &far]))? {
         report(row);
     }
     Ok(())
 }
 
-fn measure(near: &Machine, far: &Machine, sizes: &Sizes) -> Result<Vec<Measurement>> {
-    // These tasks wait until each agent has set up each network.
+fn wait_for_networks(near: &Machine, far: &Machine) -> Result<()> {
     for machine in [near, far] {
         let agent = machine.ip().to_string();
         for network in [BRIDGE_NETWORK, CLUSTER_NETWORK] {
             near.run(&["run", "--agent", &agent, "--network", network, "--", "true"])?;
         }
     }
+    Ok(())
+}
 
+fn measure_connects(near: &Machine, far: &Machine, sizes: &Sizes) -> Result<Vec<Measurement>> {
     administrator::run_on(near, async |mut driver, master| {
-        let mut rows = vec![rate(&mut driver, sizes).await?];
         let tasks = Tasks::start(&mut driver, near, far).await?;
-        rows.push(tasks.throughput(sizes)?);
 
+        let mut rows = Vec::new();
         for (name, numbers) in CONNECT_ROWS {
             let count = numbers.end;
             tasks.publish(&driver, &master, numbers).await?;
@@ -102,18 +133,29 @@ impl<'a> Tasks<'a> {
         Ok(Self { near, program, client_id, server_id, server_address })
     }
 
-    fn throughput(&self, sizes: &Sizes) -> Result<Measurement> {
+    fn throughput(&self, sizes: &Sizes) -> Result<Vec<Measurement>> {
         let by_hand = HandMadeTunnel::start()?;
-        let mut samples = Samples::default();
-        for _ in 0..sizes.batches {
-            samples.with.push(gbit_per_second(&self.server_address, |line| self.in_client(line))?);
-            samples
-                .without
-                .push(gbit_per_second(by_hand::SERVER, |line| by_hand.client.shell(line))?);
+        let mut rates = Samples::default();
+        let mut cpu_rates = Samples::default();
+        for _ in 0..sizes.starts {
+            let ours = Transfer::measure(&self.server_address, |line| self.in_client(line))?;
+            rates.with.push(ours.gbit_per_second);
+            cpu_rates.with.push(ours.gbyte_per_cpu_second);
+
+            let theirs = Transfer::measure(by_hand::SERVER, |line| by_hand.client.shell(line))?;
+            rates.without.push(theirs.gbit_per_second);
+            cpu_rates.without.push(theirs.gbyte_per_cpu_second);
         }
-        let subject = "Gbit/s of one iperf3 stream between tasks on two machines";
-        let reference = "between two namespaces over a VXLAN link made by hand";
-        samples.ratio("network/cluster/throughput", Goal::AtLeast(0.95), subject, reference)
+
+        let row = |name, samples: &Samples, goal, unit: &str| {
+            let subject = format!("{unit} of one iperf3 stream between tasks on two machines");
+            let reference = "between two namespaces over a VXLAN link made by hand";
+            samples.ratio(name, Goal::AtLeast(goal), &subject, reference)
+        };
+        Ok(vec![
+            row("network/cluster/throughput", &rates, 0.95, "Gbit/s")?,
+            row("network/cluster/throughput-cpu", &cpu_rates, 0.87, "GB per CPU second")?,
+        ])
     }
 
     /// Publishes stable addresses whose backend is the server.
@@ -159,15 +201,4 @@ async fn start_task(driver: &mut Driver, machine: &Machine, script: &str) -> Res
 
 fn stable_name(number: usize) -> String {
     format!("app{number}.{}", cluster_domain(FRAMEWORK))
-}
-
-/// Lets `shell` send to the iperf3 server at `address` for a second. Waits for the server to
-/// listen.
-fn gbit_per_second(address: &str, shell: impl Fn(&str) -> Result<String>) -> Result<f64> {
-    retry(&format!("a transfer to {address}"), || {
-        let report = shell(&format!("iperf3 --client {address} --time 1 --json"))?;
-        let report: Value = serde_json::from_str(&report)?;
-        let rate = report["end"]["sum_received"]["bits_per_second"].as_f64();
-        Ok(rate.with_context(|| format!("iperf3 failed: {}", report["error"]))? / 1e9)
-    })
 }
