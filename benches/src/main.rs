@@ -81,7 +81,7 @@ use self::scheduling::lending;
 type Bench = fn(&Sizes, &mut dyn FnMut(Measurement)) -> Result<()>;
 
 /// All benchmarks. The argument `api` selects every name that starts with `api/`.
-const BENCHES: [(&str, Bench); 55] = [
+const BENCHES: [(&str, Bench); 57] = [
     ("allocator", allocator::run),
     ("api/state", api::state),
     ("api/watchers", api::watchers),
@@ -121,7 +121,9 @@ const BENCHES: [(&str, Bench); 55] = [
     ("recovery/power-loss", recovery::clients::power_loss),
     ("recovery/freeze", recovery::clients::freeze),
     ("recovery/boot-without-agent", recovery::clients::boot_without_agent),
-    ("rivals", rivals::run),
+    ("rivals/mesos", rivals::run_mesos),
+    ("rivals/nomad", rivals::run_nomad),
+    ("rivals/apps", rivals::run_apps),
     ("router/nginx", router::nginx),
     ("router/traefik", router::traefik),
     ("router/routes", router::routes),

@@ -4,15 +4,18 @@
 //! - `round`: the workload and its measurements.
 //! - `probe`: observes the start of tasks.
 //! - `network`: the benchmark's network namespace.
-//! - `figures`: turns the samples into results.
-//! - `system`: the interface that `mezzo`, `mesos` and `nomad` implement.
+//! - `contest`: lets two systems take turns, and turns their samples into results.
+//! - `figure`: the measured quantities.
+//! - `system`: the interface that `mezzo`, `apps`, `mesos` and `nomad` implement.
 //! - `framework`: the scheduler that drives both Mezzo and Mesos.
 //! - `daemon`: runs and removes a rival's processes.
 //! - `client`: JSON over HTTP.
 
+mod apps;
 mod client;
+mod contest;
 pub mod daemon;
-mod figures;
+mod figure;
 mod framework;
 pub mod mesos;
 mod mezzo;
@@ -22,37 +25,79 @@ pub mod probe;
 mod round;
 pub mod system;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use self::figures::Samples;
+use self::apps::Apps;
+use self::contest::{Contest, Side};
+use self::figure::Figure;
 use self::mesos::Mesos;
 use self::mezzo::Mezzo;
 use self::nomad::Nomad;
 use self::round::Workload;
-use crate::conditions::Conditions;
 use crate::launch::Sizes;
 use crate::result::Measurement;
 
 const INSTALL_SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/rivals/install.sh");
 
-/// Installs the rivals if necessary, and measures all three systems.
+/// Runs `rivals/mesos`.
 ///
 /// # Errors
-/// A system cannot be installed or started, or a task does not run.
-pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
-    let workload = if sizes.quick { Workload::QUICK } else { Workload::FULL };
-    let install_dir = install()?;
+/// Like all benchmarks here, fails if a system cannot be installed or started, or a task does not
+/// run.
+pub fn run_mesos(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let libmesos = install_with(mezzo_tests_harness::LIBMESOS_INSTALLER, "libmesos")?;
+    let contest = Contest {
+        ours: Side::new(mezzo::SETUP, Mezzo::start),
+        theirs: Side::new(mesos::SETUP, move || Mesos::start(&libmesos)),
+        workload: Workload::of(sizes),
+        rows: &[
+            ("rivals/first-task-mesos", Figure::FirstTask),
+            ("rivals/latency-mesos", Figure::Latency),
+            ("rivals/throughput-mesos", Figure::Throughput { goal_ratio: Some(5.0) }),
+            ("rivals/memory-idle-mesos", Figure::IdleMemory),
+            ("rivals/memory-per-task-mesos", Figure::MemoryPerTask),
+        ],
+    };
+    contest.run(report)
+}
 
-    let conditions = Conditions::now()?;
-    let samples = network::isolated(|| measure(&install_dir, &libmesos, &workload))?;
-    for measurement in figures::compare(&samples, &workload, &conditions) {
-        report(measurement);
-    }
-    Ok(())
+/// Runs `rivals/nomad`.
+pub fn run_nomad(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
+    let prefix = install()?.join("nomad");
+    let contest = Contest {
+        ours: Side::new(mezzo::SETUP, Mezzo::start),
+        theirs: Side::new(nomad::SETUP, move || Nomad::start(&prefix)),
+        workload: Workload::of(sizes),
+        rows: &[
+            ("rivals/first-task-nomad", Figure::FirstTask),
+            ("rivals/latency-nomad", Figure::Latency),
+            ("rivals/throughput-nomad", Figure::Throughput { goal_ratio: None }),
+            ("rivals/memory-idle-nomad", Figure::IdleMemory),
+            ("rivals/memory-per-task-nomad", Figure::MemoryPerTask),
+        ],
+    };
+    contest.run(report)
+}
+
+/// Runs `rivals/apps`, in which Mezzo also schedules its tasks, and Nomad collects no logs.
+pub fn run_apps(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
+    let prefix = install()?.join("nomad");
+    let setup = format!("{}, without its log collector", nomad::SETUP);
+    let contest = Contest {
+        ours: Side::new(&format!("{}, through /v2/apps", mezzo::SETUP), Apps::start),
+        theirs: Side::new(&setup, move || Nomad::start(&prefix).map(Nomad::without_logs)),
+        // The app scheduler would replace a task that ends.
+        workload: Workload { has_short_tasks: false, ..Workload::of(sizes) },
+        rows: &[
+            ("rivals/apps-latency-nomad", Figure::Latency),
+            ("rivals/apps-throughput-nomad", Figure::Throughput { goal_ratio: None }),
+            ("rivals/apps-memory-per-task-nomad", Figure::MemoryPerTask),
+        ],
+    };
+    contest.run(report)
 }
 
 /// Installs the rivals, and returns the parent of their directories `nomad`, `kubernetes` and
@@ -77,25 +122,4 @@ pub fn install_with(installer: &str, name: &str) -> Result<PathBuf> {
     let status = script.status().context("cannot start bash")?;
     ensure!(status.success(), "{installer} failed with {status}");
     Ok(directory)
-}
-
-/// Runs one system at a time. The order rotates from round to round.
-fn measure(install_dir: &Path, libmesos: &Path, workload: &Workload) -> Result<Samples> {
-    let mut samples = Samples::default();
-    let mut systems: [(&str, round::Start, _); 3] = [
-        ("Mezzo", &|| Ok(Box::new(Mezzo::start()?)), &mut samples.mezzo),
-        ("Mesos", &|| Ok(Box::new(Mesos::start(libmesos)?)), &mut samples.mesos),
-        ("Nomad", &|| Ok(Box::new(Nomad::start(&install_dir.join("nomad"))?)), &mut samples.nomad),
-    ];
-
-    for number in 1..=workload.rounds {
-        for (name, start, samples) in &mut systems {
-            let sample = round::measure(start, workload);
-            let sample = sample.with_context(|| format!("cannot measure {name}"))?;
-            eprintln!("  round {number}, {name}: {sample:.1?}");
-            samples.push(sample);
-        }
-        systems.rotate_left(1);
-    }
-    Ok(samples)
 }

@@ -21,6 +21,7 @@ const ADDRESS: &str = "127.0.0.1:4646";
 pub struct Nomad {
     daemon: Daemon,
     jobs: usize,
+    collects_logs: bool,
 }
 
 impl Nomad {
@@ -34,7 +35,12 @@ impl Nomad {
             ensure!(nodes.contains(r#""Status":"ready""#), "no node is ready: {nodes}");
             Ok(())
         })?;
-        Ok(Nomad { daemon, jobs: 0 })
+        Ok(Nomad { daemon, jobs: 0, collects_logs: true })
+    }
+
+    /// Turns off the process that collects the output of each submitted task.
+    pub fn without_logs(self) -> Nomad {
+        Nomad { collects_logs: false, ..self }
     }
 
     /// Creates or updates a service job, and waits until its deployment has succeeded. Versions
@@ -65,7 +71,9 @@ impl Nomad {
 impl System for Nomad {
     fn submit(&mut self, script: &str, count: usize) -> Result<()> {
         self.jobs += 1;
-        Endpoint::new(ADDRESS, "/v1/jobs").post(&json!({"Job": job(self.jobs, script, count)}))
+        let mut job = job(self.jobs, script, count);
+        job["TaskGroups"][0]["Tasks"][0]["LogConfig"]["Disabled"] = json!(!self.collects_logs);
+        Endpoint::new(ADDRESS, "/v1/jobs").post(&json!({"Job": job}))
     }
 
     fn logs(&self) -> String {

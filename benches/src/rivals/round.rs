@@ -10,6 +10,7 @@ use super::probe::Probe;
 use super::system::System;
 use super::{mesos, network};
 use crate::counters;
+use crate::launch::Sizes;
 use crate::result::Times;
 
 /// Pause before memory is measured, so that the helper processes of finished tasks can exit.
@@ -35,22 +36,27 @@ const UNCOUNTED: [&str; 5] = [
 ];
 
 /// A function that starts a system.
-pub type Start<'a> = &'a dyn Fn() -> Result<Box<dyn System>>;
+pub type Start = dyn Fn() -> Result<Box<dyn System>> + Send;
 
 /// Sample sizes.
 pub struct Workload {
     pub rounds: usize,
     /// Number of long-running tasks in a round.
     pub long_tasks: usize,
-    /// Number of short tasks in a round's batch.
-    pub short_tasks: usize,
+    /// Number of tasks in a round's batch.
+    pub batch_tasks: usize,
+    /// Whether the first task and the tasks of the batch end at once.
+    pub has_short_tasks: bool,
 }
 
 impl Workload {
-    /// The workload for the results in the docs. The order of Mezzo, Mesos and Nomad rotates, so in
-    /// three rounds each system runs once first, once second and once last.
-    pub const FULL: Workload = Workload { rounds: 3, long_tasks: 25, short_tasks: 100 };
-    pub const QUICK: Workload = Workload { rounds: 1, long_tasks: 5, short_tasks: 20 };
+    pub fn of(sizes: &Sizes) -> Workload {
+        if sizes.quick {
+            Workload { rounds: 1, long_tasks: 5, batch_tasks: 20, has_short_tasks: true }
+        } else {
+            Workload { rounds: 3, long_tasks: 25, batch_tasks: 100, has_short_tasks: true }
+        }
+    }
 }
 
 /// The results of one system in one round.
@@ -64,7 +70,7 @@ pub struct Sample {
 }
 
 /// Starts a system, runs the workload once, and removes the system.
-pub fn measure(start: Start, workload: &Workload) -> Result<Sample> {
+pub fn measure(start: &Start, workload: &Workload) -> Result<Sample> {
     // Flush the disk first. Otherwise this system's syncs would wait for the previous system's
     // writes.
     nix::unistd::sync();
@@ -83,6 +89,7 @@ fn run_workload(
 ) -> Result<Sample> {
     let short_task = probe.script()?;
     let long_task = format!("{short_task}; exec /bin/sleep 600");
+    let batch_task = if workload.has_short_tasks { &short_task } else { &long_task };
     let mut launch = |script: &str, count: usize| -> Result<Duration> {
         let submitted = Instant::now();
         system.submit(script, count)?;
@@ -90,7 +97,7 @@ fn run_workload(
         Ok(submitted.elapsed())
     };
 
-    launch(&short_task, 1)?;
+    launch(batch_task, 1)?;
     let first_task = begin.elapsed();
     let idle_kib = settled_memory_kib()?;
 
@@ -101,13 +108,13 @@ fn run_workload(
     }
     let loaded_kib = settled_memory_kib()?;
 
-    // Run the batch of short tasks after measuring memory. The system keeps records of finished
-    // tasks, which would inflate the memory figures.
-    let batch = launch(&short_task, workload.short_tasks)?;
+    // Run the batch after measuring memory. The system keeps records of finished tasks, which would
+    // inflate the memory figures.
+    let batch = launch(batch_task, workload.batch_tasks)?;
     Ok(Sample {
         first_task_ms: first_task.as_secs_f64() * 1e3,
         latency_ms: latencies.quantile_ms(0.5),
-        tasks_per_second: workload.short_tasks as f64 / batch.as_secs_f64(),
+        tasks_per_second: workload.batch_tasks as f64 / batch.as_secs_f64(),
         idle_mib: idle_kib / 1024.0,
         per_task_kib: (loaded_kib - idle_kib) / workload.long_tasks as f64,
     })
