@@ -38,6 +38,7 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
             report(measurement);
         }
         driver.teardown().await?;
+        report(commands(&cluster, &podman, &image, sizes)?);
         report(
             pulls(&Agent::connect(cluster.agent_address()).await?, &registry, &podman, sizes)
                 .await?,
@@ -151,6 +152,37 @@ async fn starts(
             ),
         },
     ])
+}
+
+/// Times the whole commands `mezzo run` and `podman run`. Both sides must have the image.
+fn commands(cluster: &Cluster, podman: &Podman, image: &str, sizes: &Sizes) -> Result<Measurement> {
+    let conditions = Conditions::now()?;
+    let mut mezzo_ms = Vec::new();
+    let mut podman_ms = Vec::new();
+    for _ in 0..sizes.crun {
+        let begin = Instant::now();
+        let output = cluster.mezzo(&["run", "--image", image, "--", "true"])?;
+        mezzo_ms.push(begin.elapsed().as_secs_f64() * 1e3);
+        ensure!(output.status.success(), "`mezzo run` failed: {output:?}");
+
+        std::thread::sleep(CLEANUP_PAUSE);
+        podman_ms.push(podman.run_with_crun(image)?.as_secs_f64() * 1e3);
+        std::thread::sleep(CLEANUP_PAUSE);
+    }
+
+    Ok(Measurement {
+        name: "images/command-podman",
+        value: median(&mezzo_ms),
+        unit: "ms",
+        goal: None,
+        baseline: Some(Baseline::paired(&mezzo_ms, &podman_ms)),
+        conditions,
+        note: format!(
+            "run time of `mezzo run` for `true` in a cached image, median of {} commands; \
+             baseline: `podman run --rm --network host` with crun",
+            sizes.crun
+        ),
+    })
 }
 
 const CLEANUP_PAUSE: std::time::Duration = std::time::Duration::from_millis(20);
