@@ -53,7 +53,8 @@ pub(super) async fn explain(leader: &Handle, call: Call) -> Reply {
 /// In a large cluster, the core sees only a few of the agents that do not fit.
 fn unoffered_agents(claim: &Claim) -> Option<String> {
     let verdict = claim.agents.iter().find(|verdict| verdict.obstacle() == Obstacle::Demands)?;
-    Some(format!("{} more not offered: {}", verdict.agents, describe(Obstacle::Demands)))
+    let cause = describe(Obstacle::Demands);
+    Some(format!("{} more not offered, and not in these figures: {cause}", verdict.agents))
 }
 
 fn obstacles(answer: &ExplainResponse, claim: &Claim, holders: Option<String>) -> String {
@@ -84,7 +85,7 @@ fn describe(obstacle: Obstacle) -> &'static str {
         Obstacle::Headroom => "kept free for the quota guarantees of other roles",
         Obstacle::Kept => "held back for another framework",
         Obstacle::Condition => "not answering or shutting down",
-        Obstacle::Demands => "too full or excluded by constraints",
+        Obstacle::Demands => "too small, too full or excluded by constraints",
         Obstacle::Policy => "excluded by the allocation policy",
         Obstacle::Gpus | Obstacle::Region | Obstacle::Constraints => {
             "not available to the scheduler"
