@@ -45,7 +45,7 @@ pub struct Workload {
     pub long_tasks: usize,
     /// Number of tasks in a round's batch.
     pub batch_tasks: usize,
-    /// Whether the first task and the tasks of the batch end at once.
+    /// Makes the first task and the tasks of the batch exit immediately.
     pub has_short_tasks: bool,
 }
 

@@ -65,8 +65,8 @@ impl OfferRequests {
         }
     }
 
-    /// Waits for a refused call that is due, and must be sent before any newer call. Returns `None`
-    /// once all calls are settled. Cancel-safe.
+    /// Waits until a refused call is due. Send the returned call before any newer call. Returns
+    /// `None` once all calls are settled. Cancel-safe.
     pub(crate) async fn next_refused(&mut self) -> Option<Call> {
         loop {
             let Ok(outcome) = self.outcomes.join_next().await? else { continue };
