@@ -15,20 +15,23 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - { platform: linux-x86_64, runner: ubuntu-24.04, formats: deb tar }
-          - { platform: linux-aarch64, runner: ubuntu-24.04-arm, formats: deb tar }
-          - { platform: windows-x86_64, runner: ubuntu-24.04, formats: windows }
+          - { platform: linux-x86_64, runner: ubuntu-24.04, arguments: deb tar --pgo }
+          - { platform: linux-aarch64, runner: ubuntu-24.04-arm, arguments: deb tar }
+          - { platform: windows-x86_64, runner: ubuntu-24.04, arguments: windows }
     runs-on: ${{ matrix.runner }}
     # The programs need the glibc of the build machine, so build on the oldest supported system, Debian 12.
-    container: rust:bookworm
-    timeout-minutes: 180
+    container:
+      image: rust:bookworm
+      # The benchmarks that `--pgo` runs create namespaces.
+      options: --privileged
+    timeout-minutes: 300
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
       - name: Compare the tag with the version
         run: grep --fixed-strings --line-regexp "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
-      - if: matrix.formats == 'windows'
+      - if: matrix.platform != 'linux-aarch64'
         uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
         with:
           init-shell: none
@@ -37,7 +40,7 @@ jobs:
           # The checkout belongs to the runner's user, but the container runs as root.
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           rustup toolchain install
-          cargo xtask dist ${{ matrix.formats }}
+          cargo xtask dist ${{ matrix.arguments }}
       - uses: actions/upload-artifact@v6
         with:
           name: ${{ matrix.platform }}

@@ -4,12 +4,14 @@
 //!   their shared libraries.
 //! - `debian`, `archives`: the formats, each packed from a `tree`.
 //! - `licenses`: the licences of the dependencies.
+//! - `pgo`: profile-guided optimisation.
 
 mod archives;
 mod debian;
 mod libraries;
 mod licenses;
 mod linux;
+mod pgo;
 mod tree;
 
 use std::fs;
@@ -36,6 +38,10 @@ pub struct Options {
     /// Cargo profile of the binaries; `dev` reuses the test build
     #[arg(long, default_value = "release")]
     profile: String,
+
+    /// Use profile-guided optimisation for Linux, which builds twice (needs root and micromamba)
+    #[arg(long, conflicts_with = "profile")]
+    pgo: bool,
 
     /// Debian revision of the package version
     #[arg(long, default_value_t = 1)]
@@ -77,7 +83,7 @@ pub fn run(options: &Options) -> Result<()> {
     }
 
     if wants(Format::Deb) || wants(Format::Tar) {
-        build_linux(&options.profile)?;
+        build_linux(options)?;
         let name = format!("mezzo-{VERSION}-linux-{}", std::env::consts::ARCH);
         let licenses = release.write(&format!("{name}-licenses.txt"), &licenses::linux()?)?;
         if wants(Format::Deb) {
@@ -91,8 +97,13 @@ pub fn run(options: &Options) -> Result<()> {
     release.write_checksums()
 }
 
-fn build_linux(profile: &str) -> Result<()> {
+fn build_linux(options: &Options) -> Result<()> {
     host::prepare(&[PACKAGING])?;
+    if options.pgo {
+        return pgo::build();
+    }
+
+    let profile = options.profile.as_str();
     if profile == "dev" {
         return cargo::build_all(Cache::Incremental);
     }
@@ -117,7 +128,12 @@ impl Release {
             None => target.join("dist"),
         };
         fs::create_dir_all(&output).with_context(|| format!("cannot create {output:?}"))?;
-        let binaries = target.join(cargo::profile_directory(&options.profile));
+
+        let binaries = if options.pgo {
+            pgo::binaries()?
+        } else {
+            target.join(cargo::profile_directory(&options.profile))
+        };
         let epoch = std::env::var("SOURCE_DATE_EPOCH").or_else(|_| commit_time())?;
         Ok(Self { binaries, output, epoch: epoch.trim().to_owned() })
     }

@@ -160,6 +160,14 @@ pub const PACKAGING: &[Package] = &[
     program("binutils", "strip", "strips the binaries"),
 ];
 
+/// Reads only the counts of its own LLVM version, so it must match the toolchain.
+pub const LLVM_PROFDATA: &str = "llvm-profdata-22";
+
+pub const PGO: &[Package] = &[
+    IPROUTE,
+    program("llvm-22", LLVM_PROFDATA, "merges the counts of profile-guided optimisation"),
+];
+
 pub const WINDOWS_PACKAGING: &[Package] =
     &[MINGW, program("zip", "zip", "packs the client for Windows")];
 
