@@ -11,7 +11,7 @@
 //! - `daemon`: runs and removes a rival's processes.
 //! - `client`: JSON over HTTP.
 
-mod apps;
+pub mod apps;
 mod client;
 mod contest;
 pub mod daemon;

@@ -18,7 +18,7 @@ use crate::conditions::Conditions;
 use crate::launch::{self, Sizes};
 use crate::result::Measurement;
 use crate::rivals::nomad::{self, Nomad};
-use crate::rivals::system::{SHELL, TASK_MEMORY_MIB, TIMEOUT};
+use crate::rivals::system::TIMEOUT;
 use crate::rivals::{self, network};
 
 /// Pause before each kill, in which a system finishes the work of the previous step.
@@ -71,18 +71,11 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
 
 /// Returns an app that is updated as in Nomad: one instance stops, then its successor starts.
 fn app(script: &str, count: usize) -> Value {
-    json!({
-        "id": "/service",
-        "args": [SHELL, "-c", script],
-        "instances": count,
-        "cpus": 0.1,
-        // Nomad does not throttle its tasks either.
-        "resourceLimits": {"cpus": "unlimited"},
-        "mem": TASK_MEMORY_MIB,
-        "portDefinitions": [],
-        "backoffSeconds": 0,
-        "upgradeStrategy": {"minimumHealthCapacity": (count - 1) as f64 / count as f64, "maximumOverCapacity": 0},
-    })
+    let capacity = (count - 1) as f64 / count as f64;
+    let mut app = rivals::apps::definition("/service", script, count);
+    app["backoffSeconds"] = json!(0);
+    app["upgradeStrategy"] = json!({"minimumHealthCapacity": capacity, "maximumOverCapacity": 0});
+    app
 }
 
 /// The instances of one system, and the times measured so far.
