@@ -131,6 +131,11 @@ impl Plan {
         self.apps.iter().map(|(id, transition)| (id, transition.new.as_deref())).collect()
     }
 
+    /// Returns whether the plan changes no app and no group.
+    pub fn is_empty(&self) -> bool {
+        self.apps.is_empty() && self.groups.is_empty()
+    }
+
     /// Returns whether the plan undoes a running deployment, which needs no force.
     pub fn is_rollback(&self) -> bool {
         self.reverts.is_some()

@@ -69,11 +69,7 @@ fn deploy(
     force: bool,
     dry_run: bool,
 ) -> Reply {
-    // As with `mezzo app rm`, a running deployment does not prevent a removal.
-    let mut locked = plan.apps.iter().filter(|(id, _)| state.core.deployment_of(id).is_some());
-    let replaces_deployments = force
-        || locked.all(|(_, transition)| transition.new.is_none())
-        || state.core.replaces_only_stalled_deployments(&plan);
+    let replaces_deployments = force || state.core.needs_no_force(&plan);
 
     let planned = |id: &PathId| plan.apps.get(id)?.new.as_ref();
     let definitions = ids.iter().filter_map(|id| planned(id).or(state.core.catalog().app(id)));
@@ -84,8 +80,7 @@ fn deploy(
         effects: state.core.effects(&plan, replaces_deployments),
     };
 
-    let is_empty = plan.apps.is_empty() && plan.groups.is_empty();
-    if !dry_run && !is_empty {
+    if !dry_run && !plan.is_empty() {
         let force = Force { replaces_deployments, breaks_sites: force };
         let plan = changes::start(state, call, plan, force)?;
         for id in plan.apps.keys() {
@@ -194,12 +189,7 @@ fn redacted(call: &Call, mut deployment: api::Deployment) -> api::Deployment {
 
 pub(super) fn promote(state: &mut State, call: &mut Call) -> Reply {
     let id = call.managed_app(state)?.id.clone();
-    let plan = state
-        .core
-        .deployment_of(&id)
-        .ok_or_else(|| Error::NothingToPromote(id.clone()))?
-        .plan()
-        .clone();
+    let plan = state.core.plan_to_promote(&id)?;
     for app in plan.apps.keys() {
         call.caller.check_manage(app)?;
     }

@@ -119,6 +119,23 @@ impl Scheduler {
             && !self.cx.services.contains_key(name)
     }
 
+    /// Returns whether `command` deletes a service that has no usable record. Such a command has no
+    /// draft; [`kill_unmanaged`](Self::kill_unmanaged) and
+    /// [`forget_undecryptable`](Self::forget_undecryptable) carry it out.
+    pub fn deletes_without_record(
+        &self,
+        name: &str,
+        command: &Command,
+        has_working_key: bool,
+    ) -> bool {
+        match command {
+            Command::Delete { data: false, .. } => self.is_unmanaged(name),
+            // With a working key, a record is undecryptable only after `mezzo secret reset-key`.
+            Command::Delete { force: true, .. } => has_working_key && self.is_undecryptable(name),
+            _ => false,
+        }
+    }
+
     /// Kills the tasks of a service that has no readable record.
     pub fn kill_unmanaged(&mut self, name: &str) {
         let kills = self.cx.unmanaged.tasks_of(name).map(|id| calls::kill(&id.as_str().into()));

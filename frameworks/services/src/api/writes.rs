@@ -144,15 +144,10 @@ fn apply(state: &mut State, submission: Submission) -> Result<Outcome, ApiError>
         return Err(ApiError::WrongKey(problem.to_owned()));
     }
 
-    let is_abandoned = match command {
-        Command::Delete { data: false, .. } => core.is_unmanaged(name),
-        // With a working key, a record is undecryptable only after `mezzo secret reset-key`.
-        Command::Delete { force: true, .. } => {
-            core.is_undecryptable(name) && encryption.is_ready() && !encryption.must_reload()
-        }
-        _ => false,
-    };
-    if is_abandoned && let Some(mut status) = core.status_of(clock.now(), name) {
+    let has_working_key = encryption.is_ready() && !encryption.must_reload();
+    if core.deletes_without_record(name, &command, has_working_key)
+        && let Some(mut status) = core.status_of(clock.now(), name)
+    {
         caller.check_on(Action::ManageServices, Object::new(name, &status.role))?;
         if is_dry_run {
             status.effects.push(format!("kill the tasks of {name}"));

@@ -76,6 +76,25 @@ impl Scheduler {
         Ok(Plan { reverts, destroys_volumes, victims, ..self.finish(draft)? })
     }
 
+    /// Returns whether `/mezzo/v1` lets a plan replace the running deployments of its apps without
+    /// force: the plan only removes these apps, or corrects the failed jobs that they wait for.
+    pub fn needs_no_force(&self, plan: &Plan) -> bool {
+        let mut locked = plan.apps.iter().filter(|(id, _)| self.deployments.of(id).is_some());
+        locked.all(|(_, transition)| transition.new.is_none())
+            || self.replaces_only_stalled_deployments(plan)
+    }
+
+    /// Returns the plan that [`Command::Promote`] would continue.
+    ///
+    /// # Errors
+    /// The app has no running deployment.
+    pub fn plan_to_promote(&self, id: &PathId) -> Result<Arc<Plan>, Error> {
+        match self.deployments.of(id) {
+            Some(deployment) => Ok(deployment.plan().clone()),
+            None => Err(Error::NothingToPromote(id.clone())),
+        }
+    }
+
     /// Stores the definitions of a plan, and starts its deployment. `force` takes its apps out of
     /// the deployments that have locked them. The scheduler must not have changed since
     /// [`plan`](Self::plan).
