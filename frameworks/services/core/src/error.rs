@@ -8,6 +8,14 @@ use serde_json::Value;
 
 use crate::{ParameterType, Service};
 
+/// A broken invariant, which is a bug in the scheduler.
+#[derive(Debug, thiserror::Error)]
+#[error("{service}: {rule}")]
+pub struct Violation {
+    pub service: String,
+    pub rule: &'static str,
+}
+
 /// The reason why a request changed nothing.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {

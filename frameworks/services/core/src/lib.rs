@@ -43,7 +43,9 @@ mod unmanaged;
 mod watch;
 
 pub use draft::Draft;
-pub use error::{AdoptionError, Error, PackageError, PasswordError, RestoreError, ValueError};
+pub use error::{
+    AdoptionError, Error, PackageError, PasswordError, RestoreError, ValueError, Violation,
+};
 pub use io::{Command, Config, Effect, Input};
 pub use package::{Files, Package, Parameter, ParameterType, Values};
 pub use plan::{Operation, StepState};

@@ -17,7 +17,7 @@ use crate::records::{
 use crate::service::{REFUSAL, unlisted};
 use crate::unmanaged::Unmanaged;
 use crate::watch::Watch;
-use crate::{Command, Config, Draft, Effect, Error, Input, RestoreError, Service};
+use crate::{Command, Config, Draft, Effect, Error, Input, RestoreError, Service, Violation};
 
 /// The state of the leading scheduler.
 pub struct Scheduler {
@@ -373,6 +373,19 @@ impl Scheduler {
             self.cx.demands.restate();
         }
         Some(effect)
+    }
+
+    /// Checks the consistency of the whole state, for tests.
+    ///
+    /// # Errors
+    /// Returns the first broken rule.
+    pub fn check_invariants(&self) -> Result<(), Violation> {
+        for service in self.services() {
+            if let Some(rule) = service.broken_rule() {
+                return Err(Violation { service: service.name().to_owned(), rule });
+            }
+        }
+        Ok(())
     }
 
     /// Changes a service if it exists, and lets it settle.

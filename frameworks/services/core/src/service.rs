@@ -170,6 +170,33 @@ impl Service {
             })
     }
 
+    /// Returns the first invariant that the service breaks.
+    pub(crate) fn broken_rule(&self) -> Option<&'static str> {
+        if !self.fits_package() {
+            return Some("each release in use must be stored, and describe its nodes");
+        }
+
+        let mut volumes = BTreeSet::from_iter(self.doomed.iter().map(|volume| volume.id));
+        for node in self.nodes.values() {
+            for volume in node.volume.iter().chain(&node.replacement).chain(&node.retired) {
+                if !volumes.insert(volume.id) {
+                    return Some("a node's volume must be neither shared nor doomed");
+                }
+            }
+            if self.next_indexes.get(&node.kind).is_none_or(|next| *next <= node.index) {
+                return Some("a new node must not get the index of an existing node");
+            }
+            if node.pod.is_some() && node.volume.is_none() {
+                return Some("a node with tasks must have a volume");
+            }
+        }
+
+        if volumes.iter().any(|volume| u64::from(volume.serial) > self.serial) {
+            return Some("a new volume must not get the id of an existing volume");
+        }
+        None
+    }
+
     pub(crate) fn is_deployed(&self) -> bool {
         self.is_deployed
     }
