@@ -16,7 +16,9 @@
 //! 9. *Released features*: see [`features`].
 //! 10. *One test build*: see [`test_features`].
 //! 11. *Independent router*: the router's crates depend on no crate of the app scheduler.
+//! 12. *One engine*: see [`engine_calls`].
 
+mod engine_calls;
 mod features;
 mod portability;
 mod test_features;
@@ -33,6 +35,7 @@ const PURE: &[&str] = &[
     "mezzo-authorization",
     "mezzo-limits",
     "mezzo-toolkit",
+    "mezzo-instances",
     "mezzo-apps-certificates",
     "mezzo-apps-core",
     "mezzo-status-updates",
@@ -175,6 +178,7 @@ pub fn run() -> Result<()> {
     violations.extend(features::violations()?);
     violations.extend(test_features::violations(&metadata)?);
     violations.extend(portability::violations()?);
+    violations.extend(engine_calls::violations()?);
     for (path, record) in OWNED_RECORDS {
         let source = std::fs::read_to_string(cargo::root().join(path))
             .with_context(|| format!("cannot read {path}"))?;

@@ -51,11 +51,6 @@ pub fn demand(role: String, demands: Vec<v1::scheduler::Demand>, limit_offers: b
     Call { demand: Some(Box::new(list)), ..of_type(Type::Demand) }
 }
 
-pub fn kill(task: &TaskId) -> Call {
-    let kill = call::Kill { task_id: task.to_proto(), ..call::Kill::default() };
-    Call { kill: Some(kill), ..of_type(Type::Kill) }
-}
-
 pub fn resize(task: &TaskId, resources: Vec<v1::Resource>) -> Call {
     let resize = call::Resize { task_id: task.to_proto(), resources, ..call::Resize::default() };
     Call { resize: Some(Box::new(resize)), ..of_type(Type::Resize) }
@@ -69,15 +64,6 @@ pub fn acknowledge(status: v1::TaskStatus) -> Option<Call> {
         uuid: status.uuid?,
     };
     Some(Call { acknowledge: Some(acknowledge), ..of_type(Type::Acknowledge) })
-}
-
-/// Without tasks, the master reports all tasks that it knows.
-pub fn reconcile(tasks: &[(TaskId, AgentId)]) -> Call {
-    let tasks = tasks.iter().map(|(task, agent)| call::reconcile::Task {
-        task_id: task.to_proto(),
-        agent_id: Some(agent.to_proto()),
-    });
-    Call { reconcile: Some(call::Reconcile { tasks: tasks.collect() }), ..of_type(Type::Reconcile) }
 }
 
 /// Returns `None` if the status needs no acknowledgement.

@@ -1,8 +1,4 @@
 //! The additional resources that an instance with a reservation needs for a larger size.
-//!
-//! A scheduler reserves them with [`OfferPool::reserve_more`](crate::OfferPool::reserve_more) while
-//! the old task still runs, stops the task, and launches the new task with
-//! [`OfferPool::take_grown`](crate::OfferPool::take_grown).
 
 use std::collections::BTreeSet;
 
@@ -83,7 +79,7 @@ impl Demand {
 impl VolumeDemand {
     /// Returns the space that `volume` lacks, on the same disk. A volume on a [`DiskType::Mount`]
     /// disk cannot grow.
-    pub(crate) fn growth(&self, volume: &OwnedVolume) -> Option<VolumeDemand> {
+    pub fn growth(&self, volume: &OwnedVolume) -> Option<VolumeDemand> {
         let size_mb = self.size_mb.saturating_sub(Scalar::from_f64(volume.size_mb).ok()?);
         if size_mb.is_zero() || self.disk == DiskType::Mount {
             return None;

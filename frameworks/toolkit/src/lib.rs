@@ -6,14 +6,14 @@
 //! | Fit an instance into an offer | [`Demand`], [`OfferPool`], [`Allocation`] |
 //! | Choose an agent, and spread instances | [`Constraint`], [`Placement`], [`AgentProfile`] |
 //! | Avoid reusing a port soon | [`PortRotation`] |
-//! | Keep data on an agent | [`VolumeDemand`], [`Owner`], [`OfferPool::reserve`] |
-//! | Give such an instance more resources | [`Demand::beyond`], [`OfferPool::reserve_more`], [`OfferPool::take_grown`] |
+//! | Keep data on an agent | [`VolumeDemand`], [`Owner`], [`OfferPool::select_reservable`], [`OfferPool::take_reserved`] |
+//! | Give such an instance more resources | [`Demand::beyond`] |
 //! | Tell the master which instances wait | [`Statement`], [`StatedDemands`] |
 //! | Explain why an instance waits | [`Mismatch`], [`Rejections`], [`mark_gone_advice`] |
 //! | Follow an instance, also through a failover | [`Phase`], [`PendingCleanup`] |
 //! | Learn early that an agent is failing, is shutting down or has a problem | [`AgentConditions`] |
 //! | Delay launches after failures | [`Backoff`] |
-//! | Repeat kills and reconciliation until they are answered | [`Retries`], [`calls`] |
+//! | Build calls, and repeat them until they are answered | [`Retries`], [`calls`] |
 //! | Follow a schedule | [`next_cron_time`] |
 //! | Refuse work that the master would refuse | [`master_limits`] |
 //!

@@ -13,9 +13,7 @@ use mezzo_types::{
 
 use crate::owner::owner_of;
 use crate::selection::Selection;
-use crate::{
-    AgentProfile, Allocation, Demand, Mismatch, OwnedVolume, Owner, PortDemand, VolumeDemand,
-};
+use crate::{AgentProfile, Allocation, Demand, Mismatch, Owner, PortDemand, VolumeDemand};
 
 /// The unused resources of one offer, and the operations that use the rest. A method that returns
 /// mismatches changes nothing. The framework must have the capability `RESERVATION_REFINEMENT`.
@@ -96,64 +94,6 @@ impl OfferPool {
         Ok(allocation)
     }
 
-    /// Takes all of `demand`, reserves it for `owner`, and creates the volumes. The task can be
-    /// launched from the same pool. Uses what the offer already holds for the owner, so that a
-    /// partly applied attempt can be repeated.
-    pub fn reserve(&mut self, demand: &Demand, owner: &Owner) -> Result<Allocation, Vec<Mismatch>> {
-        let mut missing = demand.clone();
-        missing.volumes.retain(|volume| self.volume(volume, owner).is_none());
-        let spaces = self.reserve_space(&missing, owner)?;
-        let volumes = spaces.into_iter().zip(&missing.volumes);
-        let volumes =
-            volumes.map(|(space, volume)| owner.volume(space, volume, Mode::Rw)).collect();
-        self.apply(&ResourceOperation::Create { volumes });
-        self.take_reserved(demand, owner)
-    }
-
-    /// Adds `extra`, the result of [`Demand::beyond`], to the reservation of an owner whose task
-    /// still runs. Returns true if the offer already holds all of it for the owner. Otherwise a
-    /// later offer confirms the reservation.
-    pub fn reserve_more(&mut self, extra: &Demand, owner: &Owner) -> Result<bool, Vec<Mismatch>> {
-        let earlier_operations = self.operations.len();
-        self.reserve_space(extra, owner)?;
-        Ok(self.operations.len() == earlier_operations)
-    }
-
-    /// Like [`take_reserved`](Self::take_reserved), but first enlarges the reservation and the
-    /// volumes to `demand`. Returns `None` if a volume grows, because only a later offer can use
-    /// that volume. Never shrinks a volume.
-    pub fn take_grown(
-        &mut self,
-        demand: &Demand,
-        owner: &Owner,
-    ) -> Result<Option<Allocation>, Vec<Mismatch>> {
-        self.check_role(demand)?;
-
-        let mut needed = Demand { volumes: Vec::new(), ..demand.clone() };
-        let mut growing = Vec::new();
-        for wanted in &demand.volumes {
-            let volume = self.volume(wanted, owner).ok_or_else(|| vec![Mismatch::Reservation])?;
-            if let Some((_, existing)) = OwnedVolume::of(&volume, &owner.framework)
-                && let Some(growth) = wanted.growth(&existing)
-            {
-                needed.volumes.push(growth);
-                growing.push(owner.volume(volume, wanted, Mode::Rw));
-            }
-        }
-
-        let additions = self.reserve_space(&needed, owner)?;
-        if growing.is_empty() {
-            return self.take_reserved(demand, owner).map(Some);
-        }
-
-        for (volume, addition) in growing.into_iter().zip(additions) {
-            let operation = ResourceOperation::Grow { volume, addition };
-            self.remaining = self.remaining.without(&operation.consumed());
-            self.operations.push(operation.to_proto());
-        }
-        Ok(None)
-    }
-
     /// Takes the reservation and the volumes of `owner`, and free resources if the reservation is
     /// too small. Never creates a volume, so an instance cannot start without its data.
     pub fn take_reserved(
@@ -183,21 +123,6 @@ impl OfferPool {
         owners.filter(|(id, _)| framework == id).map(|(_, instance)| instance.to_owned()).collect()
     }
 
-    /// Destroys the volumes of `owner` with their data, and gives up its reservation.
-    pub fn release(&mut self, owner: &Owner) {
-        let volumes = self.remaining.filter(|resource| owner.owns(resource)).persistent_volumes();
-        self.apply(&ResourceOperation::Destroy { volumes });
-        self.unreserve(owner);
-    }
-
-    /// Gives up the reservation of `owner`, except for its volumes.
-    pub fn unreserve(&mut self, owner: &Owner) {
-        let resources = self
-            .remaining
-            .filter(|resource| owner.owns(resource) && resource.persistence_id().is_none());
-        self.apply(&ResourceOperation::Unreserve { resources });
-    }
-
     /// Adds a task whose resources were taken from this pool.
     pub fn launch(&mut self, task: v1::TaskInfo) {
         self.tasks.push(task);
@@ -224,13 +149,14 @@ impl OfferPool {
         self.operations
     }
 
-    /// Reserves the part of `demand` that `owner` lacks. Returns the reserved disk space for each
-    /// volume of `demand`.
-    fn reserve_space(
-        &mut self,
+    /// Chooses the resources for a reservation of `demand`, beginning with those that `owner`
+    /// already has. Returns the scalars and ports, and the disk space for each volume. Changes
+    /// nothing.
+    pub fn select_reservable(
+        &self,
         demand: &Demand,
         owner: &Owner,
-    ) -> Result<Vec<Resource>, Vec<Mismatch>> {
+    ) -> Result<(Resources, Vec<Resource>), Vec<Mismatch>> {
         self.check_role(demand)?;
 
         // A second reservation for the same role cannot be stacked on the first.
@@ -247,23 +173,11 @@ impl OfferPool {
                 spaces.push(space);
             }
         }
-        let mut needed = selection.finish(demand)?.resources;
-
-        let reservation = owner.reservation(&self.role);
-        for space in &mut spaces {
-            needed.insert(space.clone());
-            if !owner.owns(space) {
-                space.reservations = space.reservations.pushed(reservation.clone());
-            }
-        }
-
-        let source = needed.filter(|resource| !owner.owns(resource));
-        let resources = source.push_reservation(&reservation);
-        self.apply(&ResourceOperation::Reserve { source, resources });
-        Ok(spaces)
+        Ok((selection.finish(demand)?.resources, spaces))
     }
 
-    fn check_role(&self, demand: &Demand) -> Result<(), Vec<Mismatch>> {
+    /// Fails unless the offer was made to the role of `demand`.
+    pub fn check_role(&self, demand: &Demand) -> Result<(), Vec<Mismatch>> {
         if demand.role == self.role {
             return Ok(());
         }
@@ -271,7 +185,7 @@ impl OfferPool {
     }
 
     /// Returns an existing volume, with the mount settings for the task.
-    fn volume(&self, volume: &VolumeDemand, owner: &Owner) -> Option<Resource> {
+    pub fn volume(&self, volume: &VolumeDemand, owner: &Owner) -> Option<Resource> {
         let id = owner.persistence_id(volume);
         let mut owned = self.remaining.iter().filter(|resource| owner.owns(resource));
         let existing = owned.find(|resource| resource.persistence_id() == Some(id.as_str()))?;
@@ -280,13 +194,18 @@ impl OfferPool {
     }
 
     /// Queues an operation unless it is empty, and converts the remaining resources as the master
-    /// will.
-    fn apply(&mut self, operation: &ResourceOperation) {
+    /// will. Only a later offer can use a volume that grows.
+    pub fn apply(&mut self, operation: &ResourceOperation) {
         let consumed = operation.consumed();
-        if !consumed.is_empty() {
-            self.remaining = self.remaining.without(&consumed) + operation.converted();
-            self.operations.push(operation.to_proto());
+        if consumed.is_empty() {
+            return;
         }
+
+        self.remaining = self.remaining.without(&consumed);
+        if !matches!(operation, ResourceOperation::Grow { .. }) {
+            self.remaining += operation.converted();
+        }
+        self.operations.push(operation.to_proto());
     }
 }
 

@@ -22,11 +22,13 @@ pub struct Owner {
 }
 
 impl Owner {
-    pub(crate) fn owns(&self, resource: &Resource) -> bool {
+    /// Returns whether a resource is reserved for this owner.
+    pub fn owns(&self, resource: &Resource) -> bool {
         owner_of(resource) == Some((self.framework.as_str(), self.instance.as_str()))
     }
 
-    pub(crate) fn reservation(&self, role: &str) -> Reservation {
+    /// Returns a reservation for `role` with this owner's labels.
+    pub fn reservation(&self, role: &str) -> Reservation {
         Reservation {
             role: role.into(),
             kind: ReservationKind::Dynamic,
@@ -43,7 +45,7 @@ impl Owner {
     }
 
     /// Returns reserved disk space as this owner's volume, mounted with `mode`.
-    pub(crate) fn volume(
+    pub fn volume(
         &self,
         mut space: Resource,
         volume: &VolumeDemand,

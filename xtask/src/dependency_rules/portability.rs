@@ -18,6 +18,7 @@ const PORTABLE: &[&str] = &[
     "mezzo-authorization",
     "mezzo-discovery",
     "mezzo-enrollment",
+    "mezzo-instances",
     "mezzo-legacy-json",
     "mezzo-limits",
     "mezzo-net",

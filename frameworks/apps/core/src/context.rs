@@ -4,36 +4,27 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use mezzo_apps_model::{App, PathId, Timestamp};
+use mezzo_instances::{Recovery, Reservation};
 use mezzo_limits::{Budget, Excess};
 use mezzo_proto::v1::master::NetworkSettings;
 use mezzo_proto::v1::scheduler::Call;
-use mezzo_toolkit::{AgentConditions, BackoffPolicy, Owner, PortRotation, Retries};
-use mezzo_types::{AgentId, FrameworkId, IdSource, Now, TaskId};
+use mezzo_toolkit::PortRotation;
+use mezzo_types::{AgentId, IdSource, Now};
 
 use crate::agents::Agents;
-use crate::holds::Holds;
 use crate::kept_volumes::KeptVolumes;
-use crate::kills::Kills;
+use crate::last_restore::LastRestore;
 use crate::missing_agents::MissingAgents;
-use crate::roles::Roles;
 use crate::store::Store;
 use crate::timers::{Timer, Timers};
-use crate::volume_deletions::VolumeDeletions;
 use crate::volume_writers::VolumeWriters;
-use crate::{Config, Effect, Event, InstanceId, calls};
+use crate::{Config, Effect, Event, InstanceId};
 
-/// A new master reports a task only after its agent has registered, which takes from milliseconds
-/// to minutes.
-const RECONCILIATION_RETRIES: BackoffPolicy = BackoffPolicy {
-    initial: Duration::from_millis(250),
-    factor: 1.5,
-    max: Duration::from_secs(30),
-};
-/// Maximum number of tasks in one RECONCILE, which keeps the call near one megabyte.
-const RECONCILED_MAX: usize = 10_000;
 /// Size of one role's launches in a round, which stay in memory until the round ends. It suffices
 /// for 10,000 usual tasks.
 const ROUND_LAUNCH_BYTES_MAX: usize = 16 << 20;
+
+pub(crate) type Engine = mezzo_instances::Engine<PathId, InstanceId>;
 
 pub(crate) struct Context {
     pub config: Config,
@@ -45,19 +36,14 @@ pub(crate) struct Context {
     pub ids: IdSource,
     pub store: Store,
     pub agents: Agents,
-    pub conditions: AgentConditions,
-    /// Time of the last search for tasks that belong to no instance.
-    pub searched_at_unix_ns: i64,
-    pub holds: Holds,
+    pub engine: Engine,
+    /// True if the master has reported that it waits for no agent.
+    pub has_all_agents: bool,
+    pub last_restore: LastRestore,
     pub kept: KeptVolumes,
-    pub kills: Kills,
     pub ports: PortRotation,
-    pub volume_deletions: VolumeDeletions,
     pub missing_agents: MissingAgents,
-    pub roles: Roles,
     pub writers: VolumeWriters,
-    /// Tasks whose state the master has yet to report.
-    pub reconciliation: Retries<(TaskId, AgentId)>,
     /// Instances to write at the end of the round, so that several changes are encoded once.
     pub changed_instances: BTreeSet<InstanceId>,
     pub changed_endpoints: BTreeSet<PathId>,
@@ -69,13 +55,12 @@ pub(crate) struct Context {
     pub needs_quotas: bool,
     /// Size of the launches of the current round, by role.
     pub launch_bytes: Budget<String>,
-    subscribed: bool,
     timers: Timers,
     effects: VecDeque<Effect>,
 }
 
 impl Context {
-    pub fn new(config: Config, now: Now, seed: [u64; 2], store: Store) -> Context {
+    pub fn new(config: Config, now: Now, seed: [u64; 2], store: Store, engine: Engine) -> Context {
         Context {
             config,
             now,
@@ -83,25 +68,20 @@ impl Context {
             ids: IdSource::new(seed),
             store,
             agents: Agents::default(),
-            conditions: AgentConditions::default(),
-            holds: Holds::default(),
+            engine,
+            has_all_agents: false,
+            last_restore: LastRestore::default(),
             kept: KeptVolumes::default(),
-            kills: Kills::default(),
             network: None,
             ports: PortRotation::default(),
-            volume_deletions: VolumeDeletions::default(),
             missing_agents: MissingAgents::default(),
-            roles: Roles::default(),
             writers: VolumeWriters::default(),
-            reconciliation: Retries::new(RECONCILIATION_RETRIES),
-            searched_at_unix_ns: 0,
             changed_instances: BTreeSet::new(),
             changed_endpoints: BTreeSet::new(),
             ended_endpoints: BTreeSet::new(),
             needs_inventory: false,
             needs_quotas: false,
             launch_bytes: launch_budget(),
-            subscribed: false,
             timers: Timers::default(),
             effects: VecDeque::new(),
         }
@@ -111,19 +91,37 @@ impl Context {
         self.now.into()
     }
 
-    /// Returns the owner of an instance's reservations, whose labels name `framework`.
-    pub fn owner(&self, framework: &FrameworkId, id: &InstanceId) -> Owner {
-        let principal = self.config.principal.clone();
-        Owner { framework: framework.clone(), instance: id.to_string(), principal }
+    pub fn reservation(&self, id: &InstanceId) -> Reservation {
+        self.engine.reservation(&id.app, id)
     }
 
     pub fn is_subscribed(&self) -> bool {
-        self.subscribed
+        self.engine.is_subscribed()
     }
 
     /// Returns whether an agent is draining or shutting down.
     pub fn is_evacuating(&self, agent: &AgentId) -> bool {
-        self.agents.is_draining(agent) || self.conditions.get(agent).shutting_down
+        self.agents.is_draining(agent) || self.engine.conditions().get(agent).shutting_down
+    }
+
+    /// Returns whether an agent that has not returned since the restore may still bring unknown
+    /// volumes.
+    pub fn awaits_agents(&self) -> bool {
+        match self.engine.search.recovery(self.now) {
+            Recovery::JustBegun => true,
+            Recovery::Ongoing => !self.has_all_agents,
+            Recovery::Over => false,
+        }
+    }
+
+    /// Returns whether the records may lack an instance, or its latest task, that a user still
+    /// needs.
+    pub fn may_lack(&self, id: &InstanceId) -> bool {
+        self.last_restore.is_later_than(id) || self.has_unreadable_records(&id.app)
+    }
+
+    pub fn has_unreadable_records(&self, app: &PathId) -> bool {
+        self.engine.holds.get(app).is_some_and(|hold| !hold.unreadable().is_empty())
     }
 
     /// Returns whether the current round has room for another launch in `role`.
@@ -151,27 +149,15 @@ impl Context {
 
     /// Forgets the calls of the previous subscription. Reconciliation shows which calls are still
     /// needed.
-    pub fn set_subscribed(&mut self, subscribed: bool) {
-        self.subscribed = subscribed;
-        self.kills = Kills::default();
-        self.reconciliation = Retries::new(RECONCILIATION_RETRIES);
+    pub fn subscription_changed(&mut self) {
         self.missing_agents.resubscribe();
-        self.roles.resubscribe();
         self.effects.retain(|effect| matches!(effect, Effect::Event(_)));
-        self.set_timer(Timer::Reconciliation, subscribed.then_some(Duration::ZERO));
     }
 
     /// Restarts a timer, or cancels it if `delay` is `None`. A delay of zero ends within the
     /// current input.
     pub fn set_timer(&mut self, timer: Timer, delay: Option<Duration>) {
         self.timers.set(timer, delay.map(|delay| self.now.plus(delay)));
-    }
-
-    /// Lets a running timer fire after at most `delay`.
-    pub fn shorten_timer(&mut self, timer: Timer, delay: Duration) {
-        if self.timers.deadline(&timer) > Some(self.now.plus(delay)) {
-            self.set_timer(timer, Some(delay));
-        }
     }
 
     /// Lets a timer fire after at most `delay`, whether it is running or not.
@@ -207,12 +193,7 @@ impl Context {
     }
 
     pub fn poll_timeout(&self) -> Option<u64> {
-        let deadlines = [
-            self.kills.next_deadline(),
-            self.reconciliation.poll_timeout(),
-            self.roles.demands.poll_timeout(),
-            self.timers.next_deadline(),
-        ];
+        let deadlines = [self.engine.poll_timeout(), self.timers.next_deadline()];
         deadlines.into_iter().flatten().min()
     }
 
@@ -237,37 +218,24 @@ impl Context {
             return Some(Effect::EndpointsEnded(app));
         }
 
-        if self.subscribed && std::mem::take(&mut self.needs_inventory) {
+        if self.is_subscribed() && std::mem::take(&mut self.needs_inventory) {
             return Some(Effect::TakeInventory);
         }
-        if std::mem::take(&mut self.needs_quotas) && self.subscribed {
+        if std::mem::take(&mut self.needs_quotas) && self.is_subscribed() {
             return Some(Effect::ReadQuotas);
         }
 
-        // The master may preempt again as soon as an offer is used, so a demand must end before its
-        // launch.
-        if let Some(demands) = self.roles.poll_demands(self.now) {
+        if let Some(demands) = self.engine.demands.poll_list(self.now) {
             return Some(Effect::Call(demands));
         }
 
-        if self.effects.is_empty() && self.subscribed {
-            self.queue_due_calls();
+        if self.effects.is_empty() {
+            self.engine.flush(self.now, &mut self.effects);
         }
         if self.effects.is_empty() {
             self.launch_bytes = launch_budget();
         }
         self.effects.pop_front()
-    }
-
-    fn queue_due_calls(&mut self) {
-        while let Some(task) = self.kills.poll(self.now) {
-            self.call(calls::kill(&task));
-        }
-        let tasks = self.reconciliation.take_due(self.now, RECONCILED_MAX);
-        if !tasks.is_empty() {
-            self.call(calls::reconcile(&tasks));
-        }
-        self.roles.flush(self.now, &self.config.default_role, &mut self.effects);
     }
 }
 

@@ -7,6 +7,7 @@ mod task;
 use std::sync::Arc;
 
 use mezzo_apps_model::{App, PodResources, Timestamp, UnreachableStrategy, VolumeAccess};
+use mezzo_instances::has_ended;
 use mezzo_proto::v1::task_status::Source;
 use mezzo_proto::v1::{TaskState, TaskStatus};
 use mezzo_toolkit::{AgentProfile, Condition, OwnedVolume, Suspicion};
@@ -16,7 +17,7 @@ use serde::{Deserialize, Serialize};
 pub use id::InstanceId;
 pub use pod::ContainerTask;
 pub use task::{Health, Task};
-pub(crate) use task::{condition_of, has_ended, message_of, state_name};
+pub(crate) use task::{condition_of, message_of, state_name};
 
 use crate::RestoreError;
 use crate::catalog::VersionCache;

@@ -147,3 +147,14 @@ pub enum Effect {
     /// Informs the subscribers of the event stream.
     Event(Event),
 }
+
+impl From<mezzo_instances::Effect> for Effect {
+    fn from(effect: mezzo_instances::Effect) -> Effect {
+        match effect {
+            mezzo_instances::Effect::Call(call) => Effect::Call(call),
+            mezzo_instances::Effect::Roles { roles, suppressed } => {
+                Effect::Roles { roles, suppressed }
+            }
+        }
+    }
+}

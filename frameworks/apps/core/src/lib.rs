@@ -1,8 +1,9 @@
 //! The app scheduler as a state machine without I/O. `docs/internals/apps.md` explains the design.
 //!
 //! The shell [restores](Scheduler::restore) a [`Scheduler`] from the stored records, passes it
-//! [`Input`]s, [`Change`]s and [`Command`]s, and carries out its [`Effect`]s. The scheduler
-//! connects these parts:
+//! [`Input`]s, [`Change`]s and [`Command`]s, and carries out its [`Effect`]s. The scheduler leaves
+//! kills, holds, reservations and demands to the [engine](mezzo_instances), and connects these
+//! parts:
 //!
 //! | Part | State |
 //! |---|---|
@@ -12,15 +13,13 @@
 //! | `workload` | The instances of one app; decides which instances to start and to stop |
 //! | `autoscaler` | The recent load of one app; chooses its number of instances |
 //! | `queue` | Apps that wait for offers |
-//! | `roles` | Roles for which the master sends offers, and their demands |
 //! | `quota` | None; finds the limit that blocks a launch |
 //! | `agents` | Instances by agent, and drains |
 //! | `missing_agents` | Agents whose return ends an outage |
 //! | `volume_writers` | Instances by the external volumes to which they write |
-//! | `kills` | Tasks that must end |
-//! | `volume_deletions` | Volumes that must be destroyed |
+//! | `volume_deletions` | None; stores the engine's requests to delete volumes |
 //! | `kept_volumes` | Volumes that wait for their app to return |
-//! | `holds` | Apps that wait for an operator, because their records may be incomplete |
+//! | `last_restore` | The marker of the instances that are newer than the last restore |
 //! | `store` | Changed records, and the stored bytes of each `tenant` |
 
 mod agents;
@@ -31,19 +30,18 @@ mod context;
 mod deployments;
 mod error;
 mod event;
-mod holds;
 mod instance;
 mod io;
 mod kept_volumes;
-mod kills;
+mod last_restore;
 mod missing_agents;
 mod offer;
 mod plan;
 mod queue;
 mod quota;
-mod roles;
 mod scheduler;
 mod store;
+mod stray_instance;
 mod tenant;
 mod timers;
 mod volume_deletions;

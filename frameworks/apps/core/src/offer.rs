@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_proto::v1;
-use mezzo_toolkit::{AgentProfile, Allocation, Demand, Mismatch, OfferPool, OwnedVolume, Owner};
-use mezzo_types::{FrameworkId, Scalar};
+use mezzo_toolkit::{AgentProfile, Allocation, Demand, Mismatch, OfferPool};
+use mezzo_types::Scalar;
 
 use crate::context::Context;
-use crate::{InstanceId, calls};
+use crate::{InstanceId, calls, volume_deletions};
 
 /// Limits that keep an ACCEPT within the master's limits. The rest of a full offer is offered again
 /// at once.
@@ -26,8 +26,6 @@ const REFUSAL_AFTER_CHANGE: Duration = Duration::from_secs(1);
 pub(crate) struct Offer {
     message: Arc<v1::Offer>,
     pool: OfferPool,
-    /// The framework id in the labels of reservations.
-    framework: FrameworkId,
     owners: Vec<InstanceId>,
     launches: usize,
     launch_bytes: usize,
@@ -37,32 +35,25 @@ pub(crate) struct Offer {
 }
 
 impl Offer {
-    /// Reads an offer, and destroys the released volumes in it.
-    pub fn receive(message: v1::Offer, framework: FrameworkId, cx: &mut Context) -> Offer {
+    /// Reads an offer, and destroys the deleted volumes in it.
+    pub fn receive(message: v1::Offer, cx: &mut Context) -> Offer {
         let mut pool = OfferPool::new(&message);
         cx.ports.resume(&mut pool, cx.now);
 
-        let owners = pool.owners(&framework);
-        let mut owners = Vec::from_iter(owners.iter().filter_map(|owner| InstanceId::parse(owner)));
-        cx.volume_deletions.observe(cx.now, &pool, &owners, &mut cx.store, &mut cx.roles);
-        let released = Vec::from_iter(
-            owners.extract_if(.., |id| cx.volume_deletions.contains(id)).take(RESERVATIONS_MAX),
-        );
+        for id in cx.engine.observe_deletions(cx.now, &pool) {
+            volume_deletions::save(&id, cx);
+        }
+        let reservations = cx.engine.destroy_volumes(&mut pool);
 
-        let mut offer = Offer {
+        Offer {
             message: Arc::new(message),
+            owners: cx.engine.reservations_in(&pool),
             pool,
-            framework,
-            owners,
             launches: 0,
             launch_bytes: 0,
-            reservations: released.len(),
+            reservations,
             awaits_next_offer: false,
-        };
-        for id in released {
-            offer.pool.release(&offer.owner(&id, cx));
         }
-        offer
     }
 
     pub fn message(&self) -> &Arc<v1::Offer> {
@@ -120,7 +111,7 @@ impl Offer {
         if demand.volumes.is_empty() {
             return self.pool.take(demand);
         }
-        let allocation = self.pool.reserve(demand, &self.owner(id, cx))?;
+        let allocation = cx.reservation(id).create(&mut self.pool, demand)?;
         self.reservations += 1;
         Ok(allocation)
     }
@@ -133,7 +124,7 @@ impl Offer {
         id: &InstanceId,
         cx: &Context,
     ) -> Result<Option<Allocation>, Vec<Mismatch>> {
-        let allocation = self.pool.take_grown(demand, &self.owner(id, cx))?;
+        let allocation = cx.reservation(id).take_grown(&mut self.pool, demand)?;
         self.reservations += 1;
         if allocation.is_none() {
             self.owners.retain(|owner| owner != id);
@@ -150,7 +141,7 @@ impl Offer {
         id: &InstanceId,
         cx: &Context,
     ) -> Result<bool, Vec<Mismatch>> {
-        let is_reserved = self.pool.reserve_more(extra, &self.owner(id, cx))?;
+        let is_reserved = cx.reservation(id).enlarge(&mut self.pool, extra)?;
         if !is_reserved {
             self.reservations += 1;
             self.awaits_next_offer = true;
@@ -159,29 +150,16 @@ impl Offer {
     }
 
     /// Returns whether a part of the instance's reservation is still unused.
-    pub fn has_surplus(&self, id: &InstanceId) -> bool {
-        self.pool.owners(&self.framework).contains(&id.to_string())
+    pub fn has_surplus(&self, id: &InstanceId, cx: &Context) -> bool {
+        cx.reservation(id).has_surplus(&self.pool)
     }
 
     /// Gives up the part of a reservation that the instance's running task does not use.
     pub fn unreserve_surplus(&mut self, id: &InstanceId, cx: &Context) {
-        let owner = self.owner(id, cx);
-        // An offer with the volumes can overtake the news that the task has ended.
-        let has_ended = (self.pool.remaining().iter())
-            .filter_map(|resource| OwnedVolume::of(resource, &self.framework))
-            .any(|(instance, _)| instance == owner.instance);
-        if !has_ended {
-            self.pool.unreserve(&owner);
+        if cx.reservation(id).free_surplus(&mut self.pool) {
             self.reservations += 1;
             self.awaits_next_offer = true;
         }
-    }
-
-    /// Returns the volumes among the resources of a task.
-    pub fn disks(&self, allocation: &Allocation) -> Vec<OwnedVolume> {
-        let resources = allocation.resources.iter();
-        let volumes = resources.filter_map(|resource| OwnedVolume::of(resource, &self.framework));
-        volumes.map(|(_, volume)| volume).collect()
     }
 
     /// Returns the size of the launches so far.
@@ -211,9 +189,5 @@ impl Offer {
         };
         cx.ports.record(&self.pool);
         cx.call(calls::answer(self.message.id.clone(), self.pool.into_operations(), refuse));
-    }
-
-    fn owner(&self, id: &InstanceId, cx: &Context) -> Owner {
-        cx.owner(&self.framework, id)
     }
 }

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_apps_model::{App, PathId, Timestamp};
+use mezzo_instances::Demands;
 use mezzo_proto::v1;
 use mezzo_toolkit::{AgentProfile, Mismatch, Rejections};
 use mezzo_types::AgentId;
 
 use crate::context::Context;
 use crate::quota::FIRST_CHECK_DELAY;
-use crate::roles::Roles;
 use crate::timers::Timer;
 
 /// Number of unused offers that are kept for each app. Offers are large, and only serve as
@@ -126,7 +126,7 @@ impl Queue {
     /// Replaces the need of an app, and asks for offers if a declined offer could now fit.
     pub fn set(&mut self, id: &PathId, need: Option<Need>, cx: &mut Context) {
         let Some(new) = need else {
-            self.remove(id, &mut cx.roles);
+            self.remove(id, &mut cx.engine.demands);
             return;
         };
         if self.entries.get(id).is_none_or(|(old, _)| new.differs_from(old)) {
@@ -137,29 +137,33 @@ impl Queue {
             && (old.app.version, old.is_delayed) == (new.app.version, new.is_delayed)
         {
             if !new.is_delayed && (new.count > old.count || new.tasks < old.tasks) {
-                cx.roles.revive(&new.app.role);
+                cx.engine.demands.revive(&new.app.role);
             }
             *old = new;
             return;
         }
 
-        let offers = match self.remove(id, &mut cx.roles) {
+        let offers = match self.remove(id, &mut cx.engine.demands) {
             Some((old, offers)) if old.app.version == new.app.version => offers,
             _ => OfferStatistics { since: cx.time(), ..OfferStatistics::default() },
         };
         if !new.is_delayed {
-            cx.roles.add_waiter(&new.app.role);
+            cx.engine.demands.add_waiter(&new.app.role);
             self.due.entry(new.app.role.clone()).or_default().insert((offers.since, id.clone()));
         }
         self.entries.insert(id.clone(), (new, offers));
     }
 
-    fn remove(&mut self, id: &PathId, roles: &mut Roles) -> Option<(Need, OfferStatistics)> {
+    fn remove(
+        &mut self,
+        id: &PathId,
+        demands: &mut Demands<PathId>,
+    ) -> Option<(Need, OfferStatistics)> {
         let (need, offers) = self.entries.remove(id)?;
         if let Some(apps) = self.due.get_mut(&need.app.role)
             && apps.remove(&(offers.since, id.clone()))
         {
-            roles.remove_waiter(&need.app.role);
+            demands.remove_waiter(&need.app.role);
             if apps.is_empty() {
                 self.due.remove(&need.app.role);
             }

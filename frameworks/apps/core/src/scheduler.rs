@@ -20,41 +20,31 @@ mod views;
 mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use mezzo_apps_model::PathId;
-use mezzo_proto::v1::scheduler::event::AgentConditions;
+use mezzo_instances::{Doubt, Standing};
 use mezzo_proto::v1::{self, TaskState};
-use mezzo_types::{FrameworkId, Now, TaskId, is_terminal};
+use mezzo_types::{Now, TaskId, is_terminal};
 
 use self::autoscaling::Measured;
 use crate::catalog::VersionCache;
-use crate::context::Context;
+use crate::context::{Context, Engine};
 use crate::deployments::Deployments;
-use crate::instance::{condition_of, has_ended};
+use crate::instance::condition_of;
+use crate::last_restore::LastRestore;
 use crate::offer::Offer;
 use crate::queue::Queue;
 use crate::store::{Store, Table};
 use crate::timers::Timer;
 use crate::workload::{Progress, Workload};
 use crate::workloads::Workloads;
-use crate::{Catalog, Config, Effect, Event, Input, InstanceId, RestoreError, Violation, calls};
-
-/// Interval of the search for tasks that belong to no instance, as in Marathon.
-const RECONCILIATION_INTERVAL: Duration = Duration::from_secs(600);
-/// The same interval after a restore, because agents return at different times.
-const RECOVERY_INTERVAL: Duration = Duration::from_secs(15);
-/// The same interval in the first seconds after a restore, when most agents return.
-const EARLY_INTERVAL: Duration = Duration::from_secs(2);
-/// Time from the first sign that an agent has returned until the search for its unknown tasks.
-/// Agents share a search.
-const RETURN_DELAY: Duration = Duration::from_secs(1);
+use crate::{
+    Catalog, Config, Effect, Event, Input, InstanceId, RestoreError, Violation, calls,
+    volume_deletions,
+};
 
 /// The state of the leading scheduler.
 pub struct Scheduler {
-    /// The framework's first id and its current id, which differ after a teardown. Reservations
-    /// carry the first id, so resident instances still find their volumes.
-    framework_ids: Option<[FrameworkId; 2]>,
     catalog: Catalog,
     deployments: Deployments,
     workloads: Workloads,
@@ -81,11 +71,17 @@ impl Scheduler {
         from_backup: bool,
     ) -> Result<Scheduler, RestoreError> {
         let (store, mut snapshot) = Store::open(&config, records);
-        let mut cx = Context::new(config, now, seed, store);
-        cx.volume_deletions.restore(&mut snapshot, &mut cx.roles);
+        let mut engine =
+            Engine::new(snapshot.read(Table::Framework).pop(), config.principal.clone());
+        engine.demands.set_permanent_roles([config.default_role.clone()].into());
+
+        let mut cx = Context::new(config, now, seed, store, engine);
+        volume_deletions::restore(&mut snapshot, &mut cx);
         cx.kept.restore(&mut snapshot);
-        cx.holds.restore(&mut snapshot);
-        let ids = snapshot.read::<[String; 2]>(Table::Framework).pop();
+        cx.last_restore = LastRestore::read(&mut snapshot);
+        for app in snapshot.read::<PathId>(Table::Holds) {
+            cx.engine.hold(now, &app, Doubt::Backup);
+        }
 
         let mut catalog = Catalog::restore(&mut snapshot, &cx.config, now.into());
         catalog.restore_routes(&mut snapshot, &mut cx);
@@ -93,7 +89,6 @@ impl Scheduler {
 
         let mut versions = VersionCache::new(&catalog);
         let mut scheduler = Scheduler {
-            framework_ids: ids.map(|ids| ids.map(FrameworkId::from)),
             deployments: Deployments::restore(&mut snapshot, &mut versions, &mut cx),
             workloads: Workloads::restore(&mut snapshot, &mut versions, &mut cx),
             catalog,
@@ -107,6 +102,9 @@ impl Scheduler {
         scheduler.hold_unreadable(snapshot.unreadable)?;
         if from_backup {
             scheduler.hold_all();
+        }
+        if let Some(time) = scheduler.cx.last_restore.time() {
+            scheduler.cx.engine.search.set_restored_at(time.unix_ms().saturating_mul(1_000_000));
         }
 
         for deployment in scheduler.deployments.iter() {
@@ -122,14 +120,15 @@ impl Scheduler {
         match input {
             Input::Subscribed { id, region } => {
                 self.cx.region = region;
-                if self.framework_id() != Some(&id) {
-                    let first = self.framework_ids.take().map_or(id.clone(), |[first, _]| first);
-                    self.cx.store.put(Table::Framework, "ids", &[first.as_str(), id.as_str()]);
-                    self.framework_ids = Some([first, id]);
+                if let Some(ids) = self.cx.engine.subscribe(now, id) {
+                    self.cx.store.put(Table::Framework, "ids", &ids);
                 }
-                self.set_subscribed(true);
+                self.subscription_changed();
             }
-            Input::Disconnected if self.cx.is_subscribed() => self.set_subscribed(false),
+            Input::Disconnected if self.cx.is_subscribed() => {
+                self.cx.engine.disconnect();
+                self.subscription_changed();
+            }
             Input::Disconnected => {}
             Input::Offers(offers) => self.use_offers(offers),
             Input::InverseOffers(offers) => {
@@ -151,7 +150,10 @@ impl Scheduler {
                 self.catalog.routes.switches.set_certificates(expiries, &mut self.cx);
             }
             Input::AgentRemoved(agent) => self.agent_removed(&agent),
-            Input::AgentConditions(event) => self.apply_conditions(&event),
+            Input::AgentConditions(event) => {
+                let former = self.cx.engine.apply_conditions(now, &event);
+                self.conditions_changed(&former);
+            }
         }
 
         self.settle();
@@ -196,6 +198,13 @@ impl Scheduler {
 
     /// Fires timers and examines changed apps until nothing changes.
     fn settle(&mut self) {
+        if self.cx.engine.search.start_if_due(self.cx.now) {
+            self.search_started();
+        }
+        for id in self.cx.engine.take_due_holds(self.cx.now) {
+            self.workloads.change(&id, |_| ());
+        }
+
         loop {
             while let Some(timer) = self.cx.pop_due_timer() {
                 self.fire(timer);
@@ -252,37 +261,31 @@ impl Scheduler {
                 workloads.change(&id, |workload| workload.handle_timer(timer, cx));
             }
             Timer::Claim(claim, role) => self.catalog.routes.ledger.remove(&claim, &role, cx),
-            Timer::Reconciliation => {
-                cx.volume_deletions.demand_offers(cx.now, &mut cx.roles);
-
-                cx.call(calls::reconcile(&[]));
-                cx.searched_at_unix_ns = cx.now.unix_ns;
-                let is_urgent = cx.holds.is_recovering(cx.time())
-                    || cx.holds.iter().any(|(_, hold)| hold.has_unlisted_stray());
-                cx.needs_inventory = is_urgent || cx.holds.iter().next().is_some();
-
-                let interval = if is_urgent { RECOVERY_INTERVAL } else { RECONCILIATION_INTERVAL };
-                let is_early = cx.holds.has_just_begun(cx.time());
-                cx.set_timer(timer, Some(if is_early { EARLY_INTERVAL } else { interval }));
-
-                // Demands also depend on the free storage, a recovery and the age of failed starts.
-                self.review_demands();
-            }
             Timer::Quotas => self.ask_for_quotas(),
             Timer::Requests => self.ask_for_requests(),
             Timer::Usage => self.ask_for_usage(),
         }
     }
 
-    fn set_subscribed(&mut self, is_subscribed: bool) {
-        self.cx.set_subscribed(is_subscribed);
+    /// Does the work that accompanies the engine's search for unknown tasks.
+    fn search_started(&mut self) {
+        let has_holds = !self.cx.engine.holds.is_empty();
+        self.cx.needs_inventory = has_holds || self.is_recovering(self.cx.now);
+        self.cx.engine.probe_deletions(self.cx.now);
+
+        // Demands also depend on the free storage, a recovery and the age of failed starts.
+        self.review_demands();
+    }
+
+    fn subscription_changed(&mut self) {
+        self.cx.subscription_changed();
         // The master repeats its inverse offers in each subscription.
         self.cancel_drains(|_| true);
         for workload in self.workloads.iter_mut() {
             workload.reconcile(&mut self.cx);
         }
-        // The conditions belong to the previous subscription.
-        self.apply_conditions(&AgentConditions { reset: Some(true), conditions: Vec::new() });
+        let former = self.cx.engine.reset_conditions();
+        self.conditions_changed(&former);
     }
 
     fn use_offers(&mut self, messages: Vec<v1::Offer>) {
@@ -292,10 +295,9 @@ impl Scheduler {
         self.settle();
 
         let Scheduler { catalog, workloads, queue, cx, .. } = self;
-        let Some([first_id, _]) = &self.framework_ids else { return };
         let mut by_role: BTreeMap<String, Vec<Offer>> = BTreeMap::new();
         for message in messages {
-            let offer = Offer::receive(message, first_id.clone(), cx);
+            let offer = Offer::receive(message, cx);
             by_role.entry(offer.role().to_owned()).or_default().push(offer);
         }
 
@@ -320,55 +322,52 @@ impl Scheduler {
             self.agent_seen(&agent.into());
         }
 
-        let cx = &mut self.cx;
-        let task = TaskId::from(&status.task_id);
-        let state = status.state();
-        let id = InstanceId::parse(task.as_str());
-
-        if let Some(id) =
-            id.clone().filter(|id| is_terminal(state) && self.workloads.instance(id).is_none())
-        {
-            cx.emit(Event::UnknownInstanceTerminated { id, condition: condition_of(state) });
-        }
-        if let Some(id) = id.as_ref().filter(|id| cx.holds.contains(&id.app))
-            && self.workloads.instance(id).is_some_and(|stored| !stored.confirmed)
-        {
-            cx.shorten_timer(Timer::Reconciliation, RETURN_DELAY);
-        }
-
-        let is_known = match &id {
-            Some(id) => self.workloads.change(&id.app, |workload| workload.update(id, &status, cx)),
-            None => None,
+        let (app, standing) = match InstanceId::parse(&status.task_id.value) {
+            Some(id) => (id.app.clone(), self.update_instance(&id, &status)),
+            None => (PathId::root(), Standing::Obsolete),
         };
 
-        if let Some(key) = status.agent_id.as_ref().map(|agent| (task.clone(), agent.into())) {
-            // These states can follow a lost launch. The master then does not know the task, and
-            // will not report by itself that the agent has returned or left.
-            if is_known == Some(true)
-                && matches!(state, TaskState::TaskUnreachable | TaskState::TaskDropped)
-            {
-                cx.reconciliation.insert(cx.now, key);
-            } else {
-                cx.reconciliation.remove(&key);
-            }
-        }
-
-        if has_ended(state) || matches!(state, TaskState::TaskKilling | TaskState::TaskUnreachable)
-        {
-            cx.kills.answered(&task);
-            if let Some(id) = id.filter(|id| cx.holds.contains(&id.app)) {
-                cx.holds.forget_task(&id, &task);
-                cx.changed_endpoints.insert(id.app);
-            }
-        } else if is_known != Some(true) {
-            match id.filter(|id| self.is_stray(id, &task)) {
-                Some(id) => self.record_stray(&id, &status),
-                None => self.cx.kills.request(task),
-            }
+        let cx = &mut self.cx;
+        let was_stray = cx.engine.holds.has_stray(&app, &status.task_id.value);
+        cx.engine.update(cx.now, &app, &status, standing);
+        match (was_stray, cx.engine.holds.has_stray(&app, &status.task_id.value)) {
+            (false, true) => cx.needs_inventory = true,
+            (true, _) => _ = cx.changed_endpoints.insert(app),
+            (false, false) => {}
         }
 
         if let Some(call) = calls::acknowledge(status) {
-            self.cx.call(call);
+            cx.call(call);
         }
+    }
+
+    /// Passes a status to the workload of its instance.
+    fn update_instance(&mut self, id: &InstanceId, status: &v1::TaskStatus) -> Standing {
+        let cx = &mut self.cx;
+        let state = status.state();
+        match self.workloads.instance(id) {
+            None if is_terminal(state) => {
+                let condition = condition_of(state);
+                cx.emit(Event::UnknownInstanceTerminated { id: id.clone(), condition });
+            }
+            // The agent has returned, and may also have strays.
+            Some(stored) if !stored.confirmed && cx.engine.holds.contains(&id.app) => {
+                cx.engine.search.start_soon(cx.now);
+            }
+            _ => {}
+        }
+
+        let is_recorded =
+            self.workloads.change(&id.app, |workload| workload.update(id, status, cx));
+        if is_recorded == Some(true) {
+            return Standing::Recorded;
+        }
+
+        // A task in these states cannot be adopted. If it began a hold, it would undo each
+        // adoption.
+        let task = TaskId::from(&status.task_id);
+        let is_leaving = matches!(state, TaskState::TaskKilling | TaskState::TaskUnreachable);
+        let may_hold = !is_leaving || cx.engine.holds.has_stray(&id.app, task.as_str());
+        if may_hold && self.is_stray(id, &task) { Standing::Stray } else { Standing::Obsolete }
     }
 }

@@ -19,8 +19,6 @@ pub(crate) enum Timer {
     Shutdown(AgentId, ShutdownStep),
     /// The end of the time for which a role keeps a claim without a route.
     Claim(Claim, String),
-    /// The next search for tasks that belong to no instance, and for completed volume deletions.
-    Reconciliation,
     /// The next check of the quota limits.
     Quotas,
     /// The next measurement of autoscaled apps by the routers.

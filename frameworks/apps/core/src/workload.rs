@@ -33,6 +33,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_apps_model::{App, PathId, Promote, Timestamp};
+use mezzo_instances::Stop;
 use mezzo_toolkit::Placement;
 use serde::{Deserialize, Serialize};
 
@@ -219,13 +220,13 @@ impl Workload {
     /// Stops the instances of an app with one instance per agent that its constraints no longer
     /// allow.
     fn leave_excluded_agents(&mut self, cx: &mut Context) {
-        if self.kind() != Kind::PerAgent || cx.holds.contains(self.id()) {
+        if self.kind() != Kind::PerAgent {
             return;
         }
         let app = self.app();
         let rules = Placement::new([app.plain_constraints(), app.pattern_constraints()].concat());
         for id in self.instances.ids(|instance| !rules.check(&instance.agent, 1).is_empty()) {
-            self.instances.stop(&id, Goal::Decommissioned, cx);
+            self.instances.stop(&id, Goal::Decommissioned, Stop::Retire, cx);
         }
     }
 
@@ -242,7 +243,7 @@ impl Workload {
         self.stable = None;
         self.awaited_writer = None;
         for id in self.instances.ids(|_| true) {
-            self.instances.stop(&id, goal, cx);
+            self.instances.stop(&id, goal, Stop::Requested, cx);
         }
         self.set_schedule_timer(cx);
         self.save(cx);
@@ -408,7 +409,7 @@ impl Workload {
 
     /// Returns whether the scheduler must neither start nor stop instances by its own decision.
     fn is_frozen(&self, cx: &Context) -> bool {
-        cx.holds.contains(self.id()) || cx.config.no_launches
+        cx.engine.holds.contains(self.id()) || cx.config.no_launches
     }
 
     fn capacity(&self) -> Capacity {

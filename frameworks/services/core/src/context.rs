@@ -6,40 +6,34 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use mezzo_proto::v1;
-use mezzo_toolkit::{AgentConditions, Owner, StatedDemands};
-use mezzo_types::{AgentId, FrameworkId, Now, OfferId};
+use mezzo_types::{AgentId, Now, OfferId};
 
-use crate::ids::VolumeId;
+use crate::ids::{OwnerId, VolumeId};
 use crate::ledger::Ledger;
 use crate::node::Node;
 use crate::records::Unreadable;
 use crate::unmanaged::Unmanaged;
 use crate::{Config, Effect, Service};
 
+pub(crate) type Engine = mezzo_instances::Engine<OwnerId, VolumeId>;
 pub(crate) type Services = BTreeMap<String, Service>;
 
 pub(crate) struct Context {
     pub config: Config,
     pub now: Now,
-    /// The framework's first id and its current id, which differ after a teardown. Reservations
-    /// carry the first id.
-    pub framework_ids: Option<[FrameworkId; 2]>,
+    pub engine: Engine,
     /// All services, except the service that is being changed.
     pub services: Services,
     pub ledger: Ledger,
     /// The services whose roles the framework lacks.
     pub unlisted: BTreeSet<String>,
     pub unreadable: BTreeMap<String, Unreadable>,
-    pub unmanaged: Unmanaged,
     /// True if the masters were ever restored from a backup, so that an unknown task may be wanted.
     pub was_restored: bool,
     /// The unanswered inverse offers.
     pub drains: BTreeMap<AgentId, Drain>,
-    pub conditions: AgentConditions,
     /// Number of events that have changed the problems of agents.
     pub problem_changes: u64,
-    /// The demands of the services, by name.
-    pub demands: StatedDemands<String>,
     pub effects: VecDeque<Effect>,
     /// The earliest deadline that the service waits for, or `u64::MAX`. Not a `Cell`, because
     /// readers share the scheduler.
@@ -69,6 +63,10 @@ impl From<&v1::InverseOffer> for Drain {
 impl Context {
     pub fn call(&mut self, call: v1::scheduler::Call) {
         self.effects.push_back(Effect::Call(call));
+    }
+
+    pub fn unmanaged(&self) -> Unmanaged<'_> {
+        Unmanaged(&self.engine.holds)
     }
 
     /// Returns whether a monotonic deadline has passed. If not, the service settles again at that
@@ -107,18 +105,5 @@ impl Context {
             || window.is_some_and(|window| {
                 self.is_due(self.deadline(window.start)) && !self.is_due(self.deadline(window.end))
             })
-    }
-
-    /// Returns the id that reservations carry.
-    pub fn first_framework_id(&self) -> FrameworkId {
-        self.framework_ids.as_ref().map_or("".into(), |[first, _]| first.clone())
-    }
-
-    pub fn owner(&self, volume: VolumeId) -> Owner {
-        Owner {
-            framework: self.first_framework_id(),
-            instance: volume.to_string(),
-            principal: self.config.principal.clone(),
-        }
     }
 }

@@ -47,7 +47,7 @@ impl Draft {
         if let Some(unreadable) = cx.unreadable.get(name) {
             return Err(unreadable.refusal(name));
         }
-        if cx.unmanaged.has(name) && !cx.services.contains_key(name) {
+        if cx.unmanaged().has(name) && !cx.services.contains_key(name) {
             return Err(Error::Unmanaged(name.to_owned()));
         }
 
@@ -142,7 +142,7 @@ impl Drafter<'_> {
             return Ok(service);
         }
 
-        if self.cx.unreadable.contains_key(name) || self.cx.unmanaged.has(name) {
+        if self.cx.unreadable.contains_key(name) || self.cx.unmanaged().has(name) {
             return Err(Error::Exists(name.to_owned()));
         }
         if name.len() > NAME_BYTES_MAX

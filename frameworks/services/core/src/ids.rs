@@ -27,6 +27,16 @@ pub(crate) struct VolumeId {
     service_tail: u128,
 }
 
+/// An owner of tasks and volumes in the engine.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum OwnerId {
+    /// The service with this name.
+    Service(String),
+    /// A service with this name that has no readable record. A recorded service can have the same
+    /// name.
+    Unmanaged(String),
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum VolumeOperation {
     Create,

@@ -94,3 +94,14 @@ pub enum Effect {
     /// Keeps the DNS names that an earlier leader has published for this service.
     KeepNames(String),
 }
+
+impl From<mezzo_instances::Effect> for Effect {
+    fn from(effect: mezzo_instances::Effect) -> Effect {
+        match effect {
+            mezzo_instances::Effect::Call(call) => Effect::Call(call),
+            mezzo_instances::Effect::Roles { roles, suppressed } => {
+                Effect::Roles { roles, suppressed }
+            }
+        }
+    }
+}

@@ -1,5 +1,5 @@
 //! The service scheduler as a state machine without I/O. It names no system: packages describe the
-//! systems.
+//! systems. Kills, holds, reservations and demands belong to the [engine](mezzo_instances).
 //!
 //! | Module | Contents |
 //! |---|---|
@@ -10,7 +10,7 @@
 //! | `node`, `pod` | a node's identity and volume, and its tasks |
 //! | `plan`, `action` | plans, phases, steps, and the actions of each operation |
 //! | `service` | one service: derives plans, runs their steps, and uses offers |
-//! | `scheduler`, `draft`, `watch` | all services: inputs, requests and timers |
+//! | `scheduler`, `draft` | all services: inputs, requests and timers |
 //! | `ledger` | the shares of the top-level roles in the scheduler's limits |
 //! | `records`, `unmanaged` | the stored form of the services, and the tasks of services without a readable record |
 //! | [`api`] | the bodies of requests and responses |
@@ -40,7 +40,6 @@ mod service;
 #[cfg(test)]
 mod typescript;
 mod unmanaged;
-mod watch;
 
 pub use draft::Draft;
 pub use error::{

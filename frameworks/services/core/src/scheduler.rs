@@ -2,32 +2,27 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mezzo_proto::v1::{self, TaskState};
-use mezzo_toolkit::{AgentConditions, OfferPool, StatedDemands, calls};
-use mezzo_types::{AgentId, FrameworkId, Now, is_terminal};
+use mezzo_instances::Standing;
+use mezzo_proto::v1;
+use mezzo_toolkit::{OfferPool, calls};
+use mezzo_types::{AgentId, FrameworkId, Now};
 
 use crate::api::{Endpoints, ServiceStatus};
-use crate::context::Context;
-use crate::ids::{OperationId, TaskName};
+use crate::context::{Context, Engine};
+use crate::ids::{OperationId, OwnerId, TaskName};
 use crate::ledger::Ledger;
 use crate::records::{
     Batch, FRAMEWORK_KEY, HOLD_PREFIX, RESTORED_KEY, SERVICE_PREFIX, ServiceRecords, Unreadable,
     encode, read, read_service,
 };
 use crate::service::{REFUSAL, unlisted};
-use crate::unmanaged::Unmanaged;
-use crate::watch::Watch;
 use crate::{Command, Config, Draft, Effect, Error, Input, RestoreError, Service, Violation};
 
 /// The state of the leading scheduler.
 pub struct Scheduler {
     cx: Context,
-    is_subscribed: bool,
     /// True if the master listens on loopback.
     is_local: bool,
-    /// Number of queued updates of the roles. The demands of a role must follow the update that
-    /// adds the role.
-    queued_role_updates: usize,
     /// The next deadline of each service.
     deadlines: BTreeMap<String, u64>,
     /// The services that may differ from their records.
@@ -36,7 +31,6 @@ pub struct Scheduler {
     /// The records of forgotten services. They are deleted before a new service can store the same
     /// keys.
     deletions: Batch,
-    watch: Watch,
 }
 
 impl Scheduler {
@@ -47,21 +41,18 @@ impl Scheduler {
         now: Now,
         records: &BTreeMap<String, Vec<u8>>,
     ) -> Result<Scheduler, RestoreError> {
-        let ids: Option<[String; 2]> = read(records, FRAMEWORK_KEY)?;
+        let engine = Engine::new(read(records, FRAMEWORK_KEY)?, config.principal.clone());
         let mut cx = Context {
             config,
             now,
-            framework_ids: ids.map(|ids| ids.map(FrameworkId::from)),
+            engine,
             services: [].into(),
             ledger: Ledger::new(),
             unlisted: [].into(),
             unreadable: [].into(),
-            unmanaged: Unmanaged::default(),
             was_restored: records.contains_key(RESTORED_KEY),
             drains: [].into(),
-            conditions: AgentConditions::default(),
             problem_changes: 0,
-            demands: StatedDemands::default(),
             effects: [].into(),
             wake_at_ns: u64::MAX.into(),
         };
@@ -76,6 +67,7 @@ impl Scheduler {
                         service.hold_after_restore(now);
                         cx.effects.push_back(Effect::Persist(vec![(marker, None)]));
                     }
+                    service.pass_hold(now, &mut cx.engine);
                     cx.ledger.update(name, Some(&service));
                     cx.services.insert(name.to_owned(), service);
                 }
@@ -89,11 +81,8 @@ impl Scheduler {
         Ok(Scheduler {
             changed: cx.services.keys().cloned().collect(),
             deletions: Batch::new(),
-            watch: Watch::default(),
             cx,
-            is_subscribed: false,
             is_local: false,
-            queued_role_updates: 0,
             deadlines: [].into(),
             stored,
         })
@@ -103,18 +92,19 @@ impl Scheduler {
     pub fn hold_after_restore(&mut self) {
         for service in self.cx.services.values_mut() {
             service.hold_after_restore(self.cx.now);
+            service.pass_hold(self.cx.now, &mut self.cx.engine);
         }
         let markers = self.cx.unreadable.keys().map(|name| format!("{HOLD_PREFIX}{name}"));
         let keys = markers.chain([RESTORED_KEY.to_owned()]);
         let batch = keys.map(|key| (key, Some(encode(&true)))).collect();
         self.cx.effects.push_back(Effect::Persist(batch));
         self.cx.was_restored = true;
-        self.watch.extend(self.cx.now);
+        self.cx.engine.search.set_restored_at(self.cx.now.unix_ns);
     }
 
     /// Returns whether `name` is a service that runs, but that is newer than the masters' backup.
     pub fn is_unmanaged(&self, name: &str) -> bool {
-        self.cx.unmanaged.has(name)
+        self.cx.unmanaged().has(name)
             && !self.cx.unreadable.contains_key(name)
             && !self.cx.services.contains_key(name)
     }
@@ -138,8 +128,7 @@ impl Scheduler {
 
     /// Kills the tasks of a service that has no readable record.
     pub fn kill_unmanaged(&mut self, name: &str) {
-        let kills = self.cx.unmanaged.tasks_of(name).map(|id| calls::kill(&id.as_str().into()));
-        self.cx.effects.extend(kills.map(Effect::Call));
+        self.cx.engine.kill_strays(&OwnerId::Unmanaged(name.to_owned()));
     }
 
     /// Returns whether `name` is a service whose record the masters could not decrypt.
@@ -167,11 +156,11 @@ impl Scheduler {
 
     /// Returns the id with which to subscribe.
     pub fn framework_id(&self) -> Option<&FrameworkId> {
-        self.cx.framework_ids.as_ref().map(|[_, current]| current)
+        self.cx.engine.framework_id()
     }
 
     pub fn is_subscribed(&self) -> bool {
-        self.is_subscribed
+        self.cx.engine.is_subscribed()
     }
 
     pub fn services(&self) -> impl Iterator<Item = &Service> {
@@ -184,7 +173,7 @@ impl Scheduler {
 
     /// Returns whether the service `name` waits for an offer.
     pub fn waits_for_offers(&self, name: &str) -> bool {
-        self.cx.demands.contains(&name.to_owned())
+        self.cx.engine.demands.contains(&OwnerId::Service(name.to_owned()))
     }
 
     /// Returns the reasons why services could not be read.
@@ -195,7 +184,7 @@ impl Scheduler {
     /// Returns the names of all services, including those without a readable record.
     pub fn names(&self) -> BTreeSet<&str> {
         let stored = self.cx.services.keys().chain(self.cx.unreadable.keys());
-        stored.map(String::as_str).chain(self.cx.unmanaged.services()).collect()
+        stored.map(String::as_str).chain(self.cx.unmanaged().services()).collect()
     }
 
     /// Describes a service that [`names`](Self::names) lists.
@@ -203,7 +192,7 @@ impl Scheduler {
         match (self.cx.services.get(name), self.cx.unreadable.get(name)) {
             (Some(service), _) => Some(service.status(now, &self.cx)),
             (_, Some(unreadable)) => Some(unreadable.status(name)),
-            _ => self.cx.unmanaged.status(name),
+            _ => self.cx.unmanaged().status(name),
         }
     }
 
@@ -216,7 +205,7 @@ impl Scheduler {
     pub fn preview(&self, draft: &Draft) -> ServiceStatus {
         let mut status = self.status(&draft.service);
         for service in draft.dependencies.iter().chain([&draft.service]) {
-            status.effects.extend(service.effects_since(self.cx.services.get(service.name())));
+            status.effects.extend(service.effects(&self.cx));
         }
         status
     }
@@ -271,6 +260,13 @@ impl Scheduler {
         for service in draft.dependencies.into_iter().chain([draft.service]) {
             let name = service.name().to_owned();
             self.cx.ledger.update(&name, Some(&service));
+
+            // A user's deletion or adoption ends the hold.
+            if service.is_deleted() && !service.is_held() {
+                self.cx.engine.kill_strays(&service.owner());
+            }
+            service.pass_hold(now, &mut self.cx.engine);
+
             if self.cx.services.insert(name.clone(), service).is_none() {
                 self.update_roles();
             }
@@ -283,7 +279,7 @@ impl Scheduler {
         self.cx.now = now;
         match input {
             Input::Subscribed { id, is_local } => self.subscribed(id, is_local),
-            Input::Disconnected => self.is_subscribed = false,
+            Input::Disconnected => self.cx.engine.disconnect(),
             Input::Offers(offers) => self.use_offers(&offers),
             Input::InverseOffers(offers) => {
                 let drains = offers.iter().filter_map(|offer| {
@@ -299,8 +295,9 @@ impl Scheduler {
             Input::Update(status) => self.task_updated(status),
             Input::OperationUpdate(status) => self.operation_updated(status),
             Input::AgentConditions(event) => {
-                let former = self.cx.conditions.apply(&event);
-                let have_problems_changed = self.cx.conditions.have_problems_changed(&former);
+                let former = self.cx.engine.apply_conditions(now, &event);
+                let have_problems_changed =
+                    self.cx.engine.conditions().have_problems_changed(&former);
                 self.cx.problem_changes += u64::from(have_problems_changed);
                 self.settle_where(|service| {
                     (have_problems_changed && service.needs_offers())
@@ -317,26 +314,25 @@ impl Scheduler {
         self.cx.now = now;
         let due = self
             .deadlines
-            .extract_if(.., |_, deadline| self.is_subscribed && now.reached(*deadline));
+            .extract_if(.., |_, deadline| self.cx.engine.is_subscribed() && now.reached(*deadline));
         for (name, _) in Vec::from_iter(due) {
             self.settle(&name);
         }
 
-        if self.services().any(Service::is_held) {
-            self.watch.extend(now);
-        }
-        if self.is_subscribed && self.watch.fire(now) {
-            self.cx.call(calls::reconcile(&[]));
+        for owner in self.cx.engine.take_due_holds(now) {
+            if let OwnerId::Service(name) = owner {
+                self.settle(&name);
+            }
         }
     }
 
     /// Returns the next deadline in monotonic nanoseconds.
     pub fn poll_timeout(&self) -> Option<u64> {
-        if !self.is_subscribed {
+        if !self.cx.engine.is_subscribed() {
             return None;
         }
         let deadlines = self.deadlines.values().copied();
-        deadlines.chain(self.watch.deadline()).chain(self.cx.demands.poll_timeout()).min()
+        deadlines.chain(self.cx.engine.poll_timeout()).min()
     }
 
     /// Returns the next effect. The writes come first.
@@ -359,20 +355,14 @@ impl Scheduler {
             }
         }
 
-        // The demands of a role must follow the update that adds the role.
-        if self.is_subscribed
-            && self.queued_role_updates == 0
-            && let Some(call) = self.cx.demands.poll_call(self.cx.now)
-        {
-            return Some(Effect::Call(call));
+        let cx = &mut self.cx;
+        if let Some(demands) = cx.engine.demands.poll_list(cx.now) {
+            return Some(Effect::Call(demands));
         }
-
-        let effect = self.cx.effects.pop_front()?;
-        if matches!(effect, Effect::Roles { .. }) {
-            self.queued_role_updates -= 1;
-            self.cx.demands.restate();
+        if cx.effects.is_empty() {
+            cx.engine.flush(cx.now, &mut cx.effects);
         }
-        Some(effect)
+        cx.effects.pop_front()
     }
 
     /// Checks the consistency of the whole state, for tests.
@@ -406,7 +396,7 @@ impl Scheduler {
         self.changed.insert(name.clone());
 
         if service.is_gone() {
-            self.cx.demands.remove(&name);
+            self.cx.engine.demands.withdraw(&service.owner());
             self.cx.ledger.update(&name, None);
             self.update_roles();
         } else {
@@ -430,20 +420,16 @@ impl Scheduler {
     }
 
     fn subscribed(&mut self, id: FrameworkId, is_local: bool) {
-        self.is_subscribed = true;
         self.is_local = is_local;
-        if self.framework_id() != Some(&id) {
-            let first = self.cx.framework_ids.take().map_or(id.clone(), |[first, _]| first);
-            let record = (FRAMEWORK_KEY.to_owned(), Some(encode(&[first.as_str(), id.as_str()])));
+        if let Some(ids) = self.cx.engine.subscribe(self.cx.now, id) {
+            let record = (FRAMEWORK_KEY.to_owned(), Some(encode(&ids)));
             self.cx.effects.push_front(Effect::Persist(vec![record]));
-            self.cx.framework_ids = Some([first, id]);
         }
 
         // The master repeats its inverse offers and the agents' conditions in each subscription.
         self.cx.drains.clear();
-        self.cx.conditions = AgentConditions::default();
+        self.cx.engine.reset_conditions();
         self.update_roles();
-        self.cx.call(calls::reconcile(&[]));
 
         for service in self.cx.services.values_mut() {
             service.subscribed();
@@ -453,14 +439,10 @@ impl Scheduler {
 
     fn update_roles(&mut self) {
         let were_unlisted = std::mem::replace(&mut self.cx.unlisted, unlisted(&self.cx.services));
-        let listed =
-            || self.services().filter(|service| !self.cx.unlisted.contains(service.name()));
-        let roles = listed().map(Service::role).collect();
-        let suppressed =
-            listed().filter(|service| !service.needs_offers()).map(Service::role).collect();
-        self.cx.effects.push_back(Effect::Roles { roles, suppressed });
-        self.queued_role_updates += 1;
-        for name in &were_unlisted - &self.cx.unlisted {
+        let listed = self.services().filter(|service| !self.cx.unlisted.contains(service.name()));
+        let roles = listed.map(Service::role).collect();
+        self.cx.engine.demands.set_permanent_roles(roles);
+        for name in &were_unlisted ^ &self.cx.unlisted {
             self.settle(&name);
         }
     }
@@ -485,32 +467,23 @@ impl Scheduler {
 
     fn task_updated(&mut self, status: v1::TaskStatus) {
         let task = TaskName::parse(&status.task_id.value);
-        let name = task.service;
-        let is_wanted = self.change(name, |service, cx| {
-            if service.task_updated(task.node, &status, cx) {
-                return Some(true);
-            }
-            // The task can belong to another service with the same name, which the backup lacks.
-            if cx.was_restored && service.definition().id.launch_serial(task).is_none() {
-                return None;
-            }
-            Some(service.unknown_task_updated(&status))
-        });
-        let is_wanted = is_wanted.flatten();
-
-        // The master answers a kill in these states with the same state.
-        let is_beyond_kill = is_terminal(status.state())
-            || matches!(status.state(), TaskState::TaskUnknown | TaskState::TaskUnreachable);
-        let may_lack_record = self.cx.was_restored
-            || self.cx.unreadable.contains_key(name)
-            || self.cx.unmanaged.has(name);
-        if is_wanted.is_none() && may_lack_record {
-            self.cx.unmanaged.update(&status);
-        } else if is_wanted != Some(true) && !is_beyond_kill {
-            self.cx.call(calls::kill(&(&status.task_id).into()));
+        let is_managed =
+            self.change(task.service, |service, cx| service.task_updated(task, &status, cx));
+        if is_managed != Some(true) {
+            self.unmanaged_task_updated(task.service, &status);
         }
-
         self.cx.effects.extend(calls::acknowledge(status).map(Effect::Call));
+    }
+
+    fn unmanaged_task_updated(&mut self, name: &str, status: &v1::TaskStatus) {
+        let cx = &mut self.cx;
+        let may_lack_record =
+            cx.was_restored || cx.unreadable.contains_key(name) || cx.unmanaged().has(name);
+        let standing = if may_lack_record { Standing::Stray } else { Standing::Obsolete };
+
+        let owner = OwnerId::Unmanaged(name.to_owned());
+        cx.engine.update(cx.now, &owner, status, standing);
+        cx.engine.review_hold(cx.now, &owner, false);
     }
 
     fn operation_updated(&mut self, status: v1::OperationStatus) {
@@ -521,9 +494,11 @@ impl Scheduler {
     }
 
     fn accept_drains(&mut self) {
-        let Context { drains, services, unmanaged, effects, .. } = &mut self.cx;
+        let Context { drains, services, engine, effects, .. } = &mut self.cx;
         let vacated = drains.extract_if(.., |agent, _| {
-            !unmanaged.runs_on(agent) && !services.values().any(|service| service.runs_on(agent))
+            let id = Some(agent.to_proto());
+            !engine.holds.all_strays().any(|(_, stray)| stray.status.agent_id == id)
+                && !services.values().any(|service| service.runs_on(agent))
         });
         effects.extend(
             vacated.map(|(_, drain)| Effect::Call(calls::accept_inverse_offer(&drain.offer))),

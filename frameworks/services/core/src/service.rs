@@ -51,19 +51,21 @@ mod volumes;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::IpAddr;
 
+use mezzo_toolkit::AgentProfile;
 use mezzo_types::{AgentId, SecretName};
 use serde::{Deserialize, Serialize};
 
 pub use self::adoption::Executor;
 pub(crate) use self::blockage::unlisted;
 use self::demands::DemandInputs;
-use self::hold::{Inventory, Restore};
+use self::hold::Restore;
 use self::offers::Need;
 pub(crate) use self::offers::REFUSAL;
 use self::schedules::Schedule;
 use crate::api::{Endpoints, PlanStatus};
 use crate::context::{Context, Services};
 use crate::definition::Definition;
+use crate::ids::OwnerId;
 use crate::node::{Node, Volume};
 use crate::package::Scope;
 use crate::plan::{Origin, Plan, Step};
@@ -121,7 +123,8 @@ struct Session {
     is_changing: bool,
     /// True if an agent could not create a container, and no task has started since.
     has_failed_launch: bool,
-    inventory: Inventory,
+    /// The agents that have offered a reservation of the held service.
+    offering_agents: BTreeMap<AgentId, AgentProfile>,
 }
 
 impl Service {
@@ -131,6 +134,10 @@ impl Service {
 
     pub fn name(&self) -> &str {
         &self.definition.name
+    }
+
+    pub(crate) fn owner(&self) -> OwnerId {
+        OwnerId::Service(self.name().to_owned())
     }
 
     /// Returns the role of the service's reservations and tasks.
@@ -222,9 +229,7 @@ impl Service {
     }
 
     pub(crate) fn runs_on(&self, agent: &AgentId) -> bool {
-        let mut strays = self.session.inventory.strays.values();
         self.nodes.values().any(|node| node.pod.is_some() && node.agent() == Some(agent))
-            || strays.any(|task| task.agent_id == Some(agent.to_proto()))
     }
 
     /// Does everything that needs no further input.

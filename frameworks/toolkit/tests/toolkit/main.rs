@@ -4,7 +4,6 @@ mod delays;
 mod demands;
 mod offers;
 mod placement;
-mod volumes;
 
 use mezzo_proto::v1;
 use mezzo_toolkit::{Demand, Mismatch, OfferPool};

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::ops::Range;
+use std::str::FromStr;
 
 use mezzo_apps_model::PathId;
 use mezzo_types::{TaskId, Uuid16};
@@ -74,10 +75,18 @@ impl From<InstanceId> for String {
     }
 }
 
+impl FromStr for InstanceId {
+    type Err = InvalidInstanceId;
+
+    fn from_str(text: &str) -> Result<InstanceId, Self::Err> {
+        InstanceId::parse(text).ok_or(InvalidInstanceId)
+    }
+}
+
 impl TryFrom<String> for InstanceId {
     type Error = InvalidInstanceId;
 
     fn try_from(text: String) -> Result<InstanceId, Self::Error> {
-        InstanceId::parse(&text).ok_or(InvalidInstanceId)
+        text.parse()
     }
 }

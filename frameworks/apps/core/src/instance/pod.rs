@@ -1,6 +1,7 @@
 //! The tasks of a pod's instance. The rest of the scheduler sees them as one [`Task`].
 
 use mezzo_apps_model::{PodContainer, Timestamp};
+use mezzo_instances::has_ended;
 use mezzo_proto::v1::TaskState::{
     self, TaskFinished, TaskKilled, TaskKilling, TaskRunning, TaskStaging, TaskStarting,
     TaskUnreachable,
@@ -8,7 +9,7 @@ use mezzo_proto::v1::TaskState::{
 use mezzo_proto::v1::TaskStatus;
 use serde::{Deserialize, Serialize};
 
-use super::{Task, has_ended, message_of};
+use super::{Task, message_of};
 
 /// The task of one container of a pod.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -3,10 +3,10 @@
 use std::net::IpAddr;
 
 use mezzo_apps_model::{App, Timestamp};
+use mezzo_instances::has_ended;
 use mezzo_proto::v1::task_status::Reason;
 use mezzo_proto::v1::{CheckStatusInfo, TaskState, TaskStatus};
 use mezzo_toolkit::PendingCleanup;
-use mezzo_types::is_terminal;
 use serde::{Deserialize, Serialize};
 
 use super::ContainerTask;
@@ -31,6 +31,9 @@ pub struct Task {
     pub ready: bool,
     /// True if the scheduler has decided to stop the task.
     pub stopping: bool,
+    /// True if a user has asked for the stop during a hold, which then does not delay the kill.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_stop_requested: bool,
     pub health: Health,
     /// Latest result of the app's `check`. After a failover, reconciliation brings it back.
     #[serde(skip)]
@@ -154,12 +157,6 @@ fn progress(state: TaskState) -> u8 {
         TaskState::TaskKilling => 3,
         _ => 4,
     }
-}
-
-/// Returns whether the scheduler expects nothing more of a task. An unknown task that reappears is
-/// killed.
-pub(crate) fn has_ended(state: TaskState) -> bool {
-    is_terminal(state) || state == TaskState::TaskUnknown
 }
 
 pub(crate) fn message_of(status: &TaskStatus) -> String {

@@ -1,15 +1,14 @@
 //! The scheduler's reactions to agents that drain, shut down, fall silent, have problems, leave or
 //! return.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use mezzo_proto::v1;
-use mezzo_proto::v1::scheduler::event;
 use mezzo_toolkit::Condition;
 use mezzo_types::{AgentId, OfferId};
 
-use super::{RETURN_DELAY, Scheduler};
+use super::Scheduler;
 use crate::context::Context;
 use crate::timers::{ShutdownStep, Timer};
 use crate::workload::Workload;
@@ -36,19 +35,17 @@ impl Scheduler {
         }
     }
 
-    pub(super) fn apply_conditions(&mut self, event: &event::AgentConditions) {
-        let former = self.cx.conditions.apply(event);
-        if self.cx.conditions.have_problems_changed(&former) {
-            self.cx.roles.revive_all();
+    pub(super) fn conditions_changed(&mut self, former: &BTreeMap<AgentId, Condition>) {
+        if self.cx.engine.conditions().have_problems_changed(former) {
             self.review_demands();
         }
-        for (agent, former) in &former {
+        for (agent, former) in former {
             self.condition_changed(agent, former);
         }
     }
 
     fn condition_changed(&mut self, agent: &AgentId, former: &Condition) {
-        let condition = self.cx.conditions.get(agent);
+        let condition = self.cx.engine.conditions().get(agent);
         let Condition { suspicion, shutting_down, .. } = condition;
         if (suspicion, shutting_down) != (former.suspicion, former.shutting_down) {
             if suspicion.is_none() && !shutting_down {
@@ -56,14 +53,6 @@ impl Scheduler {
             }
             // An explanation must not blame the last offer of an agent that makes no offers.
             self.queue.forget_agent(agent);
-        }
-
-        // A new master does not list the tasks of a silent agent, so repeat a search that the agent
-        // has missed.
-        if let (Some(ended), None) = (former.suspicion, suspicion)
-            && ended.silent_since_unix_ns <= self.cx.searched_at_unix_ns
-        {
-            self.cx.shorten_timer(Timer::Reconciliation, RETURN_DELAY);
         }
 
         // This visit also resumes the updates that have waited for the end of a problem.

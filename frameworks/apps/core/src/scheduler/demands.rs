@@ -7,7 +7,6 @@ use super::Scheduler;
 use crate::OfferStatistics;
 use crate::queue::Need;
 use crate::quota::{CHECK_INTERVAL, Quotas};
-use crate::roles::Waiter;
 use crate::timers::Timer;
 
 impl Scheduler {
@@ -19,10 +18,10 @@ impl Scheduler {
         if self.cx.ended_endpoints.is_empty() || self.cx.answers_offers() {
             return None;
         }
-        let revive = self.cx.roles.take_revive()?;
+        let revive = self.cx.engine.demands.take_revive()?;
 
         self.update_demands();
-        let demands = std::iter::from_fn(|| self.cx.roles.poll_demands(self.cx.now));
+        let demands = std::iter::from_fn(|| self.cx.engine.demands.poll_list(self.cx.now));
         Some(demands.chain([revive]).collect())
     }
 
@@ -30,16 +29,15 @@ impl Scheduler {
     pub(super) fn update_demands(&mut self) {
         let cx = &mut self.cx;
         while let Some(id) = self.stale_demands.pop_first() {
-            let waiter = Waiter::App(id.clone());
             if let Some((need, offers)) = self.queue.get(&id).filter(|(need, _)| !need.is_delayed)
                 && let Some(workload) = self.workloads.get(&id)
-                && let Some([first_id, _]) = &self.framework_ids
+                && cx.engine.framework_id().is_some()
             {
-                let demands = workload.demands(need, &offers.rejections, first_id, cx);
+                let demands = workload.demands(need, &offers.rejections, cx);
                 let needs_all_offers = workload.needs_all_offers(need, &demands);
-                cx.roles.demands.set(cx.now, &waiter, &need.app.role, demands, needs_all_offers);
+                cx.engine.demands.state(cx.now, &id, &need.app.role, demands, needs_all_offers);
             } else {
-                cx.roles.demands.remove(&waiter);
+                cx.engine.demands.withdraw(&id);
             }
         }
     }

@@ -4,12 +4,14 @@ use std::collections::BTreeSet;
 
 use mezzo_apps_model::PathId;
 use mezzo_apps_model::api::Held;
+use mezzo_instances::{Doubt, Hold, Recovery};
 use mezzo_toolkit::AgentProfile;
 use mezzo_types::Now;
 
 use super::Scheduler;
-use crate::holds::Hold;
+use crate::context::Context;
 use crate::store::{Table, Unreadable};
+use crate::stray_instance::StrayInstance;
 use crate::workload::{Workload, counted};
 use crate::{Error, Plan, RestoreError};
 
@@ -22,44 +24,45 @@ impl Scheduler {
     /// Returns whether the masters were restored so recently that agents with unknown tasks may
     /// still return.
     pub fn is_recovering(&self, now: Now) -> bool {
-        self.cx.holds.is_recovering(now.into())
+        self.cx.engine.search.recovery(now) != Recovery::Over
     }
 
     pub fn is_held(&self, app: &PathId) -> bool {
-        self.cx.holds.contains(app)
+        self.cx.engine.holds.contains(app)
     }
 
     /// Returns the held apps, including the apps that have tasks but no definition.
     pub fn held(&self) -> impl Iterator<Item = Held> {
-        let holds = self.cx.holds.iter();
+        let holds = self.cx.engine.holds.iter();
         holds.map(|(id, hold)| Held { id: id.clone(), reason: self.describe_hold(id, hold) })
     }
 
     /// Returns the agents and the host ports of an app's running tasks that belong to no instance.
     pub fn strays(&self, app: &PathId) -> impl Iterator<Item = (&AgentProfile, &[u16])> + use<'_> {
-        let strays = self.cx.holds.get(app).into_iter().flat_map(|hold| hold.strays.values());
-        let locations = strays.filter_map(|stray| stray.location.as_ref());
+        let strays = StrayInstance::all(app, &self.cx.engine.holds).into_values();
+        let locations = strays.filter_map(|stray| stray.location);
         locations.map(|location| (&location.agent, &location.ports[..]))
     }
 
     /// Returns one sentence for each effect of [`Command::Adopt`](crate::Command::Adopt).
     pub fn plan_adoption(&self, id: &PathId) -> Result<Vec<String>, Error> {
-        let hold = self.cx.holds.get(id).ok_or_else(|| Error::NotHeld(id.clone()))?;
+        let hold = self.cx.engine.holds.get(id).ok_or_else(|| Error::NotHeld(id.clone()))?;
         let app = self.catalog.app(id).ok_or_else(|| Error::Undefined(id.clone()))?;
 
-        let definition = if hold.is_from_backup && self.cx.holds.restored_at() > Some(app.version) {
+        let definition = if hold.is_from_backup() && self.cx.last_restore.time() > Some(app.version)
+        {
             "the definition from the backup, which lacks any later changes"
         } else {
             "the stored definition"
         };
         let mut steps = vec![format!("end the hold, and use {definition}")];
         steps.extend(
-            hold.unreadable.iter().map(|key| format!("delete the unreadable record '{key}'")),
+            hold.unreadable().iter().map(|key| format!("delete the unreadable record '{key}'")),
         );
 
         if let Some(workload) = self.workloads.get(id) {
-            let misfit =
-                hold.strays.iter().find_map(|(id, stray)| workload.misfit(id, stray, &self.cx));
+            let strays = StrayInstance::all(id, &self.cx.engine.holds);
+            let misfit = strays.iter().find_map(|(id, stray)| workload.misfit(id, stray, &self.cx));
             if let Some(misfit) = misfit.or_else(|| workload.rival_volumes()) {
                 return Err(Error::NotAdoptable(id.clone(), misfit));
             }
@@ -78,8 +81,7 @@ impl Scheduler {
         self.add_strays(id);
         self.plan_adoption(id)?;
 
-        self.cx.holds.release(id, &mut self.cx.store);
-        self.cx.changed_endpoints.insert(id.clone());
+        self.end_hold(id);
         self.workloads.change(id, |workload| workload.adopt(&mut self.cx));
 
         if self.deployments.of(id).is_none() {
@@ -101,18 +103,26 @@ impl Scheduler {
 
     /// Ends the hold of an app that a user removes.
     pub(super) fn kill_strays(&mut self, id: &PathId) {
-        for task in self.cx.holds.release(id, &mut self.cx.store) {
-            self.cx.kills.request(task);
+        self.cx.engine.kill_strays(id);
+        self.end_hold(id);
+    }
+
+    /// Ends a hold on a user's request, and deletes the app's unreadable records.
+    fn end_hold(&mut self, id: &PathId) {
+        let hold = self.cx.engine.end_hold(self.cx.now, id).unwrap_or_default();
+        for key in hold.unreadable() {
+            self.cx.store.discard(key);
         }
+        self.cx.store.delete(Table::Holds, id);
         self.cx.changed_endpoints.insert(id.clone());
     }
 
     /// Holds all apps after a restore of the masters.
     pub(super) fn hold_all(&mut self) {
         let cx = &mut self.cx;
-        cx.holds.begin_recovery(cx.time(), &mut cx.ids, &mut cx.store);
+        cx.last_restore.begin(cx.time(), &mut cx.ids, &mut cx.store);
         for app in self.catalog.apps(&PathId::root()) {
-            cx.holds.set_from_backup(&app.id, true, &mut cx.store);
+            hold_for_backup(&app.id, cx);
         }
         for workload in self.workloads.iter_mut() {
             workload.distrust(cx);
@@ -134,13 +144,14 @@ impl Scheduler {
             }
             for app in apps {
                 self.cx.store.protect(&record.key);
-                self.cx.holds.entry(&app).unreadable.push(record.key.clone());
+                self.cx.engine.hold(self.cx.now, &app, Doubt::Unreadable(record.key.clone()));
             }
             self.unreadable.push(record.error);
         }
 
         // The instances of such an app can get requests only as part of a workload.
-        let incomplete = self.cx.holds.iter().filter(|(_, hold)| !hold.unreadable.is_empty());
+        let incomplete =
+            self.cx.engine.holds.iter().filter(|(_, hold)| !hold.unreadable().is_empty());
         for app in Vec::from_iter(incomplete.filter_map(|(id, _)| self.catalog.app(id))) {
             let workload = self.workloads.get_or_create(app);
             if workload.is_removed() {
@@ -181,15 +192,11 @@ impl Scheduler {
             Some(workload) => workload.matches_tasks(),
             None => self.catalog.app(id).is_none(),
         };
-        let hold = self.cx.holds.entry(id);
-        if !hold.strays.is_empty()
-            || !hold.unreadable.is_empty()
-            || (hold.is_from_backup && !matches_tasks)
-        {
+        if !self.cx.engine.review_hold(self.cx.now, id, matches_tasks) {
             return true;
         }
 
-        self.cx.holds.release(id, &mut self.cx.store);
+        self.cx.store.delete(Table::Holds, id);
         self.cx.changed_endpoints.insert(id.clone());
         self.workloads.change(id, |workload| workload.resume(&mut self.cx));
         false
@@ -201,22 +208,28 @@ impl Scheduler {
             return;
         };
 
-        for (id, stray) in std::mem::take(&mut cx.holds.entry(app).strays) {
-            if workload.misfit(&id, &stray, cx).is_some() {
-                cx.holds.entry(app).strays.insert(id, stray);
-                continue;
-            }
+        if cx.engine.holds.strays(app).all(|(_, stray)| stray.location.is_none()) {
+            return;
+        }
 
-            // A version that can read the records needs no hold.
-            if cx.holds.entry(app).unreadable.is_empty() {
-                cx.holds.set_from_backup(app, true, &mut cx.store);
+        let mut fitting = Vec::new();
+        for (id, stray) in StrayInstance::all(app, &cx.engine.holds) {
+            if workload.misfit(&id, &stray, cx).is_none() {
+                fitting.push((id, Vec::from_iter(stray.statuses.into_keys().cloned())));
             }
-            workload.add_stray(&id, stray, cx);
+        }
+
+        // A version that can read the records needs no hold.
+        if !fitting.is_empty() && !cx.has_unreadable_records(app) {
+            hold_for_backup(app, cx);
+        }
+        for (id, tasks) in fitting {
+            workload.add_stray(&id, &tasks, cx);
         }
     }
 
     pub(super) fn describe_hold(&self, id: &PathId, hold: &Hold) -> String {
-        if let Some(key) = hold.unreadable.first() {
+        if let Some(key) = hold.unreadable().first() {
             return format!(
                 "held, because the record '{key}' is unreadable; run the version of Mezzo that wrote it, or apply the \
                  current definition and run `mezzo app adopt`"
@@ -225,7 +238,8 @@ impl Scheduler {
 
         let unconfirmed = self.workloads.get(id).map_or(0, Workload::unconfirmed);
         if self.catalog.app(id).is_none() {
-            let strays = counted(hold.strays.len() as u32, "running instance");
+            let count = self.cx.engine.holds.strays(id).count();
+            let strays = counted(count as u32, "task");
             format!(
                 "held, because the backup has no definition for its {strays}; apply the definition and run `mezzo app adopt`, or remove the app, which kills its tasks"
             )
@@ -238,4 +252,10 @@ impl Scheduler {
                 .to_owned()
         }
     }
+}
+
+/// Holds an app, also under later leaders, until its tasks match its records.
+fn hold_for_backup(app: &PathId, cx: &mut Context) {
+    cx.store.put(Table::Holds, app, app);
+    cx.engine.hold(cx.now, app, Doubt::Backup);
 }

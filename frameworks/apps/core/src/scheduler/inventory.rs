@@ -1,22 +1,23 @@
 //! Finds the tasks and volumes that the records lack, in status updates and in the master's state.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use mezzo_apps_model::PodResources;
+use mezzo_instances::{Location, has_ended};
 use mezzo_proto::v1::master::response::GetState;
 use mezzo_proto::v1::{self, TaskStatus};
 use mezzo_toolkit::{AgentProfile, OwnedVolume};
-use mezzo_types::{AgentId, FrameworkId, Resource, Resources, TaskId};
+use mezzo_types::{AgentId, Resource, Resources, TaskId};
 
 use super::Scheduler;
 use crate::InstanceId;
-use crate::holds::Location;
-use crate::instance::{VolumeState, has_ended};
+use crate::instance::VolumeState;
 use crate::kept_volumes::KeptReservation;
 
 /// The master's records of the tasks and the executor of one stray.
 #[derive(Default)]
 struct Listing {
+    tasks: Vec<TaskId>,
     agent: Option<AgentProfile>,
     ports: Vec<u16>,
     resources: Resources,
@@ -27,23 +28,6 @@ impl Listing {
         self.resources += Resources::from_iter(resources.iter().flat_map(Resource::from_proto));
         self.ports.extend(discovery.into_iter().flat_map(host_ports));
     }
-
-    fn into_location(self, framework: &FrameworkId) -> Option<Location> {
-        let Listing { agent, ports, resources } = self;
-        let size = PodResources {
-            cpus: resources.cpus().to_f64(),
-            mem: resources.mem_mb().to_f64(),
-            disk: resources.without(&resources.persistent_volumes()).disk_mb().to_f64(),
-            gpus: resources.gpus().to_f64() as u32,
-        };
-        let volumes = resources.iter().filter_map(|resource| OwnedVolume::of(resource, framework));
-        Some(Location {
-            agent: agent?,
-            ports,
-            size,
-            disks: volumes.map(|(_, disk)| disk).collect(),
-        })
-    }
 }
 
 impl Scheduler {
@@ -52,24 +36,16 @@ impl Scheduler {
     pub(super) fn is_stray(&self, id: &InstanceId, task: &TaskId) -> bool {
         let stored = self.workloads.instance(id).map(|instance| instance.task.incarnation);
         let stored = stored.or(self.cx.kept.get(id).map(|kept| kept.incarnation));
-        let stored = stored.or(self.cx.holds.abandoned(id));
+        let stored = stored.or(self.cx.last_restore.abandoned(id));
         let incarnation = InstanceId::split_task(task).map(|(_, incarnation)| incarnation);
-        self.cx.holds.may_lack(id) && incarnation > stored && !self.cx.volume_deletions.contains(id)
-    }
-
-    /// Holds the app of a live task for which [`is_stray`](Self::is_stray) is true.
-    pub(super) fn record_stray(&mut self, id: &InstanceId, status: &TaskStatus) {
-        let stray = self.cx.holds.entry(&id.app).strays.entry(id.clone()).or_default();
-        let is_new = stray.statuses.insert(TaskId::from(&status.task_id), status.clone()).is_none();
-        self.cx.needs_inventory |= is_new;
+        self.cx.may_lack(id) && incarnation > stored && self.cx.engine.deletion(id).is_none()
     }
 
     pub(super) fn take_inventory(&mut self, state: GetState) {
-        let Some([first_id, framework]) = self.framework_ids.clone() else { return };
+        let Some(framework) = self.framework_id().cloned() else { return };
         let listed = state.get_agents.unwrap_or_default();
-        let has_all_agents =
+        self.cx.has_all_agents =
             listed.recovered_agents.is_empty() && listed.unreachable_agents.is_empty();
-        self.cx.holds.set_has_all_agents(has_all_agents);
 
         let mut agents = BTreeMap::new();
         for agent in listed.agents {
@@ -93,6 +69,7 @@ impl Scheduler {
             }
             if is_stray && !has_ended(task.state()) {
                 let listing = strays.entry(id).or_default();
+                listing.tasks.push(TaskId::from(&task.task_id));
                 listing.agent = agents.get(&AgentId::from(&task.agent_id)).cloned();
                 listing.add(&task.resources, task.discovery.as_ref());
             }
@@ -109,17 +86,19 @@ impl Scheduler {
             }
         }
 
-        for (id, listing) in strays {
-            if self.is_held(&id.app)
-                && let Some(stray) = self.cx.holds.entry(&id.app).strays.get_mut(&id)
-            {
-                stray.location = listing.into_location(&first_id);
-                self.cx.changed_endpoints.insert(id.app);
+        for (id, Listing { tasks, agent, ports, resources }) in strays {
+            let Some(agent) = agent else { continue };
+            let location = Arc::new(Location { agent, ports, resources });
+            for task in &tasks {
+                self.cx.engine.holds.locate_stray(&id.app, task, location.clone());
             }
+            self.cx.changed_endpoints.insert(id.app);
         }
 
         self.cx.needs_inventory = false;
-        self.ask_about_unlisted_strays();
+        // A task that the master does not list has usually ended, and its last update was lost with
+        // the backup.
+        self.cx.engine.reconcile_strays(self.cx.now, |stray| stray.location.is_none());
     }
 
     /// Describes an agent. Only offers have its IP address, so that comes from a stored instance if
@@ -134,8 +113,8 @@ impl Scheduler {
 
     /// Keeps the volumes of unknown instances, so that their apps do not start on empty volumes.
     fn keep_unknown_volumes(&mut self, agent: &AgentProfile, resources: &[v1::Resource]) {
-        let Some([framework, _]) = &self.framework_ids else { return };
         let cx = &mut self.cx;
+        let Some(framework) = cx.engine.first_framework_id() else { return };
 
         let mut found: BTreeMap<InstanceId, KeptReservation> = BTreeMap::new();
         for resource in resources.iter().flat_map(Resource::from_proto) {
@@ -143,8 +122,8 @@ impl Scheduler {
             let Some(id) = InstanceId::parse(owner) else { continue };
             let is_known = self.workloads.instance(&id).is_some()
                 || cx.kept.get(&id).is_some()
-                || cx.volume_deletions.contains(&id);
-            if cx.holds.may_lack(&id) && !is_known {
+                || cx.engine.deletion(&id).is_some();
+            if cx.may_lack(&id) && !is_known {
                 let kept = found.entry(id.clone()).or_insert_with(|| KeptReservation {
                     index: id.first_index().unwrap_or(0),
                     instance: id,
@@ -164,20 +143,6 @@ impl Scheduler {
             // An app that waits for new volumes takes these instead.
             self.workloads.change(&kept.instance.app, |_| ());
             cx.kept.keep(kept, &mut cx.store);
-        }
-    }
-
-    /// A task that the master does not list has usually ended, and its last update was lost with
-    /// the backup.
-    fn ask_about_unlisted_strays(&mut self) {
-        let cx = &mut self.cx;
-        let strays = cx.holds.iter().flat_map(|(_, hold)| hold.strays.values());
-        for stray in strays.filter(|stray| stray.location.is_none()) {
-            for (task, status) in &stray.statuses {
-                if let Some(agent) = &status.agent_id {
-                    cx.reconciliation.insert(cx.now, (task.clone(), agent.into()));
-                }
-            }
         }
     }
 }

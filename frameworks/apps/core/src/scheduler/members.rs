@@ -9,6 +9,7 @@ use mezzo_types::TaskId;
 
 use super::Scheduler;
 use super::network::VIPS_MAX;
+use crate::stray_instance::StrayInstance;
 
 /// An instance that has started, or a running task of a held app that the records lack.
 pub(super) struct Member<'a> {
@@ -65,17 +66,17 @@ impl Scheduler {
     }
 
     fn stray_members(&self, id: &PathId) -> Vec<Member<'_>> {
-        let strays = self.cx.holds.get(id).into_iter().flat_map(|hold| &hold.strays);
+        let strays = StrayInstance::all(id, &self.cx.engine.holds).into_iter();
         let members = strays.filter_map(|(instance, stray)| {
             let mut tasks = stray.statuses.iter();
-            let (task_id, _) =
+            let (&task_id, _) =
                 tasks.find(|(_, status)| status.state() == TaskState::TaskRunning)?;
             Some(Member {
                 task_id: task_id.clone(),
                 index: instance.first_index(),
                 app: self.catalog.app(id).map(|app| &**app),
                 is_routed: stray.statuses.values().all(|status| status.healthy != Some(false)),
-                host_ports: stray.location.as_ref().map_or(&[][..], |location| &location.ports),
+                host_ports: stray.location.map_or(&[][..], |location| &location.ports),
             })
         });
         members.collect()

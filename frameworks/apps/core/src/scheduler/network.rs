@@ -28,7 +28,7 @@ impl Scheduler {
         if settings.is_some() != self.has_cluster_network() {
             let root = PathId::root();
             let defined = self.catalog.apps(&root).map(|app| &app.id);
-            let held = self.cx.holds.iter().map(|(id, _)| id);
+            let held = self.cx.engine.holds.iter().map(|(id, _)| id);
             self.cx.changed_endpoints.extend(defined.chain(held).cloned());
         }
         self.cx.network = settings;

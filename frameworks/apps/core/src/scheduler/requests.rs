@@ -8,7 +8,6 @@ use mezzo_types::Now;
 
 use super::Scheduler;
 use crate::context::Context;
-use crate::holds::Hold;
 use crate::plan::Draft;
 use crate::workload::Workload;
 use crate::{
@@ -177,9 +176,7 @@ impl Scheduler {
             }
             Command::StopRuns(id) => {
                 self.command(&id, Workload::stop_runs)?.ok_or(Error::NotAJob(id.clone()))??;
-                for task in self.cx.holds.get(&id).into_iter().flat_map(Hold::stray_tasks) {
-                    self.cx.kills.request(task.clone());
-                }
+                self.cx.engine.kill_strays(&id);
             }
         }
 

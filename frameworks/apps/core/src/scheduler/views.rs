@@ -8,7 +8,6 @@ use mezzo_toolkit::{Mismatch, Rejections, mark_gone_advice};
 use mezzo_types::{AgentId, FrameworkId, Now};
 
 use super::Scheduler;
-use crate::roles::Waiter;
 use crate::volume_writers::Writer;
 use crate::workload::Workload;
 use crate::{Catalog, Deployment, DeploymentId, Error, Failure, Instance, InstanceId, QueueEntry};
@@ -16,7 +15,7 @@ use crate::{Catalog, Deployment, DeploymentId, Error, Failure, Instance, Instanc
 impl Scheduler {
     /// Returns the id to subscribe with; `None` before the first subscription.
     pub fn framework_id(&self) -> Option<&FrameworkId> {
-        self.framework_ids.as_ref().map(|[_, current]| current)
+        self.cx.engine.framework_id()
     }
 
     /// Returns the definitions of apps and groups.
@@ -129,7 +128,7 @@ impl Scheduler {
         let is_limited = self.workloads.get(id).and_then(Workload::quota_phrase).is_some();
         let lacks_resources =
             self.queue.get(id).is_some_and(|(need, offers)| self.lacks_resources(need, offers));
-        self.cx.roles.demands.contains(&Waiter::App(id.clone())) && lacks_resources && !is_limited
+        self.cx.engine.demands.contains(id) && lacks_resources && !is_limited
     }
 
     /// Returns the state of an app or job, without its routes. Its deployment lists no other apps,
@@ -205,7 +204,7 @@ impl Scheduler {
     }
 
     fn obstacle(&self, now: Now, app: &App, may_view: impl Fn(&PathId) -> bool) -> Option<String> {
-        if let Some(hold) = self.cx.holds.get(&app.id) {
+        if let Some(hold) = self.cx.engine.holds.get(&app.id) {
             return Some(self.describe_hold(&app.id, hold));
         }
         if let Some(shortage) = &self.cx.config.disk_shortage {

@@ -7,7 +7,7 @@ use mezzo_toolkit::OwnedVolume;
 use super::Scheduler;
 use crate::kept_volumes::KeptReservation;
 use crate::workload::Workload;
-use crate::{Error, Instance, Irreplaceable};
+use crate::{Error, Instance, Irreplaceable, volume_deletions};
 
 impl Scheduler {
     /// Returns the volumes of the app `id`, or of the apps in the group `id`, ordered by app and
@@ -39,7 +39,7 @@ impl Scheduler {
 
         for id in ids {
             if let Some(kept) = cx.kept.remove(&id, &mut cx.store) {
-                cx.volume_deletions.request(kept, &mut cx.store, &mut cx.roles);
+                volume_deletions::request(kept, cx);
             }
         }
         Ok(())

@@ -1,15 +1,18 @@
 //! A workload while its app is held, and the adoption of the instances that its records lacked.
 
+use mezzo_apps_model::PodResources;
+use mezzo_instances::{Location, Stop};
 use mezzo_proto::v1::TaskState;
+use mezzo_types::{Resources, TaskId};
 
 use super::replacements::Replacements;
 use super::slots::SlotKey;
 use super::target::{Kind, Mark, is_active};
 use super::{Workload, counted};
 use crate::context::Context;
-use crate::holds::{Location, Stray};
 use crate::instance::{Phase, VolumeState};
 use crate::kept_volumes::KeptReservation;
+use crate::stray_instance::StrayInstance;
 use crate::{Goal, Instance, InstanceId, Misfit, Task};
 
 impl Workload {
@@ -28,6 +31,7 @@ impl Workload {
             self.instances.edit(&id, cx, |instance| {
                 instance.volume_state = instance.volume_state.max(VolumeState::Reserved);
                 instance.task.was_routed = false;
+                instance.task.is_stop_requested = false;
                 if instance.task.state == TaskState::TaskRunning {
                     instance.task.state = TaskState::TaskStaging;
                 }
@@ -56,7 +60,7 @@ impl Workload {
     }
 
     /// Returns the reason why a stray cannot become an instance.
-    pub fn misfit(&self, id: &InstanceId, stray: &Stray, cx: &Context) -> Option<Misfit> {
+    pub fn misfit(&self, id: &InstanceId, stray: &StrayInstance, cx: &Context) -> Option<Misfit> {
         let app = self.app();
         let is_defined = |name: &str| {
             if app.is_pod() {
@@ -65,7 +69,7 @@ impl Workload {
                 name == "_app"
             }
         };
-        let mut names = stray.statuses.keys().filter_map(InstanceId::split_task);
+        let mut names = stray.statuses.keys().copied().filter_map(InstanceId::split_task);
         let has_defined_volumes = match (self.instance(id), cx.kept.get(id)) {
             (Some(instance), _) => instance.is_resident() == app.is_resident(),
             (None, Some(kept)) => kept.fits(app),
@@ -101,16 +105,18 @@ impl Workload {
 
     /// Makes a stray without a [`misfit`](Self::misfit) a foreign instance, which gets requests and
     /// counts as outdated.
-    pub fn add_stray(&mut self, id: &InstanceId, stray: Stray, cx: &mut Context) {
-        let Stray { statuses, location: Some(Location { agent, ports, size, disks }) } = stray
-        else {
+    pub fn add_stray(&mut self, id: &InstanceId, task_ids: &[TaskId], cx: &mut Context) {
+        let strays = task_ids.iter().filter_map(|task| cx.engine.holds.remove_stray(&id.app, task));
+        let strays = Vec::from_iter(strays);
+        let Some(location) = strays.iter().find_map(|stray| stray.location.as_deref()) else {
             return;
         };
+        let Location { agent, ports, resources } = location;
 
-        let tasks = Vec::from_iter(statuses.keys().filter_map(InstanceId::split_task));
+        let tasks = Vec::from_iter(task_ids.iter().filter_map(InstanceId::split_task));
         let incarnation = tasks.iter().map(|(_, number)| *number).max().unwrap_or_default();
         let app = self.app().clone();
-        let mut task = Task::staged(&app, incarnation, ports, cx.time());
+        let mut task = Task::staged(&app, incarnation, ports.clone(), cx.time());
 
         // A container without a reported task counts as finished.
         for container in &mut task.containers {
@@ -126,8 +132,8 @@ impl Workload {
             instance: id.clone(),
             index: stored.or(id.first_index()).unwrap_or_else(|| self.empty_slot().1),
             role: app.role.clone(),
-            agent,
-            disks,
+            agent: agent.clone(),
+            disks: cx.engine.volumes_in(resources),
             volume_state: VolumeState::Used,
             precedence: precedence.unwrap_or(0),
             incarnation,
@@ -135,10 +141,10 @@ impl Workload {
         };
 
         let stopped = reservation.into_instance(&app);
-        self.instances
-            .launch(Instance { task, is_foreign: true, found_size: Some(size), ..stopped }, cx);
-        for status in statuses.values() {
-            self.update(id, status, cx);
+        let found_size = Some(size_without_volumes(resources));
+        self.instances.launch(Instance { task, is_foreign: true, found_size, ..stopped }, cx);
+        for stray in &strays {
+            self.update(id, &stray.status, cx);
         }
     }
 
@@ -189,7 +195,7 @@ impl Workload {
     pub fn adopt(&mut self, cx: &mut Context) {
         if self.kind() == Kind::Job {
             if self.instances.counts().tasks == 0 {
-                self.record.runs.stop(&mut self.instances, cx);
+                self.record.runs.stop(&mut self.instances, Stop::Retire, cx);
             }
         } else {
             // New instances get new ids, because an agent that returns late may still use the old
@@ -216,17 +222,17 @@ impl Workload {
         let mut rivals = self.instances.slot((None, instance.index)).to_vec();
         rivals.retain(|other| other.id != *id && other.goal <= Goal::Stopped);
         if instance.is_idle() && !rivals.iter().all(Instance::is_idle) {
-            self.instances.stop(id, Goal::Kept, cx);
+            self.instances.stop(id, Goal::Kept, Stop::Retire, cx);
             return;
         }
 
         for rival in rivals {
             // The volumes of a rival from the backup were wiped or replaced before a newer instance
             // got its index. Replaced volumes still exist.
-            if rival.is_idle() && !rival.is_foreign && cx.holds.may_lack(&rival.id) {
-                self.instances.stop(&rival.id, Goal::Replaced, cx);
+            if rival.is_idle() && !rival.is_foreign && cx.may_lack(&rival.id) {
+                self.instances.stop(&rival.id, Goal::Replaced, Stop::Retire, cx);
             } else {
-                self.instances.stop(&rival.id, Goal::Kept, cx);
+                self.instances.stop(&rival.id, Goal::Kept, Stop::Retire, cx);
             }
         }
     }
@@ -236,6 +242,7 @@ impl Workload {
     pub fn resume(&mut self, cx: &mut Context) {
         if let Some(job) = &self.instances.target().app.mezzo.job {
             self.record.runs.skip_missed(job, cx.time());
+            self.record.runs.stop_ended(&mut self.instances, Stop::Retire, cx);
         }
         self.aim_at(self.app().clone(), cx);
         self.leave_excluded_agents(cx);
@@ -245,5 +252,14 @@ impl Workload {
         }
         self.restart_deadline(cx);
         self.save(cx);
+    }
+}
+
+fn size_without_volumes(resources: &Resources) -> PodResources {
+    PodResources {
+        cpus: resources.cpus().to_f64(),
+        mem: resources.mem_mb().to_f64(),
+        disk: resources.without(&resources.persistent_volumes()).disk_mb().to_f64(),
+        gpus: resources.gpus().to_f64() as u32,
     }
 }

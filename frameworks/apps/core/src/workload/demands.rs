@@ -6,7 +6,6 @@
 use mezzo_apps_model::App;
 use mezzo_proto::v1::scheduler;
 use mezzo_toolkit::{Mismatch, Placement, Rejections, Statement};
-use mezzo_types::FrameworkId;
 
 use super::Workload;
 use super::problems::restart_obstacle;
@@ -17,13 +16,11 @@ use crate::instance::VolumeState;
 use crate::queue::Need;
 
 impl Workload {
-    /// Returns the demands of the next launches and reservations. `framework` is the id in the
-    /// labels of reservations.
+    /// Returns the demands of the next launches and reservations.
     pub fn demands(
         &self,
         need: &Need,
         rejections: &Rejections,
-        framework: &FrameworkId,
         cx: &Context,
     ) -> Vec<scheduler::Demand> {
         let mut demands = Vec::new();
@@ -41,7 +38,7 @@ impl Workload {
         if need.count > 0 && self.instances.target().is_pinned() {
             let vacant = self.instances.marked(Mark::Vacant);
             for instance in vacant.filter_map(|key| self.idle_instance(key)) {
-                let statement = self.relaunch_statement(instance, &need.app, framework, cx);
+                let statement = self.relaunch_statement(instance, &need.app, cx);
                 let preempt = cx.config.preempt && !may_lack_volumes(instance, rejections);
                 demands.extend(statement.and_then(|statement| statement.into_message(preempt)));
             }
@@ -49,7 +46,7 @@ impl Workload {
 
         for instance in self.misfits() {
             let Some(extra) = self.instances.target().missing_room(instance) else { continue };
-            let owner = cx.owner(framework, &instance.id);
+            let owner = cx.engine.labels(&instance.id);
             if let Some(statement) = Statement::of_owner(&extra, &owner, &instance.agent.id) {
                 demands.extend(statement.into_message(cx.config.preempt));
             }
@@ -133,7 +130,7 @@ impl Workload {
         if self.kind() == Kind::PerAgent {
             statement.exclude_agents(self.instances.occupancy().agents());
         }
-        statement.exclude_agents(cx.conditions.excluded_agents(&app.task_network()));
+        statement.exclude_agents(cx.engine.conditions().excluded_agents(&app.task_network()));
         statement.exclude_agents(rejections.agents_without_driver());
         statement.avoid_maintenance(cx.config.maintenance_lead);
         if !app.may_leave_region() {
@@ -169,7 +166,6 @@ impl Workload {
         &self,
         instance: &Instance,
         app: &App,
-        framework: &FrameworkId,
         cx: &Context,
     ) -> Option<Statement> {
         if restart_obstacle(&self.instances, instance, cx).is_some() {
@@ -182,7 +178,7 @@ impl Workload {
         }
         let smaller = self.smaller_version(instance, app);
         let demand = smaller.as_deref().unwrap_or(app).demand();
-        Statement::of_owner(&demand, &cx.owner(framework, &instance.id), &instance.agent.id)
+        Statement::of_owner(&demand, &cx.engine.labels(&instance.id), &instance.agent.id)
     }
 }
 

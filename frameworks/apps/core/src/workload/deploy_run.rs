@@ -2,6 +2,7 @@
 
 use mezzo_apps_model::App;
 use mezzo_apps_model::api::RunState;
+use mezzo_instances::Stop;
 
 use super::Workload;
 use crate::context::Context;
@@ -15,7 +16,7 @@ impl Workload {
         }
         self.record.pause = None;
         // The success of an earlier run must not count for this configuration.
-        self.record.runs.stop(&mut self.instances, cx);
+        self.record.runs.stop(&mut self.instances, Stop::Retire, cx);
         if !self.has_proven(app) {
             self.record.runs.start(cx.time());
         }

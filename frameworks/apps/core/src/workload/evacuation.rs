@@ -1,5 +1,6 @@
 //! Instances whose agent is being drained, or whose machine is shutting down.
 
+use mezzo_instances::Stop;
 use mezzo_toolkit::Operator;
 
 use super::Workload;
@@ -44,7 +45,7 @@ impl Workload {
         // A silent machine cannot confirm a stop, so the rules for suspect agents apply.
         let can_stop = |instance: &Instance| !instance.is_idle() && !instance.is_suspect();
         if must_stop && self.instances.get(id).is_some_and(can_stop) && !self.is_frozen(cx) {
-            self.instances.stop(id, Goal::Running, cx);
+            self.instances.stop(id, Goal::Running, Stop::Shutdown, cx);
         }
     }
 
@@ -55,7 +56,7 @@ impl Workload {
             Kind::Resident => "its persistent volumes are on this agent",
             Kind::PerAgent => "the app has one instance per agent",
             Kind::Job => "the job's task must start again from the beginning",
-            Kind::Movable if cx.holds.contains(self.id()) => "the app is held",
+            Kind::Movable if cx.engine.holds.contains(self.id()) => "the app is held",
             Kind::Movable if cx.config.disk_shortage.is_some() => {
                 "the leading master's disk is full"
             }

@@ -17,7 +17,7 @@ pub(super) fn check_external_volumes(app: &App, offer: &Offer, cx: &Context) -> 
     if cx.writers.conflict(app).is_some() {
         return Some(Mismatch::Policy("another task writes to an external volume"));
     }
-    if cx.holds.awaits_agents(cx.time()) && app.is_sole_writer() {
+    if cx.awaits_agents() && app.is_sole_writer() {
         return Some(Mismatch::Policy(
             "external volumes wait for the agents to return after the restore",
         ));

@@ -67,7 +67,7 @@ impl Workload {
 
         let (has_surplus, has_room) = match self.instances.target().missing_room(instance) {
             Some(extra) => (true, offer.reserve_more(&extra, id, cx)?),
-            None if offer.has_surplus(id) => {
+            None if offer.has_surplus(id, cx) => {
                 offer.unreserve_surplus(id, cx);
                 (true, false)
             }

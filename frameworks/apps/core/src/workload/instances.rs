@@ -5,6 +5,8 @@ use std::ops::Deref;
 use std::time::Duration;
 
 use mezzo_apps_model::UnreachableStrategy;
+use mezzo_instances::Stop;
+use mezzo_instances::deliberate_bug::{Bug, is_on};
 use mezzo_proto::v1::task_status::Reason;
 use mezzo_proto::v1::{TaskState, TaskStatus};
 use mezzo_types::is_terminal;
@@ -16,7 +18,7 @@ use crate::context::Context;
 use crate::instance::{Phase, VolumeState, message_of};
 use crate::kept_volumes::KeptReservation;
 use crate::timers::Timer;
-use crate::{Event, Goal, Instance, InstanceId, calls};
+use crate::{Event, Goal, Instance, InstanceId, calls, volume_deletions};
 
 /// Interval at which the master is asked about a task that does not run yet, in case its ACCEPT was
 /// lost.
@@ -128,7 +130,7 @@ impl Instances {
 
         let timed =
             |instance: &Instance| (instance.phase(), instance.confirmed, instance.is_suspect());
-        if timed(old) != timed(&new) {
+        if timed(old) != timed(&new) || old.task.is_stop_requested != new.task.is_stop_requested {
             self.set_timer(&new, cx);
         }
         if old.suspicion.is_some() != new.suspicion.is_some() {
@@ -169,7 +171,7 @@ impl Instances {
     ) -> Option<Instance> {
         let old = self.get(id)?.task.clone();
         let time = cx.time();
-        let condition = cx.conditions.get(&self.get(id)?.agent.id);
+        let condition = cx.engine.conditions().get(&self.get(id)?.agent.id);
         let instance = self.edit(id, cx, |instance| {
             instance.apply(status, time);
             instance.volume_state =
@@ -198,13 +200,13 @@ impl Instances {
 
         // The agent ends the rest of a pod by itself, unless only the master has given up on the
         // container.
-        if instance.task.has_lost_container() && !cx.holds.contains(&id.app) {
+        if instance.task.has_lost_container() {
             let running = instance
                 .task
                 .live_containers()
                 .filter(|live| live.task.state == TaskState::TaskRunning);
             for container in running {
-                cx.kills.request(instance.container_id(container));
+                cx.engine.kill(&id.app, instance.container_id(container), Stop::Failed);
             }
         }
 
@@ -218,19 +220,26 @@ impl Instances {
     }
 
     /// Takes an instance out of routing, and kills its task after the drain time. A goal is never
-    /// made weaker.
-    pub fn stop(&mut self, id: &InstanceId, goal: Goal, cx: &mut Context) {
+    /// made weaker. Changes nothing and returns false if the engine's gate refuses.
+    pub fn stop(&mut self, id: &InstanceId, goal: Goal, reason: Stop, cx: &mut Context) -> bool {
+        if cx.engine.check_stop(&id.app, reason).is_err() {
+            return false;
+        }
+
+        let overrides_hold = cx.engine.holds.contains(&id.app);
         let stopped = self.edit(id, cx, |instance| {
             let has_nothing_to_keep = goal != Goal::Running && !instance.is_resident();
             instance.goal =
                 if has_nothing_to_keep { Goal::Decommissioned } else { goal.max(instance.goal) };
             instance.task.stopping = true;
+            instance.task.is_stop_requested |= overrides_hold;
         });
         match stopped.cloned() {
             Some(instance) if instance.is_idle() => self.dispose(&instance, false, cx),
             Some(instance) if instance.may_be_given_up() => _ = self.expunge(id, cx),
             _ => {}
         }
+        true
     }
 
     /// Stops waiting for an unreachable task. If the task returns, it is killed like any unknown
@@ -251,8 +260,8 @@ impl Instances {
         if let Some(inverse_offer) = cx.agents.task_ended(instance) {
             cx.call(calls::decline_inverse_offer(&inverse_offer));
         }
-        if is_agent_lost {
-            cx.holds.abandon(&instance.id, instance.task.incarnation, &mut cx.store);
+        if is_agent_lost && !cx.engine.holds.contains(&instance.id.app) {
+            cx.last_restore.abandon(&instance.id, instance.task.incarnation, &mut cx.store);
         }
 
         let mut slot = self.slot(instance.slot()).iter();
@@ -262,12 +271,8 @@ impl Instances {
             && matches!(instance.task.state, TaskState::TaskDropped | TaskState::TaskError);
         let is_decommissioned = instance.goal == Goal::Decommissioned;
         if instance.is_resident() {
-            if is_decommissioned || is_unused {
-                cx.volume_deletions.request(
-                    KeptReservation::of(instance),
-                    &mut cx.store,
-                    &mut cx.roles,
-                );
+            if is_decommissioned || is_unused || is_on(Bug::DeletesIdleVolumes) {
+                volume_deletions::request(KeptReservation::of(instance), cx);
                 self.forget(&instance.id, cx);
             } else if matches!(instance.goal, Goal::Kept | Goal::Replaced) {
                 cx.kept.keep(KeptReservation::of(instance), &mut cx.store);
@@ -355,7 +360,7 @@ impl Instances {
 /// Starts the reconciliation of an instance's tasks.
 pub(super) fn ask_master(instance: &Instance, cx: &mut Context) {
     for task in instance.task_ids() {
-        cx.reconciliation.insert(cx.now, (task, instance.agent.id.clone()));
+        cx.engine.reconcile(cx.now, task, instance.agent.id.clone());
     }
 }
 

@@ -154,7 +154,7 @@ impl Workload {
 
         // With GROUP_BY, a launch in one group can make room in a group whose offer was declined.
         if (1..need.count).contains(&launched) && is_constrained {
-            cx.roles.revive(&app.role);
+            cx.engine.demands.revive(&app.role);
         }
         if launched > 0 {
             self.quota.shortage = None;
@@ -190,7 +190,7 @@ impl Workload {
             self.check_agent(attempt, offer, cx)?;
             // Choosing the slot of a job uses the slot up, so that must wait until the offer fits.
             let index = if self.kind() == Kind::Job { 0 } else { self.next_slot().1 };
-            let uuid = cx.holds.mark(cx.ids.next_uuid());
+            let uuid = cx.last_restore.mark(cx.ids.next_uuid());
             let new_id = InstanceId::new(self.id().clone(), uuid, index);
             let allocation = offer.take(&attempt.demand, &new_id, cx)?;
 
@@ -280,7 +280,7 @@ impl Workload {
     fn check_agent_itself(&self, attempt: &Attempt, offer: &Offer, cx: &Context) -> Vec<Mismatch> {
         let mut mismatches = attempt.patterns.check(offer.agent(), self.capacity().desired);
         mismatches.extend(offer.check_maintenance(cx));
-        mismatches.extend(cx.conditions.check(&offer.agent().id, &attempt.network));
+        mismatches.extend(cx.engine.conditions().check(&offer.agent().id, &attempt.network));
         mismatches.extend(self.bans(cx));
         let is_remote = offer.agent().region.is_some() && offer.agent().region != cx.region;
         if is_remote && !attempt.app.may_leave_region() {
@@ -315,7 +315,7 @@ impl Workload {
         if !reuses_record && cx.check_ceilings(&tenant::of_app(self.id()), 0, 0).is_err() {
             mismatches.push(Mismatch::Policy("the scheduler's full storage prevents a start"));
         }
-        if self.kind() == Kind::Resident && cx.holds.awaits_agents(cx.time()) {
+        if self.kind() == Kind::Resident && cx.awaits_agents() {
             mismatches.push(Mismatch::Policy(
                 "new volumes wait for the agents to return after the restore",
             ));
@@ -379,11 +379,11 @@ impl Workload {
         cx.launch_bytes.take(&attempt.app.role, offer.launch_bytes() - earlier_bytes);
 
         let instance = Instance {
-            has_surplus: attempt.app.is_resident() && offer.has_surplus(&id),
+            has_surplus: attempt.app.is_resident() && offer.has_surplus(&id, cx),
             has_room_for: None,
             is_foreign: false,
             found_size: None,
-            disks: offer.disks(&allocation),
+            disks: cx.engine.volumes_in(&allocation.resources),
             precedence: previous.map_or(0, |previous| previous.precedence),
             follows_failure: previous
                 .is_some_and(|previous| self.stop_order().has_crashed(previous)),

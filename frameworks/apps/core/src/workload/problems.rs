@@ -26,12 +26,14 @@ pub(super) fn restart_obstacle(
     let agent = &instance.agent.id;
     let target = slots.target();
     // An instance that leaves its agent does not count on that agent's room.
-    if instance.is_resident() || instance.evacuating || cx.conditions.get(agent).problems.is_empty()
+    if instance.is_resident()
+        || instance.evacuating
+        || cx.engine.conditions().get(agent).problems.is_empty()
     {
         return None;
     }
     let network = if target.is_pinned() { NetworkMode::None } else { target.app.task_network() };
-    cx.conditions.check(agent, &network)
+    cx.engine.conditions().check(agent, &network)
 }
 
 impl Workload {

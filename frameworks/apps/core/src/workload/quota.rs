@@ -4,6 +4,7 @@
 //! the kill of all remaining instances, so the workload stops one instance at a time to make room
 //! for that instance's replacement.
 
+use mezzo_instances::Stop;
 use mezzo_toolkit::{AcceptedResources, Demand, Rejections};
 use mezzo_types::{Now, Quantities};
 
@@ -66,7 +67,7 @@ impl Workload {
             && Shortage::find(quotas, &demand.role, &needed, &held.quantities()).is_none();
         self.quota.drain = Some(LimitedDrain { shortage, can_move });
         if can_move && self.is_between_moves() {
-            self.instances.stop(&id, Goal::Running, cx);
+            self.instances.stop(&id, Goal::Running, Stop::Replace, cx);
         }
         true
     }

@@ -268,7 +268,7 @@ impl Workload {
             rebalance.problem = Some(problem.to_owned());
         }
         if rebalance.current.take().is_some() {
-            cx.roles.revive(&self.app().role);
+            cx.engine.demands.revive(&self.app().role);
         }
 
         self.set_timer(AppTimer::Rebalance, None, cx);

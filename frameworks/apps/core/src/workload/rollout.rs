@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use mezzo_apps_model::App;
+use mezzo_instances::Stop;
 
 use super::instances::Instances;
 use super::problems::restart_obstacle;
@@ -119,17 +120,19 @@ pub(super) fn converge(
         put_first(instances, &surplus, cx);
     }
     for key in surplus {
-        retire(instances, key, cx);
+        retire(instances, key, Stop::Retire, cx);
     }
 
     if instances.target().count == 0 {
         for id in instances.lost() {
-            instances.stop(&id, Goal::Stopped, cx);
+            instances.stop(&id, Goal::Stopped, Stop::Retire, cx);
         }
     }
 
     while let Some(id) = next_to_stop(instances, capacity, cx).map(|instance| instance.id.clone()) {
-        instances.stop(&id, Goal::Running, cx);
+        if !instances.stop(&id, Goal::Running, Stop::Replace, cx) {
+            break;
+        }
     }
 }
 
@@ -160,14 +163,14 @@ fn reclaim_kept_volumes(instances: &mut Instances, count: u32, cx: &mut Context)
             instance.index = index;
         }
         instances.launch(instance, cx);
-        cx.roles.revive(&app.role);
+        cx.engine.demands.revive(&app.role);
     }
 }
 
 /// Stops the instances of a slot without a replacement.
-pub(super) fn retire(instances: &mut Instances, key: SlotKey, cx: &mut Context) {
+pub(super) fn retire(instances: &mut Instances, key: SlotKey, reason: Stop, cx: &mut Context) {
     for id in Vec::from_iter(instances.slot(key).iter().map(|instance| instance.id.clone())) {
-        instances.stop(&id, Goal::Stopped, cx);
+        instances.stop(&id, Goal::Stopped, reason, cx);
     }
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use mezzo_apps_model::api::{Run, RunState};
 use mezzo_apps_model::{Job, Overlap, Timestamp};
+use mezzo_instances::Stop;
 use serde::{Deserialize, Serialize};
 
 use super::instances::Instances;
@@ -42,7 +43,7 @@ impl Runs {
     /// Adopts a new definition, which also applies to the remaining tasks of active runs.
     pub fn define(&mut self, job: &Job, is_new: bool, instances: &mut Instances, cx: &mut Context) {
         self.skip_missed(job, cx.time());
-        self.end(instances, cx, |run| outcome(job, run));
+        self.end_decided(job, instances, cx);
         if is_new && job.schedule.is_none() && !job.run_on_deploy {
             self.start(cx.time());
         }
@@ -76,7 +77,7 @@ impl Runs {
         self.due = schedule.next_after(cx.time());
 
         if schedule.overlap == Overlap::Replace {
-            self.stop(instances, cx);
+            self.stop(instances, Stop::Retire, cx);
         }
         if schedule.overlap == Overlap::Allow || self.launched.is_empty() {
             self.start(cx.time());
@@ -96,8 +97,18 @@ impl Runs {
         true
     }
 
-    pub fn stop(&mut self, instances: &mut Instances, cx: &mut Context) {
-        self.end(instances, cx, |_| Some(RunState::Stopped));
+    pub fn stop(&mut self, instances: &mut Instances, reason: Stop, cx: &mut Context) {
+        self.end(cx.time(), |_| Some(RunState::Stopped));
+        self.stop_ended(instances, reason, cx);
+    }
+
+    /// Stops the instances of the ended runs. They outlast a run that ends during a hold.
+    pub fn stop_ended(&self, instances: &mut Instances, reason: Stop, cx: &mut Context) {
+        let Some(last) = self.runs.last() else { return };
+        let has_ended = |number| number <= last.number && !self.launched.contains_key(&number);
+        for id in instances.ids(|instance| instance.run.is_some_and(has_ended)) {
+            instances.stop(&id, Goal::Decommissioned, reason, cx);
+        }
     }
 
     /// Counts the result of a task.
@@ -112,7 +123,7 @@ impl Runs {
         if let Some(run) = self.runs.iter_mut().find(|run| run.number == number) {
             *(if succeeded { &mut run.succeeded } else { &mut run.failed }) += 1;
         }
-        self.end(instances, cx, |run| outcome(job, run));
+        self.end_decided(job, instances, cx);
     }
 
     /// Returns the number of new indexes that may start now.
@@ -132,21 +143,22 @@ impl Runs {
         self.launched.get(&run.number).map_or(0, |launched| allowed.saturating_sub(*launched))
     }
 
+    /// Ends the runs that have succeeded or failed.
+    fn end_decided(&mut self, job: &Job, instances: &mut Instances, cx: &mut Context) {
+        let active_count = self.launched.len();
+        self.end(cx.time(), |run| outcome(job, run));
+        if self.launched.len() < active_count {
+            self.stop_ended(instances, Stop::Retire, cx);
+        }
+    }
+
     /// Ends the active runs that have an outcome.
-    fn end(
-        &mut self,
-        instances: &mut Instances,
-        cx: &mut Context,
-        outcome: impl Fn(&Run) -> Option<RunState>,
-    ) {
+    fn end(&mut self, time: Timestamp, outcome: impl Fn(&Run) -> Option<RunState>) {
         for run in self.runs.iter_mut().filter(|run| run.state == RunState::Active) {
             let Some(state) = outcome(run) else { continue };
             run.state = state;
-            run.ended_at = Some(cx.time());
+            run.ended_at = Some(time);
             self.launched.remove(&run.number);
-            for id in instances.ids(|instance| instance.run == Some(run.number)) {
-                instances.stop(&id, Goal::Decommissioned, cx);
-            }
         }
 
         let excess = self.runs.len().saturating_sub(self.launched.len() + ENDED_MAX);

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use mezzo_instances::Stop;
 use mezzo_toolkit::{Condition, Suspicion};
 use mezzo_types::Now;
 
@@ -89,7 +90,7 @@ impl Workload {
         if self.is_frozen(cx) {
             self.instances.review_spares(spare.slot(), cx);
         } else {
-            self.instances.stop(id, Goal::Running, cx);
+            self.instances.stop(id, Goal::Running, Stop::Retire, cx);
         }
     }
 

@@ -1,5 +1,6 @@
 //! A workload's reactions to its tasks and their agents, and to requests to start and stop tasks.
 
+use mezzo_instances::Stop;
 use mezzo_proto::v1::task_status::Reason;
 use mezzo_proto::v1::{TaskState, TaskStatus};
 
@@ -81,7 +82,7 @@ impl Workload {
         let Some(instance) = self.instances.get(id).cloned() else { return };
         let staged = cx.time().since(instance.task.staged_at);
         match instance.phase() {
-            phase if phase != Phase::Stopping && cx.holds.contains(self.id()) => {}
+            phase if phase != Phase::Stopping && cx.engine.holds.contains(self.id()) => {}
             // The volumes were probably never created. If they were, they may hold data, so they
             // are not released.
             Phase::Idle => self.instances.forget(id, cx),
@@ -90,8 +91,10 @@ impl Workload {
             }
             Phase::Inactive => self.give_up(id, cx),
             Phase::Stopping => {
+                let reason =
+                    if instance.task.is_stop_requested { Stop::Requested } else { Stop::Decided };
                 for task in instance.task_ids() {
-                    cx.kills.request(task);
+                    cx.engine.kill(&id.app, task, reason);
                 }
             }
             Phase::Staging if staged < cx.config.launch_timeout => {
@@ -99,7 +102,7 @@ impl Workload {
                 self.instances.set_timer(&instance, cx);
             }
             Phase::Staging => {
-                self.instances.stop(id, Goal::Running, cx);
+                self.instances.stop(id, Goal::Running, Stop::Failed, cx);
                 let message = format!("the task did not start within {} s", staged.as_secs());
                 self.task_ended(&instance, message, true, cx);
             }
@@ -122,7 +125,7 @@ impl Workload {
         use TaskState::{TaskDropped, TaskError, TaskFailed, TaskFinished, TaskGone, TaskKilled};
 
         // A task that is missing after a restore has not failed.
-        let is_held = cx.holds.contains(self.id());
+        let is_held = cx.engine.holds.contains(self.id());
         if instance.task.stopping || (is_held && instance.task.state != TaskFinished) {
             return;
         }
@@ -180,7 +183,8 @@ impl Workload {
     /// Stops an instance, which is then replaced.
     pub fn kill(&mut self, id: &InstanceId, wipe: bool, cx: &mut Context) {
         let wipes = wipe && self.kind() == Kind::Resident;
-        self.instances.stop(id, if wipes { Goal::Decommissioned } else { Goal::Running }, cx);
+        let goal = if wipes { Goal::Decommissioned } else { Goal::Running };
+        self.instances.stop(id, goal, Stop::Requested, cx);
     }
 
     /// Returns the instance with this index, if it has volumes and should run.
@@ -199,12 +203,12 @@ impl Workload {
 
     /// Stops a [`replaceable`](Self::replaceable) instance for good. Its index gets new volumes.
     pub fn replace(&mut self, instance: &Instance, cx: &mut Context) {
-        self.instances.stop(&instance.id, Goal::Replaced, cx);
+        self.instances.stop(&instance.id, Goal::Replaced, Stop::Requested, cx);
         self.record.replacements.insert(instance.index);
 
         // The old data may have caused the failures, and has ruled out the offers of other agents.
         self.reset_failures(cx);
-        cx.roles.revive(&self.app().role);
+        cx.engine.demands.revive(&self.app().role);
     }
 
     pub(super) fn end_replacements(&mut self, cx: &mut Context) {
@@ -226,9 +230,9 @@ impl Workload {
         for &id in ids {
             let Some(key) = self.instances.get(id).map(Instance::slot) else { continue };
             if self.instances.slot(key).iter().any(|other| other.id != *id && other.is_ready()) {
-                self.instances.stop(id, Goal::Stopped, cx);
+                self.instances.stop(id, Goal::Stopped, Stop::Requested, cx);
             } else {
-                rollout::retire(&mut self.instances, key, cx);
+                rollout::retire(&mut self.instances, key, Stop::Requested, cx);
             }
         }
     }
@@ -244,7 +248,7 @@ impl Workload {
 
     pub fn stop_runs(&mut self, cx: &mut Context) -> Result<(), Error> {
         self.require_job()?;
-        self.record.runs.stop(&mut self.instances, cx);
+        self.record.runs.stop(&mut self.instances, Stop::Requested, cx);
         self.save(cx);
         Ok(())
     }

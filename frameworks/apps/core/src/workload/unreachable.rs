@@ -12,6 +12,8 @@
 
 use std::time::Duration;
 
+use mezzo_instances::Stop;
+
 use super::Workload;
 use super::instances::Instances;
 use super::target::{Kind, Mark, active};
@@ -55,7 +57,9 @@ impl Workload {
 
     /// Stops waiting for an unreachable instance, and counts that as a failure of its task.
     pub(super) fn give_up(&mut self, id: &InstanceId, cx: &mut Context) {
-        if let Some(instance) = self.instances.expunge(id, cx) {
+        if cx.engine.check_stop(&id.app, Stop::Failed).is_ok()
+            && let Some(instance) = self.instances.expunge(id, cx)
+        {
             self.task_ended(&instance, "the agent is unreachable".to_owned(), false, cx);
         }
     }

@@ -5,6 +5,7 @@ use mezzo_apps_core::{Change, Config, Error};
 use mezzo_apps_model::{Definitions, GroupDefinition};
 use serde_json::{Value, json};
 
+use crate::cluster::ClusterExt;
 use crate::world::{World, app, id, resident};
 
 fn try_put(world: &mut World, apps: &[Value]) -> Result<(), Error> {

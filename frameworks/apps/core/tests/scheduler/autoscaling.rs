@@ -8,7 +8,7 @@ use mezzo_apps_model::api::{AppStatus, DeploymentState};
 use mezzo_types::AgentId;
 use serde_json::{Value, json};
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, ClusterExt};
 use crate::simulation::{pick, random_task};
 use crate::world::{World, app, id};
 

@@ -7,10 +7,10 @@ use mezzo_apps_core::{Input, Instance};
 use mezzo_apps_model::App;
 use mezzo_proto::v1::scheduler::Call;
 use mezzo_proto::v1::{AgentCondition, TaskState};
+use mezzo_tests_scripted_master::Task;
 use mezzo_types::Scalar;
 
 use crate::cluster::Cluster;
-use crate::task::Task;
 
 /// An app and an index.
 type Slot = (String, u32);
@@ -236,7 +236,7 @@ impl Checker {
             }
 
             for info in operation.launch.iter().flat_map(|launch| &launch.task_infos) {
-                self.launch(Task::new(info, 0, 0), cluster);
+                self.launch(Task::new(info, 0), cluster);
             }
         }
     }

@@ -4,6 +4,7 @@ use mezzo_apps_core::{Change, Config, Error};
 use mezzo_apps_model::{Definitions, GroupDefinition};
 use serde_json::{Value, json};
 
+use crate::cluster::ClusterExt;
 use crate::world::{World, app, id, job};
 
 fn idle_apps(count: usize) -> Vec<Value> {

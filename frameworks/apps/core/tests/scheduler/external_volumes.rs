@@ -6,6 +6,7 @@ use mezzo_apps_model::api::DeploymentState;
 use mezzo_proto::v1::TaskState;
 use serde_json::{Value, json};
 
+use crate::cluster::ClusterExt;
 use crate::world::{World, app, id, job};
 
 fn container(mode: &str, shared: bool) -> Value {

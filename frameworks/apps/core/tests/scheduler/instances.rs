@@ -4,7 +4,7 @@ use mezzo_apps_core::{Change, Command, Event, Instance, InstanceId};
 use mezzo_proto::v1::TaskState;
 use serde_json::json;
 
-use crate::cluster::REGION;
+use crate::cluster::{ClusterExt, REGION};
 use crate::world::{World, app, id, job, resident};
 
 fn agents(world: &World, app: &str) -> Vec<usize> {
@@ -311,4 +311,15 @@ fn app_without_a_ready_instance_is_down_unless_it_is_stopped() {
         let status = world.scheduler.status(world.now(), &name, |_| true).unwrap();
         assert_eq!(status.down, is_down, "{status:?}");
     }
+}
+
+#[test]
+fn users_kill_does_not_restart_the_drain_time() {
+    let mut world =
+        World::running(1, &[app("/web", 1, json!({"mezzo": {"preStop": {"wait": 20}}}))]);
+    world.put(&[json!({"id": "/web", "instances": 0})]);
+    world.run(18.0);
+    world.kill(&world.ids("/web")[0], false).unwrap();
+    world.run(5.0);
+    assert!(world.ids("/web").is_empty());
 }

@@ -7,6 +7,7 @@ use mezzo_apps_model::api::DeploymentState;
 use mezzo_apps_model::api::RunState::{self, Active, Failed, Stopped, Succeeded};
 use serde_json::{Value, json};
 
+use crate::cluster::ClusterExt;
 use crate::world::{World, app, id, job};
 
 fn runs(world: &World) -> Vec<RunState> {

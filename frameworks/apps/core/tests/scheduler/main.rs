@@ -30,6 +30,5 @@ mod routes;
 mod secrets;
 mod simulation;
 mod spares;
-mod task;
 mod volumes;
 mod world;

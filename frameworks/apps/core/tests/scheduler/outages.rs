@@ -3,6 +3,7 @@
 use mezzo_apps_model::api::DeploymentState;
 use serde_json::json;
 
+use crate::cluster::ClusterExt;
 use crate::world::{World, app, id, job, resident};
 
 const APPS: [&str; 5] = ["/web", "/single", "/node", "/db", "/job"];

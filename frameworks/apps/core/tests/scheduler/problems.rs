@@ -3,6 +3,7 @@
 use mezzo_types::ProblemKind;
 use serde_json::{Value, json};
 
+use crate::cluster::ClusterExt;
 use crate::world::{World, app, job, resident};
 
 fn bridge() -> ProblemKind {

@@ -5,6 +5,7 @@ use mezzo_apps_model::api::Rebalance;
 use mezzo_proto::v1::TaskState;
 use serde_json::{Value, json};
 
+use crate::cluster::ClusterExt;
 use crate::world::{World, app, id, resident};
 
 /// Returns a world with six instances on the first of three agents.

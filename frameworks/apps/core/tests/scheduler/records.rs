@@ -10,9 +10,10 @@ use mezzo_apps_core::{Change, Command};
 use mezzo_apps_model::api::DeploymentState;
 use serde_json::{Value, json};
 
+use crate::cluster::ClusterExt;
 use crate::world::{Records, World, app, id, job, resident};
 
-const SAMPLES: [&str; 9] = [
+const SAMPLES: [&str; 10] = [
     include_str!("records/1.tsv"),
     include_str!("records/2.tsv"),
     include_str!("records/3.tsv"),
@@ -22,6 +23,7 @@ const SAMPLES: [&str; 9] = [
     include_str!("records/7.tsv"),
     include_str!("records/8.tsv"),
     include_str!("records/9.tsv"),
+    include_str!("records/10.tsv"),
 ];
 
 fn parse(sample: &str) -> Records {
@@ -72,7 +74,7 @@ fn scenario() -> Records {
     world.change(Change::RemoveApp(id("/gone")));
     world.run(5.0);
 
-    // The simulated master cannot launch pods, so the scenario ends before the ACCEPT arrives.
+    // The samples have a pod whose ACCEPT has not arrived yet.
     let container = json!({
         "name": "server", "resources": {"cpus": 1, "mem": 64}, "exec": {"command": {"shell": "v1"}},
         "healthCheck": {"exec": {"command": {"shell": "true"}}},
@@ -89,14 +91,15 @@ fn scenario() -> Records {
     // The remaining kinds of records appear after a restore from a backup.
     let backup = world.records.clone();
     world.restore(&backup);
-    world.run(1.0);
+    world.run(20.0);
     world.cluster.rejoin(0);
     world.run(1.0);
     world.records.retain(|key, _| {
         ["hold", "recovery", "abandoned"].iter().any(|table| key.starts_with(table))
     });
 
-    let special = records_of_silent_agents().into_iter().chain(records_of_scaling());
+    let special =
+        records_of_silent_agents().into_iter().chain(records_of_scaling()).chain(records_of_hold());
     special.chain(records_of_replacement()).chain(world.records).chain(backup).collect()
 }
 
@@ -156,6 +159,17 @@ fn records_of_replacement() -> Records {
         world.execute(Command::Replace { app: id("/replaced"), index }).unwrap();
     }
     world.records.retain(|key, _| key.contains("replaced"));
+    world.records
+}
+
+/// Returns the records of a held app whose task a user has killed.
+fn records_of_hold() -> Records {
+    let mut world = World::running(1, &[app("/held", 1, json!({}))]);
+    world.restore(&world.records.clone());
+    world.run(1.0);
+
+    world.kill(&world.ids("/held")[0], false).unwrap();
+    world.records.retain(|key, _| key.contains("held"));
     world.records
 }
 

@@ -161,7 +161,7 @@ fn tasks_that_were_given_up_after_the_restore_are_killed() {
     let mut world = World::running(2, &[app("/old", 2, json!({}))]);
     world.restore(&world.records.clone());
     world.put(&[app("/new", 2, json!({}))]);
-    world.run(5.0);
+    world.run(20.0);
 
     world.cluster.set_unreachable(0, true);
     world.run(5.0);
@@ -270,4 +270,76 @@ fn tasks_of_a_returning_agent_get_requests_within_seconds() {
         world.try_change(Change::Restart(vec![id("/web")]), true),
         Err(Error::Held(_))
     ));
+}
+
+#[test]
+fn run_that_ends_during_a_hold_keeps_its_tasks_until_the_adoption() {
+    let yearly = |count: u32| {
+        job(
+            json!({"completions": count, "parallelism": count, "schedule": {"cron": "0 0 1 6 *"}}),
+            "v1",
+        )
+    };
+    let mut world = World::running(1, &[yearly(2)]);
+    world.execute(Command::StartRun(id("/job"))).unwrap();
+    world.run(5.0);
+
+    world.restore(&world.records.clone());
+    world.put(&[yearly(1)]);
+    world.cluster.report(&world.ids("/job")[0], TaskState::TaskFinished);
+    world.run(60.0);
+    assert_eq!(all_tasks(&world).len(), 1);
+
+    adopt(&mut world, "/job");
+    assert!(all_tasks(&world).is_empty());
+}
+
+#[test]
+fn wipe_of_a_held_database_kills_at_once_but_deletes_only_after_the_adoption() {
+    let mut world = World::running(1, &[resident("/db", 1)]);
+    let backup = world.records.clone();
+    world.change(Change::Restart(vec![id("/db")]));
+    world.run(20.0);
+    world.restore(&backup);
+    world.run(5.0);
+
+    world.kill(&world.ids("/db")[0], true).unwrap();
+    world.run(1000.0);
+    assert!(all_tasks(&world).is_empty());
+    assert!(!world.cluster.unused_reservations().persistent_volumes().is_empty());
+
+    adopt(&mut world, "/db");
+    assert!(world.cluster.unused_reservations().is_empty());
+}
+
+#[test]
+fn users_kill_in_a_held_app_survives_a_failover() {
+    let mut world =
+        World::running(1, &[app("/web", 1, json!({"mezzo": {"preStop": {"wait": 5}}}))]);
+    let backup = world.records.clone();
+    world.change(Change::Restart(vec![id("/web")]));
+    world.run(60.0);
+    world.restore(&backup);
+    world.run(60.0);
+
+    world.kill(&world.ids("/web")[0], false).unwrap();
+    world.run(1.0);
+    world.fail_over();
+    world.run(1000.0);
+    assert!(all_tasks(&world).is_empty());
+}
+
+#[test]
+fn stray_that_is_being_killed_does_not_undo_an_adoption() {
+    let mut world = World::running(1, &[job(json!({"schedule": {"cron": "0 0 1 6 *"}}), "v1")]);
+    let backup = world.records.clone();
+    world.execute(Command::StartRun(id("/job"))).unwrap();
+    world.run(5.0);
+    world.restore(&backup);
+    world.run(60.0);
+
+    world.cluster.delay_exit(&world.ids("/job")[0], 3_600_000);
+    world.run(1.0);
+    adopt(&mut world, "/job");
+    assert!(world.held().is_empty());
 }

@@ -9,6 +9,7 @@ use mezzo_apps_model::{App, Definitions};
 use mezzo_proto::v1::TaskState;
 use serde_json::{Value, json};
 
+use crate::cluster::ClusterExt;
 use crate::https;
 use crate::requests::{BROKEN, TOO_LARGE, User, give_up_volumes};
 use crate::rivals::Rivals;

@@ -8,6 +8,7 @@ use mezzo_proto::v1::TaskState;
 use mezzo_types::is_terminal;
 use serde_json::json;
 
+use crate::cluster::ClusterExt;
 use crate::world::{World, app, id, resident, with_volume};
 
 pub fn has_unused_reservation(world: &World) -> bool {

@@ -13,14 +13,14 @@ use mezzo_apps_model::api::DeploymentState;
 use mezzo_apps_model::{Definitions, Parser, PathId, Settings};
 use mezzo_proto::v1::TaskState;
 use mezzo_proto::v1::scheduler::Call;
+use mezzo_tests_scripted_master::Task;
 use mezzo_types::{IdSource, Now};
 use serde_json::{Value, json};
 
 use crate::autoscaling::Load;
 use crate::checker::Checker;
-use crate::cluster::{Cluster, ROLE};
+use crate::cluster::{Cluster, ClusterExt, ROLE, empty_cluster};
 use crate::https::Site;
-use crate::task::Task;
 
 /// 2027-01-01T00:00:00Z.
 pub const START: Now = Now { mono_ns: 0, unix_ns: 1_798_761_600_000_000_000 };
@@ -91,7 +91,7 @@ impl World {
         let config = Config { default_role: ROLE.to_owned(), ..config };
         let mut world = World {
             scheduler: Scheduler::restore(config.clone(), START, [seed, 1], [], false).unwrap(),
-            cluster: Cluster::default(),
+            cluster: empty_cluster(),
             checker: Checker::default(),
             load: Load::default(),
             site: Site::default(),

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_proto::v1::{self, TaskState};
-use mezzo_types::Resources;
+use mezzo_types::{FrameworkId, Resources};
 
 use super::Service;
 use crate::context::Context;
@@ -27,15 +27,16 @@ impl Service {
         cx: &Context,
     ) -> Result<(), Error> {
         let name = self.name().to_owned();
-        if self.is_held() && cx.unmanaged.has(&name) && !force {
+        if self.is_held() && cx.unmanaged().has(&name) && !force {
             return Err(AdoptionError::OtherService(name).into());
         }
         let restore = self.restore.as_mut().filter(|restore| restore.is_held);
         restore.ok_or(AdoptionError::NotHeld(name))?.is_held = false;
 
         let mut by_node: BTreeMap<String, Vec<v1::TaskStatus>> = BTreeMap::new();
-        for (id, status) in std::mem::take(&mut self.session.inventory.strays) {
-            by_node.entry(TaskName::parse(&id).node.to_owned()).or_default().push(status);
+        for (id, stray) in cx.engine.holds.strays(&self.owner()) {
+            let node = TaskName::parse(id.as_str()).node;
+            by_node.entry(node.to_owned()).or_default().push(stray.status.clone());
         }
 
         // The user may have cancelled the plans of the backup since.
@@ -135,7 +136,7 @@ impl Service {
         executors: &'a [Executor],
         cx: &Context,
     ) -> Option<(u64, &'a Executor)> {
-        let framework = cx.framework_ids.as_ref().map(|[_, current]| current.to_proto());
+        let framework = cx.engine.framework_id().map(FrameworkId::to_proto);
         let own = executors.iter().filter(|pod| pod.executor_info.framework_id == framework);
         let of_node = own.filter_map(|pod| {
             let id = TaskName::parse(&pod.executor_info.executor_id.value);

@@ -1,77 +1,79 @@
-//! Repeats the calls that may have been lost.
+//! Asks the master about the launches and operations that may have been lost.
 
 use std::time::Duration;
 
-use mezzo_proto::v1::scheduler::Call;
 use mezzo_toolkit::calls;
+use mezzo_types::AgentId;
 
 use super::Service;
 use crate::context::Context;
 use crate::ids::{OperationId, VolumeOperation};
 use crate::node::Volume;
 
-/// Time after which an unanswered call is repeated.
+/// Time after which the master is asked about an outstanding effect.
 const AUDIT_INTERVAL: Duration = Duration::from_secs(15);
 
 impl Service {
-    /// Repeats the calls whose effects are outstanding. A service whose nodes all run sets no
-    /// timer.
+    /// Asks about the effects that are outstanding. A service whose nodes all run sets no timer.
     pub(super) fn audit(&mut self, cx: &mut Context) {
-        let calls = self.outstanding_calls();
-        if calls.is_empty() {
+        let is_settled = !self.needs_offers()
+            && self.unsettled_tasks().is_empty()
+            && self.unsettled_volumes().is_empty();
+        if is_settled {
             self.session.audit_at_ns = None;
             return;
         }
+
         if self.session.audit_at_ns.take_if(|deadline| cx.now.reached(*deadline)).is_some() {
-            for call in calls {
-                cx.call(call);
-            }
+            self.ask_master(cx);
         }
         cx.wake_at(*self.session.audit_at_ns.get_or_insert(cx.now.plus(AUDIT_INTERVAL)));
     }
 
-    fn outstanding_calls(&self) -> Vec<Call> {
-        let mut calls = Vec::new();
+    fn ask_master(&self, cx: &mut Context) {
         if self.needs_offers() {
-            calls.push(calls::revive(vec![self.role()]));
+            cx.engine.demands.revive(&self.role());
+        }
+        for (task, agent) in self.unsettled_tasks() {
+            cx.engine.reconcile(cx.now, task.into(), agent.clone());
         }
 
-        for node in self.nodes.values() {
-            let Some(volume) = &node.volume else { continue };
-            for (id, task) in node.tasks() {
-                if !task.is_confirmed || !task.is_running() {
-                    calls.push(calls::reconcile(&[(id.as_str().into(), volume.agent.id.clone())]));
-                }
-                if task.is_killed && !self.is_held() {
-                    calls.push(calls::kill(&id.as_str().into()));
-                }
-            }
-
-            if let Some(replacement) = &node.replacement {
-                calls.extend(self.reconcile_volume(replacement));
-            }
-            // Without a task, only this question reveals that a volume's agent is gone.
-            if node.pod.is_none() && !self.is_deleted() {
-                calls.extend(self.reconcile_volume(volume));
-            }
-        }
-
-        for volume in &self.doomed {
-            calls.extend(self.reconcile_volume(volume));
+        for volume in self.unsettled_volumes() {
+            let operation = VolumeOperation::Create;
+            let id = OperationId { service: self.name(), operation, volume: volume.id };
+            cx.call(calls::reconcile_operation(id.to_proto(), &volume.agent.id));
         }
         // An abandoned task may still hold a doomed volume.
         if !self.doomed.is_empty() {
-            calls.push(calls::reconcile(&[]));
+            cx.engine.search.start_soon(cx.now);
         }
-        calls
     }
 
-    fn reconcile_volume(&self, volume: &Volume) -> Option<Call> {
-        if volume.is_lost {
-            return None;
+    fn unsettled_tasks(&self) -> Vec<(&str, &AgentId)> {
+        let mut tasks = Vec::new();
+        for node in self.nodes.values() {
+            let Some(agent) = node.agent() else { continue };
+            for (id, task) in node.tasks() {
+                if !task.is_confirmed || !task.is_running() {
+                    tasks.push((id.as_str(), agent));
+                }
+            }
         }
-        let operation = VolumeOperation::Create;
-        let id = OperationId { service: self.name(), operation, volume: volume.id };
-        Some(calls::reconcile_operation(id.to_proto(), &volume.agent.id))
+        tasks
+    }
+
+    /// Returns the volumes without a task. Only a question reveals that their agents are gone.
+    fn unsettled_volumes(&self) -> Vec<&Volume> {
+        let mut volumes = Vec::new();
+        for node in self.nodes.values() {
+            volumes.extend(&node.replacement);
+            if node.pod.is_none() && !self.is_deleted() {
+                volumes.extend(&node.volume);
+            }
+        }
+
+        volumes.extend(&self.doomed);
+        volumes.retain(|volume| !volume.is_lost);
+        volumes
     }
 }

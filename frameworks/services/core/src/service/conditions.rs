@@ -26,7 +26,8 @@ const HANDOVER_TIME: Duration = Duration::from_secs(8);
 impl Service {
     pub(super) fn observe_agents(&mut self, cx: &Context) {
         for node in self.nodes.values_mut() {
-            node.condition = node.agent().map(|agent| cx.conditions.get(agent)).unwrap_or_default();
+            node.condition =
+                node.agent().map(|agent| cx.engine.conditions().get(agent)).unwrap_or_default();
             if !node.condition.shutting_down {
                 node.shutdown_at_ns = None;
             }

@@ -22,7 +22,7 @@ pub(super) struct DemandInputs {
     /// Changes with each new volume, which changes the placement of the other nodes.
     serial: u64,
     draining_nodes: usize,
-    pub problem_changes: u64,
+    problem_changes: u64,
 }
 
 impl Service {
@@ -48,7 +48,7 @@ impl Service {
         // A node keeps its agent for life, so that choice is worth the offers of all agents.
         let bound = demands.iter().filter(|demand| demand.agent_id.is_some());
         let needs_all_offers = bound.count() < self.session.needs.len();
-        cx.demands.set(cx.now, &self.name().to_owned(), &self.role(), demands, needs_all_offers);
+        cx.engine.demands.state(cx.now, &self.owner(), &self.role(), demands, needs_all_offers);
     }
 
     fn statement(&self, need: &Need, cx: &Context) -> Result<Option<Statement>, Error> {
@@ -75,7 +75,8 @@ impl Service {
             return Ok(None);
         }
         let Some(volume) = &node.volume else { return Ok(None) };
-        let mut statement = Statement::of_owner(&demand, &cx.owner(volume.id), &volume.agent.id);
+        let mut statement =
+            Statement::of_owner(&demand, &cx.engine.labels(&volume.id), &volume.agent.id);
         if let Some(statement) = &mut statement {
             statement.avoid_maintenance(Duration::ZERO);
         }
@@ -95,7 +96,7 @@ impl Service {
         };
         let count = self.definition.count(self.definition.type_of(node));
         statement.constrain(&self.placement(node)?, count as u32);
-        statement.exclude_agents(cx.conditions.excluded_agents(&NetworkMode::Host));
+        statement.exclude_agents(cx.engine.conditions().excluded_agents(&NetworkMode::Host));
         statement.avoid_maintenance(MAINTENANCE_LEAD);
         Ok(Some(statement))
     }

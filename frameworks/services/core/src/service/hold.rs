@@ -4,19 +4,18 @@
 //! A held service kills, launches, unreserves and schedules nothing. It resumes by itself if its
 //! tasks match the record. Otherwise an operator adopts the tasks; see `adoption`.
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::ops::Range;
-use std::time::Duration;
 
-use mezzo_proto::v1::{self, TaskState};
-use mezzo_toolkit::{AgentProfile, calls};
-use mezzo_types::{AgentId, Now, is_terminal};
+use mezzo_instances::{Doubt, Stray};
+use mezzo_proto::v1;
+use mezzo_toolkit::AgentProfile;
+use mezzo_types::{AgentId, Now};
 use serde::{Deserialize, Serialize};
 
 use super::Service;
 use crate::Operation;
-use crate::context::Context;
+use crate::context::{Context, Engine};
 use crate::ids::{TaskName, VolumeId};
 use crate::node::{Goal, Node};
 use crate::plan::{Plan, Step};
@@ -25,27 +24,12 @@ use crate::pod::{Pod, Readiness};
 /// Minimum distance between the serial numbers before and after a restore.
 const SERIAL_GAP: u64 = 1 << 20;
 
-/// Time for the master to report all tasks, before the service may resume.
-const RESUME_DELAY: Duration = Duration::from_secs(15);
-
-/// Maximum number of remembered unknown tasks: four for each node of the largest service.
-const STRAYS_MAX: usize = 1000;
-
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Restore {
     /// The serial numbers that the service may have used after the backup.
     lost_serials: Range<u64>,
+    /// The stored form of the engine's hold.
     pub is_held: bool,
-}
-
-/// The discoveries of a held service.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Inventory {
-    /// The latest status of each running task that the record lacks.
-    pub strays: BTreeMap<String, v1::TaskStatus>,
-    /// The agents whose offers had a reservation of the service.
-    pub agents: BTreeMap<AgentId, AgentProfile>,
-    resume_at_ns: Option<u64>,
 }
 
 impl Service {
@@ -74,26 +58,8 @@ impl Service {
         self.restore.as_ref().is_some_and(|restore| restore.lost_serials.contains(&serial))
     }
 
-    /// Notes the status of a task that no node has. Returns true if the task must not be killed.
-    pub(crate) fn unknown_task_updated(&mut self, status: &v1::TaskStatus) -> bool {
-        let id = &status.task_id.value;
-        let has_ended = is_terminal(status.state()) || status.state() == TaskState::TaskUnknown;
-        if has_ended {
-            self.session.inventory.strays.remove(id);
-        } else if self.is_stray(TaskName::parse(id)) {
-            // An agent that returns late can reveal such a task after the service has resumed.
-            let restore = Restore { lost_serials: self.serial..self.serial, is_held: true };
-            self.restore.get_or_insert(restore).is_held = true;
-
-            let strays = &mut self.session.inventory.strays;
-            if strays.len() < STRAYS_MAX || strays.contains_key(id) {
-                strays.insert(id.clone(), status.clone());
-            }
-        }
-        self.is_held()
-    }
-
-    fn is_stray(&self, task: TaskName) -> bool {
+    /// Returns whether a task that no node has may be newer than the backup.
+    pub(super) fn is_stray(&self, task: TaskName) -> bool {
         let Some(serial) = self.definition.id.launch_serial(task) else { return false };
         let is_superseded = self.nodes.get(task.node).is_some_and(|node| {
             let pod = node.pod.as_ref().map(|pod| TaskName::parse(&pod.executor.executor_id.value));
@@ -105,27 +71,46 @@ impl Service {
         self.restore.as_ref().is_some_and(is_lost) && !is_superseded
     }
 
-    /// Resumes a service whose tasks match its record. Kills the unknown tasks of a service that
-    /// the user has deleted.
+    /// Gives the engine the hold that the record has, after a restore, a failover or a command.
+    pub(crate) fn pass_hold(&self, now: Now, engine: &mut Engine) {
+        if self.is_held() {
+            engine.hold(now, &self.owner(), Doubt::Backup);
+        } else {
+            engine.end_hold(now, &self.owner());
+        }
+    }
+
+    /// Stores a hold that a stray has begun, so that the hold outlasts the stray and a failover.
+    pub(super) fn record_hold(&mut self, cx: &mut Context) {
+        if cx.engine.holds.contains(&self.owner())
+            && let Some(restore) = &mut self.restore
+        {
+            restore.is_held = true;
+            self.pass_hold(cx.now, &mut cx.engine);
+        }
+    }
+
+    /// Resumes a service whose tasks match its record.
     pub(super) fn review_hold(&mut self, cx: &mut Context) {
         if !self.is_held() {
-            for id in std::mem::take(&mut self.session.inventory).strays.keys() {
-                cx.call(calls::kill(&id.as_str().into()));
-            }
+            self.session.offering_agents.clear();
             return;
         }
 
-        let resume_at_ns =
-            *self.session.inventory.resume_at_ns.get_or_insert(cx.now.plus(RESUME_DELAY));
-        let matches = self.session.inventory.strays.is_empty()
-            && self.nodes.values().all(|node| self.matches_record(node))
+        let matches_tasks = self.nodes.values().all(|node| self.matches_record(node))
             && !self.steps().any(Step::gives_up_volume)
             && !self.plans.iter().any(stops_nodes);
-        if matches
-            && cx.is_due(resume_at_ns)
+        if cx.engine.review_hold(cx.now, &self.owner(), matches_tasks)
             && let Some(restore) = &mut self.restore
         {
             restore.is_held = false;
+        }
+    }
+
+    /// Notes an agent that has offered a reservation of the held service, and so may have strays.
+    pub(super) fn note_agent(&mut self, agent: &AgentProfile, cx: &mut Context) {
+        if self.session.offering_agents.insert(agent.id.clone(), agent.clone()).is_none() {
+            cx.engine.search.start_soon(cx.now);
         }
     }
 
@@ -141,14 +126,14 @@ impl Service {
         let id = AgentId::from(task.agent_id.as_ref()?);
         let mut known =
             self.nodes.values().flat_map(|node| &node.volume).map(|volume| &volume.agent);
-        self.session.inventory.agents.get(&id).or_else(|| known.find(|agent| agent.id == id))
+        self.session.offering_agents.get(&id).or_else(|| known.find(|agent| agent.id == id))
     }
 
     /// Returns the DNS labels of the unknown servers, with their addresses.
-    pub(super) fn stray_labels(&self) -> Vec<(&str, IpAddr)> {
+    pub(super) fn stray_labels<'a>(&'a self, cx: &'a Context) -> Vec<(&'a str, IpAddr)> {
         let mut labels = Vec::new();
-        for (id, status) in &self.session.inventory.strays {
-            let task = TaskName::parse(id);
+        for (id, Stray { status, .. }) in cx.engine.holds.strays(&self.owner()) {
+            let task = TaskName::parse(id.as_str());
             if task.helper.is_some() {
                 continue;
             }
@@ -168,13 +153,13 @@ impl Service {
         labels
     }
 
-    pub(super) fn hold_reasons(&self) -> Vec<String> {
+    pub(super) fn hold_reasons(&self, cx: &Context) -> Vec<String> {
         let name = self.name();
         let mut reasons = vec![format!(
             "held after a restore of the masters; apply the current parameters with `mezzo service update {name}`, and then run `mezzo service adopt {name}`"
         )];
 
-        for id in self.session.inventory.strays.keys() {
+        for (id, _) in cx.engine.holds.strays(&self.owner()) {
             reasons.push(format!("the task {id} is newer than the backup"));
         }
         for node in self.nodes.values().filter(|node| !self.matches_record(node)) {

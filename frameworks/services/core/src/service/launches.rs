@@ -3,6 +3,7 @@
 use mezzo_proto::v1;
 use mezzo_proto::v1::offer::operation;
 use mezzo_toolkit::{Demand, Mismatch, OfferPool, Owner};
+use mezzo_types::FrameworkId;
 
 use super::Service;
 use super::offers::Offer;
@@ -97,7 +98,7 @@ impl Service {
         let mut pool = offer.pool.clone();
         let node = self.nodes.get(name)?;
         let volume = node.volume.as_ref()?.id;
-        let owner = cx.owner(volume);
+        let owner = cx.engine.labels(&volume);
         let fitted = self.fit_group(node, sizes, group, &mut pool, &owner, cx);
 
         let node = self.nodes.get_mut(name)?;
@@ -145,7 +146,7 @@ impl Service {
                 let executor = v1::ExecutorInfo {
                     r#type: Some(v1::executor_info::Type::Default as i32),
                     executor_id: v1::ExecutorId { value: id },
-                    framework_id: cx.framework_ids.as_ref().map(|[_, current]| current.to_proto()),
+                    framework_id: cx.engine.framework_id().map(FrameworkId::to_proto),
                     resources: pool.take_reserved(&demand, owner)?.resources.to_proto(),
                     ..Default::default()
                 };

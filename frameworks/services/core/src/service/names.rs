@@ -21,7 +21,7 @@ impl Service {
         names.extend(self.nodes.iter().chain(leaders).filter_map(|(label, node)| {
             Some((format!("{label}.{}", self.name()), node.location()?.agent.ip?))
         }));
-        for (label, ip) in self.stray_labels() {
+        for (label, ip) in self.stray_labels(cx) {
             names.insert(format!("{label}.{}", self.name()), ip);
         }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use mezzo_instances::Deletion;
 use mezzo_proto::v1;
 use mezzo_toolkit::{OfferPool, calls};
 
@@ -12,7 +13,7 @@ use crate::Operation;
 use crate::action::Action;
 use crate::context::Context;
 use crate::ids::{OperationId, VolumeId, VolumeOperation};
-use crate::node::{Goal, Node};
+use crate::node::{Goal, Node, Volume};
 use crate::plan::{Origin, Shortage, Step};
 
 /// Time for which the master keeps back resources that the service cannot use. A new need revives
@@ -108,11 +109,12 @@ impl Service {
     pub(super) fn request_offers(&mut self, cx: &mut Context) {
         let mut needs = self.needs(cx);
         self.drop_blocked_needs(&mut needs, cx);
-        let have_problems_changed = self.session.demanded.problem_changes != cx.problem_changes;
-        if !needs.is_subset(&self.session.needs) || (have_problems_changed && !needs.is_empty()) {
-            cx.call(calls::revive(vec![self.role()]));
-        } else if needs.is_empty() && self.needs_offers() {
-            cx.call(calls::suppress(vec![self.role()]));
+        let demands = &mut cx.engine.demands;
+        match (self.needs_offers(), !needs.is_empty()) {
+            (false, true) => demands.add_waiter(&self.role()),
+            (true, false) => demands.remove_waiter(&self.role()),
+            _ if !needs.is_subset(&self.session.needs) => demands.revive(&self.role()),
+            _ => {}
         }
 
         for node in self.nodes.values_mut().filter(|node| node.pod.is_some()) {
@@ -123,9 +125,28 @@ impl Service {
 
         // Demands need rendered sizes, which are too expensive for each input.
         if needs != self.session.needs || self.session.demanded != self.demand_inputs(cx) {
+            self.pass_deletions(&needs, cx);
             self.session.needs = needs;
             self.session.demanded = self.demand_inputs(cx);
             self.state_demands(cx);
+        }
+    }
+
+    /// Gives the engine the deletions among the new `needs`, and ends the other deletions.
+    fn pass_deletions(&self, needs: &BTreeSet<Need>, cx: &mut Context) {
+        for need in self.session.needs.difference(needs) {
+            if let Need::Destruction { volume } = need {
+                cx.engine.end_deletion(volume);
+            }
+        }
+
+        for Volume { id, agent, .. } in &self.doomed {
+            if needs.contains(&Need::Destruction { volume: *id })
+                && cx.engine.deletion(id).is_none()
+            {
+                let agent = agent.id.clone();
+                cx.engine.delete(*id, Deletion { owner: self.owner(), role: self.role(), agent });
+            }
         }
     }
 
@@ -213,20 +234,18 @@ impl Service {
     }
 
     /// Destroys the doomed volumes in an offer, and frees the reservations that no node needs.
-    fn receive(&mut self, mut pool: OfferPool, cx: &Context) -> Offer {
-        let owners = pool.owners(&cx.first_framework_id());
-        let volumes: BTreeSet<VolumeId> = owners.iter().flat_map(|id| id.parse()).collect();
+    fn receive(&mut self, mut pool: OfferPool, cx: &mut Context) -> Offer {
+        let volumes = BTreeSet::from_iter(cx.engine.reservations_in(&pool));
+        cx.engine.destroy_volumes(&mut pool);
+
         let service = self.definition.id;
         // The offer can also have the volumes of a service whose role is a parent of this service's
         // role.
         for id in volumes.iter().filter(|id| service.owns(**id)) {
             if self.is_held() {
-                let agent = pool.agent().as_ref().clone();
-                self.session.inventory.agents.insert(agent.id.clone(), agent);
-            } else if self.doomed.iter().any(|volume| volume.id == *id) {
-                pool.release(&cx.owner(*id));
+                self.note_agent(pool.agent(), cx);
             } else if !self.needs_reservation(*id) {
-                pool.unreserve(&cx.owner(*id));
+                cx.engine.reservation(&self.owner(), id).free(&mut pool);
             }
         }
 

@@ -45,7 +45,7 @@ impl Service {
             let count = self.definition.count(self.definition.type_of(&node));
             let mut mismatches = placement.check(&agent, count as u32);
             mismatches.extend(pool.check_maintenance(cx.now, MAINTENANCE_LEAD));
-            mismatches.extend(cx.conditions.check(&agent.id, &NetworkMode::Host));
+            mismatches.extend(cx.engine.conditions().check(&agent.id, &NetworkMode::Host));
             if node.ports.is_empty() && ports.len() < sizes.ports.len() {
                 let needed = sizes.ports.len() as u64;
                 mismatches.push(Mismatch::Ports { needed, offered: ports.len() as u64 });
@@ -60,7 +60,8 @@ impl Service {
                 } else {
                     launch::reservation(pod, &sizes)
                 };
-                mismatches = pool.reserve(&demand, &cx.owner(id)).err().unwrap_or_default();
+                let reservation = cx.engine.reservation(&self.owner(), &id);
+                mismatches = reservation.create(&mut pool, &demand).err().unwrap_or_default();
             }
             if !mismatches.is_empty() {
                 node.rejections.record(&agent, mismatches);

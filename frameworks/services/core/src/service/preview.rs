@@ -3,15 +3,17 @@
 use std::collections::BTreeSet;
 
 use super::{Deletion, Service};
+use crate::context::Context;
 use crate::definition::mask_urls;
 use crate::node::{Goal, Node};
 use crate::{Operation, Values};
 
 impl Service {
-    /// Describes how this draft differs from the service `old`. The draft's status lists its steps.
-    pub(crate) fn effects_since(&self, old: Option<&Service>) -> Vec<String> {
+    /// Describes how this draft differs from the current service. The draft's status lists its
+    /// steps.
+    pub(crate) fn effects(&self, cx: &Context) -> Vec<String> {
         let spec = &self.definition.package.spec;
-        let Some(old) = old else {
+        let Some(old) = cx.services.get(self.name()) else {
             return vec![format!(
                 "create the service {} from the package {}",
                 self.name(),
@@ -34,8 +36,8 @@ impl Service {
         effects.extend(self.rotation_effects(old));
 
         if !self.is_deleted() && !self.is_held() {
-            let strays = old.session.inventory.strays.keys();
-            effects.extend(strays.map(|id| format!("adopt the task {id}")));
+            let strays = cx.engine.holds.strays(&self.owner());
+            effects.extend(strays.map(|(id, _)| format!("adopt the task {id}")));
         }
 
         for plan in old.plans.iter().filter(|plan| !plan.is_cancelled) {

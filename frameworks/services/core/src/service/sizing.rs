@@ -101,7 +101,7 @@ impl Service {
 
         let extra = self.missing_room(node, &cx.services)?;
         let mut pool = offer.pool.clone();
-        let outcome = pool.reserve_more(&extra, &cx.owner(volume.id));
+        let outcome = cx.engine.reservation(&self.owner(), &volume.id).enlarge(&mut pool, &extra);
 
         let Some(node) = self.nodes.get_mut(name) else { return Ok(()) };
         match outcome {
@@ -142,7 +142,7 @@ impl Service {
             return Ok(true);
         }
 
-        let owner = cx.owner(volume.id);
+        let reservation = cx.engine.reservation(&self.owner(), &volume.id);
         let sizes = self.applied_sizes(node, &cx.services)?;
         if !self.add_ports(name, &sizes, &offer.pool, cx) {
             return Ok(false);
@@ -151,7 +151,7 @@ impl Service {
         let mut demand = self.reservation(&self.nodes[name], &sizes);
         let Some(node) = self.nodes.get_mut(name) else { return Ok(false) };
         let mut pool = offer.pool.clone();
-        match pool.take_grown(&demand, &owner) {
+        match reservation.take_grown(&mut pool, &demand) {
             Ok(None) if node.starts.growths < GROWTH_ATTEMPTS_MAX => {
                 node.starts.growths += 1;
                 offer.commit(pool);
@@ -167,7 +167,7 @@ impl Service {
         demand.volumes.clear();
         // A node that has worked may start with an incomplete reservation. The launch reports a
         // shortage.
-        let _ = offer.pool.reserve_more(&demand, &owner);
+        let _ = reservation.enlarge(&mut offer.pool, &demand);
         Ok(true)
     }
 
@@ -200,20 +200,17 @@ impl Service {
             role: self.role(),
             ..launch::hook_demand(&self.applied_sizes(node, &cx.services)?)
         };
-        let owner = cx.owner(volume.id);
+        let reservation = cx.engine.reservation(&self.owner(), &volume.id);
         let mut pool = offer.pool.clone();
-        let mut is_done = true;
-        if pool.take_reserved(&spare, &owner).is_ok() {
-            let unused = pool.remaining().clone();
-            pool.unreserve(&owner);
-            is_done = *pool.remaining() == unused;
-        }
-        if !is_done {
+        let has_surplus = pool.take_reserved(&spare, &cx.engine.labels(&volume.id)).is_ok()
+            && reservation.has_surplus(&pool);
+
+        if has_surplus && reservation.free_surplus(&mut pool) {
             offer.commit(pool);
         }
 
         if let Some(node) = self.nodes.get_mut(name) {
-            node.may_have_surplus = !is_done;
+            node.may_have_surplus = has_surplus;
             node.room = None;
         }
         Ok(())

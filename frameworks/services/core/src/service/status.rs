@@ -21,7 +21,7 @@ impl Service {
     pub(crate) fn status(&self, now: Now, cx: &Context) -> ServiceStatus {
         let package = &self.definition.package;
         let nodes = package.types.iter().flat_map(|kind| self.of_type(kind));
-        let foreign = cx.unmanaged.namesake_reason(self.name());
+        let foreign = cx.unmanaged().namesake_reason(self.name());
         let mut problems = self.problems(now);
         if foreign.is_some() {
             problems.push("tasks of another service with this name are running".to_owned());
@@ -83,7 +83,7 @@ impl Service {
 
     fn reasons(&self, now: Now, cx: &Context) -> Vec<String> {
         if self.is_held() {
-            return self.hold_reasons();
+            return self.hold_reasons(cx);
         }
         if !self.is_deleted()
             && let Some(name) = self.awaited_service(&cx.services)

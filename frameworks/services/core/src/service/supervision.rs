@@ -3,15 +3,17 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use mezzo_instances::deliberate_bug::{Bug, is_on};
+use mezzo_instances::{Standing, Stop};
 use mezzo_proto::v1::task_status::{Reason, Source};
 use mezzo_proto::v1::{self, TaskState};
-use mezzo_toolkit::{BackoffPolicy, Transition, calls};
+use mezzo_toolkit::{BackoffPolicy, Transition};
 
 use super::Service;
-use super::hold::Inventory;
 use super::hooks::Outcome;
 use crate::context::Context;
 use crate::definition::{passwords, redact};
+use crate::ids::TaskName;
 use crate::node::{Goal, Mode, Node, Starts};
 use crate::plan::Plan;
 use crate::pod::{Readiness, TaskRole};
@@ -44,16 +46,36 @@ impl Service {
         }
 
         self.session.audit_at_ns = Some(0);
-        self.session.inventory = Inventory::default();
+        self.session.offering_agents.clear();
+    }
+
+    /// Applies the status of a task. Returns false if the task may belong to another service with
+    /// the same name, which the backup lacks.
+    pub(crate) fn task_updated(
+        &mut self,
+        task: TaskName,
+        status: &v1::TaskStatus,
+        cx: &mut Context,
+    ) -> bool {
+        let standing = if self.update_node(task.node, status, cx) {
+            Standing::Recorded
+        } else if cx.was_restored && self.definition.id.launch_serial(task).is_none() {
+            return false;
+        } else if self.is_stray(task) {
+            Standing::Stray
+        } else {
+            Standing::Obsolete
+        };
+
+        cx.engine.update(cx.now, &self.owner(), status, standing);
+        // An agent that returns late can reveal a stray after the service has resumed.
+        self.record_hold(cx);
+        true
     }
 
     /// Applies the status of a task of the node `name`. Returns false if the task is unknown.
-    pub(crate) fn task_updated(
-        &mut self,
-        name: &str,
-        status: &v1::TaskStatus,
-        cx: &Context,
-    ) -> bool {
+    fn update_node(&mut self, name: &str, status: &v1::TaskStatus, cx: &mut Context) -> bool {
+        let owner = self.owner();
         let message = self.line(status.message().as_bytes(), cx);
         let Some(node) = self.nodes.get_mut(name) else { return false };
         let Some(pod) = &mut node.pod else { return false };
@@ -65,6 +87,11 @@ impl Service {
         if matches!(transition, Transition::Ended | Transition::NeverRan) {
             self.task_ended(name, status, cx);
             return true;
+        }
+
+        // The kill may have been lost with a subscription, or while the agent was unreachable.
+        if task.is_killed {
+            cx.engine.kill(&owner, (&status.task_id).into(), Stop::Decided);
         }
 
         match status.state() {
@@ -133,6 +160,9 @@ impl Service {
         {
             self.volume_lost(volume);
         }
+        if is_on(Bug::DeletesIdleVolumes) && task.role == TaskRole::Server {
+            self.delete_node(name);
+        }
     }
 
     /// Makes the text of a task safe to store and to show.
@@ -168,6 +198,7 @@ impl Service {
     }
 
     pub(super) fn kill_unwanted_tasks(&mut self, cx: &mut Context) {
+        let owner = self.owner();
         let attempts = BTreeSet::from_iter(self.steps().filter_map(|step| step.attempt.clone()));
         let lingering = self.lingering_types();
         for node in self.nodes.values_mut() {
@@ -177,15 +208,25 @@ impl Service {
                 pod.is_broken = true;
             }
 
+            let reason = if node.condition.shutting_down {
+                Stop::Shutdown
+            } else if pod.is_broken {
+                Stop::Failed
+            } else {
+                Stop::Retire
+            };
             let wants_server = node.goal == Goal::Running || lingering.contains(&node.kind);
             for (id, task) in &mut pod.tasks {
                 let is_wanted = match task.role {
                     TaskRole::Hook => attempts.contains(id),
                     TaskRole::Server | TaskRole::Sidecar => wants_server,
                 };
-                if !task.is_killed && (pod.is_broken || !is_wanted) {
+                if !task.is_killed
+                    && (pod.is_broken || !is_wanted)
+                    && cx.engine.check_stop(&owner, reason).is_ok()
+                {
                     task.is_killed = true;
-                    cx.call(calls::kill(&id.as_str().into()));
+                    cx.engine.kill(&owner, id.as_str().into(), Stop::Decided);
                 }
             }
         }

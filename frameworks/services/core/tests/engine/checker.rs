@@ -6,9 +6,9 @@ use mezzo_proto::v1::scheduler::{Call, event};
 use mezzo_proto::v1::task_status::Reason;
 use mezzo_proto::v1::{self, TaskState, TaskStatus};
 use mezzo_services_core::api::{NodeState, ServiceStatus};
+use mezzo_tests_scripted_master::Task;
 use mezzo_types::is_terminal;
 
-use crate::cluster::Task;
 use crate::world::{BROKEN, CRASHING};
 
 #[derive(Default)]
@@ -116,11 +116,12 @@ impl Checker {
     }
 
     pub fn conditions(&mut self, event: &event::AgentConditions) {
-        self.suspect_agents.clear();
         for condition in &event.conditions {
             let agent = condition.agent_id.value.parse().unwrap();
             if condition.suspicion.is_some() {
                 self.suspect_agents.insert(agent);
+            } else {
+                self.suspect_agents.remove(&agent);
             }
             if condition.shutting_down() {
                 let tasks = self.tasks.iter().filter(|(_, task)| task.agent == agent);
@@ -143,7 +144,9 @@ impl Checker {
                 let volume = resources.find(|resource| volume_id(resource).is_some()).unwrap();
                 for info in &group.task_group.tasks {
                     let size_mb = volume.scalar.unwrap().value;
-                    self.launch(&info.task_id.value, Task::new(info, ""), size_mb);
+                    check_description(info);
+                    let task = Task::new(info, info.agent_id.value.parse().unwrap());
+                    self.launch(&info.task_id.value, task, size_mb);
                 }
             }
             for volume in operation.destroy.iter().flat_map(|destroy| &destroy.volumes) {
@@ -275,6 +278,16 @@ impl Checker {
 
         self.history.push(format!("destroy {node}"));
     }
+}
+
+/// A task's DNS name stays within its service, and all its variables are secret.
+fn check_description(info: &v1::TaskInfo) {
+    let (service, _) = info.name.split_once('.').unwrap();
+    let dns_name = info.discovery.as_ref().map_or(&*info.name, v1::DiscoveryInfo::name);
+    assert!(dns_name.ends_with(&format!(".{service}")), "{dns_name} is outside its service");
+
+    let environment = info.command.as_ref().unwrap().environment.as_ref().unwrap();
+    assert!(environment.variables.iter().all(|variable| variable.secret.is_some()));
 }
 
 fn volume_id(resource: &v1::Resource) -> Option<&str> {

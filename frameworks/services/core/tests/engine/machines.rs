@@ -155,7 +155,8 @@ fn full_disk_gets_no_new_node() {
 fn dead_leader_loses_its_name_during_a_slow_cleanup() {
     let mut world = World::deployed();
     world.cluster.is_cleanup_stuck = true;
-    world.cluster.delay_exit(&world.cluster.find("server", "data-0").unwrap());
+    let server = world.cluster.find("server", "data-0").unwrap();
+    world.cluster.delay_exit(&server, 0);
     expect_primary(&mut world, None);
 
     world.fail_over();

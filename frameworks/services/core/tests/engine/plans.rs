@@ -23,7 +23,10 @@ fn update_restarts_the_leader_last_and_then_rests() {
     assert_eq!(stops(&world.finish()), ["meta-0", "meta-1", "data-1", "data-2", "data-0"]);
     assert_eq!(world.names["primary.db"], world.names["data-0.db"]);
     world.wait(5);
-    assert!(world.cluster.is_suppressed && world.scheduler.poll_timeout().is_none());
+    assert!(world.cluster.is_suppressed);
+
+    // Only the search for unknown tasks remains.
+    assert_eq!(world.scheduler.poll_timeout().unwrap() / 1_000_000_000, 601);
 }
 
 #[test]

@@ -102,7 +102,8 @@ fn every_stored_field_has_a_sample() {
     world.set("schedule", "0 3 * * *").unwrap();
     world.finish();
     world.cluster.is_cleanup_stuck = true;
-    world.cluster.delay_exit(&world.cluster.find("server", "data-1").unwrap());
+    let server = world.cluster.find("server", "data-1").unwrap();
+    world.cluster.delay_exit(&server, 0);
     world.tick();
 
     let mut missing = Vec::new();

@@ -164,3 +164,21 @@ fn tasks_of_a_recreated_service_survive_adoption_and_deletion() {
     world.wait(60);
     assert_eq!(world.versions(), [1; 5]);
 }
+
+#[test]
+fn unreachable_stray_holds_its_service_after_a_failover() {
+    let mut world = World::deployed();
+    let backup = world.store.clone();
+    world.set("nodes", 4).unwrap();
+    world.finish();
+    let agent = world.agent_of("data-3");
+    let mut on_agent = world.cluster.tasks.values().filter(|task| task.agent == agent);
+    assert!(on_agent.all(|task| task.env["NODE_NAME"] == "data-3"));
+    restore_and_hold(&mut world, &backup);
+
+    world.set_condition(agent, crate::cluster::Condition::Unreachable);
+    world.wait(5);
+    world.fail_over();
+    world.wait(40);
+    assert_eq!(world.status().problems, ["it is held after a restore of the masters"]);
+}

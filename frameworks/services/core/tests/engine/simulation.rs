@@ -83,7 +83,7 @@ fn simulate(world: &mut World, seed: u64) {
 fn fault(world: &mut World) {
     let agent = world.random(AGENTS as u64) as usize;
     let pick = world.random(6) as usize;
-    let is_gone = |agent: usize| world.cluster.agents[agent].condition == Condition::Gone;
+    let is_gone = |agent: usize| world.cluster.conditions[agent] == Condition::Gone;
     let exists = !is_gone(agent);
     let may_vanish = !(0..AGENTS).any(is_gone) && has_copies(world);
 
@@ -120,7 +120,7 @@ fn fault(world: &mut World) {
 
 fn machine_fault(world: &mut World) {
     let agents = Vec::from_iter(
-        (0..AGENTS).filter(|agent| world.cluster.agents[*agent].condition != Condition::Gone),
+        (0..AGENTS).filter(|agent| world.cluster.conditions[*agent] != Condition::Gone),
     );
     let agent = agents[world.random(agents.len() as u64) as usize];
 
@@ -149,7 +149,7 @@ fn machine_fault(world: &mut World) {
         6 => {
             heal(world);
             if let Some(id) = world.cluster.find("server", "data-0") {
-                world.cluster.delay_exit(&id);
+                world.cluster.delay_exit(&id, 0);
             }
         }
         _ => heal(world),
@@ -165,7 +165,7 @@ fn has_copies(world: &World) -> bool {
 fn heal(world: &mut World) {
     world.exit_codes.clear();
     for agent in 0..AGENTS {
-        if !matches!(world.cluster.agents[agent].condition, Condition::Up | Condition::Gone) {
+        if !matches!(world.cluster.conditions[agent], Condition::Up | Condition::Gone) {
             world.set_condition(agent, Condition::Up);
         }
     }
@@ -230,7 +230,7 @@ fn delete(world: &mut World) {
     world.failover_percent = 5;
     world.command(Command::Delete { data: true, force: false }).unwrap();
     world.run_until(|world| world.scheduler.services().next().is_none());
-    for agent in world.cluster.agents.iter().filter(|agent| agent.condition == Condition::Up) {
+    for agent in world.cluster.agents.iter().filter(|agent| !agent.is_gone) {
         assert_eq!(agent.free, agent_resources(), "a reservation is left");
     }
 }

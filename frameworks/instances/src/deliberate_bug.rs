@@ -1,0 +1,35 @@
+//! Bugs of the schedulers that the simulation's tests enable, in the way of
+//! [`mezzo_types::deliberate_bug`]. Without the feature `deliberate-bugs`, they are compiled out.
+
+/// A bug that tests can inject into both schedulers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Bug {
+    /// Deletes the volumes of an instance or a node when its task ends.
+    DeletesIdleVolumes,
+    /// Kills the tasks that the records lack, although they hold their owner.
+    KillsStrays,
+}
+
+#[cfg(feature = "deliberate-bugs")]
+thread_local! {
+    static ON: std::cell::Cell<Option<Bug>> = const { std::cell::Cell::new(None) };
+}
+
+/// Enables `bug` on this thread and disables any other bug.
+#[cfg(feature = "deliberate-bugs")]
+pub fn switch(bug: Option<Bug>) {
+    ON.set(bug);
+}
+
+/// Returns whether `bug` is enabled on this thread.
+#[cfg(feature = "deliberate-bugs")]
+pub fn is_on(bug: Bug) -> bool {
+    ON.get() == Some(bug)
+}
+
+/// Always returns false, because the feature is disabled.
+#[cfg(not(feature = "deliberate-bugs"))]
+#[inline(always)]
+pub const fn is_on(_bug: Bug) -> bool {
+    false
+}

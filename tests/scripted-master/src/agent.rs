@@ -1,0 +1,92 @@
+//! An agent and its offer.
+
+use mezzo_proto::v1;
+use mezzo_proto::v1::agent_condition::Suspicion;
+use mezzo_types::{AgentProblems, Resources};
+
+/// An agent. Changing a field sends no event.
+#[derive(Default)]
+pub struct Agent {
+    pub id: v1::AgentId,
+    pub hostname: String,
+    pub ip: Option<String>,
+    /// The value of the attribute `rack`, if not empty.
+    pub rack: String,
+    pub region: Option<&'static str>,
+    /// True if the agent lacks the volume driver `ebs`.
+    pub lacks_driver: bool,
+    pub free: Resources,
+    pub is_draining: bool,
+    pub is_shutting_down: bool,
+    pub unconfirmed_since: Option<v1::TimeInfo>,
+    pub suspicion: Option<Suspicion>,
+    pub is_unreachable: bool,
+    /// True if an operator has marked the agent as gone.
+    pub is_gone: bool,
+    pub(crate) problems: AgentProblems,
+    /// The unanswered offer, and the free resources at its time.
+    pub(crate) offer: Option<(v1::OfferId, Resources)>,
+    /// End of the decline filter. Freed resources end it early.
+    pub(crate) refused_until_ms: u64,
+}
+
+impl Agent {
+    /// Returns whether the agent neither receives kills nor sends updates.
+    pub fn is_silent(&self) -> bool {
+        self.is_gone || self.is_unreachable || self.suspicion.is_some()
+    }
+
+    pub(crate) fn can_be_offered(&self, now_ms: u64) -> bool {
+        let is_leaving = self.is_draining || self.is_shutting_down;
+        !self.is_silent() && !is_leaving && self.offer.is_none() && self.refused_until_ms <= now_ms
+    }
+
+    pub(crate) fn make_offer(
+        &mut self,
+        id: v1::OfferId,
+        role: &str,
+        resources: &Resources,
+    ) -> v1::Offer {
+        self.offer = Some((id.clone(), self.free.clone()));
+
+        let address = v1::Address { ip: self.ip.clone(), ..Default::default() };
+        let rack = v1::Attribute {
+            name: "rack".to_owned(),
+            r#type: v1::value::Type::Text as i32,
+            text: Some(v1::value::Text { value: self.rack.clone() }),
+            ..Default::default()
+        };
+        v1::Offer {
+            id,
+            agent_id: self.id.clone(),
+            hostname: self.hostname.clone(),
+            url: Some(v1::Url { address, ..Default::default() }),
+            attributes: if self.rack.is_empty() { Vec::new() } else { vec![rack] },
+            resources: resources.to_proto(),
+            domain: self.region.map(domain),
+            volume_drivers: Vec::from_iter((!self.lacks_driver).then(|| "ebs".to_owned())),
+            allocation_info: Some(v1::resource::AllocationInfo { role: Some(role.to_owned()) }),
+            ..Default::default()
+        }
+    }
+
+    pub(crate) fn take(&mut self, resources: &Resources) {
+        self.free = self.free.checked_sub(resources).expect("the resources should be free");
+    }
+
+    pub(crate) fn condition(&self) -> v1::AgentCondition {
+        v1::AgentCondition {
+            agent_id: self.id.clone(),
+            suspicion: self.suspicion,
+            shutting_down: Some(self.is_shutting_down),
+            problems: self.problems.to_proto(),
+            unconfirmed_since: self.unconfirmed_since,
+        }
+    }
+}
+
+fn domain(region: &str) -> v1::DomainInfo {
+    let mut domain = v1::DomainInfo::default();
+    region.clone_into(&mut domain.fault_domain.get_or_insert_default().region.name);
+    domain
+}

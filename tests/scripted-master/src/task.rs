@@ -1,0 +1,84 @@
+//! A launched task.
+
+use std::collections::BTreeMap;
+
+use mezzo_proto::v1::{self, TaskState, TaskStatus};
+use mezzo_types::Resources;
+
+/// A task that has not ended.
+#[derive(Clone, Debug)]
+pub struct Task {
+    pub id: String,
+    /// The app and the index of an app's instance. Other tasks have the defaults.
+    pub app: String,
+    pub index: u32,
+    /// The last argument, or else the shell command. Tests choose the task's behaviour by it.
+    pub command: String,
+    pub env: BTreeMap<String, String>,
+    /// The references of the variables with secrets.
+    pub secrets: Vec<String>,
+    /// The position of the task's agent.
+    pub agent: usize,
+    /// The id of the executor, for a task of a pod.
+    pub pod: Option<String>,
+    pub resources: Resources,
+    pub discovery: Option<v1::DiscoveryInfo>,
+    /// The answer to RECONCILE, and the basis of the next update.
+    pub status: TaskStatus,
+    /// The time at which a test with a clock lets the task move on.
+    pub next_step_ms: Option<u64>,
+}
+
+impl Task {
+    /// Returns a task in `TASK_STAGING`.
+    pub fn new(info: &v1::TaskInfo, agent: usize) -> Task {
+        let command = info.command.as_ref().unwrap();
+        let variables = &command.environment.as_ref().unwrap().variables;
+        let env = BTreeMap::from_iter(
+            variables.iter().map(|variable| (variable.name.clone(), value_of(variable))),
+        );
+        let secrets =
+            variables.iter().filter_map(|variable| variable.secret.as_ref()?.reference.as_ref());
+
+        Task {
+            id: info.task_id.value.clone(),
+            app: env.get("MARATHON_APP_ID").cloned().unwrap_or_default(),
+            index: env.get("MEZZO_INSTANCE_INDEX").map_or(0, |index| index.parse().unwrap()),
+            command: command.arguments.last().map_or(command.value(), String::as_str).to_owned(),
+            env,
+            secrets: secrets.map(|reference| reference.name.clone()).collect(),
+            agent,
+            pod: None,
+            resources: Resources::from_proto(&info.resources).unwrap(),
+            discovery: info.discovery.clone(),
+            status: status(
+                &info.task_id.value,
+                Some(info.agent_id.clone()),
+                TaskState::TaskStaging,
+            ),
+            next_step_ms: None,
+        }
+    }
+
+    /// Returns the id of the task's first persistent volume.
+    pub fn volume(&self) -> Option<&str> {
+        self.resources.iter().find_map(|resource| resource.persistence_id())
+    }
+}
+
+fn value_of(variable: &v1::environment::Variable) -> String {
+    match variable.secret.as_ref().and_then(|secret| secret.value.as_ref()) {
+        Some(value) => String::from_utf8_lossy(&value.data).into_owned(),
+        None => variable.value().to_owned(),
+    }
+}
+
+pub(crate) fn status(task: &str, agent_id: Option<v1::AgentId>, state: TaskState) -> TaskStatus {
+    TaskStatus {
+        task_id: v1::TaskId { value: task.to_owned() },
+        agent_id,
+        state: state as i32,
+        message: Some("simulated".to_owned()),
+        ..TaskStatus::default()
+    }
+}
