@@ -1,7 +1,7 @@
 //! A simulated agent process: the real state machine (`agent/core`), driven by a model of the
 //! agent's event loop (`agent/src/event_loop.rs`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_agent_container::{
     CommandExit, ContainerEvent, ContainerSpec, LaunchStage, ObservedState,
@@ -10,7 +10,7 @@ use mezzo_agent_core::{
     Change, Config, Core, Effect, Input, LendingConfig, LinkId, ReconfigurationPolicy, ViewChange,
 };
 use mezzo_proto::internal::v1::master_to_agent::Message as ToAgent;
-use mezzo_proto::internal::v1::{AgentToMaster, MasterToAgent};
+use mezzo_proto::internal::v1::{AgentToMaster, MasterToAgent, VolumeDriver};
 use mezzo_proto::v1;
 use mezzo_types::{ContainerId, Now, Position};
 
@@ -49,6 +49,9 @@ pub(crate) struct Agent {
     pub(crate) rng: Rng,
     pub(crate) info: v1::AgentInfo,
     pub(crate) lending: LendingConfig,
+    pub(crate) volume_drivers: Vec<VolumeDriver>,
+    /// False from a loss of power until the next start of the agent.
+    pub(crate) has_power: bool,
     /// The agent cannot reach the master before this time.
     pub(crate) unreachable_until: u64,
     /// If true, the next write to the disk fails.
@@ -69,6 +72,8 @@ pub(crate) struct AgentProcess {
     /// them.
     unwritten: Option<(Vec<Change>, bool)>,
     link: Option<ConnId>,
+    /// The containers whose check has run.
+    checked: BTreeSet<ContainerId>,
     started_ns: u64,
     wake_at_ns: Option<u64>,
 }
@@ -106,6 +111,7 @@ impl World {
             return;
         }
         agent.starts += 1;
+        agent.has_power = true;
 
         let boot_id = format!("boot-{}", agent.boots);
         let checkpoint = agent.store.load();
@@ -121,6 +127,7 @@ impl World {
         let config = Config {
             reconfiguration_policy: ReconfigurationPolicy::Additive,
             lending: agent.lending,
+            volume_drivers: agent.volume_drivers.clone(),
             ..Config::new(agent.info.clone(), "sim", &boot_id, &format!("10.0.0.{}", number + 1))
         };
         let now = Now { mono_ns: 0, unix_ns: EPOCH_NS + self.now_ns as i64 };
@@ -143,6 +150,7 @@ impl World {
             position: Position::NONE,
             unwritten: None,
             link: None,
+            checked: BTreeSet::new(),
             started_ns: self.now_ns,
             wake_at_ns: None,
         });
@@ -194,6 +202,7 @@ impl World {
 
         let agent = &mut self.agents[number];
         agent.process = None;
+        agent.has_power = false;
         agent.boots += 1;
         let surviving_writes = agent.rng.below(agent.store.pending_count() + 1);
         agent.store.lose_power(surviving_writes);
@@ -459,8 +468,14 @@ impl World {
                 self.queue.push(self.now_ns + MS, SimEvent::CpuSampled { agent: number, starts });
             }
             Effect::View(_) | Effect::Throttle(_) => {}
-            // Ignore the effect, because simulated tasks define no health checks or other checks.
-            Effect::Check { .. } => {}
+            // Every check passes. Further runs would change nothing, so they never end.
+            Effect::Check { container, check } => {
+                if process.checked.insert(container.clone()) {
+                    let event =
+                        SimEvent::CheckPasses { agent: number, container, kind: check.kind };
+                    self.queue.push(self.now_ns + 100 * MS, event);
+                }
+            }
             // Ignore the effects that concern custom executors, which simulated frameworks do not
             // launch.
             Effect::Update { .. }

@@ -1,42 +1,76 @@
-//! Tier 3: the real app scheduler against the real master, allocator and agents, with quotas,
-//! preemption, volumes and maintenance.
+//! Tier 3: both real schedulers against the real master with its store and its failure detector,
+//! and against the real agents.
 //!
 //! | Module | Content |
 //! |---|---|
-//! | `scheduler` | A model of the shell around the app scheduler's core |
-//! | `users` | Random requests of developers and operators |
+//! | `master_parts`, `inventory` | The store, the detector and the view beside a master's core |
+//! | `scheduler`, `shell` | The cores of both schedulers, and a model of their shell |
+//! | `users` | The table of all actions, and their order in a run |
+//! | `developer`, `definitions`, `app_api`, `traffic` | Requests about apps and jobs |
+//! | `services`, `operator` | Requests about services, and commands to the masters |
+//! | `rules` | The checks of each decision of a scheduler |
 //! | `capacity` | The CPUs of machines and roles, counted on the hosts |
 //! | `fairness` | The checks of `guarantee-honoured` and `eviction-used` |
 //! | `false_alarms` | The check of `suspicion-harmless` |
 //!
-//! A run injects the faults of tier 1 while users work. It then makes a few more changes, one at a
-//! time and without faults, and checks the outcome of each change. Every fifth seed runs the
-//! scenario of `false_alarms` instead.
+//! A run deploys every [`Feature`], and injects the faults of tier 1 while users try all
+//! [`ACTIONS`]. It then makes a few more changes, one at a time and without faults, and checks the
+//! outcome of each change. Every fifth seed runs the scenario of `false_alarms` instead.
 
+mod app_api;
 mod capacity;
+mod definitions;
+mod developer;
 mod fairness;
 mod false_alarms;
+mod inventory;
+mod master_parts;
+mod operator;
+mod rules;
 pub(crate) mod scheduler;
-pub(crate) mod users;
+mod services;
+mod shell;
+mod traffic;
+mod users;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use mezzo_master_allocator::AllocatorConfig;
+use mezzo_proto::internal::v1::VolumeDriver;
 use mezzo_proto::storage::v1::{Command, PutQuotas, command};
 
+use self::app_api::AppApi;
+pub use self::definitions::Feature;
+use self::definitions::{BATCH, DRIVER, plain_app};
+use self::developer::Developer;
 use self::fairness::Evictions;
-pub(crate) use self::scheduler::{APP_SCHEDULER, AppEvent, AppScheduler};
+pub(crate) use self::master_parts::{HEARTBEAT_SILENCE, MasterParts, Observation, Report};
+use self::operator::Operator;
+pub use self::rules::KNOWN_FAILURES;
+pub(crate) use self::rules::Rules;
+pub use self::scheduler::SchedulerId;
+use self::services::ServiceAction;
+pub(crate) use self::shell::{Shell, ShellEvent};
+pub(crate) use self::traffic::Traffic;
+pub use self::users::ACTIONS;
+use self::users::{Action, COMPETITION, Users};
+use crate::faults::Faults;
 use crate::framework::{Framework, Profile};
 use crate::initial_state;
 use crate::rng::Rng;
 use crate::run::{Outcome, Tier, panic_text};
 use crate::world::{MS, SimEvent, World};
 
-/// The default number of faults of tier 1 would leave the scheduler too little time to fill the
-/// cluster.
-const STEPS_PER_FAULT: u64 = 3;
-/// Number of changes after the faults.
+/// The number of faults of tier 1 would let few deployments finish.
+const STEPS_PER_FAULT: u64 = 6;
+/// Upper bounds of the pauses between actions and between faults. With the default number of steps,
+/// both end at about the same time.
+const ACTION_PAUSE_MAX_NS: u64 = 13_000 * MS;
+const FAULT_PAUSE_MAX_NS: u64 = 41_000 * MS;
+/// Time in which all processes start and connect, or the first apps and services start.
+const START_NS: u64 = 8_000 * MS;
+/// Number of changes that users try after the faults.
 const CALM_CHANGES: usize = 12;
 /// Time for the recovery from the faults, which exceeds the longest backoff.
 const RECOVERY_TIMEOUT_NS: u64 = 3_600_000 * MS;
@@ -49,22 +83,35 @@ const QUIET_NS: u64 = 12_000 * MS;
 const RECOVERY_QUIET_NS: u64 = 120_000 * MS;
 const CHECK_INTERVAL_NS: u64 = 2_000 * MS;
 
-/// Runs `seed` with one fault for every three `steps`.
+/// Runs `seed` with one fault for every six `steps`.
 pub fn run(seed: u64, steps: u64, keep_trace: bool) -> Outcome {
+    run_with(seed, steps, keep_trace, Box::new(|_| ()))
+}
+
+/// Runs like [`run`], and calls `before_turn` whenever a scheduler is about to act. A test can thus
+/// give only one scheduler a bug of their shared engine.
+pub fn run_with(
+    seed: u64,
+    steps: u64,
+    keep_trace: bool,
+    before_turn: Box<dyn Fn(SchedulerId)>,
+) -> Outcome {
     let mut rng = Rng::new(seed, 0);
     let faults = steps / STEPS_PER_FAULT;
     let has_only_false_alarms = seed % 5 == 4;
     let mut world = if has_only_false_alarms {
         false_alarms::new_world(&mut rng, keep_trace)
     } else {
-        new_world(&mut rng, faults, keep_trace)
+        new_world(&mut rng, keep_trace)
     };
+    world.before_turn = before_turn;
 
     let scenario = || {
+        start(&mut world, &mut rng);
         if has_only_false_alarms {
             false_alarms::simulate(&mut world, &mut rng, faults);
         } else {
-            simulate(&mut world, &mut rng);
+            simulate(&mut world, &mut rng, faults);
         }
     };
     if let Err(panic) = catch_unwind(AssertUnwindSafe(scenario)) {
@@ -77,27 +124,37 @@ pub fn run(seed: u64, steps: u64, keep_trace: bool) -> Outcome {
         steps,
         failure: world.monitor.take_failure(),
         virtual_ms: world.now_ns / MS,
-        work: world.apps.as_ref().map_or(0, |apps| apps.launches),
+        work: world.rules.launches,
+        known_failures: world.rules.known_failures,
         trace: world.trace,
     }
 }
 
-fn new_world(rng: &mut Rng, faults: u64, keep_trace: bool) -> World {
+fn new_world(rng: &mut Rng, keep_trace: bool) -> World {
     let mut agents = Vec::new();
-    for number in 0..rng.between(1, 3) {
-        let resources = format!("cpus:{};mem:16384;disk:10000", rng.between(2, 4));
-        agents.push(initial_state::agent_with(rng, number, &resources));
+    for number in 0..rng.choose(&[1, 2, 2, 3, 3, 3]) {
+        let cpus = rng.between(2, 4);
+        let resources = format!("cpus:{cpus};mem:16384;disk:10000;ports:[31000-31099]");
+        let mut agent = initial_state::agent_with(rng, number, &resources);
+        if number == 0 || rng.chance(60) {
+            let driver =
+                VolumeDriver { name: DRIVER.to_owned(), roles: Vec::new(), all_roles: true };
+            agent.volume_drivers.push(driver);
+        }
+        agents.push(agent);
     }
+
     // In half of the runs, a framework collects offers and never answers, like a client after
     // Ctrl-Z.
     let mut stopped = Framework::new(rng.fork(200), Profile::Slow, true, "*", 600.0);
     stopped.is_stopped = true;
     stopped.gone = rng.chance(50);
 
-    let mut world = World::with(rng, agents, vec![stopped], faults, keep_trace);
+    let mut world = World::with(rng, agents, vec![stopped], 0, keep_trace);
+    // Frequent pings would be a third of all events.
+    world.master_config.agent_ping_timeout = Duration::from_millis(rng.between(2_000, 4_000));
     // A delayed pong must not make an agent unreachable after the faults.
-    world.master_config.max_agent_ping_timeouts += 1;
-    start(&mut world, rng);
+    world.master_config.max_agent_ping_timeouts = 2;
     world
 }
 
@@ -109,40 +166,102 @@ fn start(world: &mut World, rng: &mut Rng) {
         small_cluster_agents: 1,
         ..AllocatorConfig::default()
     };
-    let quotas = command::Command::PutQuotas(PutQuotas { quotas: users::empty_quotas() });
+    let quotas = command::Command::PutQuotas(PutQuotas { quotas: operator::empty_quotas() });
     world.commit(&Command { command: Some(quotas) });
+
+    for (agent, port) in world.agents.iter_mut().zip(5051..) {
+        agent.info.port = Some(port);
+    }
     world.schedule_starts(rng);
-    world.apps = Some(AppScheduler::new(rng.fork(300)));
-    world.queue.push(0, SimEvent::Apps(AppEvent::Subscribe));
+    for id in SchedulerId::ALL {
+        let shell = Shell::start(id, rng.fork(300), world);
+        world.shells.insert(id, shell);
+    }
+    wait(world, START_NS);
 }
 
-fn simulate(world: &mut World, rng: &mut Rng) {
-    // Fill the cluster first, because only a full cluster preempts.
-    world.fill_cluster(rng);
+fn wait(world: &mut World, duration_ns: u64) {
+    let end_ns = world.now_ns + duration_ns;
+    while world.now_ns < end_ns && world.monitor.failure().is_none() && world.step() {}
+}
 
-    let mut next_action_ns = 0;
-    while !world.faults.is_done() && world.step() {
-        if world.now_ns >= next_action_ns {
-            next_action_ns = world.now_ns + rng.skewed(100 * MS, 8_000 * MS);
-            match rng.below(15) {
-                0 => world.restart_app_scheduler(),
-                1 => world.break_app_stream(),
-                2..5 => world.change_suspicion(rng, 50),
-                _ => world.act_as_user(rng),
-            }
+/// Deploys a service, and an app of each feature.
+fn populate(world: &mut World, rng: &mut Rng) -> Users {
+    ServiceAction::Create
+        .perform(world, rng)
+        .expect("the service scheduler should be subscribed")
+        .expect("the service scheduler should accept a new service");
+    let mut developer = Developer::default();
+    developer.populate(world, rng);
+    wait(world, START_NS);
+
+    // Only a full cluster preempts, and only a cluster with room lets most updates finish.
+    if rng.chance(60) {
+        fill_cluster(world, rng);
+    }
+    Users::new(developer, Operator::new(world))
+}
+
+/// Creates more preemptible instances than fit.
+fn fill_cluster(world: &mut World, rng: &mut Rng) {
+    let cpus = rng.choose(&[0.5, 0.9, 1.0]);
+    let instances = 8 * world.agents.len() as u64;
+    AppApi::create(world, plain_app(rng, BATCH, cpus, instances));
+}
+
+/// Returns the actions that were not possible.
+fn try_all(
+    actions: Vec<Action>,
+    users: &mut Users,
+    world: &mut World,
+    rng: &mut Rng,
+) -> Vec<Action> {
+    let mut impossible = Vec::new();
+    for action in actions {
+        if world.monitor.failure().is_some() {
+            break;
+        }
+        if users.act(action, world, rng) {
+            wait(world, rng.skewed(100 * MS, ACTION_PAUSE_MAX_NS));
+        } else {
+            impossible.push(action);
         }
     }
+    impossible
+}
+
+fn simulate(world: &mut World, rng: &mut Rng, faults: u64) {
+    let mut users = populate(world, rng);
+
+    world.faults = Faults::new(rng.fork(4), faults).with_pause_max(FAULT_PAUSE_MAX_NS);
+    world.queue.push(world.now_ns, SimEvent::Fault);
+    // An action such as an adoption needs earlier actions, and thus gets a second chance.
+    let postponed = try_all(Action::shuffled(rng), &mut users, world, rng);
+    try_all(postponed, &mut users, world, rng);
+    while world.monitor.failure().is_none() && !world.faults.is_done() && world.step() {}
 
     world.end_suspicions();
     world.heal();
     settle(world, None, RECOVERY_QUIET_NS, RECOVERY_TIMEOUT_NS);
 
+    world.rules.gate.begin_calm();
     for _ in 0..CALM_CHANGES {
-        if world.monitor.failure().is_some() {
-            return;
+        change_calmly(Action::calm(rng), &mut users, world, rng);
+    }
+    if rng.chance(50) {
+        for action in COMPETITION {
+            change_calmly(action, &mut users, world, rng);
         }
-        let mut evictions = Evictions::new(world);
-        world.act_as_user(rng);
+    }
+}
+
+fn change_calmly(action: Action, users: &mut Users, world: &mut World, rng: &mut Rng) {
+    if world.monitor.failure().is_some() {
+        return;
+    }
+
+    let mut evictions = Evictions::new(world);
+    if users.act(action, world, rng) {
         settle(world, Some(&mut evictions), QUIET_NS, CHANGE_TIMEOUT_NS);
     }
 }
@@ -171,6 +290,9 @@ fn settle(
             next_check_ns = world.now_ns + CHECK_INTERVAL_NS;
             result = result.and_then(|()| fairness::check_guarantees(world));
         }
+        if let Err(failure) = world.rules.gate.check_replacements(world.now_ns) {
+            world.report(failure);
+        }
 
         match result {
             Err(failure) if world.now_ns >= deadline_ns => {
@@ -178,6 +300,7 @@ fn settle(
                 return;
             }
             Err(_) => quiet_since_ns = world.now_ns,
+            Ok(()) if world.rules.gate.awaits_replacement() => {}
             Ok(()) if world.now_ns - quiet_since_ns >= quiet_ns => break,
             Ok(()) => {}
         }

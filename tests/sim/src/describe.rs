@@ -179,6 +179,11 @@ pub(crate) fn call(call: &Call) -> String {
                 let command = task.command.as_ref().map(|command| command.value());
                 let _ = write!(text, " +{}({})", task.task_id.value, command.unwrap_or_default());
             }
+            for operation in accept.iter().flat_map(|accept| &accept.operations) {
+                if operation.launch.is_none() {
+                    let _ = write!(text, " {}", operation.r#type().as_str_name());
+                }
+            }
         }
         call::Type::Decline => {
             for id in call.decline.iter().flat_map(|decline| &decline.offer_ids) {

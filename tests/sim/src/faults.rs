@@ -89,6 +89,10 @@ impl Faults {
         Faults { rng, weights, remaining: steps, pause_max_ns }
     }
 
+    pub(crate) fn with_pause_max(self, pause_max_ns: u64) -> Self {
+        Faults { pause_max_ns, ..self }
+    }
+
     /// Returns a random delay after which a peer notices a broken connection.
     pub(crate) fn detection_delay_ns(&mut self) -> u64 {
         self.rng.skewed(MS, 20_000 * MS)
@@ -219,6 +223,7 @@ impl World {
 
         for conn in self.network.conns_of_client(client) {
             self.network.cut(conn, to);
+            self.miss_heartbeat(conn);
             let detection_delay_ns = self.faults.detection_delay_ns();
             self.queue.push(self.now_ns + detection_delay_ns, SimEvent::Closed { conn, end: to });
         }

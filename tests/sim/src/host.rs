@@ -2,6 +2,7 @@
 //! recorded.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use mezzo_agent_container::{CommandExit, ObservedState};
 use mezzo_agent_core::CpuSample;
@@ -25,15 +26,17 @@ impl Behaviour {
         Behaviour { run_time_ms: None, exit_code: 0, exits_on_sigterm: false };
 
     pub fn to_command(self) -> v1::CommandInfo {
-        let run_time = self.run_time_ms.map_or("-".to_owned(), |ms| ms.to_string());
-        let value = format!("{run_time} {} {}", self.exit_code, self.exits_on_sigterm);
-        v1::CommandInfo { value: Some(value), ..v1::CommandInfo::default() }
+        v1::CommandInfo { value: Some(self.to_string()), ..v1::CommandInfo::default() }
     }
 
     /// Parses the behaviour from the task's command string. If the string cannot be parsed, the
     /// simulated command exits at once with code 0.
     pub fn from_task(task: &v1::TaskInfo) -> Self {
-        let value = task.command.as_ref().map(|command| command.value()).unwrap_or_default();
+        // A service passes its command as the last argument of a script.
+        let value = match &task.command {
+            Some(command) => command.arguments.last().map_or(command.value(), String::as_str),
+            None => "",
+        };
         let mut words = value.split(' ');
         let mut word = || words.next().unwrap_or_default();
         let run_time_ms = match word() {
@@ -42,6 +45,13 @@ impl Behaviour {
         };
         let exit_code = word().parse().unwrap_or(0);
         Behaviour { run_time_ms, exit_code, exits_on_sigterm: word() != "false" }
+    }
+}
+
+impl fmt::Display for Behaviour {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let run_time = self.run_time_ms.map_or("-".to_owned(), |ms| ms.to_string());
+        write!(formatter, "{run_time} {} {}", self.exit_code, self.exits_on_sigterm)
     }
 }
 

@@ -65,6 +65,8 @@ pub(crate) fn agent_with(rng: &mut Rng, number: u64, resources: &str) -> Agent {
         rng: rng.fork(100 + number),
         info,
         lending: Default::default(),
+        volume_drivers: Vec::new(),
+        has_power: true,
         unreachable_until: 0,
         disk_fails: false,
         disk_full: false,

@@ -48,6 +48,12 @@ pub struct Failure {
     pub detail: String,
 }
 
+impl Failure {
+    pub(crate) fn new(name: &str, detail: impl ToString) -> Self {
+        Failure { name: name.to_owned(), detail: detail.to_string() }
+    }
+}
+
 /// All invariant checkers, and the first violation.
 pub(crate) struct Monitor {
     invariants: Vec<Box<dyn Invariant>>,

@@ -2,7 +2,7 @@
 //!
 //! Tier 1 runs the real master, allocator and agent cores against models of disks, hosts and the
 //! network. Tier 2, in [`masters`], runs groups of masters with the real replicated log. Tier 3, in
-//! [`apps`], adds the real app scheduler to tier 1.
+//! [`apps`], adds both real schedulers, the masters' store and the failure detector to tier 1.
 //!
 //! | Module | Content |
 //! |---|---|
@@ -38,6 +38,8 @@ pub mod fact;
 mod faults;
 mod framework;
 mod fresh;
+#[path = "../../../master/src/offline/fresh_ids.rs"]
+mod fresh_ids;
 mod host;
 mod initial_state;
 pub mod invariants;
@@ -58,6 +60,7 @@ mod registry {
 pub mod resizes;
 mod rng;
 mod run;
+mod sampling;
 mod store;
 pub mod suspicions;
 mod trace;

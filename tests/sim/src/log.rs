@@ -6,7 +6,9 @@ use std::collections::VecDeque;
 
 use mezzo_master_core::{NEWEST_FORMAT, Registry};
 use mezzo_proto::storage::v1::{Command, Counters, PutFormat};
+use mezzo_types::Now;
 
+use crate::fresh_ids::FreshIds;
 use crate::rng::Rng;
 
 /// The simulated log.
@@ -54,6 +56,16 @@ impl Log {
         self.leader = Some(master);
         self.term += 1;
         committed
+    }
+
+    /// Replaces the log with a backup, as `mezzo log restore` does.
+    pub(crate) fn restore(&mut self, now: Now, backup: Registry) {
+        self.pending.clear();
+        self.registry = backup;
+
+        let fresh_ids = FreshIds::at(now);
+        fresh_ids.skip(&mut self.registry.counters);
+        self.term = fresh_ids.term(self.term);
     }
 
     /// Appends an entry. Returns the time at which it is durable, or `None` if `master` is no

@@ -11,14 +11,18 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::scheduler::Event;
 use mezzo_types::{Now, Position};
 
-use crate::apps::APP_SCHEDULER;
+use crate::apps::{HEARTBEAT_SILENCE, MasterParts, Observation, Report, SchedulerId, ShellEvent};
 use crate::describe;
 use crate::fact::Fact;
 use crate::faults::master_disk_space;
-use crate::network::{Client, ConnId, End};
+use crate::network::{Client, Conn, ConnId, End};
 use crate::outbox::{Destination, Outbox};
 use crate::rng::Rng;
-use crate::world::{EPOCH_NS, SimEvent, World};
+use crate::sampling::Sampling;
+use crate::world::{EPOCH_NS, MS, SimEvent, World};
+
+/// Duration of a probe of the failure detector.
+const PROBE_NS: u64 = 200 * MS;
 
 /// An outgoing message of the master's state machine.
 #[derive(Debug)]
@@ -28,11 +32,15 @@ pub(crate) enum Outgoing {
     Agent(Box<MasterToAgent>),
     CloseLink,
     Reply,
+    StateResponse(SchedulerId, ShellEvent),
 }
 
 /// One master process, from its start until it dies. A restart creates a new `MasterProcess`.
 pub(crate) struct MasterProcess {
     pub(crate) core: Master,
+    /// Only tier 3 runs these parts.
+    parts: Option<Box<MasterParts>>,
+    sampling: Sampling,
     pub(crate) term: u64,
     pub(crate) number: usize,
     outbox: Outbox<Outgoing>,
@@ -91,8 +99,15 @@ impl World {
         let allocator = Box::new(HierarchicalAllocator::new(self.allocator_config.clone()));
         let now = Now { mono_ns: 0, unix_ns: EPOCH_NS + self.now_ns as i64 };
         let core = Master::recover(self.master_config.clone(), term, registry, allocator, now);
+        let parts = if self.shells.is_empty() {
+            None
+        } else {
+            Some(Box::new(MasterParts::recover(now, registry, &core)))
+        };
         let process = MasterProcess {
             core,
+            parts,
+            sampling: Sampling::default(),
             term,
             number,
             outbox: Outbox::default(),
@@ -152,12 +167,77 @@ impl World {
         self.master_input(number, make_input(request));
     }
 
+    pub(crate) fn leader_parts(&self) -> Option<&MasterParts> {
+        self.masters.get(&self.leader?)?.parts.as_deref()
+    }
+
+    /// Passes a scheduler's call to the leader's store. The response waits until all changes so far
+    /// are committed.
+    pub(crate) fn call_state(
+        &mut self,
+        scheduler: SchedulerId,
+        sequence: u64,
+        call: v1::state::Call,
+    ) {
+        let Some(leader) = self.leader else { return };
+        let Some(response) =
+            self.with_parts(leader, |parts, now, core| parts.call(now, call, core))
+        else {
+            return;
+        };
+
+        let Some(mut process) = self.masters.remove(&leader) else { return };
+        process.next_request += 1;
+        let to = Destination::Request(RequestId(process.next_request));
+        let after = process.persisted;
+        let event = ShellEvent::StateResponse(sequence, Box::new(response));
+        self.send(&mut process, to, after, Outgoing::StateResponse(scheduler, event));
+        self.masters.insert(leader, process);
+    }
+
+    /// Lets the failure detector notice that an agent's link has broken.
+    pub(crate) fn miss_heartbeat(&mut self, conn: ConnId) {
+        if let Some(&Conn { client: Client::Agent(_), master, .. }) = self.network.get(conn)
+            && self.masters.get(&master).is_some_and(|process| process.parts.is_some())
+        {
+            let event = SimEvent::Detector { master, observation: Observation::Overdue(conn) };
+            self.queue.push(self.now_ns + HEARTBEAT_SILENCE.as_nanos() as u64, event);
+        }
+    }
+
+    pub(crate) fn detector_input(&mut self, number: usize, observation: Observation) {
+        let reachable = self
+            .agents
+            .iter()
+            .filter(|agent| agent.has_power && agent.unreachable_until <= self.now_ns);
+        let open_ports = Vec::from_iter(reachable.map(|agent| agent.info.port()));
+        self.with_parts(number, |parts, now, core| {
+            parts.observe(now, observation, &open_ports, core)
+        });
+    }
+
+    fn with_parts<T>(
+        &mut self,
+        number: usize,
+        action: impl FnOnce(&mut MasterParts, Now, &mut Master) -> T,
+    ) -> Option<T> {
+        let mut process = self.masters.remove(&number)?;
+        let now = process.now(self.now_ns);
+        let parts = process.parts.as_mut().expect("a master of tier 3 should have all parts");
+        let result = action(parts, now, &mut process.core);
+        self.settle_master(process);
+        Some(result)
+    }
+
     pub(crate) fn wake_master(&mut self, number: usize) {
         let Some(mut process) = self.masters.remove(&number) else { return };
         if process.wake_at_ns.is_some_and(|wake| wake <= self.now_ns) {
             process.wake_at_ns = None;
             let now = process.now(self.now_ns);
             process.core.handle_timeout(now);
+            if let Some(parts) = &mut process.parts {
+                parts.handle_timeout(now, &mut process.core);
+            }
         }
         self.settle_master(process);
     }
@@ -212,6 +292,10 @@ impl World {
                 Effect::View(change) => {
                     let master = process.number;
                     self.monitor.observe(&Fact::View { master, change: &change });
+                    let now = process.now(self.now_ns);
+                    if let Some(parts) = &mut process.parts {
+                        parts.follow(now, &change, &mut process.core);
+                    }
                 }
                 Effect::Audit(_) | Effect::LogUnreachable { .. } | Effect::LogReplaced { .. } => {}
                 // A master halts if it would otherwise remove a larger share of its agents than the
@@ -234,11 +318,27 @@ impl World {
         }
 
         self.monitor.observe(&Fact::OutboxSize { count: process.outbox_len });
-        if let Err(violation) = process.core.check_invariants() {
+        let is_checked = process.parts.is_none() || process.sampling.select();
+        if is_checked && let Err(violation) = process.core.check_invariants() {
             self.monitor.fail(violation.name, violation.detail);
         }
 
-        if let Some(due) = process.core.poll_timeout() {
+        while let Some(report) = process.parts.as_mut().and_then(|parts| parts.poll_report()) {
+            let master = process.number;
+            match report {
+                Report::Probe(probe) => {
+                    let event =
+                        SimEvent::Detector { master, observation: Observation::ProbeEnded(probe) };
+                    self.queue.push(self.now_ns + PROBE_NS, event);
+                }
+                Report::Suspect(agent) => {
+                    self.note(format_args!("master {master} suspects {agent}"))
+                }
+            }
+        }
+
+        let detector_due = process.parts.as_ref().and_then(|parts| parts.poll_timeout());
+        if let Some(due) = process.core.poll_timeout().into_iter().chain(detector_due).min() {
             let at = self.now_ns.max(process.started_ns.saturating_add(due));
             if process.wake_at_ns.is_none_or(|wake| at < wake) {
                 process.wake_at_ns = Some(at);
@@ -264,6 +364,9 @@ impl World {
 
     fn deliver(&mut self, process: &mut MasterProcess, to: Destination, outgoing: Outgoing) {
         match (to, outgoing) {
+            (_, Outgoing::StateResponse(scheduler, event)) => {
+                self.queue.push(self.now_ns + MS, SimEvent::Shell(scheduler, event));
+            }
             (Destination::Stream(StreamId(conn)), Outgoing::Event(event)) => {
                 self.deliver_event(process.term, conn, event);
             }
@@ -293,7 +396,7 @@ impl World {
     fn deliver_event(&mut self, term: u64, conn: ConnId, event: Box<Event>) {
         let framework = match self.network.get(conn).map(|conn| conn.client) {
             Some(Client::Framework(framework)) => framework,
-            Some(Client::Apps) => APP_SCHEDULER,
+            Some(Client::Scheduler(id)) => id.framework(),
             Some(Client::Agent(_)) | None => return,
         };
 

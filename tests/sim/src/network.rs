@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::apps::SchedulerId;
 use crate::rng::Rng;
 
 /// A connection id, unique within a run. The state machines of master and agent also use it as
@@ -32,8 +33,7 @@ impl End {
 pub(crate) enum Client {
     Agent(usize),
     Framework(usize),
-    /// The app scheduler.
-    Apps,
+    Scheduler(SchedulerId),
 }
 
 #[derive(Debug)]

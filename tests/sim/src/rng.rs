@@ -54,6 +54,11 @@ impl Rng {
         items.get(self.below(items.len() as u64) as usize)
     }
 
+    /// Returns a random element of a slice that is not empty.
+    pub fn choose<T: Copy>(&mut self, items: &[T]) -> T {
+        items[self.below(items.len() as u64) as usize]
+    }
+
     /// Returns an index with a probability proportional to its weight, or `None` if all weights are
     /// zero.
     pub fn weighted(&mut self, weights: &[u64]) -> Option<usize> {

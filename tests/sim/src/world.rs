@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Arguments;
 
-use mezzo_agent_container::CommandExit;
+use mezzo_agent_container::{CheckKind, CheckOutcome, CommandExit, ContainerEvent};
 use mezzo_master_allocator::AllocatorConfig;
 use mezzo_master_core::{Config, Input, LinkId, StreamId};
 use mezzo_proto::internal::v1::{AgentToMaster, MasterToAgent};
@@ -11,7 +11,7 @@ use mezzo_proto::v1::scheduler::{Call, Event};
 use mezzo_types::{AgentId, ContainerId, FrameworkId, Position, TaskId, Uuid16};
 
 use crate::agent::Agent;
-use crate::apps::{AppEvent, AppScheduler};
+use crate::apps::{Observation, Rules, SchedulerId, Shell, ShellEvent, Traffic};
 use crate::describe;
 use crate::fact::Fact;
 use crate::faults::Faults;
@@ -120,6 +120,11 @@ pub(crate) enum SimEvent {
         container: ContainerId,
         status: i32,
     },
+    CheckPasses {
+        agent: usize,
+        container: ContainerId,
+        kind: CheckKind,
+    },
     CleanupEnds {
         agent: usize,
         container: ContainerId,
@@ -155,7 +160,11 @@ pub(crate) enum SimEvent {
         agent: usize,
     },
     MasterDiskFreed,
-    Apps(AppEvent),
+    Detector {
+        master: usize,
+        observation: Observation,
+    },
+    Shell(SchedulerId, ShellEvent),
     Fault,
 }
 
@@ -176,8 +185,11 @@ pub struct World {
     pub(crate) master_disk_full: bool,
     pub(crate) agents: Vec<Agent>,
     pub(crate) frameworks: Vec<Framework>,
-    /// Only tier 3 has an app scheduler.
-    pub(crate) apps: Option<AppScheduler>,
+    /// Only tier 3 has real schedulers, with their rules and their traffic.
+    pub(crate) shells: BTreeMap<SchedulerId, Shell>,
+    pub(crate) rules: Rules,
+    pub(crate) traffic: Traffic,
+    pub(crate) before_turn: Box<dyn Fn(SchedulerId)>,
     pub(crate) faults: Faults,
     pub(crate) trace: Trace,
     pub(crate) monitor: Monitor,
@@ -223,7 +235,10 @@ impl World {
             master_disk_full: false,
             agents,
             frameworks,
-            apps: None,
+            shells: BTreeMap::new(),
+            rules: Rules::default(),
+            traffic: Traffic::default(),
+            before_turn: Box::new(|_| ()),
             faults: Faults::new(rng.fork(4), steps),
             trace: Trace::new(keep_trace),
             monitor: Monitor::default(),
@@ -319,6 +334,11 @@ impl World {
                     self.command_ends(agent, &container, CommandExit::Status(status));
                 }
             }
+            SimEvent::CheckPasses { agent, container, kind } => {
+                let outcome = CheckOutcome::Exited(0);
+                let event = ContainerEvent::Checked { container, kind, outcome };
+                self.agent_input(agent, mezzo_agent_core::Input::Container(event));
+            }
             SimEvent::CleanupEnds { agent, container } => self.finish_cleanup(agent, &container),
             SimEvent::DestroyFinishes { agent, boot, starts, container } => {
                 if self.agents[agent].boots == boot {
@@ -339,7 +359,10 @@ impl World {
             SimEvent::TearDown { framework } => self.tear_down(framework),
             SimEvent::AgentDiskFreed { agent } => self.free_agent_disk(agent),
             SimEvent::MasterDiskFreed => self.free_master_disk(),
-            SimEvent::Apps(event) => self.handle_app_event(event),
+            SimEvent::Detector { master, observation } => self.detector_input(master, observation),
+            SimEvent::Shell(id, event) => {
+                self.with_shell(id, |shell, world| shell.handle(event, world));
+            }
             SimEvent::Fault => self.inject_fault(),
         }
     }
@@ -372,7 +395,9 @@ impl World {
 
         match client {
             Client::Framework(framework) => self.framework_receives(framework, conn, event),
-            Client::Apps => self.app_scheduler_receives(conn, event),
+            Client::Scheduler(id) => {
+                self.with_shell(id, |shell, world| shell.receive(conn, event, world));
+            }
             Client::Agent(_) => {}
         }
     }
@@ -414,6 +439,7 @@ impl World {
 
     /// Drops all further messages. Each end notices only after a random timeout.
     pub(crate) fn break_silently(&mut self, conn: ConnId) {
+        self.miss_heartbeat(conn);
         for end in [End::Client, End::Master] {
             self.network.cut(conn, end);
             let detection_delay_ns = self.faults.detection_delay_ns();
@@ -437,11 +463,13 @@ impl World {
         match (end, client) {
             (End::Client, Client::Agent(agent)) => self.link_down(agent, conn),
             (End::Client, Client::Framework(framework)) => self.stream_down(framework, conn),
-            (End::Client, Client::Apps) => self.app_stream_down(conn),
+            (End::Client, Client::Scheduler(id)) => {
+                self.with_shell(id, |shell, world| shell.stream_closed(conn, world));
+            }
             (End::Master, Client::Agent(_)) => {
                 self.master_input(master, Input::LinkClosed { link: LinkId(conn) });
             }
-            (End::Master, Client::Framework(_) | Client::Apps) => {
+            (End::Master, Client::Framework(_) | Client::Scheduler(_)) => {
                 self.master_input(master, Input::StreamClosed { stream: StreamId(conn) });
             }
         }

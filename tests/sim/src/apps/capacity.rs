@@ -28,6 +28,7 @@ pub(super) struct Machine<'a> {
 }
 
 pub(super) struct Task {
+    /// The root for the task of a service, whose `role` is empty.
     pub(super) app: PathId,
     pub(super) role: String,
     /// The unreserved CPUs. The CPUs of a task with a volume count as a reservation.
@@ -36,6 +37,12 @@ pub(super) struct Task {
 
 pub(super) fn thousandths(cpus: f64) -> i64 {
     (cpus * 1000.0).round() as i64
+}
+
+pub(super) fn has_maintenance(world: &World, hostname: &str) -> bool {
+    let schedule = &world.log.registry.maintenance.schedule;
+    let windows = schedule.iter().flat_map(|schedule| &schedule.windows);
+    windows.flat_map(|window| &window.machine_ids).any(|machine| machine.hostname() == hostname)
 }
 
 fn cpus_of(resources: &Resources) -> i64 {
@@ -107,10 +114,6 @@ impl<'a> Machine<'a> {
         let record = registry.agents.get(&id).filter(|record| record.state() == State::Admitted)?;
 
         let hostname = agent.info.hostname.as_str();
-        let windows = registry.maintenance.schedule.iter().flat_map(|schedule| &schedule.windows);
-        let has_maintenance = windows
-            .flat_map(|window| &window.machine_ids)
-            .any(|machine| machine.hostname() == hostname);
         let total = match &agent.store.written.resources {
             Some(record) => &record.total,
             None => &agent.info.resources,
@@ -118,7 +121,8 @@ impl<'a> Machine<'a> {
 
         let mut tasks = Vec::new();
         for container in agent.host.containers.values().filter(|container| !container.destroyed) {
-            let app = InstanceId::parse(&container.key.1)?.app;
+            // A service uses unreserved CPUs for a second hook, or if its reservation is too small.
+            let app = InstanceId::parse(&container.key.1).map_or_else(PathId::root, |id| id.app);
             let role = app.as_str().split('/').nth(1)?.to_owned();
             tasks.push(Task { app, role, cpus: cpus_of(&container.resources.unreserved()) });
         }
@@ -126,7 +130,7 @@ impl<'a> Machine<'a> {
         Some(Machine {
             id,
             hostname,
-            is_open: !record.deactivated && !has_maintenance,
+            is_open: !record.deactivated && !has_maintenance(world, hostname),
             total: Resources::from_proto(total).ok()?,
             tasks,
         })

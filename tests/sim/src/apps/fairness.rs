@@ -11,26 +11,30 @@ use std::collections::BTreeMap;
 use mezzo_apps_core::{Goal, Scheduler};
 use mezzo_apps_model::{App, PathId};
 use mezzo_proto::internal::v1::master_to_agent::Message as ToAgent;
+use mezzo_proto::storage::v1::agent_record::State;
 
 use super::capacity::{Capacity, Machine, thousandths};
+use super::definitions::{BATCH, GUARANTEED, OVERSIZED_MB, is_crashing};
 use super::scheduler::now;
-use super::users::{BATCH, GUARANTEED};
 use crate::invariants::Failure;
 use crate::network::ConnId;
 use crate::world::{SimEvent, World};
 
-fn failure(name: &str, detail: String) -> Failure {
-    Failure { name: name.to_owned(), detail }
-}
-
 /// Checks `guarantee-honoured`, which may fail for a while after each change.
 pub(super) fn check_guarantees(world: &World) -> Result<(), Failure> {
-    let Some(scheduler) = world.apps.as_ref().map(|apps| &apps.core) else { return Ok(()) };
+    let Some(scheduler) = world.app_scheduler() else { return Ok(()) };
     let capacity = Capacity::new(world);
-    for app in scheduler.catalog().apps(&PathId::root()).filter(|app| app.mezzo.job.is_none()) {
+    // After a restore, a missing agent may still bring the volumes that an app lacks.
+    let may_find_volumes = scheduler.is_recovering(now(world.now_ns))
+        && world.log.registry.agents.values().any(|agent| agent.state() == State::Unreachable);
+
+    for app in
+        scheduler.catalog().apps(&PathId::root()).filter(|app| needs_only_cpus(scheduler, app))
+    {
         for machine in capacity.machines.iter().filter(|machine| machine.is_open) {
             let may_start = has_idle_volume(scheduler, app, machine)
                 || wants_new_instance(scheduler, &capacity, app, machine)
+                    && !(app.is_resident() && may_find_volumes)
                     && is_entitled(&capacity, app, machine);
             if may_start {
                 let explanation = scheduler.explain(now(world.now_ns), &app.id, |_| true);
@@ -41,11 +45,19 @@ pub(super) fn check_guarantees(world: &World) -> Result<(), Failure> {
                     machine.free(),
                     explanation.map(|explanation| explanation.summary).unwrap_or_default(),
                 );
-                return Err(failure("guarantee-honoured", detail));
+                return Err(Failure::new("guarantee-honoured", detail));
             }
         }
     }
     Ok(())
+}
+
+/// Returns whether only a lack of CPUs may keep the app from having its `instances`.
+fn needs_only_cpus(scheduler: &Scheduler, app: &App) -> bool {
+    let has_fixed_count = app.mezzo.job.is_none() && app.mezzo.autoscale.is_none();
+    let runs_alone = app.is_single_instance() || app.is_sole_writer();
+    let may_wait = scheduler.is_held(&app.id) || !app.dependencies.is_empty() || runs_alone;
+    has_fixed_count && !may_wait && app.mem < OVERSIZED_MB && !is_crashing(app)
 }
 
 /// Returns whether an instance that should run has its volume on the machine, but no task.
@@ -67,7 +79,7 @@ fn wants_new_instance(
 ) -> bool {
     let is_present = machine.task_count(&app.id) > 0;
     if app.mezzo.instances.is_some() {
-        return !is_present;
+        return !is_present && app.instances > 0;
     }
 
     let is_allowed = app.constraints.iter().all(|constraint| match constraint.get(2) {
@@ -122,7 +134,7 @@ impl Evictions {
                 self.unused.push(*conn);
                 if !has_claimant(world) {
                     let detail = format!("no waiting task fits into a guarantee: {preempt:?}");
-                    return Err(failure("eviction-used", detail));
+                    return Err(Failure::new("eviction-used", detail));
                 }
             }
             Some(ToAgent::RunTask(run))
@@ -141,7 +153,7 @@ impl Evictions {
     pub(super) fn check_used(&self) -> Result<(), Failure> {
         let Some(link) = self.unused.first() else { return Ok(()) };
         let detail = format!("no task has started after the eviction on link {link}");
-        Err(failure("eviction-used", detail))
+        Err(Failure::new("eviction-used", detail))
     }
 
     /// Checks that no task of a job has failed. Without faults, tasks end only by success, eviction
@@ -149,7 +161,10 @@ impl Evictions {
     pub(super) fn check_jobs(&self, world: &World) -> Result<(), Failure> {
         for (job, failures) in job_failures(world) {
             if failures > self.job_failures.get(&job).copied().unwrap_or(0) {
-                return Err(failure("eviction-used", format!("a task of {job} counts as failed")));
+                return Err(Failure::new(
+                    "eviction-used",
+                    format!("a task of {job} counts as failed"),
+                ));
             }
         }
         Ok(())
@@ -158,7 +173,7 @@ impl Evictions {
 
 /// Returns whether an app that waits, or has just launched, fits into its role's unmet guarantee.
 fn has_claimant(world: &World) -> bool {
-    let Some(scheduler) = world.apps.as_ref().map(|apps| &apps.core) else { return false };
+    let Some(scheduler) = world.app_scheduler() else { return false };
     let capacity = Capacity::new(world);
     let queued = Vec::from_iter(scheduler.queue(now(world.now_ns)).map(|entry| &entry.app.id));
     scheduler.catalog().apps(&PathId::root()).any(|app| {
@@ -171,9 +186,11 @@ fn has_claimant(world: &World) -> bool {
 
 fn job_failures(world: &World) -> BTreeMap<PathId, u32> {
     let mut failures = BTreeMap::new();
-    if let Some(apps) = &world.apps {
-        for job in apps.core.catalog().apps(&PathId::root()) {
-            let runs = apps.core.runs(&job.id);
+    if let Some(scheduler) = world.app_scheduler() {
+        for job in
+            scheduler.catalog().apps(&PathId::root()).filter(|job| !job.mezzo.runs_on_deploy())
+        {
+            let runs = scheduler.runs(&job.id);
             failures.insert(job.id.clone(), runs.iter().map(|run| run.failed).sum());
         }
     }

@@ -6,7 +6,9 @@ use std::collections::BTreeSet;
 use mezzo_master_core::Config;
 use serde_json::json;
 
-use super::users::{GUEST, plain_app};
+use super::app_api::AppApi;
+use super::definitions::{GUEST, persistent_volume, plain_app};
+use super::{SchedulerId, Shell};
 use crate::initial_state;
 use crate::network::Client;
 use crate::rng::Rng;
@@ -29,7 +31,6 @@ pub(super) fn new_world(rng: &mut Rng, keep_trace: bool) -> World {
     let mut world = World::with(rng, agents, Vec::new(), 0, keep_trace);
     world.master_config = Config::new(world.master_config.master_info.clone());
     world.settling = true;
-    super::start(&mut world, rng);
     world
 }
 
@@ -40,8 +41,8 @@ pub(super) fn simulate(world: &mut World, rng: &mut Rng, faults: u64) {
 
     for _ in 0..faults {
         match rng.below(12) {
-            0 => world.restart_app_scheduler(),
-            1 => world.break_app_stream(),
+            0 => world.with_shell(SchedulerId::Apps, Shell::restart),
+            1 => world.break_connections(Client::Scheduler(SchedulerId::Apps)),
             2 => replace_leader(world),
             3 | 4 => world.change_confirmation(rng),
             _ => world.change_suspicion(rng, 40),
@@ -65,17 +66,16 @@ fn define_apps(world: &mut World, rng: &mut Rng) {
     for (number, instances) in [1, rng.between(2, 4)].into_iter().enumerate() {
         let mut app = plain_app(rng, GUEST, 0.5, instances);
         app["id"] = json!(format!("/{GUEST}/{SPARED}/a{number}"));
-        world.define_app(app);
+        AppApi::create(world, app);
     }
 
     let mut singleton = plain_app(rng, GUEST, 0.1, 1);
     singleton["mezzo"]["spare"] = json!(false);
-    world.define_app(singleton);
+    AppApi::create(world, singleton);
 
     let mut database = plain_app(rng, GUEST, 0.1, 2);
-    let volume = json!({"containerPath": "data", "mode": "RW", "persistent": {"size": 16}});
-    database["container"] = json!({"type": "MESOS", "volumes": [volume]});
-    world.define_app(database);
+    database["container"] = persistent_volume(16);
+    AppApi::create(world, database);
 }
 
 fn replace_leader(world: &mut World) {

@@ -1,73 +1,219 @@
-//! The app scheduler's real state machine (`frameworks/apps/core`), driven by a model of its shell
-//! (`frameworks/shell`).
+//! The real state machines of both schedulers, behind the one interface that their shell needs.
 
 use std::collections::BTreeMap;
 
-use mezzo_apps_core::{Config, Effect, Input, Scheduler};
-use mezzo_master_core::StreamId;
+use mezzo_apps_core as apps;
 use mezzo_proto::v1;
 use mezzo_proto::v1::framework_info::capability::Type as Capability;
 use mezzo_proto::v1::scheduler::{Call, Event, call, event};
-use mezzo_types::Now;
+use mezzo_services_core as services;
+use mezzo_types::{FrameworkId, Now};
 
 use super::capacity::Capacity;
-use crate::describe;
-use crate::fact::Fact;
-use crate::network::{Client, ConnId, End};
+use crate::invariants::Failure;
 use crate::rng::Rng;
-use crate::world::{EPOCH_NS, MS, SimEvent, World};
+use crate::world::{EPOCH_NS, World};
 
-/// The app scheduler's index in facts. The indices of simulated frameworks are lower.
-pub(crate) const APP_SCHEDULER: usize = 100;
-
-/// Pause between two attempts to subscribe.
-const SUBSCRIBE_PAUSE_NS: u64 = 300 * MS;
-
-/// A scheduled event of the app scheduler.
-#[derive(Debug)]
-pub(crate) enum AppEvent {
-    Subscribe,
-    Wake,
-    /// A call reaches the master.
-    Call {
-        conn: ConnId,
-        call: Box<Call>,
-    },
+/// One of the two schedulers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum SchedulerId {
+    Apps,
+    Services,
 }
 
-pub(crate) struct AppScheduler {
-    pub(super) core: Scheduler,
-    /// Number of tasks in the ACCEPT calls.
-    pub(super) launches: u64,
-    /// The masters' store, in which each write succeeds at once.
-    records: BTreeMap<String, Vec<u8>>,
-    stream: Option<ConnId>,
-    /// The roles of the latest UPDATE_FRAMEWORK.
+impl SchedulerId {
+    pub(super) const ALL: [Self; 2] = [Self::Apps, Self::Services];
+
+    /// Returns the name of the framework, and of its namespace in the masters' store.
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Apps => "marathon",
+            Self::Services => "services",
+        }
+    }
+
+    /// Returns the scheduler's index in facts. The indices of simulated frameworks are lower.
+    pub(crate) fn framework(self) -> usize {
+        100 + self as usize
+    }
+}
+
+pub(super) enum Scheduler {
+    Apps(Box<apps::Scheduler>),
+    Services(Box<services::Scheduler>),
+}
+
+/// The effects that both schedulers have.
+pub(super) enum Effect {
+    Persist(apps::Batch),
+    Call(Call),
+    Roles { roles: Vec<String>, suppressed: Vec<String> },
+}
+
+impl Scheduler {
+    pub(super) fn restore(
+        id: SchedulerId,
+        now: Now,
+        rng: &mut Rng,
+        records: BTreeMap<String, Vec<u8>>,
+        is_from_backup: bool,
+    ) -> Self {
+        match id {
+            SchedulerId::Apps => {
+                let config = apps::Config { preempt: true, ..apps::Config::default() };
+                let seed = [rng.draw(), rng.draw()];
+                let core = apps::Scheduler::restore(config, now, seed, records, is_from_backup)
+                    .expect("the app scheduler should read its records");
+                if let Some(error) = core.unreadable_records().first() {
+                    panic!("the app scheduler cannot read a record: {error}");
+                }
+                Self::Apps(Box::new(core))
+            }
+            SchedulerId::Services => {
+                let mut core =
+                    services::Scheduler::restore(services::Config::default(), now, &records)
+                        .expect("the service scheduler should read its records");
+                if let Some(error) = core.restore_errors().next() {
+                    panic!("the service scheduler cannot read a record: {error}");
+                }
+                if is_from_backup {
+                    core.hold_after_restore();
+                }
+                Self::Services(Box::new(core))
+            }
+        }
+    }
+
+    pub(super) fn framework_id(&self) -> Option<&FrameworkId> {
+        match self {
+            Self::Apps(core) => core.framework_id(),
+            Self::Services(core) => core.framework_id(),
+        }
+    }
+
+    /// Returns whether users see the app or service `owner` as held.
+    pub(super) fn is_held(&self, owner: &str) -> bool {
+        match self {
+            Self::Apps(core) => owner.parse().is_ok_and(|id| core.is_held(&id)),
+            Self::Services(core) => {
+                core.service(owner).is_ok_and(|service| core.status(service).held)
+            }
+        }
+    }
+
+    pub(super) fn handle(&mut self, now: Now, event: Event) {
+        match self {
+            Self::Apps(core) => {
+                let Some(input) = app_input(event) else { return };
+                core.handle(now, input);
+            }
+            Self::Services(core) => {
+                let Some(input) = service_input(event) else { return };
+                core.handle(now, input);
+            }
+        }
+    }
+
+    pub(super) fn disconnect(&mut self, now: Now) {
+        match self {
+            Self::Apps(core) => core.handle(now, apps::Input::Disconnected),
+            Self::Services(core) => core.handle(now, services::Input::Disconnected),
+        }
+    }
+
+    /// Returns the calls that need not wait until the round is stored.
+    pub(super) fn take_early_calls(&mut self) -> Vec<Call> {
+        match self {
+            Self::Apps(core) => core.take_early_calls().unwrap_or_default(),
+            Self::Services(_) => Vec::new(),
+        }
+    }
+
+    pub(super) fn handle_timeout(&mut self, now: Now) {
+        match self {
+            Self::Apps(core) => core.handle_timeout(now),
+            Self::Services(core) => core.handle_timeout(now),
+        }
+    }
+
+    pub(super) fn poll_timeout(&self) -> Option<u64> {
+        match self {
+            Self::Apps(core) => core.poll_timeout(),
+            Self::Services(core) => core.poll_timeout(),
+        }
+    }
+
+    /// Returns the next effect for the shell. The core's questions are answered from `world`.
+    pub(super) fn poll_effect(&mut self, world: &mut World) -> Option<Effect> {
+        match self {
+            Self::Apps(core) => poll_apps(core, world),
+            Self::Services(core) => poll_services(core),
+        }
+    }
+
+    pub(super) fn check_invariants(&self) -> Result<(), Failure> {
+        match self {
+            Self::Apps(core) => {
+                core.check_invariants().map_err(|error| Failure::new("app-scheduler", error))
+            }
+            Self::Services(core) => {
+                core.check_invariants().map_err(|error| Failure::new("service-scheduler", error))
+            }
+        }
+    }
+}
+
+fn poll_apps(core: &mut apps::Scheduler, world: &mut World) -> Option<Effect> {
+    use apps::Input;
+
+    let now = now(world.now_ns);
+    loop {
+        match core.poll_effect()? {
+            apps::Effect::Persist(batch) => return Some(Effect::Persist(batch)),
+            apps::Effect::Call(call) => return Some(Effect::Call(call)),
+            apps::Effect::Roles { roles, suppressed } => {
+                return Some(Effect::Roles { roles, suppressed });
+            }
+            apps::Effect::ReadQuotas => {
+                core.handle(now, Input::Quotas(Capacity::new(world).quota_usage()))
+            }
+            apps::Effect::TakeInventory => {
+                let Some(parts) = world.leader_parts() else { continue };
+                core.handle(now, Input::Inventory(Box::new(parts.inventory().state())));
+            }
+            apps::Effect::ReadRequests(id) => {
+                let routed = core.instances(&id).filter(|instance| instance.is_routed()).count();
+                world.note(format_args!("the routers report on {routed} instances of {id}"));
+                core.handle(now, Input::Requests(id, world.traffic.load(world.now_ns)));
+            }
+            // The simulated apps scale by their requests, and the routers keep no tables.
+            apps::Effect::ReadUsage(_)
+            | apps::Effect::EndpointsChanged(_)
+            | apps::Effect::EndpointsEnded(_)
+            | apps::Effect::Event(_) => {}
+        }
+    }
+}
+
+fn poll_services(core: &mut services::Scheduler) -> Option<Effect> {
+    loop {
+        match core.poll_effect()? {
+            services::Effect::Persist(batch) => return Some(Effect::Persist(batch)),
+            services::Effect::Call(call) => return Some(Effect::Call(call)),
+            services::Effect::Roles { roles, suppressed } => {
+                return Some(Effect::Roles { roles, suppressed });
+            }
+            // The simulation has no DNS.
+            services::Effect::Name(..) | services::Effect::KeepNames(_) => {}
+        }
+    }
+}
+
+pub(crate) fn framework_info(
+    scheduler: SchedulerId,
+    id: Option<&FrameworkId>,
     roles: Vec<String>,
-    wake_at_ns: Option<u64>,
-    rng: Rng,
-}
-
-impl AppScheduler {
-    pub(super) fn new(rng: Rng) -> AppScheduler {
-        AppScheduler::restore(BTreeMap::new(), rng, 0)
-    }
-
-    fn restore(records: BTreeMap<String, Vec<u8>>, mut rng: Rng, now_ns: u64) -> AppScheduler {
-        let config = Config { preempt: true, ..Config::default() };
-        let roles = vec![config.default_role.clone()];
-        let seed = [rng.draw(), rng.draw()];
-        let core = Scheduler::restore(config, now(now_ns), seed, records.clone(), false)
-            .unwrap_or_else(|error| panic!("the app scheduler cannot read its records: {error}"));
-        AppScheduler { core, launches: 0, records, stream: None, roles, wake_at_ns: None, rng }
-    }
-
-    fn info(&self) -> v1::FrameworkInfo {
-        framework_info(&self.core, self.roles.clone())
-    }
-}
-
-pub(crate) fn framework_info(core: &Scheduler, roles: Vec<String>) -> v1::FrameworkInfo {
+) -> v1::FrameworkInfo {
     let capabilities = [
         Capability::PartitionAware,
         Capability::MultiRole,
@@ -79,8 +225,8 @@ pub(crate) fn framework_info(core: &Scheduler, roles: Vec<String>) -> v1::Framew
     ];
     v1::FrameworkInfo {
         user: "nobody".to_owned(),
-        name: "marathon".to_owned(),
-        id: core.framework_id().map(Into::into),
+        name: scheduler.name().to_owned(),
+        id: id.map(Into::into),
         roles,
         failover_timeout: Some(604_800.0),
         capabilities: capabilities
@@ -120,179 +266,9 @@ pub(crate) fn now(now_ns: u64) -> Now {
     Now { mono_ns: now_ns, unix_ns: EPOCH_NS + now_ns as i64 }
 }
 
-impl World {
-    pub(crate) fn handle_app_event(&mut self, event: AppEvent) {
-        match event {
-            AppEvent::Subscribe => self.subscribe_apps(),
-            AppEvent::Wake => self.with_app_scheduler(|apps, now| {
-                if apps.wake_at_ns.take_if(|wake| *wake <= now.mono_ns).is_some() {
-                    apps.core.handle_timeout(now);
-                }
-            }),
-            AppEvent::Call { conn, call } => {
-                let Some(master) = self.network.get(conn).map(|conn| conn.master) else { return };
-                if !self.network.can_deliver(conn, End::Master) {
-                    return;
-                }
-                // A master with a full disk refuses this call, and the shell repeats it later with
-                // the calls that depend on it. A new subscription has the same effect.
-                if call.update_framework.is_some() && self.master_disk_full {
-                    self.break_app_stream();
-                    return;
-                }
+pub(crate) fn app_input(event: Event) -> Option<apps::Input> {
+    use apps::Input;
 
-                self.note(format_args!("master {master} < apps: {}", describe::call(&call)));
-                self.master_request(master, |request| mezzo_master_core::Input::Call {
-                    request,
-                    stream: Some(StreamId(conn)),
-                    call,
-                    task_infos: Vec::new(),
-                });
-            }
-        }
-    }
-
-    fn subscribe_apps(&mut self) {
-        let Some(apps) = self.apps.as_mut().filter(|apps| apps.stream.is_none()) else { return };
-        let Some(master) = self.leader else {
-            self.subscribe_apps_later();
-            return;
-        };
-
-        let conn = self.network.open(Client::Apps, master);
-        apps.stream = Some(conn);
-        let call = subscribe_call(apps.info());
-
-        self.note(format_args!("the app scheduler dials master {master}: stream {conn}"));
-        if let Some(at) = self.network.send(self.now_ns, conn, End::Master) {
-            self.queue.push(at, SimEvent::Subscribe { conn, call: Box::new(call) });
-        }
-    }
-
-    fn subscribe_apps_later(&mut self) {
-        self.queue.push(self.now_ns + SUBSCRIBE_PAUSE_NS, SimEvent::Apps(AppEvent::Subscribe));
-    }
-
-    /// Tells the app scheduler that its stream has closed.
-    pub(crate) fn app_stream_down(&mut self, conn: ConnId) {
-        self.with_app_scheduler(|apps, now| {
-            if apps.stream.take_if(|stream| *stream == conn).is_some() {
-                apps.core.handle(now, Input::Disconnected);
-            }
-        });
-        self.subscribe_apps_later();
-    }
-
-    pub(super) fn break_app_stream(&mut self) {
-        self.note(format_args!("fault: the app scheduler's stream breaks"));
-        self.break_connections(Client::Apps);
-    }
-
-    /// Replaces the app scheduler with a new leader that has only the stored records.
-    pub(super) fn restart_app_scheduler(&mut self) {
-        self.note(format_args!("fault: the app scheduler dies"));
-        for conn in self.network.conns_of_client(Client::Apps) {
-            self.close(conn, End::Client);
-        }
-        let Some(old) = self.apps.take() else { return };
-        let new = AppScheduler::restore(old.records, old.rng, self.now_ns);
-        self.apps = Some(AppScheduler { launches: old.launches, ..new });
-        self.subscribe_apps_later();
-    }
-
-    pub(crate) fn app_scheduler_receives(&mut self, conn: ConnId, event: Event) {
-        let Some(apps) = self.apps.as_ref().filter(|apps| apps.stream == Some(conn)) else {
-            return;
-        };
-
-        self.monitor.observe(&Fact::FrameworkReceives {
-            framework: APP_SCHEDULER,
-            follows_protocol: true,
-            id: apps.core.framework_id(),
-            event: &event,
-        });
-        if event.r#type() != event::Type::Heartbeat {
-            self.note(format_args!("apps < {}", describe::event(&event)));
-        }
-
-        if let Some(input) = input_of(event) {
-            self.with_app_scheduler(|apps, now| apps.core.handle(now, input));
-        }
-    }
-
-    /// Runs one round of the scheduler: `action`, and then the resulting effects.
-    pub(super) fn with_app_scheduler(&mut self, action: impl FnOnce(&mut AppScheduler, Now)) {
-        let Some(mut apps) = self.apps.take() else { return };
-        action(&mut apps, now(self.now_ns));
-
-        for call in apps.core.take_early_calls().unwrap_or_default() {
-            self.send_app_call(&mut apps, call);
-        }
-        while let Some(effect) = apps.core.poll_effect() {
-            self.carry_out(&mut apps, effect);
-        }
-
-        if let Err(violation) = apps.core.check_invariants() {
-            self.monitor.fail("app-scheduler", violation.to_string());
-        }
-
-        if let Some(due) = apps.core.poll_timeout() {
-            let at = self.now_ns.max(due);
-            if apps.wake_at_ns.is_none_or(|wake| at < wake) {
-                apps.wake_at_ns = Some(at);
-                self.queue.push(at, SimEvent::Apps(AppEvent::Wake));
-            }
-        }
-
-        self.apps = Some(apps);
-    }
-
-    fn carry_out(&mut self, apps: &mut AppScheduler, effect: Effect) {
-        match effect {
-            Effect::Persist(batch) => {
-                for (key, value) in batch {
-                    match value {
-                        Some(value) => apps.records.insert(key, value),
-                        None => apps.records.remove(&key),
-                    };
-                }
-            }
-            Effect::Call(call) => self.send_app_call(apps, call),
-            Effect::Roles { roles, suppressed } => {
-                apps.roles = roles;
-                let call = update_call(apps.info(), suppressed);
-                self.send_app_call(apps, call);
-            }
-            Effect::ReadQuotas => {
-                let quotas = Capacity::new(self).quota_usage();
-                apps.core.handle(now(self.now_ns), Input::Quotas(quotas));
-            }
-            // The simulation of the core alone covers autoscaling.
-            Effect::ReadRequests(_) | Effect::ReadUsage(_) => {}
-            // The simulation has no router, no event stream and no restores from backups.
-            Effect::EndpointsChanged(_)
-            | Effect::EndpointsEnded(_)
-            | Effect::Event(_)
-            | Effect::TakeInventory => {}
-        }
-    }
-
-    fn send_app_call(&mut self, apps: &mut AppScheduler, mut call: Call) {
-        let Some(conn) = apps.stream else { return };
-        let id = apps.core.framework_id();
-        call.framework_id = id.map(Into::into);
-        self.monitor.observe(&Fact::FrameworkCalls { framework: APP_SCHEDULER, id, call: &call });
-        let operations = call.accept.iter().flat_map(|accept| &accept.operations);
-        for launch in operations.filter_map(|operation| operation.launch.as_ref()) {
-            apps.launches += launch.task_infos.len() as u64;
-        }
-        if let Some(at) = self.network.send(self.now_ns, conn, End::Master) {
-            self.queue.push(at, SimEvent::Apps(AppEvent::Call { conn, call: Box::new(call) }));
-        }
-    }
-}
-
-pub(crate) fn input_of(event: Event) -> Option<Input> {
     Some(match event.r#type() {
         event::Type::Subscribed => {
             Input::Subscribed { id: (&event.subscribed?.framework_id).into(), region: None }
@@ -307,6 +283,27 @@ pub(crate) fn input_of(event: Event) -> Option<Input> {
         event::Type::Failure => {
             let failure = event.failure.filter(|failure| failure.executor_id.is_none())?;
             Input::AgentRemoved((&failure.agent_id?).into())
+        }
+        _ => return None,
+    })
+}
+
+fn service_input(event: Event) -> Option<services::Input> {
+    use services::Input;
+
+    Some(match event.r#type() {
+        event::Type::Subscribed => {
+            Input::Subscribed { id: (&event.subscribed?.framework_id).into(), is_local: false }
+        }
+        event::Type::Offers => Input::Offers(event.offers?.offers),
+        event::Type::InverseOffers => Input::InverseOffers(event.inverse_offers?.inverse_offers),
+        event::Type::RescindInverseOffer => {
+            Input::InverseRescinded((&event.rescind_inverse_offer?.inverse_offer_id).into())
+        }
+        event::Type::AgentConditions => Input::AgentConditions(event.agent_conditions?),
+        event::Type::Update => Input::Update(event.update?.status),
+        event::Type::UpdateOperationStatus => {
+            Input::OperationUpdate(event.update_operation_status?.status)
         }
         _ => return None,
     })

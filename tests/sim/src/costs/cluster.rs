@@ -10,6 +10,7 @@ use anyhow::{Context, Result, ensure};
 use mezzo_agent_container::{CommandExit, ContainerEvent};
 use mezzo_agent_core as agent;
 use mezzo_apps_core::{self as apps, Scheduler};
+use mezzo_apps_model::{Definitions, Parser, Settings};
 use mezzo_master_allocator::{AllocatorConfig, HierarchicalAllocator};
 use mezzo_master_core::{self as master, Master, Registry, RequestId, StreamId};
 use mezzo_proto::v1;
@@ -20,8 +21,9 @@ use prost::Message;
 use serde_json::json;
 
 use super::meter::Meter;
-use crate::apps::scheduler::{framework_info, input_of, now, subscribe_call, update_call};
-use crate::apps::users::define;
+use crate::apps::scheduler::{
+    SchedulerId, app_input, framework_info, now, subscribe_call, update_call,
+};
 use crate::world::MS;
 
 const RESOURCES: &str = "cpus:8;mem:16384;disk:65536;ports:[31000-32000]";
@@ -85,7 +87,7 @@ impl Cluster {
             cluster.add_agent(&resources)?;
         }
 
-        let call = Box::new(subscribe_call(framework_info(&cluster.scheduler, roles)));
+        let call = Box::new(subscribe_call(framework_info(SchedulerId::Apps, None, roles)));
         let subscribe = master::Input::Subscribe { stream: STREAM, call, principal: None };
         cluster.deliveries.push_back(Delivery::Master(subscribe));
         cluster.finish_operation()?;
@@ -100,7 +102,9 @@ impl Cluster {
             "id": "/web", "cmd": "serve", "cpus": 0.1, "mem": 128,
             "instances": self.instance_count, "backoffSeconds": 0,
         });
-        let change = define(&self.scheduler, app);
+        let app = Parser::new(&Settings::default(), &self.scheduler).update(None, app).unwrap();
+        let change =
+            apps::Change::Define(Definitions { apps: vec![app], ..Definitions::default() });
 
         self.meter.run("scheduler", || {
             let plan = self.scheduler.plan(self.now, change)?;
@@ -211,7 +215,7 @@ impl Cluster {
                     if let Some(offers) = &event.offers {
                         self.meter.add("master.offers", offers.offers.len());
                     }
-                    self.deliveries.extend(input_of(*event).map(Delivery::Scheduler));
+                    self.deliveries.extend(app_input(*event).map(Delivery::Scheduler));
                 }
                 master::Effect::Agent { link, message, .. } => {
                     self.meter.add_message("master", &message);
@@ -240,7 +244,9 @@ impl Cluster {
                 }
                 apps::Effect::Call(call) => self.call(call),
                 apps::Effect::Roles { roles, suppressed } => {
-                    self.call(update_call(framework_info(&self.scheduler, roles), suppressed));
+                    let info =
+                        framework_info(SchedulerId::Apps, self.scheduler.framework_id(), roles);
+                    self.call(update_call(info, suppressed));
                 }
                 _ => {}
             }

@@ -67,3 +67,34 @@ found! {
     log_forgets_members: LogForgetsMembers,
     log_reads_alone: LogReadsWithoutQuorum,
 }
+
+/// Each bug of the engine must break its own invariant, under each scheduler alone.
+mod schedulers {
+    use mezzo_instances::deliberate_bug::{Bug, switch};
+    use mezzo_tests_sim::STEPS;
+    use mezzo_tests_sim::apps::{SchedulerId, run, run_with};
+
+    fn check(bug: Bug, invariant: &str) {
+        for faulty in [SchedulerId::Apps, SchedulerId::Services] {
+            let enable = move |scheduler| switch((scheduler == faulty).then_some(bug));
+            let seed = (0..super::SEEDS).find(|seed| {
+                let failure = run_with(*seed, STEPS, false, Box::new(enable)).failure;
+                failure.is_some_and(|failure| failure.name == invariant)
+            });
+            switch(None);
+
+            let seed = seed.unwrap_or_else(|| panic!("no seed finds {bug:?} in {faulty:?}"));
+            assert_eq!(run(seed, STEPS, false).report(), None);
+        }
+    }
+
+    #[test]
+    fn scheduler_deletes_idle_volumes() {
+        check(Bug::DeletesIdleVolumes, "deletion-requested");
+    }
+
+    #[test]
+    fn scheduler_kills_strays() {
+        check(Bug::KillsStrays, "hold-respected");
+    }
+}

@@ -1,0 +1,153 @@
+//! The app scheduler's API without HTTP, for a caller with all permissions.
+//!
+//! Each method makes the same calls as its handler in `frameworks/apps/src/api`, and tells the
+//! invariants what an accepted request allows.
+
+use mezzo_apps_core::{Change, Command, Error, FoundSecrets, Instance, Plan, Scheduler};
+use mezzo_apps_model::api::ApplyMode;
+use mezzo_apps_model::{Parser, PathId, Settings};
+use serde_json::Value;
+
+use super::scheduler::{self, SchedulerId, now};
+use crate::world::{MS, World};
+
+/// Interval at which each stored secret gets a new version.
+const SECRET_LIFETIME_NS: u64 = 20_000 * MS;
+
+pub(super) struct AppApi<'a> {
+    pub(super) core: &'a mut Scheduler,
+    pub(super) world: &'a mut World,
+}
+
+impl AppApi<'_> {
+    /// Runs `requests` in one round. Returns `None` if no scheduler leads.
+    pub(super) fn call<T>(world: &mut World, requests: impl FnOnce(&mut AppApi) -> T) -> Option<T> {
+        world.with_shell(SchedulerId::Apps, |shell, world| {
+            shell.round(world, |scheduler, world| match scheduler {
+                scheduler::Scheduler::Apps(core) => requests(&mut AppApi { core, world }),
+                scheduler::Scheduler::Services(_) => unreachable!("a shell keeps its kind of core"),
+            })
+        })
+    }
+
+    /// Creates apps in a healthy cluster.
+    pub(super) fn create(world: &mut World, definition: Value) {
+        Self::call(world, |api| api.apply(definition, ApplyMode::Create, false))
+            .expect("the app scheduler should lead")
+            .expect("the app scheduler should accept a new app");
+    }
+
+    /// Creates or changes apps through `/mezzo/v1`.
+    pub(super) fn apply(
+        &mut self,
+        definition: Value,
+        mode: ApplyMode,
+        force: bool,
+    ) -> Result<(), Error> {
+        self.world.note(format_args!("a user applies {definition}"));
+        let definitions = Parser::new(&Settings::default(), self.core).apply(definition, mode)?;
+        self.change(Change::Define(definitions), force)
+    }
+
+    /// Deploys a change through `/mezzo/v1`.
+    pub(super) fn change(&mut self, change: Change, force: bool) -> Result<(), Error> {
+        let sets_settings = matches!(change, Change::Define(_));
+        let plan = self.plan(change)?;
+        if plan.is_empty() {
+            return Ok(());
+        }
+
+        let force = force || self.core.needs_no_force(&plan);
+        let plan = self.core.deploy(now(self.world.now_ns), plan, force)?;
+        if sets_settings {
+            self.note_definitions(&plan);
+        }
+        Ok(())
+    }
+
+    /// Deploys a change through `/v2`, where a rollback also restores the settings.
+    pub(super) fn change_v2(&mut self, change: Change, force: bool) -> Result<(), Error> {
+        let plan = self.plan(change)?;
+        let plan = self.core.deploy(now(self.world.now_ns), plan, force)?;
+        self.note_definitions(&plan);
+        Ok(())
+    }
+
+    pub(super) fn remove(&mut self, id: &PathId) -> Result<(), Error> {
+        self.change_v2(Change::RemoveApp(id.clone()), true)?;
+        self.world.rules.deletions.allow(id.as_str(), |_| true);
+        Ok(())
+    }
+
+    pub(super) fn promote(&mut self, id: &PathId) -> Result<(), Error> {
+        self.core.plan_to_promote(id)?;
+        self.execute(Command::Promote(id.clone()))?;
+        self.world.rules.releases.forget(id);
+        Ok(())
+    }
+
+    pub(super) fn kill(&mut self, instance: &Instance, wipe: bool) -> Result<(), Error> {
+        self.execute(Command::Kill { instances: vec![instance.id.clone()], wipe })?;
+        self.world.rules.holds.allow_kill(instance.task_id().as_str());
+        if wipe {
+            let owner = instance.id.app.as_str();
+            self.world.rules.deletions.allow(owner, |volume| instance.volumes.contains(volume));
+        }
+        Ok(())
+    }
+
+    pub(super) fn kill_and_scale(&mut self, instance: &Instance, force: bool) -> Result<(), Error> {
+        self.change_v2(Change::KillAndScale(vec![instance.id.clone()]), force)?;
+        for other in
+            self.core.instances(&instance.id.app).filter(|other| other.index == instance.index)
+        {
+            self.world.rules.holds.allow_kill(other.task_id().as_str());
+        }
+        Ok(())
+    }
+
+    pub(super) fn delete_kept_volumes(&mut self, id: &PathId) -> Result<(), Error> {
+        let instances = self.core.instances(id).chain(self.core.reservations(id));
+        let in_use = Vec::from_iter(instances.flat_map(|instance| instance.volumes.clone()));
+        self.execute(Command::DeleteKeptVolumes(id.clone()))?;
+        self.world.rules.deletions.allow(id.as_str(), |volume| !in_use.contains(volume));
+        Ok(())
+    }
+
+    pub(super) fn execute(&mut self, command: Command) -> Result<(), Error> {
+        self.core.execute(now(self.world.now_ns), command.clone())?;
+        let holds = &mut self.world.rules.holds;
+        match command {
+            Command::Adopt(id) => holds.note_adoption(id.as_str()),
+            Command::Discard(id) | Command::StopRuns(id) => holds.allow_kills(id.as_str()),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn plan(&mut self, change: Change) -> Result<Plan, Error> {
+        let mut plan = self.core.plan(now(self.world.now_ns), change)?;
+
+        let version = 1 + self.world.now_ns / SECRET_LIFETIME_NS;
+        let mut found = FoundSecrets::default();
+        for (role, references) in plan.secret_query() {
+            for reference in references {
+                let pinned = reference.split_once('@').and_then(|(_, number)| number.parse().ok());
+                self.world.note(format_args!("the masters find the secret {reference} of {role}"));
+                found.versions.insert((role.clone(), reference), pinned.unwrap_or(version));
+            }
+        }
+
+        plan.pin_secrets(&found)?;
+        Ok(plan)
+    }
+
+    fn note_definitions(&mut self, plan: &Plan) {
+        for (id, transition) in &plan.apps {
+            self.world.rules.releases.forget(id);
+            if transition.new.is_none() {
+                self.world.rules.holds.allow_kills(id.as_str());
+            }
+        }
+    }
+}

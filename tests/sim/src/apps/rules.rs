@@ -1,0 +1,130 @@
+//! The invariants that judge each decision of a scheduler by the requests of its users.
+
+mod deletions;
+mod gate;
+mod holds;
+mod releases;
+
+use mezzo_apps_core::InstanceId;
+use mezzo_proto::v1;
+use mezzo_proto::v1::scheduler::Call;
+
+use self::deletions::Deletions;
+use self::gate::Gate;
+use self::holds::Holds;
+use self::releases::Releases;
+use super::scheduler::Scheduler;
+use crate::invariants::Failure;
+use crate::world::World;
+
+/// The invariants that the app scheduler is known to break. A run notes them and continues. The
+/// suite `seeds` checks that each of them still fails, so a fix must remove its entry.
+pub const KNOWN_FAILURES: &[&str] =
+    &["conditions-hold", "scale-stays", "singleton-alone", "stop-has-place", "strategy-stays"];
+
+/// A part of a call that starts or ends a task, or deletes data.
+#[derive(Debug)]
+enum Decision<'a> {
+    Launch { task: &'a str, volumes: Vec<&'a str> },
+    Kill { task: &'a str },
+    Destroy { volume: &'a str },
+}
+
+#[derive(Default)]
+pub(crate) struct Rules {
+    pub(super) deletions: Deletions,
+    pub(super) holds: Holds,
+    pub(super) releases: Releases,
+    pub(super) gate: Gate,
+    /// Number of tasks that the schedulers have launched.
+    pub(super) launches: u64,
+    /// The first violation of each of the [`KNOWN_FAILURES`].
+    pub(super) known_failures: Vec<Failure>,
+}
+
+impl Rules {
+    fn check_round(
+        &mut self,
+        scheduler: &Scheduler,
+        calls: &[Call],
+        world: &World,
+    ) -> Vec<Failure> {
+        let mut results = Vec::new();
+        for decision in calls.iter().flat_map(decisions) {
+            self.launches += u64::from(matches!(decision, Decision::Launch { .. }));
+            results.push(self.deletions.check(&decision, world));
+            if let Scheduler::Apps(core) = scheduler {
+                results.push(self.gate.check(&decision, core, &self.holds, world));
+                results.push(self.releases.check_launch(&decision, core));
+            }
+            results.push(self.holds.check(&decision, scheduler, &self.deletions));
+        }
+
+        let mut failures = Vec::from_iter(results.into_iter().filter_map(Result::err));
+        if let Scheduler::Apps(core) = scheduler {
+            failures.extend(self.releases.check(core));
+        }
+        failures
+    }
+}
+
+impl World {
+    /// Checks a scheduler after a round in which it has decided on `calls`.
+    pub(super) fn check_round(&mut self, scheduler: &Scheduler, calls: &[Call]) {
+        let mut rules = std::mem::take(&mut self.rules);
+        let failures = rules.check_round(scheduler, calls, self);
+        self.rules = rules;
+
+        for failure in failures {
+            self.report(failure);
+        }
+    }
+
+    /// Ends the run, unless the invariant is known to fail.
+    pub(super) fn report(&mut self, failure: Failure) {
+        if !KNOWN_FAILURES.contains(&failure.name.as_str()) {
+            self.monitor.fail(failure.name, failure.detail);
+        } else if self.rules.known_failures.iter().all(|known| known.name != failure.name) {
+            self.note(format_args!("known failure `{}`: {}", failure.name, failure.detail));
+            self.rules.known_failures.push(failure);
+        }
+    }
+}
+
+fn decisions(call: &Call) -> Vec<Decision<'_>> {
+    let mut decisions = Vec::new();
+    if let Some(kill) = &call.kill {
+        decisions.push(Decision::Kill { task: &kill.task_id.value });
+    }
+
+    for operation in call.accept.iter().flat_map(|accept| &accept.operations) {
+        for task in operation.launch.iter().flat_map(|launch| &launch.task_infos) {
+            let volumes = volume_ids(&task.resources);
+            decisions.push(Decision::Launch { task: &task.task_id.value, volumes });
+        }
+        if let Some(group) = &operation.launch_group {
+            for task in &group.task_group.tasks {
+                let volumes = volume_ids(&group.executor.resources);
+                decisions.push(Decision::Launch { task: &task.task_id.value, volumes });
+            }
+        }
+        for volume in operation.destroy.iter().flat_map(|destroy| volume_ids(&destroy.volumes)) {
+            decisions.push(Decision::Destroy { volume });
+        }
+    }
+    decisions
+}
+
+fn volume_ids(resources: &[v1::Resource]) -> Vec<&str> {
+    let volumes =
+        resources.iter().filter_map(|resource| resource.disk.as_ref()?.persistence.as_ref());
+    volumes.map(|volume| volume.id.as_str()).collect()
+}
+
+/// Returns the id of a task's app, or the name of its service.
+fn owner_of(task: &str) -> String {
+    match InstanceId::parse(task) {
+        Some(instance) => instance.app.to_string(),
+        None => task.split('.').next().unwrap_or_default().to_owned(),
+    }
+}
