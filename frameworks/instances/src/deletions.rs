@@ -8,7 +8,7 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use mezzo_toolkit::OfferPool;
-use mezzo_types::{AgentId, Now};
+use mezzo_types::{AgentId, Now, Resources};
 
 use crate::demands::Probe;
 
@@ -17,6 +17,9 @@ const DELETIONS_MAX: usize = 100_000;
 /// A reservation counts as destroyed when its agent's offers have lacked it for this time. A single
 /// offer proves nothing, because a task or another offer may still hold the reservation.
 const ABSENCE: Duration = Duration::from_secs(600);
+/// Minimum pause before the same operations are repeated. An agent with a full disk refuses them,
+/// and the master then offers their resources again at once.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// Maximum number of agents whose offers are demanded at once. Owners need the other demands.
 const PROBED_AGENTS_MAX: usize = 8;
 
@@ -33,6 +36,8 @@ pub struct Deletion<O> {
 struct Entry<O> {
     deletion: Deletion<O>,
     absent_since_ns: Option<u64>,
+    /// The time and the resources of the last operations.
+    last_attempt: Option<(u64, Resources)>,
 }
 
 pub(crate) struct Deletions<O, R> {
@@ -62,7 +67,8 @@ impl<O, R: Ord + Clone> Deletions<O, R> {
     /// Adds a request for a reservation that has no request.
     pub fn insert(&mut self, id: R, deletion: Deletion<O>) {
         self.by_agent.entry(deletion.agent.clone()).or_default().insert(id.clone());
-        self.by_reservation.insert(id, Entry { deletion, absent_since_ns: None });
+        self.by_reservation
+            .insert(id, Entry { deletion, absent_since_ns: None, last_attempt: None });
     }
 
     pub fn remove(&mut self, id: &R) -> Option<Deletion<O>> {
@@ -79,10 +85,29 @@ impl<O, R: Ord + Clone> Deletions<O, R> {
     /// Notes that a reservation still exists. Returns true if its request named another agent: an
     /// agent that leaves the cluster and joins again keeps its reservations, but gets a new id.
     pub fn note_presence(&mut self, id: &R, agent: &AgentId) -> bool {
-        let Some(deletion) = self.remove(id) else { return false };
-        let has_moved = deletion.agent != *agent;
-        self.insert(id.clone(), Deletion { agent: agent.clone(), ..deletion });
+        let Some(entry) = self.by_reservation.get_mut(id) else { return false };
+        entry.absent_since_ns = None;
+
+        let has_moved = entry.deletion.agent != *agent;
+        if has_moved && let Some(deletion) = self.remove(id) {
+            self.insert(id.clone(), Deletion { agent: agent.clone(), ..deletion });
+        }
         has_moved
+    }
+
+    /// Notes an attempt to destroy the `offered` part of a reservation. Returns false if the same
+    /// attempt has just failed.
+    pub fn begin_attempt(&mut self, now: Now, id: &R, offered: Resources) -> bool {
+        let Some(entry) = self.by_reservation.get_mut(id) else { return false };
+        if let Some((tried_ns, tried)) = &entry.last_attempt
+            && now.since(*tried_ns) < RETRY_PAUSE
+            && *tried == offered
+        {
+            return false;
+        }
+
+        entry.last_attempt = Some((now.mono_ns, offered));
+        true
     }
 
     /// Returns the offers that would bring overdue requests closer to their end. The agents take

@@ -391,15 +391,18 @@ impl<O: Ord + Clone, R: Ord + Clone + Display + FromStr> Engine<O, R> {
 
     /// Destroys the offered volumes whose deletion was requested, unless their owner is held. No
     /// other function deletes data. Returns the number of destroyed reservations.
-    pub fn destroy_volumes(&self, offer: &mut OfferPool) -> usize {
+    pub fn destroy_volumes(&mut self, now: Now, offer: &mut OfferPool) -> usize {
         let mut count = 0;
         for id in self.reservations_in(offer) {
+            let Some(Deletion { owner, role, .. }) = self.deletions.get(&id) else { continue };
+            let reservation = self.reservation(owner, &id);
+
             // An offer also has the reservations of its role's ancestors.
-            if let Some(Deletion { owner, role, .. }) = self.deletions.get(&id)
-                && role == offer.role()
+            if role == offer.role()
                 && count < DESTROYED_MAX
+                && self.deletions.begin_attempt(now, &id, reservation.unused(offer))
             {
-                count += usize::from(self.reservation(owner, &id).destroy(offer));
+                count += usize::from(reservation.destroy(offer));
             }
         }
         count

@@ -153,7 +153,8 @@ impl Reservation {
         Ok(spaces)
     }
 
-    fn unused(&self, offer: &OfferPool) -> Resources {
+    /// Returns the offered part of the reservation that no task has taken.
+    pub(crate) fn unused(&self, offer: &OfferPool) -> Resources {
         offer.remaining().filter(|resource| self.labels.owns(resource))
     }
 }

@@ -28,8 +28,6 @@ pub enum Fact<'a> {
     Step { now_ns: u64, queued_events: usize },
     /// A master became leader and recovered from the log.
     BecameLeader { master: usize, term: u64, registry: &'a Registry },
-    /// The log was replaced with a backup.
-    Restored,
     /// A master updated its view, which is the copy of its state from which it answers read-only
     /// API requests.
     View { master: usize, change: &'a ViewChange },

@@ -6,8 +6,8 @@ use mezzo_apps_model::Timestamp;
 use mezzo_types::{IdSource, Uuid16};
 use serde::{Deserialize, Serialize};
 
-use crate::InstanceId;
 use crate::store::{Snapshot, Store, Table};
+use crate::{Instance, InstanceId};
 
 /// Number of bytes at the end of a UUID that show that its instance was created after the last
 /// restore.
@@ -24,8 +24,7 @@ struct Record {
 pub(crate) struct LastRestore {
     /// `None` if the masters were never restored.
     record: Option<Record>,
-    /// The last incarnation of each instance from before the restore that was given up with its
-    /// agent since then.
+    /// The last incarnation of each instance from before the restore that was given up since then.
     abandoned: BTreeMap<InstanceId, u64>,
 }
 
@@ -50,8 +49,7 @@ impl LastRestore {
         self.record.as_ref().map(|record| record.started_at)
     }
 
-    /// Remembers a task that the scheduler gives up with its agent, so that the task is no stray if
-    /// the agent returns.
+    /// Remembers the last task of an instance that is given up. Only a later task is a stray.
     pub fn abandon(&mut self, id: &InstanceId, incarnation: u64, store: &mut Store) {
         if self.is_later_than(id) {
             self.abandoned.insert(id.clone(), incarnation);
@@ -70,6 +68,19 @@ impl LastRestore {
             uuid.0[16 - MARKER_BYTES..].copy_from_slice(&record.marker);
         }
         uuid
+    }
+
+    /// Returns the incarnation of an instance's next task. An instance from before the restore
+    /// continues at the restore's time in seconds, because it may have used the next numbers after
+    /// the backup.
+    pub fn next_incarnation(&self, instance: &Instance) -> u64 {
+        let next = instance.task.incarnation.saturating_add(1);
+        match self.time() {
+            Some(time) if self.is_later_than(&instance.id) => {
+                next.max(time.unix_ms().unsigned_abs() / 1000)
+            }
+            _ => next,
+        }
     }
 
     /// Returns whether the masters were restored after an instance was created.

@@ -43,7 +43,7 @@ impl Offer {
         for id in cx.engine.observe_deletions(cx.now, &pool) {
             volume_deletions::save(&id, cx);
         }
-        let reservations = cx.engine.destroy_volumes(&mut pool);
+        let reservations = cx.engine.destroy_volumes(cx.now, &mut pool);
 
         Offer {
             message: Arc::new(message),

@@ -322,18 +322,22 @@ impl Scheduler {
             self.agent_seen(&agent.into());
         }
 
-        let (app, standing) = match InstanceId::parse(&status.task_id.value) {
-            Some(id) => (id.app.clone(), self.update_instance(&id, &status)),
+        let id = InstanceId::parse(&status.task_id.value);
+        let (app, standing) = match &id {
+            Some(id) => (id.app.clone(), self.update_instance(id, &status)),
             None => (PathId::root(), Standing::Obsolete),
         };
 
         let cx = &mut self.cx;
         let was_stray = cx.engine.holds.has_stray(&app, &status.task_id.value);
         cx.engine.update(cx.now, &app, &status, standing);
-        match (was_stray, cx.engine.holds.has_stray(&app, &status.task_id.value)) {
-            (false, true) => cx.needs_inventory = true,
-            (true, _) => _ = cx.changed_endpoints.insert(app),
-            (false, false) => {}
+        if was_stray {
+            cx.changed_endpoints.insert(app);
+        } else if let Some(id) = &id
+            && cx.engine.holds.has_stray(&app, &status.task_id.value)
+        {
+            cx.needs_inventory = true;
+            volume_deletions::withdraw(id, cx);
         }
 
         if let Some(call) = calls::acknowledge(status) {

@@ -32,6 +32,14 @@ pub(crate) fn request(kept: KeptReservation, cx: &mut Context) {
     save(&instance, cx);
 }
 
+/// Withdraws the request for an instance whose volumes have turned out to be in use.
+pub(crate) fn withdraw(id: &InstanceId, cx: &mut Context) {
+    if cx.engine.deletion(id).is_some() {
+        cx.engine.end_deletion(id);
+        save(id, cx);
+    }
+}
+
 /// Stores the engine's request for an instance, or the end of that request.
 pub(crate) fn save(id: &InstanceId, cx: &mut Context) {
     match cx.engine.deletion(id) {

@@ -98,13 +98,13 @@ fn only_owner_uses_reservation_until_deletion() {
     second.take(&cpus(1)).unwrap_err();
     reservation("b").create(&mut second, &demand()).unwrap_err();
     second.take_reserved(&demand(), &owner("b")).unwrap_err();
-    deleting("b", ROLE).destroy_volumes(&mut second);
+    deleting("b", ROLE).destroy_volumes(at(0), &mut second);
     assert_eq!(second.take_reserved(&demand(), &owner("a")), Ok(allocation));
     assert_eq!(second.take_reserved(&demand(), &owner("a")), Err(vec![Mismatch::Reservation]));
     assert_eq!(second.into_operations(), []);
 
     let mut third = pool(&agent);
-    deleting("a", ROLE).destroy_volumes(&mut third);
+    deleting("a", ROLE).destroy_volumes(at(0), &mut third);
     assert_eq!(apply(agent, &third.into_operations()), resources(AGENT));
 }
 
@@ -203,9 +203,9 @@ fn destroys_nothing_without_a_request_for_the_role_of_the_offer() {
     let mut withdrawn = deleting("a", ROLE);
     withdrawn.end_deletion(&"a".to_owned());
 
-    for engine in [engine(), withdrawn, deleting("a", "other")] {
+    for mut engine in [engine(), withdrawn, deleting("a", "other")] {
         let mut offer = offer_with_volume();
-        engine.destroy_volumes(&mut offer);
+        engine.destroy_volumes(at(0), &mut offer);
         assert_eq!(offer.into_operations(), []);
     }
 }
@@ -216,7 +216,7 @@ fn hold_delays_deletion_and_every_other_change() {
     engine.hold(at(0), &DB, Doubt::Backup);
 
     let mut offer = offer_with_volume();
-    engine.destroy_volumes(&mut offer);
+    engine.destroy_volumes(at(0), &mut offer);
     let held = engine.reservation(&DB, &"a".to_owned());
     held.free(&mut offer);
     held.take_grown(&mut offer, &demand()).unwrap_err();
@@ -224,7 +224,7 @@ fn hold_delays_deletion_and_every_other_change() {
     assert_eq!(offer.into_operations(), []);
 
     engine.end_hold(at(1), &DB);
-    assert_eq!(engine.destroy_volumes(&mut offer_with_volume()), 1);
+    assert_eq!(engine.destroy_volumes(at(1), &mut offer_with_volume()), 1);
 }
 
 #[test]
@@ -242,4 +242,13 @@ fn deletion_ends_after_ten_minutes_without_its_reservation() {
         assert!(engine.observe_deletions(at(seconds), offer).is_empty());
     }
     assert_eq!(engine.observe_deletions(at(1200), &empty), ["a"]);
+}
+
+#[test]
+fn failed_deletion_is_repeated_only_after_a_pause() {
+    let mut engine = deleting("a", ROLE);
+    for (seconds, count) in [(0, 1), (0, 0), (1, 1)] {
+        engine.observe_deletions(at(seconds), &offer_with_volume());
+        assert_eq!(engine.destroy_volumes(at(seconds), &mut offer_with_volume()), count);
+    }
 }

@@ -10,7 +10,6 @@ use mezzo_types::AgentId;
 
 use super::definitions::{BATCH, GUARANTEED};
 use super::scheduler::now;
-use crate::fact::Fact;
 use crate::rng::Rng;
 use crate::world::{MS, World};
 
@@ -99,7 +98,6 @@ impl Operator {
         }
 
         world.log.restore(now(world.now_ns), self.backup.clone());
-        world.monitor.observe(&Fact::Restored);
         world.rules.holds.note_restore();
         world.rules.gate.note_restore();
         world.start_master();

@@ -62,8 +62,6 @@ impl Invariant for NoTaskLost {
             Fact::CommandEnded { agent, container, .. } => {
                 self.running.remove(&(*agent, (*container).clone()));
             }
-            // A scheduler with older records may use the id of an ended task again.
-            Fact::Restored => self.ended.clear(),
             Fact::Rebooted { agent } => self.running.retain(|(host, _), _| host != agent),
             Fact::FrameworkReceives { follows_protocol: true, id: Some(id), event, .. } => {
                 let Some(update) = &event.update else { return Ok(()) };

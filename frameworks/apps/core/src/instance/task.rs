@@ -18,7 +18,7 @@ const ADDRESSES_MAX: usize = 16;
 /// The latest task of an [`Instance`](crate::Instance).
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Task {
-    /// Counts the tasks of the instance, from 1.
+    /// Counts the tasks of the instance, from 1. A restore of the masters leaves a gap.
     pub incarnation: u64,
     #[serde(with = "state_name")]
     pub state: TaskState,
@@ -31,7 +31,7 @@ pub struct Task {
     pub ready: bool,
     /// True if the scheduler has decided to stop the task.
     pub stopping: bool,
-    /// True if a user has asked for the stop during a hold, which then does not delay the kill.
+    /// True if a user has asked for the stop, so that a hold does not delay the kill.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_stop_requested: bool,
     pub health: Health,

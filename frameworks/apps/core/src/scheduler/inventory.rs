@@ -38,7 +38,8 @@ impl Scheduler {
         let stored = stored.or(self.cx.kept.get(id).map(|kept| kept.incarnation));
         let stored = stored.or(self.cx.last_restore.abandoned(id));
         let incarnation = InstanceId::split_task(task).map(|(_, incarnation)| incarnation);
-        self.cx.may_lack(id) && incarnation > stored && self.cx.engine.deletion(id).is_none()
+        let is_removed = stored.is_none() && self.cx.engine.deletion(id).is_some();
+        self.cx.may_lack(id) && incarnation > stored && !is_removed
     }
 
     pub(super) fn take_inventory(&mut self, state: GetState) {

@@ -39,6 +39,8 @@ impl Scheduler {
 
         for id in ids {
             if let Some(kept) = cx.kept.remove(&id, &mut cx.store) {
+                // A later task would show that the volumes got a new use after the backup.
+                cx.last_restore.abandon(&id, kept.incarnation, &mut cx.store);
                 volume_deletions::request(kept, cx);
             }
         }

@@ -130,7 +130,9 @@ impl Instances {
 
         let timed =
             |instance: &Instance| (instance.phase(), instance.confirmed, instance.is_suspect());
-        if timed(old) != timed(&new) || old.task.is_stop_requested != new.task.is_stop_requested {
+        let overrides_hold = old.task.is_stop_requested != new.task.is_stop_requested
+            && cx.engine.holds.contains(&id.app);
+        if timed(old) != timed(&new) || overrides_hold {
             self.set_timer(&new, cx);
         }
         if old.suspicion.is_some() != new.suspicion.is_some() {
@@ -226,13 +228,12 @@ impl Instances {
             return false;
         }
 
-        let overrides_hold = cx.engine.holds.contains(&id.app);
         let stopped = self.edit(id, cx, |instance| {
             let has_nothing_to_keep = goal != Goal::Running && !instance.is_resident();
             instance.goal =
                 if has_nothing_to_keep { Goal::Decommissioned } else { goal.max(instance.goal) };
             instance.task.stopping = true;
-            instance.task.is_stop_requested |= overrides_hold;
+            instance.task.is_stop_requested |= reason == Stop::Requested;
         });
         match stopped.cloned() {
             Some(instance) if instance.is_idle() => self.dispose(&instance, false, cx),
@@ -272,6 +273,8 @@ impl Instances {
         let is_decommissioned = instance.goal == Goal::Decommissioned;
         if instance.is_resident() {
             if is_decommissioned || is_unused || is_on(Bug::DeletesIdleVolumes) {
+                // The request also covers the tasks that the records lack.
+                cx.last_restore.abandon(&instance.id, u64::MAX, &mut cx.store);
                 volume_deletions::request(KeptReservation::of(instance), cx);
                 self.forget(&instance.id, cx);
             } else if matches!(instance.goal, Goal::Kept | Goal::Replaced) {

@@ -181,11 +181,8 @@ impl Workload {
             return Err(vec![mismatch]);
         }
 
-        let mut owners = offer.owners().iter().chain(attempt.idle_by_agent.get(&offer.agent().id));
-        let pinned =
-            owners.find_map(|id| self.instances.get(id).filter(|instance| is_waiting(instance)));
-        if let Some(instance) = pinned.cloned() {
-            self.relaunch(attempt, &instance, offer, cx)?;
+        if let Some(outcome) = self.relaunch_any(attempt, offer, cx) {
+            outcome?;
         } else {
             self.check_agent(attempt, offer, cx)?;
             // Choosing the slot of a job uses the slot up, so that must wait until the offer fits.
@@ -201,6 +198,29 @@ impl Workload {
 
         attempt.idle_by_agent.remove(&offer.agent().id);
         Ok(())
+    }
+
+    /// Launches one of the waiting instances that are bound to the offer's agent, if there are any.
+    fn relaunch_any(
+        &mut self,
+        attempt: &Attempt,
+        offer: &mut Offer,
+        cx: &mut Context,
+    ) -> Option<Result<(), Vec<Mismatch>>> {
+        let bound = offer.owners().iter().chain(attempt.idle_by_agent.get(&offer.agent().id));
+        let waiting =
+            bound.filter_map(|id| self.instances.get(id).filter(|instance| is_waiting(instance)));
+
+        // An instance whose volume is missing must not block its neighbours.
+        let mut first_failure = None;
+        for id in Vec::from_iter(waiting.map(|instance| instance.id.clone())) {
+            let Some(instance) = self.instances.get(&id).cloned() else { continue };
+            match self.relaunch(attempt, &instance, offer, cx) {
+                Ok(()) => return Some(Ok(())),
+                failure => first_failure = first_failure.or(Some(failure)),
+            }
+        }
+        first_failure
     }
 
     /// Launches an instance that is bound to the offer's agent.
@@ -355,7 +375,7 @@ impl Workload {
         }
 
         let previous = self.instances.get(&id);
-        let incarnation = previous.map_or(1, |previous| previous.task.incarnation + 1);
+        let incarnation = previous.map_or(1, |previous| cx.last_restore.next_incarnation(previous));
         let agent = offer.agent().clone();
         let task_id = |container: Option<&str>| id.task_id(container, incarnation).to_string();
         let launch = Launch {

@@ -343,3 +343,62 @@ fn stray_that_is_being_killed_does_not_undo_an_adoption() {
     adopt(&mut world, "/job");
     assert!(world.held().is_empty());
 }
+
+#[test]
+fn task_ids_from_after_the_backup_are_not_used_again() {
+    let mut world = World::running(1, &[resident("/db", 1)]);
+    let backup = world.records.clone();
+    world.change(Change::Restart(vec![id("/db")]));
+    world.run(60.0);
+    let used = world.ids("/db").remove(0);
+    world.put(&[json!({"id": "/db", "instances": 0})]);
+    world.run(60.0);
+
+    world.restore(&backup);
+    world.run(60.0);
+    adopt(&mut world, "/db");
+    assert_ne!(world.ids("/db")[0], used);
+}
+
+#[test]
+fn deletion_of_kept_volumes_spares_those_that_got_a_task_after_the_backup() {
+    let mut world = World::new(1);
+    let creation = world.put(&[resident("/db", 1), app("/sick", 1, json!({"cmd": "sick"}))]);
+    world.run(5.0);
+    world.change(Change::RollBack(creation.id));
+    world.run(5.0);
+    let backup = world.records.clone();
+    world.put(&[resident("/db", 1)]);
+    world.run(5.0);
+    let before = world.volumes("/db");
+
+    world.cluster.set_unreachable(0, true);
+    world.restore(&backup);
+    world.run(60.0);
+    world.execute(Command::DeleteKeptVolumes(id("/db"))).unwrap();
+    world.cluster.set_unreachable(0, false);
+    world.run(60.0);
+    assert_eq!(world.volumes("/db"), before);
+
+    world.put(&[resident("/db", 1)]);
+    adopt(&mut world, "/db");
+    assert_eq!(world.volumes("/db"), before);
+}
+
+#[test]
+fn removal_also_covers_a_newer_task_on_an_agent_that_returns_later() {
+    let mut world = World::running(1, &[resident("/db", 1)]);
+    let backup = world.records.clone();
+    world.change(Change::Restart(vec![id("/db")]));
+    world.run(60.0);
+    world.cluster.set_unreachable(0, true);
+    world.restore(&backup);
+    world.run(60.0);
+
+    world.checker.wiped.push("db.".to_owned());
+    world.change(Change::RemoveApp(id("/db")));
+    world.run(60.0);
+    world.cluster.set_unreachable(0, false);
+    world.run(60.0);
+    assert!(world.held().is_empty() && all_tasks(&world).is_empty());
+}

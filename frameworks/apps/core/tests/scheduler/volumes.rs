@@ -445,3 +445,20 @@ fn older_backup_destroys_no_volume() {
     world.run(60.0);
     assert!(has_unused_reservation(&world));
 }
+
+#[test]
+fn instance_whose_volume_is_missing_does_not_block_its_neighbour() {
+    for index in 0..2 {
+        let mut world = World::running(1, &[resident("/db", 2)]);
+        let mut volumes = world.volumes("/db");
+        let (_, missing) = volumes.remove(index);
+        world.put(&[json!({"id": "/db", "instances": 0})]);
+        world.run(5.0);
+
+        let free = &mut world.cluster.agents[0].free;
+        *free = free.filter(|resource| resource.persistence_id() != Some(&missing));
+        world.put(&[json!({"id": "/db", "instances": 2})]);
+        world.run(60.0);
+        assert_eq!(world.volumes("/db"), volumes);
+    }
+}

@@ -236,7 +236,7 @@ impl Service {
     /// Destroys the doomed volumes in an offer, and frees the reservations that no node needs.
     fn receive(&mut self, mut pool: OfferPool, cx: &mut Context) -> Offer {
         let volumes = BTreeSet::from_iter(cx.engine.reservations_in(&pool));
-        cx.engine.destroy_volumes(&mut pool);
+        cx.engine.destroy_volumes(cx.now, &mut pool);
 
         let service = self.definition.id;
         // The offer can also have the volumes of a service whose role is a parent of this service's
