@@ -146,6 +146,8 @@ impl<O: Ord + Clone, R: Ord + Clone + Display + FromStr> Engine<O, R> {
         let mut send = |call| effects.push_back(Effect::Call(call).into());
         if self.search.poll(now) {
             send(reconcile_call(&[]));
+            // A master that limits the offers has no other reason to show that a volume is gone.
+            self.demands.set_probes(now, self.deletions.next_probes(now));
         }
         while let Some(call) = self.kills.poll_call(now, &self.holds) {
             send(call);
@@ -368,14 +370,8 @@ impl<O: Ord + Clone, R: Ord + Clone + Display + FromStr> Engine<O, R> {
         }
     }
 
-    /// Demands offers of the next agents for [`observe_deletions`](Self::observe_deletions). A
-    /// master that limits the offers has no other reason to offer an agent without the reservation.
-    pub fn probe_deletions(&mut self, now: Now) {
-        self.demands.set_probes(now, self.deletions.next_probes(now));
-    }
-
-    /// Learns from an unused offer which deletions are complete, for a scheduler that gets no
-    /// statuses of operations. Returns the requests that have ended or changed.
+    /// Learns from an unused offer which reservations no longer exist. Returns the requests that
+    /// have ended or changed.
     pub fn observe_deletions(&mut self, now: Now, offer: &OfferPool) -> Vec<R> {
         self.demands.end_probe(offer);
 

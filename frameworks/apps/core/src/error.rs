@@ -36,7 +36,7 @@ pub enum Error {
     Domain(#[from] DomainError),
     #[error("App '{0}' has no kept volumes")]
     NoKeptVolumes(PathId),
-    #[error("'{0}' is held; adopt its tasks first, or remove it with its tasks and volumes")]
+    #[error("'{0}' is held; `mezzo app explain {0}` shows why, and how to end the hold")]
     Held(PathId),
     #[error("'{0}' is not held")]
     NotHeld(PathId),

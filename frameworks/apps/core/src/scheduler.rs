@@ -271,7 +271,6 @@ impl Scheduler {
     fn search_started(&mut self) {
         let has_holds = !self.cx.engine.holds.is_empty();
         self.cx.needs_inventory = has_holds || self.is_recovering(self.cx.now);
-        self.cx.engine.probe_deletions(self.cx.now);
 
         // Demands also depend on the free storage, a recovery and the age of failed starts.
         self.review_demands();

@@ -138,7 +138,13 @@ impl Scheduler {
             Command::Replace { app, index } => self.replace(&app, index)?,
             Command::Kill { instances, wipe } => {
                 for id in &instances {
-                    self.existing_instance(id)?;
+                    // Only a task shows that the records of a held app name the right volumes.
+                    let instance = self.existing_instance(id)?;
+                    let is_doubtful =
+                        instance.is_resident() && (instance.is_idle() || !instance.confirmed);
+                    if wipe && is_doubtful && self.is_held(&id.app) {
+                        return Err(Error::Held(id.app.clone()));
+                    }
                 }
                 for id in instances {
                     self.workloads

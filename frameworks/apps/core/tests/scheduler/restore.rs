@@ -402,3 +402,16 @@ fn removal_also_covers_a_newer_task_on_an_agent_that_returns_later() {
     world.run(60.0);
     assert!(world.held().is_empty() && all_tasks(&world).is_empty());
 }
+
+#[test]
+fn held_app_refuses_to_wipe_a_volume_that_was_replaced_after_the_backup() {
+    let mut world = World::running(1, &[resident("/db", 1)]);
+    let backup = world.records.clone();
+    let replaced = world.ids("/db").remove(0);
+    world.replace(0).unwrap();
+    world.run(60.0);
+
+    world.restore(&backup);
+    world.run(60.0);
+    assert!(matches!(world.kill(&replaced, true), Err(Error::Held(_))));
+}

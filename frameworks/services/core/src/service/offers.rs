@@ -236,6 +236,11 @@ impl Service {
     /// Destroys the doomed volumes in an offer, and frees the reservations that no node needs.
     fn receive(&mut self, mut pool: OfferPool, cx: &mut Context) -> Offer {
         let volumes = BTreeSet::from_iter(cx.engine.reservations_in(&pool));
+        for id in cx.engine.observe_deletions(cx.now, &pool) {
+            if cx.engine.deletion(&id).is_none() {
+                self.doomed.retain(|volume| volume.id != id);
+            }
+        }
         cx.engine.destroy_volumes(cx.now, &mut pool);
 
         let service = self.definition.id;

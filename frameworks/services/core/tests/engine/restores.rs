@@ -182,3 +182,18 @@ fn unreachable_stray_holds_its_service_after_a_failover() {
     world.wait(40);
     assert_eq!(world.status().problems, ["it is held after a restore of the masters"]);
 }
+
+#[test]
+fn deletion_ends_although_a_volume_was_destroyed_after_the_backup() {
+    let mut world = World::deployed();
+    let backup = world.store.clone();
+    world.act(NodeAction::Replace, "data-1").unwrap();
+    world.finish();
+    restore_and_hold(&mut world, &backup);
+
+    world.checker.allows_stops = true;
+    world.checker.allows_deletion = true;
+    world.command(Command::Delete { data: true, force: false }).unwrap();
+    world.wait(700);
+    assert!(world.scheduler.names().is_empty());
+}
