@@ -78,6 +78,12 @@ impl RegistryFixture {
     }
 }
 
+/// A real restart would end the pull's tasks. Here they can keep the old store open for a moment.
+async fn restart_after_abandoned_pull(agent: &mut Agent) {
+    agent.restart();
+    wait_until(|| agent.images.list().is_ok()).await;
+}
+
 fn partial_blob(agent: &Agent) -> PathBuf {
     agent.config.directory.join("blobs").join(&agent.list_store_dir("blobs")[0])
 }
@@ -87,7 +93,7 @@ async fn cancelled_pull_stops_and_resumes_after_a_restart() {
     let mut agent = Agent::new();
     let fixture = RegistryFixture::new();
     fixture.abandon_pull(&agent).await;
-    agent.restart();
+    restart_after_abandoned_pull(&mut agent).await;
     fixture.assert_pulls(&agent).await;
     assert_eq!(fixture.requested_ranges(), ["bytes=30000-"]);
 }
@@ -98,7 +104,7 @@ async fn damaged_partial_download_starts_again() {
     let fixture = RegistryFixture::new();
     fixture.abandon_pull(&agent).await;
     fs::write(partial_blob(&agent), [0; 30_000]).unwrap();
-    agent.restart();
+    restart_after_abandoned_pull(&mut agent).await;
     fixture.assert_pulls(&agent).await;
 }
 
