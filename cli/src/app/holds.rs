@@ -28,8 +28,13 @@ pub(super) async fn undefined(
     if !matches!(error, RequestError::Refused(StatusCode::NOT_FOUND, _)) {
         return Err(error);
     }
+    find(client, id).await.ok_or(error)
+}
+
+/// Returns the hold of an app, if the scheduler reports a hold.
+pub(super) async fn find(client: &Client, id: &PathId) -> Option<Held> {
     let all: Vec<Held> = client.get(&format!("{PREFIX}/held")).await.unwrap_or_default();
-    all.into_iter().find(|held| held.id == *id).ok_or(error)
+    all.into_iter().find(|held| held.id == *id)
 }
 
 pub(super) async fn discard(

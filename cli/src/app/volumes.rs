@@ -7,7 +7,7 @@ use mezzo_apps_model::api::{PREFIX, Volume, VolumeState};
 use super::client::{Client, RequestError};
 use super::defaults::RelativeId;
 use super::list::word;
-use super::{Name, show};
+use super::{Name, holds, show};
 use crate::output::failure::{Failure, note};
 use crate::output::{self, Row};
 
@@ -58,6 +58,10 @@ pub(super) async fn of_app(client: &Client, id: &PathId) -> Result<Vec<Volume>, 
 }
 
 async fn remove(client: &Client, id: &PathId, force: bool, dry_run: bool) -> Result<(), Failure> {
+    if let Some(held) = holds::find(client, id).await {
+        return Err(Failure::new(format!("{id} is {}", held.reason)));
+    }
+
     let mut volumes = of_app(client, id).await?;
     volumes.retain(|volume| volume.state == VolumeState::Kept);
     if volumes.is_empty() {

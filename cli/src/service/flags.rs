@@ -141,9 +141,9 @@ pub(super) struct Delete {
     /// Also delete the volumes with all data. This cannot be undone.
     #[arg(long)]
     pub(super) data: bool,
-    /// Forget a service whose deletion waits for an agent, or whose key is lost. Its remaining
-    /// volumes stay on their agents.
-    #[arg(long, requires = "data")]
+    /// Delete a held service. With --data, also forget a service whose deletion waits for an agent,
+    /// or whose key is lost. Volumes may stay on their agents.
+    #[arg(long)]
     pub(super) force: bool,
 }
 

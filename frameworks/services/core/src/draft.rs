@@ -72,6 +72,9 @@ impl Draft {
         );
 
         match command {
+            Command::Delete { force: false, .. } if service.is_held() => {
+                return Err(Error::DeletionHeld(name.to_owned()));
+            }
             Command::Delete { data, force } => {
                 check_unused(cx, name, data, deleted)?;
                 service.delete(data, force);

@@ -30,6 +30,10 @@ pub enum Error {
     )]
     Held(String),
     #[error(
+        "the service '{0}' is held after a restore of the masters, and may have volumes that the backup lacks; run `mezzo service adopt {0}` first, or pass --force to abandon such volumes on their agents"
+    )]
+    DeletionHeld(String),
+    #[error(
         "an update of the service '{0}' is cancelled; first continue it with `mezzo service update`, or undo it with `mezzo service rollback`"
     )]
     Cancelled(String),

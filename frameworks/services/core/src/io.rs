@@ -55,7 +55,7 @@ pub enum Command {
         force: bool,
     },
     /// Stops all nodes. `data` also deletes the volumes. `force` stops waiting for an earlier
-    /// deletion of the volumes.
+    /// deletion of the volumes, and is required for a held service.
     Delete {
         data: bool,
         force: bool,

@@ -49,6 +49,7 @@ impl IntoResponse for ApiError {
                 | Error::Adoption(_)
                 | Error::Password(_)
                 | Error::Held(_)
+                | Error::DeletionHeld(_)
                 | Error::Cancelled(_)
                 | Error::Unmanaged(_)
                 | Error::NoRelease(_)

@@ -322,7 +322,7 @@ impl Service {
     }
 
     pub(crate) fn delete(&mut self, data: bool, force: bool) {
-        if force && self.deletion == Some(Deletion::DeleteData) {
+        if data && force && self.deletion == Some(Deletion::DeleteData) {
             // The nodes that still wait for their turn to stop must not be left running.
             self.nodes.retain(|_, node| node.tasks().any(|(_, task)| !task.is_killed));
             self.doomed.clear();

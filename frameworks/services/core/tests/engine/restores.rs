@@ -193,7 +193,11 @@ fn deletion_ends_although_a_volume_was_destroyed_after_the_backup() {
 
     world.checker.allows_stops = true;
     world.checker.allows_deletion = true;
-    world.command(Command::Delete { data: true, force: false }).unwrap();
+    for data in [false, true] {
+        let refusal = world.command(Command::Delete { data, force: false });
+        assert!(matches!(refusal, Err(Error::DeletionHeld(_))));
+    }
+    world.command(Command::Delete { data: true, force: true }).unwrap();
     world.wait(700);
     assert!(world.scheduler.names().is_empty());
 }
