@@ -1,4 +1,4 @@
-//! The agents that the master reports as suspect, as shutting down, or as having problems.
+//! The agents that the master reports as suspect, shutting down, deactivated, or having problems.
 
 use std::collections::BTreeMap;
 
@@ -18,6 +18,8 @@ pub struct Condition {
     pub suspicion: Option<Suspicion>,
     /// True if the machine is about to power off or reboot, and waits for its tasks to stop.
     pub shutting_down: bool,
+    /// True if an operator has deactivated or drained the agent, which is then not offered.
+    pub deactivated: bool,
     /// Faults of the machine. The master keeps offering the agent, so use
     /// [`AgentConditions::check`] before a launch.
     pub problems: AgentProblems,
@@ -102,6 +104,7 @@ impl From<&v1::AgentCondition> for Condition {
             unconfirmed_since_unix_ns: reported.unconfirmed_since.map(|time| time.nanoseconds),
             suspicion,
             shutting_down: reported.shutting_down(),
+            deactivated: reported.deactivated(),
             problems,
         }
     }

@@ -17,6 +17,7 @@ pub struct Agent {
     pub lacks_driver: bool,
     pub free: Resources,
     pub is_draining: bool,
+    pub is_deactivated: bool,
     pub is_shutting_down: bool,
     pub unconfirmed_since: Option<v1::TimeInfo>,
     pub suspicion: Option<Suspicion>,
@@ -37,7 +38,7 @@ impl Agent {
     }
 
     pub(crate) fn can_be_offered(&self, now_ms: u64) -> bool {
-        let is_leaving = self.is_draining || self.is_shutting_down;
+        let is_leaving = self.is_draining || self.is_deactivated || self.is_shutting_down;
         !self.is_silent() && !is_leaving && self.offer.is_none() && self.refused_until_ms <= now_ms
     }
 
@@ -79,6 +80,7 @@ impl Agent {
             agent_id: self.id.clone(),
             suspicion: self.suspicion,
             shutting_down: Some(self.is_shutting_down),
+            deactivated: Some(self.is_deactivated || self.is_draining),
             problems: self.problems.to_proto(),
             unconfirmed_since: self.unconfirmed_since,
         }

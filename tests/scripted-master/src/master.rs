@@ -244,11 +244,16 @@ impl<I> Master<I> {
         self.repeat_updates(agent);
     }
 
-    pub fn set_draining(&mut self, agent: usize, is_draining: bool) {
-        let agent = &mut self.agents[agent];
-        agent.is_draining = is_draining;
-        agent.offer = None;
+    pub fn set_deactivated(&mut self, agent: usize, is_deactivated: bool) {
+        self.agents[agent].is_deactivated = is_deactivated;
+        self.announce_condition(agent);
+    }
 
+    pub fn set_draining(&mut self, agent: usize, is_draining: bool) {
+        self.agents[agent].is_draining = is_draining;
+        self.announce_condition(agent);
+
+        let agent = &self.agents[agent];
         let id = v1::OfferId { value: agent.id.value.clone() };
         let agent_id = Some(agent.id.clone());
         self.send(if is_draining {

@@ -1,8 +1,9 @@
-//! Agents that are unconfirmed, suspect, shutting down or have problems, and the frameworks that
-//! want to know.
+//! Agents that are unconfirmed, suspect, shutting down, deactivated or have problems, and the
+//! frameworks that want to know.
 //!
 //! A condition changes neither the state of an agent nor the states of its tasks. The registry
-//! stores only that an agent is unconfirmed, so that an election returns no traffic to its tasks.
+//! stores a deactivation, and that an agent is unconfirmed, so that an election returns no traffic
+//! to its tasks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,6 +44,7 @@ pub(crate) struct Condition {
     pub(crate) unconfirmed_since_unix_ns: Option<i64>,
     pub(crate) suspicion: Option<Suspicion>,
     pub(crate) shutting_down: bool,
+    pub(crate) deactivated: bool,
     pub(crate) problems: AgentProblems,
 }
 
@@ -64,6 +66,7 @@ impl Condition {
             agent_id: agent.into(),
             suspicion,
             shutting_down: self.shutting_down.then_some(true),
+            deactivated: self.deactivated.then_some(true),
             problems: self.problems.to_proto(),
             unconfirmed_since: self.unconfirmed_since_unix_ns.map(time_info),
         }
@@ -120,8 +123,12 @@ impl Conditions {
 
     /// Sets the stored part of an agent's condition.
     pub(crate) fn restore(&mut self, agent: &AgentId, record: &AgentRecord, output: &mut Output) {
-        let unconfirmed_since_unix_ns = record.unconfirmed_since_unix_ns;
-        self.set(agent, Condition { unconfirmed_since_unix_ns, ..Condition::default() }, output);
+        let condition = Condition {
+            unconfirmed_since_unix_ns: record.unconfirmed_since_unix_ns,
+            deactivated: record.deactivated,
+            ..Condition::default()
+        };
+        self.set(agent, condition, output);
     }
 
     fn set(&mut self, agent: &AgentId, condition: Condition, output: &mut Output) {

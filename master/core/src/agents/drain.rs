@@ -26,6 +26,7 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::DrainState;
 use mezzo_types::{AgentId, FrameworkId, Now, Position, TaskId};
 
+use super::conditions::Condition;
 use crate::agents::Agent;
 use crate::input::LinkId;
 use crate::master::Master;
@@ -162,6 +163,7 @@ impl Master {
             agent.depend_on(position);
         }
 
+        self.set_condition(now, id, Condition { deactivated, ..self.conditions.get(id) });
         if deactivated {
             self.allocator.deactivate_agent(id);
             self.rescind_offers_of_agent(now, id);

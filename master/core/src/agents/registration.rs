@@ -304,6 +304,7 @@ impl Master {
             unconfirmed_since_unix_ns: None,
             suspicion: None,
             shutting_down: register.shutting_down,
+            deactivated: self.agents.get(id).is_some_and(|agent| agent.deactivated),
             problems: self.read_problems(&register.problems),
         };
         self.set_condition(now, id, condition);

@@ -17,7 +17,8 @@ use mezzo_proto::v1::scheduler::event::Type::{self, AgentConditions, Offers, Res
 use super::agents::{RESOURCES, reported_task};
 use super::cluster::{Cluster, RunningTask, framework_info, running_task};
 use super::formats::upgrade;
-use crate::{AgentContact, Input, LinkId, Standing, StreamId, Suspicion};
+use super::operator_commands::assert_done;
+use crate::{AgentContact, Input, LinkId, OperatorCommand, Standing, StreamId, Suspicion};
 
 const SECOND: Duration = Duration::from_secs(1);
 const DEAD: Suspicion = Suspicion {
@@ -82,6 +83,21 @@ fn shutdown_outlasts_the_link_and_ends_with_a_registration() {
     let condition = initial_conditions(&mut cluster).remove(0);
     assert!(condition.shutting_down() && condition.suspicion.is_some());
     cluster.register(Some(&agent), RESOURCES, LaunchPosition::default(), Vec::new(), "boot-2");
+    assert_eq!(initial_conditions(&mut cluster), []);
+}
+
+#[test]
+fn deactivation_is_a_condition_and_outlasts_a_registration() {
+    let mut cluster = Cluster::new();
+    let (link, agent) = cluster.agent(RESOURCES);
+    assert_done(&mut cluster, OperatorCommand::Deactivate(agent.as_str().into()));
+    assert!(initial_conditions(&mut cluster)[0].deactivated());
+
+    cluster.input(Input::LinkClosed { link });
+    cluster.register(Some(&agent), RESOURCES, LaunchPosition::default(), Vec::new(), "boot-2");
+    assert!(initial_conditions(&mut cluster)[0].deactivated());
+
+    assert_done(&mut cluster, OperatorCommand::Reactivate(agent.as_str().into()));
     assert_eq!(initial_conditions(&mut cluster), []);
 }
 
