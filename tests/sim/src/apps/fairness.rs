@@ -191,7 +191,12 @@ fn job_failures(world: &World) -> BTreeMap<PathId, u32> {
             scheduler.catalog().apps(&PathId::root()).filter(|job| !job.mezzo.runs_on_deploy())
         {
             let runs = scheduler.runs(&job.id);
-            failures.insert(job.id.clone(), runs.iter().map(|run| run.failed).sum());
+            let failed: u32 = runs.iter().map(|run| run.failed).sum();
+            // An earlier fault has cost these tasks. A held job counts them only after its
+            // adoption.
+            let lost =
+                scheduler.instances(&job.id).filter(|instance| instance.is_suspect()).count();
+            failures.insert(job.id.clone(), failed + lost as u32);
         }
     }
     failures
