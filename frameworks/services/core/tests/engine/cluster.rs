@@ -64,8 +64,8 @@ impl Cluster {
         agent.is_unreachable = condition == Condition::Unreachable;
         agent.is_gone = condition == Condition::Gone;
 
-        self.set_draining(index, condition == Condition::Draining);
         self.announce(index);
+        self.set_draining(index, condition == Condition::Draining);
     }
 
     pub fn set_disk_full(&mut self, agent: usize, is_full: bool) {
