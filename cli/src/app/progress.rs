@@ -1,17 +1,16 @@
 //! `--wait`: prints a line on stderr whenever a deployment or a run advances.
 
-mod routes;
+pub(super) mod routes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use hyper::{Method, StatusCode};
+use hyper::StatusCode;
 use mezzo_apps_model::api::{
-    AppStatus, Deployment, DeploymentState, InstanceState, PREFIX, Plan, Progress, Run, RunState,
+    AppStatus, Deployment, DeploymentState, InstanceState, PREFIX, Run, RunState,
 };
-use mezzo_apps_model::{PathId, Seconds, Timestamp};
-use serde_json::json;
-use tokio::time::{sleep, timeout};
+use mezzo_apps_model::{PathId, Timestamp};
+use tokio::time::sleep;
 
 use super::client::{Client, RequestError};
 use crate::client::conditions::Silence;
@@ -19,9 +18,6 @@ use crate::output::failure::{Failure, note};
 
 /// Minimum time between two reads of the state. A busy scheduler reports changes all the time.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(200);
-/// Maximum time between two reads of the state. The end of a deadline is no change in the
-/// scheduler.
-const IDLE_INTERVAL: Duration = Duration::from_secs(5);
 /// Time to wait for a lost scheduler. It covers a failover of both the scheduler and the master.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 const RECONNECT_INTERVAL: Duration = Duration::from_millis(500);
@@ -30,25 +26,8 @@ const SINGLE_READS_MAX: usize = 8;
 
 /// Follows a deployment, and its rollback, until it ends or needs a decision.
 pub(super) async fn deployment(client: &Client, id: &str) -> Result<(), Failure> {
-    wait(client, of_deployment(id)).await
-}
-
-/// Follows all apps of a plan, changed or not, until they are deployed, fail or need a decision.
-pub(super) async fn plan(client: &Client, plan: Plan) -> Result<(), Failure> {
-    let Plan { deployment_id, releases, .. } = plan;
-    if deployment_id.is_none() && releases.is_empty() {
-        return Ok(());
-    }
-    wait(client, Progress { deployment_id, releases, ..Progress::default() }).await
-}
-
-fn of_deployment(id: &str) -> Progress {
-    Progress { deployment_id: Some(id.to_owned()), ..Progress::default() }
-}
-
-async fn wait(client: &Client, query: Progress) -> Result<(), Failure> {
     let mut lines = Lines::new();
-    let (ended, statuses) = follow(client, query, &mut lines).await?;
+    let (ended, statuses) = follow(client, id, &mut lines).await?;
 
     if let Some(held) = statuses.iter().find(|status| status.held) {
         let id = &held.app.id;
@@ -74,10 +53,7 @@ async fn wait(client: &Client, query: Progress) -> Result<(), Failure> {
             return Ok(());
         }
         (DeploymentState::Paused, _) => {
-            let failure = Failure::new(format!("the deployment is paused: {reason}"));
-            // A rollback does not end a wait of routes, whose reason names its own commands.
-            let has_release = statuses.iter().any(|status| status.deployment.is_some());
-            return Err(if has_release { failure.hint(choice) } else { failure });
+            return Err(Failure::new(format!("the deployment is paused: {reason}")).hint(choice));
         }
         (DeploymentState::Failed, None) => "failed",
         (DeploymentState::Failed, Some(rollback)) => {
@@ -86,48 +62,32 @@ async fn wait(client: &Client, query: Progress) -> Result<(), Failure> {
                 lines
                     .print("the apps that are not rolled back continue; `mezzo app ls` shows them");
             }
-            match follow(client, of_deployment(rollback), &mut lines).await?.0.state {
+            match follow(client, rollback, &mut lines).await?.0.state {
                 DeploymentState::Succeeded => "failed and was rolled back",
                 _ => "failed, and its rollback did not finish",
             }
         }
     };
 
-    let hint = if matches!(&statuses[..], [status] if status.app.mezzo.job.is_some()) {
-        format!("`mezzo job logs {name}` prints its output, and `mezzo job run {name}` repeats it")
-    } else {
-        format!("see `mezzo app logs {name} --failed` and `mezzo app explain {name}`")
-    };
+    let hint = format!("see `mezzo app logs {name} --failed` and `mezzo app explain {name}`");
     Err(Failure::new(format!("the deployment {outcome}: {reason}")).hint(hint))
 }
 
 async fn follow(
     client: &Client,
-    mut query: Progress,
+    id: &str,
     lines: &mut Lines,
 ) -> Result<(Deployment, Vec<AppStatus>), Failure> {
     let mut printed_reason = None;
     watch(client, async |client| {
-        query.waited = Seconds::new(lines.start.elapsed().as_secs());
-        let deployment: Deployment = match &query.deployment_id {
-            Some(id) if query.releases.is_empty() => {
-                client.get(&format!("{PREFIX}/deployments/{id}")).await?
-            }
-            _ => {
-                client.call(Method::POST, &format!("{PREFIX}/progress"), Some(json!(query))).await?
-            }
-        };
+        let deployment: Deployment = client.get(&format!("{PREFIX}/deployments/{id}")).await?;
         if deployment.rollback_id.is_some() {
             return Ok(Some((deployment, Vec::new())));
         }
 
         let statuses = statuses(client, &deployment.apps).await?;
-        for status in &statuses {
-            if status.app.mezzo.job.is_none() {
-                lines.report(status, deployment.version, instance_counts(status));
-            } else if let Some(run) = &status.last_run {
-                lines.report(status, run.started_at, task_counts(status, run));
-            }
+        for status in statuses.iter().filter(|status| status.app.mezzo.job.is_none()) {
+            lines.report(status, deployment.version, instance_counts(status));
         }
 
         let is_waiting = statuses.iter().any(|status| status.held);
@@ -183,7 +143,20 @@ pub(super) async fn run(client: &Client, id: &PathId, number: u64) -> Result<(),
         };
 
         let status = client.status(id).await?;
-        lines.report(&status, run.started_at, task_counts(&status, run));
+        let wanted = status.app.mezzo.job.as_ref().map_or(0, |job| job.completions);
+        let silent =
+            status.instances.iter().filter(|instance| instance.silent_since.is_some()).count();
+        let others = counts([
+            (status.instances.len() - silent, "running"),
+            (silent, "unknown"),
+            (run.failed as usize, "failed"),
+        ]);
+
+        lines.report(
+            &status,
+            run.started_at,
+            format!("run {number}: {} of {wanted} succeeded{others}", run.succeeded),
+        );
         Ok(Some(run.state).filter(|state| *state != RunState::Active))
     });
 
@@ -212,9 +185,7 @@ pub(super) async fn watch<T>(
                 }
                 lost_at = None;
                 sleep(REFRESH_INTERVAL).await;
-                if let Ok(change) = timeout(IDLE_INTERVAL, changes.next()).await {
-                    change?;
-                }
+                changes.next().await?;
             }
         };
 
@@ -280,18 +251,6 @@ fn instance_counts(status: &AppStatus) -> String {
         }
         _ => format!("{ready} of {target} ready{rest}"),
     }
-}
-
-/// Returns a text such as `run 2: 1 of 3 succeeded, 2 running`.
-fn task_counts(status: &AppStatus, run: &Run) -> String {
-    let wanted = status.app.mezzo.job.as_ref().map_or(0, |job| job.completions);
-    let silent = status.instances.iter().filter(|instance| instance.silent_since.is_some()).count();
-    let others = counts([
-        (status.instances.len() - silent, "running"),
-        (silent, "unknown"),
-        (run.failed as usize, "failed"),
-    ]);
-    format!("run {}: {} of {wanted} succeeded{others}", run.number, run.succeeded)
 }
 
 fn counts<const N: usize>(counts: [(usize, &str); N]) -> String {

@@ -207,8 +207,7 @@ impl Apps {
         state.send_endpoints(id);
         let catalog = state.core.catalog();
         let role = catalog.app(id).map_or("", |app| &app.role);
-        let routes = catalog.routes(id).iter().chain(catalog.kept_routes(id));
-        state.certificates.set_routes(id, role, &Vec::from_iter(routes.cloned()));
+        state.certificates.set_routes(id, role, catalog.routes(id));
     }
 
     async fn take_inventory(&mut self, state: &mut State, term: &Term) {

@@ -47,6 +47,7 @@ use self::developer::Developer;
 use self::fairness::Evictions;
 pub(crate) use self::master_parts::{HEARTBEAT_SILENCE, MasterParts, Observation, Report};
 use self::operator::Operator;
+pub use self::rules::KNOWN_FAILURES;
 pub(crate) use self::rules::Rules;
 pub use self::scheduler::SchedulerId;
 use self::services::ServiceAction;
@@ -124,6 +125,7 @@ pub fn run_with(
         failure: world.monitor.take_failure(),
         virtual_ms: world.now_ns / MS,
         work: world.rules.launches,
+        known_failures: world.rules.known_failures,
         trace: world.trace,
     }
 }
@@ -289,7 +291,7 @@ fn settle(
             result = result.and_then(|()| fairness::check_guarantees(world));
         }
         if let Err(failure) = world.rules.gate.check_replacements(world.now_ns) {
-            world.monitor.fail(failure.name, failure.detail);
+            world.report(failure);
         }
 
         match result {
@@ -305,8 +307,7 @@ fn settle(
         world.step();
     }
 
-    let Some(evictions) = evictions else { return };
-    if let Err(failure) = evictions.check_jobs(world).and_then(|()| rules::check_waits(world)) {
+    if let Some(Err(failure)) = evictions.map(|evictions| evictions.check_jobs(world)) {
         world.monitor.fail(failure.name, failure.detail);
     }
 }

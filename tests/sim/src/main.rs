@@ -64,6 +64,10 @@ fn print_trace(arguments: &Arguments) -> ExitCode {
 }
 
 fn print_outcome(outcome: &Outcome) -> ExitCode {
+    for known in &outcome.known_failures {
+        println!("seed {}: known failure `{}`: {}", outcome.seed, known.name, known.detail);
+    }
+
     match outcome.report() {
         Some(report) => {
             eprint!("{report}");

@@ -86,7 +86,6 @@ impl KeptReservation {
             suspicion: None,
             is_past_spare_delay: false,
             is_spare: false,
-            place: None,
         }
     }
 }

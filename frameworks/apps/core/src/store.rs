@@ -46,7 +46,6 @@ pub(crate) enum Table {
     Recovery,
     Abandoned,
     Switches,
-    Handovers,
 }
 
 impl Table {
@@ -70,7 +69,6 @@ impl Table {
             Table::Recovery => "recovery",
             Table::Abandoned => "abandoned",
             Table::Switches => "switch",
-            Table::Handovers => "handover",
         };
         format!("{table}:{name}")
     }

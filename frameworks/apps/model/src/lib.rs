@@ -36,7 +36,6 @@ mod parser;
 mod path_id;
 mod pod;
 mod process;
-mod release;
 mod route;
 pub mod routing;
 mod secrets;

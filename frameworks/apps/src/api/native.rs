@@ -1,7 +1,6 @@
 //! `/mezzo/v1`, which [`mezzo_apps_model::api`] describes.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 
 use axum::response::IntoResponse;
 use http::StatusCode;
@@ -65,29 +64,25 @@ pub(super) fn restart(state: &mut State, call: &mut Call) -> Reply {
 fn deploy(
     state: &mut State,
     call: &Call,
-    mut plan: Plan,
+    plan: Plan,
     ids: Vec<PathId>,
     force: bool,
     dry_run: bool,
 ) -> Reply {
-    plan.is_native = true;
+    let replaces_deployments = force || state.core.needs_no_force(&plan);
 
     let planned = |id: &PathId| plan.apps.get(id)?.new.as_ref();
     let definitions = ids.iter().filter_map(|id| planned(id).or(state.core.catalog().app(id)));
-    let mut releases = BTreeMap::from_iter(
-        definitions.clone().map(|app| (app.id.clone(), Some(app.config_version()))),
-    );
-    releases.extend(plan.apps.iter().map(|(id, transition)| (id.clone(), transition.release())));
     let mut result = api::Plan {
-        releases,
         roles: definitions.map(|app| (app.id.clone(), app.role.clone())).collect(),
         deployment_id: None,
         changes: ids.into_iter().map(|id| describe(&plan, id)).collect(),
-        effects: state.core.effects(&plan, force),
+        effects: state.core.effects(&plan, replaces_deployments),
     };
 
     if !dry_run && !plan.is_empty() {
-        let plan = changes::start(state, call, plan, Force::requested(force))?;
+        let force = Force { replaces_deployments, breaks_sites: force };
+        let plan = changes::start(state, call, plan, force)?;
         for id in plan.apps.keys() {
             apps::announce(state, call, id);
         }
@@ -184,16 +179,6 @@ pub(super) fn deployment(state: &State, call: &Call) -> Reply {
     Ok(response::json(&redacted(call, deployment)))
 }
 
-pub(super) fn progress(state: &State, call: &mut Call) -> Reply {
-    let query: api::Progress = serde_json::from_value(call.take_body()?)?;
-    for id in query.releases.keys() {
-        call.caller.check_manage(id)?;
-    }
-
-    let progress = state.core.progress(state.now(), &query, &|id| call.caller.may_view(id));
-    Ok(response::json(&redacted(call, progress)))
-}
-
 /// Removes the apps that the caller may not view, and the reason, which may describe those apps.
 fn redacted(call: &Call, mut deployment: api::Deployment) -> api::Deployment {
     if deployment.apps.extract_if(.., |app| !call.caller.may_view(app)).count() > 0 {
@@ -204,14 +189,13 @@ fn redacted(call: &Call, mut deployment: api::Deployment) -> api::Deployment {
 
 pub(super) fn promote(state: &mut State, call: &mut Call) -> Reply {
     let id = call.managed_app(state)?.id.clone();
-    let running =
-        state.core.deployment_of(&id).into_iter().flat_map(|running| running.plan().apps.keys());
-    for app in running.chain(state.core.catalog().apps_of_handover(&id)) {
+    let plan = state.core.plan_to_promote(&id)?;
+    for app in plan.apps.keys() {
         call.caller.check_manage(app)?;
     }
 
-    let deployment = state.core.promote(state.now(), &id)?;
-    Ok(response::json(&state.core.deployment_status(deployment)))
+    state.core.execute(state.now(), Command::Promote(id))?;
+    Ok(response::json(&state.core.deployment_status(plan.id)))
 }
 
 pub(super) fn rebalance(state: &mut State, call: &mut Call) -> Reply {

@@ -36,7 +36,8 @@ pub(super) fn write(service: &mut Service<'_>) {
     let replicas = f64::from(service.replicas().max(1));
     let share = |count: u32| (f64::from(count) / replicas + TINY_SHARE).min(1.0);
 
-    // The app can be scaled later, so its strategy depends on the replicas only where it must.
+    // A new strategy replaces all instances, so it depends on the number of replicas only where it
+    // must.
     let (minimum, over) = match (stops_first, parallelism) {
         (_, Some(0)) if stops_first || service.is_global() => (0.0, 0.0),
         (_, Some(2..)) if service.is_global() => {

@@ -4,7 +4,6 @@ use mezzo_instances::Stop;
 use mezzo_toolkit::Operator;
 
 use super::Workload;
-use super::delays::DelayChange;
 use super::target::{Kind, Mark};
 use crate::context::Context;
 use crate::timers::ShutdownStep;
@@ -16,12 +15,10 @@ impl Workload {
     pub fn evacuate(&mut self, id: &InstanceId, cx: &mut Context) -> bool {
         self.agent_lost(id, cx);
         let has_task = self.instances.get(id).is_some_and(|instance| !instance.is_idle());
-        let may_launch =
-            self.instances.target().replacement().is_some_and(|app| !self.has_given_up(app));
-        let can_move = has_task && self.kind() == Kind::Movable && may_launch;
+        let can_move = has_task && self.kind() == Kind::Movable && !self.record.failures.gave_up();
         if can_move {
             self.instances.edit(id, cx, |instance| instance.evacuating = true);
-            self.instances.change_delays(DelayChange::ResetAll, cx);
+            self.record.failures.reset_delay();
         }
         can_move
     }
@@ -39,8 +36,7 @@ impl Workload {
             ShutdownStep::StopUnplaced => {
                 let is_leaving =
                     |instance: &Instance| self.instances.has(instance.slot(), Mark::Leaving);
-                let lacks_room =
-                    self.need().is_some_and(|need| need.count > 0 || need.unplaced.is_some());
+                let lacks_room = self.need(cx.now).is_some_and(|need| need.count > 0);
                 lacks_room && self.instances.get(id).is_some_and(is_leaving)
             }
             ShutdownStep::StopAll => true,

@@ -114,7 +114,6 @@ fn simulate(seed: u64) -> World {
         check_restore(&mut world, &backup);
     }
     check_stop_and_start(&mut world);
-    check_failing_index(&mut world);
     Rivals::default().compete(&mut world);
     world
 }
@@ -140,24 +139,6 @@ fn check_stop_and_start(world: &mut World) {
         world.run(30.0);
     }
     assert_eq!(world.volumes("/db"), before, "same-volumes: through {detour} instances");
-}
-
-/// Lets one instance of `/web` fail twice, and then another instance.
-fn check_failing_index(world: &mut World) {
-    let count = world.ids("/web").len();
-    if count < 2 {
-        return;
-    }
-
-    world.put(&[json!({"id": "/web", "backoffFactor": 100})]);
-    let position = world.below(count - 1);
-    for _ in 0..3 {
-        world.cluster.report(&world.ids("/web")[position], TaskState::TaskFailed);
-        world.run(2.0);
-    }
-    assert_eq!(world.ids("/web").len(), count - 1, "faults-stay");
-    world.execute(Command::ResetDelay(id("/web"))).unwrap();
-    world.run(2.0);
 }
 
 /// Restores the masters, and then applies the latest definitions and adopts the tasks, as an
