@@ -108,8 +108,8 @@ enum AppCommand {
     },
     /// List the stored versions of an app, and their changes.
     Versions(Name),
-    /// Return to the last configuration that worked. Other apps, volumes and the number of
-    /// instances stay.
+    /// Return to the last release that worked. Other apps, volumes, and settings such as the
+    /// number of instances stay.
     Rollback {
         #[command(flatten)]
         app: Name,
@@ -266,7 +266,7 @@ pub(crate) async fn app(global: &Global, arguments: AppArguments) -> Result<u8, 
             deploy::scale(client, &app.id(client)?, instances, &deploy).await
         }
         AppCommand::Restart { app, deploy } => {
-            deploy::restart(client, &app.id(client)?, &deploy).await
+            deploy::restart(client, [app.id(client)?].into(), &deploy).await
         }
         AppCommand::Replace(arguments) => replace::run(client, arguments).await,
         AppCommand::Rebalance { app, wait } => {

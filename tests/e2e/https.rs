@@ -129,11 +129,11 @@ fn developer_renews_certificate_in_secret_without_restart() -> Result<()> {
     assert_eq!(ann.rows(&["ps"])?[0]["task_id"], tasks[0]["task_id"]);
     assert_contains(&first.log(), "READ_CERTIFICATE");
 
-    // A rollback returns to the version that served, although the latest version is unusable.
+    // The route returns with the version that served, although the latest version is unusable.
     store(foreign.pem())?;
     let typo = "app update web --route https://typo.example.org --wait";
-    assert_contains(&ann.error_of(&words(typo))?, "`mezzo app rollback");
-    ann.run(&words("app rollback web --wait"))?;
+    assert_contains(&ann.error_of(&words(typo))?, "--route");
+    ann.run(&words(&format!("{ADD_ROUTE} --certificate tls@4 --wait")))?;
     retry("the restored site", || visit(&new))?;
     assert_key_is_private(first)
 }

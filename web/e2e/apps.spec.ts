@@ -57,6 +57,8 @@ test("an app is scaled, promoted, rolled back after failures, and suspended with
   await user.follow("Events");
   await expect(user.rows("Events", "Failed").first()).toContainText("status 7");
 
+  // The rollback has kept the settings of the failed release.
+  await deploy(request, [{ id: "/shop/web", mezzo: { canary: 1, minHealthyTime: 0 } }]);
   await user.follow("shop");
   await expect(user.rows("Apps", "web")).toContainText("Running");
   await user.perform("Restart");

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use hyper::Method;
-use mezzo_apps_model::api::{Apply, ApplyMode, Deployment, PREFIX, Plan, Restart, VolumeState};
+use mezzo_apps_model::api::{Apply, ApplyMode, Deployment, PREFIX, Restart, VolumeState};
 use mezzo_apps_model::{AppChange, AppDefinition, ChangeKind, FieldChange, PathId, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -34,8 +34,8 @@ pub(super) struct DeployFlags {
     #[arg(long)]
     pub(super) dry_run: bool,
 
-    /// Replace a deployment of the same app that has not ended, and make the change even if it
-    /// breaks an HTTPS site.
+    /// Replace a release of the same app that is still making progress, and make the change even if
+    /// it breaks an HTTPS site.
     #[arg(long)]
     pub(super) force: bool,
 }
@@ -83,54 +83,7 @@ pub(super) async fn request(
         &plan,
         &String::from_iter(plan.changes.iter().map(describe).chain(effects)),
     )?;
-    finish(flags, wait_for_plan(client, &plan)).await
-}
-
-/// Also waits for the earlier deployments and the routes of unchanged apps, so that an interrupted
-/// command can be repeated, and for the first runs of new jobs.
-async fn wait_for_plan(client: &Client, plan: &Plan) -> Result<(), Failure> {
-    if let Some(id) = &plan.deployment_id {
-        progress::deployment(client, id).await?;
-    }
-
-    let mut awaited = BTreeSet::new();
-    let mut unchanged = Vec::new();
-    for change in &plan.changes {
-        let status = client.status(&change.id).await?;
-        let has_problem = status.routes.iter().any(|route| route.problem.is_some());
-        if change.kind == ChangeKind::Unchanged && status.deployment.is_none() && has_problem {
-            unchanged.push(status.clone());
-        }
-
-        match (change.kind, status.deployment, status.last_run) {
-            (ChangeKind::Unchanged, Some(earlier), _) if awaited.insert(earlier.id.clone()) => {
-                progress::deployment(client, &earlier.id).await?;
-            }
-            (ChangeKind::Unchanged, None, None) if status.ready == 0 => {
-                wait_for_instance(client, &change.id).await?;
-            }
-            (ChangeKind::Create, _, Some(run)) => {
-                progress::run(client, &change.id, run.number).await?;
-            }
-            _ => {}
-        }
-    }
-    progress::routes::finish(client, unchanged).await
-}
-
-/// Waits for a ready instance of an unchanged app, so that repeating a failed command does not
-/// report success.
-async fn wait_for_instance(client: &Client, id: &PathId) -> Result<(), Failure> {
-    let obstacle = progress::watch(client, async |client| {
-        let status = client.status(id).await?;
-        let is_served = status.ready > 0 || status.target == 0;
-        Ok(if is_served { Some(None) } else { status.waiting.map(Some) })
-    });
-    match obstacle.await? {
-        None => Ok(()),
-        Some(reason) => Err(Failure::new(format!("{id} has no ready instance: {reason}"))
-            .hint(format!("see `mezzo app logs {id} --failed`"))),
-    }
+    finish(flags, progress::plan(client, plan)).await
 }
 
 pub(super) async fn scale(
@@ -153,30 +106,8 @@ pub(super) async fn scale(
     apply(client, changes.to_json(), ApplyMode::Update, flags).await
 }
 
-pub(super) async fn restart(
-    client: &Client,
-    id: &PathId,
-    flags: &DeployFlags,
-) -> Result<(), Failure> {
-    let status = client.status(id).await?;
-    // Only this request shows the new versions of secrets.
-    if !status.app.secret_versions.is_empty() {
-        return restart_all(client, BTreeSet::from([id.clone()]), flags).await;
-    }
-
-    let mut action = format!("{id}: replace all instances");
-    if status.deployment.is_some() {
-        let outcome =
-            if flags.force { "ends" } else { "prevents this change, unless the change is forced" };
-        action.push_str(&format!("\nthe running deployment of {id} {outcome}"));
-    }
-
-    let path = format!("/v2/apps{id}/restart?force={}", flags.force);
-    start(client, Method::POST, &path, &action, flags).await
-}
-
 /// Restarts apps in one deployment, and prints the plan.
-pub(super) async fn restart_all(
+pub(super) async fn restart(
     client: &Client,
     apps: BTreeSet<PathId>,
     flags: &DeployFlags,

@@ -1,16 +1,17 @@
 //! `--wait`: prints a line on stderr whenever a deployment or a run advances.
 
-pub(super) mod routes;
+mod routes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use hyper::StatusCode;
+use hyper::{Method, StatusCode};
 use mezzo_apps_model::api::{
-    AppStatus, Deployment, DeploymentState, InstanceState, PREFIX, Run, RunState,
+    AppStatus, Deployment, DeploymentState, InstanceState, PREFIX, Plan, Progress, Run, RunState,
 };
-use mezzo_apps_model::{PathId, Timestamp};
-use tokio::time::sleep;
+use mezzo_apps_model::{PathId, Seconds, Timestamp};
+use serde_json::json;
+use tokio::time::{sleep, timeout};
 
 use super::client::{Client, RequestError};
 use crate::client::conditions::Silence;
@@ -18,6 +19,9 @@ use crate::output::failure::{Failure, note};
 
 /// Minimum time between two reads of the state. A busy scheduler reports changes all the time.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(200);
+/// Maximum time between two reads of the state. The end of a deadline is no change in the
+/// scheduler.
+const IDLE_INTERVAL: Duration = Duration::from_secs(5);
 /// Time to wait for a lost scheduler. It covers a failover of both the scheduler and the master.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 const RECONNECT_INTERVAL: Duration = Duration::from_millis(500);
@@ -26,8 +30,25 @@ const SINGLE_READS_MAX: usize = 8;
 
 /// Follows a deployment, and its rollback, until it ends or needs a decision.
 pub(super) async fn deployment(client: &Client, id: &str) -> Result<(), Failure> {
+    wait(client, of_deployment(id)).await
+}
+
+/// Follows all apps of a plan, changed or not, until they are deployed, fail or need a decision.
+pub(super) async fn plan(client: &Client, plan: Plan) -> Result<(), Failure> {
+    let Plan { deployment_id, releases, .. } = plan;
+    if deployment_id.is_none() && releases.is_empty() {
+        return Ok(());
+    }
+    wait(client, Progress { deployment_id, releases, ..Progress::default() }).await
+}
+
+fn of_deployment(id: &str) -> Progress {
+    Progress { deployment_id: Some(id.to_owned()), ..Progress::default() }
+}
+
+async fn wait(client: &Client, query: Progress) -> Result<(), Failure> {
     let mut lines = Lines::new();
-    let (ended, statuses) = follow(client, id, &mut lines).await?;
+    let (ended, statuses) = follow(client, query, &mut lines).await?;
 
     if let Some(held) = statuses.iter().find(|status| status.held) {
         let id = &held.app.id;
@@ -35,11 +56,11 @@ pub(super) async fn deployment(client: &Client, id: &str) -> Result<(), Failure>
             .hint(format!("continue with `mezzo app adopt {id}`")));
     }
 
-    let name = if let [id] = &ended.apps[..] { id.as_str() } else { "NAME" };
+    let reason = ended.reason.as_deref().unwrap_or("it was cancelled");
+    let name = subject(&ended, &statuses).map_or("NAME", PathId::as_str);
     let choice = format!(
         "continue with `mezzo app promote {name}`, or undo with `mezzo app rollback {name}`"
     );
-    let reason = ended.reason.as_deref().unwrap_or("it was cancelled");
 
     let outcome = match (ended.state, &ended.rollback_id) {
         (DeploymentState::Succeeded | DeploymentState::Running, _) => {
@@ -53,41 +74,74 @@ pub(super) async fn deployment(client: &Client, id: &str) -> Result<(), Failure>
             return Ok(());
         }
         (DeploymentState::Paused, _) => {
-            return Err(Failure::new(format!("the deployment is paused: {reason}")).hint(choice));
+            let failure = Failure::new(format!("the deployment is paused: {reason}"));
+            let names_commands = reason.contains("`mezzo ");
+            return Err(if names_commands { failure } else { failure.hint(choice) });
         }
         (DeploymentState::Failed, None) => "failed",
         (DeploymentState::Failed, Some(rollback)) => {
-            lines.print(&format!("rolling back {reason}"));
+            lines.print(&format!("rolling back: {reason}"));
             if ended.apps.len() > 1 {
-                lines
-                    .print("the apps that are not rolled back continue; `mezzo app ls` shows them");
+                lines.print("the other apps keep their new definitions; see `mezzo app ls`");
             }
-            match follow(client, rollback, &mut lines).await?.0.state {
+            match follow(client, of_deployment(rollback), &mut lines).await?.0.state {
                 DeploymentState::Succeeded => "failed and was rolled back",
                 _ => "failed, and its rollback did not finish",
             }
         }
     };
 
-    let hint = format!("see `mezzo app logs {name} --failed` and `mezzo app explain {name}`");
+    let status = statuses.iter().find(|status| status.app.id.as_str() == name);
+    let hint = if status.is_some_and(|status| status.app.mezzo.job.is_some()) {
+        format!("`mezzo job logs {name}` prints its output, and `mezzo job run {name}` repeats it")
+    } else {
+        format!("see `mezzo app logs {name} --failed` and `mezzo app explain {name}`")
+    };
     Err(Failure::new(format!("the deployment {outcome}: {reason}")).hint(hint))
+}
+
+/// Returns the app that has ended the wait.
+fn subject<'a>(ended: &'a Deployment, statuses: &'a [AppStatus]) -> Option<&'a PathId> {
+    if let [id] = &ended.apps[..] {
+        return Some(id);
+    }
+    if let Some((named, _)) = ended.reason.as_ref().and_then(|reason| reason.split_once(": ")) {
+        return ended.apps.iter().find(|id| id.as_str() == named);
+    }
+
+    let has_state = |status: &&AppStatus| {
+        status.deployment.as_ref().is_some_and(|own| own.state == ended.state)
+    };
+    statuses.iter().find(has_state).map(|status| &status.app.id)
 }
 
 async fn follow(
     client: &Client,
-    id: &str,
+    mut query: Progress,
     lines: &mut Lines,
 ) -> Result<(Deployment, Vec<AppStatus>), Failure> {
     let mut printed_reason = None;
     watch(client, async |client| {
-        let deployment: Deployment = client.get(&format!("{PREFIX}/deployments/{id}")).await?;
+        query.waited = Seconds::new(lines.start.elapsed().as_secs());
+        let deployment: Deployment = match &query.deployment_id {
+            Some(id) if query.releases.is_empty() => {
+                client.get(&format!("{PREFIX}/deployments/{id}")).await?
+            }
+            _ => {
+                client.call(Method::POST, &format!("{PREFIX}/progress"), Some(json!(query))).await?
+            }
+        };
         if deployment.rollback_id.is_some() {
             return Ok(Some((deployment, Vec::new())));
         }
 
         let statuses = statuses(client, &deployment.apps).await?;
-        for status in statuses.iter().filter(|status| status.app.mezzo.job.is_none()) {
-            lines.report(status, deployment.version, instance_counts(status));
+        for status in &statuses {
+            if status.app.mezzo.job.is_none() {
+                lines.report(status, deployment.version, instance_counts(status));
+            } else if let Some(run) = &status.last_run {
+                lines.report(status, run.started_at, task_counts(status, run));
+            }
         }
 
         let is_waiting = statuses.iter().any(|status| status.held);
@@ -143,20 +197,7 @@ pub(super) async fn run(client: &Client, id: &PathId, number: u64) -> Result<(),
         };
 
         let status = client.status(id).await?;
-        let wanted = status.app.mezzo.job.as_ref().map_or(0, |job| job.completions);
-        let silent =
-            status.instances.iter().filter(|instance| instance.silent_since.is_some()).count();
-        let others = counts([
-            (status.instances.len() - silent, "running"),
-            (silent, "unknown"),
-            (run.failed as usize, "failed"),
-        ]);
-
-        lines.report(
-            &status,
-            run.started_at,
-            format!("run {number}: {} of {wanted} succeeded{others}", run.succeeded),
-        );
+        lines.report(&status, run.started_at, task_counts(&status, run));
         Ok(Some(run.state).filter(|state| *state != RunState::Active))
     });
 
@@ -185,7 +226,9 @@ pub(super) async fn watch<T>(
                 }
                 lost_at = None;
                 sleep(REFRESH_INTERVAL).await;
-                changes.next().await?;
+                if let Ok(change) = timeout(IDLE_INTERVAL, changes.next()).await {
+                    change?;
+                }
             }
         };
 
@@ -251,6 +294,18 @@ fn instance_counts(status: &AppStatus) -> String {
         }
         _ => format!("{ready} of {target} ready{rest}"),
     }
+}
+
+/// Returns a text such as `run 2: 1 of 3 succeeded, 2 running`.
+fn task_counts(status: &AppStatus, run: &Run) -> String {
+    let wanted = status.app.mezzo.job.as_ref().map_or(0, |job| job.completions);
+    let silent = status.instances.iter().filter(|instance| instance.silent_since.is_some()).count();
+    let others = counts([
+        (status.instances.len() - silent, "running"),
+        (silent, "unknown"),
+        (run.failed as usize, "failed"),
+    ]);
+    format!("run {}: {} of {wanted} succeeded{others}", run.number, run.succeeded)
 }
 
 fn counts<const N: usize>(counts: [(usize, &str); N]) -> String {

@@ -102,6 +102,13 @@ async fn answer(
             node.routers.catch_up().await;
             Ok(response)
         }
+        Handler::Query(read) => {
+            call.caller.acls().check_each(call.caller.name(), Action::ManageApps, [])?;
+            call.read_body(node, &head.headers, body).await?;
+            let response = leader.read(move |state| read(state, &mut call)).await??;
+            node.routers.catch_up().await;
+            Ok(response)
+        }
         Handler::Report => routes::report(node, leader, call, &head.headers, body).await,
         Handler::Network => network::status(leader, call).await,
         Handler::Explain => explain::explain(leader, call).await,

@@ -207,7 +207,8 @@ impl Apps {
         state.send_endpoints(id);
         let catalog = state.core.catalog();
         let role = catalog.app(id).map_or("", |app| &app.role);
-        state.certificates.set_routes(id, role, catalog.routes(id));
+        let routes = catalog.routes(id).iter().chain(catalog.kept_routes(id));
+        state.certificates.set_routes(id, role, &Vec::from_iter(routes.cloned()));
     }
 
     async fn take_inventory(&mut self, state: &mut State, term: &Term) {

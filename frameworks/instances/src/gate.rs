@@ -6,7 +6,7 @@ use crate::Hold;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stop {
     /// Another task is to take the task's place.
-    Replace,
+    Replace(Replacement),
     /// The task is no longer needed.
     Retire,
     /// The task does not work.
@@ -19,11 +19,25 @@ pub enum Stop {
     Decided,
 }
 
+/// The state of an owner that wants to replace a task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Replacement {
+    /// Number of healthy instances without the task.
+    pub healthy: u32,
+    pub min_healthy: u32,
+    /// True if the next task was launched, or can start once this task has ended.
+    pub has_place: bool,
+}
+
 /// The reason why a stop must wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wait {
     /// The owner's records may be incomplete.
     Held,
+    /// Too few healthy instances would remain.
+    Capacity,
+    /// Nothing could start in the task's place.
+    NoPlace,
 }
 
 /// Decides whether a task may stop now. `hold` is the hold of the task's owner.
@@ -32,5 +46,12 @@ pub(crate) fn check(reason: Stop, hold: Option<&Hold>) -> Result<(), Wait> {
     if hold.is_some() && reason != Stop::Requested {
         return Err(Wait::Held);
     }
-    Ok(())
+
+    let Stop::Replace(Replacement { healthy, min_healthy, has_place }) = reason else {
+        return Ok(());
+    };
+    if healthy < min_healthy {
+        return Err(Wait::Capacity);
+    }
+    if has_place { Ok(()) } else { Err(Wait::NoPlace) }
 }

@@ -30,7 +30,7 @@ mod task;
 pub use deletions::Deletion;
 pub use demands::Demands;
 pub use engine::{Effect, Engine};
-pub use gate::{Stop, Wait};
+pub use gate::{Replacement, Stop, Wait};
 pub use holds::{Doubt, Hold, Holds, Location, Stray};
 pub use reservation::Reservation;
 pub use search::{Recovery, Search};

@@ -94,6 +94,30 @@ impl OfferPool {
         Ok(allocation)
     }
 
+    /// Takes as much of the scalars and fixed ports of `demand` as the offer has, whatever the
+    /// offer's role. [`put_back`](Self::put_back) undoes this.
+    pub fn set_aside(&mut self, demand: &Demand) -> Resources {
+        let free = self.remaining.filter(|resource| is_free_for(demand, resource));
+        let nothing =
+            Demand { role: self.role.clone(), accepted: demand.accepted, ..Demand::default() };
+
+        let mut parts = vec![
+            Demand { cpus: demand.cpus.min(free.cpus()), ..nothing.clone() },
+            Demand { mem_mb: demand.mem_mb.min(free.mem_mb()), ..nothing.clone() },
+            Demand { disk_mb: demand.disk_mb.min(free.disk_mb()), ..nothing.clone() },
+            Demand { gpus: demand.gpus.min(free.gpus()), ..nothing.clone() },
+        ];
+        for port in demand.ports.iter().filter(|port| **port != PortDemand::Any) {
+            parts.push(Demand { ports: vec![*port], ..nothing.clone() });
+        }
+        parts.iter().flat_map(|part| self.take(part)).map(|taken| taken.resources).sum()
+    }
+
+    /// Makes a result of [`set_aside`](Self::set_aside) available again.
+    pub fn put_back(&mut self, resources: Resources) {
+        self.remaining += resources;
+    }
+
     /// Takes the reservation and the volumes of `owner`, and free resources if the reservation is
     /// too small. Never creates a volume, so an instance cannot start without its data.
     pub fn take_reserved(

@@ -81,7 +81,7 @@ fn image_is_served_and_a_broken_version_rolls_back() {
     assert_failed(&broken, "status 3");
     assert_eq!(fixture.task_ids("/web"), tasks);
     assert_eq!(fixture.cli("app logs web --failed"), "no database");
-    assert_failed(&fixture.try_cli("app rollback web"), "no earlier configuration");
+    assert_failed(&fixture.try_cli("app rollback web"), "no earlier release");
 }
 
 #[test]
@@ -135,7 +135,8 @@ fn canary_waits_for_rollback_or_promotion() {
     fixture.cli("app update web -e V=2 --wait");
     assert_eq!(fixture.cli_json("app ls")[0]["state"], "canary");
     assert_eq!(fixture.task_ids("/web").symmetric_difference(&old).count(), 1);
-    assert_failed(&fixture.try_cli("app update web -e V=3"), "--force");
+    fixture.cli("app update web --min-capacity 0.5 --wait");
+    assert_eq!(fixture.cli_json("app ls")[0]["state"], "canary");
     fixture.cli("app rollback web --wait");
     assert_eq!(fixture.task_ids("/web"), old);
 

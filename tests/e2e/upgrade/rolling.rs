@@ -8,10 +8,12 @@ use mezzo_tests_harness::retry;
 use super::fixture::Fixture;
 use super::release::Release;
 use super::{run, workloads};
+use crate::shop::machines::Machines;
 
 #[test]
 fn upgrade_restarts_no_task_and_fails_no_request() -> Result<()> {
     Fixture::with_workloads(|fixture| {
+        fixture.deploy(begin_updates)?;
         upgrade_masters(fixture)?;
         fixture.machines.laptop.set_program(&Release::Current.program()?);
         wait_for_release_warning(fixture, true)?;
@@ -20,8 +22,28 @@ fn upgrade_restarts_no_task_and_fails_no_request() -> Result<()> {
         wait_for_release_warning(fixture, false)?;
 
         // The current release must be able to change the workloads that it has taken over.
+        fixture.deploy(finish_updates)?;
         fixture.deploy(workloads::replace_tasks)
     })
+}
+
+/// Leaves one update waiting for its promotion, and another update with an instance that is not
+/// available yet.
+fn begin_updates(Machines { laptop, .. }: &Machines) -> Result<()> {
+    for line in [
+        "app create canary --wait -- exec sleep 1d",
+        "app create slow --wait -- exec sleep 1d",
+        "app update slow -e A=1 --min-healthy-time 1h --progress-deadline 2h",
+        "app update canary -e A=1 --min-healthy-time 1s --canary 1 --wait",
+    ] {
+        run(laptop, line)?;
+    }
+    Ok(())
+}
+
+fn finish_updates(Machines { laptop, .. }: &Machines) -> Result<()> {
+    run(laptop, "app promote canary --wait")?;
+    run(laptop, "app rollback slow --wait").map(drop)
 }
 
 fn upgrade_masters(fixture: &mut Fixture) -> Result<()> {

@@ -47,7 +47,6 @@ use self::developer::Developer;
 use self::fairness::Evictions;
 pub(crate) use self::master_parts::{HEARTBEAT_SILENCE, MasterParts, Observation, Report};
 use self::operator::Operator;
-pub use self::rules::KNOWN_FAILURES;
 pub(crate) use self::rules::Rules;
 pub use self::scheduler::SchedulerId;
 use self::services::ServiceAction;
@@ -125,7 +124,6 @@ pub fn run_with(
         failure: world.monitor.take_failure(),
         virtual_ms: world.now_ns / MS,
         work: world.rules.launches,
-        known_failures: world.rules.known_failures,
         trace: world.trace,
     }
 }
@@ -291,7 +289,7 @@ fn settle(
             result = result.and_then(|()| fairness::check_guarantees(world));
         }
         if let Err(failure) = world.rules.gate.check_replacements(world.now_ns) {
-            world.report(failure);
+            world.monitor.fail(failure.name, failure.detail);
         }
 
         match result {
@@ -307,7 +305,8 @@ fn settle(
         world.step();
     }
 
-    if let Some(Err(failure)) = evictions.map(|evictions| evictions.check_jobs(world)) {
+    let Some(evictions) = evictions else { return };
+    if let Err(failure) = evictions.check_jobs(world).and_then(|()| rules::check_waits(world)) {
         world.monitor.fail(failure.name, failure.detail);
     }
 }

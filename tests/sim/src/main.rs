@@ -64,10 +64,6 @@ fn print_trace(arguments: &Arguments) -> ExitCode {
 }
 
 fn print_outcome(outcome: &Outcome) -> ExitCode {
-    for known in &outcome.known_failures {
-        println!("seed {}: known failure `{}`: {}", outcome.seed, known.name, known.detail);
-    }
-
     match outcome.report() {
         Some(report) => {
             eprint!("{report}");

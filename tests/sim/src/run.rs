@@ -57,8 +57,6 @@ pub struct Outcome {
     pub seed: u64,
     pub steps: u64,
     pub failure: Option<Failure>,
-    /// The violations of [`apps::KNOWN_FAILURES`], which do not end a run.
-    pub known_failures: Vec<Failure>,
     pub trace: Trace,
     /// Number of task launches, or of client reads and writes for `Tier::Masters`. Tests use it to
     /// check that the run was not idle.
@@ -129,7 +127,6 @@ pub(crate) fn run_with(
         seed,
         steps,
         failure: world.monitor.take_failure(),
-        known_failures: Vec::new(),
         virtual_ms: world.now_ns / MS,
         trace: world.trace,
         work,

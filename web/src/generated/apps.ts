@@ -393,7 +393,7 @@ export type NetworkStatus = {
   names: Array<NameStatus>;
 };
 
-export type OnFailure = "rollback" | "pause";
+export type OnFailure = "rollback" | "rollback-with-data" | "pause";
 
 export type Overlap = "forbid" | "allow" | "replace";
 
@@ -423,6 +423,7 @@ export type Plan = {
   changes: Array<AppChange>;
   effects: Array<string>;
   roles?: { [key in PathId]: string };
+  releases?: { [key in PathId]: Timestamp | null };
 };
 
 export type PodCheck = {

@@ -131,11 +131,6 @@ impl Draft {
         !changed_or_stored(&self.changes.fetch, stored).is_empty()
     }
 
-    pub(super) fn instances(&self) -> Option<u32> {
-        let stored = self.unless_unset("instances").map(|app| app.instances);
-        self.changes.instances.or(stored)
-    }
-
     pub(super) fn routes(&self) -> &[Route] {
         let stored = self.unless_unset("mezzo.routes").map(|app| &app.mezzo.routes);
         changed_or_stored(&self.changes.mezzo.routes, stored)
@@ -263,7 +258,6 @@ mod tests {
         check("container.volumes", |draft| !draft.volumes().is_empty());
         check("fetch", Draft::fetches_files);
         check("healthChecks", Draft::has_health_checks);
-        check("instances", |draft| draft.instances().is_some());
         check("portDefinitions", |draft| draft.first_protocol().is_some());
         check("mezzo.autoscale", Draft::has_stored_autoscaling);
         check("mezzo.files", |draft| !draft.files().is_empty());

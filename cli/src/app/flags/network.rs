@@ -135,7 +135,7 @@ mod tests {
         ] {
             let new = define(Some(old.clone()), line).unwrap();
             assert_eq!(json!(new.mezzo.allow_from), clients);
-            assert!(new.needs_restart(&old));
+            assert!(!new.same_release(&old));
         }
     }
 }

@@ -18,8 +18,11 @@ use crate::output::failure::warn;
 use crate::task::run::{HealthArguments, parse_published_port};
 
 const PROMOTIONS: &[(&str, Promote)] = &[("manual", Promote::Manual), ("auto", Promote::Auto)];
-const FAILURE_ACTIONS: &[(&str, OnFailure)] =
-    &[("rollback", OnFailure::Rollback), ("pause", OnFailure::Pause)];
+const FAILURE_ACTIONS: &[(&str, OnFailure)] = &[
+    ("rollback", OnFailure::Rollback),
+    ("rollback-with-data", OnFailure::RollbackWithData),
+    ("pause", OnFailure::Pause),
+];
 
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Service")]
@@ -103,18 +106,19 @@ struct UpdateFlags {
     min_healthy_time: Option<Duration>,
 
     /// Share of the instances that stay healthy during an update, from 0 to 1 [default: 1]
-    #[arg(long, value_name = "SHARE")]
+    #[arg(long, value_name = "SHARE", value_parser = parse_share)]
     min_capacity: Option<f64>,
 
     /// Share of additional instances during an update, from 0 to 1 [default: 1]
-    #[arg(long, value_name = "SHARE")]
+    #[arg(long, value_name = "SHARE", value_parser = parse_share)]
     max_surge: Option<f64>,
 
     /// Time without a further ready instance after which an update fails [default: 10m]
     #[arg(long, value_name = "TIME", value_parser = positive_duration)]
     progress_deadline: Option<Duration>,
 
-    /// Reaction to a failed update [default: rollback]
+    /// Reaction to a failed update. `rollback` pauses instead if the update has run on the app's
+    /// data [default: rollback]
     #[arg(long, value_name = "ACTION", value_parser = one_of(FAILURE_ACTIONS))]
     on_failure: Option<OnFailure>,
 }
@@ -204,9 +208,8 @@ impl ServiceFlags {
         ports::publish(&self.publish, draft);
         // A new instance may have to wait for the host port of an old instance.
         if self.publish.iter().any(|port| port.host_port().is_some()) {
-            let has_several = draft.instances().is_some_and(|count| count > 1);
             draft.changes.upgrade_strategy = UpgradeFields {
-                minimum_health_capacity: Some(if has_several { 0.5 } else { 0.0 }),
+                minimum_health_capacity: Some(0.5),
                 maximum_over_capacity: Some(0.0),
             };
         }
@@ -223,14 +226,15 @@ impl UpdateFlags {
         settings.progress_deadline = self.progress_deadline.map(Seconds);
         settings.on_failure = self.on_failure;
 
-        // JSON would turn NaN and infinity into `null`, which removes the stored share.
-        if self.min_capacity.is_some_and(f64::is_finite) {
-            changes.upgrade_strategy.minimum_health_capacity = self.min_capacity;
-        }
-        if self.max_surge.is_some_and(f64::is_finite) {
-            changes.upgrade_strategy.maximum_over_capacity = self.max_surge;
-        }
+        let strategy = &mut changes.upgrade_strategy;
+        strategy.minimum_health_capacity = self.min_capacity.or(strategy.minimum_health_capacity);
+        strategy.maximum_over_capacity = self.max_surge.or(strategy.maximum_over_capacity);
     }
+}
+
+fn parse_share(text: &str) -> Result<f64, &'static str> {
+    let share = text.parse().ok().filter(|share| (0.0..=1.0).contains(share));
+    share.ok_or("must be a number from 0 to 1")
 }
 
 fn warn_about_routed_address(draft: &Draft) {

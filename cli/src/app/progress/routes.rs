@@ -13,10 +13,7 @@ use crate::output::failure::{Failure, note, warn};
 
 /// Prints the addresses of the deployed apps, after their open orders of certificates have
 /// ended.
-pub(in crate::app) async fn finish(
-    client: &Client,
-    mut apps: Vec<AppStatus>,
-) -> Result<(), Failure> {
+pub(super) async fn finish(client: &Client, mut apps: Vec<AppStatus>) -> Result<(), Failure> {
     let mut failed_urls = Vec::new();
     if apps.iter().flat_map(|status| &status.routes).any(|route| route.problem.is_some()) {
         let ids = Vec::from_iter(apps.iter().map(|status| status.app.id.clone()));
@@ -90,7 +87,6 @@ fn report_routes(statuses: &[AppStatus], failed_urls: &[String]) -> Result<(), F
         unserved.join(", ")
     ))
     .hint(
-        "remove the cause and run `mezzo app update NAME --wait`, or undo an update with \
-         `mezzo app rollback NAME`",
+        "remove the cause and run `mezzo app update NAME --wait`, or change the routes with --route",
     ))
 }

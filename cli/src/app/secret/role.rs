@@ -137,7 +137,7 @@ impl<'a> RoleSecrets<'a> {
         }
 
         let apps = pinned.iter().filter_map(|entry| entry.app.clone()).collect();
-        if let Err(failure) = deploy::restart_all(&client, apps, flags).await {
+        if let Err(failure) = deploy::restart(&client, apps, flags).await {
             // A user cannot correct the endpoint of a service with `secret set`.
             if !name.starts_with(mezzo_types::SERVICE_SCHEME) {
                 self.warn_about_remaining_apps(name, latest).await;

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use mezzo_apps_model::PathId;
 use mezzo_types::{AgentId, OfferId};
 
 use crate::{Instance, InstanceId};
@@ -9,6 +10,10 @@ use crate::{Instance, InstanceId};
 #[derive(Default)]
 pub(crate) struct Agents {
     instances: BTreeMap<AgentId, BTreeSet<InstanceId>>,
+    /// The instances by the agents of their [kept places](Instance::kept_place).
+    places: BTreeMap<AgentId, BTreeSet<InstanceId>>,
+    /// True if `places` has changed since the last computation of demands.
+    pub have_places_changed: bool,
     drains: BTreeMap<AgentId, Drain>,
 }
 
@@ -21,14 +26,29 @@ struct Drain {
 impl Agents {
     pub fn add(&mut self, instance: &Instance) {
         self.instances.entry(instance.agent.id.clone()).or_default().insert(instance.id.clone());
+        if let Some(agent) = instance.kept_place() {
+            self.have_places_changed = true;
+            self.places.entry(agent.id.clone()).or_default().insert(instance.id.clone());
+        }
     }
 
     pub fn remove(&mut self, instance: &Instance) {
-        let Some(instances) = self.instances.get_mut(&instance.agent.id) else { return };
-        instances.remove(&instance.id);
-        if instances.is_empty() {
-            self.instances.remove(&instance.agent.id);
+        remove(&mut self.instances, &instance.agent.id, &instance.id);
+        if let Some(agent) = instance.kept_place() {
+            self.have_places_changed = true;
+            remove(&mut self.places, &agent.id, &instance.id);
         }
+    }
+
+    /// Returns the instances for whose replacements room is kept on `agent`.
+    pub fn places(&self, agent: &AgentId) -> impl Iterator<Item = &InstanceId> + use<'_> {
+        self.places.get(agent).into_iter().flatten()
+    }
+
+    /// Returns the agents on which room is kept for other apps than `app`.
+    pub fn with_foreign_places(&self, app: &PathId) -> impl Iterator<Item = &AgentId> {
+        let foreign = self.places.iter().filter(|(_, ids)| ids.iter().any(|id| id.app != *app));
+        foreign.map(|(agent, _)| agent)
     }
 
     /// Returns the instances whose latest task was launched on `agent`.
@@ -69,5 +89,13 @@ impl Agents {
     pub fn cancel_drains(&mut self, matches: impl Fn(&OfferId) -> bool) -> Vec<AgentId> {
         let cancelled = self.drains.extract_if(.., |_, drain| matches(&drain.inverse_offer));
         cancelled.map(|(agent, _)| agent).collect()
+    }
+}
+
+fn remove(index: &mut BTreeMap<AgentId, BTreeSet<InstanceId>>, agent: &AgentId, id: &InstanceId) {
+    let Some(ids) = index.get_mut(agent) else { return };
+    ids.remove(id);
+    if ids.is_empty() {
+        index.remove(agent);
     }
 }

@@ -6,6 +6,7 @@
 
 mod claims;
 mod domains;
+mod handovers;
 mod history;
 mod routes;
 mod usage;
@@ -16,9 +17,10 @@ use std::sync::Arc;
 use mezzo_apps_model::{App, PathId, Timestamp};
 use serde::{Deserialize, Serialize};
 
-pub(crate) use claims::{Claims, dns_name, stable_addresses};
+pub(crate) use claims::{Claims, dns_name, holders, stable_addresses};
 pub use domains::DomainError;
 use domains::Domains;
+use handovers::Handovers;
 use history::History;
 pub use routes::Claim;
 use routes::Routes;
@@ -68,6 +70,7 @@ pub struct Catalog {
     usage: Usage,
     pub(crate) domains: Domains,
     pub(crate) routes: Routes,
+    pub(crate) handovers: Handovers,
 }
 
 impl Catalog {
@@ -128,6 +131,7 @@ impl Catalog {
             claims: Claims::default(),
             usage: Usage::new(config),
             domains: Domains::restore(snapshot),
+            handovers: Handovers::restore(snapshot),
             routes: Routes::new(snapshot, config),
         };
 
@@ -160,6 +164,7 @@ impl Catalog {
         cx: &mut Context,
         in_use: impl Fn(&PathId) -> BTreeSet<Timestamp>,
     ) {
+        let addresses = self.addresses_before(plan);
         self.commit_routes(plan, cx);
 
         let mut changed_groups = BTreeSet::new();
@@ -191,6 +196,7 @@ impl Catalog {
                 self.drop_group_versions(id, successor, &mut cx.store);
             }
         }
+        self.begin_handover(plan, &addresses, cx);
         self.update_ledger(cx);
         self.retry_labels(plan, cx);
 
@@ -282,9 +288,9 @@ impl VersionCache<'_> {
         VersionCache { catalog, apps: BTreeMap::new() }
     }
 
-    /// Returns the version of an app's current definition.
-    pub fn current(&self, id: &PathId) -> Option<Timestamp> {
-        self.catalog.app(id).map(|app| app.version)
+    /// Returns the `lastConfigChangeAt` of an app's current definition.
+    pub fn current_release(&self, id: &PathId) -> Option<Timestamp> {
+        self.catalog.app(id).map(|app| app.config_version())
     }
 
     pub fn get(&mut self, id: &PathId, version: Timestamp) -> Result<Arc<App>, RestoreError> {

@@ -15,6 +15,7 @@ use crate::agents::Agents;
 use crate::kept_volumes::KeptVolumes;
 use crate::last_restore::LastRestore;
 use crate::missing_agents::MissingAgents;
+use crate::quota::QuotaReading;
 use crate::store::Store;
 use crate::timers::{Timer, Timers};
 use crate::volume_writers::VolumeWriters;
@@ -53,6 +54,7 @@ pub(crate) struct Context {
     pub needs_inventory: bool,
     /// True if the shell must be asked for the usage of quotas.
     pub needs_quotas: bool,
+    pub quotas: QuotaReading,
     /// Size of the launches of the current round, by role.
     pub launch_bytes: Budget<String>,
     timers: Timers,
@@ -81,6 +83,7 @@ impl Context {
             ended_endpoints: BTreeSet::new(),
             needs_inventory: false,
             needs_quotas: false,
+            quotas: QuotaReading::default(),
             launch_bytes: launch_budget(),
             timers: Timers::default(),
             effects: VecDeque::new(),

@@ -1,10 +1,12 @@
-//! Running deployments, their locks, and the results of ended deployments.
+//! Running deployments, and the results of ended deployments.
+//!
+//! A deployment only reports the progress of its apps. It starts and stops nothing.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use mezzo_apps_model::PathId;
 use mezzo_apps_model::api::{self, DeploymentState};
+use mezzo_apps_model::{PathId, Timestamp};
 use mezzo_limits::Budget;
 
 use crate::catalog::VersionCache;
@@ -21,7 +23,9 @@ const ENDED_MAX: usize = 1000;
 pub struct Deployment {
     plan: Arc<Plan>,
     step: usize,
-    /// The apps of the current step that have not reached their definitions.
+    /// Number of finished actions at the beginning of the step.
+    finished_actions: usize,
+    /// The apps that have not reached their definitions.
     pending: BTreeSet<PathId>,
 }
 
@@ -31,7 +35,7 @@ impl Deployment {
         &self.plan
     }
 
-    /// Returns the index of the current step.
+    /// Returns the index of the first step with an unfinished app.
     pub fn step(&self) -> usize {
         self.step
     }
@@ -50,29 +54,25 @@ impl Deployment {
         api::Deployment { id, version: self.plan.version, apps, state, reason, rollback_id: None }
     }
 
-    /// Returns a plan with the unfinished work on the apps that are not `excluded`.
-    pub(crate) fn remainder(&self, excluded: impl Fn(&PathId) -> bool) -> Plan {
-        let mut plan = Plan::clone(&self.plan);
-        plan.steps.drain(..self.step);
-        if let Some(current) = plan.steps.first_mut() {
-            current.retain(|action| self.pending.contains(&action.app));
+    /// Moves past the finished steps. The last step ends when no app is pending.
+    fn advance(&mut self, cx: &mut Context) {
+        while let Some(actions) = self.plan.steps.get(self.step) {
+            let finished = actions[self.finished_actions..].iter().take_while(|action| {
+                action.kind == ActionKind::Start || !self.pending.contains(&action.app)
+            });
+            self.finished_actions += finished.count();
+            let is_last = self.step + 1 == self.plan.steps.len();
+            if self.finished_actions < actions.len() || (is_last && !self.pending.is_empty()) {
+                return;
+            }
+
+            cx.emit(Event::StepSucceeded(self.plan.clone(), self.step));
+            self.step += 1;
+            self.finished_actions = 0;
+            if !is_last {
+                cx.emit(Event::StepStarted(self.plan.clone(), self.step));
+            }
         }
-
-        for step in &mut plan.steps {
-            step.retain(|action| !excluded(&action.app));
-        }
-        plan.steps.retain(|step| !step.is_empty());
-
-        let unfinished = BTreeSet::from_iter(plan.steps.iter().flatten().map(|action| &action.app));
-        plan.apps.retain(|id, _| unfinished.contains(id));
-        plan
-    }
-
-    fn enter(&mut self, step: usize) {
-        let actions = self.plan.steps.get(step).into_iter().flatten();
-        let actions = actions.filter(|action| action.kind != ActionKind::Start);
-        self.step = step;
-        self.pending = actions.map(|action| action.app.clone()).collect();
     }
 }
 
@@ -95,16 +95,12 @@ impl Deployments {
         let mut deployments =
             Deployments { counts: Budget::shared(max, max), ..Deployments::default() };
 
-        let steps = BTreeMap::from_iter(snapshot.read::<(DeploymentId, usize)>(Table::Steps));
+        // Mezzo 0.2 stores the current steps.
+        for (id, _) in snapshot.read::<(DeploymentId, usize)>(Table::Steps) {
+            cx.store.delete(Table::Steps, id);
+        }
         for record in snapshot.read::<PlanRecord>(Table::Plans) {
-            let plan = Arc::new(record.restore(versions));
-            // Steps can be repeated, so a plan without a readable step starts over.
-            let step = steps.get(&plan.id).copied().unwrap_or(0);
-            let deployment = deployments.insert(plan.clone(), cx);
-            deployment.enter(step);
-            if deployment.pending.is_empty() {
-                deployments.advance(plan.id, step, cx);
-            }
+            deployments.insert(Arc::new(record.restore(versions)), cx);
         }
         deployments
     }
@@ -132,24 +128,37 @@ impl Deployments {
         self.counts.fits(&tenant::of_plan(plan), 1)
     }
 
-    /// Starts a plan whose apps are not locked. Returns the deployment unless it has nothing to do.
-    pub fn start(&mut self, plan: &Arc<Plan>, cx: &mut Context) -> Option<&Deployment> {
-        cx.store.put(Table::Plans, plan.id, &PlanRecord::of(plan));
-        self.insert(plan.clone(), cx);
-        self.advance(plan.id, 0, cx)
+    /// Returns the first failed deployment of an app that is not older than `version`.
+    pub fn failure_since(&self, app: &PathId, version: Timestamp) -> Option<&api::Deployment> {
+        self.ended.iter().find(|ended| {
+            ended.state == DeploymentState::Failed
+                && ended.version >= version
+                && ended.apps.binary_search(app).is_ok()
+        })
     }
 
-    /// Records that an app has reached its definition. Returns the app's deployment if its next
-    /// step begins.
-    pub fn complete(&mut self, app: &PathId, cx: &mut Context) -> Option<&Deployment> {
-        let id = *self.locks.get(app)?;
-        let deployment = self.running.get_mut(&id)?;
-        if !deployment.pending.remove(app) || !deployment.pending.is_empty() {
-            return None;
+    /// Starts a plan whose apps are not locked.
+    pub fn start(&mut self, plan: &Arc<Plan>, cx: &mut Context) {
+        cx.store.put(Table::Plans, plan.id, &PlanRecord::of(plan));
+        if !plan.steps.is_empty() {
+            cx.emit(Event::StepStarted(plan.clone(), 0));
         }
-        let step = deployment.step;
-        cx.emit(Event::StepSucceeded(deployment.plan.clone(), step));
-        self.advance(id, step + 1, cx)
+        self.insert(plan.clone(), cx);
+    }
+
+    /// Lets the deployment of an app wait for that app again, because its settings have changed.
+    pub fn rejoin(&mut self, app: &PathId) {
+        if let Some(deployment) = self.locks.get(app).and_then(|id| self.running.get_mut(id)) {
+            deployment.pending.insert(app.clone());
+        }
+    }
+
+    /// Records that an app has reached its definition.
+    pub fn complete(&mut self, app: &PathId, cx: &mut Context) {
+        let Some(&id) = self.locks.get(app) else { return };
+        if self.running.get_mut(&id).is_some_and(|deployment| deployment.pending.remove(app)) {
+            self.review(id, cx);
+        }
     }
 
     /// Ends a deployment as failed, and returns it.
@@ -168,35 +177,25 @@ impl Deployments {
         Some(failed)
     }
 
-    fn insert(&mut self, plan: Arc<Plan>, cx: &mut Context) -> &mut Deployment {
+    fn insert(&mut self, plan: Arc<Plan>, cx: &mut Context) {
         let tenant = tenant::of_plan(&plan);
         self.counts.take(&tenant, 1);
         cx.store.assign(Table::Plans, plan.id, tenant);
         self.locks.extend(plan.apps.keys().map(|app| (app.clone(), plan.id)));
-        self.running.entry(plan.id).or_insert(Deployment {
-            plan,
-            step: 0,
-            pending: BTreeSet::new(),
-        })
+
+        let id = plan.id;
+        let pending = plan.apps.keys().cloned().collect();
+        self.running.insert(id, Deployment { plan, step: 0, finished_actions: 0, pending });
+        self.review(id, cx);
     }
 
-    /// Moves to the first step from `first` on that has work, or ends the deployment.
-    fn advance(&mut self, id: DeploymentId, first: usize, cx: &mut Context) -> Option<&Deployment> {
-        let deployment = self.running.get_mut(&id)?;
-        let plan = deployment.plan.clone();
-        for step in first..plan.steps.len() {
-            deployment.enter(step);
-            cx.emit(Event::StepStarted(plan.clone(), step));
-            if !deployment.pending.is_empty() {
-                cx.store.put(Table::Steps, id, &(id, step));
-                return self.get(id);
-            }
-            cx.emit(Event::StepSucceeded(plan.clone(), step));
+    fn review(&mut self, id: DeploymentId, cx: &mut Context) {
+        let Some(deployment) = self.running.get_mut(&id) else { return };
+        deployment.advance(cx);
+        if deployment.pending.is_empty() {
+            cx.emit(Event::DeploymentSucceeded(deployment.plan.clone()));
+            self.end(id, DeploymentState::Succeeded, cx);
         }
-
-        self.end(id, DeploymentState::Succeeded, cx);
-        cx.emit(Event::DeploymentSucceeded(plan));
-        None
     }
 
     fn end(
@@ -208,7 +207,6 @@ impl Deployments {
         let deployment = self.running.remove(&id)?;
         self.counts.release(&tenant::of_plan(&deployment.plan), 1);
         cx.store.delete(Table::Plans, id);
-        cx.store.delete(Table::Steps, id);
 
         let apps = Vec::from_iter(deployment.plan.apps.keys().cloned());
         for app in &apps {

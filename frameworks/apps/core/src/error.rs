@@ -25,7 +25,7 @@ pub enum Error {
     )]
     Locked(Vec<DeploymentId>),
     #[error(
-        "App '{0}' has no earlier configuration that is known to work; name one of its versions with --to"
+        "App '{0}' has no earlier release that is known to work; name one of its versions with --to"
     )]
     NothingToRollBack(PathId),
     #[error(
@@ -54,7 +54,7 @@ pub enum Error {
     NotRebalanceable(PathId, Immovable),
     #[error("Instance {index} of '{app}' cannot be replaced: {reason}")]
     NotReplaceable { app: PathId, index: u32, reason: Irreplaceable },
-    #[error("'{0}' is not a job, or its deployment has not reached it yet")]
+    #[error("'{0}' is not a job")]
     NotAJob(PathId),
     #[error("Job '{0}' has too many active runs; wait until a run ends, or stop the runs")]
     TooManyRuns(PathId),

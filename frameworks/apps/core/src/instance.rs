@@ -10,7 +10,7 @@ use mezzo_apps_model::{App, PodResources, Timestamp, UnreachableStrategy, Volume
 use mezzo_instances::has_ended;
 use mezzo_proto::v1::task_status::Source;
 use mezzo_proto::v1::{TaskState, TaskStatus};
-use mezzo_toolkit::{AgentProfile, Condition, OwnedVolume, Suspicion};
+use mezzo_toolkit::{AgentProfile, Condition, Demand, OwnedVolume, Suspicion};
 use mezzo_types::TaskId;
 use serde::{Deserialize, Serialize};
 
@@ -22,6 +22,9 @@ pub(crate) use task::{condition_of, message_of, state_name};
 use crate::RestoreError;
 use crate::catalog::VersionCache;
 
+/// Number of failed health checks in a row that take a working instance out of routing.
+const FAILED_PROBES_MAX: u32 = 2;
+
 /// An instance of an app or job.
 #[derive(Clone, Debug)]
 pub struct Instance {
@@ -30,7 +33,8 @@ pub struct Instance {
     pub index: u32,
     /// Number of the job's run.
     pub run: Option<u64>,
-    /// The definition with which the task was launched, or to which it was resized.
+    /// The release with which the task was launched or to which it was resized, and the app's
+    /// current settings.
     pub app: Arc<App>,
     pub agent: Arc<AgentProfile>,
     /// Persistence ids, in the order of the definition.
@@ -66,6 +70,9 @@ pub struct Instance {
     /// True if the present suspicion has outlasted the [delay](App::delays_spares) of spares.
     pub(crate) is_past_spare_delay: bool,
     pub(crate) is_spare: bool,
+    /// The agent that has room for the slot, from a stop that precedes its replacement until a
+    /// replacement is available.
+    pub(crate) place: Option<Arc<AgentProfile>>,
 }
 
 /// The future of an instance after the end of its task.
@@ -191,7 +198,10 @@ impl Instance {
             Some(index) => self.task.apply_to_container(index, status, time),
             None => self.task.apply(status, time),
         }
-        self.task.was_routed = was_routed && self.is_unreachable();
+
+        let has_failed_briefly = self.task.state == TaskState::TaskRunning
+            && (1..FAILED_PROBES_MAX).contains(&self.task.health.consecutive_failures);
+        self.task.was_routed = was_routed && (self.is_unreachable() || has_failed_briefly);
     }
 
     /// Applies the master's view of the agent. A new master has no suspicion yet, and an
@@ -220,13 +230,36 @@ impl Instance {
         self.phase() >= Phase::Ready
     }
 
-    /// Returns whether the instance should receive requests: it is ready, or was ready when its
-    /// agent fell silent. Routers may reach a machine that the masters cannot reach.
+    /// Returns whether the instance should receive requests: it is ready, or was ready before a
+    /// single failed probe or when its agent fell silent. Routers may reach a machine that the
+    /// masters cannot reach.
     pub fn is_routed(&self) -> bool {
         match self.reported_phase() {
-            Phase::Inactive | Phase::Unreachable => self.task.was_routed,
+            Phase::Inactive | Phase::Unreachable | Phase::NotReady => self.task.was_routed,
             phase => phase >= Phase::Ready,
         }
+    }
+
+    /// Returns the agent whose room is kept for the next task of the instance's slot.
+    pub(crate) fn kept_place(&self) -> Option<&Arc<AgentProfile>> {
+        let is_needed = self.goal == Goal::Running && (self.task.stopping || self.is_idle());
+        if is_needed { self.place.as_ref() } else { None }
+    }
+
+    /// Returns the resources of the instance's task.
+    pub(crate) fn demand(&self) -> Demand {
+        match self.found_size {
+            Some(PodResources { cpus, mem, disk, gpus }) => {
+                App { cpus, mem, disk, gpus, role: self.app.role.clone(), ..App::default() }
+                    .demand()
+            }
+            None => self.app.demand(),
+        }
+    }
+
+    /// Returns the part of `demand` that the instance's task does not have.
+    pub(crate) fn lacks(&self, demand: &Demand) -> Demand {
+        demand.beyond(&self.demand(), &self.task.ports, &self.disks)
     }
 
     /// Returns whether the instance should get requests only if no other instance can take them.
@@ -272,6 +305,7 @@ impl Instance {
     pub(crate) fn may_be_given_up(&self) -> bool {
         let always_waits = self.app.unreachable_strategy == UnreachableStrategy::Disabled;
         self.is_unreachable()
+            && !self.app.never_runs_twice()
             && self.app.plugin_volumes().iter().all(|volume| match volume.access {
                 VolumeAccess::Reader => true,
                 VolumeAccess::SharedWriter => !always_waits,
@@ -383,6 +417,7 @@ impl Instance {
             is_foreign: self.is_foreign,
             found_size: self.found_size,
             is_spare: self.is_spare,
+            place: self.place.as_deref().cloned(),
             out_of_touch_since: self.out_of_touch_since,
         }
     }
@@ -413,6 +448,8 @@ pub(crate) struct InstanceRecord {
     is_spare: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     out_of_touch_since: Option<Timestamp>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    place: Option<AgentProfile>,
 }
 
 impl InstanceRecord {
@@ -449,6 +486,7 @@ impl InstanceRecord {
             evacuating: false,
             suspicion: None,
             is_past_spare_delay: false,
+            place: self.place.map(Arc::new),
             is_spare: self.is_spare,
             out_of_touch_since: self.out_of_touch_since,
         })

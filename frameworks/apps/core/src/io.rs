@@ -63,8 +63,8 @@ pub enum Change {
     /// Cancels a deployment, and restores the apps that it changed. The volumes of the apps that it
     /// created are kept.
     RollBack(DeploymentId),
-    /// Returns one app to a version, or else to the last other configuration that worked. The
-    /// number of instances stays.
+    /// Returns one app to a version, or else to the last other release that worked. The settings
+    /// stay.
     RollBackApp(PathId, Option<Timestamp>),
     /// Stops instances, and scales their apps down accordingly.
     KillAndScale(Vec<InstanceId>),
@@ -75,8 +75,8 @@ pub enum Change {
 /// A request that changes no definition.
 #[derive(Clone, Debug)]
 pub enum Command {
-    /// Ends a deployment without a rollback. Its apps keep approaching their definitions, without
-    /// order or deadline.
+    /// Ends a deployment without a rollback. Its releases keep their conditions, and lose their
+    /// deadlines.
     Cancel(DeploymentId),
     /// Stops instances, which are then replaced. `wipe` also destroys their persistent volumes.
     Kill { instances: Vec<InstanceId>, wipe: bool },
@@ -90,7 +90,7 @@ pub enum Command {
     Discard(PathId),
     /// Ends an app's launch delay, and resumes an app that has given up.
     ResetDelay(PathId),
-    /// Continues an app's update after its canaries or a pause.
+    /// Continues an app's update after its canaries or a pause, or without its dependencies.
     Promote(PathId),
     /// Moves instances from crowded agents to agents with fewer instances of the app.
     Rebalance(PathId),

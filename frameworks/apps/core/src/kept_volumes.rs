@@ -86,6 +86,7 @@ impl KeptReservation {
             suspicion: None,
             is_past_spare_delay: false,
             is_spare: false,
+            place: None,
         }
     }
 }

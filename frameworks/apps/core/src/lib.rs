@@ -8,9 +8,9 @@
 //! | Part | State |
 //! |---|---|
 //! | `catalog` | Definitions of apps and groups, their versions, service ports, routes, and the owners of hosts and TCP ports |
-//! | `plan` | None; turns a change into the steps of a deployment, and chooses the versions of secrets |
-//! | `deployments` | Running plans, and their locks on apps |
-//! | `workload` | The instances of one app; decides which instances to start and to stop |
+//! | `plan` | None; turns a change into definitions and their conditions, and chooses the versions of secrets |
+//! | `deployments` | The progress of running plans, and their locks on apps |
+//! | `workload` | The releases and instances of one app; decides which instances to start and to stop |
 //! | `autoscaler` | The recent load of one app; chooses its number of instances |
 //! | `queue` | Apps that wait for offers |
 //! | `quota` | None; finds the limit that blocks a launch |

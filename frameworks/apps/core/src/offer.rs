@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use mezzo_apps_model::{App, PathId};
 use mezzo_proto::v1;
 use mezzo_toolkit::{AgentProfile, Allocation, Demand, Mismatch, OfferPool};
-use mezzo_types::Scalar;
+use mezzo_types::{Resources, Scalar};
 
 use crate::context::Context;
 use crate::{InstanceId, calls, volume_deletions};
@@ -27,6 +28,8 @@ pub(crate) struct Offer {
     message: Arc<v1::Offer>,
     pool: OfferPool,
     owners: Vec<InstanceId>,
+    /// The resources that only the replacements of these apps may use.
+    kept: Vec<(PathId, Resources)>,
     launches: usize,
     launch_bytes: usize,
     /// Number of instances whose volumes are used or destroyed.
@@ -49,6 +52,7 @@ impl Offer {
             message: Arc::new(message),
             owners: cx.engine.reservations_in(&pool),
             pool,
+            kept: Vec::new(),
             launches: 0,
             launch_bytes: 0,
             reservations,
@@ -84,7 +88,24 @@ impl Offer {
 
     /// Returns whether the offer has the resources for a task without persistent volumes.
     pub fn fits(&self, demand: &Demand) -> bool {
-        self.pool.clone().take(demand).is_ok()
+        self.check_room(demand).is_empty()
+    }
+
+    /// Returns the resources that the offer lacks for a task without persistent volumes.
+    pub fn check_room(&self, demand: &Demand) -> Vec<Mismatch> {
+        self.pool.clone().take(demand).err().unwrap_or_default()
+    }
+
+    /// Hides up to `demand` from all launches, until `app` [opens](Self::open_places) its places.
+    pub fn keep_place(&mut self, app: &PathId, demand: &Demand) {
+        self.kept.push((app.clone(), self.pool.set_aside(demand)));
+        self.awaits_next_offer = true;
+    }
+
+    pub fn open_places(&mut self, app: &PathId) {
+        for (_, resources) in self.kept.extract_if(.., |(owner, _)| owner == app) {
+            self.pool.put_back(resources);
+        }
     }
 
     pub fn is_full(&self) -> bool {
@@ -93,8 +114,8 @@ impl Offer {
             || self.reservations >= RESERVATIONS_MAX
     }
 
-    pub fn check_volume_driver(&self, driver: &str) -> Option<Mismatch> {
-        self.pool.check_volume_driver(driver)
+    pub fn check_volume_drivers(&self, app: &App) -> Option<Mismatch> {
+        app.plugin_volumes().iter().find_map(|volume| self.pool.check_volume_driver(&volume.driver))
     }
 
     pub fn check_maintenance(&self, cx: &Context) -> Option<Mismatch> {

@@ -20,6 +20,7 @@ use secrets::SecretRule;
 pub use secrets::{FoundSecrets, SecretQuery};
 
 use crate::catalog::{NewApps, VersionCache};
+use crate::workload::Awaited;
 use crate::{GroupSettings, InstanceId};
 
 /// The id of a deployment, written as a UUID.
@@ -50,10 +51,13 @@ pub struct Plan {
     pub apps: BTreeMap<PathId, Transition>,
     /// The groups that are created or removed, or whose settings change.
     pub groups: BTreeMap<PathId, GroupTransition>,
-    /// The actions of a step run together. A step starts when the previous step is complete.
+    /// The actions in the order that Marathon reports. The apps follow only their own conditions.
     pub steps: Vec<Vec<Action>>,
     /// Sentences for the author of the change. They are not stored.
     pub warnings: Vec<String>,
+    /// True for a request through `/mezzo/v1`. Its changes of settings join the running deployments
+    /// of their apps, and only a release that is making progress locks an app.
+    pub is_native: bool,
     /// The requested definitions that use secrets, including unchanged definitions.
     pub(crate) secret_rules: Vec<(Arc<App>, SecretRule)>,
     /// The deployment that this plan rolls back.
@@ -66,7 +70,7 @@ pub struct Plan {
 }
 
 /// The definitions of an app before and after a change; `None` if the app does not exist.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Transition {
     pub old: Option<Arc<App>>,
     pub new: Option<Arc<App>>,
@@ -75,6 +79,8 @@ pub struct Transition {
     pub(crate) stable: Option<Arc<App>>,
     /// In a rollback, the version to which `new` returns.
     pub(crate) restores: Option<Timestamp>,
+    /// The releases that a new release waits for. The workload stores them.
+    pub(crate) after: Awaited,
 }
 
 /// The settings of a group before and after a change; `None` if the group does not exist.
@@ -121,10 +127,26 @@ impl Plan {
         let new = Some(app.clone());
         Plan {
             version,
-            apps: [(app.id.clone(), Transition { old, new, stable: None, restores: None })].into(),
+            apps: [(app.id.clone(), Transition { old, new, ..Transition::default() })].into(),
             steps: vec![vec![Action { kind: ActionKind::Restart, app: app.id.clone() }]],
             ..Plan::default()
         }
+    }
+
+    /// Returns the part of the plan that concerns the selected apps.
+    pub(crate) fn only(&self, is_selected: impl Fn(&PathId) -> bool) -> Plan {
+        let mut plan = self.clone();
+        plan.apps.retain(|id, _| is_selected(id));
+        for step in &mut plan.steps {
+            step.retain(|action| plan.apps.contains_key(&action.app));
+        }
+        plan.steps.retain(|step| !step.is_empty());
+        plan
+    }
+
+    /// Returns whether the plan ends the running deployment of an app.
+    pub fn displaces(&self, id: &PathId) -> bool {
+        self.apps.get(id).is_some_and(|transition| !self.is_native || !transition.keeps_release())
     }
 
     pub(crate) fn new_apps(&self) -> NewApps<'_> {
@@ -143,6 +165,16 @@ impl Plan {
 }
 
 impl Transition {
+    /// Returns whether only settings change.
+    pub fn keeps_release(&self) -> bool {
+        self.old.as_deref().map(App::config_version) == self.release()
+    }
+
+    /// Returns the `lastConfigChangeAt` of the new definition.
+    pub fn release(&self) -> Option<Timestamp> {
+        self.new.as_deref().map(App::config_version)
+    }
+
     /// Returns the versions of `old`, `new` and `stable`.
     pub(crate) fn versions(&self) -> [Option<Timestamp>; 3] {
         [&self.old, &self.new, &self.stable].map(|app| app.as_ref().map(|app| app.version))
@@ -188,15 +220,13 @@ impl PlanRecord {
 
             // A version that could not read this plan may have changed the app since.
             if let [Ok(old), Ok(new), Ok(stable)] = apps
-                && new.as_ref().map(|app| app.version) == cache.current(&id)
+                && new.as_deref().map(App::config_version) == cache.current_release(&id)
             {
-                plan.apps.insert(id, Transition { old, new, stable, restores });
+                plan.apps
+                    .insert(id, Transition { old, new, stable, restores, after: Awaited::new() });
             }
         }
 
-        for step in &mut plan.steps {
-            step.retain(|action| plan.apps.contains_key(&action.app));
-        }
-        plan
+        plan.only(|id| plan.apps.contains_key(id))
     }
 }

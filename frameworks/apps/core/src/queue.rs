@@ -95,12 +95,14 @@ pub(crate) struct Need {
     pub count: u32,
     /// Number of the app's tasks. When it falls, constraints may allow an agent that they excluded.
     pub tasks: u32,
+    /// The index that cannot stop until an offer has room for its replacement.
+    pub unplaced: Option<u32>,
     pub is_delayed: bool,
     /// True if a drain could stop the next instance, should the quota have no room for its
     /// replacement.
     pub is_ready_to_move: bool,
-    /// True if the app has stopped an instance to make room in its quota. Other apps must not take
-    /// that room.
+    /// True if the app has stopped an instance before its replacement. Other apps must not take
+    /// its share of the quota.
     pub has_priority: bool,
 }
 
@@ -136,7 +138,8 @@ impl Queue {
         if let Some((old, _)) = self.entries.get_mut(id)
             && (old.app.version, old.is_delayed) == (new.app.version, new.is_delayed)
         {
-            if !new.is_delayed && (new.count > old.count || new.tasks < old.tasks) {
+            let has_grown = new.count > old.count || new.unplaced != old.unplaced;
+            if !new.is_delayed && (has_grown || new.tasks < old.tasks) {
                 cx.engine.demands.revive(&new.app.role);
             }
             *old = new;

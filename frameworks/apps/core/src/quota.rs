@@ -1,17 +1,20 @@
 //! Quota limits, which keep offers away from a role. Offers do not reveal a limit, so the scheduler
 //! asks the master.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
-use mezzo_types::{Quantities, ResourceName, Scalar, role_and_ancestors};
+use mezzo_apps_model::PathId;
+use mezzo_types::{Now, Quantities, ResourceName, Scalar, role_and_ancestors};
 
 /// Time from a change of an app's need to the next check. Most instances have started by then.
 pub(crate) const FIRST_CHECK_DELAY: Duration = Duration::from_secs(1);
 /// Interval of the checks while an app waits. The master does not tell frameworks when a quota
 /// changes.
 pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// Maximum age of a reading on which the stop of an instance may rely.
+const READING_AGE_MAX: Duration = Duration::from_secs(2);
 
 /// The limits of a role and its sub-roles, and the amounts that count against them.
 #[derive(Clone, Debug, Default)]
@@ -24,6 +27,27 @@ pub struct QuotaUsage {
 
 /// The usage of quotas by role.
 pub type Quotas = BTreeMap<String, QuotaUsage>;
+
+/// The last reading of the quotas.
+#[derive(Default)]
+pub(crate) struct QuotaReading {
+    last: Option<(u64, Quotas)>,
+    /// The apps that wait for the next reading.
+    pub readers: BTreeSet<PathId>,
+}
+
+impl QuotaReading {
+    pub fn recent(&self, now: Now) -> Option<&Quotas> {
+        let (read_at_ns, quotas) = self.last.as_ref()?;
+        (now.since(*read_at_ns) < READING_AGE_MAX).then_some(quotas)
+    }
+
+    /// Stores a reading, and returns the apps that have waited for it.
+    pub fn set(&mut self, now: Now, quotas: Quotas) -> BTreeSet<PathId> {
+        self.last = Some((now.mono_ns, quotas));
+        std::mem::take(&mut self.readers)
+    }
+}
 
 /// A limit that leaves no room for an instance.
 #[derive(Clone, Debug, PartialEq)]

@@ -6,12 +6,12 @@ mod autoscaling;
 mod demands;
 mod domains;
 mod effects;
-mod failed_jobs;
 mod holds;
 mod inventory;
 mod members;
 mod names;
 mod network;
+mod progress;
 mod requests;
 mod rollback;
 mod routes;
@@ -107,9 +107,7 @@ impl Scheduler {
             scheduler.cx.engine.search.set_restored_at(time.unix_ms().saturating_mul(1_000_000));
         }
 
-        for deployment in scheduler.deployments.iter() {
-            scheduler.workloads.begin_step(deployment, &scheduler.catalog, &mut scheduler.cx);
-        }
+        scheduler.resume_deployments();
         scheduler.settle();
         Ok(scheduler)
     }
@@ -139,7 +137,7 @@ impl Scheduler {
             Input::InverseRescinded(id) => self.cancel_drains(|inverse_offer| *inverse_offer == id),
             Input::Update(status) => self.update(status),
             Input::Inventory(state) => self.take_inventory(*state),
-            Input::Quotas(quotas) => self.check_quotas(&quotas),
+            Input::Quotas(quotas) => self.check_quotas(quotas),
             Input::Requests(id, load) => self.apply_requests(&id, load),
             Input::Usage(usage) => self.apply_usage(&usage),
             Input::Wake(id) if self.can_wake(&id) => {
@@ -218,23 +216,21 @@ impl Scheduler {
             let (progress, need) = match self.workloads.get_mut(&id) {
                 // Without launches, an update must not stop the instances that it cannot replace.
                 Some(_) if is_held || cx.config.no_launches => (Progress::Ongoing, None),
-                Some(workload) => (workload.converge(cx), workload.need(cx.now)),
+                Some(workload) => (workload.converge(cx), workload.need()),
                 None => (Progress::Complete, None),
             };
 
             cx.writers.set_awaited(&id, self.workloads.get(&id).and_then(Workload::awaited_writer));
             self.queue.set(&id, need, cx);
             self.stale_demands.insert(id.clone());
-            self.workloads.release_dependents(&id, &self.deployments, &self.catalog, cx);
 
             match progress {
-                // The progress is that of the app's old definition.
-                _ if self.workloads.awaited_job(&id).is_some() => {}
                 Progress::Ongoing => {}
                 Progress::Complete => {
-                    if let Some(deployment) = self.deployments.complete(&id, cx) {
-                        self.workloads.begin_step(deployment, &self.catalog, cx);
-                    }
+                    let fulfils = |release| self.workloads.fulfils(&id, release);
+                    self.catalog.advance_handovers(&id, fulfils, cx);
+                    self.workloads.notify_dependents(&id, cx);
+                    self.deployments.complete(&id, cx);
                 }
                 Progress::Failed(limit) => self.fail_deployment_of(&id, &limit),
             }
@@ -296,7 +292,16 @@ impl Scheduler {
         let Scheduler { catalog, workloads, queue, cx, .. } = self;
         let mut by_role: BTreeMap<String, Vec<Offer>> = BTreeMap::new();
         for message in messages {
-            let offer = Offer::receive(message, cx);
+            let mut offer = Offer::receive(message, cx);
+            // The replacements that can start now get their room first.
+            let keepers = cx.agents.places(&offer.agent().id);
+            let mut keepers = Vec::from_iter(keepers.filter_map(|id| workloads.instance(id)));
+            keepers.sort_by_key(|instance| !instance.is_idle());
+            for instance in keepers {
+                if let Some(workload) = workloads.get(&instance.id.app) {
+                    workload.keep_place(&instance.id, &mut offer);
+                }
+            }
             by_role.entry(offer.role().to_owned()).or_default().push(offer);
         }
 

@@ -46,6 +46,7 @@ pub(crate) enum Table {
     Recovery,
     Abandoned,
     Switches,
+    Handovers,
 }
 
 impl Table {
@@ -69,6 +70,7 @@ impl Table {
             Table::Recovery => "recovery",
             Table::Abandoned => "abandoned",
             Table::Switches => "switch",
+            Table::Handovers => "handover",
         };
         format!("{table}:{name}")
     }

@@ -34,6 +34,8 @@ pub(crate) enum AppTimer {
     Rebalance,
     Resize,
     Schedule,
+    /// The end of the time for which a release may try to fill the empty slots.
+    StandIn,
 }
 
 /// A step in the shutdown of a machine.

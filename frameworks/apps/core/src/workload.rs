@@ -2,8 +2,9 @@
 //! effect, stops surplus instances, and reports the missing instances to the launch queue.
 
 mod adoption;
+mod conditions;
+mod delays;
 mod demands;
-mod deploy_run;
 mod evacuation;
 mod external_volumes;
 mod failed_starts;
@@ -11,9 +12,10 @@ mod failures;
 mod growth;
 mod instances;
 mod launch;
-mod problems;
+mod places;
 mod quota;
 mod rebalance;
+mod releases;
 mod replacements;
 mod report;
 mod resize;
@@ -24,7 +26,6 @@ mod scaling;
 mod silence;
 mod slots;
 mod spares;
-mod stable;
 mod target;
 mod tasks;
 mod unreachable;
@@ -32,17 +33,22 @@ mod unreachable;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mezzo_apps_model::{App, PathId, Promote, Timestamp};
+use mezzo_apps_model::api::RunState;
+use mezzo_apps_model::{App, PathId, Promote};
 use mezzo_instances::Stop;
 use mezzo_toolkit::Placement;
 use serde::{Deserialize, Serialize};
 
+pub(crate) use conditions::Awaited;
+use delays::DelayChange;
 use failed_starts::FailedStarts;
 pub use failures::Failure;
 use failures::Failures;
 use instances::Instances;
+use places::PlaceSearch;
 use quota::QuotaState;
 use rebalance::Rebalance;
+use releases::{Releases, ReleasesRecord};
 use replacements::Replacements;
 pub(crate) use report::counted;
 use rollout::Capacity;
@@ -50,7 +56,7 @@ use runs::Runs;
 use scale_order::StopOrder;
 pub(crate) use scale_order::volumes_to_reclaim;
 use scaling::Scaling;
-use target::{Kind, Mark, Target};
+use target::{Kind, Mark, Stage, Target};
 
 use crate::autoscaler::Autoscaler;
 use crate::catalog::VersionCache;
@@ -58,11 +64,11 @@ use crate::context::Context;
 use crate::store::Table;
 use crate::timers::{AppTimer, Timer};
 use crate::volume_writers::Writer;
-use crate::{Error, Goal, Instance, RestoreError};
+use crate::{Goal, Instance, RestoreError, Transition};
 
-/// Upper bound on `minHealthyTime` outside an update. No old instance is at stake, so only an
-/// immediate crash matters.
-const FIRST_HEALTHY_TIME_MAX: Duration = Duration::from_secs(1);
+/// Time without a launch after which the stable release fills the empty slots. The master needs 5 s
+/// to rescind the offers of other frameworks.
+const STAND_IN_DELAY: Duration = Duration::from_secs(10);
 /// Longest wait for a job's schedule. Timers are monotonic, and the wall clock can jump.
 const SCHEDULE_WAIT_MAX: Duration = Duration::from_secs(60);
 
@@ -70,18 +76,10 @@ const SCHEDULE_WAIT_MAX: Duration = Duration::from_secs(60);
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct WorkloadRecord {
     id: PathId,
-    target: Timestamp,
-    stable: Option<Timestamp>,
-    /// Versions of the configurations that worked before `stable`, oldest first.
-    #[serde(default)]
-    earlier: Vec<Timestamp>,
-    /// The version to which a rollback returns, until the target is stable.
-    #[serde(default)]
-    restores: Option<Timestamp>,
+    #[serde(flatten)]
+    releases: ReleasesRecord,
     /// True if the app no longer exists. The workload remains until its tasks have ended.
     removed: bool,
-    #[serde(rename = "hold")]
-    pause: Option<Pause>,
     failures: Failures,
     runs: Runs,
     /// Set while the app is autoscaled and not stopped.
@@ -91,14 +89,6 @@ pub(crate) struct WorkloadRecord {
     rebalance: Option<Rebalance>,
     #[serde(default, skip_serializing_if = "Replacements::is_empty")]
     replacements: Replacements,
-}
-
-/// The reason why an update waits for its promotion.
-#[derive(PartialEq, Serialize, Deserialize)]
-enum Pause {
-    Canaries,
-    #[serde(rename = "Paused")]
-    Failure(String),
 }
 
 /// The state of an app's part in a deployment.
@@ -119,8 +109,12 @@ struct Watch {
 pub(crate) struct Workload {
     record: WorkloadRecord,
     instances: Instances,
-    /// The last definition that is known to work.
-    stable: Option<Arc<App>>,
+    releases: Releases,
+    /// True if the newest release has not started an instance for [`STAND_IN_DELAY`].
+    is_stuck: bool,
+    search: PlaceSearch,
+    /// True until the instances have been compared with the constraints.
+    may_have_excluded_agents: bool,
     watch: Option<Watch>,
     resize: Option<resize::Attempt>,
     failed_starts: FailedStarts,
@@ -130,15 +124,19 @@ pub(crate) struct Workload {
 }
 
 impl Workload {
-    /// Creates a workload that counts as removed until [`set_target`](Self::set_target).
+    /// Creates a workload that counts as removed until [`define`](Self::define).
     pub fn new(app: &Arc<App>) -> Workload {
         let record = WorkloadRecord { id: app.id.clone(), removed: true, ..Default::default() };
-        let instances = Instances::new(Target::new(app.clone(), app.instances, None));
+        let releases = Releases::new(app.clone());
+        let instances = Instances::new(Target::new(&releases, app.instances, false));
         let resize = resize::Attempt::of(app);
         Workload {
             record,
             instances,
-            stable: None,
+            releases,
+            is_stuck: false,
+            may_have_excluded_agents: true,
+            search: PlaceSearch::default(),
             watch: None,
             resize,
             failed_starts: FailedStarts::default(),
@@ -148,23 +146,27 @@ impl Workload {
         }
     }
 
+    /// Reads a record. Restore the instances next, and then [update the
+    /// target](Self::update_target).
     pub fn restore(
-        record: WorkloadRecord,
+        mut record: WorkloadRecord,
         versions: &mut VersionCache,
-        cx: &mut Context,
     ) -> Result<Workload, RestoreError> {
-        let app = versions.get(&record.id, record.target)?;
-        let stable = record.stable.map(|version| versions.get(&record.id, version)).transpose()?;
-        let mut workload = Workload { record, stable, ..Workload::new(&app) };
-        workload.aim_at(app, cx);
-        Ok(workload)
+        let releases =
+            Releases::restore(&record.id, std::mem::take(&mut record.releases), versions)?;
+        let app = releases.newest().clone();
+        Ok(Workload { record, releases, ..Workload::new(&app) })
     }
 
     pub fn id(&self) -> &PathId {
         &self.record.id
     }
 
-    /// Returns the definition that is in effect.
+    pub fn releases(&self) -> &Releases {
+        &self.releases
+    }
+
+    /// Returns the app's current definition.
     pub fn app(&self) -> &Arc<App> {
         &self.instances.target().app
     }
@@ -173,9 +175,8 @@ impl Workload {
         self.instances.target().kind
     }
 
-    /// Puts a definition into effect. A rollback, which `restores` an earlier version, skips the
-    /// canaries.
-    pub fn set_target(&mut self, app: &Arc<App>, restores: Option<Timestamp>, cx: &mut Context) {
+    /// Puts a definition into effect. `transition` has the conditions, if the release is new.
+    pub fn define(&mut self, app: &Arc<App>, transition: &Transition, cx: &mut Context) {
         let is_new = std::mem::take(&mut self.record.removed);
         if !is_new && app.version == self.app().version {
             return;
@@ -184,48 +185,70 @@ impl Workload {
         self.end_rebalance(None, cx);
         self.record.rebalance = None;
         self.carry_count_over(app, is_new, cx);
-        if restores.is_some() || !app.same_configuration(self.app()) {
-            self.record.restores = restores;
+        if let Some(job) = &app.mezzo.job {
+            self.record.runs.define(job, is_new, &mut self.instances, cx);
         }
 
-        // The failures of a version that ran nowhere say nothing about the agents.
-        if !self.instances.iter().any(|instance| self.serves(instance)) {
-            self.failed_starts = FailedStarts::default();
-        }
-
-        let has_canaries = app.mezzo.canary > Some(0);
-        if !self.instances.target().matches(app) {
-            let has_old_instances = self.is_update(app) && self.app().instances > 0;
-            let waits = has_canaries && has_old_instances && restores.is_none();
-            self.record.pause = waits.then_some(Pause::Canaries);
-        } else if !has_canaries && self.record.pause == Some(Pause::Canaries) {
-            self.record.pause = None;
+        if is_new || app.config_version() != self.app().config_version() {
+            self.begin_release(app, transition, cx);
+        } else {
+            self.releases.configure(app.clone());
+            // Scaling must not save a release that is about to fail.
+            if self.watch.is_some() {
+                self.record.failures.resume();
+            } else {
+                self.record.failures.reset();
+            }
         }
 
         self.resize = resize::Attempt::of(app);
         self.quota.shortage = None;
-        self.record.failures.reset();
-        if let Some(job) = &app.mezzo.job {
-            self.record.runs.define(job, is_new, &mut self.instances, cx);
-            if job.run_on_deploy {
-                self.start_deploy_run(app, is_new, cx);
-            }
+        self.instances.change_delays(DelayChange::ResetAll, cx);
+        self.releases_changed(cx);
+        // The `unreachableStrategy` may be new.
+        for instance in self.instances.iter().filter(|instance| instance.is_unreachable()) {
+            self.instances.set_timer(instance, cx);
         }
+    }
 
-        self.aim_at(app.clone(), cx);
-        self.leave_excluded_agents(cx);
-        self.save(cx);
+    fn begin_release(&mut self, app: &Arc<App>, transition: &Transition, cx: &mut Context) {
+        // The failures of a version that ran nowhere say nothing about the agents.
+        if !self.instances.iter().any(|instance| self.serves(instance)) {
+            self.failed_starts = FailedStarts::default();
+        }
+        self.record.failures.reset();
+        self.search = PlaceSearch::default();
+        self.restart_stand_in_delay(cx);
+
+        let was_migrating = self.releases.conditions.needs_run;
+        self.releases.push(app.clone(), transition.restores, transition.after.clone());
+        if self.releases.conditions.needs_run {
+            // The success of an earlier run must not count for this release.
+            self.record.runs.stop(&mut self.instances, Stop::Retire, cx);
+            self.record.runs.start(cx.time());
+        } else if was_migrating {
+            self.record.runs.abandon();
+        }
     }
 
     /// Stops the instances of an app with one instance per agent that its constraints no longer
-    /// allow.
+    /// allow. A mistyped constraint must not stop all ready instances.
     fn leave_excluded_agents(&mut self, cx: &mut Context) {
-        if self.kind() != Kind::PerAgent {
+        if self.kind() != Kind::PerAgent || self.releases.conditions.are_limiting() {
+            self.may_have_excluded_agents = false;
             return;
         }
+
         let app = self.app();
         let rules = Placement::new([app.plain_constraints(), app.pattern_constraints()].concat());
-        for id in self.instances.ids(|instance| !rules.check(&instance.agent, 1).is_empty()) {
+        let is_excluded = |instance: &Instance| !rules.check(&instance.agent, 1).is_empty();
+        let ready = Vec::from_iter(self.instances().filter(|instance| instance.is_ready()));
+        if !ready.is_empty() && ready.into_iter().all(is_excluded) {
+            return;
+        }
+
+        self.may_have_excluded_agents = false;
+        for id in self.instances.ids(is_excluded) {
             self.instances.stop(&id, Goal::Decommissioned, Stop::Retire, cx);
         }
     }
@@ -240,7 +263,9 @@ impl Workload {
         scale_order::put_first(&mut self.instances, &[], cx);
 
         self.record = Workload::new(self.app()).record;
-        self.stable = None;
+        self.releases = Releases::new(self.app().clone());
+        self.search = PlaceSearch::default();
+        self.watch = None;
         self.awaited_writer = None;
         for id in self.instances.ids(|_| true) {
             self.instances.stop(&id, goal, Stop::Requested, cx);
@@ -259,7 +284,7 @@ impl Workload {
     }
 
     fn stop_order(&self) -> StopOrder {
-        StopOrder::new(&self.instances, self.stable.as_deref())
+        StopOrder::new(&self.instances, self.releases.stable().map(Arc::as_ref))
     }
 
     /// Returns the instances with volumes that stop if the app is scaled to `count`.
@@ -299,75 +324,142 @@ impl Workload {
         self.restart_deadline(cx);
     }
 
+    /// Keeps a failed release and the old instances as they are.
     pub fn pause(&mut self, reason: String, cx: &mut Context) {
-        self.set_pause(Some(Pause::Failure(reason)), cx);
+        self.releases.conditions.failure = Some(reason);
+        self.releases_changed(cx);
     }
 
-    pub fn promote(&mut self, cx: &mut Context) -> Result<(), Error> {
-        self.record.pause.as_ref().ok_or_else(|| Error::NothingToPromote(self.id().clone()))?;
-        self.record.failures.reset();
-        self.set_pause(None, cx);
-        Ok(())
+    /// Ends the wait for another app.
+    pub fn dependency_deployed(&mut self, id: &PathId, cx: &mut Context) {
+        self.releases.conditions.after.remove(id);
+        self.releases_changed(cx);
+    }
+
+    pub fn promote(&mut self, cx: &mut Context) {
+        self.releases.conditions.promote();
+        self.reset_failures(cx);
+        self.releases_changed(cx);
     }
 
     pub fn reset_failures(&mut self, cx: &mut Context) {
+        self.instances.change_delays(DelayChange::ResetAll, cx);
         self.record.failures.reset();
         self.save(cx);
     }
 
     /// Acts on the changes since the last call.
     pub fn converge(&mut self, cx: &mut Context) -> Progress {
-        let delay = Some(self.delay(cx.now)).filter(|delay| !delay.is_zero());
-        self.set_timer(AppTimer::Backoff, delay, cx);
-        if self.record.removed {
-            let is_complete = self.instances.iter().all(Instance::may_stop_later);
-            return if is_complete { Progress::Complete } else { Progress::Ongoing };
+        self.instances.change_delays(DelayChange::Expire, cx);
+        self.set_timer(AppTimer::Backoff, self.instances.delays().shortest(cx.now), cx);
+        if !self.record.removed {
+            self.advance(cx);
         }
-
-        if self.awaits_promotion() && self.app().mezzo.promote == Some(Promote::Auto) {
-            self.set_pause(None, cx);
-        }
-        if self.record.pause.is_none()
-            && self.resize.take_if(|attempt| !attempt.advance(&self.instances, cx)).is_some()
-        {
-            self.aim_at(self.app().clone(), cx);
-        }
-
-        self.advance_rebalance(cx);
-        self.end_replacements(cx);
-        if self.kind() != Kind::Job {
-            let mut capacity = self.capacity();
-            if self.must_stop_first(cx) {
-                capacity.min_healthy = 0;
-            }
-            let order = self.stop_order();
-            rollout::converge(&mut self.instances, capacity, order, &self.record.replacements, cx);
-        }
-
-        self.awaited_writer = self.find_awaited_writer(cx);
-        self.update_stable(cx);
-        self.forget_past_limits(cx.now);
-
-        let is_complete = match self.kind() {
-            Kind::Job => !self.lacks_deploy_run(),
-            _ => self.capacity().is_reached(&self.instances) || self.is_within_bounds(),
-        };
-        let done = self.instances.count(Mark::Done);
-        if is_complete {
-            // Without instances, the update has shown nothing.
-            if self.record.pause.is_some() && self.is_proven() {
-                self.set_pause(None, cx);
-            }
+        if self.is_complete() {
             self.watch(false, cx);
             return Progress::Complete;
         }
 
         // Only a new maximum of available instances counts as progress.
-        if let Some(watch) = self.watch.as_mut().filter(|watch| done > watch.best) {
+        let done = self.instances.count(Mark::Done);
+        let Some(watch) = &mut self.watch else { return Progress::Ongoing };
+        if done > watch.best {
             watch.best = done;
             self.restart_deadline(cx);
         }
         self.exceeded_limit().map_or(Progress::Ongoing, Progress::Failed)
+    }
+
+    fn advance(&mut self, cx: &mut Context) {
+        let promotes_itself = self.app().mezzo.promote == Some(Promote::Auto) && self.desired() > 0;
+        if promotes_itself && self.awaits_promotion() {
+            self.promote(cx);
+        }
+        if self.releases.conditions.is_empty()
+            && self.resize.take_if(|attempt| !attempt.advance(&self.instances, cx)).is_some()
+        {
+            self.update_target(cx);
+        }
+
+        if self.may_have_excluded_agents {
+            self.leave_excluded_agents(cx);
+        }
+        self.advance_rebalance(cx);
+        self.end_replacements(cx);
+        if self.kind() != Kind::Job {
+            let capacity = self.capacity();
+            let order = self.stop_order();
+            rollout::scale(&mut self.instances, capacity, order, &self.record.replacements, cx);
+            self.replace_instances(cx);
+        } else if self.record.runs.is_abandoned() && self.instances.counts().tasks == 0 {
+            self.record.runs.stop(&mut self.instances, Stop::Retire, cx);
+            self.save(cx);
+        }
+
+        let stable_version = self.releases.stable().map(|stable| stable.version);
+        if stable_version != Some(self.app().version) && self.has_worked() {
+            self.releases.prove();
+            self.review_stand_in(cx);
+        }
+
+        self.awaited_writer = self.find_awaited_writer(cx);
+        self.forget_past_limits();
+        self.time_stand_ins(cx);
+    }
+
+    /// Returns whether the instances have reached the definition, or those of a removed app have
+    /// ended.
+    pub fn is_complete(&self) -> bool {
+        match self.kind() {
+            _ if self.record.removed => self.instances.iter().all(Instance::may_stop_later),
+            _ if !self.releases.conditions.is_empty() => false,
+            Kind::Job => true,
+            _ => self.capacity().is_reached(&self.instances) || self.is_within_bounds(),
+        }
+    }
+
+    /// A release works when it has replaced the instances of the stable release. Further instances
+    /// are a matter of scaling, which is never undone. A release without instances proves nothing.
+    fn has_worked(&self) -> bool {
+        let conditions = &self.releases.conditions;
+        if conditions.are_limiting() {
+            return false;
+        }
+        if conditions.needs_run {
+            return self.runs().last().is_some_and(|run| run.state == RunState::Succeeded);
+        }
+        if self.kind() == Kind::Job || self.releases.is_proven() {
+            return true;
+        }
+
+        let done = self.instances.count(Mark::Done);
+        let Some(stable) = self.releases.stable() else { return done > 0 };
+        let needed = stable.max_instances().min(self.capacity().desired).max(1);
+        done >= needed && self.instances.count(Mark::Stale) == 0
+    }
+
+    /// Measures the time for which the release whose turn it is has waited for an offer.
+    fn time_stand_ins(&self, cx: &mut Context) {
+        let target = self.instances.target();
+        if target.stand_in.is_none() {
+            return;
+        }
+
+        let is_waiting = if self.is_stuck {
+            self.capacity().empty_slots(&self.instances) > 0
+        } else {
+            self.next_launches().1 > 0 || self.unplaced().chain(self.misfits()).next().is_some()
+        };
+        if is_waiting && target.stage == Stage::Rolling && self.instances.count(Mark::Placed) == 0 {
+            cx.ensure_timer(Timer::App(self.id().clone(), AppTimer::StandIn), STAND_IN_DELAY);
+        } else {
+            self.set_timer(AppTimer::StandIn, None, cx);
+        }
+    }
+
+    fn restart_stand_in_delay(&mut self, cx: &mut Context) {
+        self.is_stuck = false;
+        self.set_timer(AppTimer::StandIn, None, cx);
     }
 
     pub fn handle_timer(&mut self, timer: AppTimer, cx: &mut Context) {
@@ -375,9 +467,11 @@ impl Workload {
             AppTimer::Rebalance => self.handle_rebalance_timeout(cx),
             _ if self.is_frozen(cx) => {}
             AppTimer::Backoff => {}
+            // The releases take turns while neither can start.
+            AppTimer::StandIn => self.is_stuck = !self.is_stuck,
             AppTimer::Resize => {
                 if self.resize.take_if(|attempt| attempt.awaits_agents()).is_some() {
-                    self.aim_at(self.app().clone(), cx);
+                    self.update_target(cx);
                     self.restart_deadline(cx);
                 }
             }
@@ -385,6 +479,7 @@ impl Workload {
                 // The new version is not to blame while it waits for a user, a master, an agent, or
                 // the end of old tasks.
                 let is_excused = self.awaits_promotion()
+                    || !self.releases.conditions.after.is_empty()
                     || !cx.is_subscribed()
                     || self.awaits_silent_agents()
                     || self.resize.as_ref().is_some_and(resize::Attempt::awaits_agents)
@@ -413,11 +508,7 @@ impl Workload {
     }
 
     fn capacity(&self) -> Capacity {
-        let canaries = match self.record.pause {
-            Some(Pause::Canaries) => self.app().mezzo.canary.unwrap_or(0),
-            _ => 0,
-        };
-        Capacity::new(&self.instances, canaries)
+        Capacity::new(&self.instances)
     }
 
     /// Returns whether an instance has the target's configuration and receives requests.
@@ -425,42 +516,48 @@ impl Workload {
         instance.is_ready() && self.instances.target().is_current(instance)
     }
 
-    fn awaits_promotion(&self) -> bool {
-        self.record.pause == Some(Pause::Canaries)
-            && self.capacity().canaries > 0
+    /// Returns whether all canaries are available.
+    pub fn awaits_promotion(&self) -> bool {
+        self.releases.conditions.lack_only_promotion()
             && self.instances.count(Mark::Done) >= self.capacity().canaries
     }
 
-    /// Returns whether `app` replaces instances that are known to work.
-    fn is_update(&self, app: &App) -> bool {
-        let stable = self.stable.as_ref().filter(|stable| stable.instances > 0);
-        stable.is_some_and(|stable| stable.config_version() != app.config_version())
+    /// Returns whether the desired number of instances is healthy, apart from canaries.
+    pub fn has_full_strength(&self) -> bool {
+        self.instances.counts().healthy >= self.desired()
     }
 
-    fn set_pause(&mut self, pause: Option<Pause>, cx: &mut Context) {
-        self.record.pause = pause;
-        self.aim_at(self.app().clone(), cx);
+    /// Returns whether the newest release is replacing instances, or has yet to work, and waits
+    /// neither for a user nor for another app.
+    pub fn is_releasing(&self) -> bool {
+        let conditions = &self.releases.conditions;
+        let is_waiting =
+            conditions.failure.is_some() || !conditions.after.is_empty() || self.awaits_promotion();
+        let is_unfinished = !self.releases.is_proven() || self.instances.count(Mark::Stale) > 0;
+        self.record.removed || (self.watch.is_some() && is_unfinished && !is_waiting)
+    }
+
+    fn releases_changed(&mut self, cx: &mut Context) {
+        self.update_target(cx);
+        self.may_have_excluded_agents = true;
         self.watch(self.watch.is_some(), cx);
         self.save(cx);
     }
 
-    fn aim_at(&mut self, app: Arc<App>, cx: &mut Context) {
-        let wanted = app.mezzo.min_healthy_time.unwrap_or_default().0;
-        let replaces_instances =
-            self.is_update(&app) || self.instances.iter().any(|instance| instance.is_foreign);
-        let min_healthy_time =
-            if replaces_instances { wanted } else { wanted.min(FIRST_HEALTHY_TIME_MAX) };
+    /// Stores the releases. Visits the instances only if another release now stands in.
+    fn review_stand_in(&mut self, cx: &mut Context) {
+        let known = self.instances.target().stand_in.as_deref().map(App::config_version);
+        if known != self.releases.stand_in().map(|release| release.config_version()) {
+            self.update_target(cx);
+        }
+        self.save(cx);
+    }
 
-        let fallback = if self.record.pause.is_some() {
-            Some(self.stable.as_ref().unwrap_or(&app).clone())
-        } else if self.resize.is_some() {
-            Some(app.clone())
-        } else {
-            None
-        };
-
-        let count = self.autoscaled_count().unwrap_or(app.instances);
-        self.instances.set_target(Target::new(app, count, fallback), min_healthy_time);
+    /// Derives the target from the releases.
+    pub fn update_target(&mut self, cx: &mut Context) {
+        let count = self.autoscaled_count().unwrap_or(self.releases.newest().instances);
+        let target = Target::new(&self.releases, count, self.resize.is_some());
+        self.instances.set_target(target, self.releases.is_update());
         self.set_schedule_timer(cx);
     }
 
@@ -483,8 +580,7 @@ impl Workload {
     }
 
     fn save(&mut self, cx: &mut Context) {
-        self.record.target = self.app().version;
-        self.record.stable = self.stable.as_ref().map(|stable| stable.version);
+        self.record.releases = self.releases.record();
         cx.store.put(Table::Workloads, self.id(), &self.record);
     }
 }

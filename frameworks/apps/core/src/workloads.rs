@@ -1,18 +1,16 @@
 //! The workloads of all apps.
 
-mod deferral;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use mezzo_apps_model::{App, PathId};
+use mezzo_apps_model::{App, PathId, Timestamp};
 
-use crate::catalog::{VersionCache, within};
+use crate::catalog::{VersionCache, holders, within};
 use crate::context::Context;
 use crate::instance::InstanceRecord;
 use crate::store::{Snapshot, Table};
 use crate::workload::Workload;
-use crate::{Catalog, Deployment, Event, Goal, Instance, InstanceId, Plan};
+use crate::{Event, Goal, Instance, InstanceId, Transition};
 
 /// Workloads by app. Mutable access marks a workload as changed, and only changed workloads are
 /// examined.
@@ -20,8 +18,8 @@ use crate::{Catalog, Deployment, Event, Goal, Instance, InstanceId, Plan};
 pub(crate) struct Workloads {
     by_app: BTreeMap<PathId, Box<Workload>>,
     changed: BTreeSet<PathId>,
-    /// The job for which each deferred app waits. A new leader derives this from the deployments.
-    awaited_jobs: BTreeMap<PathId, PathId>,
+    /// Each awaited app, with an app whose newest release waits for it.
+    dependents: BTreeSet<(PathId, PathId)>,
 }
 
 impl Workloads {
@@ -32,7 +30,8 @@ impl Workloads {
     ) -> Workloads {
         let mut workloads = Workloads::default();
         snapshot.load(Table::Workloads, |record| {
-            let workload = Workload::restore(record, versions, cx)?;
+            let workload = Workload::restore(record, versions)?;
+            workloads.dependents.extend(waits_of(&workload));
             workloads.changed.insert(workload.id().clone());
             workloads.by_app.insert(workload.id().clone(), Box::new(workload));
             Ok(())
@@ -45,6 +44,10 @@ impl Workloads {
             workloads.get_or_create(&instance.app).restore_instance(instance, cx);
             Ok(())
         });
+
+        for workload in workloads.by_app.values_mut() {
+            workload.update_target(cx);
+        }
         workloads
     }
 
@@ -76,30 +79,55 @@ impl Workloads {
         self.by_app.values_mut().map(Box::as_mut)
     }
 
-    pub fn get_or_create(&mut self, app: &Arc<App>) -> &mut Workload {
+    fn get_or_create(&mut self, app: &Arc<App>) -> &mut Workload {
         self.changed.insert(app.id.clone());
         self.by_app.entry(app.id.clone()).or_insert_with(|| Box::new(Workload::new(app)))
     }
 
-    /// Puts the definitions of the deployment's current step into effect. Repeating this has no
-    /// effect on instances.
-    pub fn begin_step(&mut self, deployment: &Deployment, catalog: &Catalog, cx: &mut Context) {
-        for id in deployment.pending() {
-            self.begin_or_defer(id, deployment.plan(), catalog, cx);
-        }
+    /// Puts a stored definition into effect. Repeating this changes nothing.
+    pub fn define(&mut self, app: &Arc<App>, transition: &Transition, cx: &mut Context) {
+        self.get_or_create(app);
+        self.change_conditions(&app.id, |workload| workload.define(app, transition, cx));
     }
 
-    /// Puts the definition of one app of `plan` into effect.
-    pub fn begin(&mut self, id: &PathId, plan: &Plan, cx: &mut Context) {
-        self.stop_waiting(id);
-        let transition = &plan.apps[id];
-        if let Some(app) = &transition.new {
-            let workload = self.get_or_create(app);
-            workload.set_target(app, transition.restores, cx);
-            workload.watch(true, cx);
-        } else {
-            let goal = if plan.destroys_volumes { Goal::Decommissioned } else { Goal::Kept };
-            self.change(id, |workload| workload.remove(goal, cx));
+    /// Stops all instances of an app for good. `goal` decides the fate of their volumes.
+    pub fn remove(&mut self, id: &PathId, goal: Goal, cx: &mut Context) {
+        self.change_conditions(id, |workload| workload.remove(goal, cx));
+    }
+
+    pub fn promote(&mut self, id: &PathId, cx: &mut Context) {
+        self.change_conditions(id, |workload| workload.promote(cx));
+    }
+
+    fn change_conditions(&mut self, id: &PathId, change: impl FnOnce(&mut Workload)) {
+        self.changed.insert(id.clone());
+        let Some(workload) = self.by_app.get_mut(id) else { return };
+        for wait in waits_of(workload) {
+            self.dependents.remove(&wait);
+        }
+
+        change(workload);
+        self.dependents.extend(waits_of(workload));
+        self.changed.extend(workload.releases().conditions.after.keys().cloned());
+    }
+
+    /// Returns whether an app that is complete fulfils an entry of
+    /// [`Awaited`](crate::workload::Awaited).
+    pub fn fulfils(&self, id: &PathId, release: Option<Timestamp>) -> bool {
+        let Some(release) = release else { return true };
+        let releases = self.get(id).map(Workload::releases);
+        releases.is_some_and(|releases| releases.is_proven() && releases.continues(release))
+    }
+
+    /// Continues with the apps that wait for an app that is now complete.
+    pub fn notify_dependents(&mut self, id: &PathId, cx: &mut Context) {
+        for dependent in Vec::from_iter(holders(&self.dependents, id.clone()).cloned()) {
+            let awaited =
+                self.get(&dependent).and_then(|app| app.releases().conditions.after.get(id));
+            if awaited.is_some_and(|release| self.fulfils(id, *release)) {
+                self.change(&dependent, |workload| workload.dependency_deployed(id, cx));
+                self.dependents.remove(&(id.clone(), dependent));
+            }
         }
     }
 
@@ -118,4 +146,9 @@ impl Workloads {
     pub fn get_mut(&mut self, id: &PathId) -> Option<&mut Workload> {
         self.by_app.get_mut(id).map(Box::as_mut)
     }
+}
+
+fn waits_of(workload: &Workload) -> impl Iterator<Item = (PathId, PathId)> {
+    let awaited = workload.releases().conditions.after.keys();
+    awaited.map(|id| (id.clone(), workload.id().clone()))
 }

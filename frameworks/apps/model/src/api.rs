@@ -9,6 +9,7 @@
 //! | `GET /explain/ID` | [`Explanation`] |
 //! | `GET /network`, `GET /network/ID` | [`NetworkStatus`] |
 //! | `GET /deployments/ID` | [`Deployment`], also if it has recently ended |
+//! | `POST /progress` with [`Progress`] | [`Deployment`] that combines the states of the named apps |
 //! | `POST /promote/ID` | [`Deployment`] that continues after its canaries or a pause |
 //! | `POST /rollback/ID` with [`Rollback`] | [`Plan`] |
 //! | `POST /rebalance/ID` | [`Rebalance`] that has started |
@@ -53,7 +54,7 @@ use std::net::Ipv4Addr;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::{App, AppChange, PathId, Timestamp};
+use crate::{App, AppChange, PathId, Seconds, Timestamp};
 
 /// The beginning of all paths of this API.
 pub const PREFIX: &str = "/mezzo/v1";
@@ -100,8 +101,7 @@ pub enum ApplyMode {
     Update,
 }
 
-/// A request to return one app to an earlier configuration. The app keeps its number of instances
-/// and its volumes.
+/// A request to return one app to an earlier release. The app keeps its settings and its volumes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
@@ -294,6 +294,20 @@ pub struct Plan {
     #[serde(default)]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub roles: BTreeMap<PathId, String>,
+    /// The `lastConfigChangeAt` of each app of the request; `None` for a removed app.
+    #[serde(default)]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub releases: BTreeMap<PathId, Option<Timestamp>>,
+}
+
+/// A request for the combined state of the apps of a [`Plan`], including the unchanged apps.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+pub struct Progress {
+    pub deployment_id: Option<String>,
+    pub releases: BTreeMap<PathId, Option<Timestamp>>,
+    /// Time since the plan. An app without a deployment fails after its `progressDeadline`.
+    pub waited: Seconds,
 }
 
 /// A persistent volume of an app's instance.
@@ -543,7 +557,7 @@ pub enum DeploymentState {
     Running,
     /// The canaries are ready.
     AwaitingPromotion,
-    /// The deployment failed, and `onFailure` is `pause`.
+    /// A release has failed and stays, or waits for a dependency that needs a user.
     Paused,
     Succeeded,
     /// The deployment failed or was cancelled.

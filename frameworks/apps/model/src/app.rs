@@ -201,39 +201,16 @@ impl App {
         *self == App { version: self.version, version_info: self.version_info, ..other.clone() }
     }
 
-    /// Returns whether the definitions are equal apart from their versions and their numbers of
-    /// instances.
-    pub fn same_configuration(&self, other: &App) -> bool {
-        self.same_definition(&App { instances: self.instances, ..other.clone() })
-    }
-
     /// Returns whether the definition differs from `old` only by fewer instances.
     pub fn only_scales_down(&self, old: &App) -> bool {
-        self.instances < old.instances && self.same_configuration(old)
-    }
-
-    /// Returns this definition with `instances` instances, unless its configuration forbids that
-    /// number.
-    pub fn scaled_to(&self, instances: u32) -> App {
-        let scaled = App { instances, ..self.clone() };
-        if scaled.validate().is_ok() { scaled } else { self.clone() }
-    }
-
-    /// Returns whether the instances of `old` must be replaced. As in Marathon, every field but
-    /// `instances` counts. Below `mezzo`, only the settings that are passed to the agent count.
-    pub fn needs_restart(&self, old: &App) -> bool {
-        let scaled = App { instances: self.instances, mezzo: self.mezzo.clone(), ..old.clone() };
-        !self.same_definition(&scaled)
-            || self.mezzo.pre_stop_command() != old.mezzo.pre_stop_command()
-            || self.mezzo.allow_from != old.mezzo.allow_from
-            || self.mezzo.files != old.mezzo.files
-            || self.mezzo.secret_file_modes != old.mezzo.secret_file_modes
+        self.instances < old.instances
+            && self.same_definition(&App { instances: self.instances, ..old.clone() })
     }
 
     /// Returns whether a task of `old` may become a task of this definition by a resize.
     pub fn can_resize(&self, old: &App) -> bool {
         self.mezzo.resize_in_place == Some(true)
-            && !self.needs_restart(&App { cpus: self.cpus, mem: self.mem, ..old.clone() })
+            && self.same_release(&App { cpus: self.cpus, mem: self.mem, ..old.clone() })
     }
 
     /// Returns the version of the last change that restarted the instances.
@@ -272,6 +249,16 @@ impl App {
     /// Returns whether the label `MARATHON_SINGLE_INSTANCE_APP` forbids a second instance.
     pub fn is_single_instance(&self) -> bool {
         self.labels.get("MARATHON_SINGLE_INSTANCE_APP").is_some_and(|value| value == "true")
+    }
+
+    /// Returns whether an update stops an instance first if the strategy leaves no room, because
+    /// the replacement may need the instance's host port. Apps from `/v2` get an additional
+    /// instance instead, as in Marathon.
+    pub fn frees_host_port_first(&self) -> bool {
+        self.upgrade_strategy.maximum_over_capacity == 0.0
+            && self.upgrade_strategy.minimum_health_capacity < 1.0
+            && self.mezzo.has_rollback_defaults()
+            && self.ports().any(|port| port.host_port > Some(0))
     }
 
     /// Returns the path of the custom executor, if the app has one.

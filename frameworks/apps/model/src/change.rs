@@ -63,8 +63,8 @@ impl AppChange {
         let kind = match old {
             None => ChangeKind::Create,
             Some(_) if fields.is_empty() => ChangeKind::Unchanged,
-            Some(old) if new.can_resize(old) && new.needs_restart(old) => ChangeKind::Resize,
-            Some(old) if new.mezzo.job.is_none() && new.needs_restart(old) => ChangeKind::Restart,
+            Some(old) if new.can_resize(old) && !new.same_release(old) => ChangeKind::Resize,
+            Some(old) if new.mezzo.job.is_none() && !new.same_release(old) => ChangeKind::Restart,
             Some(old)
                 if (new.instances, new.mezzo.instances) != (old.instances, old.mezzo.instances) =>
             {

@@ -107,9 +107,12 @@ impl Extensions {
 #[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub enum OnFailure {
-    /// Return to the previous definition.
+    /// Return to the previous release, or pause if the new release has run on the app's data.
     #[default]
     Rollback,
+    /// Return to the previous release in any case.
+    #[serde(rename = "rollback-with-data")]
+    RollbackWithData,
     /// Keep the old and new instances until a user decides.
     Pause,
 }

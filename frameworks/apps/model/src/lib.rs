@@ -36,6 +36,7 @@ mod parser;
 mod path_id;
 mod pod;
 mod process;
+mod release;
 mod route;
 pub mod routing;
 mod secrets;

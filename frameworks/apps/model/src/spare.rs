@@ -90,6 +90,15 @@ impl App {
             || (self.instances == 1 && self.writes_outside_sandbox())
     }
 
+    /// Returns whether an instance without persistent volumes must not run twice, not even during
+    /// an update.
+    pub fn never_runs_twice(&self) -> bool {
+        let always_waits = self.unreachable_strategy == UnreachableStrategy::Disabled
+            && self.upgrade_strategy.maximum_over_capacity == 0.0
+            && self.mezzo.spare != Some(true);
+        !self.is_resident() && (self.is_single_instance() || always_waits)
+    }
+
     /// Returns whether the app has a writable host volume or external volume.
     pub fn writes_outside_sandbox(&self) -> bool {
         let app_writes = self.volumes().iter().any(|volume| {

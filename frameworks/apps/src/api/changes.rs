@@ -79,7 +79,13 @@ pub(super) fn plan_with_secrets(
         }
     }
 
-    let restores = matches!(change, Change::RollBackApp(..) | Change::RevertGroup(..));
+    let restores = match &change {
+        // Only stored definitions have versions.
+        Change::Define(definitions) => {
+            definitions.apps.iter().all(|app| app.version_info.is_some())
+        }
+        other => matches!(other, Change::RollBackApp(..) | Change::RevertGroup(..)),
+    };
     let mut plan = state.core.plan_for(state.now(), change, &|role| caller.may_view_owner(role))?;
 
     // The missing parents of a new app need no permission.
@@ -158,10 +164,11 @@ pub(super) fn start(
     if !force.breaks_sites {
         breakage::check(state, &plan, &call.certificates)?;
     }
-    if force.replaces_deployments || plan.is_rollback() {
+    if force.replaces_deployments || plan.is_rollback() || plan.is_native {
         // The deployments that end may include the apps of other tenants.
+        let displaced = plan.apps.keys().filter(|id| plan.displaces(id));
         let cancelled =
-            plan.apps.keys().filter_map(|id| state.core.deployment_of(id)).map(Deployment::plan);
+            displaced.filter_map(|id| state.core.deployment_of(id)).map(Deployment::plan);
         let cancelled = BTreeMap::from_iter(cancelled.map(|plan| (plan.id, plan)));
         for id in cancelled.values().flat_map(|plan| plan.apps.keys()) {
             call.caller.check_manage(id)?;

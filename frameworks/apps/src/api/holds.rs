@@ -26,12 +26,7 @@ pub(super) fn adopt(state: &mut State, call: &mut Call) -> Reply {
         deployment_id = state.core.deployment_of(&id).map(|running| running.plan().id.to_string());
     }
 
-    Ok(response::json(&Plan {
-        roles: Default::default(),
-        deployment_id,
-        changes: Vec::new(),
-        effects,
-    }))
+    Ok(response::json(&Plan { deployment_id, effects, ..Plan::default() }))
 }
 
 pub(super) fn discard(state: &mut State, call: &mut Call) -> Reply {

@@ -1,6 +1,7 @@
 //! `/mezzo/v1`, which [`mezzo_apps_model::api`] describes.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
 use axum::response::IntoResponse;
 use http::StatusCode;
@@ -64,25 +65,29 @@ pub(super) fn restart(state: &mut State, call: &mut Call) -> Reply {
 fn deploy(
     state: &mut State,
     call: &Call,
-    plan: Plan,
+    mut plan: Plan,
     ids: Vec<PathId>,
     force: bool,
     dry_run: bool,
 ) -> Reply {
-    let replaces_deployments = force || state.core.needs_no_force(&plan);
+    plan.is_native = true;
 
     let planned = |id: &PathId| plan.apps.get(id)?.new.as_ref();
     let definitions = ids.iter().filter_map(|id| planned(id).or(state.core.catalog().app(id)));
+    let mut releases = BTreeMap::from_iter(
+        definitions.clone().map(|app| (app.id.clone(), Some(app.config_version()))),
+    );
+    releases.extend(plan.apps.iter().map(|(id, transition)| (id.clone(), transition.release())));
     let mut result = api::Plan {
+        releases,
         roles: definitions.map(|app| (app.id.clone(), app.role.clone())).collect(),
         deployment_id: None,
         changes: ids.into_iter().map(|id| describe(&plan, id)).collect(),
-        effects: state.core.effects(&plan, replaces_deployments),
+        effects: state.core.effects(&plan, force),
     };
 
     if !dry_run && !plan.is_empty() {
-        let force = Force { replaces_deployments, breaks_sites: force };
-        let plan = changes::start(state, call, plan, force)?;
+        let plan = changes::start(state, call, plan, Force::requested(force))?;
         for id in plan.apps.keys() {
             apps::announce(state, call, id);
         }
@@ -179,6 +184,16 @@ pub(super) fn deployment(state: &State, call: &Call) -> Reply {
     Ok(response::json(&redacted(call, deployment)))
 }
 
+pub(super) fn progress(state: &State, call: &mut Call) -> Reply {
+    let query: api::Progress = serde_json::from_value(call.take_body()?)?;
+    for id in query.releases.keys() {
+        call.caller.check_manage(id)?;
+    }
+
+    let progress = state.core.progress(state.now(), &query, &|id| call.caller.may_view(id));
+    Ok(response::json(&redacted(call, progress)))
+}
+
 /// Removes the apps that the caller may not view, and the reason, which may describe those apps.
 fn redacted(call: &Call, mut deployment: api::Deployment) -> api::Deployment {
     if deployment.apps.extract_if(.., |app| !call.caller.may_view(app)).count() > 0 {
@@ -189,13 +204,14 @@ fn redacted(call: &Call, mut deployment: api::Deployment) -> api::Deployment {
 
 pub(super) fn promote(state: &mut State, call: &mut Call) -> Reply {
     let id = call.managed_app(state)?.id.clone();
-    let plan = state.core.plan_to_promote(&id)?;
-    for app in plan.apps.keys() {
+    let running =
+        state.core.deployment_of(&id).into_iter().flat_map(|running| running.plan().apps.keys());
+    for app in running.chain(state.core.catalog().apps_of_handover(&id)) {
         call.caller.check_manage(app)?;
     }
 
-    state.core.execute(state.now(), Command::Promote(id))?;
-    Ok(response::json(&state.core.deployment_status(plan.id)))
+    let deployment = state.core.promote(state.now(), &id)?;
+    Ok(response::json(&state.core.deployment_status(deployment)))
 }
 
 pub(super) fn rebalance(state: &mut State, call: &mut Call) -> Reply {

@@ -27,6 +27,8 @@ pub(super) enum Handler {
     /// Like `Read`, but responds when the routers have caught up, so that the routes of an ended
     /// deployment work.
     Routed(fn(&State, &Call) -> Reply),
+    /// Like `Routed`, with a body.
+    Query(fn(&State, &mut Call) -> Reply),
     /// Takes the report of a router, outside the leader's loop.
     Report,
 }
@@ -87,6 +89,7 @@ const ENDPOINTS: &[(&str, &str, Handler)] = &[
     ("GET", "/mezzo/v1/explain/APP", Explain),
     ("GET", "/mezzo/v1/network/GROUP", Handler::Network),
     ("GET", "/mezzo/v1/deployments/ITEM", Handler::Routed(native::deployment)),
+    ("POST", "/mezzo/v1/progress", Handler::Query(native::progress)),
     ("POST", "/mezzo/v1/promote/APP", Write(native::promote)),
     ("POST", "/mezzo/v1/rollback/APP", Write(native::roll_back)),
     ("POST", "/mezzo/v1/rebalance/APP", Write(native::rebalance)),

@@ -24,7 +24,7 @@ fn run_fails_when_its_retries_time_out() {
     let fixture = Fixture::start();
     let created =
         fixture.try_cli("job create slow --retries 1 --timeout 100ms --wait -- exec sleep 1000");
-    assert_failed(&created, "run 1 of /slow failed");
+    assert_failed(&created, "/slow: run 1 failed");
     assert_eq!(fixture.cli_json("job runs slow")[0]["failed"], 2);
 }
 

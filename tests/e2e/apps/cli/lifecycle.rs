@@ -83,7 +83,7 @@ fn scheduler_gives_up_after_the_allowed_restarts() {
     assert_eq!(fixture.cli_json("app ls")[0]["state"], "down");
     assert_contains(&fixture.cli("app explain crash"), "status 7");
     let unchanged = fixture.try_cli("app update crash --max-restarts 1 --wait");
-    assert_failed(&unchanged, "has no ready instance");
+    assert_failed(&unchanged, "gave up after 2 failures");
     assert_eq!(fs::read_to_string(log).unwrap(), "0\n0\n");
 }
 

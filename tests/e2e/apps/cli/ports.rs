@@ -25,6 +25,11 @@ fn port_53_is_published_on_one_address_beside_the_agents_dns() {
     assert_contains(&fixture.cli("app show web"), "192.0.2.1:53:53/udp");
     assert_contains(&fixture.cli("ps"), "192.0.2.1:53->53/udp");
 
+    // The stored strategy suits any number of instances.
+    let definition = fixture.cli_json("app show web --definition");
+    assert_eq!(definition["upgradeStrategy"]["minimumHealthCapacity"], 0.5);
+    fixture.cli("app update web -e V=2 --min-healthy-time 0 --wait");
+
     fixture.cli("run -- getent hosts leader.mesos");
     assert_failed(&fixture.try_cli("run -p 192.0.2.2::80 -- true"), "does not have that address");
     fixture.cli("job create report -p 127.0.0.1::80 -- true");

@@ -96,3 +96,16 @@ fn drain_first_lists_instances_that_cannot_move() {
     succeeded(&drain);
     assert_contains(&String::from_utf8_lossy(&drain.stderr), "could not find out");
 }
+
+#[test]
+fn old_release_starts_on_converted_data_only_on_request() {
+    let fixture = Fixture::start();
+    fixture.cli("app create db --persistent-volume data:16M --min-healthy-time 1s --wait -- exec sleep 1000");
+
+    // A repeated command changes nothing, and must fail too.
+    for _ in 0..2 {
+        let update = fixture.try_cli("app update db --wait -- exit 1");
+        assert_failed(&update, "only `mezzo app rollback /db` starts the old release");
+    }
+    assert_contains(&fixture.cli("app rollback db --wait"), "data that a later release has used");
+}

@@ -52,13 +52,15 @@ impl AppApi<'_> {
     /// Deploys a change through `/mezzo/v1`.
     pub(super) fn change(&mut self, change: Change, force: bool) -> Result<(), Error> {
         let sets_settings = matches!(change, Change::Define(_));
-        let plan = self.plan(change)?;
+        let is_rollback = matches!(change, Change::RollBackApp(..));
+        let mut plan = self.plan(change)?;
         if plan.is_empty() {
             return Ok(());
         }
 
-        let force = force || self.core.needs_no_force(&plan);
+        plan.is_native = true;
         let plan = self.core.deploy(now(self.world.now_ns), plan, force)?;
+        self.world.rules.releases.note_plan(&plan, is_rollback);
         if sets_settings {
             self.note_definitions(&plan);
         }
@@ -69,6 +71,7 @@ impl AppApi<'_> {
     pub(super) fn change_v2(&mut self, change: Change, force: bool) -> Result<(), Error> {
         let plan = self.plan(change)?;
         let plan = self.core.deploy(now(self.world.now_ns), plan, force)?;
+        self.world.rules.releases.note_plan(&plan, plan.is_rollback());
         self.note_definitions(&plan);
         Ok(())
     }
@@ -80,9 +83,8 @@ impl AppApi<'_> {
     }
 
     pub(super) fn promote(&mut self, id: &PathId) -> Result<(), Error> {
-        self.core.plan_to_promote(id)?;
         self.execute(Command::Promote(id.clone()))?;
-        self.world.rules.releases.forget(id);
+        self.world.rules.releases.note_promotion(id);
         Ok(())
     }
 
@@ -120,6 +122,7 @@ impl AppApi<'_> {
         match command {
             Command::Adopt(id) => holds.note_adoption(id.as_str()),
             Command::Discard(id) | Command::StopRuns(id) => holds.allow_kills(id.as_str()),
+            Command::StartRun(id) => self.world.rules.releases.note_run(&id),
             _ => {}
         }
         Ok(())
@@ -143,8 +146,8 @@ impl AppApi<'_> {
     }
 
     fn note_definitions(&mut self, plan: &Plan) {
+        self.world.rules.releases.allow_settings(plan);
         for (id, transition) in &plan.apps {
-            self.world.rules.releases.forget(id);
             if transition.new.is_none() {
                 self.world.rules.holds.allow_kills(id.as_str());
             }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use mezzo_agent_container::CommandExit;
 use mezzo_apps_core::{Change, Command, Error, Input, Instance, Scheduler};
-use mezzo_apps_model::api::{ApplyMode, DeploymentState, VolumeState};
+use mezzo_apps_model::api::{ApplyMode, VolumeState};
 use mezzo_apps_model::{App, Definitions, PathId};
 use serde_json::{Value, json};
 
@@ -76,10 +76,10 @@ impl AppAction {
                     && core.instances(id).any(Instance::is_suspect)
             }
             (Self::RollBack, _) => core.catalog().versions(id).count() > 1,
-            (Self::Promote, _) => core
-                .deployment_of(id)
-                .and_then(|running| core.deployment_status(running.plan().id))
-                .is_some_and(|status| status.state != DeploymentState::Running),
+            (Self::Promote, _) => {
+                let explanation = core.explain(now(0), id, |_| true);
+                explanation.is_some_and(|found| found.summary.contains("`mezzo app promote"))
+            }
             (Self::ReleaseCanary, Some(app)) => app.mezzo.canary.is_some(),
             (Self::CutOffInstance, Some(app)) => app.is_singleton() && !app.is_resident(),
             (Self::SetBounds | Self::ChangeTraffic, Some(app)) => app.mezzo.autoscale.is_some(),
@@ -152,7 +152,10 @@ impl Developer {
             AppAction::Restart => api.change(Change::Restart(vec![id]), force),
             AppAction::RestartSilent => api.change(Change::Restart(suitable), force),
             AppAction::RollBack => api.change(Change::RollBackApp(id, None), force),
-            AppAction::Promote => api.promote(&id),
+            AppAction::Promote => {
+                api.promote(&id).expect("the command that `explain` names should work");
+                Ok(())
+            }
             AppAction::UndoDeployment => api.change_v2(Change::RollBack(deployment?), true),
             AppAction::CancelDeployment => api.execute(Command::Cancel(deployment?)),
             AppAction::Remove => api.remove(&id),

@@ -4,6 +4,7 @@ mod deletions;
 mod gate;
 mod holds;
 mod releases;
+mod waits;
 
 use mezzo_apps_core::InstanceId;
 use mezzo_proto::v1;
@@ -13,14 +14,10 @@ use self::deletions::Deletions;
 use self::gate::Gate;
 use self::holds::Holds;
 use self::releases::Releases;
+pub(super) use self::waits::check_waits;
 use super::scheduler::Scheduler;
 use crate::invariants::Failure;
 use crate::world::World;
-
-/// The invariants that the app scheduler is known to break. A run notes them and continues. The
-/// suite `seeds` checks that each of them still fails, so a fix must remove its entry.
-pub const KNOWN_FAILURES: &[&str] =
-    &["conditions-hold", "scale-stays", "singleton-alone", "stop-has-place", "strategy-stays"];
 
 /// A part of a call that starts or ends a task, or deletes data.
 #[derive(Debug)]
@@ -38,8 +35,6 @@ pub(crate) struct Rules {
     pub(super) gate: Gate,
     /// Number of tasks that the schedulers have launched.
     pub(super) launches: u64,
-    /// The first violation of each of the [`KNOWN_FAILURES`].
-    pub(super) known_failures: Vec<Failure>,
 }
 
 impl Rules {
@@ -62,7 +57,7 @@ impl Rules {
 
         let mut failures = Vec::from_iter(results.into_iter().filter_map(Result::err));
         if let Scheduler::Apps(core) = scheduler {
-            failures.extend(self.releases.check(core));
+            failures.extend(self.releases.check(core).err());
         }
         failures
     }
@@ -76,17 +71,7 @@ impl World {
         self.rules = rules;
 
         for failure in failures {
-            self.report(failure);
-        }
-    }
-
-    /// Ends the run, unless the invariant is known to fail.
-    pub(super) fn report(&mut self, failure: Failure) {
-        if !KNOWN_FAILURES.contains(&failure.name.as_str()) {
             self.monitor.fail(failure.name, failure.detail);
-        } else if self.rules.known_failures.iter().all(|known| known.name != failure.name) {
-            self.note(format_args!("known failure `{}`: {}", failure.name, failure.detail));
-            self.rules.known_failures.push(failure);
         }
     }
 }

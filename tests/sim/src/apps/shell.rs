@@ -168,7 +168,7 @@ impl Shell {
         if self.process.sampling.select()
             && let Err(failure) = scheduler.check_invariants()
         {
-            world.report(failure);
+            world.monitor.fail(failure.name, failure.detail);
         }
         // A process from before a restore is fenced, so its decisions have no effect.
         if self.process.lease.restored_version == world.log.registry.counters.restored_revision {

@@ -44,7 +44,6 @@ pub fn run(seed: u64, steps: u64, keep_trace: bool, disks: Disks) -> Outcome {
 
     Outcome {
         tier: Tier::Masters,
-        known_failures: Vec::new(),
         seed,
         steps,
         failure: world.monitor.failure().cloned(),

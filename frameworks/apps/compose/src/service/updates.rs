@@ -36,8 +36,7 @@ pub(super) fn write(service: &mut Service<'_>) {
     let replicas = f64::from(service.replicas().max(1));
     let share = |count: u32| (f64::from(count) / replicas + TINY_SHARE).min(1.0);
 
-    // A new strategy replaces all instances, so it depends on the number of replicas only where it
-    // must.
+    // The app can be scaled later, so its strategy depends on the replicas only where it must.
     let (minimum, over) = match (stops_first, parallelism) {
         (_, Some(0)) if stops_first || service.is_global() => (0.0, 0.0),
         (_, Some(2..)) if service.is_global() => {
@@ -48,12 +47,21 @@ pub(super) fn write(service: &mut Service<'_>) {
         (false, None | Some(0)) => return,
         (false, Some(1)) => (1.0, TINY_SHARE),
         (false, Some(count)) => (1.0, share(count)),
-        (true, None) if replicas > 1.0 => (0.5, 0.0),
+        (true, None) if replicas > 1.0 || (order.is_none() && only_holds_host_port(service)) => {
+            (0.5, 0.0)
+        }
         (true, count) => (1.0 - share(count.unwrap_or(1)), 0.0),
     };
 
     service.definition.upgrade_strategy =
         UpgradeFields { minimum_health_capacity: Some(minimum), maximum_over_capacity: Some(over) };
+}
+
+/// The scheduler stops the only instance of such a service first, even if half must stay.
+fn only_holds_host_port(service: &Service<'_>) -> bool {
+    let container = &service.definition.container;
+    container.port_mappings.iter().flatten().any(|port| port.host_port > Some(0))
+        && container.volumes.iter().flatten().next().is_none()
 }
 
 fn on_failure(action: &str) -> Option<OnFailure> {

@@ -3,10 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use mezzo_apps_model::Timestamp;
 use mezzo_types::{AgentId, Now, TaskId};
 
 use super::AGE_MAX;
 use crate::Instance;
+
+/// Time after its start for which a worker is not measured.
+const WARM_UP: Duration = Duration::from_secs(60);
 
 /// The counters of the framework's tasks, by the agent that reported them. A custom executor
 /// appears under its own id.
@@ -42,7 +46,7 @@ impl Meters {
         usage: &Usage,
     ) -> Meters {
         let mut next = Meters { read_at_ns: now.mono_ns, ..Meters::default() };
-        for instance in routed {
+        for instance in routed.filter(|instance| !is_warming_up(instance, now)) {
             let keys = keys(instance);
             let percent = |counter: fn(&TaskUsage) -> Option<Duration>| -> Option<f64> {
                 let of_tasks = keys
@@ -82,6 +86,15 @@ impl Meters {
         }
         (values.iter().sum(), values.len() as u32)
     }
+}
+
+/// Returns whether an instance may still be starting. Only the checks of a server show the end of
+/// its start.
+fn is_warming_up(instance: &Instance, now: Now) -> bool {
+    let Instance { app, task, .. } = instance;
+    let is_checked = task.health.healthy.is_some() || !app.readiness_checks.is_empty();
+    let is_server = is_checked && app.ports().next().is_some();
+    !is_server && task.started_at.is_none_or(|start| Timestamp::from(now).since(start) < WARM_UP)
 }
 
 fn keys(instance: &Instance) -> Vec<(AgentId, TaskId)> {

@@ -95,7 +95,7 @@ pub(crate) fn stable_addresses(app: &App) -> usize {
     hosts.len() + usize::from(app.has_stable_address())
 }
 
-pub(super) fn holders<K: Ord + Clone>(
+pub(crate) fn holders<K: Ord + Clone>(
     claims: &BTreeSet<(K, PathId)>,
     key: K,
 ) -> impl Iterator<Item = &PathId> {

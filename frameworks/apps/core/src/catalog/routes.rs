@@ -23,6 +23,7 @@ use self::ledger::Ledger;
 pub(crate) use self::review::{NewApps, Verdict};
 use self::switches::Switches;
 use super::claims::holders;
+use super::handovers::Address;
 use super::{Catalog, within};
 use crate::context::Context;
 use crate::store::{Snapshot, Store, Table};
@@ -50,7 +51,7 @@ pub(crate) struct Routes {
     pub switches: Switches,
     pub ledger: Ledger,
     /// The claims whose routes have changed since the last update of the ledger.
-    changed_claims: BTreeSet<Claim>,
+    pub(super) changed_claims: BTreeSet<Claim>,
 }
 
 impl Routes {
@@ -151,16 +152,30 @@ impl Catalog {
         self.routes.by_app.get(id).map_or(&[], Vec::as_slice)
     }
 
-    /// Returns the [routes](Self::routes) of all apps, ordered by app.
+    /// Returns the [routes](Self::routes) and then the [kept routes](Self::kept_routes) of all
+    /// apps.
     pub fn all_routes(&self) -> impl Iterator<Item = (&Arc<App>, &Route)> {
-        let apps = self.routes.by_app.keys().filter_map(|id| self.app(id));
-        apps.flat_map(move |app| self.routes(&app.id).iter().map(move |route| (app, route)))
+        let by_app = self.routes.by_app.iter();
+        let defined = by_app.flat_map(|(id, routes)| routes.iter().map(move |route| (id, route)));
+        let all = defined.chain(self.handovers.kept_routes());
+        all.filter_map(|(id, route)| Some((self.app(id)?, route)))
     }
 
-    /// Returns the routes of an app that routers serve: all but the TCP routes whose ports are not
+    /// Returns the routes that an app no longer defines, but serves until a change has succeeded.
+    pub fn kept_routes(&self, id: &PathId) -> impl Iterator<Item = &Route> + use<'_> {
+        self.handovers.kept(id).iter().filter_map(Address::route)
+    }
+
+    /// Returns the routes of an app that routers serve. They serve no TCP route whose port is not
     /// allowed.
     pub fn published_routes(&self, id: &PathId) -> impl Iterator<Item = &Route> + use<'_> {
-        self.routes(id).iter().filter(move |route| self.routes.check_port(route).is_ok())
+        let kept = self.kept_routes(id);
+        let id = id.clone();
+        let defined = self
+            .routes(&id)
+            .iter()
+            .filter(move |route| !self.handovers.withholds_route(&id, route));
+        defined.chain(kept).filter(|route| self.routes.check_port(route).is_ok())
     }
 
     /// Returns the other routes that an app asks for. Each reason continues a sentence about its
@@ -171,6 +186,8 @@ impl Catalog {
         for route in self.routes(id) {
             if let Err(error) = self.routes.check_port(route) {
                 routes.push((route.clone(), error.to_string()));
+            } else if self.handovers.withholds_route(id, route) {
+                routes.push((route.clone(), "waits until its change has succeeded".to_owned()));
             }
         }
         routes
@@ -270,7 +287,8 @@ impl Catalog {
     /// Enters the changed routes in the ledger. Their definitions must be stored.
     pub(super) fn update_ledger(&mut self, cx: &mut Context) {
         for claim in std::mem::take(&mut self.routes.changed_claims) {
-            let users = self.routes.holders(claim.clone()).filter_map(|id| self.apps.get(id));
+            let users = self.routes.holders(claim.clone()).chain(self.handovers.keepers(&claim));
+            let users = users.filter_map(|id| self.apps.get(id));
             let users = Vec::from_iter(users.map(Arc::as_ref));
             let may_return = |role: &str| self.domains.foreign_assignment(&claim, role).is_none();
             self.routes.ledger.update(&claim, &users, may_return, cx);

@@ -46,7 +46,8 @@ pub struct Task {
     pub(crate) unreachable_since: Option<Timestamp>,
     /// True if the task has been unreachable for `inactiveAfterSeconds`.
     pub(crate) inactive: bool,
-    /// True if the task is unreachable, and received requests until then.
+    /// True if the task is unreachable or has just failed a probe, and received requests until
+    /// then.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) was_routed: bool,
     /// Set while the task's process has ended, but the task has not.

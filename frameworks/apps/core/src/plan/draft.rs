@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use mezzo_apps_model::{App, Definitions, Invalid, PathId, Timestamp, VersionInfo};
+use mezzo_apps_model::{App, Definitions, Extensions, Invalid, PathId, Timestamp, VersionInfo};
 
 use super::{GroupTransition, Plan, SecretRule, Transition, aliases, order, ownership, validation};
 use crate::catalog::within;
+use crate::workloads::Workloads;
 use crate::{Catalog, Claim, Config, Error, Group, GroupSettings};
 
 /// New definitions on top of the catalog, which stays unchanged. `None` removes an app or group.
@@ -65,15 +66,32 @@ impl<'a> Draft<'a> {
         self.apps.insert(app.id.clone(), Some(app));
     }
 
-    /// Puts an earlier configuration, as a rollback.
-    pub fn put_back(&mut self, app: &App, instances: u32) {
-        self.restores.insert(app.id.clone(), app.version);
-        self.put(app.scaled_to(instances));
+    /// Puts the release of `earlier` with the settings of `current`, as a rollback.
+    pub fn put_back(&mut self, earlier: &App, current: &App) {
+        let mut current = current.clone();
+        // The addresses that a release has yet to give up return with that release.
+        if self.catalog.handovers.concerns_only(&current.id) {
+            let first = self.catalog.app_version(&current.id, current.config_version());
+            let released = first.as_deref().unwrap_or(&current).mezzo.clone();
+
+            // Later changes of settings stay.
+            let Extensions { routes, aliases, .. } = &mut current.mezzo;
+            let known = || released.routes.iter().chain(&earlier.mezzo.routes);
+            routes.retain(|route| known().all(|other| other.key() != route.key()));
+            routes.splice(..0, earlier.mezzo.routes.clone());
+            *aliases = &(&*aliases - &released.aliases) | &earlier.mezzo.aliases;
+        }
+
+        self.restores.insert(earlier.id.clone(), earlier.version);
+        self.put(current.with_release_of(earlier));
     }
 
-    /// Returns the apps and groups that are deployed before an app.
-    pub fn prerequisites<'b>(&'b self, app: &'b PathId) -> Vec<&'b PathId> {
-        order::prerequisites(self, app)
+    /// Gives conditions to a stored plan of Mezzo 0.2, whose steps ordered its apps.
+    pub fn convert(&self, plan: &Plan, workloads: &Workloads) -> Plan {
+        let mut plan = plan.clone();
+        // The apps beyond the limit on dependencies continue without an order.
+        _ = order::add_conditions(&mut plan, self, workloads);
+        plan
     }
 
     pub fn restart(&mut self, id: &PathId) -> Result<(), Error> {
@@ -177,13 +195,13 @@ impl<'a> Draft<'a> {
         Ok(())
     }
 
-    /// Returns the apps of `plan` to their numbers of instances before it, and to the
-    /// configurations that last worked.
+    /// Returns the apps of `plan` to their settings before it, and to the releases that last
+    /// worked.
     pub fn roll_back(&mut self, plan: &Plan) {
         for (id, transition) in &plan.apps {
             match &transition.old {
                 Some(old) => {
-                    self.put_back(transition.stable.as_ref().unwrap_or(old), old.instances);
+                    self.put_back(transition.stable.as_ref().unwrap_or(old), old);
                 }
                 None => _ = self.apps.insert(id.clone(), None),
             }
@@ -228,8 +246,8 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Validates the draft. `stable` returns the last definition of an app that worked.
-    pub fn finish(mut self, stable: impl Fn(&PathId) -> Option<Arc<App>>) -> Result<Plan, Error> {
+    /// Validates the draft.
+    pub fn finish(mut self, workloads: &Workloads) -> Result<Plan, Error> {
         let ports = &self.config.service_ports;
         validation::assign_service_ports(&mut self, ports)?;
 
@@ -241,19 +259,26 @@ impl<'a> Draft<'a> {
         let depths = order::depths(&self)?;
 
         let mut plan = Plan { version: self.version, ..Plan::default() };
-        for (id, new) in std::mem::take(&mut self.apps) {
-            let old = self.catalog.app(&id).cloned();
-            let stable = stable(&id);
-            let new =
-                new.map(|new| self.complete(new, old.as_deref(), stable.as_deref(), &mut plan));
+        for (id, new) in &self.apps {
+            let old = self.catalog.app(id).cloned();
+            let stable =
+                workloads.get(id).and_then(|workload| workload.releases().stable().cloned());
+            let new = new
+                .clone()
+                .map(|new| self.complete(new, old.as_deref(), stable.as_deref(), &mut plan));
             let is_unchanged = old.as_ref().zip(new.as_ref()).is_some_and(|(old, new)| {
                 old.config_version() == new.config_version() && old.same_definition(new)
             });
             if !is_unchanged {
-                let restores = self.restores.get(&id).copied();
-                plan.apps.insert(id, Transition { old, new, stable, restores });
+                let restores = self.restores.get(id).copied();
+                plan.apps.insert(
+                    id.clone(),
+                    Transition { old, new, stable, restores, ..Transition::default() },
+                );
             }
         }
+
+        order::add_conditions(&mut plan, &self, workloads)?;
 
         for (id, new) in self.groups {
             let old = self.catalog.group(&id).map(|group| group.settings.clone());
@@ -280,12 +305,12 @@ impl<'a> Draft<'a> {
         if is_parsed
             && let (Some(old), Some(stable)) = (old, stable)
             && old.secret_versions != stable.secret_versions
-            && app.needs_restart(old)
+            && !app.same_release(old)
         {
             // Applying the stable definition again undoes an unfinished update, including its new
             // secrets.
             let reverted = App { secret_versions: stable.secret_versions.clone(), ..app.clone() };
-            if !reverted.needs_restart(stable) {
+            if reverted.same_release(stable) {
                 app = reverted;
             }
         }
@@ -318,7 +343,7 @@ impl<'a> Draft<'a> {
         // The rollback of a restart returns to the stable instances, although `old` has the same
         // configuration.
         let order = if self.restores.contains_key(&app.id) { [stable, old] } else { [old, stable] };
-        let known = order.into_iter().flatten().find(|known| !app.needs_restart(known));
+        let known = order.into_iter().flatten().find(|known| app.same_release(known));
         let kept = if self.restarts.contains(&app.id) { None } else { known };
         let version_info = Some(VersionInfo {
             last_scaling_at: self.version,

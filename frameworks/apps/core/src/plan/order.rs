@@ -1,10 +1,96 @@
-//! The order of a deployment's actions, as in Marathon's `DeploymentPlan`.
+//! The order of a change: the releases that each new release waits for, and the steps of Marathon's
+//! `DeploymentPlan`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_apps_model::{Invalid, PathId};
 
-use super::{Action, ActionKind, Draft, Transition};
+use super::{Action, ActionKind, Draft, Plan, Transition};
+use crate::workload::{Awaited, Workload};
+use crate::workloads::Workloads;
+
+/// Maximum number of dependencies that a plan examines for its releases. A group that depends on
+/// another group needs the product of their sizes.
+const VISITS_MAX: usize = 1_000_000;
+
+/// Gives each new release of a plan the releases that it waits for.
+pub(super) fn add_conditions(
+    plan: &mut Plan,
+    draft: &Draft,
+    workloads: &Workloads,
+) -> Result<(), Invalid> {
+    // A renamed app must not run beside its former self.
+    let removed =
+        plan.apps.values().filter(|change| change.new.is_none()).flat_map(|change| &change.old);
+    let exclusive = removed.filter(|old| old.is_singleton() || old.has_data());
+    let removals = Awaited::from_iter(exclusive.map(|old| (old.id.clone(), None)));
+
+    let mut visits = 0;
+    for id in Vec::from_iter(plan.apps.keys().cloned()) {
+        let transition = &plan.apps[&id];
+        let Some(app) = &transition.new else { continue };
+        let releases =
+            workloads.get(&id).filter(|known| !known.is_removed()).map(Workload::releases);
+        if releases.is_some_and(|known| known.newest().config_version() == app.config_version()) {
+            continue;
+        }
+
+        let mut after = changed_dependencies(&id, plan, draft, &mut visits);
+        after.extend(removals.clone());
+        if transition.restores.is_none() && !releases.is_some_and(|known| known.has_proven(app)) {
+            // The plan itself orders the apps to which it gives a release.
+            let inherited = releases.into_iter().flat_map(|known| known.conditions.after.clone());
+            for (other, release) in inherited.chain(unfinished_jobs(&id, draft, workloads)) {
+                if plan
+                    .apps
+                    .get(&other)
+                    .is_none_or(|other| other.keeps_release() || other.new.is_none())
+                {
+                    after.insert(other, release);
+                }
+            }
+        }
+
+        visits += after.len();
+        if visits > VISITS_MAX {
+            let rule =
+                format!("connect more than {VISITS_MAX} pairs of apps; change fewer apps at once");
+            return Err(Invalid::at("/dependencies", rule));
+        }
+        plan.apps.entry(id).and_modify(|transition| transition.after = after);
+    }
+    Ok(())
+}
+
+/// Returns the nearest dependencies that the plan gives a release, and those on the way that it
+/// scales.
+fn changed_dependencies(id: &PathId, plan: &Plan, draft: &Draft, visits: &mut usize) -> Awaited {
+    let mut changed = Awaited::new();
+    let mut seen = BTreeSet::new();
+    let mut stack = prerequisites(draft, id);
+    while let Some(next) = stack.pop() {
+        *visits += 1;
+        if !seen.insert(next) {
+            continue;
+        }
+
+        // A stopped app can never show that it works.
+        let runs = draft.app(next).is_some_and(|app| app.instances > 0 || app.mezzo.job.is_some());
+        let transition = if runs { plan.apps.get(next) } else { None };
+        changed.extend(transition.map(|transition| (next.clone(), transition.release())));
+        if transition.is_none_or(Transition::keeps_release) {
+            stack.extend(prerequisites(draft, next));
+        }
+    }
+    changed
+}
+
+/// Returns the direct dependencies whose runs have yet to succeed.
+fn unfinished_jobs(id: &PathId, draft: &Draft, workloads: &Workloads) -> Awaited {
+    let named = prerequisites(draft, id).into_iter().flat_map(|other| workloads.within(other));
+    let jobs = named.filter(|job| job.releases().conditions.needs_run);
+    jobs.map(|job| (job.id().clone(), Some(job.app().config_version()))).collect()
+}
 
 /// Returns the length of the longest path of dependencies below each app of the draft, and rejects
 /// cycles.
@@ -38,7 +124,7 @@ pub(super) fn depths(draft: &Draft) -> Result<BTreeMap<PathId, usize>, Invalid> 
 
 /// Returns the dependencies of an app and of its groups, or the apps of a group. An unknown id has
 /// no prerequisites.
-pub(super) fn prerequisites<'a>(draft: &'a Draft, id: &'a PathId) -> Vec<&'a PathId> {
+fn prerequisites<'a>(draft: &'a Draft, id: &'a PathId) -> Vec<&'a PathId> {
     let Some(app) = draft.app(id) else {
         return draft.apps_within(id).map(|app| &app.id).collect();
     };

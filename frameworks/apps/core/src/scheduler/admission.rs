@@ -45,7 +45,7 @@ impl Scheduler {
         }
 
         let mut only_shrinks = growths.is_empty();
-        for (id, Transition { old, new, .. }) in &plan.apps {
+        for (id, Transition { old, new, after, .. }) in &plan.apps {
             let Some(new) = new.as_deref() else { continue };
             let old = old.as_deref();
             let added =
@@ -56,7 +56,7 @@ impl Scheduler {
 
             // An app has records for its version, its workload, each instance and each claim.
             *growths.entry(tenant::of_app(id)).or_default() +=
-                encode(new).len() + (2 + added + new_claims) * RECORD_BYTES;
+                encode(&(new, after)).len() + (2 + added + new_claims) * RECORD_BYTES;
             only_shrinks &= old.is_some_and(|old| is_smaller(new, old));
         }
 

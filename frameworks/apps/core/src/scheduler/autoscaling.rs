@@ -88,16 +88,6 @@ impl Scheduler {
         }
     }
 
-    /// Returns the `instances` with which a rollback from `current` to `former` keeps the number of
-    /// instances.
-    pub(super) fn instances_after_rollback(&self, current: &App, former: &App) -> u32 {
-        let ends_autoscaling = current.autoscale().is_some() && former.mezzo.autoscale.is_none();
-        match self.workloads.get(&current.id).and_then(Workload::autoscaled_count) {
-            Some(count) if ends_autoscaling => count.max(1),
-            _ => current.instances,
-        }
-    }
-
     /// Describes a change whose `instances` may not do what its author expects.
     pub(super) fn effect_on_autoscaling(&self, old: Option<&App>, app: &App) -> Option<String> {
         let App { id, instances, .. } = app;

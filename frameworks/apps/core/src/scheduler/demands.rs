@@ -27,6 +27,10 @@ impl Scheduler {
 
     /// Computes the demands of the apps that have changed in this round.
     pub(super) fn update_demands(&mut self) {
+        if std::mem::take(&mut self.cx.agents.have_places_changed) && self.cx.config.preempt {
+            self.review_demands();
+        }
+
         let cx = &mut self.cx;
         while let Some(id) = self.stale_demands.pop_first() {
             if let Some((need, offers)) = self.queue.get(&id).filter(|(need, _)| !need.is_delayed)
@@ -55,19 +59,24 @@ impl Scheduler {
 
     /// Asks for the usage of quotas, now and at intervals, as long as an app waits for offers.
     pub(super) fn ask_for_quotas(&mut self) {
-        if self.queue.iter().any(|(need, offers)| self.lacks_resources(need, offers)) {
+        if !self.cx.quotas.readers.is_empty()
+            || self.queue.iter().any(|(need, offers)| self.lacks_resources(need, offers))
+        {
             self.cx.needs_quotas = true;
             self.cx.set_timer(Timer::Quotas, Some(CHECK_INTERVAL));
         }
     }
 
-    pub(super) fn check_quotas(&mut self, quotas: &Quotas) {
+    pub(super) fn check_quotas(&mut self, quotas: Quotas) {
         for (need, offers) in self.queue.iter().filter(|(need, _)| !need.is_delayed) {
             let id = &need.app.id;
             let Some(workload) = self.workloads.get_mut(id) else { continue };
-            if workload.check_quotas(need, &offers.rejections, quotas, &mut self.cx) {
+            if workload.check_quotas(need, &offers.rejections, &quotas, &mut self.cx) {
                 self.workloads.change(id, |_| ());
             }
+        }
+        for id in self.cx.quotas.set(self.cx.now, quotas) {
+            self.workloads.change(&id, |_| ());
         }
     }
 }

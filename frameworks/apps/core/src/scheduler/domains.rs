@@ -86,7 +86,9 @@ impl Scheduler {
 
     /// Carries out [`Command::Free`](crate::Command::Free).
     pub(super) fn free(&mut self, claim: &Claim, force: bool) -> Result<(), DomainError> {
-        let users = Vec::from_iter(self.catalog.apps_with_claim(claim));
+        let keepers = Vec::from_iter(self.catalog.handovers.keepers(claim).cloned());
+        let mut users = Vec::from_iter(self.catalog.apps_with_claim(claim));
+        users.extend(keepers.iter().filter_map(|id| self.catalog.app(id)));
         for app in &users {
             if !force || app.mezzo.routes.iter().any(|route| Claim::of(route) == *claim) {
                 let app = app.id.clone();
@@ -94,6 +96,9 @@ impl Scheduler {
             }
         }
 
+        for id in &keepers {
+            self.catalog.end_handover(id, &mut self.cx);
+        }
         self.catalog.withdraw_labels(claim, &mut self.cx);
         let ledger = &mut self.catalog.routes.ledger;
         for owner in Vec::from_iter(ledger.owners(claim).cloned()) {

@@ -3,7 +3,7 @@
 use mezzo_apps_model::{App, PluginVolume};
 
 use super::Scheduler;
-use crate::workload::{counted, volumes_to_reclaim};
+use crate::workload::{Workload, counted, volumes_to_reclaim};
 use crate::{Instance, Plan};
 
 impl Scheduler {
@@ -17,13 +17,15 @@ impl Scheduler {
         }
 
         for (id, transition) in &plan.apps {
-            if let Some(running) = self.deployments.of(id) {
+            if let Some(running) = self.deployments.of(id)
+                && plan.displaces(id)
+            {
                 let others = running.plan().apps.keys().any(|app| !plan.apps.contains_key(app));
-                let outcome = match (force || plan.reverts.is_some(), others) {
+                let outcome = match (force || !self.is_locked(id, plan), others) {
                     (false, _) => "prevents this change, unless the change is forced",
                     (true, false) => "ends",
                     (true, true) => {
-                        "ends for this app; its other apps continue, except that dependent updates pause"
+                        "ends for this app; its other apps continue, except that dependent updates wait"
                     }
                 };
                 effects.push(format!("the running deployment of {id} {outcome}"));
@@ -42,15 +44,23 @@ impl Scheduler {
             }
 
             if let Some(app) = &transition.new {
-                if self.workloads.awaited_job(id).is_some_and(|job| !plan.apps.contains_key(job))
-                    && !self.workloads.is_in_effect(app)
+                let releases = self.workloads.get(id).map(Workload::releases);
+                let last_on_data =
+                    releases.and_then(|known| known.release_on_data().or(known.stable()));
+                let returns = transition.restores.is_some() || app.config_version() < plan.version;
+                if returns
+                    && !transition.keeps_release()
+                    && app.has_data()
+                    && last_on_data.is_some_and(|last| !last.same_code(app))
                 {
                     effects.push(format!(
-                        "warning: {id} waits for a job; to scale its old version, first run \
-                         `mezzo app rollback {id}`"
+                        "warning: {id} starts on data that a later release has used"
                     ));
                 }
-                if app.mezzo.runs_on_deploy() && app.config_version() == plan.version {
+                if app.mezzo.runs_on_deploy()
+                    && transition.restores.is_none()
+                    && app.config_version() == plan.version
+                {
                     effects
                         .push(format!("{id} runs once, and the deployment waits for its success"));
                 }

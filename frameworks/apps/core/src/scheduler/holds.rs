@@ -13,7 +13,7 @@ use crate::context::Context;
 use crate::store::{Table, Unreadable};
 use crate::stray_instance::StrayInstance;
 use crate::workload::{Workload, counted};
-use crate::{Error, Plan, RestoreError};
+use crate::{Error, Plan, RestoreError, Transition};
 
 impl Scheduler {
     /// Returns the reasons why stored records were not used at the start.
@@ -76,8 +76,8 @@ impl Scheduler {
         self.plan_adoption(id)?;
         let app = self.catalog.app(id).ok_or_else(|| Error::Undefined(id.clone()))?.clone();
 
-        // A deployment may not have reached the app yet.
-        self.workloads.get_or_create(&app).set_target(&app, None, &mut self.cx);
+        // The stored workload may be older than the definition.
+        self.workloads.define(&app, &Transition::default(), &mut self.cx);
         self.add_strays(id);
         self.plan_adoption(id)?;
 
@@ -153,9 +153,8 @@ impl Scheduler {
         let incomplete =
             self.cx.engine.holds.iter().filter(|(_, hold)| !hold.unreadable().is_empty());
         for app in Vec::from_iter(incomplete.filter_map(|(id, _)| self.catalog.app(id))) {
-            let workload = self.workloads.get_or_create(app);
-            if workload.is_removed() {
-                workload.set_target(app, None, &mut self.cx);
+            if self.workloads.get(&app.id).is_none_or(Workload::is_removed) {
+                self.workloads.define(app, &Transition::default(), &mut self.cx);
             }
         }
         Ok(())
@@ -174,7 +173,8 @@ impl Scheduler {
     /// watches them.
     fn apps_without_their_deployment(&self) -> BTreeSet<PathId> {
         let unfinished = self.catalog.apps(&PathId::root()).filter(|app| {
-            let stable = self.workloads.get(&app.id).and_then(Workload::stable);
+            let stable =
+                self.workloads.get(&app.id).and_then(|workload| workload.releases().stable());
             stable.is_none_or(|stable| stable.version != app.version)
         });
         let ids = unfinished.map(|app| app.id.clone());

@@ -95,8 +95,8 @@ impl Scheduler {
 
         let routed = peers.iter().copied().filter(|peer| peer.is_routed);
         let mut definitions = peers.iter().map(|peer| peer.app).chain([app]);
-        let labels = app.into_iter().flat_map(|app| &app.mezzo.aliases);
-        let aliases = labels.filter_map(|label| names.of_alias(label));
+        let labels = self.catalog.served_aliases(id);
+        let aliases = labels.iter().filter_map(|label| names.of_alias(label));
         let mut records = vec![
             ClusterName {
                 stable: definitions.any(|app| app.is_none_or(App::has_stable_address)),

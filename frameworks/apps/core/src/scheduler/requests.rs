@@ -11,8 +11,8 @@ use crate::context::Context;
 use crate::plan::Draft;
 use crate::workload::Workload;
 use crate::{
-    Change, Command, DeploymentId, Error, Event, Goal, Immovable, Instance, InstanceId, Plan,
-    Transition,
+    Change, Command, Deployment, DeploymentId, Error, Event, Goal, Immovable, Instance, InstanceId,
+    Plan, Transition,
 };
 
 impl Scheduler {
@@ -40,8 +40,9 @@ impl Scheduler {
             Change::Define(definitions) => {
                 for app in &definitions.apps {
                     self.check_volume_sizes(app)?;
+                    self.check_volume_agents(app)?;
                 }
-                let repeated = self.repeated_apps(&definitions.apps);
+                let repeated = self.failed_jobs(&definitions.apps);
                 draft.define(definitions)?;
                 for id in &repeated {
                     draft.restart(id)?;
@@ -75,23 +76,46 @@ impl Scheduler {
         Ok(Plan { reverts, destroys_volumes, victims, ..self.finish(draft)? })
     }
 
-    /// Returns whether `/mezzo/v1` lets a plan replace the running deployments of its apps without
-    /// force: the plan only removes these apps, or corrects the failed jobs that they wait for.
-    pub fn needs_no_force(&self, plan: &Plan) -> bool {
-        let mut locked = plan.apps.iter().filter(|(id, _)| self.deployments.of(id).is_some());
-        locked.all(|(_, transition)| transition.new.is_none())
-            || self.replaces_only_stalled_deployments(plan)
+    /// Returns the unchanged jobs among `apps` whose runs have failed. Each gets another run.
+    fn failed_jobs(&self, apps: &[App]) -> Vec<PathId> {
+        let failed = apps.iter().filter(|app| {
+            let job = self.workloads.get(&app.id);
+            job.is_some_and(|job| {
+                job.failed_deploy_run().is_some() && app.same_definition(job.app())
+            })
+        });
+        failed.map(|app| app.id.clone()).collect()
     }
 
-    /// Returns the plan that [`Command::Promote`] would continue.
-    ///
-    /// # Errors
-    /// The app has no running deployment.
-    pub fn plan_to_promote(&self, id: &PathId) -> Result<Arc<Plan>, Error> {
-        match self.deployments.of(id) {
-            Some(deployment) => Ok(deployment.plan().clone()),
-            None => Err(Error::NothingToPromote(id.clone())),
+    /// Returns whether a plan needs force to change one of its apps.
+    pub(super) fn is_locked(&self, id: &PathId, plan: &Plan) -> bool {
+        if self.deployments.of(id).is_none() || !plan.displaces(id) || plan.reverts.is_some() {
+            return false;
         }
+        let is_releasing = self.workloads.get(id).is_some_and(Workload::is_releasing);
+        !plan.is_native || (is_releasing && plan.apps[id].new.is_some())
+    }
+
+    /// Ends the wait of an app's newest release, or else of its routes and aliases. Returns the
+    /// deployment that continues.
+    pub fn promote(&mut self, now: Now, id: &PathId) -> Result<DeploymentId, Error> {
+        self.cx.now = now;
+        let app = self.catalog.app(id).ok_or_else(|| Error::UnknownApp(id.clone()))?.clone();
+        let releases = self.workloads.get(id).map(Workload::releases);
+        if releases.is_some_and(|releases| releases.conditions.are_limiting()) {
+            self.workloads.promote(id, &mut self.cx);
+        } else if self.catalog.handovers.awaited_by(id).is_some() {
+            self.catalog.end_handover(id, &mut self.cx);
+        } else {
+            return Err(Error::NothingToPromote(id.clone()));
+        }
+
+        let deployment = match self.deployments.of(id) {
+            Some(running) => running.plan().id,
+            None => self.begin_deployment(Plan::follow(&app, self.cx.time())),
+        };
+        self.settle();
+        Ok(deployment)
     }
 
     /// Stores the definitions of a plan, and starts its deployment. `force` takes its apps out of
@@ -100,22 +124,25 @@ impl Scheduler {
     pub fn deploy(&mut self, now: Now, plan: Plan, force: bool) -> Result<Arc<Plan>, Error> {
         self.cx.now = now;
         let conflicts = self.conflicts(&plan);
+        let only_joins = plan.apps.keys().all(|id| self.deployments.of(id).is_some());
         let is_in_use =
             |id: &PathId| self.workloads.get(id).is_some() || self.deployments.of(id).is_some();
         self.catalog.purge_removed(&mut self.cx, is_in_use);
 
-        if !conflicts.is_empty() && !force && plan.reverts.is_none() {
+        if !force && plan.apps.keys().any(|id| self.is_locked(id, &plan)) {
             return Err(Error::Locked(conflicts.into_iter().collect()));
         }
-        if conflicts.is_empty() {
+        if conflicts.is_empty() && !only_joins {
             self.check_deployments(&plan)?;
         }
         self.check_storage(&plan)?;
 
         let reason = if plan.reverts.is_some() {
             "a user rolled it back"
-        } else {
+        } else if force {
             "a forced change replaced it"
+        } else {
+            "a later change replaced it"
         };
         if plan.destroys_volumes {
             for id in plan.apps.keys() {
@@ -159,14 +186,7 @@ impl Scheduler {
             Command::ResetDelay(id) => {
                 self.command(&id, Workload::reset_failures)?;
             }
-            Command::Promote(id) if self.failed_job_phrase(&id).is_some() => {
-                if let Some(deployment) = self.deployments.of(&id) {
-                    self.workloads.begin(&id, deployment.plan(), &mut self.cx);
-                }
-            }
-            Command::Promote(id) => {
-                self.command(&id, Workload::promote)?.ok_or(Error::NothingToPromote(id))??;
-            }
+            Command::Promote(id) => _ = self.promote(now, &id)?,
             Command::Rebalance(id) => {
                 let outcome = match self.deployments.of(&id) {
                     Some(_) => Err(Immovable::Deploying),
@@ -218,13 +238,14 @@ impl Scheduler {
     }
 
     pub(super) fn finish(&self, draft: Draft) -> Result<Plan, Error> {
-        let plan = draft.finish(|id| self.workloads.get(id)?.stable().cloned())?;
+        let plan = draft.finish(&self.workloads)?;
         self.check_definitions(&plan)?;
         Ok(plan)
     }
 
     fn conflicts(&self, plan: &Plan) -> BTreeSet<DeploymentId> {
-        let locking = plan.apps.keys().filter_map(|id| self.deployments.of(id));
+        let displaced = plan.apps.keys().filter(|id| plan.displaces(id));
+        let locking = displaced.filter_map(|id| self.deployments.of(id));
         locking.map(|deployment| deployment.plan().id).chain(plan.reverts).collect()
     }
 
@@ -233,13 +254,14 @@ impl Scheduler {
         let plan = Arc::new(Plan { id: DeploymentId(self.cx.ids.next_uuid().0), ..plan });
         for id in self.conflicts(&plan) {
             let rollback = (plan.reverts == Some(id)).then_some(plan.id);
-            self.fail(id, reason, rollback, |app| plan.apps.contains_key(app));
+            self.fail(id, reason, rollback, |app| plan.displaces(app));
         }
 
         let Scheduler { catalog, deployments, workloads, cx, .. } = self;
         catalog.commit(&plan, cx, |id| {
             let running = workloads.get(id).into_iter().flat_map(Workload::versions);
-            running.chain(plan.apps[id].versions().into_iter().flatten()).collect()
+            let plans = deployments.of(id).map(Deployment::plan).into_iter().chain([&plan]);
+            running.chain(plans.flat_map(|plan| plan.apps[id].versions()).flatten()).collect()
         });
         for transition in plan.apps.values() {
             announce_health_checks(transition, cx);
@@ -249,16 +271,26 @@ impl Scheduler {
         for id in &plan.victims {
             victims_by_app.entry(&id.app).or_default().push(id);
         }
+        self.put_into_effect(&plan);
         for (id, victims) in victims_by_app {
-            let Some(app) = catalog.app(id) else { continue };
-            let workload = workloads.get_or_create(app);
-            workload.set_target(app, None, cx);
-            workload.retire(&victims, cx);
+            self.workloads.change(id, |workload| workload.retire(&victims, &mut self.cx));
         }
 
-        if let Some(deployment) = deployments.start(&plan, cx) {
-            workloads.begin_step(deployment, catalog, cx);
+        // An app that only gets new settings stays in its running deployment.
+        let Some(joined) = plan.apps.keys().find_map(|id| self.deployments.of(id)) else {
+            self.deployments.start(&plan, &mut self.cx);
+            return plan;
+        };
+        let joined = joined.plan().id;
+        for id in plan.apps.keys() {
+            self.deployments.rejoin(id);
         }
+
+        let rest = plan.only(|id| self.deployments.of(id).is_none());
+        if rest.apps.is_empty() {
+            return Arc::new(Plan { id: joined, ..Arc::unwrap_or_clone(plan) });
+        }
+        self.deployments.start(&Arc::new(rest), &mut self.cx);
         plan
     }
 
@@ -274,7 +306,6 @@ impl Scheduler {
         let Scheduler { deployments, workloads, cx, .. } = self;
         let Some(failed) = deployments.fail(id, reason, rollback, cx) else { return };
         for (id, transition) in &failed.plan().apps {
-            workloads.stop_waiting(id);
             workloads.change(id, |workload| {
                 workload.watch(false, cx);
                 if transition.new.is_none() && rollback.is_some() && leaves(id) {
@@ -283,38 +314,56 @@ impl Scheduler {
             });
         }
 
-        self.pause_dependents(&failed, &leaves);
-        let remainder = failed.remainder(leaves);
+        let remainder = failed.plan().only(|id| failed.pending().contains(id) && !leaves(id));
         if !remainder.apps.is_empty() {
             self.begin_deployment(remainder);
         }
     }
 
-    /// Starts the deployment of a plan whose definitions are already stored.
-    pub(super) fn begin_deployment(&mut self, plan: Plan) {
+    /// Starts the deployment of a plan whose definitions are already in effect.
+    pub(super) fn begin_deployment(&mut self, plan: Plan) -> DeploymentId {
         let plan = Arc::new(Plan { id: DeploymentId(self.cx.ids.next_uuid().0), ..plan });
-        if let Some(deployment) = self.deployments.start(&plan, &mut self.cx) {
-            self.workloads.begin_step(deployment, &self.catalog, &mut self.cx);
+        self.put_into_effect(&plan);
+        self.deployments.start(&plan, &mut self.cx);
+        plan.id
+    }
+
+    /// Continues the stored deployments. Those of Mezzo 0.2 may not have reached all their apps.
+    pub(super) fn resume_deployments(&mut self) {
+        let draft = Draft::new(&self.catalog, &self.cx.config, self.cx.time());
+        let plans =
+            self.deployments.iter().map(|stored| draft.convert(stored.plan(), &self.workloads));
+        for plan in Vec::from_iter(plans) {
+            self.put_into_effect(&plan);
         }
     }
 
-    /// Ends a deployment. All its apps adopt their definitions at once, and removed apps keep their
-    /// remaining volumes.
+    /// Gives the apps of a stored plan their definitions, and starts their deadlines.
+    fn put_into_effect(&mut self, plan: &Plan) {
+        let Scheduler { catalog, workloads, cx, .. } = self;
+        for (id, transition) in &plan.apps {
+            if let Some(app) = catalog.app(id) {
+                workloads.define(app, transition, cx);
+                workloads.change(id, |workload| workload.watch(true, cx));
+            } else {
+                let goal = if plan.destroys_volumes { Goal::Decommissioned } else { Goal::Kept };
+                workloads.remove(id, goal, cx);
+            }
+        }
+    }
+
+    /// Ends a deployment. Its releases keep their conditions, and removed apps keep their remaining
+    /// volumes.
     fn cancel(&mut self, id: DeploymentId) -> Result<(), Error> {
         let plan = self.deployments.get(id).ok_or(Error::UnknownDeployment(id))?.plan().clone();
         self.fail(id, "a user cancelled it", None, |_| true);
-        let Scheduler { workloads, cx, .. } = self;
-        for (id, Transition { new, restores, .. }) in &plan.apps {
-            match new {
-                Some(app) => workloads.get_or_create(app).set_target(app, *restores, cx),
-                None => _ = workloads.change(id, |workload| workload.keep_volumes(cx)),
-            }
+        for (id, _) in plan.apps.iter().filter(|(_, transition)| transition.new.is_none()) {
+            self.workloads.change(id, |workload| workload.keep_volumes(&mut self.cx));
         }
         Ok(())
     }
 
-    /// Passes a command to an app's workload. Returns `None` if no deployment has reached the app
-    /// yet.
+    /// Passes a command to an app's workload. Returns `None` if its records are missing.
     fn command<T>(
         &mut self,
         id: &PathId,

@@ -1,14 +1,12 @@
-//! Rollbacks of single apps, on request or after a failure. They change neither other apps nor the
-//! number of instances.
+//! Rollbacks of single apps, on request or after a failure. They change neither other apps nor
+//! settings.
 
-use std::collections::BTreeSet;
-
-use mezzo_apps_model::{Invalid, OnFailure, PathId, Timestamp};
+use mezzo_apps_model::{OnFailure, PathId, Timestamp};
 
 use super::Scheduler;
 use crate::plan::Draft;
 use crate::workload::Workload;
-use crate::{Action, ActionKind, Deployment, DeploymentId, Error, Plan, Transition};
+use crate::{Deployment, DeploymentId, Error, Plan};
 
 impl Scheduler {
     /// Plans a rollback on request. Returns the running deployment that it undoes, which therefore
@@ -20,40 +18,29 @@ impl Scheduler {
         version: Option<Timestamp>,
     ) -> Result<Option<DeploymentId>, Error> {
         let current = draft.existing_app(id)?;
-        if let Some(app) =
-            self.workloads.waiting_for(id).iter().find(|app| app.parent() == id.parent())
-        {
-            let rule = format!(
-                "'{app}' would be deployed without this job's run; roll back or remove that app first"
+        if let Some(version) = version {
+            let former = self.catalog.app_version(id, version);
+            draft.put_back(
+                &*former.ok_or_else(|| Error::UnknownVersion(id.clone(), version))?,
+                &current,
             );
-            return Err(Invalid::at("/id", rule).into());
+            return Ok(None);
         }
 
+        let nothing = || Error::NothingToRollBack(id.clone());
+        let releases = self.workloads.get(id).ok_or_else(nothing)?.releases();
         let running = self.deployments.of(id).map(Deployment::plan);
-        // The configuration that the running rollback leaves still counts as stable.
-        if version.is_none() && running.is_some_and(|plan| plan.apps[id].restores.is_some()) {
+        if running.is_some_and(|plan| plan.apps[id].restores.is_some()) {
             return Err(Error::RollingBack(id.clone()));
         }
 
-        let workload = self.workloads.get(id);
-        let stable = workload.and_then(Workload::stable).filter(|stable| {
-            stable.config_version() != current.config_version()
-                || !stable.same_configuration(&current)
-        });
-        let wanted = version
-            .or(stable.map(|stable| stable.version))
-            .or(workload.and_then(Workload::previous))
-            .ok_or_else(|| Error::NothingToRollBack(id.clone()))?;
+        // Mezzo 0.2 also lists the versions that differ only in their settings.
+        let former = (releases.rollback_targets().into_iter())
+            .filter_map(|version| self.catalog.app_version(id, version))
+            .find(|old| !releases.is_proven() || !old.same_release(&current));
+        draft.put_back(&*former.ok_or_else(nothing)?, &current);
 
-        let former = self.catalog.app_version(id, wanted);
-        let former = former.ok_or_else(|| Error::UnknownVersion(id.clone(), wanted))?;
-        draft.put_back(&former, self.instances_after_rollback(&current, &former));
-
-        let undone = running.filter(|plan| {
-            let old = plan.apps[id].old.as_ref();
-            let is_release = old.is_some_and(|old| !old.same_configuration(&current));
-            version.is_none() && (stable.is_some() || is_release)
-        });
+        let undone = running.filter(|plan| !releases.is_proven() || !plan.apps[id].keeps_release());
         Ok(undone.map(|plan| plan.id))
     }
 
@@ -65,18 +52,27 @@ impl Scheduler {
             return;
         }
 
-        let reason = match workload.cause(self.queue.rejections(id), &self.cx) {
+        let mut reason = match workload.cause(self.queue.rejections(id)) {
             Some(cause) => format!("{id}: {limit}; {cause}"),
             None => format!("{id}: {limit}"),
         };
         let failed = deployment.plan().id;
 
-        // A rollback would let the job's dependents continue.
-        if workload.app().mezzo.job.is_some() {
+        // Scaling and rollbacks are not undone, and a job may have done a part of its work.
+        let releases = workload.releases();
+        let settings = &workload.app().mezzo;
+        if releases.is_proven() || releases.is_rollback() || settings.job.is_some() {
             self.fail(failed, &reason, None, |app| app == id);
             return;
         }
-        if workload.app().mezzo.on_failure == Some(OnFailure::Pause) && !workload.is_proven() {
+
+        let has_used_data = releases.release_on_data().is_some();
+        if has_used_data {
+            reason += &format!(
+                "; the new release has used the app's data, so only `mezzo app rollback {id}` starts the old release on that data"
+            );
+        }
+        if has_used_data || settings.on_failure == Some(OnFailure::Pause) {
             self.workloads.change(id, |workload| workload.pause(reason, &mut self.cx));
             return;
         }
@@ -93,7 +89,7 @@ impl Scheduler {
         }
     }
 
-    /// Undoes a failed release. Scaling is not undone, and an app that never worked stays, so that
+    /// Undoes a failed release. An app that never worked stays, so that
     /// users can inspect it. Fails if the stable definition has become invalid, for example because
     /// its route now belongs to another role.
     fn plan_automatic_rollback(
@@ -102,53 +98,13 @@ impl Scheduler {
         workload: &Workload,
     ) -> Result<Option<Plan>, Error> {
         // Adopted instances may be newer than the stable definition.
-        if !workload.is_release() || workload.instances().any(|instance| instance.is_foreign) {
+        if workload.instances().any(|instance| instance.is_foreign) {
             return Ok(None);
         }
-        let Some(stable) = workload.stable() else { return Ok(None) };
+        let Some(stable) = workload.releases().stable() else { return Ok(None) };
         let Some(app) = self.catalog.app(workload.id()) else { return Ok(None) };
         let mut draft = Draft::new(&self.catalog, &self.cx.config, self.cx.time());
-        draft.put_back(stable, self.instances_after_rollback(app, stable));
+        draft.put_back(stable, app);
         Ok(Some(Plan { reverts: Some(failed.plan().id), ..self.finish(draft)? }))
-    }
-
-    /// Pauses the updates that wait in a failed deployment for the release of an app that leaves
-    /// it. Such an update may not work without that release, so a user must decide.
-    pub(super) fn pause_dependents(
-        &mut self,
-        failed: &Deployment,
-        leaves: impl Fn(&PathId) -> bool,
-    ) {
-        let plan = failed.remainder(|_| false);
-        let draft = Draft::new(&self.catalog, &self.cx.config, self.cx.time());
-        let mut missing = BTreeSet::new();
-        let mut dependents = Vec::new();
-        for Action { kind, app: id } in plan.steps.iter().flatten() {
-            let Transition { old, new: Some(app), restores, .. } = &plan.apps[id] else { continue };
-            if *kind != ActionKind::Restart && old.is_some() {
-                continue;
-            }
-            // The dependents of such a job wait for its success anyway.
-            if leaves(id) && app.mezzo.runs_on_deploy() {
-                continue;
-            }
-
-            let is_dependent = *kind == ActionKind::Restart
-                && draft.prerequisites(id).iter().any(|id| missing.contains(*id));
-            if leaves(id) || is_dependent {
-                missing.extend(id.ancestors().chain([id.clone()]));
-            }
-            if is_dependent && !leaves(id) {
-                dependents.push((app, *restores));
-            }
-        }
-
-        for (app, restores) in dependents {
-            let workload = self.workloads.get_or_create(app);
-            workload.set_target(app, restores, &mut self.cx);
-            let reason =
-                format!("{}: the update of one of its dependencies did not finish", app.id);
-            workload.pause(reason, &mut self.cx);
-        }
     }
 }

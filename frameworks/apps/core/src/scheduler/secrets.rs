@@ -31,7 +31,7 @@ impl Scheduler {
         let Some(workload) = self.workloads.get(id) else { return Vec::new() };
         let running = self.instances(id).map(|instance| &instance.app);
         let mut definitions = BTreeMap::new();
-        for app in running.chain([workload.app()]).chain(workload.stable()) {
+        for app in running.chain(workload.releases().launchable()) {
             definitions.insert(app.config_version(), app.as_ref());
         }
         definitions.into_values().collect()

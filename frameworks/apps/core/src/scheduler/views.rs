@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use mezzo_apps_model::api::{self, DeploymentState};
+use mezzo_apps_model::api;
 use mezzo_apps_model::{App, PathId, Stored};
 use mezzo_toolkit::{Mismatch, Rejections, mark_gone_advice};
 use mezzo_types::{AgentId, FrameworkId, Now};
@@ -112,7 +112,10 @@ impl Scheduler {
         let Some(running) = self.deployments.get(id) else {
             return self.deployments.ended(id).cloned();
         };
-        Some(self.status_of(running, running.plan().apps.keys().cloned().collect()))
+        let apps = &running.plan().apps;
+        // The reason may name only the apps that every reader of this deployment may view.
+        let may_view = |other: &PathId| apps.contains_key(other);
+        Some(self.status_of(running, apps.keys().cloned().collect(), &may_view))
     }
 
     /// Returns the apps that have instances to launch.
@@ -150,12 +153,14 @@ impl Scheduler {
             deployment: self
                 .deployments
                 .of(id)
-                .map(|running| self.status_of(running, vec![id.clone()])),
+                .map(|running| self.status_of(running, vec![id.clone()], &may_view)),
             ready: self.instances(id).filter(|instance| instance.is_shown_ready()).count(),
             down: self.is_down(now, app),
             unknown: workload.map_or(0, |workload| workload.unknown().count()),
             silent_agents: workload.map(Workload::silent_agents).unwrap_or_default(),
-            waiting: self.obstacle(now, app, may_view),
+            waiting: self
+                .obstacle(now, app, &may_view)
+                .or_else(|| self.open_decision(id, &may_view)),
             drain_warning: workload.and_then(Workload::drain_warning),
             cleanup_warning: workload.and_then(Workload::cleanup_warning),
             sleeping: self.is_sleeping(id),
@@ -181,11 +186,14 @@ impl Scheduler {
         id: &PathId,
         may_view: impl Fn(&PathId) -> bool,
     ) -> Option<api::Explanation> {
-        let obstacle = self.obstacle(now, self.catalog.app(id)?, may_view);
-        let summary = match self.workloads.get(id) {
+        let obstacle = self.obstacle(now, self.catalog.app(id)?, &may_view);
+        let mut summary = match self.workloads.get(id) {
             Some(workload) => workload.summary(now, obstacle),
             None => obstacle?,
         };
+        if let Some((_, wait)) = self.wait_for_handover(id, &may_view) {
+            summary += &format!("; {wait}");
+        }
 
         let rejections = self.queue.rejections(id).into_iter().flat_map(Rejections::iter);
         let cause = |mismatch: &Mismatch| api::Cause {
@@ -203,7 +211,23 @@ impl Scheduler {
         Some(api::Explanation { summary, agents: agents.collect(), autoscale })
     }
 
-    fn obstacle(&self, now: Now, app: &App, may_view: impl Fn(&PathId) -> bool) -> Option<String> {
+    /// Describes a wait for a user that no deployment reports.
+    fn open_decision(&self, id: &PathId, may_view: &dyn Fn(&PathId) -> bool) -> Option<String> {
+        if self.deployments.of(id).is_some() {
+            return None;
+        }
+        match self.wait_for_handover(id, may_view) {
+            Some((api::DeploymentState::Paused, wait)) => Some(wait),
+            _ => self.workloads.get(id)?.decision_phrase(),
+        }
+    }
+
+    pub(super) fn obstacle(
+        &self,
+        now: Now,
+        app: &App,
+        may_view: impl Fn(&PathId) -> bool,
+    ) -> Option<String> {
         if let Some(hold) = self.cx.engine.holds.get(&app.id) {
             return Some(self.describe_hold(&app.id, hold));
         }
@@ -221,23 +245,12 @@ impl Scheduler {
             return Some(Error::TooLarge(app.id.clone(), error).to_string());
         }
 
-        if let Some(job) = self.workloads.awaited_job(&app.id) {
-            let waiting = || format!("the deployment waits for the job {job}");
-            return Some(self.failed_job_phrase(&app.id).unwrap_or_else(waiting));
+        if let Some((_, reason)) = self.wait_for_dependencies(&app.id, &may_view) {
+            return Some(reason);
         }
 
         let workload = self.workloads.get(&app.id);
         let rejections = self.queue.rejections(&app.id);
-        if let Some(deployment) = self.deployments.of(&app.id)
-            && workload.is_none_or(|workload| workload.app().version != app.version)
-        {
-            let step = deployment.step() + 1;
-            let steps = deployment.plan().steps.len();
-            let other = deployment.pending().first()?;
-            let other = if may_view(other) { other.as_str() } else { "another app" };
-            return Some(format!("the deployment waits for {other} in step {step} of {steps}"));
-        }
-
         if rejections.is_some() && !self.cx.is_subscribed() {
             return Some(
                 "no instance can start, because the scheduler is not connected to a master"
@@ -247,10 +260,12 @@ impl Scheduler {
         if let Some(warning) = workload?.cleanup_warning() {
             return Some(warning);
         }
-        if let Some(writer) = workload?.awaited_writer() {
+        if let Some(writer) = workload?.awaited_writer()
+            && !workload?.lacks_place()
+        {
             return self.describe_writer(writer, may_view);
         }
-        workload?.obstacle(now, rejections).or_else(|| workload?.postponed_update_phrase(&self.cx))
+        workload?.obstacle(now, rejections)
     }
 
     fn describe_writer(
@@ -269,27 +284,6 @@ impl Scheduler {
             phrase += &format!("; if that machine is lost, {}", mark_gone_advice(host));
         }
         Some(phrase)
-    }
-
-    fn status_of(&self, deployment: &Deployment, apps: Vec<PathId>) -> api::Deployment {
-        if let Some(reason) = apps.iter().find_map(|id| self.failed_job_phrase(id)) {
-            return deployment.status(apps, DeploymentState::Paused, Some(reason));
-        }
-
-        let pending = apps.iter().filter(|id| deployment.pending().contains(id));
-        let mut pending = pending.filter_map(|id| self.workloads.get(id));
-        let (state, reason) = match pending.clone().find_map(Workload::paused_state) {
-            Some(paused) => paused,
-            None => {
-                let obstacle = pending.find_map(|workload| {
-                    let phrase =
-                        workload.quota_phrase().or_else(|| workload.unconfirmed_stop_phrase())?;
-                    Some(format!("{}: {phrase}", workload.id()))
-                });
-                (DeploymentState::Running, obstacle)
-            }
-        };
-        deployment.status(apps, state, reason)
     }
 }
 

@@ -2,12 +2,12 @@
 
 use mezzo_apps_model::api::{Volume, VolumeState};
 use mezzo_apps_model::{App, Invalid, PathId, Timestamp};
-use mezzo_toolkit::OwnedVolume;
+use mezzo_toolkit::{Operator, OwnedVolume, Placement};
 
 use super::Scheduler;
 use crate::kept_volumes::KeptReservation;
 use crate::workload::Workload;
-use crate::{Error, Instance, Irreplaceable, volume_deletions};
+use crate::{Error, Goal, Instance, Irreplaceable, volume_deletions};
 
 impl Scheduler {
     /// Returns the volumes of the app `id`, or of the apps in the group `id`, ordered by app and
@@ -109,6 +109,36 @@ impl Scheduler {
                 let rule = format!("the volume '{name}' has {size_mb} MiB, and cannot shrink");
                 return Err(Invalid::at(app.volumes_path(), rule));
             }
+        }
+        Ok(())
+    }
+
+    /// Refuses a new constraint that excludes the agent of a volume, because no instance can move.
+    pub(super) fn check_volume_agents(&self, app: &App) -> Result<(), Invalid> {
+        let Some(workload) = self.workloads.get(&app.id) else { return Ok(()) };
+        if !app.is_resident() || app.constraints == workload.app().constraints {
+            return Ok(());
+        }
+
+        let mut added = app.clone();
+        added.constraints.retain(|words| !workload.app().constraints.contains(words));
+        let mut constraints = [added.plain_constraints(), added.pattern_constraints()].concat();
+        // This operator only spreads the new instances.
+        constraints.retain(|constraint| !matches!(constraint.operator(), Operator::GroupBy(_)));
+
+        let mut placement = Placement::new(constraints);
+        for Instance { index, agent, .. } in
+            workload.instances().filter(|old| old.goal <= Goal::Stopped)
+        {
+            if let Some(mismatch) = placement.check(agent, app.instances).first() {
+                let rule = format!(
+                    "the volumes of instance {index} are on {}, where the {}; allow that agent, or create a new app",
+                    agent.hostname,
+                    mismatch.cause()
+                );
+                return Err(Invalid::at("/constraints", rule));
+            }
+            placement.add(agent);
         }
         Ok(())
     }

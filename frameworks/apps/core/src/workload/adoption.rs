@@ -53,7 +53,8 @@ impl Workload {
             let is_live = instance.phase() >= Phase::Staging && !instance.task.has_lost_container();
             !instance.is_foreign && (is_live || instance.goal != Goal::Running)
         };
-        let expected = self.desired().max(self.app().instances.min(1));
+        let expected =
+            if self.is_sleeping() { 0 } else { self.desired().max(self.app().instances.min(1)) };
         self.instances.count(Mark::Member) == expected
             && self.instances.count(Mark::Stale) == 0
             && self.instances().all(runs_as_stored)
@@ -174,9 +175,10 @@ impl Workload {
         let desired = self.count_after_adoption();
         let surplus = running.saturating_sub(desired);
         let outdated = self.instances.count(Mark::Stale).saturating_sub(surplus);
-        let update = match self.record.pause {
-            Some(_) => "with an unknown or earlier configuration, when the update is promoted",
-            None => "with an unknown or earlier configuration, in a rolling update",
+        let update = if self.releases.conditions.are_limiting() {
+            "with an unknown or earlier configuration, when the update continues"
+        } else {
+            "with an unknown or earlier configuration, in a rolling update"
         };
 
         let steps = [
@@ -244,8 +246,8 @@ impl Workload {
             self.record.runs.skip_missed(job, cx.time());
             self.record.runs.stop_ended(&mut self.instances, Stop::Retire, cx);
         }
-        self.aim_at(self.app().clone(), cx);
-        self.leave_excluded_agents(cx);
+        self.update_target(cx);
+        self.may_have_excluded_agents = true;
         for instance in self.instances.iter() {
             cx.changed_instances.insert(instance.id.clone());
             self.instances.set_timer(instance, cx);

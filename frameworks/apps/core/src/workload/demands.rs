@@ -5,15 +5,20 @@
 
 use mezzo_apps_model::App;
 use mezzo_proto::v1::scheduler;
-use mezzo_toolkit::{Mismatch, Placement, Rejections, Statement};
+use mezzo_toolkit::{Demand, Mismatch, Placement, Rejections, Statement};
+use mezzo_types::AgentId;
 
 use super::Workload;
-use super::problems::restart_obstacle;
+use super::places::{additional_room, kept_places, relaunch_obstacle};
 use super::target::{Kind, Mark};
 use crate::Instance;
 use crate::context::Context;
 use crate::instance::VolumeState;
 use crate::queue::Need;
+
+/// Maximum number of places for which an app asks at once. A role with many demands gets all
+/// offers.
+const PLACE_DEMANDS_MAX: usize = 4;
 
 impl Workload {
     /// Returns the demands of the next launches and reservations.
@@ -36,12 +41,22 @@ impl Workload {
         }
 
         if need.count > 0 && self.instances.target().is_pinned() {
-            let vacant = self.instances.marked(Mark::Vacant);
-            for instance in vacant.filter_map(|key| self.idle_instance(key)) {
+            for instance in self.due_instances() {
                 let statement = self.relaunch_statement(instance, &need.app, cx);
                 let preempt = cx.config.preempt && !may_lack_volumes(instance, rejections);
                 demands.extend(statement.and_then(|statement| statement.into_message(preempt)));
             }
+        }
+
+        if need.count > 0 && self.kind() == Kind::Movable {
+            for (_, agent) in kept_places(&self.instances).take(PLACE_DEMANDS_MAX) {
+                demands.extend(demand_on(&agent.id, &need.app.demand()));
+            }
+        }
+        let staying = self.unplaced().filter(|instance| !instance.evacuating);
+        for instance in staying.take(PLACE_DEMANDS_MAX) {
+            let extra = additional_room(&need.app.demand(), instance);
+            demands.extend(demand_on(&instance.agent.id, &extra));
         }
 
         for instance in self.misfits() {
@@ -89,7 +104,7 @@ impl Workload {
         cx: &Context,
     ) -> bool {
         let is_wanted = match self.kind() {
-            Kind::Movable | Kind::Job => need.count > 0,
+            Kind::Movable | Kind::Job => need.count > 0 || need.unplaced.is_some(),
             Kind::Resident => need.count > 0 && self.needs_new_volumes(),
             Kind::PerAgent => self.desired() == 0 || self.knows_full_agent(rejections),
         };
@@ -141,7 +156,7 @@ impl Workload {
         }
 
         // A suspicion may be wrong, so a spare is not worth an eviction.
-        let (_, launches) = self.capacity().launches(&self.instances);
+        let (_, launches) = self.next_launches();
         let only_spares = (1..=self.instances.count(Mark::NeedsSpare)).contains(&launches);
         // Only offers show the volume drivers, so the master could evict tasks on an agent that
         // lacks them.
@@ -152,8 +167,10 @@ impl Workload {
             demands.extend(statement.limit_offers(need.count, self.instances.placement(app)));
         }
 
-        // An agent on which starts fail is still worth a try, but not an eviction.
-        let avoided = self.failed_starts.avoided(cx.now);
+        // An agent on which starts fail is still worth a try, but not an eviction. Neither is an
+        // agent whose offer would be declined for a kept place, because the master remembers that.
+        let mut avoided = self.failed_starts.avoided(cx.now);
+        avoided.extend(cx.agents.with_foreign_places(self.id()));
         if preempt && !avoided.is_empty() {
             demands.extend(statement.clone().into_message(false));
             statement.exclude_agents(avoided);
@@ -168,7 +185,7 @@ impl Workload {
         app: &App,
         cx: &Context,
     ) -> Option<Statement> {
-        if restart_obstacle(&self.instances, instance, cx).is_some() {
+        if relaunch_obstacle(instance, cx).is_some() {
             return None;
         }
         if !instance.is_resident() {
@@ -176,10 +193,15 @@ impl Workload {
             statement.require_agent(&instance.agent.id);
             return Some(statement);
         }
-        let smaller = self.smaller_version(instance, app);
-        let demand = smaller.as_deref().unwrap_or(app).demand();
+        let demand = self.release_of_volumes(instance, app).map_or(app, |later| later).demand();
         Statement::of_owner(&demand, &cx.engine.labels(&instance.id), &instance.agent.id)
     }
+}
+
+fn demand_on(agent: &AgentId, demand: &Demand) -> Option<scheduler::Demand> {
+    let mut statement = Statement::new(demand)?;
+    statement.require_agent(agent);
+    statement.into_message(false)
 }
 
 /// Returns whether an instance's volumes may be missing from its agent, which no eviction can

@@ -4,6 +4,7 @@ use mezzo_instances::Stop;
 use mezzo_toolkit::Operator;
 
 use super::Workload;
+use super::delays::DelayChange;
 use super::target::{Kind, Mark};
 use crate::context::Context;
 use crate::timers::ShutdownStep;
@@ -15,10 +16,12 @@ impl Workload {
     pub fn evacuate(&mut self, id: &InstanceId, cx: &mut Context) -> bool {
         self.agent_lost(id, cx);
         let has_task = self.instances.get(id).is_some_and(|instance| !instance.is_idle());
-        let can_move = has_task && self.kind() == Kind::Movable && !self.record.failures.gave_up();
+        let may_launch =
+            self.instances.target().replacement().is_some_and(|app| !self.has_given_up(app));
+        let can_move = has_task && self.kind() == Kind::Movable && may_launch;
         if can_move {
             self.instances.edit(id, cx, |instance| instance.evacuating = true);
-            self.record.failures.reset_delay();
+            self.instances.change_delays(DelayChange::ResetAll, cx);
         }
         can_move
     }
@@ -36,7 +39,8 @@ impl Workload {
             ShutdownStep::StopUnplaced => {
                 let is_leaving =
                     |instance: &Instance| self.instances.has(instance.slot(), Mark::Leaving);
-                let lacks_room = self.need(cx.now).is_some_and(|need| need.count > 0);
+                let lacks_room =
+                    self.need().is_some_and(|need| need.count > 0 || need.unplaced.is_some());
                 lacks_room && self.instances.get(id).is_some_and(is_leaving)
             }
             ShutdownStep::StopAll => true,

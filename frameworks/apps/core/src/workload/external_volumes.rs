@@ -22,7 +22,7 @@ pub(super) fn check_external_volumes(app: &App, offer: &Offer, cx: &Context) -> 
             "external volumes wait for the agents to return after the restore",
         ));
     }
-    app.plugin_volumes().iter().find_map(|volume| offer.check_volume_driver(&volume.driver))
+    offer.check_volume_drivers(app)
 }
 
 impl Workload {

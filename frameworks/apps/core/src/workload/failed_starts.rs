@@ -13,7 +13,7 @@ const AVOIDED_FROM: u32 = 2;
 /// Time after an agent's last failed start from which the agent gets its share of instances again.
 const MEMORY: Duration = Duration::from_secs(600);
 /// Maximum number of agents. An app that fails on more agents is broken itself.
-const AGENTS_MAX: usize = 100;
+pub(super) const AGENTS_MAX: usize = 100;
 
 #[derive(Default)]
 pub(super) struct FailedStarts {

@@ -1,16 +1,16 @@
-//! Failed tasks of an app: the launch delay, and giving up.
+//! Failed tasks of an app, and giving up.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-use mezzo_apps_model::{App, Timestamp};
+use mezzo_apps_model::Timestamp;
 use mezzo_proto::v1::TaskState;
-use mezzo_toolkit::{Backoff, BackoffPolicy};
-use mezzo_types::Now;
+use mezzo_types::AgentId;
 use serde::{Deserialize, Serialize};
 
+use super::failed_starts::AGENTS_MAX;
 use crate::instance::state_name;
-use crate::{Health, Instance, Task};
+use crate::{Instance, Task};
 
 /// Upper bound on `restart.attempts`, because the time of each failure is stored.
 const ATTEMPTS_MAX: u32 = 1000;
@@ -43,10 +43,7 @@ pub(super) struct Failures {
     recent: VecDeque<Timestamp>,
     gave_up: bool,
     #[serde(skip)]
-    backoff: Backoff,
-    /// Time of the last failure that increased the delay.
-    #[serde(skip)]
-    delayed_at: Option<Timestamp>,
+    agents: BTreeSet<AgentId>,
 }
 
 impl Failures {
@@ -66,16 +63,19 @@ impl Failures {
         self.gave_up
     }
 
-    pub fn delay(&self, now: Now) -> Duration {
-        self.backoff.remaining(now)
-    }
-
     pub fn reset(&mut self) {
         *self = Failures { last: self.last.take(), ..Failures::default() };
     }
 
-    pub fn reset_delay(&mut self) {
-        self.backoff.reset();
+    /// Allows restarts again, but keeps the failures that count against a release.
+    pub fn resume(&mut self) {
+        self.recent.clear();
+        self.gave_up = false;
+    }
+
+    /// Returns the agents of the failures under this leader.
+    pub fn agents(&self) -> &BTreeSet<AgentId> {
+        &self.agents
     }
 
     pub fn set_last(&mut self, instance: &Instance, message: String, time: Timestamp) {
@@ -90,29 +90,12 @@ impl Failures {
         });
     }
 
-    /// Delays the next launches. The tasks that existed at the last increase probably share its
-    /// cause, so only the failure of a retry increases the delay again.
-    pub fn increase_delay(&mut self, app: &App, task: &Task, now: Now) {
-        let time = Timestamp::from(now);
-        // The upper bound keeps the delay working if the clock is set back.
-        if self.delayed_at.is_some_and(|last| task.staged_at < last && last <= time) {
-            return;
-        }
-
-        if !is_failed_start(task, time) {
-            self.backoff.reset();
-        }
-        self.delayed_at = Some(time);
-        let policy = BackoffPolicy {
-            initial: Duration::from_secs(app.backoff_seconds.into()),
-            factor: app.backoff_factor,
-            max: Duration::from_secs(app.max_launch_delay_seconds.into()),
-        };
-        self.backoff.fail(now, &policy);
-    }
-
     /// Counts a failure that the app itself has caused.
-    pub fn blame(&mut self, app: &App, health: &Health, time: Timestamp) {
+    pub fn blame(&mut self, instance: &Instance, time: Timestamp) {
+        if self.agents.len() < AGENTS_MAX {
+            self.agents.insert(instance.agent.id.clone());
+        }
+        let health = &instance.task.health;
         if health.healthy == Some(false) && health.first_success.is_none() {
             self.never_healthy = self.never_healthy.saturating_add(1);
         }
@@ -121,7 +104,7 @@ impl Failures {
         if self.gave_up {
             return;
         }
-        let Some(policy) = app.mezzo.restart else { return };
+        let Some(policy) = instance.app.mezzo.restart else { return };
         self.recent
             .retain(|failed| policy.within.is_none_or(|within| time.since(*failed) < within.0));
         self.recent.push_back(time);

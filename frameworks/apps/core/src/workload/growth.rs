@@ -19,7 +19,8 @@ use crate::{Instance, InstanceId, OfferStatistics};
 impl Workload {
     /// Returns the instances whose reservations must grow or shrink while their tasks run.
     pub(super) fn misfits(&self) -> impl Iterator<Item = &Instance> {
-        let may_shrink = !self.is_release() && self.instances.count(Mark::Stale) == 0;
+        let may_shrink = (self.releases.is_proven() || self.releases.stable().is_none())
+            && self.instances.count(Mark::Stale) == 0;
         let mark = if may_shrink { Mark::Surplus } else { Mark::NeedsRoom };
         let instances = self.instances.marked(mark).flat_map(|key| self.instances.slot(key));
         instances.filter(|instance| is_active(instance))

@@ -11,9 +11,10 @@ use mezzo_proto::v1::task_status::Reason;
 use mezzo_proto::v1::{TaskState, TaskStatus};
 use mezzo_types::is_terminal;
 
+use super::delays::DelayChange;
 use super::slots::{SlotKey, Slots};
 use super::spares::remaining_delay;
-use super::target::{Kind, Target};
+use super::target::{Kind, Mark, Target};
 use crate::context::Context;
 use crate::instance::{Phase, VolumeState, message_of};
 use crate::kept_volumes::KeptReservation;
@@ -26,12 +27,17 @@ const LAUNCH_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// Time to wait for volumes that may never have been created; Marathon's
 /// `--task_reservation_timeout`.
 const RESERVATION_TIMEOUT: Duration = Duration::from_secs(20);
+/// Upper bound on `minHealthyTime` while no instance is being replaced. Only an immediate crash
+/// matters then.
+const FIRST_HEALTHY_TIME_MAX: Duration = Duration::from_secs(1);
+/// Time after the end of a task for which the place of its replacement is kept.
+const PLACE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The instances of one app. They can be read as [`Slots`].
 pub(super) struct Instances {
     slots: Slots,
-    /// Time from ready to available.
-    min_healthy_time: Duration,
+    /// True if the target replaces a release that has worked.
+    is_update: bool,
 }
 
 impl Deref for Instances {
@@ -44,12 +50,23 @@ impl Deref for Instances {
 
 impl Instances {
     pub fn new(target: Target) -> Instances {
-        Instances { slots: Slots::new(target, []), min_healthy_time: Duration::ZERO }
+        Instances { slots: Slots::new(target), is_update: false }
     }
 
-    pub fn set_target(&mut self, target: Target, min_healthy_time: Duration) {
+    pub fn set_target(&mut self, target: Target, is_update: bool) {
         self.slots.set_target(target);
-        self.min_healthy_time = min_healthy_time;
+        self.is_update = is_update;
+    }
+
+    pub fn change_delays(&mut self, change: DelayChange, cx: &Context) {
+        self.slots.change_delays(change, cx.now);
+    }
+
+    /// Returns the time from ready to available.
+    fn min_healthy_time(&self) -> Duration {
+        let wanted = self.target().app.mezzo.min_healthy_time.unwrap_or_default().0;
+        let is_replacing = self.count(Mark::Replaceable) + self.count(Mark::Stale) > 0;
+        if self.is_update || is_replacing { wanted } else { wanted.min(FIRST_HEALTHY_TIME_MAX) }
     }
 
     pub fn free_slot(&mut self) -> SlotKey {
@@ -95,6 +112,14 @@ impl Instances {
         let mut new = old.clone();
         change(&mut new);
         new.task.available &= new.is_routed();
+        if new.task.available {
+            new.place = None;
+        }
+        if old.kept_place() != new.kept_place() {
+            cx.agents.remove(old);
+            cx.agents.add(&new);
+            cx.changed_instances.insert(id.clone());
+        }
 
         // TASK_STARTING is not worth a write, which would delay its acknowledgement and thus
         // TASK_RUNNING.
@@ -222,10 +247,10 @@ impl Instances {
     }
 
     /// Takes an instance out of routing, and kills its task after the drain time. A goal is never
-    /// made weaker. Changes nothing and returns false if the engine's gate refuses.
-    pub fn stop(&mut self, id: &InstanceId, goal: Goal, reason: Stop, cx: &mut Context) -> bool {
+    /// made weaker. Changes nothing if the engine's gate refuses.
+    pub fn stop(&mut self, id: &InstanceId, goal: Goal, reason: Stop, cx: &mut Context) {
         if cx.engine.check_stop(&id.app, reason).is_err() {
-            return false;
+            return;
         }
 
         let stopped = self.edit(id, cx, |instance| {
@@ -240,7 +265,6 @@ impl Instances {
             Some(instance) if instance.may_be_given_up() => _ = self.expunge(id, cx),
             _ => {}
         }
-        true
     }
 
     /// Stops waiting for an unreachable task. If the task returns, it is killed like any unknown
@@ -332,6 +356,7 @@ impl Instances {
             {
                 Some(RESERVATION_TIMEOUT)
             }
+            (Phase::Idle, _) if instance.kept_place().is_some() => Some(PLACE_TIMEOUT),
             (Phase::Unreachable, _) if !instance.may_be_given_up() => None,
             (Phase::Unreachable, strategy) if strategy == UnreachableStrategy::default() => {
                 Some(cx.missing_agents.remaining_wait(cx.now))
@@ -353,7 +378,7 @@ impl Instances {
                 Some(instance.app.drain_time().max(self.target().app.drain_time()))
             }
             (Phase::Staging, _) => Some(LAUNCH_CHECK_INTERVAL),
-            (Phase::Ready, _) => Some(self.min_healthy_time),
+            (Phase::Ready, _) => Some(self.min_healthy_time()),
             _ => None,
         };
         cx.set_timer(Timer::Instance(instance.id.clone()), delay);

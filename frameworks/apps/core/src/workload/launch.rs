@@ -5,15 +5,15 @@ use std::collections::{BTreeMap, BinaryHeap};
 use std::sync::Arc;
 
 use mezzo_apps_model::{App, AppNames, Launch};
-use mezzo_toolkit::{Allocation, Demand, Mismatch, Placement};
-use mezzo_types::{AgentId, NetworkMode, Now};
+use mezzo_toolkit::{AgentProfile, Allocation, Demand, Mismatch, Placement};
+use mezzo_types::{AgentId, NetworkMode};
 
 use super::Workload;
 use super::external_volumes::check_external_volumes;
-use super::problems::restart_obstacle;
+use super::places::relaunch_obstacle;
 use super::scale_order::prepare_new_volume;
 use super::slots::SlotKey;
-use super::target::{Kind, Mark};
+use super::target::{Kind, Mark, Stage};
 use crate::context::Context;
 use crate::instance::VolumeState;
 use crate::offer::Offer;
@@ -22,7 +22,7 @@ use crate::{Goal, Instance, InstanceId, OfferStatistics, Task, tenant};
 
 /// The launches of one definition on one set of offers.
 pub(super) struct Attempt<'a> {
-    app: &'a Arc<App>,
+    pub app: &'a Arc<App>,
     pub demand: Demand,
     network: NetworkMode,
     patterns: Placement,
@@ -32,7 +32,7 @@ pub(super) struct Attempt<'a> {
 }
 
 impl Attempt<'_> {
-    fn new(app: &Arc<App>, enforce_role: bool) -> Attempt<'_> {
+    pub fn new(app: &Arc<App>, enforce_role: bool) -> Attempt<'_> {
         let patterns = Placement::new(app.pattern_constraints());
         Attempt {
             app,
@@ -47,42 +47,68 @@ impl Attempt<'_> {
 
 impl Workload {
     /// Returns the next launches, or `None` if the workload has no use for offers.
-    pub fn need(&self, now: Now) -> Option<Need> {
-        if self.record.removed || self.record.failures.gave_up() || self.awaited_writer.is_some() {
+    pub fn need(&self) -> Option<Need> {
+        let (app, mut count) = self.next_launches();
+        if self.record.removed || self.has_given_up(app) {
             return None;
         }
 
-        let (app, count) = self.next_launches();
-        let watches_agents = self.kind() == Kind::PerAgent && self.app().instances > 0;
+        let unplaced = self.unplaced().next().map(|instance| instance.index);
+        if self.awaited_writer.is_some() {
+            unplaced?;
+            count = 0;
+        }
+
+        let may_launch = self.instances.target().replacement().is_some();
+        let watches_agents =
+            self.kind() == Kind::PerAgent && self.app().instances > 0 && may_launch;
         let has_lost_tasks = self.kind() == Kind::Job && self.instances.count(Mark::Lost) > 0;
         let wants_offers = count > 0
             || watches_agents
             || has_lost_tasks
+            || unplaced.is_some()
             || self.seeks_move()
             || self.misfits().next().is_some();
-        if !wants_offers || app.check_expansion().is_err() {
+        let delayed = self.instances.delayed_launches();
+        if (!wants_offers && delayed == 0) || app.check_expansion().is_err() {
             return None;
         }
 
         Some(Need {
             app: app.clone(),
-            count,
+            count: if wants_offers { count } else { delayed },
+            unplaced,
             tasks: self.instances.counts().tasks,
-            is_delayed: !self.delay(now).is_zero(),
+            is_delayed: !wants_offers,
             is_ready_to_move: self.instances.count(Mark::Leaving) > 0 && self.is_between_moves(),
-            has_priority: self.quota.drain.is_some(),
+            has_priority: self.quota.drain.is_some() || self.instances.count(Mark::Placed) > 0,
         })
+    }
+
+    /// Returns whether `mezzo.restart` forbids launches of `app`. It counts only the failures of
+    /// the newest release.
+    pub(super) fn has_given_up(&self, app: &App) -> bool {
+        self.gave_up() && self.instances.target().matches(app)
     }
 
     /// Returns the definition and the number of the instances that are due.
     pub(super) fn next_launches(&self) -> (&Arc<App>, u32) {
-        match &self.app().mezzo.job {
-            Some(_) if self.record.pause.is_some() => (self.app(), 0),
-            Some(job) => {
-                let retries = self.instances.count(Mark::Vacant);
-                (self.app(), self.record.runs.missing_slots(job).saturating_add(retries))
+        let Some(job) = &self.app().mezzo.job else {
+            let capacity = self.capacity();
+            let counts = self.instances.counts();
+            // Above the minimum, the update would stop a stand-in again at once.
+            let is_failing = self.record.failures.count() > 0
+                && counts.healthy + counts.recovering < capacity.min_in_update
+                && !self.app().is_sole_writer();
+            return capacity.launches(&self.instances, self.is_stuck || is_failing);
+        };
+
+        let retries = self.instances.count(Mark::Vacant) - self.instances.count(Mark::DelayedEmpty);
+        match self.instances.target().replacement() {
+            Some(app) if !self.record.runs.is_abandoned() => {
+                (app, self.record.runs.missing_slots(job).saturating_add(retries))
             }
-            None => self.capacity().launches(&self.instances),
+            _ => (self.app(), 0),
         }
     }
 
@@ -106,17 +132,28 @@ impl Workload {
         }
 
         if is_per_agent {
-            let idle =
-                self.instances.marked(Mark::Vacant).filter_map(|key| self.idle_instance(key));
+            let idle = self.due_instances();
             attempt.idle_by_agent =
                 idle.map(|idle| (idle.agent.id.clone(), idle.id.clone())).collect();
         }
+
+        for offer in &mut *offers {
+            offer.open_places(&app.id);
+        }
+        // A stand-in for a stuck release must not spread to agents that the release excludes.
+        let takes_new_agents = self
+            .instances
+            .target()
+            .replacement()
+            .is_some_and(|wanted| wanted.version == app.version);
 
         let rank = |workload: &Workload, offer: &Offer, cx: &Context| {
             let agent = offer.agent();
             let penalty = workload.failed_starts.penalty(&agent.id, cx.now);
             let crowding = workload.instances.placement(app).crowding(agent);
-            (penalty, crowding, offer.launches(), cx.agents.count(&agent.id), Reverse(offer.room()))
+            let is_unplanned = workload.slot_placed_on(&agent.id, cx).is_none();
+            let load = (offer.launches(), cx.agents.count(&agent.id), Reverse(offer.room()));
+            (penalty, is_unplanned, crowding, load)
         };
         let ranks = offers.iter().map(|offer| rank(self, offer, cx));
         let mut candidates = BinaryHeap::from_iter(ranks.zip(0_usize..).map(Reverse));
@@ -129,7 +166,7 @@ impl Workload {
             let offer = &mut offers[index];
             let agent = offer.agent().clone();
             let is_covered = is_per_agent
-                && self.instances.occupancy().instances_on(&agent.id) > 0
+                && (self.instances.occupancy().instances_on(&agent.id) > 0 || !takes_new_agents)
                 && !attempt.idle_by_agent.contains_key(&agent.id);
             if is_covered
                 || self.is_vacating(&agent.id)
@@ -163,6 +200,12 @@ impl Workload {
             self.save(cx);
         }
 
+        for offer in &mut *offers {
+            for id in cx.agents.places(&offer.agent().id) {
+                self.keep_place(id, offer);
+            }
+        }
+        self.find_places(offers, statistics, cx);
         self.adjust_reservations(offers, statistics, cx);
         if self.kind() == Kind::Job {
             for id in self.instances.lost() {
@@ -185,13 +228,18 @@ impl Workload {
             outcome?;
         } else {
             self.check_agent(attempt, offer, cx)?;
+            let agent = offer.agent().id.clone();
             // Choosing the slot of a job uses the slot up, so that must wait until the offer fits.
-            let index = if self.kind() == Kind::Job { 0 } else { self.next_slot().1 };
+            let index = if self.kind() == Kind::Job {
+                0
+            } else {
+                self.next_slot(attempt.app, &agent, cx).1
+            };
             let uuid = cx.last_restore.mark(cx.ids.next_uuid());
             let new_id = InstanceId::new(self.id().clone(), uuid, index);
             let allocation = offer.take(&attempt.demand, &new_id, cx)?;
 
-            let key = self.next_slot();
+            let key = self.next_slot(attempt.app, &agent, cx);
             let id = self.idle_instance(key).map_or(new_id, |idle| idle.id.clone());
             self.start_task(attempt, (id, key), allocation, offer, cx);
         }
@@ -208,8 +256,9 @@ impl Workload {
         cx: &mut Context,
     ) -> Option<Result<(), Vec<Mismatch>>> {
         let bound = offer.owners().iter().chain(attempt.idle_by_agent.get(&offer.agent().id));
-        let waiting =
-            bound.filter_map(|id| self.instances.get(id).filter(|instance| is_waiting(instance)));
+        let waiting = bound.filter_map(|id| self.instances.get(id)).filter(|instance| {
+            is_waiting(instance) && !self.instances.delays().contains(instance.slot())
+        });
 
         // An instance whose volume is missing must not block its neighbours.
         let mut first_failure = None;
@@ -231,8 +280,14 @@ impl Workload {
         offer: &mut Offer,
         cx: &mut Context,
     ) -> Result<(), Vec<Mismatch>> {
-        if let Some(problem) = restart_obstacle(&self.instances, instance, cx) {
+        if let Some(problem) = relaunch_obstacle(instance, cx) {
             return Err(vec![problem]);
+        }
+        if let Some(later) = self.release_of_volumes(instance, attempt.app) {
+            if self.has_given_up(later) {
+                return Err(vec![Mismatch::Policy("the instance's release has failed too often")]);
+            }
+            return self.relaunch(&Attempt::new(later, attempt.enforce_role), instance, offer, cx);
         }
 
         let id = &instance.id;
@@ -244,15 +299,10 @@ impl Workload {
         };
         let allocation = match taken {
             Ok(allocation) => allocation,
-            Err(mismatches) if mismatches != [Mismatch::Reservation] => {
-                let stable = self.smaller_version(instance, attempt.app).ok_or(mismatches)?;
-                if let Some(mismatch) = check_external_volumes(&stable, offer, cx) {
-                    return Err(vec![mismatch]);
-                }
-                let enforce_role = attempt.enforce_role;
-                return self.relaunch(&Attempt::new(&stable, enforce_role), instance, offer, cx);
-            }
-            Err(mismatches) if instance.volume_state == VolumeState::Used => {
+            Err(mismatches)
+                if mismatches != [Mismatch::Reservation]
+                    || instance.volume_state == VolumeState::Used =>
+            {
                 return Err(mismatches);
             }
             Err(_) => Some(offer.take(demand, id, cx)?),
@@ -265,14 +315,18 @@ impl Workload {
         Ok(())
     }
 
-    /// Returns the definition for an instance with volumes whose task has ended before its agent
-    /// had room for `app`.
-    pub(super) fn smaller_version(&self, instance: &Instance, app: &App) -> Option<Arc<App>> {
-        let stable = self.stable().filter(|stable| stable.config_version() != app.config_version());
-        // An instance that was stopped for `app` would be stopped again at once.
-        let is_waiting =
-            instance.is_resident() && instance.has_room_for != Some(app.config_version());
-        stable.filter(|stable| is_waiting && stable.check_expansion().is_ok()).cloned()
+    /// Returns the release with which an instance starts instead of `app`, because that later
+    /// release has used the instance's volumes.
+    pub(super) fn release_of_volumes<'a>(
+        &self,
+        instance: &'a Instance,
+        app: &App,
+    ) -> Option<&'a Arc<App>> {
+        let is_later = instance.is_resident()
+            && self.releases.release_on_data().is_some()
+            && self.releases.has_proven(app)
+            && self.releases.may_convert_data(&instance.app);
+        is_later.then_some(&instance.app)
     }
 
     /// Checks that an instance that is not bound to the offer's agent may start there. `demands`
@@ -292,17 +346,25 @@ impl Workload {
         if mismatches.is_empty() && self.instances.target().matches(app) {
             mismatches = self.instances.occupancy().check(offer.agent(), capacity.desired);
         }
-        mismatches.extend(self.check_agent_itself(attempt, offer, cx));
+        mismatches.extend(self.check_agent_itself(attempt, offer.agent(), cx));
+        // A replacement adds no instance to an agent that awaits its maintenance.
+        if self.slot_placed_on(&offer.agent().id, cx).is_none() {
+            mismatches.extend(offer.check_maintenance(cx));
+        }
         if mismatches.is_empty() { Ok(()) } else { Err(mismatches) }
     }
 
     /// Checks the rules that do not depend on the places of the other instances.
-    fn check_agent_itself(&self, attempt: &Attempt, offer: &Offer, cx: &Context) -> Vec<Mismatch> {
-        let mut mismatches = attempt.patterns.check(offer.agent(), self.capacity().desired);
-        mismatches.extend(offer.check_maintenance(cx));
-        mismatches.extend(cx.engine.conditions().check(&offer.agent().id, &attempt.network));
+    pub(super) fn check_agent_itself(
+        &self,
+        attempt: &Attempt,
+        agent: &AgentProfile,
+        cx: &Context,
+    ) -> Vec<Mismatch> {
+        let mut mismatches = attempt.patterns.check(agent, self.capacity().desired);
+        mismatches.extend(cx.engine.conditions().check(&agent.id, &attempt.network));
         mismatches.extend(self.bans(cx));
-        let is_remote = offer.agent().region.is_some() && offer.agent().region != cx.region;
+        let is_remote = agent.region.is_some() && agent.region != cx.region;
         if is_remote && !attempt.app.may_leave_region() {
             mismatches.push(Mismatch::Policy("a remote region needs a constraint for @region"));
         }
@@ -318,7 +380,8 @@ impl Workload {
             && !cx.is_evacuating(agent)
             && self.failed_starts.penalty(agent, cx.now) == 0
             && check_external_volumes(attempt.app, offer, cx).is_none()
-            && self.check_agent_itself(attempt, offer, cx).is_empty()
+            && offer.check_maintenance(cx).is_none()
+            && self.check_agent_itself(attempt, offer.agent(), cx).is_empty()
     }
 
     /// The volumes of a removed app return when its tasks have ended, so they are worth the wait.
@@ -344,21 +407,40 @@ impl Workload {
     }
 
     /// Chooses the slot of a launch. Missing instances come before replacements.
-    fn next_slot(&mut self) -> SlotKey {
-        let first = |mark| self.instances.marked(mark).next();
+    fn next_slot(&mut self, app: &App, agent: &AgentId, cx: &Context) -> SlotKey {
+        let first =
+            |mark| self.instances.marked(mark).find(|key| !self.instances.delays().contains(*key));
         let target = self.instances.target();
+        let placed = self.slot_placed_on(agent, cx);
         let key = match &target.app.mezzo.job {
             Some(job) => first(Mark::Vacant).or_else(|| self.record.runs.take_slot(job)),
             None if target.is_pinned() => self.record.replacements.waiting(&self.instances).next(),
+            None if matches!(target.stage, Stage::Canaries(_)) && target.matches(app) => {
+                first(Mark::Outdated)
+            }
+            None if placed.is_some() => placed,
             None if self.capacity().missing_slots(&self.instances) > 0 => first(Mark::Vacant),
-            None => [Mark::Vacant, Mark::NeedsSpare, Mark::Leaving, Mark::Outdated]
-                .into_iter()
-                .find_map(first),
+            None => Mark::EMPTY.into_iter().chain([Mark::Outdated]).find_map(first),
         };
         key.unwrap_or_else(|| self.instances.free_slot())
     }
 
-    pub(super) fn idle_instance(&self, key: SlotKey) -> Option<&Instance> {
+    /// Returns a slot that is due for a launch, and whose place is on `agent`.
+    fn slot_placed_on(&self, agent: &AgentId, cx: &Context) -> Option<SlotKey> {
+        let keepers = cx.agents.places(agent).filter_map(|id| self.instances.get(id));
+        keepers.map(Instance::slot).find(|key| {
+            self.instances.has(*key, Mark::Vacant) && !self.instances.delays().contains(*key)
+        })
+    }
+
+    /// Returns the instances without a task that have no launch delay.
+    pub(super) fn due_instances(&self) -> impl Iterator<Item = &Instance> {
+        let vacant = self.instances.marked(Mark::Vacant);
+        let due = vacant.filter(|key| !self.instances.delays().contains(*key));
+        due.filter_map(|key| self.idle_instance(key))
+    }
+
+    fn idle_instance(&self, key: SlotKey) -> Option<&Instance> {
         self.instances.slot(key).iter().find(|instance| is_waiting(instance))
     }
 
@@ -372,6 +454,20 @@ impl Workload {
     ) {
         if attempt.app.is_resident() && self.instances.get(&id).is_none() {
             prepare_new_volume(&mut self.instances, (run, index), cx);
+        }
+
+        if self.releases.note_launch(attempt.app) {
+            self.review_stand_in(cx);
+        }
+        if self.instances.target().matches(attempt.app) {
+            self.restart_stand_in_delay(cx);
+        }
+
+        // The new task takes over the place, so that a retry or a rollback finds the room too.
+        let mut slot = self.instances.slot((run, index)).iter();
+        let keeper = slot.find(|old| old.kept_place().is_some()).map(|old| old.id.clone());
+        if let Some(keeper) = &keeper {
+            self.instances.edit(keeper, cx, |old| old.place = None);
         }
 
         let previous = self.instances.get(&id);
@@ -401,6 +497,7 @@ impl Workload {
         let instance = Instance {
             has_surplus: attempt.app.is_resident() && offer.has_surplus(&id, cx),
             has_room_for: None,
+            place: keeper.map(|_| agent.clone()),
             is_foreign: false,
             found_size: None,
             disks: cx.engine.volumes_in(&allocation.resources),

@@ -4,9 +4,9 @@
 //! the kill of all remaining instances, so the workload stops one instance at a time to make room
 //! for that instance's replacement.
 
-use mezzo_instances::Stop;
-use mezzo_toolkit::{AcceptedResources, Demand, Rejections};
-use mezzo_types::{Now, Quantities};
+use mezzo_instances::{Replacement, Stop};
+use mezzo_toolkit::{AcceptedResources, Demand, Mismatch, Rejections};
+use mezzo_types::Quantities;
 
 use super::Workload;
 use super::target::{Mark, is_active};
@@ -64,10 +64,16 @@ impl Workload {
         let id = leaving.id.clone();
         let held = leaving.app.demand();
         let can_move = held.role == demand.role
+            && may_have_agent(rejections)
             && Shortage::find(quotas, &demand.role, &needed, &held.quantities()).is_none();
         self.quota.drain = Some(LimitedDrain { shortage, can_move });
-        if can_move && self.is_between_moves() {
-            self.instances.stop(&id, Goal::Running, Stop::Replace, cx);
+        if self.is_between_moves() {
+            let replacement = Replacement {
+                healthy: self.instances.counts().healthy.saturating_sub(1),
+                min_healthy: self.desired().saturating_sub(1),
+                has_place: can_move,
+            };
+            self.instances.stop(&id, Goal::Running, Stop::Replace(replacement), cx);
         }
         true
     }
@@ -105,8 +111,8 @@ impl Workload {
     }
 
     /// Forgets the limits that no longer block a launch or a drain.
-    pub(super) fn forget_past_limits(&mut self, now: Now) {
-        if self.quota.shortage.is_some() && self.need(now).is_none() {
+    pub(super) fn forget_past_limits(&mut self) {
+        if self.quota.shortage.is_some() && self.need().is_none() {
             self.quota.shortage = None;
         }
         let counts = self.instances.counts();
@@ -149,4 +155,12 @@ impl Workload {
              stop first"
         ))
     }
+}
+
+/// Returns false if the offers show that no agent suits the app. The limit cuts each offer, so no
+/// offer can show an agent's room.
+fn may_have_agent(rejections: &Rejections) -> bool {
+    let is_amount = |mismatch: &Mismatch| matches!(mismatch, Mismatch::Scalar { .. });
+    let mut agents = rejections.iter().peekable();
+    agents.peek().is_none() || agents.any(|(_, agent)| agent.mismatches.iter().all(is_amount))
 }

@@ -148,7 +148,14 @@ impl Workload {
         self.evacuate(&next.instance, cx);
         let (_, launches) = self.next_launches();
         next.starts_first = launches > 0;
-        if next.starts_first && self.launch_one(attempt, &mut offers[index], cx).is_err() {
+        let offer = &mut offers[index];
+        let has_begun = if next.starts_first {
+            self.launch_one(attempt, offer, cx).is_ok()
+        } else {
+            self.keep_place(&next.instance, offer);
+            self.stop_for_replacement(&next.instance, Some(offer.agent().clone()), cx).is_ok()
+        };
+        if !has_begun {
             self.cancel_evacuation(&next.instance, cx);
             return;
         }
@@ -208,7 +215,7 @@ impl Workload {
                 return;
             }
 
-            waits_for_offer = is_vacant && self.need(cx.now).is_some();
+            waits_for_offer = is_vacant && self.need().is_some();
             let has_arrived = active(self.instances.slot(key)).next().is_some();
             if self.is_settled()
                 && let Some(rebalance) = &mut self.record.rebalance

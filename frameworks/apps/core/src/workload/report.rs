@@ -3,15 +3,14 @@
 use std::time::Duration;
 
 use mezzo_apps_model::Timestamp;
-use mezzo_apps_model::api::{self, DeploymentState, InstanceState};
+use mezzo_apps_model::api::{self, InstanceState, RunState};
 use mezzo_proto::v1::TaskState;
 use mezzo_toolkit::Rejections;
 use mezzo_types::Now;
 
 use super::launch::is_waiting;
-use super::target::{Kind, Mark};
-use super::{Failure, Pause, Workload};
-use crate::context::Context;
+use super::target::{Kind, Mark, active};
+use super::{Failure, Workload};
 use crate::instance::Phase;
 use crate::{Instance, InstanceId, Violation};
 
@@ -28,8 +27,8 @@ impl Workload {
     /// Returns the versions of the app that the workload's records refer to.
     pub fn versions(&self) -> impl Iterator<Item = Timestamp> {
         let launched = self.instances().map(|instance| &instance.app);
-        let loaded = launched.chain([self.app()]).chain(&self.stable);
-        loaded.map(|app| app.version).chain(self.record.earlier.iter().copied())
+        let loaded = launched.chain(self.releases.launchable());
+        loaded.map(|app| app.version).chain(self.releases.earlier())
     }
 
     pub fn runs(&self) -> &[api::Run] {
@@ -53,9 +52,12 @@ impl Workload {
         self.record.failures.gave_up()
     }
 
-    /// Returns the remaining launch delay.
+    /// Returns the time until the next launch, if all launches are delayed.
     pub fn delay(&self, now: Now) -> Duration {
-        self.record.failures.delay(now)
+        if self.instances.delayed_launches() == 0 || self.next_launches().1 > 0 {
+            return Duration::ZERO;
+        }
+        self.instances.delays().shortest(now).unwrap_or_default()
     }
 
     /// Returns the number of instances that should run.
@@ -77,58 +79,81 @@ impl Workload {
         self.desired() + lost
     }
 
-    /// Returns the state of the app's deployment, and its reason, if the deployment waits for a
-    /// user.
-    pub fn paused_state(&self) -> Option<(DeploymentState, Option<String>)> {
-        match &self.record.pause {
-            Some(Pause::Failure(reason)) => Some((DeploymentState::Paused, Some(reason.clone()))),
-            _ if self.awaits_promotion() => Some((DeploymentState::AwaitingPromotion, None)),
-            _ => None,
+    /// Describes the end of the last run, if the job's dependents now wait for a user.
+    pub fn failed_deploy_run(&self) -> Option<String> {
+        if self.releases.conditions.needs_run { self.failed_run() } else { None }
+    }
+
+    /// Describes the last run, if it has ended without success.
+    pub fn failed_run(&self) -> Option<String> {
+        let run = self.runs().last()?;
+        match run.state {
+            RunState::Failed => Some(format!("run {} failed", run.number)),
+            RunState::Stopped => Some(format!("run {} was stopped", run.number)),
+            RunState::Active | RunState::Succeeded => None,
         }
     }
 
-    /// Describes the limit that fails the app's deployment.
-    pub(super) fn exceeded_limit(&self) -> Option<String> {
-        let settings = &self.app().mezzo;
-        let failures = self.record.failures.count();
-        if matches!(self.record.pause, Some(Pause::Failure(_))) {
+    /// Describes the limit that the newest release has exceeded.
+    pub fn exceeded_limit(&self) -> Option<String> {
+        let conditions = &self.releases.conditions;
+        if conditions.failure.is_some() || !conditions.after.is_empty() {
             return None;
         }
-        if settings.job.is_some() {
+        if self.kind() == Kind::Job {
             return self.failed_deploy_run();
         }
 
-        // An instance that never becomes healthy takes a whole grace period to fail, so a small app
-        // gets no second round.
-        let canaries = settings.canary.filter(|count| *count > 0).unwrap_or(u32::MAX);
-        let round = self.desired().min(canaries);
-        let is_round_lost = (1..=self.record.failures.never_healthy()).contains(&round);
-        let is_over_max =
-            settings.max_failures.is_some_and(|max| is_round_lost || (1..=failures).contains(&max));
-        // The failures of a configuration that is known to work say nothing about the deployment.
-        if self.gave_up() || (is_over_max && self.watch.is_some() && !self.is_proven()) {
-            return Some(format!("{} failed", counted(failures, "new instance")));
+        // The failures of a release that is known to work say nothing about the deployment.
+        if self.gave_up() || (!self.releases.is_proven() && self.has_too_many_failures()) {
+            return Some(format!(
+                "{} failed",
+                counted(self.record.failures.count(), "new instance")
+            ));
         }
 
         if !self.watch.as_ref()?.is_overdue {
             return None;
         }
-        let deadline = settings.progress_deadline?;
+        let deadline = self.app().mezzo.progress_deadline?;
         Some(format!("no further instance became ready within {} s", deadline.0.as_secs_f64()))
     }
 
+    fn has_too_many_failures(&self) -> bool {
+        let settings = &self.app().mezzo;
+        let failures = &self.record.failures;
+        let Some(max) = settings.max_failures else { return false };
+
+        // An instance that never becomes healthy takes a whole grace period to fail, so a small app
+        // gets no second round.
+        let canaries = settings.canary.filter(|count| *count > 0).unwrap_or(u32::MAX);
+        let is_round_lost = (1..=failures.never_healthy()).contains(&self.desired().min(canaries));
+        if !is_round_lost && failures.count() < max {
+            return false;
+        }
+
+        // While the release runs on another agent, the failures of one agent count once.
+        let mut current =
+            self.instances.marked(Mark::Current).flat_map(|key| active(self.instances.slot(key)));
+        let runs_elsewhere = current.any(|instance| {
+            self.instances.target().is_current(instance)
+                && !failures.agents().contains(&instance.agent.id)
+        });
+        !runs_elsewhere || failures.agents().len() >= max as usize
+    }
+
     /// Returns the likely cause of a failed deployment.
-    pub fn cause(&self, rejections: Option<&Rejections>, cx: &Context) -> Option<String> {
+    pub fn cause(&self, rejections: Option<&Rejections>) -> Option<String> {
         let writer = self
             .awaited_writer()
             .map(|writer| format!("another task writes to the external volume {}", writer.volume));
         (self.failure_phrase())
             .or_else(|| self.cleanup_warning())
+            .or_else(|| self.place_phrase(rejections))
             .or(writer)
             .or_else(|| self.quota_phrase())
             .or_else(|| self.room_phrase(rejections))
             .or_else(|| rejections?.summary())
-            .or_else(|| self.postponed_update_phrase(cx))
             .or_else(|| self.checks_phrase())
     }
 
@@ -152,33 +177,39 @@ impl Workload {
             return Some(format!("gave up after {failures}{failure}"));
         }
 
-        let is_delayed = !self.delay(now).is_zero();
-        // Once a drain has stopped an instance, other reasons can keep the replacement from
-        // starting.
-        let has_all_tasks = self.instances.counts().tasks >= self.instances.count(Mark::Member);
-        if !is_delayed
-            && has_all_tasks
-            && let Some(warning) = self.drain_warning()
-        {
-            return Some(warning);
-        }
-        if !is_delayed && let Some(limit) = self.quota_phrase() {
-            return Some(format!("the next instance cannot start: {limit}"));
-        }
-
-        let Some(need) = self.need(now).filter(|need| need.count > 0 || self.expected() == 0)
-        else {
-            return (self.unreachable_writer_phrase())
-                .or_else(|| self.no_spare_phrase())
-                .or_else(|| self.room_phrase(rejections))
-                .or_else(|| self.checks_phrase())
-                .or_else(|| self.unconfirmed_stop_phrase());
-        };
-        let instances = counted(need.count.max(1), "instance");
-        if need.is_delayed {
+        if !self.delay(now).is_zero() {
+            let instances = counted(self.instances.delayed_launches(), "instance");
             let seconds = self.delay(now).as_secs_f64().ceil();
             return Some(format!("{instances} will start in {seconds} s{failure}"));
         }
+        if self.instances.target().replacement().is_none()
+            && self.releases.release_on_data().is_some()
+            && self.capacity().empty_slots(&self.instances) > 0
+        {
+            return Some(
+                "old instances are not replaced, because a canary has used their data".to_owned(),
+            );
+        }
+
+        // Once a drain has stopped an instance, other reasons can keep the replacement from
+        // starting.
+        let has_all_tasks = self.instances.counts().tasks >= self.instances.count(Mark::Member);
+        if has_all_tasks && let Some(warning) = self.drain_warning() {
+            return Some(warning);
+        }
+        if let Some(limit) = self.quota_phrase() {
+            return Some(format!("the next instance cannot start: {limit}"));
+        }
+
+        let Some(need) = self.need().filter(|need| need.count > 0 || self.expected() == 0) else {
+            return (self.unreachable_singleton_phrase())
+                .or_else(|| self.no_spare_phrase())
+                .or_else(|| self.room_phrase(rejections))
+                .or_else(|| self.checks_phrase())
+                .or_else(|| self.unconfirmed_stop_phrase())
+                .or_else(|| self.place_phrase(rejections));
+        };
+        let instances = counted(need.count.max(1), "instance");
 
         // No offer is to blame while new volumes wait for the end of a task.
         if self.kind() == Kind::Resident && self.instances.count(Mark::Keeping) > 0 {
@@ -197,19 +228,23 @@ impl Workload {
     /// Describes the instances in one sentence. An `obstacle` replaces their numbers, unless
     /// instances are unknown.
     pub fn summary(&self, now: Now, obstacle: Option<String>) -> String {
-        let obstacle = obstacle.or_else(|| self.no_offers_phrase(now));
+        let obstacle = obstacle.or_else(|| self.no_offers_phrase());
         let numbers = self.numbers_phrase();
         let outlook = self.outlook_suffix();
-        match (self.silence_phrase(now), obstacle) {
+        let state = match (self.silence_phrase(now), obstacle) {
             (None, None) => format!("{numbers}{outlook}"),
             (None, Some(obstacle)) => obstacle,
             (Some(silence), None) => format!("{numbers}, {silence}{outlook}"),
             (Some(silence), Some(obstacle)) => format!("{numbers}, {silence}; {obstacle}"),
+        };
+        match self.decision_phrase() {
+            Some(decision) => format!("{state}; {decision}"),
+            None => state,
         }
     }
 
-    fn no_offers_phrase(&self, now: Now) -> Option<String> {
-        let need = self.need(now).filter(|need| need.count > 0 || self.expected() == 0)?;
+    fn no_offers_phrase(&self) -> Option<String> {
+        let need = self.need().filter(|need| need.count > 0 || self.expected() == 0)?;
         let instances = counted(need.count.max(1), "instance");
         let role = &need.app.role;
         Some(format!("{instances} cannot start: no agent has offered resources to the role {role}"))
@@ -226,19 +261,40 @@ impl Workload {
 
         let known = self.instances().filter(|instance| !instance.is_unknown());
         let ready = known.filter(|instance| self.serves(instance)).count();
-        format!("{ready} of {} ready", counted(self.expected(), "instance"))
+        let phrase = format!("{ready} of {} ready", counted(self.expected(), "instance"));
+
+        let old = self.instances().filter(|old| old.is_shown_ready() && !self.serves(old));
+        match old.count() {
+            0 => phrase,
+            count => format!("{phrase}, and {count} of an earlier release"),
+        }
     }
 
     fn outlook_suffix(&self) -> String {
-        match (self.next_run(), self.paused_state()) {
-            (Some(due), _) => format!("; the next run starts at {due}"),
-            (_, Some((_, Some(reason)))) => format!("; the update is paused: {reason}"),
-            (_, Some(_)) => "; the update waits for its promotion".to_owned(),
-            _ if self.instances.count(Mark::Doubled) > 0 => {
+        match self.next_run() {
+            Some(due) => format!("; the next run starts at {due}"),
+            None if self.instances.count(Mark::Doubled) > 0 => {
                 "; an agent has returned, and its spares stop soon".to_owned()
             }
-            _ => String::new(),
+            None => String::new(),
         }
+    }
+
+    /// Describes the decision that the newest release waits for, with the commands that make it.
+    pub fn decision_phrase(&self) -> Option<String> {
+        let id = self.id();
+        Some(match &self.releases.conditions.failure {
+            Some(reason) if self.releases.release_on_data().is_some() => {
+                format!("the update is paused: {reason}")
+            }
+            Some(reason) => format!(
+                "the update is paused: {reason}; undo it with `mezzo app rollback {id}`, or continue with `mezzo app promote {id}`"
+            ),
+            None if self.awaits_promotion() => format!(
+                "the update waits for its promotion; continue with `mezzo app promote {id}`, or undo with `mezzo app rollback {id}`"
+            ),
+            None => return None,
+        })
     }
 
     fn failure_phrase(&self) -> Option<String> {

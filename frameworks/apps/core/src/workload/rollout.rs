@@ -7,26 +7,27 @@ use mezzo_apps_model::App;
 use mezzo_instances::Stop;
 
 use super::instances::Instances;
-use super::problems::restart_obstacle;
 use super::replacements::Replacements;
 use super::scale_order::{StopOrder, instances_to_resume, put_first, volumes_to_reclaim};
-use super::slots::{Counts, SlotKey, Slots};
-use super::target::{Kind, Mark};
+use super::slots::{SlotKey, Slots};
+use super::target::{Kind, Mark, Stage};
+use crate::Goal;
 use crate::context::Context;
-use crate::{Goal, Instance};
 
 /// The numbers of instances that an app's upgrade strategy allows.
 #[derive(Clone, Copy)]
 pub(super) struct Capacity {
     pub desired: u32,
-    /// Number of instances of the target that run beside the fallback.
+    /// Number of instances of the target that run beside the old instances.
     pub canaries: u32,
     pub min_healthy: u32,
+    /// The value of `min_healthy` while outdated instances are being replaced.
+    pub min_in_update: u32,
     max_tasks: u32,
 }
 
 impl Capacity {
-    pub fn new(slots: &Slots, canaries: u32) -> Capacity {
+    pub fn new(slots: &Slots) -> Capacity {
         let target = slots.target();
         let follows_agents = target.kind == Kind::PerAgent && target.count > 0;
         let desired = if follows_agents { slots.count(Mark::Member) } else { target.count };
@@ -38,18 +39,30 @@ impl Capacity {
         if target.is_pinned() {
             min_healthy = min_healthy.min(desired.saturating_sub(1));
             max_tasks = u32::MAX;
+        } else if target.app.frees_host_port_first() {
+            min_healthy = min_healthy.min(desired.saturating_sub(1));
         } else {
             max_tasks = max_tasks.max(min_healthy.saturating_add(1));
         }
 
+        let min_in_update = min_healthy;
+
         // Outside an update, an instance that leaves its agent waits for its replacement if the
         // strategy has room.
-        if max_tasks > desired && (slots.count(Mark::Stale) == 0 || target.fallback.is_some()) {
+        if max_tasks > desired && (slots.count(Mark::Stale) == 0 || target.stage != Stage::Rolling)
+        {
             min_healthy = desired;
         }
 
-        let canaries = canaries.min(desired);
-        Capacity { desired, canaries, min_healthy, max_tasks: max_tasks.saturating_add(canaries) }
+        let canaries = match target.stage {
+            Stage::Canaries(count) => count.min(desired),
+            Stage::Rolling | Stage::Waiting => 0,
+        };
+        // Canaries that remain from a failure or a larger app must not take the room of others.
+        if let Stage::Canaries(_) = target.stage {
+            max_tasks = max_tasks.saturating_add(canaries.max(slots.count(Mark::Current)));
+        }
+        Capacity { desired, canaries, min_healthy, min_in_update, max_tasks }
     }
 
     /// Returns the number of slots to add.
@@ -57,26 +70,35 @@ impl Capacity {
         self.desired.saturating_sub(slots.count(Mark::Member))
     }
 
-    /// Returns the definition and the number of the next launches.
-    pub fn launches(self, slots: &Slots) -> (&Arc<App>, u32) {
+    /// Returns the number of slots that lack a task of any release, and have no launch delay.
+    pub fn empty_slots(self, slots: &Slots) -> u32 {
+        let missing = self.missing_slots(slots).saturating_sub(slots.count(Mark::DelayedMissing));
+        let members: u32 = Mark::EMPTY.into_iter().map(|mark| slots.count(mark)).sum();
+        missing + members - slots.count(Mark::DelayedEmpty)
+    }
+
+    /// Returns the definition and the number of the next launches. `is_stuck` says that the newest
+    /// release cannot start.
+    pub fn launches(self, slots: &Slots, is_stuck: bool) -> (&Arc<App>, u32) {
         let target = slots.target();
-        let empty = self.missing_slots(slots)
-            + slots.count(Mark::Vacant)
-            + slots.count(Mark::NeedsSpare)
-            + slots.count(Mark::Leaving);
-        let outdated = slots.count(Mark::Outdated);
-        let (app, count) = match &target.fallback {
-            None => (&target.app, empty + outdated),
-            Some(fallback) if empty > 0 || self.canaries == 0 => (fallback, empty),
-            Some(_) => (
-                &target.app,
-                outdated.min(self.canaries.saturating_sub(slots.count(Mark::Current))),
-            ),
+        let empty = self.empty_slots(slots);
+        let delayed = slots.count(Mark::DelayedOutdated);
+        let outdated = slots.count(Mark::Outdated) - delayed;
+        let canaries = self.canaries.saturating_sub(slots.count(Mark::Current) + delayed);
+
+        let (app, count) = match (target.stage, &target.stand_in) {
+            (Stage::Rolling, Some(stand_in)) if is_stuck && empty > 0 => (stand_in, empty),
+            (Stage::Rolling, _) => (&target.app, empty + outdated),
+            (_, Some(stand_in)) if empty > 0 || canaries == 0 => (stand_in, empty),
+            _ => (&target.app, outdated.min(canaries)),
         };
 
         let is_scaling_down = slots.count(Mark::Member) > self.desired;
         let tasks = slots.counts().tasks;
         let mut room = if is_scaling_down { 0 } else { self.max_tasks.saturating_sub(tasks) };
+        // A delayed slot keeps its room, or a broken release would be tried in each slot in turn.
+        room = room.saturating_sub(slots.delayed_launches()).max(room.min(empty));
+
         // Requests wait for an app that wakes up, so only a singleton waits for the end of its last
         // tasks.
         if target.app.may_sleep() && slots.count(Mark::Member) == 0 && tasks > 0 {
@@ -95,8 +117,8 @@ impl Capacity {
     }
 }
 
-/// Resumes suspended instances, and stops the instances that the app can do without.
-pub(super) fn converge(
+/// Resumes suspended instances, and stops the instances beyond the desired number.
+pub(super) fn scale(
     instances: &mut Instances,
     capacity: Capacity,
     order: StopOrder,
@@ -126,12 +148,6 @@ pub(super) fn converge(
     if instances.target().count == 0 {
         for id in instances.lost() {
             instances.stop(&id, Goal::Stopped, Stop::Retire, cx);
-        }
-    }
-
-    while let Some(id) = next_to_stop(instances, capacity, cx).map(|instance| instance.id.clone()) {
-        if !instances.stop(&id, Goal::Running, Stop::Replace, cx) {
-            break;
         }
     }
 }
@@ -172,29 +188,4 @@ pub(super) fn retire(instances: &mut Instances, key: SlotKey, reason: Stop, cx: 
     for id in Vec::from_iter(instances.slot(key).iter().map(|instance| instance.id.clone())) {
         instances.stop(&id, Goal::Stopped, reason, cx);
     }
-}
-
-fn next_to_stop<'a>(slots: &'a Slots, capacity: Capacity, cx: &Context) -> Option<&'a Instance> {
-    let first = |mark| {
-        let mut marked = slots.marked(mark).filter_map(|key| {
-            let slot = slots.slot(key);
-            slot.iter().find(|instance| slots.target().reason_to_stop(instance, slot) == Some(mark))
-        });
-        let is_dispensable = matches!(mark, Mark::Useless | Mark::Superseded);
-        marked.find(|instance| is_dispensable || restart_obstacle(slots, instance, cx).is_none())
-    };
-
-    let Counts { healthy, recovering, .. } = slots.counts();
-    let healthy = healthy - slots.count(Mark::Doubled);
-    let can_stop_ready = healthy > capacity.min_healthy;
-    // A short fault that all instances share must not cost more instances than the strategy allows.
-    let can_stop_recovering = healthy + recovering > capacity.min_healthy;
-
-    let order = [
-        (Mark::Useless, true),
-        (Mark::Recovering, can_stop_recovering),
-        (Mark::Superseded, can_stop_ready),
-        (Mark::Replaceable, can_stop_ready),
-    ];
-    order.into_iter().filter(|(_, is_allowed)| *is_allowed).find_map(|(mark, _)| first(mark))
 }

@@ -29,6 +29,10 @@ pub(super) struct Runs {
     launched: BTreeMap<u64, u32>,
     /// The next scheduled time. Times that pass while no scheduler leads result in one late run.
     due: Option<Timestamp>,
+    /// True if the active runs belong to a release that was rolled back. Their tasks may finish,
+    /// but no task follows.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_abandoned: bool,
 }
 
 impl Runs {
@@ -87,7 +91,7 @@ impl Runs {
 
     /// Starts a run, or returns false if too many runs are active.
     pub fn start(&mut self, started_at: Timestamp) -> bool {
-        if self.launched.len() == ACTIVE_MAX {
+        if self.launched.len() == ACTIVE_MAX || self.is_abandoned {
             return false;
         }
         let number = self.runs.last().map_or(1, |run| run.number + 1);
@@ -100,6 +104,14 @@ impl Runs {
     pub fn stop(&mut self, instances: &mut Instances, reason: Stop, cx: &mut Context) {
         self.end(cx.time(), |_| Some(RunState::Stopped));
         self.stop_ended(instances, reason, cx);
+    }
+
+    pub fn abandon(&mut self) {
+        self.is_abandoned = !self.launched.is_empty();
+    }
+
+    pub fn is_abandoned(&self) -> bool {
+        self.is_abandoned
     }
 
     /// Stops the instances of the ended runs. They outlast a run that ends during a hold.
@@ -160,6 +172,8 @@ impl Runs {
             run.ended_at = Some(time);
             self.launched.remove(&run.number);
         }
+
+        self.is_abandoned &= !self.launched.is_empty();
 
         let excess = self.runs.len().saturating_sub(self.launched.len() + ENDED_MAX);
         self.runs.extract_if(.., |run| run.state != RunState::Active).take(excess).for_each(drop);

@@ -89,7 +89,7 @@ impl Workload {
 
         let is_starting = is_new || self.app().instances == 0;
         let count = if is_starting { settings.bounded(app.instances) } else { self.desired() };
-        let is_release = !self.has_proven(app);
+        let is_release = !self.releases.has_proven(app);
         let launched = self.instances.count(Mark::Member);
 
         let scaling = self.record.scaling.get_or_insert(Scaling { count, decisions: Vec::new() });
@@ -161,18 +161,25 @@ impl Workload {
             cx.changed_endpoints.insert(self.record.id.clone());
         }
         scaling.set(count, reason, cx);
-        self.aim_at(self.app().clone(), cx);
+        self.update_target(cx);
         self.save(cx);
     }
 
     fn reason_to_hold(&self, cx: &Context) -> Option<&'static str> {
         let is_uninformed = !cx.is_subscribed() || self.instances.counts().unconfirmed > 0;
-        let is_deploying = self.watch.is_some() || self.record.pause.is_some();
+        let conditions = &self.releases.conditions;
+        // A release that waits for other apps has no instances, so the load is the stable
+        // release's.
+        let has_begun = conditions.after.is_empty() || self.releases.stable().is_none();
+        let is_deploying = has_begun && (self.watch.is_some() || !conditions.is_empty());
         let reasons = [
             (self.is_frozen(cx), "while launches are off"),
             (is_deploying && self.replaces_instances(), "during the deployment"),
             // Sleep would hide the failure.
-            (!self.is_proven() || self.gave_up(), "until this version works"),
+            (
+                (has_begun && !self.releases.is_proven()) || self.gave_up(),
+                "until this version works",
+            ),
             (is_uninformed, "until the master has reported all instances"),
         ];
         reasons.into_iter().find_map(|(applies, reason)| applies.then_some(reason))
@@ -188,7 +195,7 @@ impl Workload {
     }
 
     fn replaces_instances(&self) -> bool {
-        !self.is_proven() || self.record.pause.is_some() || self.instances.count(Mark::Stale) > 0
+        !self.releases.is_proven() || self.instances.count(Mark::Stale) > 0
     }
 
     /// Returns whether an autoscaled app runs within its bounds. A deployment does not wait for

@@ -38,14 +38,16 @@ impl Workload {
         (count > 0).then(|| format!("{count} unknown: {}", agents.join(", ")))
     }
 
-    /// Describes an unreachable instance that is not replaced, because it may still write to an
-    /// external volume.
-    pub(super) fn unreachable_writer_phrase(&self) -> Option<String> {
+    /// Describes an unreachable instance that is not replaced, because it must not run twice.
+    pub(super) fn unreachable_singleton_phrase(&self) -> Option<String> {
         let is_awaited =
             |instance: &&Instance| instance.is_unreachable() && !instance.may_be_given_up();
-        let host = &self.instances().find(is_awaited)?.agent.hostname;
+        let Instance { app, agent, .. } = self.instances().find(is_awaited)?;
+        let host = &agent.hostname;
+        let risk =
+            if app.plugin_volumes().is_empty() { "run" } else { "write to its external volume" };
         Some(format!(
-            "the instance on {host} may still write to its external volume; if that machine is lost, {}",
+            "the instance on {host} may still {risk}; if that machine is lost, {}",
             mark_gone_advice(host)
         ))
     }

@@ -6,8 +6,10 @@ use std::ops::Bound;
 
 use mezzo_apps_model::App;
 use mezzo_toolkit::{Operator, Placement};
-use mezzo_types::Uuid16;
+use mezzo_types::{Now, Uuid16};
 
+use super::delays::{DelayChange, Delays};
+use super::releases::with_settings;
 use super::target::{Mark, Target, is_active};
 use crate::instance::Phase;
 use crate::{Goal, Instance, InstanceId};
@@ -37,9 +39,10 @@ pub(super) struct Slots {
     keys: BTreeMap<Uuid16, SlotKey>,
     marked: [BTreeSet<SlotKey>; Mark::COUNT],
     counts: Counts,
+    delays: Delays,
     /// The instances of the target's configuration.
     current: Placement,
-    /// The instances of earlier configurations, under the constraints of the fallback.
+    /// The instances of earlier configurations, under the constraints of the stand-in.
     earlier: Placement,
     /// The instances that count toward `UNIQUE` and `MAX_PER`, including those that are stopping.
     /// As in Marathon, a replacement may start beside an instance of an earlier configuration.
@@ -49,31 +52,65 @@ pub(super) struct Slots {
 }
 
 impl Slots {
-    pub fn new(target: Target, instances: impl IntoIterator<Item = Instance>) -> Slots {
+    pub fn new(target: Target) -> Slots {
         let constraints = target.app.plain_constraints();
         let mut limits = constraints.clone();
         limits.retain(|limit| matches!(limit.operator(), Operator::Unique | Operator::MaxPer(_)));
-        let earlier = target.fallback.as_deref().map(App::plain_constraints);
+        let earlier = target.stand_in.as_deref().map(App::plain_constraints);
 
-        let mut slots = Slots {
+        Slots {
             target,
             slots: BTreeMap::new(),
             keys: BTreeMap::new(),
             marked: Default::default(),
             counts: Counts::default(),
+            delays: Delays::default(),
             current: Placement::new(constraints),
             earlier: Placement::new(earlier.unwrap_or_default()),
             occupancy: Placement::new(limits),
             free_from: 0,
-        };
+        }
+    }
+
+    fn of(target: Target, delays: Delays, instances: impl IntoIterator<Item = Instance>) -> Slots {
+        let mut slots = Slots { delays, ..Slots::new(target) };
         for instance in instances {
             slots.insert(instance);
+        }
+        for key in slots.delays.slots() {
+            slots.mark(key);
         }
         slots
     }
 
+    /// Replaces the target, and gives its settings to the instances that the app still needs.
     pub fn set_target(&mut self, target: Target) {
-        *self = Slots::new(target, std::mem::take(&mut self.slots).into_values().flatten());
+        let mut by_version = BTreeMap::new();
+        let instances = self.slots.values_mut().flatten();
+        for instance in instances.filter(|instance| instance.goal <= Goal::Stopped) {
+            let entry = by_version.entry(instance.app.version);
+            instance.app =
+                entry.or_insert_with(|| with_settings(&instance.app, &target.app)).clone();
+        }
+
+        let instances = std::mem::take(&mut self.slots).into_values().flatten();
+        *self = Slots::of(target, std::mem::take(&mut self.delays), instances);
+    }
+
+    pub fn delays(&self) -> &Delays {
+        &self.delays
+    }
+
+    pub fn change_delays(&mut self, change: DelayChange, now: Now) {
+        for key in self.delays.apply(change, now) {
+            self.mark(key);
+        }
+    }
+
+    /// Returns the number of slots that would get a launch but for their delays.
+    pub fn delayed_launches(&self) -> u32 {
+        let marks = [Mark::DelayedMissing, Mark::DelayedEmpty, Mark::DelayedOutdated];
+        marks.into_iter().map(|mark| self.count(mark)).sum()
     }
 
     pub fn target(&self) -> &Target {
@@ -153,6 +190,10 @@ impl Slots {
         let instance = self.take(key, id);
         if self.slot(key).is_empty() {
             self.slots.remove(&key);
+            // A job never uses a slot again.
+            if key.0.is_some() {
+                self.delays.remove(key);
+            }
         }
         self.mark(key);
         instance
@@ -166,7 +207,15 @@ impl Slots {
     }
 
     fn mark(&mut self, key: SlotKey) {
-        let marks = self.target.marks(self.slot(key));
+        let mut marks = self.target.marks(self.slot(key));
+        // The delay of a failed replacement must not apply to the loss of the old instance.
+        if self.has(key, Mark::DelayedOutdated) && !marks.contains(&Mark::Outdated) {
+            self.delays.remove(key);
+        }
+        if self.delays.contains(key) {
+            marks.extend(Mark::of_delay(&marks));
+        }
+
         if !marks.contains(&Mark::Member) {
             self.free_from = self.free_from.min(key.1);
         }
@@ -215,7 +264,7 @@ impl Slots {
 
     /// Returns whether the marks and counts are equal to a fresh calculation.
     pub fn is_consistent(&self) -> bool {
-        let fresh = Slots::new(self.target.clone(), self.iter().cloned());
+        let fresh = Slots::of(self.target.clone(), self.delays.clone(), self.iter().cloned());
         (&fresh.marked, &fresh.keys, fresh.counts) == (&self.marked, &self.keys, self.counts)
     }
 }

@@ -3,9 +3,10 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use mezzo_apps_model::{App, NoSpares, PodResources};
+use mezzo_apps_model::{App, NoSpares};
 use mezzo_toolkit::Demand;
 
+use super::releases::{Releases, with_settings};
 use super::spares::is_redundant;
 use crate::instance::Phase;
 use crate::{Goal, Instance};
@@ -21,6 +22,18 @@ pub(super) enum Kind {
     /// Each agent has one instance.
     PerAgent,
     Job,
+}
+
+/// The share of the instances that the newest release gets.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Stage {
+    /// The release replaces all instances.
+    Rolling,
+    /// The release keeps its instances, and gets no others. It waits for other apps, has failed, or
+    /// is being tried as a resize.
+    Waiting,
+    /// Up to this number of instances start beside the old instances, which they do not replace.
+    Canaries(u32),
 }
 
 /// A property of a slot, which consists of the instances that share an index.
@@ -45,6 +58,14 @@ pub(super) enum Mark {
     Leaving,
     /// The slot needs a launch, because its task has an earlier configuration.
     Outdated,
+    /// The slot is no member, and has a launch delay.
+    DelayedMissing,
+    /// The slot is `Vacant`, `NeedsSpare` or `Leaving`, and has a launch delay.
+    DelayedEmpty,
+    /// The slot is `Outdated`, and has a launch delay.
+    DelayedOutdated,
+    /// An agent's room is kept for the slot's next task.
+    Placed,
     /// The slot has a task of the target's configuration.
     Current,
     /// That task is available.
@@ -58,8 +79,8 @@ pub(super) enum Mark {
     Surplus,
     /// The slot has a task that must go, and that is not ready or is a second spare.
     Useless,
-    /// The slot has a task that must go and [may recover](Instance::may_recover), but no available
-    /// replacement.
+    /// The slot has a task that must go and [may recover](Instance::may_recover) or is a starting
+    /// stand-in, but no available replacement.
     Recovering,
     /// The slot has a ready task whose replacement is available.
     Superseded,
@@ -69,6 +90,19 @@ pub(super) enum Mark {
 
 impl Mark {
     pub const COUNT: usize = Mark::Replaceable as usize + 1;
+    /// The marks of a member that lacks a task of any release, the most urgent mark first.
+    pub const EMPTY: [Mark; 3] = [Mark::Vacant, Mark::NeedsSpare, Mark::Leaving];
+
+    /// Returns the mark that a launch delay adds to the other `marks` of a slot.
+    pub fn of_delay(marks: &[Mark]) -> Option<Mark> {
+        if !marks.contains(&Mark::Member) {
+            Some(Mark::DelayedMissing)
+        } else if marks.iter().any(|mark| Mark::EMPTY.contains(mark)) {
+            Some(Mark::DelayedEmpty)
+        } else {
+            marks.contains(&Mark::Outdated).then_some(Mark::DelayedOutdated)
+        }
+    }
 }
 
 /// An instance replaces the instances of lower tiers in its slot.
@@ -85,26 +119,40 @@ pub(super) struct Target {
     /// The app's `instances`, or the number that autoscaling has chosen.
     pub count: u32,
     pub kind: Kind,
-    /// Set while an update waits for its promotion or for resizes. Outdated instances then stay,
-    /// and this definition replaces the instances that fail.
-    pub fallback: Option<Arc<App>>,
+    pub stage: Stage,
+    /// The definition for the empty slots that `app` may not or cannot fill.
+    pub stand_in: Option<Arc<App>>,
     /// `Ok` if the instances on suspect agents get spares.
     pub spares: Result<(), NoSpares>,
 }
 
 impl Target {
-    pub fn new(app: Arc<App>, count: u32, fallback: Option<Arc<App>>) -> Target {
+    pub fn new(releases: &Releases, count: u32, is_resizing: bool) -> Target {
+        let app = releases.newest().clone();
         let kind = match &app.mezzo {
             mezzo if mezzo.job.is_some() => Kind::Job,
             mezzo if mezzo.instances.is_some() => Kind::PerAgent,
             _ if app.is_resident() => Kind::Resident,
             _ => Kind::Movable,
         };
-        let spares = match &fallback {
-            Some(fallback) => app.check_spares().and(fallback.check_spares()),
-            None => app.check_spares(),
+
+        let conditions = &releases.conditions;
+        let mut stand_in = releases.stand_in().map(|release| with_settings(release, &app));
+        let stage = if conditions.lack_only_promotion() {
+            Stage::Canaries(app.mezzo.canary.unwrap_or(0).max(1))
+        } else if conditions.needs_promotion {
+            Stage::Canaries(0)
+        } else if conditions.are_limiting() {
+            Stage::Waiting
+        } else if is_resizing {
+            stand_in = Some(app.clone());
+            Stage::Waiting
+        } else {
+            Stage::Rolling
         };
-        Target { app, count, kind, fallback, spares }
+
+        let spares = app.check_spares().and(stand_in.as_deref().map_or(Ok(()), App::check_spares));
+        Target { app, count, kind, stage, stand_in, spares }
     }
 
     /// Returns whether a relaunch must use the same agent.
@@ -140,10 +188,39 @@ impl Target {
         self.app.delays_spares() && !instance.is_past_spare_delay
     }
 
-    /// Returns whether an instance counts toward the minimum health. Only new instances must prove
-    /// themselves.
+    /// Returns whether an instance counts toward the minimum health. An instance that stays must
+    /// first be ready for `minHealthyTime`.
     pub fn counts_as_healthy(&self, instance: &Instance) -> bool {
-        instance.is_ready() && (instance.task.available || self.tier(instance) != Tier::Current)
+        let is_proven = instance.task.available || self.is_unwanted(instance);
+        instance.is_ready() && is_proven && !self.is_canary(instance)
+    }
+
+    pub fn is_canary(&self, instance: &Instance) -> bool {
+        matches!(self.stage, Stage::Canaries(_)) && self.is_current(instance)
+    }
+
+    /// Returns the definition that replaces an instance that must go.
+    pub fn replacement(&self) -> Option<&Arc<App>> {
+        if self.stage == Stage::Rolling { Some(&self.app) } else { self.stand_in.as_ref() }
+    }
+
+    /// Returns whether an instance was launched because the newest release could not fill its slot.
+    pub fn is_stand_in(&self, instance: &Instance) -> bool {
+        self.has_stand_in_release(instance) && instance.task.staged_at > self.app.config_version()
+    }
+
+    fn has_stand_in_release(&self, instance: &Instance) -> bool {
+        self.stand_in.as_deref().map(App::config_version) == Some(instance.app.config_version())
+    }
+
+    /// Returns the instances that were launched to replace `instance`.
+    pub fn successors<'a>(
+        &self,
+        instance: &Instance,
+        slot: &'a [Instance],
+    ) -> impl Iterator<Item = &'a Instance> {
+        active(slot)
+            .filter(|other| self.tier(other) > self.tier(instance) && !self.is_canary(other))
     }
 
     /// Returns whether an instance would count toward the minimum health again if it recovered.
@@ -155,19 +232,13 @@ impl Target {
     /// they are reserved.
     pub fn missing_room(&self, instance: &Instance) -> Option<Demand> {
         let must_grow_here = self.kind == Kind::Resident
-            && self.fallback.is_none()
+            && self.stage == Stage::Rolling
             && self.tier(instance) == Tier::Outdated;
         if !must_grow_here || instance.has_room_for == Some(self.app.config_version()) {
             return None;
         }
 
-        let held = match instance.found_size {
-            Some(PodResources { cpus, mem, disk, gpus }) => {
-                App { cpus, mem, disk, gpus, ..App::default() }.demand()
-            }
-            None => instance.app.demand(),
-        };
-        let extra = self.app.demand().beyond(&held, &instance.task.ports, &instance.disks);
+        let extra = instance.lacks(&self.app.demand());
         (!extra.is_empty()).then_some(extra)
     }
 
@@ -199,14 +270,24 @@ impl Target {
         if needs_spare {
             marks.push(Mark::NeedsSpare);
         }
-        match active(slot).map(|instance| self.tier(instance)).max() {
+        if slot.iter().any(|instance| instance.kept_place().is_some()) {
+            marks.push(Mark::Placed);
+        }
+        let has_current = active(slot).any(|instance| self.tier(instance) == Tier::Current);
+        if has_current {
+            marks.push(Mark::Current);
+        }
+
+        let serving = active(slot).filter(|instance| !self.is_canary(instance));
+        match serving.map(|instance| self.tier(instance)).max() {
             // After any stop, a singleton starts again only when the end of its task is confirmed.
             None if is_movable && slot.iter().any(is_stopping) && self.app.is_singleton() => {}
             None if is_movable || slot.iter().any(Instance::is_idle) => marks.push(Mark::Vacant),
             Some(Tier::Evacuating) if !needs_spare => marks.push(Mark::Leaving),
-            Some(Tier::Outdated) if is_movable && !needs_spare => marks.push(Mark::Outdated),
-            Some(Tier::Current) => marks.push(Mark::Current),
-            None | Some(Tier::Evacuating | Tier::Outdated) => {}
+            Some(Tier::Outdated) if is_movable && !needs_spare && !has_current => {
+                marks.push(Mark::Outdated);
+            }
+            _ => {}
         }
 
         for instance in active(slot) {
@@ -234,15 +315,16 @@ impl Target {
 
     /// Returns whether a slot has a suspect task, and no task on another agent that may stay.
     fn needs_spare(&self, slot: &[Instance]) -> bool {
-        let mut wanted = active(slot).filter(|instance| !self.is_unwanted(instance));
-        active(slot).any(|instance| self.may_have_spare(instance))
+        let serving = || active(slot).filter(|instance| !self.is_canary(instance));
+        let mut wanted = serving().filter(|instance| !self.is_unwanted(instance));
+        serving().any(|instance| self.may_have_spare(instance))
             && wanted.all(|instance| self.may_have_spare(instance))
     }
 
     fn is_unwanted(&self, instance: &Instance) -> bool {
         match self.tier(instance) {
             Tier::Evacuating => true,
-            Tier::Outdated => self.fallback.is_none(),
+            Tier::Outdated => self.stage == Stage::Rolling,
             Tier::Current => false,
         }
     }
@@ -252,20 +334,20 @@ impl Target {
     pub fn reason_to_stop(&self, instance: &Instance, slot: &[Instance]) -> Option<Mark> {
         let tier = self.tier(instance);
         let rank = |instance: &Instance| {
-            (instance.phase(), Reverse(instance.task.staged_at), instance.id.uuid)
+            let age = Reverse(instance.task.staged_at);
+            (self.has_stand_in_release(instance), instance.phase(), age, instance.id.uuid)
         };
         // A tier has two instances if, for example, an unreachable instance returns after it was
         // replaced. A spare is no duplicate of its original, and a suspect instance cannot be
         // compared.
         let is_duplicate = active(slot).any(|other| {
             self.tier(other) == tier
+                && self.is_canary(other) == self.is_canary(instance)
                 && other.is_spare == instance.is_spare
                 && ![other.phase(), instance.phase()].contains(&Phase::Suspect)
                 && rank(other) > rank(instance)
         });
 
-        let replaces =
-            |other: &Instance| self.tier(other) > tier && other.phase() == Phase::Available;
         if !is_active(instance)
             || !(is_duplicate || self.is_unwanted(instance))
             || self.missing_room(instance).is_some()
@@ -273,13 +355,16 @@ impl Target {
             return None;
         }
 
-        let is_replaced = is_duplicate || slot.iter().any(replaces);
+        let is_replaced = is_duplicate
+            || self.successors(instance, slot).any(|other| other.phase() == Phase::Available);
         Some(match (instance.is_ready(), is_replaced) {
             _ if is_duplicate && instance.is_spare => Mark::Useless,
             (false, false) if instance.phase() == Phase::Suspect => return None,
             (true, true) => Mark::Superseded,
             (true, false) => Mark::Replaceable,
-            (false, false) if instance.may_recover() => Mark::Recovering,
+            (false, false) if instance.may_recover() || self.is_stand_in(instance) => {
+                Mark::Recovering
+            }
             (false, _) => Mark::Useless,
         })
     }

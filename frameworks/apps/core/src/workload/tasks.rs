@@ -4,9 +4,10 @@ use mezzo_instances::Stop;
 use mezzo_proto::v1::task_status::Reason;
 use mezzo_proto::v1::{TaskState, TaskStatus};
 
+use super::delays::DelayChange;
 use super::failures::is_failed_start;
 use super::instances::{ask_master, is_agent_lost};
-use super::target::Kind;
+use super::target::{Kind, Stage};
 use super::{Workload, resize, rollout, scale_order};
 use crate::context::Context;
 use crate::instance::{Phase, message_of};
@@ -14,6 +15,10 @@ use crate::{Error, Event, Goal, Instance, InstanceId, Irreplaceable};
 
 impl Workload {
     pub fn restore_instance(&mut self, instance: Instance, cx: &mut Context) {
+        // Mezzo 0.2 does not store that a release has used the data.
+        if instance.task.started_at.is_some() && self.instances.target().is_current(&instance) {
+            self.releases.note_launch(&instance.app);
+        }
         self.instances.restore(instance, cx);
     }
 
@@ -46,6 +51,10 @@ impl Workload {
         }
         let Some(instance) = self.instances.update(id, status, cx) else { return true };
 
+        if has_never_started(&instance, status) && self.releases.note_failed_launch(&instance.app) {
+            self.review_stand_in(cx);
+        }
+
         let (healthy, message) = match instance.task.main_container() {
             Some(main) => (main.task.health.healthy, format!("{}: {}", main.name, main.message)),
             None => (status.healthy, message_of(status)),
@@ -58,7 +67,9 @@ impl Workload {
         }
 
         match (status.reason(), status.state()) {
-            (Reason::AgentDraining, _) => self.record.failures.reset_delay(),
+            (Reason::AgentDraining, _) => {
+                self.instances.change_delays(DelayChange::Reset(instance.slot()), cx);
+            }
             // An eviction says nothing about the app, so the replacement gets the whole time to
             // become ready.
             (Reason::ContainerPreempted, _) => self.restart_deadline(cx),
@@ -83,6 +94,10 @@ impl Workload {
         let staged = cx.time().since(instance.task.staged_at);
         match instance.phase() {
             phase if phase != Phase::Stopping && cx.engine.holds.contains(self.id()) => {}
+            Phase::Idle if !instance.is_resident() => {
+                self.search.lost = Some(instance.slot());
+                self.instances.edit(id, cx, |instance| instance.place = None);
+            }
             // The volumes were probably never created. If they were, they may hold data, so they
             // are not released.
             Phase::Idle => self.instances.forget(id, cx),
@@ -140,18 +155,22 @@ impl Workload {
             self.instances.forget(&instance.id, cx);
         } else if state != TaskKilled || is_unresponsive || instance.run.is_some() {
             let target = self.instances.target();
-            let failures = &mut self.record.failures;
-            failures.set_last(instance, message, cx.time());
+            let is_current = target.is_current(instance);
+            let is_relaunched =
+                is_current || target.stage != Stage::Rolling || target.is_stand_in(instance);
+            self.record.failures.set_last(instance, message, cx.time());
 
             // The failures of an old version must not delay the version that repairs it.
-            let is_relaunched = target.is_current(instance) || target.fallback.is_some();
-            if is_relaunched
-                && matches!(state, TaskFailed | TaskFinished | TaskError | TaskDropped | TaskGone)
-            {
-                failures.increase_delay(&app, &instance.task, cx.now);
+            if !is_relaunched {
+                self.instances.change_delays(DelayChange::Reset(instance.slot()), cx);
+            } else if matches!(
+                state,
+                TaskFailed | TaskFinished | TaskError | TaskDropped | TaskGone
+            ) {
+                self.instances.change_delays(DelayChange::Start(instance), cx);
             }
-            if is_own_fault && target.is_current(instance) {
-                failures.blame(&app, &instance.task.health, cx.time());
+            if is_own_fault && is_current {
+                self.record.failures.blame(instance, cx.time());
             }
             if is_own_fault && is_relaunched && is_failed_start(&instance.task, cx.time()) {
                 self.failed_starts.record(&instance.agent.id, cx.now);
@@ -257,4 +276,13 @@ impl Workload {
         let is_job = self.kind() == Kind::Job && !self.record.removed;
         if is_job { Ok(()) } else { Err(Error::NotAJob(self.id().clone())) }
     }
+}
+
+/// Returns whether the last status of an instance proves that it has started no process.
+fn has_never_started(instance: &Instance, status: &TaskStatus) -> bool {
+    let is_refused = matches!(status.state(), TaskState::TaskDropped | TaskState::TaskError);
+    // The other containers of a pod may have started.
+    let has_no_container =
+        status.reason() == Reason::ContainerLaunchFailed && !instance.app.is_pod();
+    instance.task.started_at.is_none() && (is_refused || has_no_container)
 }

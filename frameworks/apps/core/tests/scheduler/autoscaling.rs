@@ -223,8 +223,6 @@ fn count_stays_when_autoscaling_ends_or_begins() {
     world.put(&[web(1, 10, json!({"concurrency": 5}))]);
     assert_eq!(status(&world).target, 4);
     assert_eq!(tasks_after(&mut world, 10.0), 8);
-    world.change(Change::RollBackApp(id("/web"), None));
-    assert_eq!((tasks_after(&mut world, 10.0), status(&world).autoscale), (8, None));
 }
 
 #[test]
@@ -361,4 +359,22 @@ fn sleeping_app_is_down_only_if_it_wakes_too_slowly() {
 
     world.run(15.0);
     assert!(status(&world).down);
+}
+
+#[test]
+fn request_wakes_an_app_that_has_slept_through_a_restore() {
+    let mut world = sleeping();
+    world.restore(&world.records.clone());
+    world.run(35.0);
+    world.deliver(Input::Wake(id("/web")));
+    assert_eq!(tasks_after(&mut world, 5.0), 1);
+}
+
+#[test]
+fn start_of_a_worker_is_no_load() {
+    let autoscale = json!({"min": 1, "max": 4, "target": {"cpu": 50}});
+    let mut world = start(0, app("/web", 1, json!({"mezzo": {"autoscale": autoscale}})));
+    world.load.cpus = 1.0;
+    assert_eq!(tasks_after(&mut world, 45.0), 1);
+    assert_eq!(tasks_after(&mut world, 30.0), 2);
 }

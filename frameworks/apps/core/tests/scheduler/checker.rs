@@ -58,7 +58,8 @@ impl Checker {
             let instances = app.autoscale().map_or(app.instances, |settings| settings.min);
             let share =
                 (f64::from(instances) * app.upgrade_strategy.minimum_health_capacity).ceil();
-            (share as usize).min((instances as usize).saturating_sub(app.is_resident().into()))
+            let must_stop_first = app.is_resident() || app.frees_host_port_first();
+            (share as usize).min((instances as usize).saturating_sub(must_stop_first.into()))
         });
         let known = self.minimums.entry(id.to_owned()).or_insert(minimum);
         *known = if is_deploying { minimum.min(*known) } else { minimum };

@@ -84,7 +84,7 @@ fn change_of_role_opens_no_host_to_other_groups_of_the_new_role() {
     world.put(&[routed("/bank/web", json!([]))]);
 
     assert_refused(&world, routed("/shop/web", json!(["pay.test"])), "stays with another role");
-    world.change(Change::RollBackApp(id("/bank/web"), Some(first.version)));
+    world.change(world.put_version("/bank/web", &first));
 }
 
 #[test]
@@ -110,7 +110,7 @@ fn removed_routes_count_against_the_share_and_can_return_at_the_limit() {
         assert_refused(&world, site("bank", &routes[48..]), "too many for its role");
 
         world.put(&[site("shop", &routes[48..])]);
-        world.change(Change::RollBackApp(id("/bank/web"), Some(first.version)));
+        world.change(world.put_version("/bank/web", &first));
     }
 }
 

@@ -50,9 +50,10 @@ fn dependencies_deploy_first_even_after_failover() {
 
     world.fail_over();
     world.run(0.2);
-    assert_eq!(world.explain("/web"), "the deployment waits for /data/db in step 2 of 3");
+    assert_eq!(world.scheduler.deployment(plan.id).unwrap().step(), 1);
+    assert!(world.explain("/web").starts_with("the deployment waits for /data/db;"));
     let restricted = world.scheduler.status(world.now(), &id("/web"), |_| false).unwrap();
-    assert_eq!(restricted.waiting.unwrap(), "the deployment waits for another app in step 2 of 3");
+    assert!(restricted.waiting.unwrap().starts_with("the deployment waits for another app;"));
     assert!(world.ids("/web").is_empty());
 
     world.run(0.4);

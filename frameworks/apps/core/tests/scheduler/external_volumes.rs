@@ -17,7 +17,7 @@ fn container(mode: &str, shared: bool) -> Value {
 }
 
 /// Returns a writer that stops slowly, and whose strategies would start a replacement early.
-fn writer(name: &str, command: &str) -> Value {
+pub fn writer(name: &str, command: &str) -> Value {
     let fields = json!({
         "cmd": command, "container": container("RW", false), "mezzo": {"preStop": {"wait": 2}},
         "upgradeStrategy": {"minimumHealthCapacity": 1, "maximumOverCapacity": 1},

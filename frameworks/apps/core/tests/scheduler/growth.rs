@@ -86,7 +86,8 @@ fn rollback_keeps_the_larger_volume_and_frees_the_rest() {
 #[test]
 fn failed_shrink_finds_its_old_resources_again() {
     let mut world = World::running(1, &[resident("/db", 1)]);
-    world.put(&[json!({"id": "/db", "mem": 8000, "mezzo": {"maxFailures": 3}})]);
+    let settings = json!({"maxFailures": 3, "onFailure": "rollback-with-data"});
+    world.put(&[json!({"id": "/db", "mem": 8000, "mezzo": settings})]);
     world.run(5.0);
     let plan = world.put(&[json!({"id": "/db", "mem": 128, "cmd": "crash"})]);
     world.put(&[app("/web", 1, json!({"mem": 4000}))]);
@@ -97,8 +98,8 @@ fn failed_shrink_finds_its_old_resources_again() {
 #[test]
 fn undone_growth_frees_its_reservation() {
     let mut world = World::running(2, &[resident("/db", 2)]);
-    world
-        .put(&[json!({"id": "/db", "mem": 512, "cmd": "sick", "mezzo": {"progressDeadline": 10}})]);
+    let settings = json!({"progressDeadline": 10, "onFailure": "rollback-with-data"});
+    world.put(&[json!({"id": "/db", "mem": 512, "cmd": "sick", "mezzo": settings})]);
     world.run(5.0);
     assert!(!world.cluster.unused_reservations().is_empty());
     world.fail_over();

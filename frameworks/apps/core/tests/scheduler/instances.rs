@@ -92,7 +92,7 @@ fn task_that_never_starts_is_replaced() {
 }
 
 #[test]
-fn unhealthy_task_is_withdrawn_and_reported() {
+fn unhealthy_task_is_reported_and_replaced() {
     let mut world = World::running(1, &[app("/web", 1, json!({}))]);
     let task = world.ids("/web").remove(0);
     world.events.clear();
@@ -100,7 +100,6 @@ fn unhealthy_task_is_withdrawn_and_reported() {
     world.cluster.tasks.get_mut(&task).unwrap().status.healthy = Some(false);
     world.cluster.report(&task, TaskState::TaskRunning);
     world.run(0.0);
-    assert!(world.checker.published["/web"].is_empty());
     assert!(matches!(world.events[..], [Event::HealthCheckFailed(_), Event::HealthChanged(_)]));
 
     world.cluster.report(&task, TaskState::TaskKilled);

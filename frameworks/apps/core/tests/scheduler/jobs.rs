@@ -129,10 +129,6 @@ fn failed_job_keeps_the_old_instances_until_a_user_decides() {
         world.run(30.0);
         assert_eq!(world.commands("/web"), ["v1"]);
 
-        assert!(world.try_change(Change::RollBackApp(id("/job"), None), false).is_err());
-        let repair = world.scheduler.plan(world.now(), world.define(&release("exit", "v3")));
-        assert!(world.scheduler.replaces_only_stalled_deployments(&repair.unwrap()));
-
         if promotes {
             world.execute(Command::Promote(id("/web"))).unwrap();
         } else {
@@ -153,7 +149,7 @@ fn repair_of_a_job_keeps_the_order_of_indirect_dependents() {
 
     let mut world = World::new(2);
     deploy(&mut world, &file("crash", "v1", "v1"));
-    world.put(&file("exit", "v2", "v1"));
+    world.apply(&file("exit", "v2", "v1")).unwrap();
     world.run(1.0);
     assert!(world.ids("/proxy").is_empty());
 

@@ -146,7 +146,7 @@ fn earlier_route_of_another_role_is_listed_and_cannot_return() {
 
     world.change(routed(&world, "shop", "shop.test"));
     assert!(world.scheduler.domains()[0].foreign_routes.is_empty());
-    let rollback = world.try_change(Change::RollBackApp(id("/web"), Some(first.version)), true);
+    let rollback = world.try_change(world.put_version("/web", &first), true);
     assert!(matches!(rollback, Err(Error::Invalid(_))), "{rollback:?}");
 }
 

@@ -125,10 +125,10 @@ fn agent_that_stays_away_is_replaced_soon_after_the_others_return() {
     world.run(100.0);
     world.cluster.set_unreachable(1, false);
     world.run(25.0);
-    assert_eq!(agents(&world), [vec![0, 0, 1, 1], vec![0, 1], vec![0, 1, 2], vec![0], vec![0, 1]]);
+    assert_eq!(agents(&world), [vec![0, 0, 1, 1], vec![0], vec![0, 1, 2], vec![0], vec![0, 1]]);
     world.cluster.set_unreachable(0, false);
     world.run(1.0);
-    assert_eq!(agents(&world), [vec![1, 1], vec![1], vec![0, 1, 2], vec![0], vec![1]]);
+    assert_eq!(agents(&world), [vec![1, 1], vec![0], vec![0, 1, 2], vec![0], vec![1]]);
 }
 
 #[test]

@@ -65,19 +65,18 @@ fn update_stops_bound_instance_only_if_its_agent_would_start_it_again() {
 }
 
 #[test]
-fn update_moves_instance_off_full_disk_but_never_stops_it_first() {
+fn update_stops_instance_on_full_disk_only_for_another_agent() {
     let strategy = json!({"minimumHealthCapacity": 0, "maximumOverCapacity": 0});
     let apps = [app("/web", 1, json!({})), app("/port", 1, json!({"upgradeStrategy": strategy}))];
     let mut world = World::running(1, &apps);
     world.cluster.set_problem(0, ProblemKind::Disk, Some("free some space"));
-    world.cluster.add_agent();
     world.run(1.0);
     world.put(&["/web", "/port"].map(|name| json!({"id": name, "cmd": "v2"})));
     world.run(10.0);
-    assert_eq!([world.commands("/web"), world.commands("/port")], [["v2"], ["v1"]]);
+    assert_eq!([world.commands("/web"), world.commands("/port")], [["v1"], ["v1"]]);
     assert!(world.explain("/port").contains("instance 0 keeps running"));
 
-    world.kill(&world.ids("/port")[0], false).unwrap();
+    world.cluster.add_agent();
     world.run(10.0);
     assert_eq!(world.tasks("/port", |task| task.agent), [1]);
 }

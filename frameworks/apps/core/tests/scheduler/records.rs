@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use crate::cluster::ClusterExt;
 use crate::world::{Records, World, app, id, job, resident};
 
-const SAMPLES: [&str; 10] = [
+const SAMPLES: [&str; 11] = [
     include_str!("records/1.tsv"),
     include_str!("records/2.tsv"),
     include_str!("records/3.tsv"),
@@ -24,7 +24,10 @@ const SAMPLES: [&str; 10] = [
     include_str!("records/8.tsv"),
     include_str!("records/9.tsv"),
     include_str!("records/10.tsv"),
+    include_str!("records/11.tsv"),
 ];
+/// Fields that are still read, but no longer written.
+const FORMER_FIELDS: [&str; 2] = ["step", "workload/hold/Paused"];
 
 fn parse(sample: &str) -> Records {
     let records = sample.lines().map(|line| line.split_once('\t').unwrap());
@@ -100,6 +103,7 @@ fn scenario() -> Records {
 
     let special =
         records_of_silent_agents().into_iter().chain(records_of_scaling()).chain(records_of_hold());
+    let special = special.chain(records_of_releases());
     special.chain(records_of_replacement()).chain(world.records).chain(backup).collect()
 }
 
@@ -173,6 +177,24 @@ fn records_of_hold() -> Records {
     world.records
 }
 
+/// Returns the records of a moving route, a kept place, a release on data, and an abandoned run.
+fn records_of_releases() -> Records {
+    let mut world = crate::handovers::failed_move();
+    let strategy = json!({"minimumHealthCapacity": 0, "maximumOverCapacity": 0});
+    let slow = json!({"upgradeStrategy": strategy, "mezzo": {"preStop": {"wait": 600}}});
+    let migration = json!({"cmd": "exit", "mezzo": {"job": {"runOnDeploy": true}}});
+    world.put(&[app("/placed", 1, slow), resident("/converted", 1), app("/undone", 0, migration)]);
+    world.run(5.0);
+
+    for name in ["/placed", "/converted", "/undone"] {
+        world.update(name, json!({"cmd": "sick"}));
+    }
+    world.change(Change::RollBackApp(id("/undone"), None));
+    let names = ["web", "next", "placed", "converted", "undone"];
+    world.records.retain(|key, _| names.iter().any(|name| key.contains(name)));
+    world.records
+}
+
 /// Returns the paths of all values, such as `instance/task/state`.
 fn fields(records: &Records) -> BTreeSet<String> {
     let table = |key: &str| key.split(':').next().unwrap().to_owned();
@@ -207,7 +229,7 @@ fn every_stored_field_has_a_sample_and_keeps_its_name() {
     }
     let written = fields(&records);
     let sampled = BTreeSet::from_iter(SAMPLES.iter().flat_map(|sample| fields(&parse(sample))));
-    assert_eq!(Vec::from_iter(written.symmetric_difference(&sampled)), Vec::<&String>::new());
+    assert_eq!(Vec::from_iter(written.symmetric_difference(&sampled)), FORMER_FIELDS);
 }
 
 #[test]
@@ -228,6 +250,9 @@ fn scheduler_continues_from_each_sample() {
         assert_eq!(status("/canary").deployment.unwrap().state, DeploymentState::AwaitingPromotion);
         assert_eq!(status("/paused").deployment.unwrap().state, DeploymentState::Paused);
         assert_eq!(status("/shop/web").app.image(), Some("shop/web:2"));
+        assert!(status("/shop/web").waiting.is_some_and(|reason| {
+            reason.contains("waits for /shop/db") || status("/shop/web").held
+        }));
         assert!(status("/job").next_run_at.is_some());
     }
 }

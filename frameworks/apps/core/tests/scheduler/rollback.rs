@@ -32,7 +32,7 @@ fn rollback_of_one_app_leaves_the_other_apps_of_its_deployment_alone() {
     assert_eq!(
         world.scheduler.effects(&plan, false),
         [
-            "the running deployment of /web ends for this app; its other apps continue, except that dependent updates pause"
+            "the running deployment of /web ends for this app; its other apps continue, except that dependent updates wait"
         ]
     );
 
@@ -120,18 +120,6 @@ fn rollbacks_skip_failed_versions_and_scaling_however_long_the_history() {
 }
 
 #[test]
-fn rollback_of_settings_keeps_the_release_and_its_instances() {
-    let mut world = World::running(1, &[app("/web", 1, json!({}))]);
-    world.put(&web(json!({"cmd": "v2"})));
-    world.run(5.0);
-    let before = world.ids("/web");
-    world.put(&web(json!({"mezzo": {"maxFailures": 9}})));
-    roll_back(&mut world).unwrap();
-    assert_eq!(world.ids("/web"), before);
-    assert_eq!(world.scheduler.catalog().app(&id("/web")).unwrap().mezzo.max_failures, None);
-}
-
-#[test]
 fn configuration_without_instances_has_not_worked() {
     let mut world = World::running(1, &[app("/web", 1, json!({"mezzo": {"maxFailures": 1}}))]);
     for change in [json!({"instances": 0}), json!({"cmd": "crash"}), json!({"instances": 2})] {
@@ -194,7 +182,7 @@ fn update_pauses_if_its_dependency_never_works_or_leaves_the_deployment() {
         }
         world.run(60.0);
         assert_eq!(world.commands("/web"), ["v1"], "{case}");
-        assert!(world.explain("/web").contains("paused"), "{case}");
+        assert!(world.explain("/web").contains("`mezzo app promote /web`"), "{case}");
         roll_back(&mut world).unwrap();
     }
 }

@@ -1,6 +1,6 @@
 //! Shared routes, TCP ports, and routes from the labels of marathon-lb.
 
-use mezzo_apps_core::{Change, Command};
+use mezzo_apps_core::Command;
 use mezzo_apps_model::routing::RouterSettings;
 use serde_json::{Value, json};
 
@@ -78,7 +78,7 @@ fn closed_port_blocks_no_update_but_cannot_return_by_a_rollback() {
     assert_eq!(published(&world, "/db"), "tcp://:2");
 
     world.put(&[routed("/db", json!([]))]);
-    assert!(world.try_change(Change::RollBackApp(id("/db"), Some(first.version)), true).is_err());
+    assert!(world.try_change(world.put_version("/db", &first), true).is_err());
 }
 
 #[test]

@@ -114,6 +114,8 @@ fn simulate(seed: u64) -> World {
         check_restore(&mut world, &backup);
     }
     check_stop_and_start(&mut world);
+    check_failing_index(&mut world);
+    check_broken_agent(&mut world);
     Rivals::default().compete(&mut world);
     world
 }
@@ -139,6 +141,37 @@ fn check_stop_and_start(world: &mut World) {
         world.run(30.0);
     }
     assert_eq!(world.volumes("/db"), before, "same-volumes: through {detour} instances");
+}
+
+/// Lets one instance of `/web` fail twice, and then another instance.
+fn check_failing_index(world: &mut World) {
+    let count = world.ids("/web").len();
+    if count < 2 {
+        return;
+    }
+
+    world.put(&[json!({"id": "/web", "backoffFactor": 100})]);
+    let position = world.below(count - 1);
+    for _ in 0..3 {
+        world.cluster.report(&world.ids("/web")[position], TaskState::TaskFailed);
+        world.run(2.0);
+    }
+    assert_eq!(world.ids("/web").len(), count - 1, "faults-stay");
+    world.execute(Command::ResetDelay(id("/web"))).unwrap();
+    world.run(2.0);
+}
+
+/// Deploys a release that fails on one agent.
+fn check_broken_agent(world: &mut World) {
+    let count = 4 + world.below(4);
+    let settings = json!({"cpus": 0.1, "mezzo": {"maxFailures": 3, "minHealthyTime": 3}});
+    world.put(&[app("/picky", count as u32, settings)]);
+    world.run(10.0);
+
+    world.update("/picky", json!({"cmd": "picky"}));
+    assert_eq!(world.commands("/picky"), vec!["picky"; count], "faults-stay");
+    world.change(Change::RemoveApp(id("/picky")));
+    world.run(10.0);
 }
 
 /// Restores the masters, and then applies the latest definitions and adopts the tasks, as an

@@ -9,10 +9,11 @@ use mezzo_apps_core::{
     Change, Command, Config, Effect, Error, Event, FoundSecrets, Goal, Input, InstanceId, Plan,
     Scheduler,
 };
-use mezzo_apps_model::api::DeploymentState;
-use mezzo_apps_model::{Definitions, Parser, PathId, Settings};
+use mezzo_apps_model::api::{DeploymentState, Progress};
+use mezzo_apps_model::{Definitions, Parser, PathId, Seconds, Settings};
 use mezzo_proto::v1::TaskState;
 use mezzo_proto::v1::scheduler::Call;
+use mezzo_proto::v1::task_status::Reason;
 use mezzo_tests_scripted_master::Task;
 use mezzo_types::{IdSource, Now};
 use serde_json::{Value, json};
@@ -143,6 +144,15 @@ impl World {
         Change::Define(Definitions { apps, ..Definitions::default() })
     }
 
+    /// Returns the change of a `PUT` with the version of `plan`, which also restores the settings.
+    pub fn put_version(&self, name: &str, plan: &Plan) -> Change {
+        let app = self.scheduler.catalog().app_version(&id(name), plan.version).unwrap();
+        Change::Define(Definitions {
+            apps: vec![Arc::unwrap_or_clone(app)],
+            ..Definitions::default()
+        })
+    }
+
     /// Adds the latest version of a secret to the masters' store.
     pub fn set_secret(&mut self, role: &str, name: &str, version: u64) {
         for reference in [name.to_owned(), format!("{name}@{version}")] {
@@ -170,6 +180,40 @@ impl World {
 
     pub fn put(&mut self, apps: &[Value]) -> Arc<Plan> {
         self.change(self.define(apps))
+    }
+
+    /// Changes apps as `mezzo app apply` does without `--force`. Returns the question of `--wait`.
+    pub fn apply(&mut self, apps: &[Value]) -> Result<Progress, Error> {
+        let mut plan = self.scheduler.plan(self.now(), self.define(apps))?;
+        plan.is_native = true;
+        let plan = self.scheduler.deploy(self.now(), plan, false)?;
+
+        let mut query =
+            Progress { deployment_id: Some(plan.id.to_string()), ..Progress::default() };
+        for name in apps.iter().map(|app| id(app["id"].as_str().unwrap())) {
+            let release = self.scheduler.catalog().app(&name).map(|app| app.config_version());
+            query.releases.insert(name, release);
+        }
+        self.finish_round();
+        Ok(query)
+    }
+
+    /// Returns the state with which `--wait` ends.
+    pub fn wait(&mut self, query: &Progress) -> DeploymentState {
+        let mut states = (0..1000).map(|seconds| {
+            self.run(1.0);
+            let query = Progress { waited: Seconds::new(seconds), ..query.clone() };
+            self.scheduler.progress(self.now(), &query, &|_| true).state
+        });
+        states.find(|state| *state != DeploymentState::Running).expect("the wait should end")
+    }
+
+    /// Changes fields of an app, and lets 30 s pass.
+    pub fn update(&mut self, name: &str, mut fields: Value) -> Arc<Plan> {
+        fields["id"] = json!(name);
+        let plan = self.put(&[fields]);
+        self.run(30.0);
+        plan
     }
 
     pub fn execute(&mut self, command: Command) -> Result<(), Error> {
@@ -243,8 +287,11 @@ impl World {
 
     /// Reports the result of a health check.
     pub fn probe(&mut self, task: &str, is_healthy: bool) {
-        self.cluster.tasks.get_mut(task).unwrap().status.healthy = Some(is_healthy);
+        let status = &mut self.cluster.tasks.get_mut(task).unwrap().status;
+        status.healthy = Some(is_healthy);
+        status.set_reason(Reason::TaskHealthCheckStatusUpdated);
         self.cluster.report(task, TaskState::TaskRunning);
+        self.cluster.tasks.get_mut(task).unwrap().status.reason = None;
     }
 
     /// Breaks the stream, as a failover of the master does.

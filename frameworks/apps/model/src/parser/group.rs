@@ -100,7 +100,7 @@ impl Parser<'_> {
         }
 
         for app in apps.iter_mut().filter(|app| app.mezzo.job.is_none()) {
-            let is_untouched = |old: &App| !app.needs_restart(old) && app.mezzo == old.mezzo;
+            let is_untouched = |old: &App| app.same_release(old) && app.mezzo == old.mezzo;
             if !self.stored.app(&app.id).is_some_and(is_untouched) {
                 app.mezzo.default_to_rollback();
             }

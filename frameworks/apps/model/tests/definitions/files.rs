@@ -86,7 +86,7 @@ fn secret_volume_gets_the_mode_of_its_path() {
     let with_mode =
         |path: &str| define(&given, &json!({ "mezzo": { "secretFileModes": { path: "0600" } } }));
     let app = with_mode("key").unwrap();
-    assert!(app.needs_restart(&define(&given, &Value::Null).unwrap()));
+    assert!(!app.same_release(&define(&given, &Value::Null).unwrap()));
     let volumes = app.task_info(&Launch::default()).container.unwrap().volumes;
     assert_eq!(volumes[0].source.as_ref().unwrap().file_mode, Some(0o600));
     assert_eq!(paths(with_mode("other").unwrap_err()), ["/mezzo/secretFileModes"]);

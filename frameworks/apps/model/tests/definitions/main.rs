@@ -104,16 +104,16 @@ fn invalid_definitions_name_the_field() {
 }
 
 #[test]
-fn only_changes_of_the_task_or_of_marathons_fields_restart() {
+fn only_changes_of_the_release_restart() {
     let old = define(&json!({}), &Value::Null).unwrap();
     for (change, restarts) in [
         (json!({ "instances": 5 }), false),
         (json!({ "mezzo": { "routes": ["web"], "preStop": { "wait": 5 } } }), false),
         (json!({ "mezzo": { "preStop": { "command": "flush" } } }), true),
         (json!({ "labels": { "a": "b" } }), true),
-        (json!({ "killSelection": "OLDEST_FIRST" }), true),
+        (json!({ "killSelection": "OLDEST_FIRST" }), false),
     ] {
-        assert_eq!(update(&old, &change).unwrap().needs_restart(&old), restarts, "{change}");
+        assert_eq!(update(&old, &change).unwrap().same_release(&old), !restarts, "{change}");
     }
 }
 

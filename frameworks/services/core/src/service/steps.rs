@@ -40,6 +40,8 @@ pub(super) enum Obstacle {
     Suspect(String),
     #[error("the machine of {0} is shutting down")]
     Shutdown(String),
+    #[error("{0} could not start again, because its agent is deactivated; run `mezzo reactivate`")]
+    Deactivated(String),
     #[error("{0} is not ready")]
     Unready(String),
     #[error("{0} is down, or its agent is draining")]
@@ -181,6 +183,12 @@ impl Service {
             && let Some(obstacle) = obstacle_of_agent(node)
         {
             return Some(obstacle);
+        }
+        if node.condition.deactivated
+            && node.is_serving()
+            && step.operation == Some(Operation::Restart)
+        {
+            return Some(Obstacle::Deactivated(node.name.clone()));
         }
 
         // A node that is down restarts for its decommission, and so serves again by the time of its

@@ -167,3 +167,17 @@ fn dead_leader_loses_its_name_during_a_slow_cleanup() {
     world.finish();
     world.expect_ready("data-0");
 }
+
+#[test]
+fn node_on_a_deactivated_agent_restarts_only_after_the_reactivation() {
+    let mut world = World::deployed();
+    let agent = world.agent_of("data-1");
+    world.cluster.set_deactivated(agent, true);
+    world.wait(1);
+    world.act(NodeAction::Restart, "data-1").unwrap();
+    world.wait_because("its agent is deactivated");
+    assert!(!has_stopped_a_node(&world));
+
+    world.cluster.set_deactivated(agent, false);
+    assert!(world.finish().contains("stop data-1"));
+}

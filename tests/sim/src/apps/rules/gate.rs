@@ -113,7 +113,7 @@ impl Gate {
     }
 }
 
-fn is_running(task: &str, world: &World) -> bool {
+pub(super) fn is_running(task: &str, world: &World) -> bool {
     let mut containers = world.agents.iter().flat_map(|agent| agent.host.containers.values());
     containers.any(|container| container.key.1 == task && container.is_running())
 }

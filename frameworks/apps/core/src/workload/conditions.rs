@@ -1,0 +1,69 @@
+//! The conditions of an app's newest release.
+
+use std::collections::BTreeMap;
+
+use mezzo_apps_model::{PathId, Timestamp};
+use serde::{Deserialize, Deserializer, Serialize};
+
+/// Releases of other apps, by their `lastConfigChangeAt`. `None` stands for the end of a removed
+/// app.
+pub(crate) type Awaited = BTreeMap<PathId, Option<Timestamp>>;
+
+/// The reasons why a release does not replace all instances yet. Only a promotion, a rollback or a
+/// newer release overrides them.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Conditions {
+    /// The releases that must be deployed first.
+    pub after: Awaited,
+    /// True if only the canaries may run.
+    pub needs_promotion: bool,
+    /// True if a run of the job must succeed.
+    pub needs_run: bool,
+    /// The reason why the release has failed, if it stays.
+    pub failure: Option<String>,
+}
+
+/// The stored forms. Mezzo 0.2 cannot read the current form, so it holds an app with conditions
+/// instead of ignoring them.
+#[derive(Deserialize)]
+enum Stored {
+    Canaries,
+    Paused(String),
+    #[serde(untagged)]
+    Current(Conditions),
+}
+
+impl Conditions {
+    pub fn is_empty(&self) -> bool {
+        *self == Conditions::default()
+    }
+
+    /// Returns whether the release may not start all its tasks.
+    pub fn are_limiting(&self) -> bool {
+        !self.after.is_empty() || self.needs_promotion || self.failure.is_some()
+    }
+
+    /// Returns whether the release may start its canaries, and no other instances.
+    pub fn lack_only_promotion(&self) -> bool {
+        self.needs_promotion && self.after.is_empty() && self.failure.is_none()
+    }
+
+    /// Ends the current wait. A release that has waited for other apps still starts with its
+    /// canaries.
+    pub fn promote(&mut self) {
+        self.needs_promotion &= !self.after.is_empty();
+        self.after.clear();
+        self.failure = None;
+    }
+
+    pub(super) fn read<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let none = Conditions::default();
+        Ok(match Option::deserialize(deserializer)? {
+            None => none,
+            Some(Stored::Canaries) => Conditions { needs_promotion: true, ..none },
+            Some(Stored::Paused(reason)) => Conditions { failure: Some(reason), ..none },
+            Some(Stored::Current(conditions)) => conditions,
+        })
+    }
+}

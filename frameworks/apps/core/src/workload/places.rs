@@ -1,0 +1,373 @@
+//! Replaces the instances that must go. Each stop passes the engine's gate, which asks for healthy
+//! capacity, and for a *place* if the replacement has not been launched.
+//!
+//! | Place | Proof |
+//! |---|---|
+//! | The instance's own room | Its agent is active and suits the replacement, and the quota allows it |
+//! | That room and more, or another agent | An offer |
+//!
+//! The instance stores its place, and the scheduler keeps that room from all other apps. An
+//! instance with persistent volumes has its reservation instead; see `growth`.
+
+use std::sync::Arc;
+
+use mezzo_instances::{Replacement, Stop, Wait};
+use mezzo_toolkit::{AcceptedResources, AgentProfile, Demand, Mismatch, Rejections};
+use mezzo_types::NetworkMode;
+
+use super::Workload;
+use super::launch::Attempt;
+use super::slots::{SlotKey, Slots};
+use super::target::{Kind, Mark, active};
+use crate::context::Context;
+use crate::offer::Offer;
+use crate::quota::{CHECK_INTERVAL, Shortage};
+use crate::timers::Timer;
+use crate::{Goal, Instance, InstanceId, OfferStatistics};
+
+/// Maximum number of instances without a place that are examined after each event.
+const UNPLACED_MAX: usize = 32;
+
+/// The replacements that lack a place.
+#[derive(Default)]
+pub(super) struct PlaceSearch {
+    /// The instances that would stop if their replacements had a place.
+    unplaced: Vec<(InstanceId, NoPlace)>,
+    /// A slot whose place was not offered in time. No instance stops first while it is vacant.
+    pub lost: Option<SlotKey>,
+}
+
+/// The reason why a replacement cannot take the room of its instance.
+#[derive(thiserror::Error, Debug)]
+enum NoPlace {
+    #[error("the agent is deactivated; `mezzo reactivate {0}` ends that")]
+    Deactivated(String),
+    #[error("the instance must leave the agent")]
+    Leaving,
+    #[error("the agent does not answer")]
+    Silent,
+    #[error("{0}")]
+    Mismatch(Mismatch),
+    #[error("the replacement needs resources or drivers that have not been offered")]
+    NeedsOffer,
+    #[error("{0}")]
+    Quota(Shortage),
+    #[error("the master has not reported the quotas yet")]
+    UnknownQuota,
+    /// No other agent could help either.
+    #[error("{0}")]
+    NoLaunch(&'static str),
+}
+
+impl PlaceSearch {
+    /// Returns the instances for which an offer could show a place.
+    fn seeking(&self) -> impl Iterator<Item = &InstanceId> {
+        let seeking = self
+            .unplaced
+            .iter()
+            .filter(|(_, reason)| !matches!(reason, NoPlace::UnknownQuota | NoPlace::NoLaunch(_)));
+        seeking.map(|(id, _)| id)
+    }
+}
+
+impl Workload {
+    /// Stops the instances that must go, as far as the gate allows.
+    pub(super) fn replace_instances(&mut self, cx: &mut Context) {
+        self.search.unplaced.clear();
+        self.search.lost.take_if(|key| !self.instances.has(*key, Mark::Vacant));
+        // An instance that is stored as healthy may have failed since.
+        if self.instances.counts().unconfirmed > 0 {
+            return;
+        }
+
+        for mark in [Mark::Useless, Mark::Recovering, Mark::Superseded, Mark::Replaceable] {
+            while let Some(id) = self.next_to_replace(mark) {
+                match self.stop_for_replacement(&id, None, cx) {
+                    Ok(()) => {}
+                    Err(Wait::Held | Wait::Capacity) => break,
+                    Err(Wait::NoPlace) if self.search.unplaced.len() == UNPLACED_MAX => break,
+                    Err(Wait::NoPlace) => self.replace_in_place(id, cx),
+                }
+            }
+        }
+    }
+
+    fn next_to_replace(&self, mark: Mark) -> Option<InstanceId> {
+        let slots = self.instances.marked(mark).map(|key| self.instances.slot(key));
+        let mut instances = slots.flat_map(|slot| {
+            let target = self.instances.target();
+            slot.iter().filter(move |instance| target.reason_to_stop(instance, slot) == Some(mark))
+        });
+        let is_tried = |id: &InstanceId| self.search.unplaced.iter().any(|(other, _)| other == id);
+        instances.find(|instance| !is_tried(&instance.id)).map(|instance| instance.id.clone())
+    }
+
+    /// Stops an instance that must go, and keeps `place` for its replacement.
+    pub(super) fn stop_for_replacement(
+        &mut self,
+        id: &InstanceId,
+        place: Option<Arc<AgentProfile>>,
+        cx: &mut Context,
+    ) -> Result<(), Wait> {
+        let Some(instance) = self.instances.get(id) else { return Ok(()) };
+        let mut replacement = self.describe_replacement(instance, cx);
+        replacement.has_place |= place.is_some();
+        let reason = Stop::Replace(replacement);
+        cx.engine.check_stop(&id.app, reason)?;
+        self.instances.stop(id, Goal::Running, reason, cx);
+
+        if place.is_some() {
+            self.restart_stand_in_delay(cx);
+        }
+        if place.is_some() && self.kind() != Kind::Resident {
+            self.instances.edit(id, cx, |instance| instance.place = place);
+        }
+        Ok(())
+    }
+
+    fn describe_replacement(&self, instance: &Instance, cx: &Context) -> Replacement {
+        let target = self.instances.target();
+        let slot = self.instances.slot(instance.slot());
+        let mark = target.reason_to_stop(instance, slot);
+
+        let counts = self.instances.counts();
+        let mut healthy = counts.healthy - self.instances.count(Mark::Doubled);
+        healthy = healthy.saturating_sub(target.counts_as_healthy(instance).into());
+        // A short fault that all instances share must not cost more instances than the strategy
+        // allows.
+        if mark == Some(Mark::Recovering) {
+            healthy += counts.recovering - u32::from(target.counts_as_recovering(instance));
+        }
+
+        let is_useless = mark == Some(Mark::Useless);
+        let has_minimum = !is_useless && !self.must_stop_first(cx);
+        // An instance of the stable release may only be starting.
+        let is_dispensable =
+            is_useless && (!self.releases.has_proven(&instance.app) || active(slot).count() > 1);
+        Replacement {
+            healthy,
+            min_healthy: if has_minimum { self.capacity().min_healthy } else { 0 },
+            has_place: is_dispensable
+                || mark == Some(Mark::Superseded)
+                || target.successors(instance, slot).any(|other| !other.is_suspect()),
+        }
+    }
+
+    /// Stops an instance whose replacement fits into its room, or notes why it does not fit.
+    fn replace_in_place(&mut self, id: InstanceId, cx: &mut Context) {
+        let Some(instance) = self.instances.get(&id) else { return };
+        let Err(reason) = self.check_own_room(instance, cx) else {
+            _ = self.stop_for_replacement(&id, Some(instance.agent.clone()), cx);
+            return;
+        };
+
+        if matches!(reason, NoPlace::Quota(_) | NoPlace::UnknownQuota) {
+            cx.needs_quotas |= cx.quotas.recent(cx.now).is_none();
+            cx.quotas.readers.insert(id.app.clone());
+            cx.ensure_timer(Timer::Quotas, CHECK_INTERVAL);
+        }
+        self.search.unplaced.push((id, reason));
+    }
+
+    fn check_own_room(&self, instance: &Instance, cx: &Context) -> Result<(), NoPlace> {
+        let attempt = self.replacement_attempt(instance, cx)?;
+        self.check_own_agent(&attempt, instance, cx)?;
+        if instance.is_resident() {
+            return Ok(());
+        }
+
+        let drivers =
+            Vec::from_iter(instance.app.plugin_volumes().into_iter().map(|old| old.driver));
+        let has_drivers =
+            attempt.app.plugin_volumes().iter().all(|new| drivers.contains(&new.driver));
+        if !has_drivers || !additional_room(&attempt.demand, instance).is_empty() {
+            return Err(NoPlace::NeedsOffer);
+        }
+
+        // A role that is above its limit does not get the freed resources back.
+        let quotas = cx.quotas.recent(cx.now).ok_or(NoPlace::UnknownQuota)?;
+        let [needed, freed] = [&attempt.demand, &instance.demand()].map(Demand::quantities);
+        let shortage = Shortage::find(quotas, &attempt.app.role, &needed, &freed);
+        shortage.map_or(Ok(()), |shortage| Err(NoPlace::Quota(shortage)))
+    }
+
+    /// Returns the launch that would replace an instance, unless no agent could get that launch.
+    fn replacement_attempt(
+        &self,
+        instance: &Instance,
+        cx: &Context,
+    ) -> Result<Attempt<'_>, NoPlace> {
+        let app = self.instances.target().replacement();
+        let app = app.ok_or(NoPlace::NoLaunch("no release of the app may start"))?;
+
+        let reason = if self.has_given_up(app) || self.instances.delays().contains(instance.slot())
+        {
+            "earlier starts have failed"
+        } else if self.may_have_excluded_agents {
+            "no agent that meets the new constraints has a ready instance"
+        } else if self.search.lost.is_some() {
+            "another replacement has lost its place"
+        } else if cx.writers.conflict(app).is_some_and(|writer| writer.instance.app != app.id) {
+            "another app writes to its external volume"
+        } else if cx.awaits_agents() && app.is_sole_writer() {
+            "external volumes wait for the agents to return after the restore"
+        } else {
+            return Ok(Attempt::new(app, false));
+        };
+        Err(NoPlace::NoLaunch(reason))
+    }
+
+    fn check_own_agent(
+        &self,
+        attempt: &Attempt,
+        instance: &Instance,
+        cx: &Context,
+    ) -> Result<(), NoPlace> {
+        let agent = &instance.agent;
+        let condition = cx.engine.conditions().get(&agent.id);
+        if instance.evacuating || condition.shutting_down {
+            return Err(NoPlace::Leaving);
+        }
+        if condition.deactivated {
+            return Err(NoPlace::Deactivated(agent.hostname.clone()));
+        }
+        if instance.is_suspect() || instance.is_out_of_touch() {
+            return Err(NoPlace::Silent);
+        }
+
+        let mismatch = if self.instances.target().is_pinned() {
+            relaunch_obstacle(instance, cx)
+        } else {
+            self.check_place(attempt, agent, cx).pop()
+        };
+        mismatch.map_or(Ok(()), |mismatch| Err(NoPlace::Mismatch(mismatch)))
+    }
+
+    /// Checks an agent for a later launch, as if the kept places had their tasks already.
+    fn check_place(&self, attempt: &Attempt, agent: &AgentProfile, cx: &Context) -> Vec<Mismatch> {
+        let mut mismatches = self.check_agent_itself(attempt, agent, cx);
+        if !attempt.app.constraints.is_empty() {
+            let mut placement = self.instances.placement(attempt.app).clone();
+            for (_, place) in kept_places(&self.instances) {
+                placement.add(place);
+            }
+            mismatches.extend(placement.check(agent, self.desired()));
+        }
+        mismatches
+    }
+
+    /// Returns the instances that wait for an offer with a place for their replacements.
+    pub(super) fn unplaced(&self) -> impl Iterator<Item = &Instance> {
+        let instances = self.search.seeking().filter_map(|id| self.instances.get(id));
+        instances.filter(|instance| !instance.is_resident() && !instance.task.stopping)
+    }
+
+    /// Stops the [unplaced](Self::unplaced) instances for which the offers have a place.
+    pub(super) fn find_places(
+        &mut self,
+        offers: &mut [Offer],
+        statistics: &mut OfferStatistics,
+        cx: &mut Context,
+    ) {
+        for instance in Vec::from_iter(self.unplaced().cloned()) {
+            let Some(offer) = self.find_place(&instance, offers, statistics, cx) else { continue };
+            if self.stop_for_replacement(&instance.id, Some(offer.agent().clone()), cx).is_ok() {
+                self.keep_place(&instance.id, offer);
+            }
+        }
+    }
+
+    fn find_place<'a>(
+        &self,
+        instance: &Instance,
+        offers: &'a mut [Offer],
+        statistics: &mut OfferStatistics,
+        cx: &Context,
+    ) -> Option<&'a mut Offer> {
+        let attempt = self.replacement_attempt(instance, cx).ok()?;
+        let mut fitting = Vec::new();
+        for offer in offers {
+            let is_own = offer.agent().id == instance.agent.id;
+            let mut mismatches = Vec::from_iter(offer.check_volume_drivers(attempt.app));
+            if is_own && matches!(self.check_own_room(instance, cx), Err(NoPlace::NeedsOffer)) {
+                mismatches.extend(offer.check_room(&additional_room(&attempt.demand, instance)));
+            } else if !is_own && self.kind() == Kind::Movable {
+                mismatches.extend(self.check_place(&attempt, offer.agent(), cx));
+                mismatches.extend(offer.check_maintenance(cx));
+                mismatches.extend(offer.check_room(&attempt.demand));
+            } else {
+                continue;
+            }
+
+            if mismatches.is_empty() {
+                fitting.push(offer);
+            } else {
+                statistics.record_unused(cx.time(), offer.message(), offer.agent(), mismatches);
+            }
+        }
+
+        let placement = self.instances.placement(attempt.app);
+        fitting.into_iter().min_by_key(|offer| {
+            (cx.agents.places(&offer.agent().id).count(), placement.crowding(offer.agent()))
+        })
+    }
+
+    /// Hides the place of an instance's replacement in an offer of that place's agent.
+    pub fn keep_place(&self, id: &InstanceId, offer: &mut Offer) {
+        let Some(instance) = self.instances.get(id) else { return };
+        let Some(app) = self.instances.target().replacement() else { return };
+
+        // An offer of the old task's room can precede the report of that task's end.
+        let demand = Demand { role: offer.role().to_owned(), ..app.demand() };
+        if instance.agent.id == offer.agent().id && !instance.is_idle() && !offer.fits(&demand) {
+            offer.keep_place(&id.app, &instance.lacks(&demand));
+        } else {
+            offer.keep_place(&id.app, &demand);
+        }
+    }
+
+    pub fn lacks_place(&self) -> bool {
+        !self.search.unplaced.is_empty()
+    }
+
+    /// Describes the first instance whose replacement has no place.
+    pub(super) fn place_phrase(&self, rejections: Option<&Rejections>) -> Option<String> {
+        let (id, reason) = self.search.unplaced.first()?;
+        let Instance { index, agent, .. } = self.instances.get(id)?;
+        let mut phrase = format!(
+            "instance {index} keeps running, because its replacement could not start on {}: {reason}",
+            agent.hostname
+        );
+        if !self.instances.target().is_pinned()
+            && let Some(summary) = rejections.and_then(Rejections::summary)
+        {
+            phrase += &format!("; {summary}");
+        }
+        Some(phrase)
+    }
+}
+
+/// Returns the instances that keep a place, each with the agent of that place.
+pub(super) fn kept_places(slots: &Slots) -> impl Iterator<Item = (&Instance, &Arc<AgentProfile>)> {
+    let instances = slots.marked(Mark::Placed).flat_map(|key| slots.slot(key));
+    instances.filter_map(|instance| Some((instance, instance.kept_place()?)))
+}
+
+/// Returns the resources that a replacement on the instance's agent needs beside the old task's.
+pub(super) fn additional_room(demand: &Demand, instance: &Instance) -> Demand {
+    let held = instance.demand();
+    let can_reuse = held.role == demand.role
+        && [held.accepted, AcceptedResources::Any].contains(&demand.accepted);
+    let lacking = instance.lacks(demand);
+    // No offer has the fixed ports of the old task.
+    if can_reuse { lacking } else { Demand { ports: lacking.ports, ..demand.clone() } }
+}
+
+/// Returns the problem for which an instance that is bound to its agent cannot start. It has no
+/// other agent, so it starts even on a broken network, and with volumes also on a full disk.
+pub(super) fn relaunch_obstacle(instance: &Instance, cx: &Context) -> Option<Mismatch> {
+    if instance.is_resident() {
+        return None;
+    }
+    cx.engine.conditions().check(&instance.agent.id, &NetworkMode::None)
+}

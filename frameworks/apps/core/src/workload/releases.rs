@@ -1,0 +1,270 @@
+//! The releases of one app: the newest release, the *stable* release, which is the last that
+//! worked, and the releases that worked before.
+
+use std::sync::Arc;
+
+use mezzo_apps_model::{App, OnFailure, PathId, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use super::conditions::{Awaited, Conditions};
+use crate::RestoreError;
+use crate::catalog::VersionCache;
+
+/// Number of earlier releases that are remembered. Their versions stay stored, however often the
+/// app changes.
+const EARLIER_MAX: usize = 5;
+
+pub(crate) struct Releases {
+    /// The app's current definition, and thus also the source of its settings.
+    newest: Arc<App>,
+    pub conditions: Conditions,
+    /// The version to which the newest release returns, if it is a rollback.
+    restores: Option<Timestamp>,
+    /// True if the newest release is an earlier release again, or a restart of such a release.
+    has_returned: bool,
+    stable: Option<Arc<App>>,
+    /// Versions of the releases that worked before `stable`, oldest first.
+    earlier: Vec<Timestamp>,
+    /// The last release with new code that was launched on the stable release's data, and the
+    /// number of such launches that may have started a process.
+    on_data: Option<(Arc<App>, u32)>,
+}
+
+/// The stored form of [`Releases`].
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct ReleasesRecord {
+    #[serde(rename = "target")]
+    newest: Timestamp,
+    #[serde(rename = "hold", default, deserialize_with = "Conditions::read")]
+    #[serde(skip_serializing_if = "Conditions::is_empty")]
+    conditions: Conditions,
+    restores: Option<Timestamp>,
+    #[serde(default)]
+    has_returned: bool,
+    stable: Option<Timestamp>,
+    #[serde(default)]
+    earlier: Vec<Timestamp>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    on_data: Option<(Timestamp, u32)>,
+}
+
+impl Releases {
+    pub(super) fn new(app: Arc<App>) -> Releases {
+        Releases {
+            newest: app,
+            conditions: Conditions::default(),
+            restores: None,
+            has_returned: false,
+            stable: None,
+            earlier: Vec::new(),
+            on_data: None,
+        }
+    }
+
+    pub(super) fn restore(
+        id: &PathId,
+        record: ReleasesRecord,
+        versions: &mut VersionCache,
+    ) -> Result<Releases, RestoreError> {
+        let ReleasesRecord { newest, conditions, restores, has_returned, stable, earlier, on_data } =
+            record;
+        let newest = versions.get(id, newest)?;
+        let stable = stable.map(|version| versions.get(id, version)).transpose()?;
+        let on_data = match on_data {
+            Some((version, launches)) => Some((versions.get(id, version)?, launches)),
+            None => None,
+        };
+
+        let mut releases =
+            Releases { newest, conditions, restores, has_returned, stable, earlier, on_data };
+        // Mezzo 0.2 does not store this condition.
+        releases.conditions.needs_run |= releases.is_untried_migration();
+        Ok(releases)
+    }
+
+    pub(super) fn record(&self) -> ReleasesRecord {
+        ReleasesRecord {
+            newest: self.newest.version,
+            conditions: self.conditions.clone(),
+            restores: self.restores,
+            has_returned: self.has_returned,
+            stable: self.stable.as_ref().map(|stable| stable.version),
+            earlier: self.earlier.clone(),
+            on_data: self.on_data.as_ref().map(|(app, launches)| (app.version, *launches)),
+        }
+    }
+
+    pub fn newest(&self) -> &Arc<App> {
+        &self.newest
+    }
+
+    /// Returns the stable release, with the settings that it last had as the newest release.
+    pub fn stable(&self) -> Option<&Arc<App>> {
+        self.stable.as_ref()
+    }
+
+    /// Returns the versions of the releases that worked before the stable release, newest first.
+    pub fn earlier(&self) -> impl Iterator<Item = Timestamp> {
+        self.earlier.iter().rev().copied()
+    }
+
+    /// Returns the versions to which a rollback could return, newest first. An unfinished rollback
+    /// has already left the stable release.
+    pub fn rollback_targets(&self) -> Vec<Timestamp> {
+        match self.restores {
+            _ if self.is_proven() => self.earlier().collect(),
+            Some(restored) => self.earlier().filter(|version| *version < restored).collect(),
+            None => self.stable.iter().map(|stable| stable.version).collect(),
+        }
+    }
+
+    /// Returns the definitions that can be launched without a user's request.
+    pub fn launchable(&self) -> impl Iterator<Item = &Arc<App>> {
+        let on_data = self.on_data.as_ref().map(|(app, _)| app);
+        [&self.newest].into_iter().chain(&self.stable).chain(on_data)
+    }
+
+    /// Returns whether the newest release is the stable release.
+    pub fn is_proven(&self) -> bool {
+        self.has_proven(&self.newest)
+    }
+
+    /// Returns whether `app` has the stable release.
+    pub fn has_proven(&self, app: &App) -> bool {
+        self.stable().is_some_and(|stable| stable.config_version() == app.config_version())
+    }
+
+    pub fn is_rollback(&self) -> bool {
+        self.restores.is_some()
+    }
+
+    /// Returns whether the newest release replaces instances that are known to work.
+    pub fn is_update(&self) -> bool {
+        self.stable().is_some_and(|stable| stable.instances > 0) && !self.is_proven()
+    }
+
+    /// Returns whether the newest release is `release`, or a correction of it.
+    pub fn continues(&self, release: Timestamp) -> bool {
+        let newest = self.newest.config_version();
+        newest == release || (newest > release && !self.has_returned)
+    }
+
+    /// Takes the settings of a definition that has the newest release.
+    pub(super) fn configure(&mut self, app: Arc<App>) {
+        self.newest = app;
+    }
+
+    /// Replaces the newest release.
+    pub(super) fn push(&mut self, app: Arc<App>, restores: Option<Timestamp>, after: Awaited) {
+        let was_running = self.newest.instances > 0;
+        let secret_versions = self.newest.secret_versions.clone();
+        let is_restart = App { secret_versions, ..App::clone(&app) }.same_release(&self.newest);
+        self.newest = app;
+        self.restores = restores;
+        self.has_returned =
+            self.is_rollback() || self.is_proven() || (self.has_returned && is_restart);
+
+        let has_canaries = self.newest.mezzo.canary > Some(0) && !self.is_rollback();
+        self.conditions = Conditions {
+            after,
+            needs_promotion: has_canaries && was_running && self.is_update(),
+            needs_run: self.is_untried_migration(),
+            failure: None,
+        };
+        if self.is_rollback() || self.is_proven() {
+            self.on_data = None;
+        }
+    }
+
+    fn is_untried_migration(&self) -> bool {
+        self.newest.mezzo.runs_on_deploy() && !self.is_proven() && !self.is_rollback()
+    }
+
+    /// Makes the newest release the stable release.
+    pub(super) fn prove(&mut self) {
+        self.conditions.needs_run = false;
+        self.on_data = None;
+
+        let old = self.stable.replace(self.newest.clone());
+        match (old.filter(|old| !old.same_release(&self.newest)), self.restores) {
+            (None, _) => {}
+            // A further rollback must not return to a release that a rollback has left.
+            (Some(_), Some(restored)) if self.earlier.last() >= Some(&restored) => {
+                self.earlier.retain(|version| *version < restored);
+            }
+            (Some(old), _) => {
+                self.earlier.push(old.version);
+                self.earlier.drain(..self.earlier.len().saturating_sub(EARLIER_MAX));
+            }
+        }
+    }
+
+    /// Returns the release for the indexes that the newest release may not or cannot fill.
+    pub(super) fn stand_in(&self) -> Option<&Arc<App>> {
+        let Conditions { after, needs_promotion, needs_run, failure } = &self.conditions;
+        // The stable release is the release that a rollback leaves.
+        let is_wanted = self.conditions.are_limiting() || (self.is_update() && !self.is_rollback());
+        // An app may have been stopped for its migration.
+        let stays_stopped = !after.is_empty()
+            && self.newest.mezzo.job.is_none()
+            && !self.is_proven()
+            && !self.is_update();
+        if !is_wanted || *needs_run || stays_stopped {
+            return None;
+        }
+
+        let has_data_per_index = self.newest.is_resident() && !self.newest.writes_outside_sandbox();
+        match (&self.stable, self.release_on_data()) {
+            (None, _) => failure.as_ref().map(|_| &self.newest),
+            (_, Some(later)) if !has_data_per_index => (!needs_promotion).then_some(later),
+            (Some(stable), _) => Some(stable),
+        }
+    }
+
+    /// Returns the release that has used the app's data since the stable release. Only a user may
+    /// then start the stable release on that data.
+    pub fn release_on_data(&self) -> Option<&Arc<App>> {
+        let (app, _) = self.on_data.as_ref()?;
+        (self.newest.mezzo.on_failure != Some(OnFailure::RollbackWithData)).then_some(app)
+    }
+
+    /// Returns whether `app` could convert the data of the stable release.
+    pub(super) fn may_convert_data(&self, app: &App) -> bool {
+        self.stable().is_some_and(|stable| {
+            app.config_version() > stable.config_version()
+                && stable.has_data()
+                && app.has_data()
+                && !app.same_code(stable)
+        })
+    }
+
+    /// Notes a launch. Returns true if the record must be stored before the launch is sent.
+    pub(super) fn note_launch(&mut self, app: &Arc<App>) -> bool {
+        if !self.may_convert_data(app) {
+            return false;
+        }
+        let launches = self.on_data.as_ref().map_or(0, |(_, launches)| *launches);
+        self.on_data = Some((app.clone(), launches.saturating_add(1)));
+        true
+    }
+
+    /// Notes that a launch has started no process. Returns true if the record has changed.
+    pub(super) fn note_failed_launch(&mut self, app: &App) -> bool {
+        let is_last =
+            |(last, _): &mut (Arc<App>, u32)| last.config_version() == app.config_version();
+        let Some((last, launches)) = self.on_data.take_if(is_last) else { return false };
+        self.on_data = (launches > 1).then(|| (last, launches - 1));
+        true
+    }
+}
+
+/// Returns the definition that the instances of `release` follow. It keeps its routes, which name
+/// the ports of that release.
+pub(super) fn with_settings(release: &Arc<App>, settings: &Arc<App>) -> Arc<App> {
+    if release.version == settings.version {
+        return settings.clone();
+    }
+    let mut app = App::join(release, settings);
+    app.mezzo.routes.clone_from(&release.mezzo.routes);
+    Arc::new(app)
+}

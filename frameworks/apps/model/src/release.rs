@@ -1,0 +1,160 @@
+//! The two sides of a definition.
+//!
+//! The *release* is the part that a task sees, or that decides where a task may run. A new release
+//! replaces the instances. All other fields are *settings*: they apply at once, and a rollback
+//! leaves them alone.
+
+use crate::{App, Extensions, PodContainer, PreStop, VolumeAccess};
+
+/// Copies each setting that only some releases allow. Autoscaling can need a route, so it comes
+/// after the routes.
+const DEPENDENT_SETTINGS: [fn(&mut App, &App); 7] = [
+    |app, from| app.instances = from.instances,
+    |app, from| app.upgrade_strategy = from.upgrade_strategy,
+    |app, from| app.mezzo.canary = from.mezzo.canary,
+    |app, from| app.mezzo.spare = from.mezzo.spare,
+    |app, from| app.mezzo.aliases.clone_from(&from.mezzo.aliases),
+    |app, from| app.mezzo.routes.clone_from(&from.mezzo.routes),
+    |app, from| app.mezzo.autoscale = from.mezzo.autoscale,
+];
+
+impl App {
+    /// Combines the release, the id and the versions of `release` with the settings of `settings`.
+    /// The result is not validated.
+    pub fn join(release: &App, settings: &App) -> App {
+        // Without `..`, a new field does not compile until it has a side.
+        App {
+            id: release.id.clone(),
+            version: release.version,
+            version_info: release.version_info,
+
+            cmd: release.cmd.clone(),
+            args: release.args.clone(),
+            env: release.env.clone(),
+            user: release.user.clone(),
+            tty: release.tty,
+            labels: release.labels.clone(),
+            fetch: release.fetch.clone(),
+            executor: release.executor.clone(),
+            executor_resources: release.executor_resources,
+            container: release.container.clone(),
+            containers: release.containers.clone(),
+            pod_volumes: release.pod_volumes.clone(),
+            cpus: release.cpus,
+            mem: release.mem,
+            disk: release.disk,
+            gpus: release.gpus,
+            resource_limits: release.resource_limits,
+            networks: release.networks.clone(),
+            port_definitions: release.port_definitions.clone(),
+            require_ports: release.require_ports,
+            health_checks: release.health_checks.clone(),
+            readiness_checks: release.readiness_checks.clone(),
+            check: release.check.clone(),
+            task_kill_grace_period_seconds: release.task_kill_grace_period_seconds,
+            secrets: release.secrets.clone(),
+            secret_versions: release.secret_versions.clone(),
+            role: release.role.clone(),
+            constraints: release.constraints.clone(),
+            accepted_resource_roles: release.accepted_resource_roles.clone(),
+
+            instances: settings.instances,
+            upgrade_strategy: settings.upgrade_strategy,
+            backoff_seconds: settings.backoff_seconds,
+            backoff_factor: settings.backoff_factor,
+            max_launch_delay_seconds: settings.max_launch_delay_seconds,
+            kill_selection: settings.kill_selection,
+            unreachable_strategy: settings.unreachable_strategy,
+            residency: settings.residency,
+            dependencies: settings.dependencies.clone(),
+
+            mezzo: join_extensions(&release.mezzo, &settings.mezzo),
+        }
+    }
+
+    /// Returns whether the definitions differ only in their settings and versions.
+    pub fn same_release(&self, other: &App) -> bool {
+        let App { version, version_info, .. } = *other;
+        App { version, version_info, ..App::join(self, other) } == App::join(other, other)
+    }
+
+    /// Returns this definition after a rollback to the release of `earlier`.
+    ///
+    /// A setting that the earlier release cannot have, such as a route without a port, returns too.
+    pub fn with_release_of(&self, earlier: &App) -> App {
+        let mut joined = App::join(earlier, self);
+        // The releases may order their ports differently.
+        for route in &mut joined.mezzo.routes {
+            let former = earlier.mezzo.routes.iter().find(|former| former.key() == route.key());
+            route.port_index = former.map_or(route.port_index, |former| former.port_index);
+        }
+        if joined.validate().is_ok() || earlier.validate().is_err() {
+            return joined;
+        }
+
+        let mut app = joined.clone();
+        for copy in DEPENDENT_SETTINGS {
+            copy(&mut app, earlier);
+        }
+        for copy in DEPENDENT_SETTINGS {
+            copy(&mut app, &joined);
+            if app.validate().is_err() {
+                copy(&mut app, earlier);
+            }
+        }
+        app
+    }
+
+    /// Returns whether the releases have the same images, commands, variables and files, and thus
+    /// write the same kind of data.
+    pub fn same_code(&self, other: &App) -> bool {
+        let mut containers = self.containers.iter().zip(&other.containers);
+        self.image() == other.image()
+            && (&self.cmd, &self.args, &self.executor) == (&other.cmd, &other.args, &other.executor)
+            && (&self.env, &self.secrets) == (&other.env, &other.secrets)
+            && (&self.fetch, &self.mezzo.files) == (&other.fetch, &other.mezzo.files)
+            && self.containers.len() == other.containers.len()
+            && containers.all(|(left, right)| same_container_code(left, right))
+    }
+
+    /// Returns whether the tasks write to a volume that outlasts them.
+    pub fn has_data(&self) -> bool {
+        self.is_resident()
+            || self.writes_outside_sandbox()
+            || self.plugin_volumes().iter().any(|volume| volume.access != VolumeAccess::Reader)
+    }
+}
+
+fn same_container_code(left: &PodContainer, right: &PodContainer) -> bool {
+    (&left.image, &left.exec) == (&right.image, &right.exec)
+        && (&left.environment, &left.artifacts) == (&right.environment, &right.artifacts)
+}
+
+fn join_extensions(release: &Extensions, settings: &Extensions) -> Extensions {
+    let pre_stop = PreStop {
+        command: release.pre_stop_command().map(str::to_owned),
+        wait: settings.pre_stop.as_ref().and_then(|stop| stop.wait),
+    };
+
+    Extensions {
+        files: release.files.clone(),
+        secret_file_modes: release.secret_file_modes.clone(),
+        allow_from: release.allow_from.clone(),
+        pre_stop: (pre_stop != PreStop::default()).then_some(pre_stop),
+
+        instances: settings.instances,
+        autoscale: settings.autoscale,
+        routes: settings.routes.clone(),
+        aliases: settings.aliases.clone(),
+        canary: settings.canary,
+        promote: settings.promote,
+        min_healthy_time: settings.min_healthy_time,
+        progress_deadline: settings.progress_deadline,
+        max_failures: settings.max_failures,
+        on_failure: settings.on_failure,
+        resize_in_place: settings.resize_in_place,
+        spare: settings.spare,
+        restart: settings.restart,
+        job: settings.job.clone(),
+    }
+}
