@@ -33,7 +33,7 @@ use mezzo_apps_model::{PathId, Timestamp};
 pub(crate) use self::acme::{AcmeArguments, acme};
 use self::client::{Client, SchedulerFlag};
 use self::defaults::{Defaults, RelativeId};
-use self::deploy::{DeployFlags, WaitFlags};
+use self::deploy::{DeployFlags, ValueFlags, WaitFlags};
 pub(crate) use self::domains::{DomainArguments, domain};
 pub(crate) use self::drain::warn_about_quota_limits;
 pub(crate) use self::flags::persistent_volume_name;
@@ -107,7 +107,12 @@ enum AppCommand {
         wait: WaitFlags,
     },
     /// List the stored versions of an app, and their changes.
-    Versions(Name),
+    Versions {
+        #[command(flatten)]
+        app: Name,
+        #[command(flatten)]
+        values: ValueFlags,
+    },
     /// Return to the last release that worked. Other apps, volumes, and settings such as the
     /// number of instances stay.
     Rollback {
@@ -272,7 +277,9 @@ pub(crate) async fn app(global: &Global, arguments: AppArguments) -> Result<u8, 
         AppCommand::Rebalance { app, wait } => {
             rebalance::run(client, &app.id(client)?, &wait).await
         }
-        AppCommand::Versions(app) => versions::list(client, &app.id(client)?).await,
+        AppCommand::Versions { app, values } => {
+            versions::list(client, &app.id(client)?, &values).await
+        }
         AppCommand::Rollback { app, to, deploy } => {
             versions::roll_back(client, &app.id(client)?, to, deploy).await
         }

@@ -33,6 +33,7 @@ use crate::metadata::Metadata;
 const PURE: &[&str] = &[
     "mezzo-types",
     "mezzo-authorization",
+    "mezzo-free-text",
     "mezzo-limits",
     "mezzo-toolkit",
     "mezzo-instances",

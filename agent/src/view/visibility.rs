@@ -1,16 +1,19 @@
 //! Filters the view for one caller, according to Mesos' `VIEW_` actions.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use mezzo_access::{AuditGuard, Caller};
 use mezzo_agent_container::limit_owner;
 use mezzo_agent_core::{ExecutorView, TaskView};
 use mezzo_authorization::{AccessDenied, Action, Object};
+use mezzo_free_text::{FreeText, Values};
 use mezzo_legacy_json::{allocation_role, roles_of};
 use mezzo_proto::v1;
 use mezzo_proto::v1::agent::response::{GetExecutors, GetFrameworks, GetTasks};
 use mezzo_types::{ContainerId, ExecutorId, FrameworkId, ResourceOperation, Resources, user_of};
 
+use super::overview::WaitingTask;
 use super::{Entry, Overview, State, View};
 use crate::meter::MeterTarget;
 
@@ -47,6 +50,7 @@ impl View {
             Action::ViewExecutors,
             Action::ViewRoles,
             Action::ViewContainers,
+            Action::AccessSandboxes,
         ];
         if view_actions.into_iter().all(|action| caller.may_all(action)) {
             return Viewer { caller, view: self, users: None };
@@ -175,6 +179,17 @@ impl Viewer<'_> {
         self.caller.may_view_workload(action, framework_user, workload_user, role)
     }
 
+    /// Decides whether the caller sees the free text of a task or executor. `user` overrides the
+    /// framework's user.
+    fn values(&self, framework: &str, user: Option<&str>, resources: &[v1::Resource]) -> Values {
+        Values::shown_if(self.sees(
+            Action::AccessSandboxes,
+            framework,
+            user,
+            allocation_role(resources),
+        ))
+    }
+
     fn sees_task(&self, task: &v1::Task) -> bool {
         let role = allocation_role(&task.resources);
         self.sees(Action::ViewTasks, &task.framework_id.value, task.user.as_deref(), role)
@@ -215,10 +230,15 @@ impl Viewer<'_> {
             || self.caller.may_on(Action::AccessSandboxes, sandbox)
     }
 
-    fn sees_executor(&self, info: &v1::ExecutorInfo) -> bool {
+    /// Hides the free text that the caller may not see, and returns whether the rest is visible.
+    fn filter_executor(&self, info: &mut v1::ExecutorInfo) -> bool {
         let framework = info.framework_id.as_ref().map_or("", |id| &id.value);
         let command_user = info.command.as_ref().and_then(|command| command.user.as_deref());
-        self.sees(Action::ViewExecutors, framework, command_user, allocation_role(&info.resources))
+        let role = allocation_role(&info.resources);
+        let is_visible = self.sees(Action::ViewExecutors, framework, command_user, role);
+
+        self.values(framework, command_user, &info.resources).apply(info);
+        is_visible
     }
 
     /// Returns whether the caller may view a container's usage.
@@ -243,16 +263,22 @@ impl Viewer<'_> {
             &mut tasks.completed_tasks,
         ] {
             list.retain(|task| self.sees_task(task));
+            for task in list {
+                self.values(&task.framework_id.value, task.user.as_deref(), &task.resources)
+                    .apply(task);
+            }
         }
         tasks
     }
 
     pub(crate) fn executors(&self) -> GetExecutors {
         let mut executors = self.view.executors();
-        executors.executors.retain(|executor| self.sees_executor(&executor.executor_info));
+        executors
+            .executors
+            .retain_mut(|executor| self.filter_executor(&mut executor.executor_info));
         executors
             .completed_executors
-            .retain(|executor| self.sees_executor(&executor.executor_info));
+            .retain_mut(|executor| self.filter_executor(&mut executor.executor_info));
         executors
     }
 
@@ -297,20 +323,26 @@ impl Viewer<'_> {
         overview.used = self.caller.visible_resources(&overview.used);
         overview.tasks = self.visible_tasks(overview.tasks);
         overview.frameworks = self.visible_frameworks(overview.frameworks);
-        overview.executors.retain(|executor| self.sees_executor(&executor.info));
-        overview.completed_executors.retain(|executor| self.sees_executor(&executor.info));
+        overview.executors.retain_mut(|executor| self.filter_executor(&mut executor.info));
+        overview
+            .completed_executors
+            .retain_mut(|executor| self.filter_executor(&mut executor.info));
+
         overview.waiting.retain(|waiting| {
             let role = allocation_role(&waiting.info.resources);
             self.sees_tasks_of(&waiting.framework, user_of(&waiting.info), role)
         });
+        for WaitingTask { framework, info, .. } in &mut overview.waiting {
+            if self.values(framework.as_str(), user_of(info), &info.resources) == Values::Hidden {
+                Arc::make_mut(info).hide();
+            }
+        }
         overview
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use mezzo_access::Principal;
     use mezzo_agent_core::{ExecutorPhase, TaskStage, ViewChange};
 

@@ -38,6 +38,16 @@ pub(super) struct DeployFlags {
     /// it breaks an HTTPS site.
     #[arg(long)]
     pub(super) force: bool,
+
+    #[command(flatten)]
+    pub(super) values: ValueFlags,
+}
+
+#[derive(Debug, Default, clap::Args)]
+pub(super) struct ValueFlags {
+    /// Print the values of changed variables, commands and files, which may contain passwords.
+    #[arg(long)]
+    pub(super) show_values: bool,
 }
 
 impl WaitFlags {
@@ -76,7 +86,8 @@ pub(super) async fn request(
     body: impl Serialize,
     flags: &DeployFlags,
 ) -> Result<(), Failure> {
-    let plan = client.submit(path, body).await?;
+    let path = format!("{path}?showValues={}", flags.values.show_values);
+    let plan = client.submit(&path, body).await?;
     let effects = plan.effects.iter().map(|effect| format!("{effect}\n"));
     show::print(
         client,
@@ -229,11 +240,15 @@ fn describe(change: &AppChange) -> String {
     format!("{}: {action}\n{}", change.id, fields.concat())
 }
 
-pub(super) fn describe_field(FieldChange { path, old, new }: &FieldChange) -> String {
+pub(super) fn describe_field(change: &FieldChange) -> String {
+    let FieldChange { path, old, new } = change;
     let is_reference = path
         .strip_prefix("secretVersions.")
         .is_some_and(|name| name.starts_with(mezzo_types::SERVICE_SCHEME));
     match (old, new) {
+        (Value::Null, _) if change.is_hidden() => format!("+ {path}"),
+        (_, Value::Null) if change.is_hidden() => format!("- {path}"),
+        _ if change.is_hidden() => format!("~ {path}"),
         (Value::Null, _) => format!("+ {path}: {new}"),
         (_, Value::Null) => format!("- {path}: {old}"),
         // A rollback cannot bring back an earlier value of a service.

@@ -21,7 +21,7 @@ use serde::Serialize;
 use self::role::RoleSecrets;
 pub(crate) use self::uses::default_role_of_apps;
 use super::client::SchedulerFlag;
-use super::deploy::{DeployFlags, WaitFlags};
+use super::deploy::{DeployFlags, ValueFlags, WaitFlags};
 use crate::arguments::Global;
 use crate::output::failure::{Failure, note};
 
@@ -125,7 +125,8 @@ pub(crate) async fn secret(global: &Global, arguments: SecretArguments) -> Resul
             let value = input::read(&format!("Value of {name}"), raw).await?;
 
             if deploy {
-                let flags = DeployFlags { wait, force, dry_run: false };
+                let flags =
+                    DeployFlags { wait, force, dry_run: false, values: ValueFlags::default() };
                 secrets.set_and_deploy(&name, value, &flags).await
             } else {
                 secrets.set(&name, value).await

@@ -1,11 +1,11 @@
 //! `mezzo app versions` and `mezzo app rollback`.
 
 use mezzo_apps_model::api::{PREFIX, Rollback};
-use mezzo_apps_model::{App, AppChange, PathId, Timestamp};
+use mezzo_apps_model::{App, FieldChange, PathId, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::client::{Client, RequestError};
-use super::deploy::{self, DeployFlags};
+use super::deploy::{self, DeployFlags, ValueFlags};
 use super::list::{or_dash, relative};
 use crate::output::failure::Failure;
 use crate::output::{self, Row};
@@ -30,19 +30,33 @@ impl Row for VersionRow {
     }
 }
 
-pub(super) async fn list(client: &Client, id: &PathId) -> Result<(), Failure> {
+pub(super) async fn list(client: &Client, id: &PathId, flags: &ValueFlags) -> Result<(), Failure> {
     let history = history(client, id).await?;
-    let rows = history.iter().enumerate().map(|(index, app)| {
-        let changes =
-            history.get(index + 1).map(
-                |old| match &AppChange::between(Some(old), app).fields[..] {
-                    [] => "restart".to_owned(),
-                    fields => Vec::from_iter(fields.iter().map(deploy::describe_field)).join(", "),
-                },
-            );
-        VersionRow { version: app.version, instances: app.instances, changes }
-    });
-    output::print(client.global.output, &Vec::from_iter(rows))
+
+    let mut rows = Vec::new();
+    for (index, app) in history.iter().enumerate() {
+        let changes = match history.get(index + 1) {
+            Some(old) => Some(changes_since(client, app, old.version, flags).await?),
+            None => None,
+        };
+        rows.push(VersionRow { version: app.version, instances: app.instances, changes });
+    }
+    output::print(client.global.output, &rows)
+}
+
+async fn changes_since(
+    client: &Client,
+    app: &App,
+    from: Timestamp,
+    flags: &ValueFlags,
+) -> Result<String, RequestError> {
+    let query = format!("from={from}&to={}&showValues={}", app.version, flags.show_values);
+    let fields: Vec<FieldChange> =
+        client.get(&format!("{PREFIX}/difference{}?{query}", app.id)).await?;
+    if fields.is_empty() {
+        return Ok("restart".to_owned());
+    }
+    Ok(Vec::from_iter(fields.iter().map(deploy::describe_field)).join(", "))
 }
 
 pub(super) async fn roll_back(

@@ -11,6 +11,7 @@ mod call;
 mod certificates;
 mod changes;
 mod deployments;
+mod difference;
 mod domains;
 mod error;
 mod explain;

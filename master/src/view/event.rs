@@ -3,6 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use mezzo_free_text::{FreeText, Values};
 use mezzo_proto::v1::master::Event;
 use mezzo_proto::v1::master::event::{
     AgentAdded, AgentRemoved, FrameworkAdded, FrameworkRemoved, FrameworkUpdated, TaskAdded,
@@ -62,34 +63,48 @@ impl EventData {
     }
 }
 
-/// An operator API event and its cached encodings: one RecordIO record in protobuf and one in JSON.
+/// An operator API event and its cached RecordIO records, with and without free text.
 /// Each record is encoded on first use.
 #[derive(Debug)]
 pub(crate) struct EventCell {
     event_data: EventData,
     /// Memory of `event_data` beyond [`ORDINARY_BYTES`].
     pub(super) excess_bytes: usize,
+    complete: Records,
+    hidden: Records,
+}
+
+/// One form of an event, in both encodings.
+#[derive(Debug, Default)]
+struct Records {
     protobuf: OnceLock<Bytes>,
     json: OnceLock<Bytes>,
+}
+
+impl Records {
+    fn get(&self, encoding: Encoding) -> &OnceLock<Bytes> {
+        match encoding {
+            Encoding::Protobuf => &self.protobuf,
+            Encoding::Json => &self.json,
+        }
+    }
 }
 
 impl EventCell {
     pub(super) fn new(event_data: EventData) -> EventCell {
         let excess_bytes = event_data.memory_bytes().saturating_sub(ORDINARY_BYTES);
-        EventCell { event_data, excess_bytes, protobuf: OnceLock::new(), json: OnceLock::new() }
+        EventCell {
+            event_data,
+            excess_bytes,
+            complete: Records::default(),
+            hidden: Records::default(),
+        }
     }
 
     /// Returns the event as a RecordIO record, for subscribers that may see everything. The record
     /// is encoded on first use.
     pub(super) fn record(&self, encoding: Encoding) -> &Bytes {
-        match encoding {
-            Encoding::Protobuf => {
-                self.protobuf.get_or_init(|| record(&build_event(&self.event_data), encoding))
-            }
-            Encoding::Json => {
-                self.json.get_or_init(|| record(&build_event(&self.event_data), encoding))
-            }
-        }
+        self.complete.get(encoding).get_or_init(|| record(&build_event(&self.event_data), encoding))
     }
 
     /// Returns the event as a RecordIO record with only the parts that `viewer` may see, or `None`
@@ -111,7 +126,38 @@ impl EventCell {
             | EventData::FrameworkUpdated(facts)
             | EventData::FrameworkRemoved(facts) => viewer.sees_framework(&facts.info),
         };
-        is_visible.then(|| self.record(encoding).clone())
+
+        is_visible.then(|| match self.values(viewer) {
+            Values::Shown => self.record(encoding).clone(),
+            Values::Hidden => self.hidden_record(encoding),
+        })
+    }
+
+    fn values(&self, viewer: &Viewer) -> Values {
+        match &self.event_data {
+            EventData::TaskAdded { task, framework } => {
+                viewer.values(task.user(), task.role(), Some(&framework.info))
+            }
+            EventData::TaskUpdated { framework, user, role, .. } => {
+                viewer.values(user.as_deref(), role, Some(&framework.info))
+            }
+            _ => Values::Shown,
+        }
+    }
+
+    /// Like [`record`](Self::record), without free text.
+    fn hidden_record(&self, encoding: Encoding) -> Bytes {
+        let record = self.hidden.get(encoding).get_or_init(|| {
+            let mut event = build_event(&self.event_data);
+            if let Some(added) = &mut event.task_added {
+                added.task.hide();
+            }
+            if let Some(updated) = &mut event.task_updated {
+                updated.status.hide();
+            }
+            record(&event, encoding)
+        });
+        record.clone()
     }
 }
 

@@ -66,7 +66,7 @@ impl Snapshot {
             .collect();
         frameworks.sort_unstable_by_key(|framework| framework.id());
 
-        for framework in frameworks {
+        for &framework in &frameworks {
             if selection.ends_before((framework.id(), "")) {
                 break;
             }
@@ -86,7 +86,12 @@ impl Snapshot {
         for task in self.visible_orphan_tasks(viewer) {
             selection.add((task.framework_id(), task.task_id()), 4, task);
         }
-        selection.encode(TaskEntry::clone)
+
+        selection.encode(|task: &TaskEntry| {
+            let Some(viewer) = viewer else { return task.clone() };
+            let index = frameworks.binary_search_by_key(&task.framework_id(), |entry| entry.id());
+            viewer.filter_task(task, index.ok().map(|index| &frameworks[index].facts.info))
+        })
     }
 
     fn framework_page<'a>(

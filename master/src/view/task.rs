@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use bytes::Bytes;
+use mezzo_free_text::FreeText;
 use mezzo_master_core::{STATUS_BYTES_MAX, TaskDelta, truncated_status};
 use mezzo_proto::json;
 use mezzo_proto::v1;
@@ -30,7 +31,9 @@ const STATUSES: u64 = 8;
 const STATUS_UPDATE_STATE: u64 = 9;
 const STATUS_UPDATE_UUID: u64 = 10;
 const LABELS: u64 = 11;
+const CONTAINER: u64 = 13;
 const USER: u64 = 14;
+const HEALTH_CHECK: u64 = 15;
 const IN_POD: u64 = 10001;
 const STATUS_STATE: u64 = 2;
 const STATUS_TIMESTAMP: u64 = 6;
@@ -292,6 +295,34 @@ pub(super) fn holds_resources(state: i32) -> bool {
         Ok(v1::TaskState::TaskUnreachable) | Err(_) => false,
         Ok(state) => !is_terminal(state),
     }
+}
+
+impl FreeText for TaskEntry {
+    /// Decodes only the fields with free text, because a task can have tens of thousands of labels.
+    fn hide(&mut self) {
+        let mut bytes = Vec::with_capacity(self.bytes.len());
+        for field in scan::fields(&self.bytes) {
+            let content = &self.bytes[field.content];
+            match field.number {
+                CONTAINER => put_hidden::<v1::ContainerInfo>(&mut bytes, CONTAINER, content),
+                HEALTH_CHECK => put_hidden::<v1::HealthCheck>(&mut bytes, HEALTH_CHECK, content),
+                STATUSES => put_hidden::<v1::TaskStatus>(&mut bytes, STATUSES, content),
+                _ => bytes.extend_from_slice(&self.bytes[field.whole]),
+            }
+        }
+
+        // Snapshots keep sharing the memory of a task without free text.
+        if self.bytes != bytes {
+            self.bytes = bytes.into();
+        }
+    }
+}
+
+/// Appends the encoded message `content` as the field `number`, without its free text.
+fn put_hidden<T: Message + Default + FreeText>(out: &mut Vec<u8>, number: u64, content: &[u8]) {
+    let mut message = T::decode(content).unwrap_or_default();
+    message.hide();
+    prost::encoding::message::encode(number as u32, &message, out);
 }
 
 impl Entry for TaskEntry {

@@ -6,8 +6,10 @@ use std::sync::{Arc, OnceLock};
 
 use mezzo_access::Caller;
 use mezzo_authorization::Action;
+use mezzo_free_text::{FreeText, Values};
 use mezzo_legacy_json::{allocation_role, roles_of};
 use mezzo_proto::v1;
+use mezzo_proto::v1::master::response::get_executors::Executor;
 use mezzo_types::{ResourceOperation, Resources};
 
 use super::agent::{AgentEntry, AgentFacts, Load};
@@ -27,8 +29,13 @@ impl Viewer {
     /// Returns a filter for the caller's permissions, or `None` if the caller may see everything,
     /// which is the usual case.
     pub(super) fn of(caller: &Caller) -> Option<Viewer> {
-        let views =
-            [Action::ViewFrameworks, Action::ViewTasks, Action::ViewExecutors, Action::ViewRoles];
+        let views = [
+            Action::ViewFrameworks,
+            Action::ViewTasks,
+            Action::ViewExecutors,
+            Action::ViewRoles,
+            Action::AccessSandboxes,
+        ];
         let sees_all = views.into_iter().all(|action| caller.may_all(action));
         (!sees_all).then(|| Viewer(caller.clone()))
     }
@@ -51,10 +58,54 @@ impl Viewer {
         self.0.may_view_workload(Action::ViewTasks, Some(&framework.user), user, role)
     }
 
-    fn sees_executor(&self, executor: &v1::ExecutorInfo, framework: &v1::FrameworkInfo) -> bool {
+    /// Decides whether the caller sees the free text of a task or executor. `user` overrides the
+    /// user of the framework, which is `None` if it is unknown.
+    pub(super) fn values(
+        &self,
+        user: Option<&str>,
+        role: &str,
+        framework: Option<&v1::FrameworkInfo>,
+    ) -> Values {
+        let framework_user = framework.map(|info| info.user.as_str());
+        Values::shown_if(self.0.may_view_workload(
+            Action::AccessSandboxes,
+            framework_user,
+            user,
+            role,
+        ))
+    }
+
+    /// Returns a visible task without the free text that the caller may not see.
+    pub(super) fn filter_task(
+        &self,
+        task: &TaskEntry,
+        framework: Option<&v1::FrameworkInfo>,
+    ) -> TaskEntry {
+        self.values(task.user(), task.role(), framework).of(task).into_owned()
+    }
+
+    fn filter_executor(
+        &self,
+        entry: &Arc<Executor>,
+        framework: &v1::FrameworkInfo,
+    ) -> Option<Arc<Executor>> {
+        let executor = &entry.executor_info;
         let executor_user = executor.command.as_ref().and_then(|command| command.user.as_deref());
         let role = allocation_role(&executor.resources);
-        self.0.may_view_workload(Action::ViewExecutors, Some(&framework.user), executor_user, role)
+        if !self.0.may_view_workload(
+            Action::ViewExecutors,
+            Some(&framework.user),
+            executor_user,
+            role,
+        ) {
+            return None;
+        }
+
+        let mut visible = Arc::clone(entry);
+        if self.values(executor_user, role, Some(framework)) == Values::Hidden {
+            Arc::make_mut(&mut visible).executor_info.hide();
+        }
+        Some(visible)
     }
 
     fn sees_operation(&self, operation: &v1::Operation) -> bool {
@@ -91,16 +142,16 @@ impl Viewer {
         }
 
         let is_visible = |task: &&TaskEntry| self.sees_task(task.user(), task.role(), info);
-        let visible_tasks =
-            |tasks: &Pages<TaskEntry>| tasks.iter().filter(is_visible).cloned().collect();
+        let visible_tasks = |tasks: &Pages<TaskEntry>| {
+            tasks.iter().filter(is_visible).map(|task| self.filter_task(task, Some(info))).collect()
+        };
         let executors = entry.executors.iter();
-        let executors =
-            executors.filter(|executor| self.sees_executor(&executor.executor_info, info));
+        let executors = executors.filter_map(|executor| self.filter_executor(executor, info));
         Some(Arc::new(FrameworkEntry {
             tasks: visible_tasks(&entry.tasks),
             unreachable: visible_tasks(&entry.unreachable),
             completed: visible_tasks(&entry.completed),
-            executors: executors.cloned().collect(),
+            executors: executors.collect(),
             ..self.without_other_roles(entry)
         }))
     }
@@ -160,8 +211,8 @@ impl Viewer {
 
 impl Snapshot {
     /// Iterates over the orphan tasks that `viewer` may see, or over all orphan tasks if `viewer`
-    /// is `None`. The ACLs need the framework's user, so a viewer cannot see a task whose framework
-    /// is not in the history.
+    /// is `None`. The ACLs need the framework's user, so a task whose framework is not in the
+    /// history needs the permission for all tasks.
     pub(super) fn visible_orphan_tasks(
         &self,
         viewer: Option<&Viewer>,
@@ -169,9 +220,11 @@ impl Snapshot {
         let completed: BTreeMap<_, _> =
             self.completed.iter().map(|entry| (entry.id(), &entry.facts.info)).collect();
         self.orphan_tasks.iter().filter(move |task| {
-            viewer.is_none_or(|viewer| {
-                let framework = completed.get(task.framework_id());
-                framework.is_some_and(|info| viewer.sees_task(task.user(), task.role(), info))
+            viewer.is_none_or(|viewer| match completed.get(task.framework_id()) {
+                Some(info) => viewer.sees_task(task.user(), task.role(), info),
+                None => {
+                    viewer.0.may_all(Action::ViewFrameworks) && viewer.0.may_all(Action::ViewTasks)
+                }
             })
         })
     }
@@ -200,7 +253,10 @@ impl Snapshot {
                 .iter()
                 .filter_map(|entry| viewer.filter_framework(entry))
                 .collect(),
-            orphan_tasks: self.visible_orphan_tasks(Some(&viewer)).cloned().collect(),
+            orphan_tasks: self
+                .visible_orphan_tasks(Some(&viewer))
+                .map(|task| viewer.filter_task(task, None))
+                .collect(),
             operations: operations.cloned().collect(),
             weights: Arc::clone(&self.weights),
             quotas: Arc::clone(&self.quotas),

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use mezzo_authorization::{Action, Object};
+use mezzo_free_text::Values;
 use mezzo_proto::v1::{self, TaskState};
 use serde::Serialize;
 
@@ -163,7 +164,8 @@ impl Event {
         };
         let mut message = ["Task", shortened(task.name()), verb].join(" ");
         if severity == Severity::Warning && !status.message().is_empty() {
-            message.extend([": ", shortened(status.message())]);
+            // All users share this sentence. It links to the task, which has the whole message.
+            message.extend([": ", &Values::Hidden.of_message(shortened(status.message()))]);
         }
 
         let framework_id = framework.id.as_ref()?.value.clone();

@@ -4,6 +4,7 @@ use std::hash::{Hash, Hasher};
 
 use mezzo_access::Caller;
 use mezzo_authorization::{Acls, Action, Object};
+use mezzo_free_text::Values;
 use mezzo_types::Resources;
 
 use crate::cluster::{Framework, Task};
@@ -12,7 +13,9 @@ use crate::cluster::{Framework, Task};
 /// users who see everything are equal.
 #[derive(Debug, Clone)]
 pub(crate) struct Viewer {
+    /// `None` if the user sees all objects with their free text.
     restricted: Option<Caller>,
+    sees_all: bool,
 }
 
 impl Viewer {
@@ -20,16 +23,17 @@ impl Viewer {
         let views =
             [Action::ViewFrameworks, Action::ViewTasks, Action::ViewRoles, Action::GetQuotas];
         let sees_all = views.into_iter().all(|action| caller.may_all(action));
-        Self { restricted: (!sees_all).then(|| caller.clone()) }
+        let is_restricted = !sees_all || !caller.may_all(Action::AccessSandboxes);
+        Self { restricted: is_restricted.then(|| caller.clone()), sees_all }
     }
 
     pub(crate) fn sees_all(&self) -> bool {
-        self.restricted.is_none()
+        self.sees_all
     }
 
     /// Returns whether the viewer sees everything, or else passes `check`.
     pub(crate) fn passes(&self, check: impl FnOnce(&Caller) -> bool) -> bool {
-        self.restricted.as_ref().is_none_or(check)
+        self.sees_all || self.restricted.as_ref().is_none_or(check)
     }
 
     pub(crate) fn may(&self, action: Action, object: &str) -> bool {
@@ -54,6 +58,14 @@ impl Viewer {
         self.passes(|caller| {
             caller.may_view_workload(Action::ViewTasks, user, task.user(), task.role())
         })
+    }
+
+    /// Decides whether the viewer sees the free text of a task.
+    pub(crate) fn values(&self, framework: &dyn Framework, task: &dyn Task) -> Values {
+        let user = Some(framework.info().user.as_str());
+        Values::shown_if(self.restricted.as_ref().is_none_or(|caller| {
+            caller.may_view_workload(Action::AccessSandboxes, user, task.user(), task.role())
+        }))
     }
 
     /// Returns whether the viewer sees the tasks of a role, whichever user they run as.

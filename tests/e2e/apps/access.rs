@@ -1,5 +1,7 @@
 //! TLS, authentication and permissions of the app scheduler.
 
+mod values;
+
 use std::io::{BufRead, BufReader};
 use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Output, Stdio};
@@ -21,6 +23,10 @@ struct Secured {
 
 impl Secured {
     fn start() -> Secured {
+        Secured::with_acls(&acls())
+    }
+
+    fn with_acls(acls: &Value) -> Secured {
         let mut cluster =
             Cluster::prepare(Options::default()).expect("the cluster should be set up");
         let directory = cluster.directory().display().to_string();
@@ -39,8 +45,7 @@ impl Secured {
         std::fs::set_permissions(&credentials, PermissionsExt::from_mode(0o600))
             .expect("chmod should succeed");
 
-        let flags =
-            |name| [tls_flags(&directory, name), vec![format!("--acls={}", acls())]].concat();
+        let flags = |name| [tls_flags(&directory, name), vec![format!("--acls={acls}")]].concat();
         cluster.options().master_flags = flags("master");
         cluster.options().agent_flags = flags("agent");
         cluster.start_master().expect("the master should start");
@@ -57,7 +62,11 @@ impl Secured {
 
     /// `caller` is the name of a certificate, or `PRINCIPAL:SECRET`, or empty.
     fn curl(&self, copy: &Marathon, caller: &str, path: &str) -> Command {
-        let mut curl = curl(&format!("https://{}{path}", copy.address()));
+        self.curl_at(copy.address(), caller, path)
+    }
+
+    fn curl_at(&self, address: &str, caller: &str, path: &str) -> Command {
+        let mut curl = curl(&format!("https://{address}{path}"));
         curl.current_dir(self.cluster.directory()).args(["--cacert", "ca.pem"]);
         if caller.contains(':') {
             curl.args(["--user", caller]);

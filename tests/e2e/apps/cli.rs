@@ -104,12 +104,17 @@ fn app_is_updated_scaled_rolled_back_restarted_and_removed() {
     assert_failed(&fixture.try_cli("app create web -- true"), "exists");
     assert_eq!(fixture.cli("app logs web"), "up");
 
-    let plan = "/web: replace all instances\n  ~ env.TEXT: \"one\" -> \"two\"";
-    assert_eq!(fixture.cli("app update web -e TEXT=two --dry-run"), plan);
+    let plan = "/web: replace all instances\n  ~ env.TEXT";
+    assert_eq!(
+        fixture.cli("app update web -e TEXT=two --dry-run --show-values"),
+        format!(r#"{plan}: "one" -> "two""#)
+    );
     assert_eq!(fixture.cli("app update web -e TEXT=two --wait"), plan);
     assert_eq!(fixture.web_page().unwrap(), "two");
     fixture.cli("app scale web 2 --wait");
     assert_eq!(fixture.cli_json("app versions web")[0]["changes"], "~ instances: 1 -> 2");
+    assert_eq!(fixture.cli_json("app versions web")[1]["changes"], "~ env.TEXT");
+    assert_contains(&fixture.cli("app versions web --show-values"), r#""one" -> "two""#);
     fixture.cli("app rollback web --wait");
     assert_eq!(fixture.web_page().unwrap(), "one");
     assert_contains(&fixture.cli("app show web"), "running, 2 of 2 ready");

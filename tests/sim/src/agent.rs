@@ -18,7 +18,7 @@ use crate::agent_outbox::Outbox;
 use crate::describe;
 use crate::fact::{Fact, key_of};
 use crate::faults::agent_disk_space;
-use crate::host::{Behaviour, Command, Container, Host, limitation};
+use crate::host::{Behaviour, Command, Container, Host, PASSWORD, limitation};
 use crate::network::{Client, ConnId, End};
 use crate::rng::Rng;
 use crate::store::Store;
@@ -589,7 +589,7 @@ impl World {
 
         container.command = Command::NeverStarted;
         self.note(format_args!("host {number}: launch of {} failed", short_id(id)));
-        let message = "simulated launch failure".to_owned();
+        let message = format!("failed to fetch `/{PASSWORD}`");
         self.agent_input(
             number,
             Input::Container(ContainerEvent::LaunchFailed {

@@ -9,6 +9,9 @@ use mezzo_agent_core::CpuSample;
 use mezzo_proto::v1;
 use mezzo_types::{ContainerId, Resources};
 
+/// A text that releases have in a variable, and that each failed launch quotes.
+pub(crate) const PASSWORD: &str = "hunter2";
+
 /// The behaviour of a simulated task's command. The framework encodes it in the task's
 /// `command.value`, and the simulated host parses it from there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -24,13 +24,15 @@ export async function completeWorkflow(user: User) {
   await test.step("update it", async () => {
     await user.follow("Edit");
     await user.fill({ Environment: "WORD=second" });
-    await expect(user.main.getByRole("insertion")).toHaveText(['"second"']);
+    await expect(user.main.getByRole("insertion")).toHaveText(['"(hidden)"']);
     await user.perform("Deploy");
     await expectRunning(user, "second");
   });
 
   await test.step("roll it back", async () => {
     await user.follow("Versions");
+    await expect(user.main.getByRole("deletion")).toHaveText(['"(hidden)"']);
+    await user.button("Show values").click();
     await expect(user.main.getByRole("deletion")).toHaveText(['"first"']);
     await user.perform("Roll back");
     await expectRunning(user, "first");

@@ -7,9 +7,8 @@ import { Time } from "../components/Time";
 import { AppAction } from "./actions/AppAction";
 import { type AppProps, rollBack, useScheduler, useSchedulerOnce } from "./api";
 import { Diff } from "./Diff";
-import { type App, type AppStatus, kindOf, type Timestamp } from "./model";
+import { type AppStatus, type FieldChange, kindOf, type Timestamp } from "./model";
 import { appPath } from "./paths";
-import { versionChanges } from "./versionChanges";
 
 /** Number of versions that are loaded at a time. Each version takes two requests. */
 const BATCH = 10;
@@ -17,10 +16,16 @@ const BATCH = 10;
 export function AppVersions({ status }: AppProps) {
   const history = useScheduler<{ versions: Timestamp[] }>(`/v2/apps${status.app.id}/versions`);
   const [count, setCount] = useState(BATCH);
+  const [showsValues, setShowsValues] = useState(false);
   return (
     <Loaded remote={history}>
       {({ versions }) => (
         <>
+          <div className="row">
+            <Button onClick={() => setShowsValues(!showsValues)}>
+              {showsValues ? "Hide values" : "Show values"}
+            </Button>
+          </div>
           <ol className="versions" aria-label="Versions">
             {versions.slice(0, count).map((version, index) => (
               <Version
@@ -28,6 +33,7 @@ export function AppVersions({ status }: AppProps) {
                 status={status}
                 version={version}
                 previous={versions[index + 1]}
+                showsValues={showsValues}
               />
             ))}
           </ol>
@@ -40,18 +46,20 @@ export function AppVersions({ status }: AppProps) {
   );
 }
 
-function useVersion(id: string, version: Timestamp) {
-  return useSchedulerOnce<App>(`/v2/apps${id}/versions/${version}?embed=mezzo`);
+/** Asks the scheduler, because all hidden values look alike. */
+function useDifference(id: string, from: Timestamp, to: Timestamp, showsValues: boolean) {
+  const query = new URLSearchParams({ from, to, showValues: String(showsValues) });
+  return useSchedulerOnce<FieldChange[]>(`/mezzo/v1/difference${id}?${query}`);
 }
 
 interface VersionProps {
   status: AppStatus;
   version: Timestamp;
-  previous?: Timestamp;
+  showsValues: boolean;
 }
 
-function Version({ status, version, previous }: VersionProps) {
-  const stored = useVersion(status.app.id, version);
+function Version({ previous, ...props }: VersionProps & { previous?: Timestamp }) {
+  const { status, version } = props;
   return (
     <li>
       <header className="row">
@@ -64,46 +72,43 @@ function Version({ status, version, previous }: VersionProps) {
         {version === status.app.version ? (
           <span className="tag">Current</span>
         ) : (
-          stored.data && <RollBack status={status} to={stored.data} />
+          <RollBack {...props} />
         )}
       </header>
-      <Loaded remote={stored}>
-        {(app) =>
-          previous ? (
-            <Changes app={app} since={previous} />
-          ) : (
-            <p className="muted">The oldest stored version.</p>
-          )
-        }
-      </Loaded>
+      {previous ? (
+        <Changes {...props} since={previous} />
+      ) : (
+        <p className="muted">The oldest stored version.</p>
+      )}
     </li>
   );
 }
 
-function Changes({ app, since }: { app: App; since: Timestamp }) {
-  const previous = useVersion(app.id, since);
+function Changes({ status, version, showsValues, since }: VersionProps & { since: Timestamp }) {
+  const difference = useDifference(status.app.id, since, version, showsValues);
   return (
-    <Loaded remote={previous}>
-      {(old) => {
-        const changes = versionChanges(old, app);
-        return changes.length > 0 ? (
+    <Loaded remote={difference}>
+      {(changes) =>
+        changes.length > 0 ? (
           <Diff changes={changes} />
         ) : (
           <p className="muted">Restarted without changes.</p>
-        );
-      }}
+        )
+      }
     </Loaded>
   );
 }
 
-function RollBack({ status, to }: { status: AppStatus; to: App }) {
+function RollBack({ status, version, showsValues }: VersionProps) {
+  const { app } = status;
   const [, navigate] = useLocation();
-  const changes = versionChanges(status.app, { ...to, instances: status.app.instances });
+  const { data = [] } = useDifference(app.id, app.version, version, showsValues);
+  const changes = data.filter(({ path }) => path !== "instances");
   if (changes.length === 0) return null;
 
   async function run(force: boolean) {
-    await rollBack(to.id, { version: to.version, force });
-    navigate(appPath(to.id, kindOf(to)));
+    await rollBack(app.id, { version, force });
+    navigate(appPath(app.id, kindOf(app)));
   }
 
   return (
@@ -111,7 +116,7 @@ function RollBack({ status, to }: { status: AppStatus; to: App }) {
       status={status}
       label="Roll back"
       icon={Undo2}
-      command={`mezzo app rollback ${to.id} --to ${to.version}`}
+      command={`mezzo app rollback ${app.id} --to ${version}`}
       deploys
       run={run}
     >

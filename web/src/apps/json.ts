@@ -1,6 +1,4 @@
-/** Reads, changes and compares JSON values of unknown shape. */
-
-import type { FieldChange } from "./model";
+/** Reads and changes JSON values of unknown shape. */
 
 export type JsonObject = Record<string, unknown>;
 
@@ -29,19 +27,4 @@ export function withValue(root: unknown, [key, ...rest]: Path, value: unknown): 
   const child = withValue(old, rest, value);
   if (typeof key === "string") return { ...asObject(root), [key]: child };
   return asArray(root).toSpliced(key, 1, ...(child === undefined ? [] : [child]));
-}
-
-/** Lists the innermost values that differ, with paths such as `healthChecks[0].path`. */
-export function differences(before: unknown, after: unknown, path = ""): FieldChange[] {
-  if (JSON.stringify(before) === JSON.stringify(after)) return [];
-  if (Array.isArray(before) && Array.isArray(after) && before.length === after.length) {
-    return before.flatMap((item, index) => differences(item, after[index], `${path}[${index}]`));
-  }
-  const [left, right] = [before ?? {}, after ?? {}];
-  if (isObject(left) && isObject(right)) {
-    return Object.keys({ ...right, ...left }).flatMap((key) =>
-      differences(left[key], right[key], path ? `${path}.${key}` : key),
-    );
-  }
-  return [{ path, old: before ?? null, new: after ?? null }];
 }

@@ -1,13 +1,13 @@
 import { expect, test } from "vitest";
-import { differences } from "../apps/json";
 import * as bind from "./bindings";
 import { lineNumber, locate, parse, print } from "./document";
 
 test("an input changes only its own field", () => {
   const app = { id: "/web", container: { docker: { image: "a", privileged: true } }, future: [1] };
-  expect(differences(app, bind.image.write(app, "b"))).toEqual([
-    { path: "container.docker.image", old: "a", new: "b" },
-  ]);
+  expect(bind.image.write(app, "b")).toEqual({
+    ...app,
+    container: { docker: { image: "b", privileged: true } },
+  });
 });
 
 test.each([

@@ -20,6 +20,7 @@ const PORTABLE: &[&str] = &[
     "mezzo-enrollment",
     "mezzo-instances",
     "mezzo-legacy-json",
+    "mezzo-free-text",
     "mezzo-limits",
     "mezzo-net",
     "mezzo-proto",

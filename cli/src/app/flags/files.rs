@@ -8,7 +8,7 @@ use crate::output::failure::Failure;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct FileFlags {
-    /// Send a local text file to the tasks; may be repeated. Users who can view the definition can
+    /// Send a local text file to the tasks; may be repeated. Users who may change the app can
     /// read the file.
     ///
     /// A relative PATH is in the sandbox; an absolute PATH needs an image. OPTIONS are separated by

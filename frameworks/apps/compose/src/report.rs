@@ -45,6 +45,8 @@ struct Keys {
 pub(crate) struct Report {
     messages: RefCell<Messages>,
     mappings: RefCell<BTreeMap<String, Keys>>,
+    /// The variables whose values were inserted, by the path of the text.
+    variables: RefCell<BTreeMap<String, BTreeSet<String>>>,
 }
 
 impl Report {
@@ -62,6 +64,27 @@ impl Report {
 
     pub fn has_error(&self, path: &str) -> bool {
         self.messages.borrow().errors.iter().any(|error| error.path == path)
+    }
+
+    /// Records that the text at `path` contains the value of the variable `name`.
+    pub fn mark_variable(&self, path: &str, name: &str) {
+        self.variables.borrow_mut().entry(path.to_owned()).or_default().insert(name.to_owned());
+    }
+
+    /// Warns about each variable in the labels at `path`.
+    pub fn warn_of_variables_in_labels(&self, path: &str) {
+        let variables = self.variables.borrow();
+        let following = variables.range(path.to_owned()..);
+        for (label, names) in following.take_while(|(label, _)| label.starts_with(path)) {
+            for name in names {
+                self.warn(
+                    label,
+                    format!(
+                        "all viewers of the app can read labels, so {name} must hold no password"
+                    ),
+                );
+            }
+        }
     }
 
     /// Records that `key` is a valid key of the mapping at `path`.

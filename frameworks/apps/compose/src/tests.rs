@@ -249,3 +249,17 @@ fn refuses_only_new_ports_that_are_not_allowed() {
     let translation = translate(json!({ "name": "shop", "services": { "a": service } }), &options);
     assert_eq!(paths(&translation.messages.errors), "a.ports[2]");
 }
+
+#[test]
+fn warns_if_variable_reaches_label() {
+    let text = r#"
+        services:
+          a: {image: a, labels: {url: "db://$KEY", plain: "$$KEY ${UNSET:-a}"}, command: $KEY}
+          b: {image: b, deploy: {labels: ["url=${UNSET:-${KEY}}"]}}
+        "#;
+    let environment = [("KEY".to_owned(), "hunter2".to_owned())].into();
+    let options = Options { directory: "/nowhere/shop".into(), environment, ..Options::default() };
+
+    let warnings = translate(yaml_documents(text).unwrap().remove(0), &options).messages.warnings;
+    assert_eq!(paths(&warnings), "a.labels.url b.deploy.labels[0]");
+}

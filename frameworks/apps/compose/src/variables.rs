@@ -72,7 +72,7 @@ impl Scope<'_> {
 
         match (operation, value) {
             _ if name.is_empty() => self.syntax_error(),
-            (_, Some(value)) if rest.is_empty() => Some(value.clone()),
+            (_, Some(value)) if rest.is_empty() => Some(self.insert(name, value)),
             (_, None) if rest.is_empty() => {
                 self.report.warn(
                     self.path,
@@ -80,7 +80,7 @@ impl Scope<'_> {
                 );
                 Some(String::new())
             }
-            (Some(("-" | "?", _)), Some(value)) => Some(value.clone()),
+            (Some(("-" | "?", _)), Some(value)) => Some(self.insert(name, value)),
             (Some(("-", word)), None) | (Some(("+", word)), Some(_)) => self.expand(word),
             (Some(("+", _)), None) => Some(String::new()),
             (Some(("?", word)), None) => {
@@ -95,6 +95,11 @@ impl Scope<'_> {
             }
             _ => self.syntax_error(),
         }
+    }
+
+    fn insert(self, name: &str, value: &str) -> String {
+        self.report.mark_variable(self.path, name);
+        value.to_owned()
     }
 
     /// Does not quote the text, which may be a password.

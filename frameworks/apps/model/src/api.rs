@@ -6,6 +6,7 @@
 //! | `GET /apps` | List of [`AppStatus`], for apps and jobs |
 //! | `GET /apps/ID` | [`AppStatus`] |
 //! | `GET /page/GROUP` | [`AppPage`] |
+//! | `GET /difference/ID?from=VERSION&to=VERSION` | List of [`FieldChange`](crate::FieldChange) |
 //! | `GET /explain/ID` | [`Explanation`] |
 //! | `GET /network`, `GET /network/ID` | [`NetworkStatus`] |
 //! | `GET /deployments/ID` | [`Deployment`], also if it has recently ended |
@@ -46,6 +47,8 @@
 //! | `GET /endpoints` | Server-sent events with [`Update`](mezzo_router_protocol::Update)s |
 //! | `GET /traefik` | The routes, for the HTTP provider of Traefik 3 |
 //! | `GET /changes` | Server-sent events without content. An event follows every change of these responses |
+//!
+//! Plans and differences contain free text only with the parameter `showValues=true`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

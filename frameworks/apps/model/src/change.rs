@@ -1,7 +1,9 @@
 //! The difference between two definitions of an app.
 
+use mezzo_free_text::{HIDDEN, Values};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use serde_json::value::Index;
 
 use crate::{App, ConfigFile, PathId};
 
@@ -47,16 +49,37 @@ pub struct FieldChange {
     pub new: Value,
 }
 
+impl FieldChange {
+    /// Returns whether the values say nothing, because they consist of hidden text.
+    pub fn is_hidden(&self) -> bool {
+        [&self.old, &self.new].into_iter().all(|value| match value {
+            Value::Array(items) => !items.is_empty() && items.iter().all(|item| item == HIDDEN),
+            other => other.is_null() || other == HIDDEN,
+        })
+    }
+}
+
 impl AppChange {
-    /// Compares the definitions, ignoring their versions.
-    pub fn between(old: Option<&App>, new: &App) -> AppChange {
+    /// Compares the definitions, ignoring their versions. Hidden values count as changes too.
+    pub fn between(old: Option<&App>, new: &App, values: Values) -> AppChange {
         let mut fields = Vec::new();
         if let Some(old) = old {
             let old = App { version: new.version, version_info: new.version_info, ..old.clone() };
-            compare("", &without_contents(&old), &without_contents(new), &mut fields);
+            compare(
+                "",
+                Side {
+                    actual: &without_contents(&old),
+                    visible: &without_contents(&values.of(&old)),
+                },
+                Side {
+                    actual: &without_contents(new),
+                    visible: &without_contents(&values.of(new)),
+                },
+                &mut fields,
+            );
             for file in &new.mezzo.files {
                 let previous = old.mezzo.files.iter().find(|other| other.has_same_target(file));
-                fields.extend(previous.and_then(|previous| changed_lines(previous, file)));
+                fields.extend(previous.and_then(|previous| changed_lines(previous, file, values)));
             }
         }
 
@@ -90,7 +113,7 @@ fn without_contents(app: &App) -> Value {
 
 /// Returns the lines from the first difference to the last, with a path such as
 /// `mezzo.files[/etc/app.conf]:12`.
-fn changed_lines(old: &ConfigFile, new: &ConfigFile) -> Option<FieldChange> {
+fn changed_lines(old: &ConfigFile, new: &ConfigFile, values: Values) -> Option<FieldChange> {
     if old.content == new.content {
         return None;
     }
@@ -105,41 +128,60 @@ fn changed_lines(old: &ConfigFile, new: &ConfigFile) -> Option<FieldChange> {
     let first = removed.iter().zip(&added).take_while(|(old, new)| old == new).count();
     Some(FieldChange {
         path: format!("mezzo.files[{}]:{}", new.path, first + 1),
-        old: excerpt(&removed[first..]),
-        new: excerpt(&added[first..]),
+        old: excerpt(&removed[first..], values),
+        new: excerpt(&added[first..], values),
     })
 }
 
-fn excerpt(lines: &[&str]) -> Value {
+fn excerpt(lines: &[&str], values: Values) -> Value {
     if lines.is_empty() {
         return Value::Null;
     }
-    let text = lines.join("\n");
+    let mut text = lines.join("\n");
+    values.apply(&mut text);
     match text.char_indices().nth(EXCERPT_CHARS_MAX) {
         Some((end, _)) => format!("{}… ({} bytes)", &text[..end], text.len()).into(),
         None => text.into(),
     }
 }
 
-fn compare(path: &str, old: &Value, new: &Value, changes: &mut Vec<FieldChange>) {
-    match (old, new) {
-        _ if old == new => {}
+/// A part of a definition. Both forms have the same keys and indexes.
+#[derive(Clone, Copy)]
+struct Side<'a> {
+    /// The form that is compared.
+    actual: &'a Value,
+    /// The form that a change quotes.
+    visible: &'a Value,
+}
+
+impl Side<'_> {
+    fn at(self, index: impl Index) -> Self {
+        Side { actual: &self.actual[&index], visible: &self.visible[&index] }
+    }
+}
+
+fn compare(path: &str, old: Side<'_>, new: Side<'_>, changes: &mut Vec<FieldChange>) {
+    match (old.actual, new.actual) {
+        _ if old.actual == new.actual => {}
         (Value::Object(_) | Value::Null, Value::Object(_) | Value::Null)
-            if keys(old).chain(keys(new)).next().is_some() =>
+            if keys(old.actual).chain(keys(new.actual)).next().is_some() =>
         {
-            for key in keys(new).chain(keys(old).filter(|key| new.get(key).is_none())) {
+            let removed = keys(old.actual).filter(|key| new.actual.get(key).is_none());
+            for key in keys(new.actual).chain(removed) {
                 let path = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
-                compare(&path, &old[key], &new[key], changes);
+                compare(&path, old.at(key), new.at(key), changes);
             }
         }
-        (Value::Array(old), Value::Array(new)) if old.len() == new.len() => {
-            for (index, (old, new)) in old.iter().zip(new).enumerate() {
-                compare(&format!("{path}[{index}]"), old, new, changes);
+        (Value::Array(before), Value::Array(after)) if before.len() == after.len() => {
+            for index in 0..after.len() {
+                compare(&format!("{path}[{index}]"), old.at(index), new.at(index), changes);
             }
         }
-        _ => {
-            changes.push(FieldChange { path: path.to_owned(), old: old.clone(), new: new.clone() });
-        }
+        _ => changes.push(FieldChange {
+            path: path.to_owned(),
+            old: old.visible.clone(),
+            new: new.visible.clone(),
+        }),
     }
 }
 

@@ -21,14 +21,14 @@ pub struct DeploymentPlan {
 }
 
 /// Actions that run at the same time.
-#[derive(Debug, Serialize)]
+#[derive(Clone, Debug, Serialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 pub struct DeploymentStep {
     pub actions: Vec<DeploymentAction>,
 }
 
 /// A change of one app or pod. `action` is a name such as `RestartApplication` or `ScalePod`.
-#[derive(Debug, Serialize)]
+#[derive(Clone, Debug, Serialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(untagged)]
 pub enum DeploymentAction {

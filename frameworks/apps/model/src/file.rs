@@ -6,7 +6,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use mezzo_types::FileRequest;
 use serde::{Deserialize, Serialize};
 
-/// A read-only file in each task. Every user who may view the app can read the content.
+/// A read-only file in each task. Every user who may change the app can read the content.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(deny_unknown_fields)]

@@ -26,6 +26,7 @@ mod deployment;
 mod extensions;
 mod external_volume;
 mod file;
+mod free_text;
 mod haproxy;
 mod host_name;
 mod invalid;

@@ -19,6 +19,7 @@ use self::findings::Findings;
 pub use self::group::{Definitions, GroupDefinition, GroupUpdate};
 pub use self::ignored::{ignored_settings, similar_key};
 use self::old_notation::OldNotation;
+use crate::free_text::check_nothing_hidden;
 use crate::{App, Invalid, PathId, Timestamp, apply_merge_patch};
 
 /// Maximum size of an app's JSON. The masters store each version, and each task repeats most of the
@@ -203,6 +204,7 @@ impl<'a> Parser<'a> {
 
         // An app that is older than a rule can still be scaled down.
         if !old.is_some_and(|old| app.only_scales_down(old)) {
+            findings.check(check_nothing_hidden(&body));
             findings.check(app.validate());
         }
         if let Some(old) = old

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use http::Method;
 use mezzo_apps_core::{Change, Error};
 use mezzo_apps_model::{App, Definitions, Invalid, PathId, requested_version};
+use mezzo_free_text::Values;
 use mezzo_scheduler_shell::DispatchError;
 use serde_json::Value;
 
@@ -28,25 +29,30 @@ pub(super) fn list(state: &State, call: &Call) -> Reply {
 
     let mut apps = call.listed_apps(state)?;
     apps.retain(|app| {
+        // A search in hidden text would reveal it letter by letter.
+        let command = call.caller.values([&app.id]).of(&app.cmd);
         contains(Some(app.id.as_str()), &id)
-            && contains(app.cmd.as_deref(), &cmd)
+            && contains(command.as_deref(), &cmd)
             && selector.matches(&app.labels)
     });
 
     let embeds = Embeds::SUMMARY.and(&call.parameters("embed"));
-    let views = apps.into_iter().map(|app| AppView::new(state, app, embeds));
+    let views = apps.into_iter().map(|app| AppView::new(state, &call.caller, app, embeds));
     Ok(response::json(&Envelope::Apps(Lazy::new(views))))
 }
 
 pub(super) fn list_in_group(state: &State, call: &Call) -> Reply {
     let embeds = Embeds::DETAILS.and(&call.parameters("embed"));
-    let views = call.listed_apps(state)?.into_iter().map(|app| AppView::new(state, app, embeds));
+    let views = call
+        .listed_apps(state)?
+        .into_iter()
+        .map(|app| AppView::new(state, &call.caller, app, embeds));
     Ok(response::json(&Envelope::AppsInGroup(Lazy::new(views))))
 }
 
 pub(super) fn show(state: &State, call: &Call) -> Reply {
     let embeds = Embeds::DETAILS.and(&call.parameters("embed"));
-    let view = AppView::new(state, call.visible_app(state)?, embeds);
+    let view = AppView::new(state, &call.caller, call.visible_app(state)?, embeds);
     Ok(response::json(&Envelope::App(view)))
 }
 
@@ -65,7 +71,7 @@ pub(super) fn version(state: &State, call: &Call) -> Reply {
         .ok_or_else(|| Error::UnknownVersion(id.clone(), version))?;
 
     let embeds = Embeds::NONE.and(&call.parameters("embed"));
-    Ok(response::json(&AppView::new(state, &app, embeds)))
+    Ok(response::json(&AppView::new(state, &call.caller, &app, embeds)))
 }
 
 pub(super) fn create(state: &mut State, call: &mut Call) -> Reply {
@@ -84,7 +90,7 @@ pub(super) fn create(state: &mut State, call: &mut Call) -> Reply {
     let app = state.core.catalog().app(&id).ok_or(DispatchError::Internal)?;
     let embeds = Embeds::SUMMARY.and(&call.parameters("embed"));
     // The deployment of an app without instances has already ended.
-    let view = AppView::new(state, app, embeds).with_deployment(plan.id);
+    let view = AppView::new(state, &call.caller, app, embeds).with_deployment(plan.id);
     Ok(response::created(location(state, &id), response::with_deployment(&plan, &view)))
 }
 
@@ -203,7 +209,7 @@ pub(super) fn announce(state: &mut State, call: &Call, id: &PathId) {
                 app_id: id.clone(),
                 client_ip: call.ip,
                 uri: call.uri.path().to_owned(),
-                app_definition: app.to_json(false),
+                app_definition: Values::Hidden.of::<App>(app).to_json(false),
             });
         }
     }

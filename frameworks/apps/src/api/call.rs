@@ -12,6 +12,7 @@ use mezzo_apps_certificates::Account;
 use mezzo_apps_core::Error;
 use mezzo_apps_model::{App, Invalid, PathId};
 use mezzo_authorization::Action;
+use mezzo_free_text::Values;
 use mezzo_http_server::{
     BodyError, BufferedBody, Charge, Confidential, query_value, query_values, read_body,
 };
@@ -165,6 +166,12 @@ impl Call {
     /// separately.
     pub(super) fn listed_apps<'a>(&self, state: &'a State) -> Result<Vec<&'a Arc<App>>, ApiError> {
         Ok(self.visible_apps(state)?.into_iter().filter(|app| !app.is_pod()).collect())
+    }
+
+    /// Returns the form of a list of changes. Such lists reach the logs of pipelines, so even an
+    /// app's managers must ask for the values.
+    pub(super) fn requested_values(&self) -> Values {
+        Values::shown_if(self.flag("showValues"))
     }
 
     pub(super) fn parameter(&self, name: &str) -> Option<String> {

@@ -40,8 +40,9 @@ pub(super) fn cancel(state: &mut State, call: &mut Call) -> Reply {
 pub(super) fn queue(state: &State, call: &Call) -> Reply {
     let with_offers = call.parameters("embed").iter().any(|name| name == "lastUnusedOffers");
     let visible = state.core.queue(state.now()).filter(|entry| call.caller.may_view(&entry.app.id));
-    let items =
-        visible.map(|entry| QueueItem::new(&entry, &state.settings.default_role, with_offers));
+    let items = visible.map(|entry| {
+        QueueItem::new(&call.caller, &entry, &state.settings.default_role, with_offers)
+    });
     Ok(response::json(&Envelope::Queue(Lazy::new(items))))
 }
 

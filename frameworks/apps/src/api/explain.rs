@@ -15,9 +15,10 @@ pub(super) async fn explain(leader: &Handle, call: Call) -> Reply {
     let reading = leader.read(move |state| {
         let core = &state.core;
         let app = call.visible_app(state)?;
-        let explanation = core
+        let mut explanation = core
             .explain(state.now(), &app.id, |other| call.caller.may_view(other))
             .ok_or(DispatchError::Internal)?;
+        call.caller.values([&app.id]).apply(&mut explanation);
 
         let asks_master = core.waits_for_offers(&app.id) && state.master.is_some();
         let framework =

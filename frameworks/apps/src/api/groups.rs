@@ -17,7 +17,7 @@ pub(super) fn show(state: &State, call: &Call) -> Reply {
 pub(super) fn apps(state: &State, call: &Call) -> Reply {
     let embeds = Embeds::NONE.and(&call.parameters("embed"));
     let apps = call.listed_apps(state)?;
-    Ok(response::array(apps.into_iter().map(|app| AppView::new(state, app, embeds))))
+    Ok(response::array(apps.into_iter().map(|app| AppView::new(state, &call.caller, app, embeds))))
 }
 
 pub(super) fn versions(state: &State, call: &Call) -> Reply {
@@ -40,7 +40,7 @@ pub(super) fn version(state: &State, call: &Call) -> Reply {
 
 fn tree(state: &State, call: &Call, apps: Vec<&Arc<App>>, version: Option<Timestamp>) -> Reply {
     let id = call.id()?;
-    let mut tree = GroupTree::new(state, &call.parameters("embed"), version);
+    let mut tree = GroupTree::new(state, &call.caller, &call.parameters("embed"), version);
     for app in apps {
         tree.add_app(app);
     }

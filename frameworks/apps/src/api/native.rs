@@ -10,6 +10,7 @@ use mezzo_apps_model::api::{
     self, AppPage, AppStatus, Apply, ApplyMode, Replace, Restart, Rollback, VolumeState,
 };
 use mezzo_apps_model::{AppChange, ChangeKind, PathId};
+use mezzo_free_text::Values;
 
 use super::changes::Force;
 use super::{ApiError, Call, Permissions, Reply, apps, changes, response};
@@ -82,7 +83,7 @@ fn deploy(
         releases,
         roles: definitions.map(|app| (app.id.clone(), app.role.clone())).collect(),
         deployment_id: None,
-        changes: ids.into_iter().map(|id| describe(&plan, id)).collect(),
+        changes: ids.into_iter().map(|id| describe(&plan, id, call.requested_values())).collect(),
         effects: state.core.effects(&plan, force),
     };
 
@@ -106,12 +107,12 @@ fn check_mode(state: &State, call: &Call, id: &PathId, mode: ApplyMode) -> Resul
     }
 }
 
-fn describe(plan: &Plan, id: PathId) -> AppChange {
+fn describe(plan: &Plan, id: PathId, values: Values) -> AppChange {
     let Some(Transition { old, new: Some(new), .. }) = plan.apps.get(&id) else {
         return AppChange { id, kind: ChangeKind::Unchanged, fields: Vec::new() };
     };
 
-    let mut change = AppChange::between(old.as_deref(), new);
+    let mut change = AppChange::between(old.as_deref(), new, values);
     let config = new.config_version();
     if config < new.version && old.as_ref().is_some_and(|old| old.config_version() != config) {
         change.kind = ChangeKind::Revert;
@@ -166,7 +167,9 @@ pub(super) fn show(state: &State, call: &Call) -> Reply {
 }
 
 fn status(state: &State, call: &Call, routes: &RouteView<'_>, id: &PathId) -> Option<AppStatus> {
-    let status = state.core.status(state.now(), id, |other| call.caller.may_view(other))?;
+    let mut status = state.core.status(state.now(), id, |other| call.caller.may_view(other))?;
+    call.caller.values([id]).apply(&mut status);
+
     let deployment = status.deployment.map(|deployment| redacted(call, deployment));
     Some(AppStatus {
         deployment,
@@ -196,6 +199,7 @@ pub(super) fn progress(state: &State, call: &mut Call) -> Reply {
 
 /// Removes the apps that the caller may not view, and the reason, which may describe those apps.
 fn redacted(call: &Call, mut deployment: api::Deployment) -> api::Deployment {
+    call.caller.values(&deployment.apps).apply(&mut deployment);
     if deployment.apps.extract_if(.., |app| !call.caller.may_view(app)).count() > 0 {
         deployment.reason = None;
     }

@@ -6,6 +6,7 @@
 use mezzo_access::{Caller, SchedulerKind};
 use mezzo_apps_model::{App, PathId, referenced_service};
 use mezzo_authorization::{AccessDenied, Action, Object};
+use mezzo_free_text::Values;
 use mezzo_types::service_role;
 
 use crate::view::Audience;
@@ -17,6 +18,10 @@ pub(crate) trait Permissions {
     fn belongs_to(&self, audience: &Audience) -> bool;
     fn check_manage(&self, app: &PathId) -> Result<(), AccessDenied>;
     fn check_manage_group(&self, group: &PathId) -> Result<(), AccessDenied>;
+
+    /// Decides whether the caller sees the free text of `apps`. Every definition and every status
+    /// message in an answer must pass through the result.
+    fn values<'a>(&self, apps: impl IntoIterator<Item = &'a PathId>) -> Values;
 
     /// Returns whether the caller may learn that `role` owns a domain, host or TCP port.
     fn may_view_owner(&self, role: &str) -> bool;
@@ -36,6 +41,10 @@ impl Permissions for Caller {
 
     fn may_view_group(&self, group: &PathId) -> bool {
         self.may(Action::ViewApps, Some(&group_object(group)))
+    }
+
+    fn values<'a>(&self, apps: impl IntoIterator<Item = &'a PathId>) -> Values {
+        Values::shown_if(apps.into_iter().all(|id| self.may(Action::ManageApps, Some(id.as_str()))))
     }
 
     fn may_view_owner(&self, role: &str) -> bool {

@@ -7,6 +7,7 @@ use axum::response::IntoResponse;
 use http::StatusCode;
 use mezzo_apps_core::{Change, Command, Error, Instance, InstanceId};
 use mezzo_apps_model::{App, Invalid, PathId};
+use mezzo_free_text::Values;
 use mezzo_scheduler_shell::DispatchError;
 use serde_json::Value;
 
@@ -24,11 +25,16 @@ pub(super) fn show(state: &State, call: &Call) -> Reply {
 
 pub(super) fn statuses(state: &State, call: &Call) -> Reply {
     let pods = visible_pods(state, call)?;
-    Ok(response::array(pods.map(|pod| PodStatus::new(state, pod, Embeds::NONE))))
+    Ok(response::array(pods.map(|pod| PodStatus::new(state, &call.caller, pod, Embeds::NONE))))
 }
 
 pub(super) fn status(state: &State, call: &Call) -> Reply {
-    Ok(response::json(&PodStatus::new(state, visible_pod(state, call)?, Embeds::NONE)))
+    Ok(response::json(&PodStatus::new(
+        state,
+        &call.caller,
+        visible_pod(state, call)?,
+        Embeds::NONE,
+    )))
 }
 
 pub(super) fn versions(state: &State, call: &Call) -> Reply {
@@ -73,13 +79,13 @@ pub(super) fn remove(state: &mut State, call: &mut Call) -> Reply {
 pub(super) fn kill_one(state: &mut State, call: &mut Call) -> Reply {
     let killed = kill(state, call, &[call.item().to_owned()])?;
     let instance = killed.first().ok_or_else(|| ApiError::UnknownTask(call.item().to_owned()))?;
-    Ok(response::json(&InstanceStatus::new(instance)))
+    Ok(response::json(&InstanceStatus::new(instance, Values::Shown)))
 }
 
 pub(super) fn kill_listed(state: &mut State, call: &mut Call) -> Reply {
     let ids: Vec<String> = serde_json::from_value(call.take_body()?)?;
     let killed = kill(state, call, &ids)?;
-    Ok(response::array(killed.iter().map(InstanceStatus::new)))
+    Ok(response::array(killed.iter().map(|instance| InstanceStatus::new(instance, Values::Shown))))
 }
 
 /// Returns the instances as they were before. Ignores ids that are not instances of the pod.
@@ -122,7 +128,8 @@ pub(super) fn announce(state: &mut State, call: &Call, id: &PathId, change: PodC
 }
 
 fn definition(call: &Call, pod: &App) -> Value {
-    pod.to_pod_json(Embeds::NONE.and(&call.parameters("embed")).mezzo)
+    let visible = call.caller.values([&pod.id]).of(pod);
+    visible.to_pod_json(Embeds::NONE.and(&call.parameters("embed")).mezzo)
 }
 
 fn visible_pods<'a>(

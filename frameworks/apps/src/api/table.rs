@@ -7,8 +7,8 @@ use mezzo_router_protocol::{ENDPOINTS_PATH, REPORTS_PATH};
 
 use self::Handler::{Explain, Read, Stream, Write};
 use super::{
-    ApiError, Call, Reply, acme, apps, certificates, deployments, domains, groups, holds, info,
-    native, pods, routes, secrets, streams, tasks,
+    ApiError, Call, Reply, acme, apps, certificates, deployments, difference, domains, groups,
+    holds, info, native, pods, routes, secrets, streams, tasks,
 };
 use crate::leader::State;
 
@@ -86,6 +86,7 @@ const ENDPOINTS: &[(&str, &str, Handler)] = &[
     ("GET", "/mezzo/v1/apps", Read(native::list)),
     ("GET", "/mezzo/v1/apps/APP", Read(native::show)),
     ("GET", "/mezzo/v1/page/GROUP", Read(native::page)),
+    ("GET", "/mezzo/v1/difference/APP", Read(difference::between_versions)),
     ("GET", "/mezzo/v1/explain/APP", Explain),
     ("GET", "/mezzo/v1/network/GROUP", Handler::Network),
     ("GET", "/mezzo/v1/deployments/ITEM", Handler::Routed(native::deployment)),

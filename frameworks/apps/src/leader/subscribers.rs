@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures::{StreamExt, stream};
 use mezzo_access::{Caller, Principal};
 use mezzo_apps_model::{PathId, Timestamp};
+use mezzo_free_text::Values;
 use mezzo_limits::Budget;
 use mezzo_router_protocol::{CONFIRMATION, CertificateUpdate, GREETING, KEEP_ALIVE, Update};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
@@ -131,14 +132,19 @@ impl Subscribers {
     pub(super) fn send_event(&self, event: &Notification, time: Timestamp) {
         let kind = event.kind();
         let audience = event.audience();
-        let frame = LazyCell::new(|| Bytes::from(event.to_frame(time)));
+        let complete = LazyCell::new(|| Bytes::from(event.to_frame(time)));
+        let hidden = LazyCell::new(|| Bytes::from(Values::Hidden.of(event).to_frame(time)));
 
         for subscriber in &self.all {
             if let Topic::Events(kinds) = &subscriber.topic
                 && (kinds.is_empty() || kinds.iter().any(|wanted| wanted == kind))
-                && subscriber.caller.refreshed().belongs_to(&audience)
+                && let caller = subscriber.caller.refreshed()
+                && caller.belongs_to(&audience)
             {
-                subscriber.send(&frame);
+                match caller.values(audience.apps()) {
+                    Values::Shown => subscriber.send(&complete),
+                    Values::Hidden => subscriber.send(&hidden),
+                }
             }
         }
     }

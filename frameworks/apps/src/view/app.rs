@@ -1,13 +1,16 @@
 //! An app with its current state.
 
+use mezzo_access::Caller;
 use mezzo_apps_core::{DeploymentId, Failure};
 use mezzo_apps_model::{App, PathId, ReadinessResult, Timestamp};
+use mezzo_free_text::Values;
 use serde::Serialize;
 use serde_json::{Map, Value};
 
 use super::deployment::readiness;
 use super::statistics::{StatisticsByVersion, TaskCounts};
 use super::{DeploymentRef, TaskView};
+use crate::api::Permissions;
 use crate::leader::State;
 
 /// The optional parts of an app's JSON.
@@ -73,12 +76,13 @@ pub(crate) struct AppView<'a> {
 }
 
 impl<'a> AppView<'a> {
-    pub(crate) fn new(state: &'a State, app: &'a App, embeds: Embeds) -> Self {
+    pub(crate) fn new(state: &'a State, caller: &Caller, app: &'a App, embeds: Embeds) -> Self {
         let core = &state.core;
         let id = &app.id;
+        let values = caller.values([id]);
         let instances = Vec::from_iter(core.instances(id));
 
-        let mut view = Self { definition: app.to_json(embeds.mezzo), ..Self::default() };
+        let mut view = Self { definition: values.of(app).to_json(embeds.mezzo), ..Self::default() };
         if embeds.readiness {
             view.readiness_check_results = Some(readiness(core, id));
         }
@@ -93,7 +97,8 @@ impl<'a> AppView<'a> {
             view.tasks = Some(instances.iter().copied().map(TaskView::new).collect());
         }
         if embeds.last_failure {
-            view.last_task_failure = core.last_failure(id).map(|last| TaskFailure::new(id, last));
+            view.last_task_failure =
+                core.last_failure(id).map(|last| TaskFailure::new(id, last, values));
         }
         if embeds.statistics {
             view.tasks_stats = Some(StatisticsByVersion::new(app, &instances, state.now().into()));
@@ -135,7 +140,7 @@ impl From<TaskCounts> for AppCounts {
 struct TaskFailure<'a> {
     app_id: &'a PathId,
     host: &'a str,
-    message: &'a str,
+    message: String,
     state: &'static str,
     task_id: &'a str,
     timestamp: Timestamp,
@@ -144,11 +149,11 @@ struct TaskFailure<'a> {
 }
 
 impl<'a> TaskFailure<'a> {
-    fn new(app_id: &'a PathId, failure: &'a Failure) -> Self {
+    fn new(app_id: &'a PathId, failure: &'a Failure, values: Values) -> Self {
         Self {
             app_id,
             host: &failure.host,
-            message: &failure.message,
+            message: values.of_message(&failure.message),
             state: failure.state.as_str_name(),
             task_id: &failure.task_id,
             timestamp: failure.time,

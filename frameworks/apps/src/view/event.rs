@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use mezzo_apps_core::{InstanceId, Plan};
 use mezzo_apps_model::{DeploymentStep, HealthCheck, PathId, Timestamp};
+use mezzo_free_text::{FreeText, hide_message};
 use serde::{Serialize, Serializer};
 use serde_json::{Map, Value};
 
@@ -17,7 +18,9 @@ use crate::json;
 
 /// An event without the fields `eventType` and `timestamp`, which all events have. It owns its
 /// data, because it is sent only after its round has been stored.
-#[derive(Serialize)]
+///
+/// Events often end in logs, so their definitions and checks never contain free text.
+#[derive(Clone, Serialize)]
 #[serde(untagged, rename_all_fields = "camelCase")]
 pub(crate) enum Notification {
     // Definitions.
@@ -151,6 +154,7 @@ pub(crate) enum Notification {
 }
 
 /// The effect of a request on a pod.
+#[derive(Clone, Copy)]
 pub(crate) enum PodChange {
     Created,
     Updated,
@@ -158,6 +162,7 @@ pub(crate) enum PodChange {
 }
 
 /// The state that a step of a deployment has reached.
+#[derive(Clone, Copy)]
 pub(crate) enum StepProgress {
     Started,
     Succeeded,
@@ -171,6 +176,17 @@ pub(crate) enum Audience {
     Group(PathId),
     Deployment(Arc<Plan>),
     AllApps,
+}
+
+impl Audience {
+    /// Returns the apps whose failures an event may describe.
+    pub(crate) fn apps(&self) -> Vec<&PathId> {
+        match self {
+            Self::App(id) => vec![id],
+            Self::Deployment(plan) => plan.apps.keys().collect(),
+            Self::Everyone | Self::Group(_) | Self::AllApps => Vec::new(),
+        }
+    }
 }
 
 impl Notification {
@@ -253,6 +269,17 @@ impl Notification {
         let event_type = self.kind();
         let data = json::to_string(&EventData { notification: self, event_type, timestamp });
         format!("event: {event_type}\ndata: {data}\n\n")
+    }
+}
+
+impl FreeText for Notification {
+    fn hide(&mut self) {
+        if let Self::StatusUpdate { message, .. }
+        | Self::DeploymentFailed { reason: message, .. }
+        | Self::UnhealthyKill { reason: message, .. } = self
+        {
+            hide_message(message);
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use mezzo_access::Caller;
 use mezzo_apps_model::{App, PathId, Timestamp};
 use serde::{Serialize, Serializer};
 
@@ -12,6 +13,7 @@ use crate::leader::State;
 /// The apps and groups of a response, by their parent.
 pub(crate) struct GroupTree<'a> {
     state: &'a State,
+    caller: &'a Caller,
     apps: BTreeMap<PathId, Vec<&'a App>>,
     groups: BTreeMap<PathId, BTreeSet<PathId>>,
     embeds: Embeds,
@@ -23,11 +25,17 @@ pub(crate) struct GroupTree<'a> {
 }
 
 impl<'a> GroupTree<'a> {
-    pub(crate) fn new(state: &'a State, embeds: &[String], version: Option<Timestamp>) -> Self {
+    pub(crate) fn new(
+        state: &'a State,
+        caller: &'a Caller,
+        embeds: &[String],
+        version: Option<Timestamp>,
+    ) -> Self {
         let is_default = embeds.iter().all(|name| name == "mezzo");
         let wants = |part| is_default || embeds.iter().any(|name| name == part);
         Self {
             state,
+            caller,
             apps: BTreeMap::new(),
             groups: BTreeMap::new(),
             embeds: Embeds::NONE.and(embeds),
@@ -72,7 +80,7 @@ struct Group<'a> {
 impl Serialize for Group<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let Group { tree, id } = *self;
-        let GroupTree { state, embeds, .. } = *tree;
+        let GroupTree { state, caller, embeds, .. } = *tree;
 
         let members = || tree.apps.get(id).into_iter().flatten();
         let apps = members().filter(|member| !member.is_pod());
@@ -82,8 +90,8 @@ impl Serialize for Group<'_> {
 
         let view = GroupView {
             id,
-            apps: Lazy::new(apps.map(|app| AppView::new(state, app, embeds))),
-            pods: Lazy::new(pods.map(|pod| PodStatus::new(state, pod, embeds))),
+            apps: Lazy::new(apps.map(|app| AppView::new(state, caller, app, embeds))),
+            pods: Lazy::new(pods.map(|pod| PodStatus::new(state, caller, pod, embeds))),
             groups: Lazy::new(groups.map(|id| Group { tree, id })),
             dependencies: stored.iter().flat_map(|group| &group.settings.dependencies).collect(),
             version: tree.version.or(stored.map(|group| group.version())),

@@ -2,8 +2,10 @@
 
 use std::net::IpAddr;
 
+use mezzo_access::Caller;
 use mezzo_apps_core::{ContainerTask, Failure, Health, Instance, InstanceId};
 use mezzo_apps_model::{App, PathId, PodContainer, PodResources, Stored, Timestamp};
+use mezzo_free_text::Values;
 use mezzo_sdk::is_terminal;
 use mezzo_sdk::v1::TaskState;
 use serde::Serialize;
@@ -11,6 +13,7 @@ use serde_json::Value;
 
 use super::Embeds;
 use super::task::LocalVolume;
+use crate::api::Permissions;
 use crate::json::EmptyList;
 use crate::leader::State;
 
@@ -28,19 +31,24 @@ pub(crate) struct PodStatus<'a> {
 }
 
 impl<'a> PodStatus<'a> {
-    pub(crate) fn new(state: &'a State, pod: &'a App, embeds: Embeds) -> Self {
+    pub(crate) fn new(state: &'a State, caller: &Caller, pod: &'a App, embeds: Embeds) -> Self {
         let core = &state.core;
+        let values = caller.values([&pod.id]);
         let instances = Vec::from_iter(core.instances(&pod.id).chain(core.reservations(&pod.id)));
         let ready = instances.iter().filter(|instance| instance.is_ready()).count();
         let wanted = core.autoscaled_count(&pod.id).unwrap_or(pod.instances);
         let since = instances.iter().copied().map(last_change).fold(pod.version, Ord::max);
-        let last_failure = core.last_failure(&pod.id).map(TerminatedInstance::new);
+        let last_failure =
+            core.last_failure(&pod.id).map(|last| TerminatedInstance::new(last, values));
 
         Self {
             id: &pod.id,
-            spec: pod.to_pod_json(embeds.mezzo),
+            spec: values.of(pod).to_pod_json(embeds.mezzo),
             status: if ready >= wanted as usize { Phase::Stable } else { Phase::Degraded },
-            instances: instances.into_iter().map(InstanceStatus::new).collect(),
+            instances: instances
+                .into_iter()
+                .map(|instance| InstanceStatus::new(instance, values))
+                .collect(),
             termination_history: Vec::from_iter(last_failure),
             times: StatusTimes::new(since),
         }
@@ -71,11 +79,13 @@ pub(crate) struct InstanceStatus<'a> {
 }
 
 impl<'a> InstanceStatus<'a> {
-    pub(crate) fn new(instance: &'a Instance) -> Self {
+    pub(crate) fn new(instance: &'a Instance, values: Values) -> Self {
         let Instance { id, app, agent, task, .. } = instance;
         let network_name = app.networks.first().and_then(|network| network.name.as_deref());
-        let containers = std::iter::zip(&app.containers, &task.containers)
-            .map(|(definition, container)| ContainerStatus::new(instance, definition, container));
+        let containers =
+            std::iter::zip(&app.containers, &task.containers).map(|(definition, container)| {
+                ContainerStatus::new(instance, definition, container, values)
+            });
 
         Self {
             id,
@@ -137,7 +147,7 @@ struct ContainerStatus<'a> {
     endpoints: Vec<EndpointStatus<'a>>,
     resources: &'a PodResources,
     #[serde(skip_serializing_if = "Option::is_none")]
-    termination: Option<Termination<'a>>,
+    termination: Option<Termination>,
     #[serde(flatten)]
     times: StatusTimes,
 }
@@ -147,8 +157,10 @@ impl<'a> ContainerStatus<'a> {
         instance: &Instance,
         definition: &'a PodContainer,
         container: &'a ContainerTask,
+        values: Values,
     ) -> Self {
         let ContainerTask { name, task, since, message, .. } = container;
+        let message = values.of_message(message);
         Self {
             name,
             status: task.state.as_str_name(),
@@ -221,17 +233,18 @@ struct TerminatedInstance<'a> {
     instance_id: Option<InstanceId>,
     started_at: Timestamp,
     terminated_at: Timestamp,
-    message: &'a str,
+    message: String,
     containers: [TerminatedContainer<'a>; 1],
 }
 
 impl<'a> TerminatedInstance<'a> {
-    fn new(failure: &'a Failure) -> Self {
+    fn new(failure: &'a Failure, values: Values) -> Self {
         let Failure { task_id, state, message, time, .. } = failure;
+        let message = values.of_message(message);
         let container = TerminatedContainer {
             container_id: task_id,
             last_known_state: state.as_str_name(),
-            termination: Termination { message },
+            termination: Termination { message: message.clone() },
         };
 
         Self {
@@ -249,13 +262,13 @@ impl<'a> TerminatedInstance<'a> {
 struct TerminatedContainer<'a> {
     container_id: &'a str,
     last_known_state: &'static str,
-    termination: Termination<'a>,
+    termination: Termination,
 }
 
 /// The reason why a container ended.
 #[derive(Serialize)]
-struct Termination<'a> {
-    message: &'a str,
+struct Termination {
+    message: String,
 }
 
 /// Marathon's three times of a status. The scheduler knows only the time of the last change.

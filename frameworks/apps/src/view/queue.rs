@@ -1,11 +1,13 @@
 //! Apps that wait for offers.
 
+use mezzo_access::Caller;
 use mezzo_apps_core::{OfferStatistics, QueueEntry, UnusedOffer};
-use mezzo_apps_model::Timestamp;
+use mezzo_apps_model::{App, Timestamp};
 use serde::Serialize;
 use serde_json::{Map, Value};
 
 use super::offer::OfferView;
+use crate::api::Permissions;
 
 /// Reasons for declining an offer, in the order of Marathon's summaries.
 const REASONS: [&str; 10] = [
@@ -39,13 +41,19 @@ pub(crate) struct QueueItem<'a> {
 }
 
 impl<'a> QueueItem<'a> {
-    pub(crate) fn new(entry: &QueueEntry<'a>, default_role: &str, with_offers: bool) -> Self {
+    pub(crate) fn new(
+        caller: &Caller,
+        entry: &QueueEntry<'a>,
+        default_role: &str,
+        with_offers: bool,
+    ) -> Self {
         let QueueEntry { app, count, delay, offers } = *entry;
         let declined = offers.last_unused.iter().map(DeclinedOffer::new);
+        let visible = caller.values([&app.id]).of::<App>(app);
         let definition = if app.is_pod() {
-            Definition::Pod(app.to_pod_json(false))
+            Definition::Pod(visible.to_pod_json(false))
         } else {
-            Definition::App(app.to_json(false))
+            Definition::App(visible.to_json(false))
         };
 
         Self {

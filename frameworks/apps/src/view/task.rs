@@ -69,7 +69,7 @@ impl<'a> TaskView<'a> {
 }
 
 /// An address of a task.
-#[derive(Serialize)]
+#[derive(Clone, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct IpAddress {
     ip_address: IpAddr,

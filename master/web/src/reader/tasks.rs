@@ -109,7 +109,9 @@ fn sort_key<'a>(
 
 fn row(reader: &Reader<'_>, (framework, task): Found<'_>) -> TaskRow {
     let resources = task.resources();
-    let status = task.last_status().unwrap_or_default();
+    let mut status = task.last_status().unwrap_or_default();
+    reader.viewer.values(framework, task).apply(&mut status);
+
     TaskRow {
         key: format!("{}/{}", framework.id(), task.id()),
         framework_id: framework.id().to_owned(),
@@ -143,7 +145,9 @@ pub(super) fn detail(reader: &Reader<'_>, ids: &Ids) -> Option<TaskDetail> {
         return None;
     }
 
-    let decoded = task.decode();
+    let mut decoded = task.decode();
+    reader.viewer.values(&*framework, &*task).apply(&mut decoded);
+
     let labels = decoded.labels.iter().flat_map(|labels| &labels.labels);
     let limits = decoded.limits.iter().filter(|(_, limit)| limit.value.is_finite());
     Some(TaskDetail {

@@ -8,6 +8,7 @@ use mezzo_apps_model::api::ApplyMode;
 use mezzo_apps_model::{Parser, PathId, Settings};
 use serde_json::Value;
 
+use super::rules::check_values;
 use super::scheduler::{self, SchedulerId, now};
 use crate::world::{MS, World};
 
@@ -142,6 +143,9 @@ impl AppApi<'_> {
         }
 
         plan.pin_secrets(&found)?;
+        if let Err(failure) = check_values(self.core, &plan, now(self.world.now_ns)) {
+            self.world.monitor.fail(failure.name, failure.detail);
+        }
         Ok(plan)
     }
 

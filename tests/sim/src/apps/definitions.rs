@@ -3,7 +3,7 @@
 use mezzo_apps_model::{App, PathId};
 use serde_json::{Value, json};
 
-use crate::host::Behaviour;
+use crate::host::{Behaviour, PASSWORD};
 use crate::rng::Rng;
 
 /// The preemptible role.
@@ -157,7 +157,7 @@ pub(super) fn autoscale(rng: &mut Rng) -> Value {
 
 /// Returns the fields of a new release, which sometimes crashes or fits on no agent.
 pub(super) fn release(rng: &mut Rng, id: &PathId, run_time_ms: Option<u64>) -> Value {
-    let env = json!({"V": rng.below(1_000).to_string()});
+    let env = json!({"V": format!("{PASSWORD}-{}", rng.below(1_000))});
     let mut fields = json!({"id": id, "cmd": command(rng, run_time_ms), "mem": 64, "env": env});
     match rng.below(8) {
         0 => fields["cmd"] = json!(CRASHING.to_string()),

@@ -4,6 +4,7 @@ mod deletions;
 mod gate;
 mod holds;
 mod releases;
+mod values;
 mod waits;
 
 use mezzo_apps_core::InstanceId;
@@ -14,6 +15,7 @@ use self::deletions::Deletions;
 use self::gate::Gate;
 use self::holds::Holds;
 use self::releases::Releases;
+pub(super) use self::values::check_values;
 pub(super) use self::waits::check_waits;
 use super::scheduler::Scheduler;
 use crate::invariants::Failure;

@@ -47,6 +47,9 @@ pub(super) fn merge(service: &Service<'_>) -> ServiceDefinition {
             for detail in ignored_settings(&field) {
                 entry.report.error(&extension.path, detail);
             }
+            if key == "labels" {
+                entry.report.warn_of_variables_in_labels(&entry.path);
+            }
             definition.merge(field);
         }
     }

@@ -141,6 +141,7 @@ fn read_env_file(
 fn labels(service: &mut Service<'_>) {
     let mut labels = Labels::new();
     for node in [service.node.get("labels"), service.node.get("deploy").get("labels")] {
+        node.report.warn_of_variables_in_labels(&node.path);
         for (name, value) in node.pairs() {
             if name.starts_with("traefik.") {
                 node.warn("Traefik's labels create no route; use x-mezzo.routes");

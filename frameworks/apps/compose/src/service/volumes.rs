@@ -81,7 +81,7 @@ fn local_copy(service: &mut Service<'_>, mount: &Mount<'_>, path: &str, all: &[M
         }
     };
 
-    origin.note(format!("{path} becomes a read-only copy, which all viewers of the app can read"));
+    origin.note(format!("{path} becomes a read-only copy"));
     // Like a bind mount, a directory hides the image's files.
     for directory in tree.directories {
         service.parameter("tmpfs", format!("{directory}:ro,mode=755"), origin);

@@ -1,6 +1,7 @@
 //! Configuration files.
 
 use mezzo_apps_model::{App, AppChange, ChangeKind, ConfigFile, Invalid, Launch, Parser, Settings};
+use mezzo_free_text::Values;
 use mezzo_types::{ContainerRequest, VolumeSource};
 use serde_json::{Value, json};
 
@@ -59,7 +60,7 @@ fn invalid_files_name_the_field() {
 fn changed_file_restarts_and_shows_only_the_changed_lines() {
     let old = app(&[file("a", "one\ntwo\nthree\n")]).unwrap();
     let change = |files: &[Value]| {
-        let change = AppChange::between(Some(&old), &app(files).unwrap());
+        let change = AppChange::between(Some(&old), &app(files).unwrap(), Values::Shown);
         assert_eq!(change.kind, ChangeKind::Restart);
         json!(change.fields)
     };

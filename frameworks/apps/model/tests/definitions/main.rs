@@ -5,6 +5,7 @@
 #![cfg(test)]
 
 mod files;
+mod free_text;
 mod groups;
 mod imports;
 mod pods;

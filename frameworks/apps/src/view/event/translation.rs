@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use mezzo_apps_core::{Event, Instance, Plan};
-use mezzo_apps_model::App;
+use mezzo_apps_model::{App, HealthCheck};
+use mezzo_free_text::Values;
 
 use super::{Notification, StepProgress};
 use crate::view::deployment;
@@ -25,7 +26,7 @@ pub(crate) fn events(event: Event) -> Vec<Notification> {
         Event::HealthChecksRemoved(app_id) => Notification::HealthChecksRemoved { app_id },
         Event::HealthCheckFailed(Instance { id, app, .. }) => Notification::HealthCheckFailed {
             app_id: app.id.clone(),
-            health_check: app.health_checks.first().cloned(),
+            health_check: app.health_checks.first().map(hidden),
             task_id: id,
         },
         Event::UnhealthyKill { instance, reason } => unhealthy_kill(&instance, reason),
@@ -90,10 +91,14 @@ fn health_changed(Instance { id, app, task, .. }: &Instance) -> Vec<Notification
 fn health_checks_added(app: &App) -> Vec<Notification> {
     let added = app.health_checks.iter().map(|check| Notification::HealthCheckAdded {
         app_id: app.id.clone(),
-        health_check: check.clone(),
+        health_check: hidden(check),
         version: app.version,
     });
     added.collect()
+}
+
+fn hidden(check: &HealthCheck) -> HealthCheck {
+    Values::Hidden.of(check).into_owned()
 }
 
 fn unhealthy_kill(instance: &Instance, reason: String) -> Notification {
