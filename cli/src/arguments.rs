@@ -18,6 +18,7 @@ use std::sync::Arc;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, Args, CommandFactory, Parser, Subcommand};
+use mezzo_enrollment::{CiSession, Directory};
 use mezzo_sdk::{Identity, IdentityFlags, Master};
 
 use crate::app::{AppArguments, DomainArguments, JobArguments, RoutesArguments, SecretArguments};
@@ -28,7 +29,7 @@ use crate::cluster::images::ImagesArguments;
 use crate::cluster::plugins::PluginsCommand;
 use crate::cluster::ui::UiArguments;
 use crate::cluster::volumes::VolumesArguments;
-use crate::cluster::{ClusterCommand, LoginArguments, UsersCommand};
+use crate::cluster::{ClusterCommand, LoginArguments, LoginsCommand, UsersCommand};
 #[cfg(feature = "daemons")]
 use crate::daemon::{
     self, certs::CertsArguments, dev::DevFlags, doctor::DoctorArguments, registry::LogCommand,
@@ -78,7 +79,7 @@ pub(crate) fn command_line() -> clap::Command {
 #[command(next_help_heading = "Connection")]
 pub(crate) struct Global {
     /// Context with the masters, identity and default role; daemons ignore it [default: the current
-    /// context, unless --master is set]
+    /// context, unless --master or MEZZO_LOGIN is set]
     #[arg(long, value_name = "NAME", global = true, env = "MEZZO_CONTEXT")]
     pub(crate) context: Option<ContextName>,
 
@@ -101,6 +102,10 @@ pub(crate) struct Global {
     #[arg(help_heading = "Output")]
     pub(crate) output: Format,
 
+    /// The identity from `MEZZO_LOGIN`, which replaces the flags.
+    #[arg(skip)]
+    pub(crate) ci_session: Option<Box<CiSession>>,
+
     /// The role of the context.
     #[arg(skip)]
     pub(crate) default_role: Option<String>,
@@ -117,7 +122,18 @@ pub(crate) struct Global {
 impl Global {
     /// Loads the certificates and credentials to present to the masters.
     pub(crate) fn identity(&self) -> Result<Identity, Failure> {
-        Identity::read(&self.identity).map_err(|error| Failure::of(&error))
+        match &self.ci_session {
+            Some(session) => Ok(session.identity.clone()),
+            None => Identity::read(&self.identity).map_err(|error| Failure::of(&error)),
+        }
+    }
+
+    /// Returns the id of the login that this command uses, if any.
+    pub(crate) fn login_id(&self) -> Option<String> {
+        match &self.ci_session {
+            Some(session) => Some(session.login_id.clone()),
+            None => Directory::of(&self.identity)?.login_id(),
+        }
     }
 
     /// Returns the user of a task that has neither an image nor `--user`.
@@ -127,8 +143,10 @@ impl Global {
 
     /// Connects to the masters.
     pub(crate) async fn connect(&self) -> Result<Master, Failure> {
-        let leaders = Arc::new(LeadersFile::locate());
-        Ok(Master::connect_with_memory(self.identity()?, &self.master, leaders).await?)
+        // A CI login writes no file, even on a machine that has contexts.
+        let leaders =
+            if self.ci_session.is_some() { LeadersFile::default() } else { LeadersFile::locate() };
+        Ok(Master::connect_with_memory(self.identity()?, &self.master, Arc::new(leaders)).await?)
     }
 }
 
@@ -156,6 +174,11 @@ pub(crate) enum Command {
     /// Log in to a cluster with a token from `mezzo users add`.
     #[command(args(hidden_global_flags()))]
     Login(LoginArguments),
+    /// Create a login for CI, and list or revoke single logins.
+    #[command(subcommand)]
+    Logins(LoginsCommand),
+    /// Show your name, permissions and login.
+    Whoami,
     /// Start a master.
     #[cfg(feature = "daemons")]
     Master(Box<daemon::master::Flags>),

@@ -6,7 +6,7 @@
 //! | `machine` | `mezzo cluster init`, `join`, `add-router`, `readdress` and `reset`, which configure this machine's daemons |
 //! | `members` | listing and removing machines |
 //! | `network` | the settings and the state of the cluster network |
-//! | `tokens`, `users`, `login` | the commands with these names |
+//! | `tokens`, `users`, `login`, `logins`, `whoami` | the commands with these names |
 //! | `status` | the health of the cluster |
 //! | `masters` | listing and removing masters, leadership transfer |
 //! | `admin` | drains, maintenance, quotas, weights |
@@ -22,6 +22,7 @@ pub(crate) mod can_i;
 pub(crate) mod gone;
 pub(crate) mod images;
 mod login;
+mod logins;
 #[cfg(feature = "daemons")]
 mod machine;
 pub(crate) mod masters;
@@ -33,15 +34,18 @@ mod tokens;
 pub(crate) mod ui;
 mod users;
 pub(crate) mod volumes;
+mod whoami;
 
 use std::time::UNIX_EPOCH;
 
 use mezzo_enrollment::{Client, EnrollmentError};
 
 pub(crate) use self::login::{LoginArguments, login};
+pub(crate) use self::logins::{LoginsCommand, logins};
 #[cfg(feature = "daemons")]
 pub(crate) use self::machine::{DEFAULT_PATH, Daemon, SavedKeys, environment};
 pub(crate) use self::users::{UsersCommand, users};
+pub(crate) use self::whoami::whoami;
 use crate::arguments::Global;
 use crate::output::failure::Failure;
 
@@ -125,7 +129,7 @@ fn client(global: &Global) -> Result<Client, Failure> {
     let identity = global.identity()?;
     if !identity.is_encrypted() {
         return Err(Failure::new("you are not logged in to a cluster of `mezzo cluster init`")
-            .hint("run this command as root on a master, or use `mezzo login`; --master and MEZZO_MASTER turn the current context off"));
+            .hint("run this command as root on a master, or use `mezzo login` or MEZZO_LOGIN; --master and MEZZO_MASTER turn the current context off"));
     }
     Ok(Client::new(identity, &global.master)?)
 }

@@ -34,7 +34,7 @@ use std::process::ExitCode;
 
 use clap::{ArgMatches, CommandFactory, FromArgMatches};
 
-use crate::arguments::{Arguments, Command};
+use crate::arguments::{Arguments, Command, Global};
 use crate::client::{context, diagnosis};
 use crate::output::failure::Failure;
 
@@ -55,15 +55,11 @@ fn run() -> ExitCode {
     let matches = arguments::command_line()
         .try_get_matches_from(&argv)
         .unwrap_or_else(|error| arguments::add_tip(error, &argv).exit());
-    let mut arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-    if arguments.command.uses_context()
-        && let Err(failure) = context::select(&mut arguments.global, &matches)
-    {
-        return failure.report();
-    }
+    let Arguments { mut global, command } =
+        Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
 
     #[cfg(feature = "daemons")]
-    if let Err(failure) = daemon::prepare_process(&arguments.command) {
+    if let Err(failure) = daemon::prepare_process(&command) {
         return failure.report();
     }
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
@@ -73,9 +69,8 @@ fn run() -> ExitCode {
         }
     };
 
-    let global = arguments.global.clone();
     let outcome = runtime
-        .block_on(dispatch(arguments, &matches))
+        .block_on(dispatch(&mut global, command, &matches))
         .map_err(|failure| runtime.block_on(diagnosis::diagnose(&global, failure)));
     // The runtime's blocking threads may hang, for example in a write to a terminal paused with
     // Ctrl-S.
@@ -103,74 +98,79 @@ fn run() -> ExitCode {
     ExitCode::from(code)
 }
 
-async fn dispatch(arguments: Arguments, matches: &ArgMatches) -> Result<u8, Failure> {
-    let Arguments { global, command } = arguments;
+async fn dispatch(
+    global: &mut Global,
+    command: Command,
+    matches: &ArgMatches,
+) -> Result<u8, Failure> {
     if command.uses_context() {
-        context::renew_certificate(&global).await;
+        context::select(global, matches).await?;
     }
 
     let result = match command {
         #[cfg(feature = "daemons")]
-        Command::Master(flags) => daemon::master::run(&global, *flags).await,
+        Command::Master(flags) => daemon::master::run(global, *flags).await,
         #[cfg(not(feature = "daemons"))]
-        Command::Master(command) => command.run(&global).await,
+        Command::Master(command) => command.run(global).await,
         #[cfg(feature = "daemons")]
-        Command::Agent(flags) => daemon::agent::run(&global, *flags).await,
+        Command::Agent(flags) => daemon::agent::run(global, *flags).await,
         #[cfg(feature = "daemons")]
-        Command::AppScheduler(flags) => daemon::schedulers::run_apps(&global, *flags).await,
+        Command::AppScheduler(flags) => daemon::schedulers::run_apps(global, *flags).await,
         #[cfg(feature = "daemons")]
-        Command::ServiceScheduler(flags) => daemon::schedulers::run_services(&global, *flags).await,
+        Command::ServiceScheduler(flags) => daemon::schedulers::run_services(global, *flags).await,
         #[cfg(feature = "daemons")]
-        Command::Router(flags) => return daemon::router::run(&global, *flags).await,
+        Command::Router(flags) => return daemon::router::run(global, *flags).await,
         #[cfg(feature = "daemons")]
         Command::Dev(flags) => {
             context::warn_if_current();
             daemon::dev::run(flags).await
         }
-        Command::Cluster(command) => cluster::cluster(&global, command).await,
-        Command::Users(command) => cluster::users(&global, command).await,
+        Command::Cluster(command) => cluster::cluster(global, command).await,
+        Command::Users(command) => cluster::users(global, command).await,
         Command::Login(arguments) => cluster::login(arguments).await,
-        Command::App(arguments) => return app::app(&global, arguments).await,
-        Command::Job(arguments) => app::job(&global, arguments).await,
-        Command::Routes(arguments) => app::routes(&global, arguments).await,
-        Command::Domain(arguments) => app::domain(&global, arguments).await,
-        Command::Secret(arguments) => app::secret(&global, arguments).await,
-        Command::Service(arguments) => service::service(&global, arguments).await,
-        Command::Run(arguments) => return task::run::run(&global, arguments).await,
-        Command::Context(command) => context::context(&global, command, matches),
-        Command::Ps(arguments) => task::list::tasks(&global, &arguments).await,
-        Command::Ui(arguments) => cluster::ui::ui(&global, arguments).await,
-        Command::Status => return cluster::status::status(&global).await,
+        Command::Logins(command) => cluster::logins(global, command).await,
+        Command::Whoami => cluster::whoami(global).await,
+        Command::App(arguments) => return app::app(global, arguments).await,
+        Command::Job(arguments) => app::job(global, arguments).await,
+        Command::Routes(arguments) => app::routes(global, arguments).await,
+        Command::Domain(arguments) => app::domain(global, arguments).await,
+        Command::Secret(arguments) => app::secret(global, arguments).await,
+        Command::Service(arguments) => service::service(global, arguments).await,
+        Command::Run(arguments) => return task::run::run(global, arguments).await,
+        Command::Context(command) => context::context(global, command, matches),
+        Command::Ps(arguments) => task::list::tasks(global, &arguments).await,
+        Command::Ui(arguments) => cluster::ui::ui(global, arguments).await,
+        Command::Status => return cluster::status::status(global).await,
         #[cfg(feature = "daemons")]
-        Command::Doctor(arguments) => return daemon::doctor::doctor(&global, arguments).await,
-        Command::Agents(arguments) => task::list::agents(&global, &arguments).await,
-        Command::Masters => cluster::masters::list(&global).await,
+        Command::Doctor(arguments) => return daemon::doctor::doctor(global, arguments).await,
+        Command::Agents(arguments) => task::list::agents(global, &arguments).await,
+        Command::Masters => cluster::masters::list(global).await,
         #[cfg(feature = "daemons")]
-        Command::Log(command) => daemon::registry::run(&global, command).await,
-        Command::MarkAgentGone { agent } => cluster::gone::mark(&global, &agent).await,
-        Command::Drain(arguments) => cluster::admin::drain(&global, arguments).await,
-        Command::Deactivate { agent } => cluster::admin::deactivate(&global, &agent).await,
-        Command::Reactivate { agent } => cluster::admin::reactivate(&global, &agent).await,
-        Command::Maintenance(command) => cluster::admin::maintenance(&global, command).await,
-        Command::Explain(command) => task::explain::explain(&global, command).await,
-        Command::Plugins(command) => cluster::plugins::plugins(&global, command).await,
-        Command::Quota(command) => cluster::admin::quota(&global, command).await,
-        Command::Weights(command) => cluster::admin::weights(&global, command).await,
-        Command::Frameworks(arguments) => task::list::frameworks(&global, &arguments).await,
-        Command::Logs(arguments) => task::logs::logs(&global, &arguments).await,
-        Command::Exec(arguments) => return task::session::exec(&global, arguments).await,
-        Command::Debug(arguments) => return task::session::debug(&global, arguments).await,
-        Command::Attach(arguments) => return task::session::attach(&global, arguments).await,
-        Command::PortForward(arguments) => task::session::port_forward(&global, arguments).await,
-        Command::Fs(arguments) => task::files::fs(&global, &arguments).await,
-        Command::Cp(arguments) => task::files::cp(&global, &arguments).await,
-        Command::Volumes(arguments) => cluster::volumes::volumes(&global, arguments).await,
-        Command::Images(arguments) => cluster::images::images(&global, arguments).await,
-        Command::Stats(arguments) => task::usage::stats(&global, &arguments).await,
-        Command::Top(arguments) => task::usage::top(&global, &arguments).await,
-        Command::Kill(arguments) => task::kill::kill(&global, arguments).await,
-        Command::Resize(arguments) => task::resize::resize(&global, arguments).await,
-        Command::CanI(arguments) => return cluster::can_i::can_i(&global, arguments).await,
+        Command::Log(command) => daemon::registry::run(global, command).await,
+        Command::MarkAgentGone { agent } => cluster::gone::mark(global, &agent).await,
+        Command::Drain(arguments) => cluster::admin::drain(global, arguments).await,
+        Command::Deactivate { agent } => cluster::admin::deactivate(global, &agent).await,
+        Command::Reactivate { agent } => cluster::admin::reactivate(global, &agent).await,
+        Command::Maintenance(command) => cluster::admin::maintenance(global, command).await,
+        Command::Explain(command) => task::explain::explain(global, command).await,
+        Command::Plugins(command) => cluster::plugins::plugins(global, command).await,
+        Command::Quota(command) => cluster::admin::quota(global, command).await,
+        Command::Weights(command) => cluster::admin::weights(global, command).await,
+        Command::Frameworks(arguments) => task::list::frameworks(global, &arguments).await,
+        Command::Logs(arguments) => task::logs::logs(global, &arguments).await,
+        Command::Exec(arguments) => return task::session::exec(global, arguments).await,
+        Command::Debug(arguments) => return task::session::debug(global, arguments).await,
+        Command::Attach(arguments) => return task::session::attach(global, arguments).await,
+        Command::PortForward(arguments) => task::session::port_forward(global, arguments).await,
+        Command::Fs(arguments) => task::files::fs(global, &arguments).await,
+        Command::Cp(arguments) => task::files::cp(global, &arguments).await,
+        Command::Volumes(arguments) => cluster::volumes::volumes(global, arguments).await,
+        Command::Images(arguments) => cluster::images::images(global, arguments).await,
+        Command::Stats(arguments) => task::usage::stats(global, &arguments).await,
+        Command::Top(arguments) => task::usage::top(global, &arguments).await,
+        Command::Kill(arguments) => task::kill::kill(global, arguments).await,
+        Command::Resize(arguments) => task::resize::resize(global, arguments).await,
+        Command::CanI(arguments) => return cluster::can_i::can_i(global, arguments).await,
         #[cfg(feature = "daemons")]
         Command::Certs(arguments) => daemon::certs::certs(&arguments),
         #[cfg(feature = "daemons")]

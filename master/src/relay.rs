@@ -85,7 +85,11 @@ async fn admit(
 ) -> Result<Response, RelayError> {
     // The leader sees only the follower's certificate, so this master's authentication must refuse
     // a revoked key.
-    if request.extensions().get::<Arc<Lockout>>().is_some_and(|lockout| lockout.is_revoked()) {
+    if request
+        .extensions()
+        .get::<Arc<Lockout>>()
+        .is_some_and(|lockout| !lockout.admit_certificate())
+    {
         return Ok(next.run(request).await);
     }
 

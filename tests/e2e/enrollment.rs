@@ -2,6 +2,7 @@
 
 mod addresses;
 mod lockout;
+mod logins;
 mod moves;
 mod network;
 mod renewal;

@@ -17,7 +17,7 @@ const GROUPS: &[(&str, &[&str])] = &[
         "Maintenance",
         &["drain", "deactivate", "reactivate", "maintenance", "mark-agent-gone", "log"],
     ),
-    ("Access", &["login", "context", "users", "can-i", "certs", "hash-secret"]),
+    ("Access", &["login", "whoami", "context", "users", "logins", "can-i", "certs", "hash-secret"]),
     ("Daemon", &["master", "agent", "app-scheduler", "service-scheduler", "router"]),
     ("Other", &["completion", "version", "help"]),
 ];

@@ -5,8 +5,10 @@
 //! - `file`: the file that holds all contexts
 //! - `selection`: the precedence of flags, variables and contexts
 //! - `renewal`: the renewal of the certificate
+//! - `ci_login`: `MEZZO_LOGIN`, which replaces a context
 //! - `commands`: `mezzo context`
 
+mod ci_login;
 mod commands;
 mod file;
 mod leaders;
@@ -14,6 +16,7 @@ mod renewal;
 mod selection;
 mod settings;
 
+pub(crate) use self::ci_login::LOGIN_VARIABLE;
 pub(crate) use self::commands::{ContextCommand, context};
 pub(crate) use self::file::ContextsFile;
 pub(crate) use self::leaders::LeadersFile;

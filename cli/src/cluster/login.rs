@@ -6,7 +6,7 @@ use mezzo_sdk::IdentityFlags;
 
 use super::tokens::{TokenArgument, wrong_command};
 use super::users::describe;
-use crate::client::context::{Context, ContextName, ContextsFile};
+use crate::client::context::{Context, ContextName, ContextsFile, LOGIN_VARIABLE};
 use crate::output::failure::{Failure, note, warn};
 
 #[derive(Debug, clap::Args)]
@@ -68,7 +68,7 @@ pub(super) fn save_context(
     name: &ContextName,
     context: Context,
 ) -> Result<(), Failure> {
-    for variable in ["MEZZO_CONTEXT", "MEZZO_MASTER"] {
+    for variable in ["MEZZO_CONTEXT", "MEZZO_MASTER", LOGIN_VARIABLE] {
         if std::env::var_os(variable).is_some() {
             warn(&format!("{variable} overrides the current context; unset that variable"));
         }

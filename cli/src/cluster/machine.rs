@@ -165,7 +165,7 @@ fn create_cluster(
 pub(super) async fn join(arguments: JoinArguments) -> Result<(), Failure> {
     let JoinArguments { token, node, start, checks } = arguments;
     let token = token.parse()?;
-    if token.kind == TokenKind::User {
+    if matches!(token.kind, TokenKind::User | TokenKind::Ci) {
         return Err(wrong_command(token.kind));
     }
 

@@ -165,11 +165,13 @@ pub(super) fn command_for(kind: TokenKind) -> &'static str {
     match kind {
         TokenKind::Agent | TokenKind::Master | TokenKind::Router => "mezzo cluster join",
         TokenKind::User => "mezzo login",
+        TokenKind::Ci => "MEZZO_LOGIN=TOKEN mezzo COMMAND",
     }
 }
 
 /// Returns the error for a token that belongs to the other command.
 pub(super) fn wrong_command(kind: TokenKind) -> Failure {
-    Failure::new(format!("this command does not accept a token for {kind}s"))
+    let holders = if kind == TokenKind::Ci { "CI".to_owned() } else { format!("{kind}s") };
+    Failure::new(format!("this command does not accept a token for {holders}"))
         .hint(format!("use the token with `{}`", command_for(kind)))
 }

@@ -30,7 +30,7 @@ pub(crate) enum UsersCommand {
     /// List the users.
     #[command(alias = "list")]
     Ls,
-    /// Remove a user, and lock the user out. Apps and services keep running.
+    /// Remove a user, and revoke all the user's logins. Apps and services keep running.
     #[command(alias = "remove")]
     Rm {
         /// Name of the user.
@@ -61,7 +61,7 @@ fn permission_sets() -> impl TypedValueParser<Value = PermissionSet> {
 
 impl GrantFlags {
     /// Returns the grant that results from applying the flags to a user's `current` grant.
-    fn apply(self, current: Option<&Grant>) -> Result<Grant, GrantError> {
+    pub(super) fn apply(self, current: Option<&Grant>) -> Result<Grant, GrantError> {
         let permissions = self.permissions.or(current.map(Grant::permissions));
         let permissions = permissions.unwrap_or(PermissionSet::Developer);
         let current_roles =
@@ -72,26 +72,49 @@ impl GrantFlags {
     }
 }
 
-/// The JSON form of a user.
-#[derive(Serialize)]
-struct UserRow {
-    name: String,
-    permissions: PermissionSet,
+/// The JSON form of a grant. All fields are null without a grant.
+#[derive(Default, Serialize)]
+pub(super) struct GrantColumns {
+    permissions: Option<PermissionSet>,
     /// Separated by commas; null for all roles.
     roles: Option<String>,
     /// Separated by commas; null unless the user is a developer.
     unix_users: Option<String>,
+}
+
+impl From<Grant> for GrantColumns {
+    fn from(grant: Grant) -> Self {
+        let permissions = grant.permissions();
+        let roles = (!grant.roles().is_empty()).then(|| grant.roles().join(","));
+        let unix_users = (permissions == PermissionSet::Developer).then(|| grant.users().join(","));
+        Self { permissions: Some(permissions), roles, unix_users }
+    }
+}
+
+impl GrantColumns {
+    /// Returns the permission set, the roles and the Unix users.
+    pub(super) fn cells(&self) -> [String; 3] {
+        let Some(permissions) = self.permissions else { return ["-"; 3].map(str::to_owned) };
+        let roles = self.roles.as_deref().unwrap_or("(all)");
+        [permissions.name(), roles, self.unix_users.as_deref().unwrap_or("-")].map(str::to_owned)
+    }
+}
+
+/// The JSON form of a user.
+#[derive(Serialize)]
+struct UserRow {
+    name: String,
+    #[serde(flatten)]
+    grant: GrantColumns,
+    /// Number of the user's computers.
     logins: usize,
     /// Seconds since 1970.
     added: u64,
 }
 
 impl From<User> for UserRow {
-    fn from(User { name, grant, keys, added }: User) -> Self {
-        let permissions = grant.permissions();
-        let roles = (!grant.roles().is_empty()).then(|| grant.roles().join(","));
-        let unix_users = (permissions == PermissionSet::Developer).then(|| grant.users().join(","));
-        Self { name, permissions, roles, unix_users, logins: keys.len(), added }
+    fn from(User { name, grant, keys, added, .. }: User) -> Self {
+        Self { name, grant: grant.into(), logins: keys.len(), added }
     }
 }
 
@@ -100,14 +123,9 @@ impl Row for UserRow {
         &["NAME", "PERMISSIONS", "ROLES", "UNIX USERS", "LOGINS", "AGE"];
 
     fn cells(&self) -> Vec<String> {
-        vec![
-            self.name.clone(),
-            self.permissions.to_string(),
-            self.roles.as_deref().unwrap_or("(all)").to_owned(),
-            self.unix_users.as_deref().unwrap_or("-").to_owned(),
-            self.logins.to_string(),
-            age(now() - self.added as f64),
-        ]
+        let [permissions, roles, unix_users] = self.grant.cells();
+        let age = age(now() - self.added as f64);
+        vec![self.name.clone(), permissions, roles, unix_users, self.logins.to_string(), age]
     }
 }
 

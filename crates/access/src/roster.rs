@@ -19,10 +19,10 @@ pub struct Roster {
     /// The `host:port` of each master.
     pub masters: Vec<String>,
     pub users: Users,
-    /// The keys of removed machines and users. Each entry is kept until its time, in seconds
-    /// since 1970.
+    /// The keys of removed machines and logins; for a CI login, the digest of its secret. Each
+    /// entry is kept until its time, in seconds since 1970.
     pub revoked_keys: BTreeMap<Fingerprint, u64>,
-    /// The users and machines that were removed, by principal.
+    /// The users, machines and CI logins whose sessions have ended, by principal.
     pub cutoffs: BTreeMap<String, Cutoff>,
 }
 
@@ -30,7 +30,8 @@ pub struct Roster {
 /// be added again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cutoff {
-    /// The time at which the name was added again, in milliseconds since 1970.
+    /// The time from which new sessions are valid, in milliseconds since 1970: the name was added
+    /// again, or one of its logins was revoked. `None` refuses the principal altogether.
     pub added_again_ms: Option<u64>,
     /// The time until which this entry is kept, in seconds since 1970.
     pub until: u64,

@@ -12,7 +12,7 @@ use crate::action::{Action, UnknownAction};
 use crate::grants::Grants;
 use crate::names::Names;
 use crate::unique_keys::UniqueKeys;
-use crate::{AccessDenied, AclDecision, Object, PermissionSet, Reason, Users};
+use crate::{AccessDenied, AclDecision, Grant, Object, PermissionSet, Reason, Users, ci};
 
 /// Access control lists. The default has no rules and allows everything.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -260,9 +260,30 @@ impl Acls {
                 .any(|role| self.allow_on(principal, action, Object::new(user, role)))
     }
 
+    /// Decides a request. A CI login needs both its own permission and its owner's permission.
+    fn decide(
+        &self,
+        principal: Option<&str>,
+        action: Action,
+        object: Object<'_>,
+        applies: impl Fn(&Rule) -> bool,
+    ) -> AclDecision {
+        let own = self.decide_alone(principal, action, object, &applies);
+        let Some(owner) = principal.and_then(ci::owner_of) else { return own };
+        // A login without a grant has ended, so a permissive default must not apply to it.
+        if !own.is_allowed || own.reason == Reason::Default {
+            return AclDecision { is_allowed: false, ..own };
+        }
+
+        // The login's frameworks and volumes count as the owner's.
+        let name = if object.name == principal { Some(owner) } else { object.name };
+        let owners = self.decide_alone(Some(owner), action, Object { name, ..object }, &applies);
+        if owners.is_allowed { own } else { owners }
+    }
+
     /// Decides by the principal's first rule that `applies`, or else by its grants, or else by the
     /// default.
-    fn decide(
+    fn decide_alone(
         &self,
         principal: Option<&str>,
         action: Action,
@@ -350,13 +371,22 @@ impl Acls {
     }
 
     /// Returns whether the ACLs list the principal under `administrators`, or grant it the set
-    /// `admin`.
+    /// `admin`. Routers and CI logins are never administrators.
     pub fn is_administrator(&self, principal: Option<&str>) -> bool {
-        if principal.is_some_and(crate::is_router) {
+        if principal.is_some_and(|name| crate::is_router(name) || ci::owner_of(name).is_some()) {
             return false;
         }
         (self.administrators.matches(principal) && self.administrators.allows())
             || self.grants.has(principal, PermissionSet::Admin)
+    }
+
+    /// Returns the grant that describes a principal best: `admin`, or else its grant as a user, or
+    /// else its last grant in the ACLs.
+    pub fn main_grant(&self, principal: Option<&str>) -> Option<Grant> {
+        if self.is_administrator(principal) {
+            return Some(Grant::admin());
+        }
+        self.grants.of(principal).last().cloned()
     }
 
     /// Returns the action whose rules decide `action`. Shrinking a task harms it as much as killing

@@ -102,6 +102,30 @@ impl Grant {
         &self.users
     }
 
+    /// Returns the part of a developer's or viewer's grant that `limit` also gives. Returns `None`
+    /// if nothing is left, or if this grant has another permission set.
+    pub fn limited_to(&self, limit: &Grant) -> Option<Grant> {
+        use PermissionSet::{Admin, Developer, Viewer};
+
+        let (permissions, users) = match (self.permissions, limit.permissions) {
+            (Developer | Viewer, Admin) => return Some(self.clone()),
+            (Developer, Developer) => (Developer, intersection(&self.users, &limit.users)?),
+            (Developer | Viewer, Developer | Viewer) => (Viewer, self.users.clone()),
+            _ => return None,
+        };
+        let roles = match (self.roles(), limit.roles()) {
+            ([], roles) | (roles, []) => roles.to_vec(),
+            (own, allowed) => intersection(own, allowed)?,
+        };
+        Some(Grant { permissions, roles, users })
+    }
+
+    /// Returns the grant of an administrator.
+    pub fn admin() -> Self {
+        let users = vec![DEFAULT_USER.to_owned()];
+        Self { permissions: PermissionSet::Admin, roles: Vec::new(), users }
+    }
+
     pub(crate) fn includes(&self, action: Action) -> bool {
         self.permissions.scope(action).is_some()
     }
@@ -132,6 +156,12 @@ impl Grant {
         let top_level = role.and_then(|role| role.split('/').next());
         self.roles.is_empty() || self.roles.iter().any(|own| top_level == Some(own))
     }
+}
+
+/// Returns `None` instead of an empty list, which would mean all roles or the default user.
+fn intersection(names: &[String], allowed: &[String]) -> Option<Vec<String>> {
+    let common = Vec::from_iter(names.iter().filter(|name| allowed.contains(name)).cloned());
+    (!common.is_empty()).then_some(common)
 }
 
 fn is_top_level_role(role: &str) -> bool {

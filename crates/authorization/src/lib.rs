@@ -20,6 +20,7 @@
 
 mod acls;
 mod action;
+mod ci;
 mod decision;
 mod grant;
 mod grants;
@@ -31,6 +32,7 @@ mod unique_keys;
 
 pub use acls::{Acls, AclsError};
 pub use action::{Action, UnknownAction};
+pub use ci::ci_principal;
 pub use decision::{AccessDenied, AclDecision, Reason};
 pub use grant::{Grant, GrantError, Users};
 pub use grants::CLUSTER_ACLS;

@@ -31,6 +31,12 @@ pub const MOVE_PATH: &str = "/cluster/v1/move";
 pub const ROSTER_PATH: &str = "/cluster/v1/roster";
 /// Executes an administrator's [`Call`].
 pub const ADMIN_PATH: &str = "/cluster/v1/admin";
+/// Executes a [`LoginCall`].
+pub const LOGINS_PATH: &str = "/cluster/v1/logins";
+/// Answers a [`CiRequest`] with a [`CiResponse`]. The caller needs no certificate.
+pub const CI_PATH: &str = "/cluster/v1/ci";
+/// Returns the caller's [`Account`], also in a cluster that does not manage its certificates.
+pub const WHOAMI_PATH: &str = "/cluster/v1/whoami";
 
 /// Interval of the empty lines in the roster's stream, without which a daemon would not notice a
 /// frozen leader.
@@ -263,4 +269,81 @@ pub struct User {
     /// One key for each login.
     pub keys: BTreeSet<Fingerprint>,
     pub added: u64,
+    /// The origin of each key, unless a master of 0.2 has stored the user since that login.
+    #[serde(default)]
+    pub origins: BTreeMap<Fingerprint, Origin>,
+}
+
+/// The creation of a login, by which people tell their logins apart.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Origin {
+    pub time: u64,
+    /// The source of the request.
+    pub address: IpAddr,
+}
+
+/// A request about the caller's own logins, or an administrator's request about any login. The
+/// methods of [`Client`](crate::Client) describe the calls and their responses.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(tag = "type", rename_all = "snake_case")]
+pub enum LoginCall {
+    CreateCiLogin(NewCiLogin),
+    ListLogins,
+    RevokeLogin { id: String },
+}
+
+/// The settings of a CI login.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct NewCiLogin {
+    /// Need not be unique, so that a login and its replacement can overlap.
+    pub name: String,
+    pub grant: Grant,
+    pub ttl_secs: u64,
+}
+
+/// A CI login or the login of a user's computer, without its secret.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Login {
+    pub id: String,
+    /// The principal of the user.
+    pub owner: String,
+    /// Only for a CI login.
+    pub name: Option<String>,
+    /// The current rights; `None` while the owner lacks all rights of a CI login.
+    pub grant: Option<Grant>,
+    pub origin: Option<Origin>,
+    /// Only for a CI login.
+    pub expires: Option<u64>,
+}
+
+impl Login {
+    pub fn is_for_ci(&self) -> bool {
+        self.name.is_some()
+    }
+}
+
+/// A CI login's request for the certificate of one command.
+#[derive(Serialize, Deserialize)]
+pub struct CiRequest {
+    pub secret: Secret,
+    pub request: SigningRequest,
+}
+
+/// Certificates are in PEM format.
+#[derive(Serialize, Deserialize)]
+pub struct CiResponse {
+    pub ca: String,
+    pub certificate: String,
+    pub masters: Vec<String>,
+    pub grant: Grant,
+    pub expires: u64,
+}
+
+/// The caller, as the leading master sees it.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Account {
+    /// `None` for an anonymous caller.
+    pub principal: Option<String>,
+    /// `None` if only rules of the ACLs apply to the caller.
+    pub grant: Option<Grant>,
 }

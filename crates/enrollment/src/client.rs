@@ -1,4 +1,4 @@
-//! An administrator's calls.
+//! The calls of administrators and users.
 
 use std::time::Duration;
 
@@ -7,9 +7,9 @@ use ipnet::IpNet;
 use mezzo_access::Identity;
 use mezzo_authorization::Grant;
 
-use crate::api::{ADMIN_PATH, Call};
+use crate::api::{ADMIN_PATH, Call, LOGINS_PATH, LoginCall, WHOAMI_PATH};
 use crate::transport::{Transport, Trust};
-use crate::{EnrollmentError, Member, Purpose, Token, TokenInfo, User};
+use crate::{Account, EnrollmentError, Login, Member, NewCiLogin, Purpose, Token, TokenInfo, User};
 
 type Result<T> = std::result::Result<T, EnrollmentError>;
 
@@ -18,7 +18,8 @@ type Result<T> = std::result::Result<T, EnrollmentError>;
 pub struct Client(Transport);
 
 /// # Errors
-/// All calls fail if no leader is reachable, or if the caller is not an administrator.
+/// All calls fail if no leader is reachable, and all but the calls about the caller's own account
+/// and logins need an administrator.
 impl Client {
     /// Creates a client. `master` has the format of `--master`.
     pub fn new(identity: Identity, master: &str) -> Result<Self> {
@@ -59,6 +60,25 @@ impl Client {
     /// Revokes a user's keys, tokens and sessions, and closes the user's connections.
     pub async fn remove_user(&self, name: &str) -> Result<()> {
         self.0.call(ADMIN_PATH, &Call::RemoveUser { name: name.to_owned() }).await
+    }
+
+    pub async fn whoami(&self) -> Result<Account> {
+        self.0.call(WHOAMI_PATH, &()).await
+    }
+
+    /// Creates a CI login that belongs to the caller. The masters cannot show its secret again.
+    pub async fn create_ci_login(&self, login: NewCiLogin) -> Result<(Token, Login)> {
+        self.0.call(LOGINS_PATH, &LoginCall::CreateCiLogin(login)).await
+    }
+
+    /// Returns the caller's logins, or all logins for an administrator.
+    pub async fn logins(&self) -> Result<Vec<Login>> {
+        self.0.call(LOGINS_PATH, &LoginCall::ListLogins).await
+    }
+
+    /// Revokes a login, closes its connections, and returns that login.
+    pub async fn revoke_login(&self, id: &str) -> Result<Login> {
+        self.0.call(LOGINS_PATH, &LoginCall::RevokeLogin { id: id.to_owned() }).await
     }
 
     pub async fn machines(&self) -> Result<Vec<Member>> {

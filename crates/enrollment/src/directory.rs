@@ -5,9 +5,9 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use mezzo_access::{IdentityFlags, Roster};
+use mezzo_access::{Fingerprint, IdentityFlags, Roster};
 use mezzo_atomic_file::Draft;
-use rcgen::KeyPair;
+use rcgen::{KeyPair, PublicKeyData};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::Ca;
 use crate::api::{JoinResponse, SigningRequest};
 use crate::validity::is_valid_at;
-use crate::{EnrollmentError, Holder, Intent, Member, Subject};
+use crate::{EnrollmentError, Holder, Intent, Member, Subject, short_id};
 
 const CA: &str = "ca.pem";
 const CA_KEY: &str = "ca-key.pem";
@@ -118,6 +118,15 @@ impl Directory {
 
     pub fn enrollment(&self) -> Result<Enrollment> {
         self.read_json(ENROLLMENT)
+    }
+
+    /// Returns the id of the login, or `None` if this is not the readable directory of a user.
+    pub fn login_id(&self) -> Option<String> {
+        if self.enrollment().ok()?.subject.holder != Holder::User {
+            return None;
+        }
+        let key = KeyPair::from_pem(&self.read(KEY).ok()?).ok()?;
+        Some(short_id(Fingerprint::of(&key.subject_public_key_info())))
     }
 
     /// Returns the path of the CA's key, from which the masters also derive their secrets key.

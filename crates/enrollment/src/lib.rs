@@ -14,6 +14,7 @@
 //! | `directory` | the files of a daemon or user |
 //! | `client`, `transport`, `pinned` | calls to the leading master |
 //! | `bootstrap`, `enroll` | init, join, renewal and leaving |
+//! | `ci_session` | the certificate of a command that runs with a CI login |
 //! | `relocation` | a change of a machine's address |
 //! | `upkeep` | the background work of a daemon |
 
@@ -21,6 +22,7 @@ pub mod api;
 #[cfg(feature = "daemon")]
 mod bootstrap;
 mod ca;
+mod ci_session;
 mod client;
 mod directory;
 mod enroll;
@@ -34,16 +36,19 @@ mod transport;
 mod upkeep;
 mod validity;
 
-pub use api::{Checks, LeaveStep, Member, Purpose, TokenInfo, User};
+pub use api::{
+    Account, Checks, LeaveStep, Login, Member, NewCiLogin, Origin, Purpose, TokenInfo, User,
+};
 #[cfg(feature = "daemon")]
 pub use bootstrap::{DEFAULT_LIFETIME, init};
 pub use ca::{CA_LIFETIME, Ca, Certified, Intent, ProvenKey};
+pub use ci_session::CiSession;
 pub use client::Client;
 pub use directory::{Directory, Enrollment};
 pub use enroll::{Joined, join, leave, renew_if_due};
 pub use error::EnrollmentError;
 pub use relocation::{MoveOutcome, Relocation};
 pub use subject::{Holder, Machine, NameError, Subject, check_user_name};
-pub use token::{Secret, Token, TokenError, TokenKind};
+pub use token::{Secret, Token, TokenError, TokenKind, short_id};
 #[cfg(feature = "daemon")]
 pub use upkeep::{Upkeep, register_expiry, with_users};

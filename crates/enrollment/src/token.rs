@@ -22,6 +22,8 @@ pub enum TokenKind {
     Master,
     Router,
     User,
+    /// A CI login, which works for any number of commands.
+    Ci,
 }
 
 impl TokenKind {
@@ -31,7 +33,7 @@ impl TokenKind {
             Self::Agent => holder == Holder::Agent,
             Self::Master => holder != Holder::User,
             Self::Router => holder == Holder::Router,
-            Self::User => holder == Holder::User,
+            Self::User | Self::Ci => holder == Holder::User,
         }
     }
 }
@@ -43,6 +45,7 @@ impl Display for TokenKind {
             Self::Master => "master",
             Self::Router => "router",
             Self::User => "user",
+            Self::Ci => "ci",
         })
     }
 }
@@ -61,10 +64,16 @@ impl Secret {
         Fingerprint::of(&self.0)
     }
 
-    /// Returns the token's public id: the first twelve hexadecimal digits of the digest.
+    /// Returns the token's public id.
     pub fn id(&self) -> String {
-        hex::encode(&self.digest().0[..6])
+        short_id(self.digest())
     }
+}
+
+/// Returns the public id of a token or login: the first twelve hexadecimal digits of the digest of
+/// its secret or key.
+pub fn short_id(digest: Fingerprint) -> String {
+    hex::encode(&digest.0[..6])
 }
 
 impl fmt::Debug for Secret {
@@ -73,8 +82,8 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// A token for `mezzo cluster join` or `mezzo login`. `Display` shows the secret, and `Debug` hides
-/// it.
+/// A token for `mezzo cluster join`, `mezzo login` or `MEZZO_LOGIN`. `Display` shows the secret,
+/// and `Debug` hides it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Token {
     /// Tells the client which certificates to request. The masters rely only on their own record.
@@ -109,7 +118,8 @@ impl FromStr for Token {
 
 fn parse(text: &str) -> Option<Token> {
     let (name, encoded) = text.strip_prefix("mezzo-")?.split_once('-')?;
-    let kinds = [TokenKind::Agent, TokenKind::Master, TokenKind::Router, TokenKind::User];
+    let kinds =
+        [TokenKind::Agent, TokenKind::Master, TokenKind::Router, TokenKind::User, TokenKind::Ci];
     let kind = kinds.into_iter().find(|kind| kind.to_string() == name)?;
     let decoded = BASE64_URL_SAFE_NO_PAD.decode(encoded).ok()?;
     let (data, checksum) = decoded.split_last_chunk::<CHECKSUM_BYTES>()?;

@@ -16,12 +16,13 @@ use http::header::CONTENT_TYPE;
 use ipnet::IpNet;
 use mezzo_access::{AuditGuard, Caller, CurrentRoster, Roster};
 use mezzo_enrollment::api::{
-    ADMIN_PATH, Call, HEARTBEAT, JOIN_PATH, JoinRequest, JoinResponse, LEAVE_PATH, MOVE_PATH,
-    MoveRequest, RENEW_PATH, ROSTER_PATH, Renewal, SigningRequest,
+    ADMIN_PATH, CI_PATH, Call, CiRequest, CiResponse, HEARTBEAT, JOIN_PATH, JoinRequest,
+    JoinResponse, LEAVE_PATH, LOGINS_PATH, LoginCall, MOVE_PATH, MoveRequest, RENEW_PATH,
+    ROSTER_PATH, Renewal, SigningRequest,
 };
 use mezzo_enrollment::{
-    Ca, Enrollment, EnrollmentError, Holder, Intent, ProvenKey, Purpose, Secret, Subject, Token,
-    Upkeep,
+    Account, Ca, Enrollment, EnrollmentError, Holder, Intent, Login, ProvenKey, Purpose, Secret,
+    Subject, Token, TokenKind, Upkeep,
 };
 use mezzo_telemetry::chain;
 use serde::Serialize;
@@ -31,7 +32,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::error::{AuthorityError, Result};
 use crate::moves::{Move, WaitingMoves};
-use crate::records::{Change, Records};
+use crate::records::{Change, CiLogin, Logins, Records};
 use crate::resolver::Resolver;
 use crate::store::{Locked, Store, now};
 use crate::{AgentClaim, Evidence, Leader, reachability};
@@ -86,19 +87,33 @@ impl Authority {
         }
     }
 
-    /// Publishes the roster now, and whenever the masters change.
+    /// Publishes the roster now, and whenever the masters change or a CI login expires.
     async fn keep_published(&self) {
         let mut masters = self.leader.masters();
+        let mut rosters = self.store.lines();
         loop {
-            let published =
-                self.store.lock().await.and_then(|mut records| self.store.publish(&mut records));
-            if let Err(error) = published {
+            let pause = self.publish().await.unwrap_or_else(|error| {
                 tracing::warn!(error = %chain(&error), "could not load the machines and users; retrying");
-                sleep(RETRY_INTERVAL).await;
-            } else if masters.changed().await.is_err() {
-                return;
+                RETRY_INTERVAL
+            });
+
+            tokio::select! {
+                changed = masters.changed() => if changed.is_err() {
+                    return;
+                },
+                // A new login may expire sooner.
+                Ok(()) = rosters.changed() => {}
+                () = sleep(pause) => {}
             }
         }
+    }
+
+    /// Publishes the roster, and returns the time for which it stays correct.
+    async fn publish(&self) -> Result<Duration> {
+        let mut records = self.store.lock().await?;
+        let next_expiry = Logins::new(&records, now()).next_expiry();
+        self.store.publish(&mut records)?;
+        Ok(next_expiry.unwrap_or(Duration::MAX))
     }
 
     /// Checks that an agent's host name and address belong to its machine, because routers and
@@ -151,6 +166,16 @@ impl Authority {
                 audited(AuditGuard::new(caller, format!("{call:?}")), self.execute(caller, call))
                     .await
             }
+            LOGINS_PATH => {
+                let call: LoginCall = from_slice(body)?;
+                let audit = AuditGuard::new(caller, format!("{call:?}"));
+                audited(audit, self.manage_logins(caller, &evidence, call)).await
+            }
+            CI_PATH => {
+                let request: CiRequest = from_slice(body)?;
+                let description = format!("LOGIN with CI login {}", request.secret.id());
+                audited(AuditGuard::new(caller, description), self.certify_ci(request)).await
+            }
             _ => Err(AuthorityError::UnknownEndpoint),
         }
     }
@@ -199,7 +224,7 @@ impl Authority {
                     Err(error) => return Err(error),
                 }
             }
-            None => records.log_in(now(), &secret, &fingerprints)?,
+            None => records.log_in(now(), &secret, &fingerprints, &evidence)?,
         };
 
         let records = self.store.commit(records, changes).await?;
@@ -243,18 +268,21 @@ impl Authority {
 
     async fn commit_moves(&self, records: Locked, moves: &[Move]) -> Result<Locked> {
         // A leader of 0.2 would derive a machine's principals from its new address.
-        let masters = self.leader.master_statuses();
-        if masters.iter().any(|master| master.release.starts_with("0.2.")) {
+        if self.has_master_of_0_2() {
             return Err(EnrollmentError::CannotMove.into());
         }
 
         // The records change last, so that a repeated request still finds the old addresses.
-        for master in masters {
+        for master in self.leader.master_statuses() {
             if let Some(address) = moves.iter().find_map(|next| next.new_address_of(&master)) {
                 self.leader.move_master(master.node_id, address).await?;
             }
         }
         self.store.commit(records, Move::changes(now(), moves)).await
+    }
+
+    fn has_master_of_0_2(&self) -> bool {
+        self.leader.master_statuses().iter().any(|master| master.release.starts_with("0.2."))
     }
 
     async fn check_routes(&self, routes: Vec<String>) -> Result<()> {
@@ -292,7 +320,7 @@ impl Authority {
             response.user = Some(records.user(&subject.name)?.clone());
         } else {
             response.member = records.machine_of_principal(&subject.name).cloned();
-            response.roster = records.roster().clone();
+            response.roster = Logins::new(records, now()).roster();
             response.acls = self.leader.acls();
         }
         Ok(response)
@@ -305,6 +333,27 @@ impl Authority {
         let records = self.store.lock().await?;
         let (_, certificate) = self.issue(&records, &key)?;
         json(Renewal { certificate, masters: records.roster().masters.clone() })
+    }
+
+    /// Like [`renew`](Self::renew), needs no quorum and stores nothing.
+    async fn certify_ci(&self, CiRequest { secret, request }: CiRequest) -> Result<Response> {
+        let key = verify(&request)?;
+        let mut records = self.store.lock().await?;
+        let login = Logins::new(&records, now()).with_secret(&secret)?.clone();
+        // The clock may have been set since the last roster.
+        self.store.publish(&mut records)?;
+        let grant = login.rights(now(), &records)?;
+
+        // The certificate ends with the login, also on a daemon that cannot reach the leader.
+        let lifetime = self.own.lifetime().min(login.expires().saturating_sub(now()));
+        let subject = Subject { holder: Holder::User, name: login.principal(), hosts: Vec::new() };
+        json(CiResponse {
+            ca: self.ca.certificate_pem().to_owned(),
+            certificate: self.ca.issue(&subject, &key, lifetime).map_err(EnrollmentError::from)?,
+            masters: records.roster().masters.clone(),
+            grant,
+            expires: login.expires().as_secs(),
+        })
     }
 
     fn issue(&self, records: &Records, key: &ProvenKey) -> Result<(Subject, String)> {
@@ -361,6 +410,60 @@ impl Authority {
         }
     }
 
+    async fn manage_logins(
+        &self,
+        caller: &Caller,
+        evidence: &Evidence,
+        call: LoginCall,
+    ) -> Result<Response> {
+        let principal = caller.name().ok_or(AuthorityError::Denied("users may manage logins"))?;
+        let is_administrator = caller.acls().is_administrator(Some(principal));
+        let may_manage = |login: &Login| is_administrator || login.owner == principal;
+        self.leader.confirm().await?;
+
+        match call {
+            LoginCall::ListLogins => {
+                let records = self.store.lock().await?;
+                json(Vec::from_iter(Logins::new(&records, now()).list().filter(may_manage)))
+            }
+            LoginCall::CreateCiLogin(settings) => {
+                let secret = Secret::generate();
+                let login = CiLogin::new(now(), &secret, principal, evidence.source(), settings)?;
+                self.add_ci_login(secret, login).await
+            }
+            LoginCall::RevokeLogin { id } => self.revoke_login(&id, may_manage).await,
+        }
+    }
+
+    async fn add_ci_login(&self, secret: Secret, login: CiLogin) -> Result<Response> {
+        // A leader of 0.2 loads no records if it cannot read one of them.
+        if self.has_master_of_0_2() {
+            return Err(AuthorityError::LoginNeedsUpgrade);
+        }
+
+        let records = self.store.lock().await?;
+        let (added, changes) = Logins::new(&records, now()).add(login)?;
+        let masters = self.store.commit(records, changes).await?.roster().masters.clone();
+        json((Token { kind: TokenKind::Ci, ca: self.ca.fingerprint(), secret, masters }, added))
+    }
+
+    async fn revoke_login(
+        &self,
+        id: &str,
+        may_manage: impl Fn(&Login) -> bool,
+    ) -> Result<Response> {
+        let records = self.store.lock().await?;
+        let (login, changes) = Logins::new(&records, now()).revoke(id, may_manage)?;
+        let records = self.store.commit(records, changes).await?;
+
+        // A computer's key could still open sessions during that commit.
+        if !login.is_for_ci() {
+            let change = records.end_sessions(now(), records.user(&login.owner)?);
+            self.store.commit(records, vec![change]).await?;
+        }
+        json(login)
+    }
+
     async fn create_token(
         &self,
         purpose: Purpose,
@@ -399,6 +502,14 @@ impl Authority {
         self.store.commit(records, changes).await?;
         json(())
     }
+}
+
+/// Answers with the caller's [`Account`]. Needs no [`Authority`].
+///
+/// # Errors
+/// The response cannot be serialized.
+pub fn whoami(caller: &Caller) -> Result<Response> {
+    json(Account { principal: caller.principal(), grant: caller.acls().main_grant(caller.name()) })
 }
 
 async fn audited(

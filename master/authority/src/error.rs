@@ -16,6 +16,7 @@ const WIREGUARD: &str = "connect them with WireGuard (docs/operations/wireguard.
 const COPY: &str = "if this machine is a copy of that machine, move its /etc/mezzo and \
     /var/lib/mezzo away, and join with a token";
 const NEW_TOKEN: &str = "an administrator can create a new token with `mezzo cluster token create` or `mezzo users add`";
+const NEW_LOGIN: &str = "create a new login with `mezzo logins create`";
 
 /// A refused request. The client shows the message to its user.
 #[derive(Debug, thiserror::Error)]
@@ -49,13 +50,38 @@ pub enum AuthorityError {
     TokenUsed,
     #[error("the token is only for {0}s; {NEW_TOKEN}")]
     TokenKind(TokenKind),
-    #[error("this machine or user was removed from the cluster; join or log in with a new token")]
+    #[error(
+        "this machine, user or login was removed from the cluster; join or log in with a new token"
+    )]
     KeyRevoked,
     #[error(
         "the masters do not know this machine or user, which was removed or is newer than a restored \
          backup; join or log in with a new token"
     )]
     KeyUnknown,
+    #[error("invalid name {0:?} for a login: must also be a valid name for a user, such as deploy")]
+    LoginName(String),
+    #[error(
+        "a CI login must be a developer or a viewer, and can have only the permissions, roles and \
+         Unix users of its creator; `mezzo whoami` shows yours"
+    )]
+    LoginTooWide,
+    #[error(
+        "the masters do not know this login, which has ended or is newer than a restored backup; \
+         {NEW_LOGIN}"
+    )]
+    LoginUnknown,
+    #[error("the login has expired; {NEW_LOGIN}")]
+    LoginExpired,
+    #[error("the login was revoked, or its owner was removed; {NEW_LOGIN}")]
+    LoginRevoked,
+    #[error(
+        "the login's owner '{0}' no longer has the login's roles or Unix users; give them back with \
+         `mezzo users add`, or {NEW_LOGIN}"
+    )]
+    LoginSuspended(String),
+    #[error("masters of release 0.2 cannot store CI logins; upgrade all masters first")]
+    LoginNeedsUpgrade,
     #[error("the key belongs to another user; generate a new key")]
     KeyOfOtherUser,
     #[error(
@@ -150,10 +176,13 @@ impl IntoResponse for AuthorityError {
     fn into_response(self) -> Response {
         use AuthorityError::*;
         let status = match self {
-            Json(_) | Enrollment(_) | Name(_) | InvalidKeys | InvalidTtl(_) => {
+            Json(_) | Enrollment(_) | Name(_) | LoginName(_) | InvalidKeys | InvalidTtl(_) => {
                 StatusCode::BAD_REQUEST
             }
             TokenUnknown | TokenExpired | TokenRevoked | TokenUsed | TokenKind(_) | Denied(_) => {
+                StatusCode::FORBIDDEN
+            }
+            LoginTooWide | LoginUnknown | LoginExpired | LoginRevoked | LoginSuspended(_) => {
                 StatusCode::FORBIDDEN
             }
             NotRoutable { .. } | Unproven { .. } | NotCertified { .. } => StatusCode::FORBIDDEN,
@@ -168,6 +197,7 @@ impl IntoResponse for AuthorityError {
             | Limit { .. }
             | IsLeader(_)
             | LastMaster
+            | LoginNeedsUpgrade
             | NoQuorum { .. } => StatusCode::CONFLICT,
             KeyRevoked | KeyUnknown | KeyOfOtherUser => StatusCode::GONE,
             AgentConnected(_) | StillRunning(_) | StillInGroup | NoLeader | Store(_) => {

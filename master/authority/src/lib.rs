@@ -1,4 +1,4 @@
-//! The leading master's side of enrollment: tokens, machines, users and revocations.
+//! The leading master's side of enrollment: tokens, machines, users, logins and revocations.
 //!
 //! The records are stored in the masters' key-value store, without secrets or private keys.
 //! `mezzo-enrollment` defines the API and contains its clients.
@@ -27,7 +27,7 @@ mod resolver;
 mod store;
 
 pub use agents::{AgentClaim, Agents, Presence};
-pub use authority::{Authority, REQUEST_BYTES_MAX};
+pub use authority::{Authority, REQUEST_BYTES_MAX, whoami};
 pub use error::AuthorityError;
 pub use evidence::Evidence;
 pub use leader::Leader;

@@ -3,8 +3,10 @@
 //! A method that decides a request changes nothing. It returns [`Change`]s, which the caller
 //! commits and then passes to [`Records::apply`]. The argument `now` is the time since 1970.
 
+mod ci_login;
 mod departures;
 mod joins;
+mod logins;
 mod removals;
 #[cfg(test)]
 mod tests;
@@ -19,6 +21,8 @@ use mezzo_authorization::Grant;
 use mezzo_enrollment::{Holder, Machine, Member, Subject, User, check_user_name};
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::ci_login::CiLogin;
+pub(crate) use self::logins::Logins;
 use self::tokens::TokenRecord;
 use crate::error::{AuthorityError, Result, below};
 use crate::{AgentClaim, Evidence};
@@ -34,6 +38,7 @@ pub(crate) enum Change {
     Token(String, Option<TokenRecord>),
     Machine(String, Option<Member>),
     User(String, Option<User>),
+    CiLogin(Fingerprint, Option<CiLogin>),
     RevokedKey(Fingerprint, Option<u64>),
     Cutoff(String, Option<Cutoff>),
 }
@@ -45,6 +50,7 @@ impl Change {
             Self::Token(id, value) => (format!("token/{id}"), value.is_some()),
             Self::Machine(name, value) => (format!("machine/{name}"), value.is_some()),
             Self::User(name, value) => (format!("user/{name}"), value.is_some()),
+            Self::CiLogin(digest, value) => (format!("ci/{digest}"), value.is_some()),
             Self::RevokedKey(key, value) => (format!("revoked/{key}"), value.is_some()),
             Self::Cutoff(name, value) => (format!("cutoff/{name}"), value.is_some()),
         }
@@ -57,6 +63,9 @@ pub(crate) struct Records {
     tokens: BTreeMap<String, TokenRecord>,
     machines: BTreeMap<String, Member>,
     users: BTreeMap<String, User>,
+    /// The CI logins, by the digest of their secret.
+    ci_logins: BTreeMap<Fingerprint, CiLogin>,
+    /// The stored part of [`Logins::roster`].
     roster: Roster,
     /// The owner of each key of `machines` and `users`.
     subjects: HashMap<Fingerprint, Subject>,
@@ -101,6 +110,15 @@ impl Records {
 
     pub(crate) fn user(&self, name: &str) -> Result<&User> {
         self.users.get(name).ok_or_else(|| not_found("user", name, "users"))
+    }
+
+    /// Returns the grant of a principal that may own CI logins: a user, or root on a master.
+    fn grant_of_owner(&self, principal: &str) -> Option<Grant> {
+        let Some((_, machine)) = principal.split_once('/') else {
+            return self.users.get(principal).map(|user| user.grant.clone());
+        };
+        let has_admin = self.machine_of_principal(machine)?.keys.contains_key(&Holder::Admin);
+        (has_admin && principal == Holder::Admin.principal(machine)).then(Grant::admin)
     }
 
     /// Returns the owner of a key that may get a certificate.
@@ -186,7 +204,13 @@ impl Records {
         let added_again_ms = Some(now.as_millis() as u64);
         let cutoff =
             self.roster.cutoffs.get(&name).map(|cutoff| Cutoff { added_again_ms, ..*cutoff });
-        let user = User { name: name.clone(), grant, keys: BTreeSet::new(), added: now.as_secs() };
+        let user = User {
+            name: name.clone(),
+            grant,
+            keys: BTreeSet::new(),
+            added: now.as_secs(),
+            origins: BTreeMap::new(),
+        };
         Ok(vec![Change::User(name.clone(), Some(user)), Change::Cutoff(name, cutoff)])
     }
 
@@ -195,6 +219,7 @@ impl Records {
             Change::Token(id, token) => set(&mut self.tokens, id, token),
             Change::Machine(name, member) => self.set_machine(name, member),
             Change::User(name, user) => self.set_user(name, user),
+            Change::CiLogin(digest, login) => set(&mut self.ci_logins, digest, login),
             Change::RevokedKey(key, until) => set(&mut self.roster.revoked_keys, key, until),
             Change::Cutoff(name, cutoff) => set(&mut self.roster.cutoffs, name, cutoff),
         }

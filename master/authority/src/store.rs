@@ -12,7 +12,7 @@ use tokio::sync::{Mutex, OnceCell, OwnedMutexGuard, watch};
 
 use crate::Leader;
 use crate::error::{AuthorityError, Result};
-use crate::records::{Change, Records};
+use crate::records::{Change, Logins, Records};
 
 /// The namespace of the records. The state API must refuse it to all callers.
 pub const ENROLLMENT_NAMESPACE: &str = "mezzo.enrollment";
@@ -65,8 +65,9 @@ impl Store {
     /// streams.
     pub(crate) fn publish(&self, records: &mut Records) -> Result<()> {
         records.set_masters(self.leader.masters().borrow().clone());
-        if self.roster.replace(records.roster()) || self.line.borrow().is_empty() {
-            self.line.send_replace((serde_json::to_string(records.roster())? + "\n").into());
+        let roster = Logins::new(records, now()).roster();
+        if self.roster.replace(&roster) || self.line.borrow().is_empty() {
+            self.line.send_replace((serde_json::to_string(&roster)? + "\n").into());
         }
         Ok(())
     }

@@ -9,9 +9,10 @@ use axum::response::{IntoResponse, Response};
 use http::Extensions;
 use mezzo_access::{AclsFlag, Caller, SocketAddresses};
 use mezzo_enrollment::Machine;
+use mezzo_enrollment::api::WHOAMI_PATH;
 use mezzo_http_server::read_body;
 use mezzo_master_authority::{
-    Agents, Authority, AuthorityError, Evidence, Leader, REQUEST_BYTES_MAX,
+    Agents, Authority, AuthorityError, Evidence, Leader, REQUEST_BYTES_MAX, whoami,
 };
 use mezzo_master_core::OperatorCommand;
 use mezzo_proto::v1::master::{GetNetworkRequest, MasterStatus};
@@ -60,6 +61,9 @@ pub(super) async fn handle(context: Context, request: Request) -> Response {
     let body = read_body(&head.headers, body, REQUEST_BYTES_MAX, &context.limits, &context.budget);
     match (body.await, &context.authority) {
         (Err(error), _) => (error.status(), error.to_string()).into_response(),
+        (Ok(_), _) if head.uri.path() == WHOAMI_PATH => {
+            whoami(&Caller::of(&head.extensions)).into_response()
+        }
         (Ok(_), None) => AuthorityError::NotManaged.into_response(),
         (Ok(body), Some(authority)) => {
             let caller = Caller::of(&head.extensions);

@@ -9,7 +9,7 @@ use mezzo_access::{
 };
 use mezzo_discovery::NEXT_LEADER_PATH;
 use mezzo_enrollment::Directory;
-use mezzo_enrollment::api::{JOIN_PATH, LEAVE_PATH, MOVE_PATH, RENEW_PATH};
+use mezzo_enrollment::api::{CI_PATH, JOIN_PATH, LEAVE_PATH, MOVE_PATH, RENEW_PATH};
 use mezzo_master_relay::API_PATH;
 use mezzo_master_secrets::MasterKey;
 use mezzo_proto::v1;
@@ -286,7 +286,7 @@ impl RequiredAuthentication {
             return Realm::Open;
         }
         // These requests contain a token or a signature.
-        if matches!(path, JOIN_PATH | RENEW_PATH | LEAVE_PATH | MOVE_PATH) {
+        if matches!(path, JOIN_PATH | RENEW_PATH | LEAVE_PATH | MOVE_PATH | CI_PATH) {
             return Realm::CheckedByHandler;
         }
 
@@ -302,7 +302,9 @@ impl RequiredAuthentication {
             Some("mezzo.internal.v1.AgentLink" | "mezzo.internal.v1.Names") => {
                 ("mezzo-master-agent", self.agents)
             }
-            Some("mezzo.v1.scheduler.Scheduler") => ("mesos-master-scheduler", self.frameworks),
+            Some("mezzo.v1.scheduler.Scheduler" | "mezzo.v1.master.Images") => {
+                ("mesos-master-scheduler", self.frameworks)
+            }
             _ if is_under(endpoint(path), API_PATH) => {
                 ("mezzo-web", self.readonly || self.readwrite)
             }

@@ -49,6 +49,8 @@ fn log_in(laptop: &mut Laptop, cluster: &JoinedCluster) {
     let rows: serde_json::Value = serde_json::from_str(&rows).unwrap();
     laptop.run(&format!("login {} --name dev", rows[0]["token"].as_str().unwrap()));
     laptop.assert_prints("context ls", "shop");
+    laptop.assert_prints("whoami", "ann");
+    laptop.assert_prints("logins create deploy", "mezzo-ci-");
 
     let certificate =
         laptop.path("users/root/AppData/Roaming/mezzo/contexts.identities/dev/cert.pem");

@@ -15,10 +15,10 @@ use serde_json::Value;
 
 use super::{ADMIN, Curl, assert_contains, block_on, deploy, directory, metrics_urls, url};
 
-const REMOVED: &str = "was removed from the cluster";
+pub(super) const REMOVED: &str = "was removed from the cluster";
 
 /// Returns a child whose first line of output contains `expected`.
-fn started(mut child: Child, expected: &str) -> Result<Child> {
+pub(super) fn started(mut child: Child, expected: &str) -> Result<Child> {
     let mut line = String::new();
     BufReader::new(child.stdout.as_mut().context("no stdout")?).read_line(&mut line)?;
     if !line.contains(expected) {
@@ -37,12 +37,12 @@ fn open_stream(client: &Curl, arguments: &[&str], expected: &str) -> Result<Chil
     })
 }
 
-fn open_events(client: &Curl, url: &str) -> Result<Child> {
+pub(super) fn open_events(client: &Curl, url: &str) -> Result<Child> {
     open_stream(client, &["--include", "--header", "Accept: text/event-stream", url], "200")
 }
 
 /// Logs in to the web interface. Returns a client that has only the cookie, and the session's key.
-fn open_session<'a>(
+pub(super) fn open_session<'a>(
     client: &'a Machine,
     holder: Holder,
     master: &Machine,

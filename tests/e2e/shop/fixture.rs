@@ -22,6 +22,8 @@ const COMPOSE_FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/
 /// A cluster with the apps `db`, `orders` and `web`, and customers who place orders.
 pub(super) struct Shop {
     pub(super) customers: Customers,
+    /// The machine that applies the Compose file, with a CI login and an empty home directory.
+    pub(super) pipeline: Machine,
     pub(super) machines: Machines,
     site: HttpsSite,
     _images: Images,
@@ -38,12 +40,15 @@ impl Shop {
 
         let site = HttpsSite::generate(HOST)?;
         machines.laptop.run_with_input(&words("secret set web/certificate"), site.pem())?;
-        export_variables(&mut machines.laptop, &images);
-        apply(&machines.laptop).with_context(|| machines.diagnosis())?;
+
+        let mut pipeline = machines.add_pipeline()?;
+        export_variables(&mut pipeline, &images);
+        apply(&pipeline).with_context(|| machines.diagnosis())?;
+        pipeline.check_has_no_files()?;
 
         let customers = Customers::start(&machines.laptop, site.clone(), machines.routers());
         customers.wait_until_served().with_context(|| machines.diagnosis())?;
-        Ok(Self { customers, machines, site, _images: images })
+        Ok(Self { customers, pipeline, machines, site, _images: images })
     }
 
     /// Starts to request a static page from each of the `routers`.
@@ -111,21 +116,21 @@ impl Shop {
     }
 }
 
-/// Sets the variables of the Compose file in the developer's shell.
-fn export_variables(laptop: &mut Machine, images: &Images) {
-    laptop.set_variable("DB_IMAGE", &images.database);
-    laptop.set_variable("DB_PASSWORD", PASSWORD);
-    laptop.set_variable("DB_SIZE", &format!("{VOLUME_MB}M"));
-    laptop.set_variable("CLIENT_IMAGE", &images.web);
-    laptop.set_variable("WEB_IMAGE", &images.web);
-    laptop.set_variable("SHOP_HOST", HOST);
-    laptop.set_variable("SHOP_PROTOCOL", "https");
-    laptop.set_variable("SHOP_CERTIFICATE", "web/certificate");
+/// Sets the variables of the Compose file.
+fn export_variables(pipeline: &mut Machine, images: &Images) {
+    pipeline.set_variable("DB_IMAGE", &images.database);
+    pipeline.set_variable("DB_PASSWORD", PASSWORD);
+    pipeline.set_variable("DB_SIZE", &format!("{VOLUME_MB}M"));
+    pipeline.set_variable("CLIENT_IMAGE", &images.web);
+    pipeline.set_variable("WEB_IMAGE", &images.web);
+    pipeline.set_variable("SHOP_HOST", HOST);
+    pipeline.set_variable("SHOP_PROTOCOL", "https");
+    pipeline.set_variable("SHOP_CERTIFICATE", "web/certificate");
 }
 
 /// Applies the Compose file, and returns the plan.
-pub(super) fn apply(laptop: &Machine) -> Result<String> {
-    laptop.run(&["app", "apply", "-f", COMPOSE_FILE, "--wait"])
+pub(super) fn apply(pipeline: &Machine) -> Result<String> {
+    pipeline.run(&["app", "apply", "-f", COMPOSE_FILE, "--wait"])
 }
 
 /// Runs an SQL statement in the database's container. Returns one line for each row.

@@ -27,6 +27,13 @@ impl Machines {
         Ok(Self { laptop, agents, joined_masters, cluster })
     }
 
+    /// Adds a machine that has nothing but a CI login of the developer.
+    pub(super) fn add_pipeline(&mut self) -> Result<Machine> {
+        let pipeline = self.cluster.add_pipeline(&self.laptop, &["--role", "shop"])?;
+        retry("the pipeline's access", || pipeline.run(&["app", "ls"]))?;
+        Ok(pipeline)
+    }
+
     /// Returns the first master's machine, whose commands act as an administrator.
     pub(crate) fn operator(&self) -> &Machine {
         &self.cluster.first

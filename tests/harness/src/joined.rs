@@ -127,6 +127,19 @@ impl JoinedCluster {
         Ok(laptop)
     }
 
+    /// Returns a machine with an empty home directory, whose commands use a new CI login of the
+    /// user on `laptop`. `flags` follow `mezzo logins create NAME`.
+    pub fn add_pipeline(&mut self, laptop: &Machine, flags: &[&str]) -> Result<Machine> {
+        let mut runner = self.machine()?;
+        let login = laptop.run(&[&["logins", "create", "deploy"], flags].concat())?;
+        runner.set_variable("MEZZO_LOGIN", login.trim());
+
+        let rows = runner.rows(&["whoami"])?;
+        let principal = rows.first().and_then(|row| row["principal"].as_str());
+        self.first.wait_for_user(principal.context("the command printed no principal")?)?;
+        Ok(runner)
+    }
+
     fn token_of(&self, arguments: &[&str]) -> Result<String> {
         let rows = self.first.rows(arguments)?;
         let token = rows.first().and_then(|row| row["token"].as_str());

@@ -14,7 +14,8 @@ use super::file::ContextsFile;
 const LEADERS_MAX: usize = 50;
 
 /// A file with one address per line, the latest first. It only saves time, so errors are ignored.
-#[derive(Debug)]
+/// The default remembers nothing.
+#[derive(Debug, Default)]
 pub(crate) struct LeadersFile {
     /// `None` for a user without contexts.
     path: Option<PathBuf>,

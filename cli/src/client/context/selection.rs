@@ -9,13 +9,24 @@ use clap::ArgMatches;
 use clap::parser::ValueSource;
 
 use super::file::Contexts;
-use super::{Context, ContextName};
+use super::{Context, ContextName, ci_login, renew_certificate};
 use crate::arguments::Global;
 use crate::output::failure::Failure;
 
+/// Completes `global` from `MEZZO_LOGIN` or from a context, and gets a current certificate.
+pub(crate) async fn select(global: &mut Global, matches: &ArgMatches) -> Result<(), Failure> {
+    if let Some(token) = ci_login::find(matches)? {
+        return ci_login::log_in(global, matches, &token).await;
+    }
+
+    apply_context(global, matches)?;
+    renew_certificate(global).await;
+    Ok(())
+}
+
 /// Completes `global` from the selected context, and sets `global.context` to the context that is
 /// used.
-pub(crate) fn select(global: &mut Global, matches: &ArgMatches) -> Result<(), Failure> {
+fn apply_context(global: &mut Global, matches: &ArgMatches) -> Result<(), Failure> {
     let rank = |id| matches.value_source(id).unwrap_or(ValueSource::DefaultValue);
     let named = global.context.take();
     if rank("master") > rank("context") {

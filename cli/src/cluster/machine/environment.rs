@@ -13,8 +13,8 @@ use super::daemon::{Daemon, Settings};
 use crate::output::failure::Failure;
 
 /// Variables with the operator's own credentials, which a daemon must not inherit.
-pub(super) const CLIENT_VARIABLES: [&str; 3] =
-    ["MEZZO_CREDENTIAL", "MEZZO_JOIN_TOKEN", "MEZZO_TOKEN"];
+pub(super) const CLIENT_VARIABLES: [&str; 4] =
+    ["MEZZO_CREDENTIAL", "MEZZO_JOIN_TOKEN", "MEZZO_LOGIN", "MEZZO_TOKEN"];
 
 /// The settings that daemons inherit from `--foreground`. They are stored, so that a reset from
 /// another shell deletes the right directories.

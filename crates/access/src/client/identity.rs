@@ -170,6 +170,14 @@ impl Identity {
         Ok(Self { auth_header, tls, allows_plaintext: false })
     }
 
+    /// Creates an identity without files, from the trusted CAs, a certificate and its key.
+    ///
+    /// # Errors
+    /// A text is not in PEM format, or the key does not belong to the certificate.
+    pub fn from_pem(ca: String, certificate: String, key: String) -> Result<Self, IdentityError> {
+        Ok(Self { tls: Some(Tls::from_pem(ca, certificate, key)?), ..Self::default() })
+    }
+
     pub fn auth_header(&self) -> &AuthHeader {
         &self.auth_header
     }

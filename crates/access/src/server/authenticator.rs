@@ -314,8 +314,7 @@ impl AuthRejection {
              the same principal and, with TLS, a certificate with the masters' DNS name";
         const QUEUE_FULL: &str = "too many login attempts with different secrets are waiting for this principal; try \
              again in a second, or use a token or a certificate";
-        const REMOVED: &str =
-            "this machine or user was removed from the cluster; join or log in with a new token";
+        const REMOVED: &str = "this machine, user or login was removed from the cluster; join or log in with a new token";
         let wrong_audience = || format!("authentication failed: {}", JwtError::Audience);
 
         match (self, is_grpc(headers)) {

@@ -17,6 +17,8 @@ pub struct IssuedAt(u64);
 
 impl IssuedAt {
     const NEVER: Self = Self(u64::MAX);
+    /// Stands for a certificate or a password, which outlasts the end of its user's sessions.
+    const LATEST: Self = Self(u64::MAX - 1);
 
     pub fn now() -> Self {
         Self(UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64)
@@ -38,8 +40,8 @@ struct Admitted {
     /// False until a request passes. A connection of a revoked key stays open, so that its client
     /// can read the reason.
     has_requests: bool,
-    /// The callers that are users or have a session or token, each with its [`valid_from`] at its
-    /// first request.
+    /// The callers that are users or have a session or token, each with the time of its oldest
+    /// proof.
     users: BTreeMap<Principal, IssuedAt>,
 }
 
@@ -64,7 +66,8 @@ impl Lockout {
         if let Some(user) =
             principal.filter(|name| issued_at.is_some() || roster.users.contains_key(&*name.0))
         {
-            admitted.users.entry(user.clone()).or_insert(earliest);
+            let oldest = admitted.users.entry(user.clone()).or_insert(IssuedAt::LATEST);
+            *oldest = issued_at.unwrap_or(IssuedAt::LATEST).min(*oldest);
         }
         true
     }
@@ -74,16 +77,17 @@ impl Lockout {
         let is_removed = |roster: &Arc<Roster>| {
             let Admitted { has_requests, users } = &*self.admitted.lock();
             *has_requests && self.has_revoked_key(roster)
-                || users.iter().any(|(user, before)| valid_from(roster, user) > *before)
+                || users.iter().any(|(user, oldest)| valid_from(roster, user) > *oldest)
         };
         if self.roster.clone().wait_for(is_removed).await.is_err() {
             std::future::pending::<()>().await;
         }
     }
 
-    /// Returns whether the client's certificate has been revoked.
-    pub fn is_revoked(&self) -> bool {
-        self.has_revoked_key(&self.roster.borrow())
+    /// Returns false if the client's certificate is revoked. Otherwise a later revocation ends the
+    /// connection.
+    pub fn admit_certificate(&self) -> bool {
+        self.admit(None, None)
     }
 
     fn has_revoked_key(&self, roster: &Roster) -> bool {

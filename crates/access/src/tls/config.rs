@@ -17,7 +17,7 @@ use tokio_rustls::rustls::{self, ClientConfig, RootCertStore, ServerConfig};
 use tonic::transport::{ClientTlsConfig, Endpoint};
 
 use crate::CurrentRoster;
-use crate::client::identity::ServerKind;
+use crate::client::identity::{MASTER_NAME, ServerKind};
 use crate::local::secret_file::read_secret;
 use crate::tls::watched_files::{TlsFiles, Watched};
 
@@ -61,12 +61,46 @@ impl fmt::Debug for Tls {
     }
 }
 
+/// The source of certificates or of a key in PEM format.
+enum Pem {
+    File(PathBuf),
+    Memory(String),
+}
+
+impl Pem {
+    fn file(&self) -> Option<&Path> {
+        match self {
+            Self::File(path) => Some(path),
+            Self::Memory(_) => None,
+        }
+    }
+
+    /// Returns the source's name in messages.
+    fn name(&self) -> &Path {
+        self.file().unwrap_or(Path::new("memory"))
+    }
+
+    fn load(&self, read_file: fn(&Path) -> Result<Vec<u8>, TlsError>) -> Result<Vec<u8>, TlsError> {
+        match self {
+            Self::File(path) => read_file(path),
+            Self::Memory(text) => Ok(text.clone().into_bytes()),
+        }
+    }
+}
+
+/// Hides the text, which may be a key.
+impl fmt::Debug for Pem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.name().fmt(f)
+    }
+}
+
 struct Files {
-    ca: PathBuf,
+    ca: Pem,
     /// Name that the certificates of masters must have.
     master_name: String,
-    /// Paths of this process's certificate and private key, if it has them.
-    cert_and_key: Option<(PathBuf, PathBuf)>,
+    /// This process's certificate and private key, if it has them.
+    cert_and_key: Option<(Pem, Pem)>,
     /// The source of the revocations, which applies to all versions of the files.
     roster: CurrentRoster,
 }
@@ -105,17 +139,25 @@ impl Tls {
     ) -> Result<Option<Self>, TlsError> {
         let cert_and_key = match (cert, key) {
             (None, None) => None,
-            (Some(cert), Some(key)) => Some((cert.to_owned(), key.to_owned())),
+            (Some(cert), Some(key)) => Some((Pem::File(cert.into()), Pem::File(key.into()))),
             _ => return Err(TlsError::Incomplete),
         };
         let Some(ca) = ca else {
             return if cert_and_key.is_none() { Ok(None) } else { Err(TlsError::Incomplete) };
         };
 
+        Self::new(Pem::File(ca.into()), cert_and_key, master_name).map(Some)
+    }
+
+    pub(crate) fn from_pem(ca: String, cert: String, key: String) -> Result<Self, TlsError> {
+        Self::new(Pem::Memory(ca), Some((Pem::Memory(cert), Pem::Memory(key))), MASTER_NAME)
+    }
+
+    fn new(ca: Pem, cert_and_key: Option<(Pem, Pem)>, master_name: &str) -> Result<Self, TlsError> {
         let master_name = master_name.to_owned();
         let roster = CurrentRoster::default();
-        let files = Files { ca: ca.to_owned(), master_name, cert_and_key, roster };
-        Ok(Some(Self { watched: Watched::read(files)?, is_anonymous: false }))
+        let files = Files { ca, master_name, cert_and_key, roster };
+        Ok(Self { watched: Watched::read(files)?, is_anonymous: false })
     }
 
     pub(crate) fn roster(&self) -> &CurrentRoster {
@@ -194,20 +236,21 @@ impl TlsFiles for Files {
 
     fn paths(&self) -> Vec<&Path> {
         let own_paths = self.cert_and_key.iter().flat_map(|(cert, key)| [cert, key]);
-        [&self.ca].into_iter().chain(own_paths).map(PathBuf::as_path).collect()
+        [&self.ca].into_iter().chain(own_paths).filter_map(Pem::file).collect()
     }
 
     fn load(&self) -> Result<TlsMaterial, TlsError> {
-        let ca_pem = read(&self.ca)?;
+        let ca_pem = self.ca.load(read)?;
         let mut authorities = RootCertStore::empty();
-        for authority in certificates(&ca_pem, &self.ca)? {
-            let unusable_error = |source| TlsError::Unusable { path: self.ca.clone(), source };
+        for authority in certificates(&ca_pem, self.ca.name())? {
+            let unusable_error =
+                |source| TlsError::Unusable { path: self.ca.name().into(), source };
             authorities.add(authority).map_err(unusable_error)?;
         }
         let authorities = Arc::new(authorities);
 
         let provider = Arc::new(ring::default_provider());
-        let unusable_error = |source| TlsError::Unusable { path: self.ca.clone(), source };
+        let unusable_error = |source| TlsError::Unusable { path: self.ca.name().into(), source };
         let server_verifier = BoundedServerVerifier::new(Arc::clone(&authorities), &provider);
         let server_verifier = Arc::new(server_verifier.with_revocations(self.roster.clone()));
         let client = ClientConfig::builder_with_provider(Arc::clone(&provider))
@@ -228,11 +271,11 @@ impl TlsFiles for Files {
             });
         };
 
-        let cert_pem = read(cert)?;
-        let key_pem = read_key(key)?;
-        let chain = certificates(&cert_pem, cert)?;
-        let private_key = private_key(&key_pem, key)?;
-        let unusable_error = |source| TlsError::Unusable { path: cert.clone(), source };
+        let cert_pem = cert.load(read)?;
+        let key_pem = key.load(read_key)?;
+        let chain = certificates(&cert_pem, cert.name())?;
+        let private_key = private_key(&key_pem, key.name())?;
+        let unusable_error = |source| TlsError::Unusable { path: cert.name().into(), source };
         let client = client
             .with_client_auth_cert(chain.clone(), private_key.clone_key())
             .map_err(unusable_error)?;

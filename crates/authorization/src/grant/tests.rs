@@ -113,3 +113,27 @@ fn rejects_invalid_grants() {
         assert!(error.contains(expected), "{error}");
     }
 }
+
+#[test]
+fn limited_grant_exceeds_neither_grant() {
+    let grant = |text: &str| {
+        let mut parts = text.split(' ');
+        let permissions = parts.next().unwrap().parse().unwrap();
+        let roles = parts.next().into_iter().flat_map(|roles| roles.split(','));
+        let users = parts.map(str::to_owned).collect();
+        Grant::new(permissions, roles.map(str::to_owned).collect(), users).unwrap()
+    };
+
+    for (wanted, limit, expected) in [
+        ("developer a root", "admin", Some("developer a root")),
+        ("developer a,b root www", "developer b,c www", Some("developer b www")),
+        ("developer a", "viewer", Some("viewer a")),
+        ("viewer", "developer a", Some("viewer a")),
+        ("viewer a", "viewer b", None),
+        ("developer a root", "developer a www", None),
+        ("admin", "admin", None),
+    ] {
+        let limited = grant(wanted).limited_to(&grant(limit));
+        assert_eq!(limited, expected.map(grant), "{wanted} within {limit}");
+    }
+}

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use mezzo_access::Fingerprint;
-use mezzo_enrollment::{Holder, Machine, Member, Purpose, Secret, TokenKind};
+use mezzo_enrollment::{Holder, Machine, Member, Origin, Purpose, Secret, TokenKind};
 
 use super::removals::own_principals;
 use super::{Change, Records};
@@ -81,6 +81,7 @@ impl Records {
         now: Duration,
         secret: &Secret,
         keys: &Keys,
+        evidence: &Evidence,
     ) -> Result<Vec<Change>> {
         let token = self.token(secret)?;
         let (Purpose::User(name), Some(&key), 1) =
@@ -105,6 +106,7 @@ impl Records {
         below(LOGINS_MAX, "logins of one user", user.keys.len())?;
 
         user.keys.insert(key);
+        user.origins.insert(key, Origin { time: now.as_secs(), address: evidence.source() });
         Ok(used.into_iter().chain([Change::User(name.clone(), Some(user))]).collect())
     }
 

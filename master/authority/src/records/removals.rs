@@ -5,11 +5,11 @@ use std::time::Duration;
 use mezzo_access::{Cutoff, Fingerprint, Roster};
 use mezzo_enrollment::{Holder, Member, Purpose, User};
 
-use super::{Change, Records};
+use super::{Change, Logins, Records};
 
 /// Time for which a revocation outlasts the last certificate. It covers clock skew, and the 12
 /// hours of a session.
-const MARGIN: Duration = Duration::from_hours(24);
+pub(super) const MARGIN: Duration = Duration::from_hours(24);
 
 impl Records {
     pub(crate) fn remove_machine(&self, now: Duration, member: &Member) -> Vec<Change> {
@@ -18,8 +18,10 @@ impl Records {
         let revocations = member.keys.values().map(|key| Change::RevokedKey(*key, Some(until)));
         let cutoff = Cutoff { added_again_ms: None, until: self.revocation_end(now) };
         let cutoffs = own_principals(member).map(|name| Change::Cutoff(name, Some(cutoff)));
+        let admin = Holder::Admin.principal(member.principal_name());
         revocations
             .chain(cutoffs)
+            .chain(Logins::new(self, now).revoke_owned_by(&admin))
             .chain([Change::Machine(member.machine.name.clone(), None)])
             .collect()
     }
@@ -33,16 +35,48 @@ impl Records {
         changes.extend(keys.iter().map(|key| Change::RevokedKey(*key, Some(until))));
         let tokens = self.tokens.values().filter(|token| token.info.purpose == purpose);
         changes.extend(tokens.map(|token| token.revoke()));
+        changes.extend(Logins::new(self, now).revoke_owned_by(name));
         changes
     }
 
-    /// Deletes the revocations whose certificates and sessions have expired.
+    /// Revokes the keys of `user` that `is_revoked` selects, and keeps the user.
+    pub(super) fn revoke_keys(
+        &self,
+        now: Duration,
+        user: &User,
+        is_revoked: impl Fn(&Fingerprint) -> bool,
+    ) -> Vec<Change> {
+        let mut remaining = user.clone();
+        let mut changes = vec![self.end_sessions(now, user)];
+        for key in user.keys.iter().filter(|key| is_revoked(key)) {
+            remaining.keys.remove(key);
+            remaining.origins.remove(key);
+            changes.push(Change::RevokedKey(*key, Some(self.revocation_end(now))));
+
+            // The key's token could outlast the revocation, and would admit the key again.
+            let tokens = self.tokens.values().filter(|token| token.was_used_by(*key));
+            changes.extend(tokens.map(|token| token.revoke()));
+        }
+
+        changes.push(Change::User(user.name.clone(), Some(remaining)));
+        changes
+    }
+
+    /// Ends all browser sessions and agent tokens of a user, because they do not name their login.
+    pub(crate) fn end_sessions(&self, now: Duration, user: &User) -> Change {
+        let added_again_ms = Some(now.as_millis() as u64);
+        let cutoff = Cutoff { added_again_ms, until: self.revocation_end(now) };
+        Change::Cutoff(user.name.clone(), Some(cutoff))
+    }
+
+    /// Deletes the revocations and CI logins whose certificates and sessions have expired.
     pub(crate) fn prune(&self, now: Duration) -> Vec<Change> {
         let Roster { revoked_keys, cutoffs, .. } = &self.roster;
         let keys = revoked_keys.iter().filter(|(_, until)| **until < now.as_secs());
         let cutoffs = cutoffs.iter().filter(|(_, cutoff)| cutoff.until < now.as_secs());
         let keys = keys.map(|(key, _)| Change::RevokedKey(*key, None));
-        keys.chain(cutoffs.map(|(name, _)| Change::Cutoff(name.clone(), None))).collect()
+        let cutoffs = cutoffs.map(|(name, _)| Change::Cutoff(name.clone(), None));
+        keys.chain(cutoffs).chain(Logins::new(self, now).prune()).collect()
     }
 
     /// Repeats the removals that this master's stored roster shows and the records lack. Restoring
@@ -54,14 +88,23 @@ impl Records {
         };
         let keys = stored.revoked_keys.iter().filter(|(key, _)| is_lost(key));
         let machines = self.machines.values().filter(|member| member.keys.values().any(is_lost));
-        let users = self.users.values().filter(|user| user.keys.iter().any(is_lost));
-        keys.map(|(key, until)| Change::RevokedKey(*key, Some(*until)))
-            .chain(machines.flat_map(|member| self.remove_machine(now, member)))
-            .chain(users.flat_map(|user| self.remove_user(now, user)))
-            .collect()
+        let mut changes =
+            Vec::from_iter(keys.map(|(key, until)| Change::RevokedKey(*key, Some(*until))));
+        changes.extend(machines.flat_map(|member| self.remove_machine(now, member)));
+
+        for user in self.users.values().filter(|user| user.keys.iter().any(is_lost)) {
+            // A user with other keys and other rights may be a namesake of a removed user.
+            let is_same_user = |grant| grant == &user.grant || !user.keys.iter().all(is_lost);
+            if stored.users.get(&user.name).is_some_and(is_same_user) {
+                changes.extend(self.revoke_keys(now, user, is_lost));
+            } else {
+                changes.extend(self.remove_user(now, user));
+            }
+        }
+        changes
     }
 
-    fn revocation_end(&self, now: Duration) -> u64 {
+    pub(super) fn revocation_end(&self, now: Duration) -> u64 {
         (now + self.certificate_lifetime + MARGIN).as_secs()
     }
 }

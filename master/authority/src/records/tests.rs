@@ -1,3 +1,4 @@
+mod logins;
 mod moves;
 
 use mezzo_authorization::PermissionSet;
@@ -66,7 +67,7 @@ impl Cluster {
 
     fn log_in(&mut self, token: &Secret, number: u8) -> Result<()> {
         self.commit(|records, now| {
-            records.log_in(now, token, &[(Holder::User, key(number))].into())
+            records.log_in(now, token, &[(Holder::User, key(number))].into(), &evidence())
         })
     }
 
@@ -376,6 +377,8 @@ fn reads_stored_records() {
         {"machine": ["m", {"machine": {"name": "m", "hosts": ["m"]}, "keys": {"app_scheduler": "KEY"}, "joined": 1}]},
         {"machine": ["a", {"machine": {"name": "a", "hosts": ["a"]}, "keys": {"agent": "KEY"}, "joined": 1, "joined_subsec_ms": 2, "is_gone": true}]},
         {"user": ["ann", {"name": "ann", "grant": {"permissions": "viewer"}, "keys": ["KEY"], "added": 1}]},
+        {"user": ["bob", {"name": "bob", "grant": {"permissions": "viewer"}, "keys": ["KEY"], "added": 1, "origins": {"KEY": {"time": 2, "address": "10.0.0.1"}}}]},
+        {"ci_login": ["KEY", {"digest": "KEY", "owner": "ann", "name": "deploy", "grant": {"permissions": "viewer"}, "origin": {"time": 2, "address": "10.0.0.1"}, "expires": 9}]},
         {"revoked_key": ["KEY", 9]},
         {"cutoff": ["ann", {"added_again_ms": 1000, "until": 9}]}
     ]"#;

@@ -51,6 +51,10 @@ impl TokenRecord {
         self.with_state(TokenState::Revoked)
     }
 
+    pub(super) fn was_used_by(&self, key: Fingerprint) -> bool {
+        self.state == TokenState::Used(key)
+    }
+
     fn has_expired(&self, now: Duration) -> bool {
         now.as_secs() >= self.info.expires
     }
@@ -88,9 +92,7 @@ impl Records {
         ttl_secs: u64,
         addresses: Vec<IpNet>,
     ) -> Result<(TokenInfo, Vec<Change>)> {
-        if !(1..=TTL_SECS_MAX).contains(&ttl_secs) {
-            return Err(AuthorityError::InvalidTtl(ttl_secs));
-        }
+        let expires = expiry(now, ttl_secs)?;
         if addresses.len() > NETWORKS_MAX {
             return Err(AuthorityError::Limit { items: "networks in a token", max: NETWORKS_MAX });
         }
@@ -109,8 +111,7 @@ impl Records {
         let mut changes = Vec::from_iter(obsolete.map(|(id, _)| Change::Token(id.clone(), None)));
         below(TOKENS_MAX, "valid tokens", self.tokens.len() - changes.len())?;
 
-        let info =
-            TokenInfo { id: secret.id(), purpose, expires: now.as_secs() + ttl_secs, addresses };
+        let info = TokenInfo { id: secret.id(), purpose, expires, addresses };
         let token =
             TokenRecord { info: info.clone(), digest: secret.digest(), state: TokenState::Valid };
         changes.push(Change::Token(secret.id(), Some(token)));
@@ -121,4 +122,12 @@ impl Records {
         let token = self.tokens.get(id).ok_or_else(|| not_found("token", id, "cluster token"))?;
         Ok(vec![token.revoke()])
     }
+}
+
+/// Checks the lifetime of a new token or CI login, and returns its expiry in seconds since 1970.
+pub(super) fn expiry(now: Duration, ttl_secs: u64) -> Result<u64> {
+    if !(1..=TTL_SECS_MAX).contains(&ttl_secs) {
+        return Err(AuthorityError::InvalidTtl(ttl_secs));
+    }
+    Ok(now.as_secs() + ttl_secs)
 }

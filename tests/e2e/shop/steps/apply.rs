@@ -1,4 +1,4 @@
-//! The developer applies the unchanged Compose file again.
+//! The pipeline applies the unchanged Compose file again.
 
 use anyhow::{Result, ensure};
 
@@ -13,7 +13,7 @@ fn second_apply_restarts_nothing() -> Result<()> {
             || Result::<Vec<_>>::from_iter(["db", "orders", "web"].map(|app| shop.task_ids(app)));
         let before = tasks()?;
 
-        let plan = apply(&shop.machines.laptop)?;
+        let plan = apply(&shop.pipeline)?;
         ensure!(plan.matches(": unchanged\n").count() == 4, "{plan}");
         ensure!(tasks()? == before, "tasks were replaced");
         let runs = shop.machines.laptop.rows(&["job", "runs", "migrate"])?;

@@ -18,7 +18,7 @@ use crate::directory::Directory;
 use crate::leftovers::Leftovers;
 use crate::network::Network;
 use crate::processes::{Init, inits};
-use crate::timeouts::{end_of, output_of};
+use crate::timeouts::{end_of, output, output_of};
 use crate::wait::{eventually, retry};
 use crate::wire::{Host, ip};
 
@@ -110,6 +110,13 @@ impl Machine {
     /// Returns the home directory, which also contains all other files of this machine.
     pub fn directory(&self) -> &Path {
         self.directory.path()
+    }
+
+    /// Fails if a command has left a file in the home directory.
+    pub fn check_has_no_files(&self) -> Result<()> {
+        let found = output(Command::new("find").arg(self.directory()).args(["-type", "f"]))?.stdout;
+        ensure!(found.is_empty(), "found files: {}", String::from_utf8_lossy(&found));
+        Ok(())
     }
 
     /// Returns the name of the top-level cgroups that are removed together with this machine.

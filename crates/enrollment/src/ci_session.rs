@@ -1,0 +1,41 @@
+//! The identity of one command that runs with a CI login.
+
+use mezzo_access::Identity;
+use mezzo_authorization::Grant;
+use rcgen::KeyPair;
+
+use crate::api::{CI_PATH, CiRequest, CiResponse, SigningRequest};
+use crate::transport::{Transport, Trust};
+use crate::{EnrollmentError, Token};
+
+/// A new key and its certificate, which exist only in memory. Only masters see the login's secret.
+#[derive(Debug, Clone)]
+pub struct CiSession {
+    pub identity: Identity,
+    /// The current `host:port` of each master.
+    pub masters: Vec<String>,
+    pub grant: Grant,
+    pub login_id: String,
+    /// The expiry of the login, in seconds since 1970.
+    pub expires: u64,
+}
+
+impl CiSession {
+    /// Gets a certificate. `master` has the format of `--master`, and replaces the token's masters.
+    ///
+    /// # Errors
+    /// No master proves that it has the token's CA, or the login has ended.
+    pub async fn open(token: &Token, master: Option<&str>) -> Result<Self, EnrollmentError> {
+        let own_masters = token.masters.join(",");
+        let transport = Transport::new(Trust::Pinned(token.ca), master.unwrap_or(&own_masters))?;
+
+        let key = KeyPair::generate()?;
+        let request =
+            CiRequest { secret: token.secret.clone(), request: SigningRequest::new(&key)? };
+        let CiResponse { ca, certificate, masters, grant, expires } =
+            transport.call(CI_PATH, &request).await?;
+
+        let identity = Identity::from_pem(ca, certificate, key.serialize_pem())?;
+        Ok(Self { identity, masters, grant, login_id: token.secret.id(), expires })
+    }
+}
