@@ -2,6 +2,7 @@
 
 pub(crate) mod dial;
 mod heartbeats;
+mod image_requests;
 pub(crate) mod local_masters;
 mod new_leader;
 mod outgoing;
@@ -12,13 +13,14 @@ use std::time::Duration;
 use futures::TryFutureExt;
 use hyper_util::rt::TokioIo;
 use mezzo_access::{AuthChannel, Identity, ServerKind};
+use mezzo_agent_containerizer::ImagePreparer;
 use mezzo_agent_core::LinkId;
 use mezzo_discovery::{
     Address, Detector, DetectorSettings, Dialer, LEADER_METADATA, Locator, LocatorError, Pauses,
     Term,
 };
 use mezzo_proto::internal::v1::agent_link_client::AgentLinkClient;
-use mezzo_proto::internal::v1::{MasterToAgent, master_to_agent};
+use mezzo_proto::internal::v1::{MasterToAgent, agent_to_master, master_to_agent};
 use prost::Message;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tonic::transport::{Channel, Endpoint};
@@ -28,6 +30,7 @@ use tracing::{Instrument, Span, field};
 use crate::dns::MasterDirectory;
 use crate::link::dial::dial;
 use crate::link::heartbeats::Heartbeats;
+use crate::link::image_requests::ImageRequests;
 use crate::link::local_masters::LocalMasters;
 use crate::link::new_leader::{wait_for_announcement, wait_for_successor};
 pub(crate) use crate::link::outgoing::LinkHandle;
@@ -159,6 +162,7 @@ impl Masters {
 pub(crate) async fn keep_connected(
     masters: Masters,
     local: LocalMasters,
+    images: ImagePreparer,
     events: mpsc::Sender<LinkEvent>,
     host: watch::Sender<String>,
 ) {
@@ -215,10 +219,14 @@ pub(crate) async fn keep_connected(
         };
 
         let span = tracing::error_span!(parent: None, "agent_link", master = %address, agent = field::Empty);
-        let outcome =
-            forward(link, handle, stream, &events, &masters.directory, &heartbeats, new_leader)
-                .instrument(span)
-                .await;
+        let recipients = Recipients {
+            events: &events,
+            directory: &masters.directory,
+            images: ImageRequests::new(images.clone()),
+        };
+        let outcome = forward(link, handle, stream, recipients, &heartbeats, new_leader)
+            .instrument(span)
+            .await;
 
         masters.directory.disconnect();
         let Ok(leader) = outcome else {
@@ -395,6 +403,13 @@ async fn open(channel: AuthChannel, address: &Address) -> Result<(LinkHandle, St
     Ok((handle, Stream { channel, term, incoming: response.into_inner(), closed, link_queue }))
 }
 
+/// The parts of the agent that act on the master's messages.
+struct Recipients<'a> {
+    events: &'a mpsc::Sender<LinkEvent>,
+    directory: &'a MasterDirectory,
+    images: ImageRequests,
+}
+
 /// The event loop has stopped.
 struct LoopGone;
 
@@ -405,11 +420,11 @@ async fn forward(
     link: LinkId,
     handle: LinkHandle,
     mut stream: Stream,
-    events: &mpsc::Sender<LinkEvent>,
-    directory: &MasterDirectory,
+    recipients: Recipients<'_>,
     heartbeats: &Heartbeats,
     new_leader: impl Future<Output = Address>,
 ) -> Result<Option<String>, LoopGone> {
+    let Recipients { events, directory, mut images } = recipients;
     events
         .send(LinkEvent::Up { link, handle, span: Span::current() })
         .await
@@ -437,6 +452,12 @@ async fn forward(
                 })) => {
                     heartbeats.expect_in(heartbeat.interval_ms);
                     stream.link_queue.answer_heartbeat();
+                }
+                Ok(Some(MasterToAgent {
+                    message: Some(master_to_agent::Message::PrepareImage(request)),
+                })) => {
+                    heartbeats.message_received();
+                    images.start(*request);
                 }
                 Ok(Some(message)) => {
                     heartbeats.message_received();
@@ -469,6 +490,9 @@ async fn forward(
                     break;
                 }
             },
+            Some(answer) = images.next_answer() => {
+                stream.link_queue.send(agent_to_master::Message::ImagePrepared(answer));
+            }
             // Cancel-safe: the same future is polled in each iteration.
             address = &mut new_leader => {
                 tracing::info!(leader = %address, "another master has become the leader; reconnecting to it");
@@ -485,6 +509,8 @@ async fn forward(
 #[cfg(test)]
 mod tests {
     use futures::StreamExt;
+    use mezzo_agent_containerizer::secrets::Secrets;
+    use mezzo_agent_images::{Images, ImagesConfig};
     use mezzo_proto::internal::v1::{AgentToMaster, Heartbeat};
 
     use super::*;
@@ -582,7 +608,10 @@ mod tests {
         let (events, inbox) = mpsc::channel(1);
         let (host, _) = watch::channel(String::new());
         let local = LocalMasters::new(None, None);
-        (inbox, tokio::spawn(keep_connected(parse_masters(masters).unwrap(), local, events, host)))
+        let images = Images::new(ImagesConfig::new("/nonexistent"));
+        let images = ImagePreparer::new(images, Secrets::Disabled);
+        let masters = parse_masters(masters).unwrap();
+        (inbox, tokio::spawn(keep_connected(masters, local, images, events, host)))
     }
 
     async fn expect_link_up(inbox: &mut mpsc::Receiver<LinkEvent>) -> (LinkId, LinkHandle) {

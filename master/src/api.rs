@@ -14,6 +14,7 @@ mod framework_state;
 mod heartbeats;
 mod holder_probes;
 pub(crate) mod idle;
+mod images;
 mod legacy_operator;
 mod masters_service;
 mod metrics;
@@ -63,6 +64,7 @@ use crate::view::MasterFacts;
 
 pub(crate) use framework_state::{STATE_GRPC_PATH, STATE_PATH};
 pub(crate) use holder_probes::HolderProbes;
+pub(crate) use images::ImageAgents;
 pub(crate) use operator::MESOS_VERSION;
 #[cfg(test)]
 pub(crate) use operator::parse_command;
@@ -89,6 +91,7 @@ pub(crate) struct Context {
     pub(crate) membership: MembershipRequests,
     pub(crate) agent_keys: AgentKeys,
     pub(crate) holder_probes: HolderProbes,
+    pub(crate) image_agents: ImageAgents,
     pub(crate) relay: Relay,
     /// `None` unless `mezzo cluster init` has created the cluster.
     pub(crate) authority: Option<Arc<Authority>>,

@@ -37,6 +37,7 @@ const BOXED: &[&str] = &[
     "mezzo.internal.v1.MasterToAgent.message.run_task_group",
     "mezzo.internal.v1.MasterToAgent.message.apply_operation",
     "mezzo.internal.v1.MasterToAgent.message.update_framework",
+    "mezzo.internal.v1.MasterToAgent.message.prepare_image",
 ];
 
 /// Messages that hold secret values. `src/redacted.rs` implements their `Debug`.

@@ -106,7 +106,7 @@ pub use mezzo_access::{
     Credential, ErrorCode, Identity, IdentityError, IdentityFlags, MASTER_NAME,
 };
 pub use mezzo_proto::v1;
-pub use mezzo_types::{IoLimits, is_terminal};
+pub use mezzo_types::{AgentId, IoLimits, is_terminal};
 
 pub use crate::check::{Check, CheckPort, HealthCheck};
 pub use crate::error::{CallError, ConnectError, OperatorError, ServerKind, SubscriptionEnd};
@@ -121,7 +121,7 @@ pub use crate::leader_memory::LeaderMemory;
 pub use crate::network::Port;
 pub use crate::offer_capacity::OfferCapacity;
 pub use crate::operator::{
-    Agent, BackupReader, ClusterEvent, ClusterEvents, FileReader, FileRequest, Master,
+    Agent, BackupReader, ClusterEvent, ClusterEvents, FileReader, FileRequest, ImageError, Master,
     SessionInput, SessionOutput, agent_addresses,
 };
 pub use crate::pod::Pod;

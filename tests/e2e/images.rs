@@ -4,6 +4,7 @@
 mod appc;
 mod cgroups;
 mod confinement;
+mod digests;
 mod docker_defaults;
 mod docker_volumes;
 mod files;

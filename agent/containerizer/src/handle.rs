@@ -40,7 +40,9 @@ use crate::networks::network_infos;
 use crate::recover::{RecoveredContainer, recover};
 use crate::sandbox::{SandboxError, SandboxId, Sandboxes, sandbox_path};
 use crate::shared::Shared;
-use crate::{ContainerPaths, ContainerizerConfig, DeviceGuard, StartError, blocking, span};
+use crate::{
+    ContainerPaths, ContainerizerConfig, DeviceGuard, ImagePreparer, StartError, blocking, span,
+};
 
 /// Time that the launcher may take to shut down.
 const LAUNCHER_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -437,6 +439,11 @@ impl Containerizer {
     /// Returns the image store.
     pub fn images(&self) -> &Images {
         self.shared.provisioner.images()
+    }
+
+    /// Creates a preparer that uses the same images and secrets as the launches.
+    pub fn image_preparer(&self) -> ImagePreparer {
+        ImagePreparer::new(self.images().clone(), self.shared.config.secrets.clone())
     }
 
     pub fn fetches(&self) -> &Fetches {

@@ -22,6 +22,7 @@
 //! | [`disks`] | Limits on the space that those files take |
 //! | [`leftovers`] | Deletes those files after the agent has left its cluster |
 //! | `provisioner` | Protects the images in use from garbage collection, and creates writable layers |
+//! | `image_preparer` | Resolves tags and downloads images before a launch |
 //! | `networks` | Network namespaces, addresses and port mappings |
 //! | `etc_mounts` | Restores a container's `/etc/resolv.conf` after the host has replaced its own |
 //! | `pods` | Containers without a process, whose tasks have their own containers |
@@ -45,6 +46,7 @@ mod framework_permits;
 pub mod gpus;
 mod handle;
 pub mod host;
+mod image_preparer;
 mod input;
 pub mod isolators;
 mod launch;
@@ -80,6 +82,7 @@ pub use container::Container;
 pub use device_guard::DeviceGuard;
 pub use exec::{Exec, ExecError, ExecEvent, ExecSpec, Output, OutputStream};
 pub use handle::Containerizer;
+pub use image_preparer::ImagePreparer;
 pub use input::Input;
 pub(crate) use launch::{CommandLine, plain_value};
 pub use launch::{ExecutorSettings, User, UserError, describe_pull};

@@ -159,8 +159,8 @@ impl Core {
             Some(Message::Ping(_)) => {
                 self.output.send_after(id, agent_to_master::Message::Pong(Pong {}), Position::NONE);
             }
-            // The shell answers heartbeats.
-            Some(Message::Heartbeat(_)) => {}
+            // The shell answers these messages.
+            Some(Message::Heartbeat(_) | Message::PrepareImage(_)) => {}
             // Ignore an unknown message type. A newer master sends such a message only if older
             // agents may safely ignore it.
             None => {}

@@ -492,6 +492,7 @@ fn sent_line(message: &AgentToMaster) -> String {
         }
         Some(agent_to_master::Message::Pong(_)) => "pong".to_owned(),
         Some(agent_to_master::Message::Heartbeat(_)) => "heartbeat".to_owned(),
+        Some(agent_to_master::Message::ImagePrepared(_)) => "image prepared".to_owned(),
         Some(agent_to_master::Message::MachineShutdown(_)) => "shutdown".to_owned(),
         Some(agent_to_master::Message::ProblemReport(report)) => {
             format!("problems {}", report.problems.len())

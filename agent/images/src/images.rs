@@ -6,23 +6,31 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
+use mezzo_permits::NestedPermits;
 use mezzo_types::top_level_role;
 use parking_lot::Mutex;
+use tokio::time::timeout;
 
 use crate::budget::Budgets;
 use crate::config::ImagesConfig;
 use crate::image::Image;
 use crate::pull::{Flights, Pull, PullError, PullRequest};
 use crate::reference::Reference;
+use crate::registry::{RESOLVE_WAIT, resolve};
 use crate::store::{
-    Access, CacheError, CachedFile, ImageStore, ImageSummary, LAYERS_DIR, PruneSummary, Recent,
-    RemoveError, StoreError,
+    Access, CacheError, CachedFile, ImageStore, ImageSummary, LAYERS_DIR, PruneSummary, Reader,
+    Recent, RemoveError, StoreError,
 };
-use crate::sync::blocking;
+use crate::sync::{blocking, with_permit};
+
+/// Maximum number of running calls of [`Images::resolve`] per tenant, and for one of its top-level
+/// roles. They have their own limit, so that they do not wait for long downloads.
+const RESOLUTIONS_PER_OWNER: usize = 16;
+const RESOLUTIONS_PER_ROLE: usize = 12;
 
 /// The images and cached files of an agent. Clones share the store and the running pulls.
 ///
-/// [`Images::pull`] needs a tokio runtime. All other methods block.
+/// [`Images::pull`] and [`Images::resolve`] need a tokio runtime. All other methods block.
 #[derive(Clone)]
 pub struct Images(Arc<Shared>);
 
@@ -32,6 +40,7 @@ struct Shared {
     /// Held while the store is being opened, so that only one thread opens it.
     opening: Mutex<()>,
     flights: Flights,
+    resolutions: NestedPermits<String, String>,
     budgets: Budgets,
 }
 
@@ -43,6 +52,7 @@ impl Images {
             store: OnceLock::new(),
             opening: Mutex::default(),
             flights: Flights::new(),
+            resolutions: NestedPermits::new(RESOLUTIONS_PER_OWNER, RESOLUTIONS_PER_ROLE),
             budgets: Budgets::default(),
         }))
     }
@@ -61,7 +71,6 @@ impl Images {
     /// image is invalid, if the disk is still full after garbage collection, or if the tenant uses
     /// too many images.
     pub async fn pull(&self, request: PullRequest) -> Result<Image, PullError> {
-        let PullRequest { reference, always_pull, credentials, owner, role, progress } = request;
         let store = match self.0.store.get() {
             Some(store) => store.clone(),
             None => {
@@ -70,20 +79,29 @@ impl Images {
             }
         };
 
-        let reference = Arc::new(self.qualify(reference));
-        let access = Access::of(&role, credentials.as_deref());
-        let role = top_level_role(&role);
-        if !always_pull
-            && let Some(image) = store.cached_image(&reference, access)
-            && !image.content.wants_refresh()
-        {
-            return self.0.budgets.charge(&owner, role, image);
+        let image = self.obtain(&store, &request).await?;
+        let reader = Reader::of(&request.owner, &request.role);
+        if store.is_new_reader(&image.content.key, reader) {
+            let key = image.content.key.clone();
+            blocking(move || store.add_reader(&key, reader)).await;
         }
+        self.0.budgets.charge(&request.owner, top_level_role(&request.role), image)
+    }
 
-        let config = self.0.config.clone();
-        let pull = Pull { config, store, reference, always_pull, credentials, access };
-        let image = self.0.flights.join(pull, &owner, role, progress).await?;
-        self.0.budgets.charge(&owner, role, image)
+    /// Asks the registry for the digest that a pull would report now, and stores nothing. Returns
+    /// `None` if the image has another source than a registry.
+    ///
+    /// # Errors
+    /// Fails if the registry refuses the request, or is still unavailable after one retry.
+    pub async fn resolve(&self, request: &PullRequest) -> Result<Option<String>, PullError> {
+        let role = top_level_role(&request.role).to_owned();
+        let permit = self.0.resolutions.acquire(request.owner.clone(), role).await;
+
+        let reference = self.qualify(request.reference.clone());
+        let lookup = resolve(self.0.config.clone(), reference, request.credentials.clone());
+        // Boxed, because every launch would otherwise carry the state of this rare request.
+        let digest = with_permit(permit, Box::pin(lookup)).await?;
+        Ok(digest.map(|digest| digest.to_string()))
     }
 
     /// Protects `images` from garbage collection with a persistent lease. `holder` names the
@@ -209,6 +227,55 @@ impl Images {
     /// never opened.
     pub fn cached_file_bytes(&self) -> u64 {
         self.0.store.get().map_or(0, |store| store.cached_file_bytes())
+    }
+
+    async fn obtain(
+        &self,
+        store: &Arc<ImageStore>,
+        request: &PullRequest,
+    ) -> Result<Image, PullError> {
+        let reference = Arc::new(self.qualify(request.reference.clone()));
+        let access = Access::of(&request.role, request.credentials.as_deref());
+        if !request.always_pull {
+            let stored = match store.cached_image(&reference, access) {
+                Some(image) if image.content.wants_refresh() => None,
+                Some(image) => Some(image),
+                None => self.use_without_registry(store, &reference, request).await,
+            };
+            if let Some(image) = stored {
+                return Ok(image);
+            }
+        }
+
+        let pull = Pull {
+            config: self.0.config.clone(),
+            store: store.clone(),
+            reference,
+            always_pull: request.always_pull,
+            credentials: request.credentials.clone(),
+            access,
+        };
+        let role = top_level_role(&request.role);
+        self.0.flights.join(pull, &request.owner, role, request.progress.clone()).await
+    }
+
+    /// Returns a private image by its digest, if the requester has obtained it before and the
+    /// registry cannot check the credentials. The store does not know the credentials after a
+    /// restart or a new login, which must not take an app down together with its registry.
+    async fn use_without_registry(
+        &self,
+        store: &ImageStore,
+        reference: &Arc<Reference>,
+        request: &PullRequest,
+    ) -> Option<Image> {
+        reference.digest?;
+        let image = store.image_read_by(reference, Reader::of(&request.owner, &request.role))?;
+
+        match timeout(RESOLVE_WAIT, self.resolve(request)).await {
+            Err(_elapsed) => Some(image),
+            Ok(Err(error)) if error.is_registry_failure() => Some(image),
+            Ok(_) => None,
+        }
     }
 
     fn qualify(&self, reference: Reference) -> Reference {

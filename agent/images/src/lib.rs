@@ -27,6 +27,7 @@
 //!
 //! - An image that was pulled with a task's credentials is served from the cache only to requests
 //!   with the same credentials. Any other request must first get the manifest from the registry.
+//!   If the registry fails, an owner and role still get a digest that they have obtained before.
 //! - A stored layer is reused without a download only if the same registry host once delivered the
 //!   same blob, and now confirms that the requester may read that blob. Any other source must
 //!   deliver the content.

@@ -24,6 +24,7 @@ use crate::config::ImagesConfig;
 use crate::image::{Content, Image, ImageKey};
 use crate::image_config::CONFIG_VERSION;
 use crate::reference::Reference;
+use crate::registry::{RESOLVE_WAIT, resolve};
 use crate::store::{Access, ImageStore, Layer, Recent};
 use crate::sync::blocking;
 use crate::users::Accounts;
@@ -184,11 +185,27 @@ impl Pull {
         accounts.map_err(|error| PullError::Accounts(Arc::new(error)))
     }
 
+    /// Returns whether the reference's tag names the pulled image. In `NAME:TAG@DIGEST`, only the
+    /// registry may decide that. Otherwise a requester could redirect the tag for other tenants.
+    async fn is_tag_current(&self) -> bool {
+        let Some(digest) = self.reference.digest else { return true };
+        if self.reference.tag.is_none() {
+            return false;
+        }
+
+        let tagged = Reference { digest: None, ..Reference::clone(&self.reference) };
+        let lookup = resolve(self.config.clone(), tagged, self.credentials.clone());
+        let answer = tokio::time::timeout(RESOLVE_WAIT, lookup).await;
+        matches!(answer, Ok(Ok(Some(current))) if current == digest)
+    }
+
     async fn commit(&self, content: Arc<Content>) -> Result<Image, PullError> {
         let store = self.store.clone();
         let reference = self.reference.clone();
         let access = self.access;
-        let (image, ticket) = blocking(move || store.commit(reference, access, content)).await?;
+        let moves_tag = self.is_tag_current().await;
+        let (image, ticket) =
+            blocking(move || store.commit(reference, access, content, moves_tag)).await?;
 
         if let Some(ticket) = ticket {
             tracing::debug!(

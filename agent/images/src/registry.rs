@@ -16,6 +16,7 @@ mod hosts;
 mod login;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use reqwest::Method;
 use reqwest::header::{ACCEPT, HeaderMap, HeaderValue};
@@ -26,9 +27,11 @@ pub use error::{CredentialsError, HostsError, RegistryError, RegistryFault};
 
 use crate::config::ImagesConfig;
 use crate::digest::Digest;
-use crate::manifest::{DOCUMENT_BYTES_MAX, Descriptor};
+use crate::manifest::{DOCUMENT_BYTES_MAX, Descriptor, Manifest};
 use crate::pull::{PullError, Reporter};
-use attempts::Attempts;
+use crate::reference::{DEFAULT_TAG, Location, Reference};
+use crate::sync::blocking;
+use attempts::{Attempts, RETRIES_MAX};
 use credentials::Keychain;
 use endpoint::Endpoint;
 use hosts::Capability;
@@ -39,6 +42,32 @@ const MANIFEST_TYPES: HeaderValue = HeaderValue::from_static(
      application/vnd.docker.distribution.manifest.v2+json",
 );
 
+const DIGEST_HEADER: &str = "docker-content-digest";
+
+/// Maximum number of retries in [`resolve`], whose callers have alternatives to waiting.
+const RESOLVE_RETRIES_MAX: u32 = 1;
+/// Maximum time for which a launch waits for [`resolve`] although its image is on the disk.
+pub(crate) const RESOLVE_WAIT: Duration = Duration::from_secs(3);
+
+/// Asks the registry for the digest of a qualified reference. Returns `None` if the reference has
+/// another source than a registry.
+pub(crate) async fn resolve(
+    config: Arc<ImagesConfig>,
+    reference: Reference,
+    credentials: Option<Vec<u8>>,
+) -> Result<Option<Digest>, PullError> {
+    let Location::Registry { host, repository } = reference.location else { return Ok(None) };
+    let open =
+        move || Repository::open(config, host, &repository, credentials, Reporter::default());
+    let repository = Repository { retries_max: RESOLVE_RETRIES_MAX, ..blocking(open).await? };
+
+    if let Some(digest) = reference.digest {
+        repository.head(Capability::Pull, &format!("manifests/{digest}")).await?;
+        return Ok(Some(digest));
+    }
+    repository.digest_of(reference.tag.as_deref().unwrap_or(DEFAULT_TAG)).await.map(Some)
+}
+
 /// A client for one repository of a registry, used by a single pull. Connections and tokens are not
 /// shared with other pulls.
 pub(crate) struct Repository {
@@ -47,6 +76,7 @@ pub(crate) struct Repository {
     /// The mirrors, then the registry itself.
     endpoints: Vec<Endpoint>,
     reporter: Reporter,
+    retries_max: u32,
 }
 
 impl Repository {
@@ -62,7 +92,7 @@ impl Repository {
         let endpoint = |settings| Endpoint::new(settings, name, &keychain, config.stall_timeout);
         let endpoints = hosts::load(&config, &host)?.into_iter().map(endpoint);
         let endpoints = endpoints.collect::<Result<_, _>>()?;
-        Ok(Repository { config, host, endpoints, reporter })
+        Ok(Repository { config, host, endpoints, reporter, retries_max: RETRIES_MAX })
     }
 
     pub(crate) fn host(&self) -> &str {
@@ -85,11 +115,30 @@ impl Repository {
 
     /// Checks that the registry would deliver the blob to this requester.
     pub(crate) async fn check_access(&self, blob: &Descriptor) -> Result<(), PullError> {
-        let mut attempts = Attempts::new(self, Capability::Pull);
+        self.head(Capability::Pull, &blob_path(blob)).await?;
+        Ok(())
+    }
+
+    /// Prefers HEAD, because registries count each GET of a manifest against their rate limits.
+    async fn digest_of(&self, tag: &str) -> Result<Digest, PullError> {
+        let headers = self.head(Capability::Resolve, &format!("manifests/{tag}")).await?;
+        let digest = headers.get(DIGEST_HEADER).and_then(|value| value.to_str().ok()?.parse().ok());
+        if let Some(digest) = digest {
+            return Ok(digest);
+        }
+
+        // Parse the body, so that the error page of a proxy does not become an image's digest.
+        let manifest = self.tagged_manifest(tag).await?;
+        Manifest::parse(&manifest)?;
+        Ok(Digest::of(manifest))
+    }
+
+    async fn head(&self, capability: Capability, path: &str) -> Result<HeaderMap, PullError> {
+        let mut attempts = Attempts::new(self, capability);
         loop {
             let endpoint = attempts.next().await?;
-            match endpoint.request(Method::HEAD, &blob_path(blob), HeaderMap::new()).await {
-                Ok(_) => return Ok(()),
+            match endpoint.request(Method::HEAD, path, headers_for(path)).await {
+                Ok(response) => return Ok(response.headers().clone()),
                 Err(fault) => attempts.record_failure(endpoint, fault),
             }
         }
@@ -101,15 +150,10 @@ impl Repository {
         path: String,
         is_valid: impl Fn(&[u8]) -> bool,
     ) -> Result<Vec<u8>, PullError> {
-        let mut headers = HeaderMap::new();
-        if path.starts_with("manifests/") {
-            headers.insert(ACCEPT, MANIFEST_TYPES);
-        }
-
         let mut attempts = Attempts::new(self, capability);
         loop {
             let endpoint = attempts.next().await?;
-            let body = match endpoint.request(Method::GET, &path, headers.clone()).await {
+            let body = match endpoint.request(Method::GET, &path, headers_for(&path)).await {
                 Ok(response) => endpoint.body(response, DOCUMENT_BYTES_MAX).await,
                 Err(fault) => Err(fault),
             };
@@ -121,6 +165,14 @@ impl Repository {
             }
         }
     }
+}
+
+fn headers_for(path: &str) -> HeaderMap {
+    let mut headers = HeaderMap::new();
+    if path.starts_with("manifests/") {
+        headers.insert(ACCEPT, MANIFEST_TYPES);
+    }
+    headers
 }
 
 fn blob_path(blob: &Descriptor) -> String {

@@ -32,8 +32,8 @@ use mezzo_store::Store;
 use parking_lot::{Condvar, Mutex};
 
 pub(crate) use blobs::{Blob, BlobFile, Origin};
-pub(crate) use catalog::Access;
 pub use catalog::ImageSummary;
+pub(crate) use catalog::{Access, Reader};
 pub use collection::PruneSummary;
 pub use error::{CacheError, RemoveError, StoreError};
 pub use files::CachedFile;

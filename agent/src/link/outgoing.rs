@@ -59,9 +59,14 @@ pub(crate) struct LinkCongested;
 impl LinkHandle {
     pub(crate) fn send<'a>(
         &self,
-        message: AgentToMaster,
+        mut message: AgentToMaster,
         principal_of: impl FnOnce(&FrameworkId) -> Option<&'a str>,
     ) -> Result<(), LinkCongested> {
+        // The link answers `PrepareImage`, so the core cannot promise that.
+        if let Some(agent_to_master::Message::Register(register)) = &mut message.message {
+            register.prepares_images = true;
+        }
+
         let message = match &message.message {
             Some(agent_to_master::Message::ExecutorMessage(executor_message)) => {
                 let framework = FrameworkId::from(executor_message.framework_id.as_str());
@@ -137,8 +142,13 @@ pub(super) struct LinkQueue {
 impl LinkQueue {
     /// Queues the answer to a heartbeat.
     pub(super) fn answer_heartbeat(&self) {
+        self.send(agent_to_master::Message::Heartbeat(Heartbeat::default()));
+    }
+
+    /// Queues a message that does not come from the event loop.
+    pub(super) fn send(&self, message: agent_to_master::Message) {
         let Some(queue) = self.outgoing.upgrade() else { return };
-        let message = Some(agent_to_master::Message::Heartbeat(Heartbeat::default()));
+        let message = Some(message);
         // If the queue is full or closed, the link is about to end.
         queue.try_send(QueuedMessage::uncounted(AgentToMaster { message })).ok();
     }

@@ -174,7 +174,8 @@ fn start_link(
 
     let master_user = flags.master_user.as_ref().map(|user| user.uid);
     let local_masters = LocalMasters::new(Some(containers.accounts().clone()), master_user);
-    let task = tokio::spawn(link::keep_connected(masters, local_masters, sender, host));
+    let images = containers.image_preparer();
+    let task = tokio::spawn(link::keep_connected(masters, local_masters, images, sender, host));
     (Some(task), events)
 }
 

@@ -276,7 +276,11 @@ impl ContainerRequest {
 const IMAGE_NAME_BYTES_MAX: usize = 4096;
 
 impl ImageRequest {
-    fn parse(image: &v1::Image) -> Result<Self, ContainerError> {
+    /// Validates the message of an image. Only agents check the syntax of the name.
+    ///
+    /// # Errors
+    /// Returns the first setting that is invalid or unsupported.
+    pub fn parse(image: &v1::Image) -> Result<Self, ContainerError> {
         let is_docker = image.r#type == v1::image::Type::Docker as i32;
         if !is_docker && let Some(appc) = &image.appc {
             return ImageRequest::new(&ImageRequest::appc_name(appc)?, !image.cached(), None);

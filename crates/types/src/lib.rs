@@ -103,7 +103,9 @@ pub use position::Position;
 pub use principal::Principal;
 pub use quantities::Quantities;
 pub use ranges::{RangeError, Ranges};
-pub use registry_host::{DOCKER_HUB, normalize_registry_host, split_registry_host};
+pub use registry_host::{
+    DOCKER_HUB, normalize_registry_host, registry_digest, split_registry_host,
+};
 pub use resource::{
     DiskInfo, DiskKind, DiskSource, Labels, Persistence, Reservation, ReservationKind,
     Reservations, Resource, ResourceName,

@@ -88,7 +88,10 @@ impl Master {
             (Some(FromAgent::OperationUpdate(update)), Some(agent)) => {
                 self.operation_update(now, &agent, *update);
             }
-            (Some(FromAgent::Pong(_) | FromAgent::Heartbeat(_)), Some(_)) => {}
+            (
+                Some(FromAgent::Pong(_) | FromAgent::Heartbeat(_) | FromAgent::ImagePrepared(_)),
+                Some(_),
+            ) => {}
             (Some(FromAgent::MachineShutdown(_)), Some(agent)) => {
                 self.change_condition(now, &agent, |condition| condition.shutting_down = true);
             }
@@ -123,6 +126,7 @@ impl Master {
                     FromAgent::StatusUpdate(_)
                     | FromAgent::Pong(_)
                     | FromAgent::Heartbeat(_)
+                    | FromAgent::ImagePrepared(_)
                     | FromAgent::MachineShutdown(_)
                     | FromAgent::ProblemReport(_)
                     | FromAgent::RevocableTotal(_)

@@ -268,6 +268,7 @@ impl Statistics {
             // messages.
             FromAgent::Pong(_)
             | FromAgent::Heartbeat(_)
+            | FromAgent::ImagePrepared(_)
             | FromAgent::MachineShutdown(_)
             | FromAgent::ProblemReport(_)
             | FromAgent::RevocableTotal(_)

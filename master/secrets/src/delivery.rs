@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 
 use mezzo_limits::{Rate, TokenBucket};
+use mezzo_master_core::Refusal;
+use mezzo_proto::internal::v1::PrepareImage;
 use mezzo_proto::internal::v1::master_to_agent::Message;
 use mezzo_types::top_level_role;
 use tokio::time::Instant;
@@ -11,6 +13,7 @@ use tokio::time::Instant;
 use crate::Secrets;
 use crate::launch::Launch;
 use crate::services::is_app_scheduler;
+use crate::store::Contents;
 
 /// Bytes of values for one top-level role and agent. The limits of the agent's queue count only the
 /// references, so small tasks with large values could otherwise delay the messages of other roles.
@@ -21,6 +24,11 @@ pub(crate) const RATE: Rate =
 #[derive(Debug)]
 pub struct Delivery {
     secrets: Secrets,
+    connection: Connection,
+}
+
+#[derive(Debug)]
+struct Connection {
     is_confidential: bool,
     started: Instant,
     /// The buckets for [`RATE`], by top-level role.
@@ -30,14 +38,28 @@ pub struct Delivery {
 impl Delivery {
     /// Begins a connection. `is_confidential` says that it uses TLS or loopback.
     pub fn new(secrets: Secrets, is_confidential: bool) -> Self {
-        Self { secrets, is_confidential, started: Instant::now(), buckets: BTreeMap::new() }
+        let connection =
+            Connection { is_confidential, started: Instant::now(), buckets: BTreeMap::new() };
+        Self { secrets, connection }
     }
 
     /// Replaces the references of a launch by values. A name that the store lacks is left to the
     /// agent. After a failure, the launch carries the reason and no stored value.
     pub fn insert_values(&mut self, message: &mut Message) {
-        let now_ns = u64::try_from(self.started.elapsed().as_nanos()).unwrap_or(u64::MAX);
-        self.insert_values_at(now_ns, message);
+        self.insert_values_at(self.connection.now_ns(), message);
+    }
+
+    /// Gives the image of a request the pull secret or the login that a launch would get.
+    ///
+    /// # Errors
+    /// Returns the reason for which that launch would fail.
+    pub fn insert_login(&mut self, request: &mut PrepareImage) -> Result<(), Refusal> {
+        let Some(image) = request.image.as_mut().and_then(|image| image.docker.as_mut()) else {
+            return Ok(());
+        };
+        let contents = self.secrets.contents();
+        let now_ns = self.connection.now_ns();
+        Ok(self.connection.launch(&contents, &request.role, now_ns).fill_image(image)?)
     }
 
     pub(crate) fn insert_values_at(&mut self, now_ns: u64, message: &mut Message) {
@@ -51,17 +73,8 @@ impl Delivery {
             return;
         }
 
-        self.buckets.retain(|_, bucket| !bucket.is_full(now_ns));
-        let mut launch = Launch {
-            contents: &contents,
-            role: role.clone(),
-            is_app: framework.as_ref().is_some_and(is_app_scheduler),
-            is_confidential: self.is_confidential,
-            bucket: self.buckets.entry(top_level_role(role).to_owned()).or_default(),
-            now_ns,
-            bytes: 0,
-        };
-
+        let is_app = framework.as_ref().is_some_and(is_app_scheduler);
+        let mut launch = Launch { is_app, ..self.connection.launch(&contents, role, now_ns) };
         let (result, secrets_error) = match message {
             Message::RunTask(run) => (launch.fill_single(run), &mut run.secrets_error),
             Message::RunTaskGroup(run) => (launch.fill_group(run), &mut run.secrets_error),
@@ -71,5 +84,24 @@ impl Delivery {
             self.secrets.failed_launches.inc();
             *secrets_error = Some(error.to_string());
         }
+    }
+}
+
+impl Connection {
+    fn launch<'a>(&'a mut self, contents: &'a Contents, role: &str, now_ns: u64) -> Launch<'a> {
+        self.buckets.retain(|_, bucket| !bucket.is_full(now_ns));
+        Launch {
+            contents,
+            role: role.to_owned(),
+            is_app: false,
+            is_confidential: self.is_confidential,
+            bucket: self.buckets.entry(top_level_role(role).to_owned()).or_default(),
+            now_ns,
+            bytes: 0,
+        }
+    }
+
+    fn now_ns(&self) -> u64 {
+        u64::try_from(self.started.elapsed().as_nanos()).unwrap_or(u64::MAX)
     }
 }

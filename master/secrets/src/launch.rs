@@ -5,6 +5,7 @@ use bytes::Bytes;
 use mezzo_access::may_log_refusal;
 use mezzo_limits::TokenBucket;
 use mezzo_proto::internal::v1::{RunTask, RunTaskGroup};
+use mezzo_proto::v1::image::Docker;
 use mezzo_proto::v1::secret::{Reference, Type, Value};
 use mezzo_proto::v1::{ContainerInfo, ExecutorInfo, Secret, TaskInfo};
 use mezzo_types::{
@@ -51,6 +52,13 @@ impl Launch<'_> {
         }
         run.task_infos = tasks;
         Ok(())
+    }
+
+    pub(crate) fn fill_image(&mut self, image: &mut Docker) -> Result<(), SecretError> {
+        if let Some(secret) = &mut image.config {
+            self.replace(secret)?;
+        }
+        self.attach_login(&image.name, &mut image.config)
     }
 
     /// A running executor has its values, so its next task must not fail if they were removed from
@@ -120,18 +128,27 @@ impl Launch<'_> {
 
     fn attach_logins(&mut self, container: Option<&mut ContainerInfo>) -> Result<(), SecretError> {
         for (image, config) in container.into_iter().flat_map(pull_secrets) {
-            let (host, _) = split_registry_host(image.strip_prefix("docker://").unwrap_or(image));
-            let name = SecretName::of_registry_login(host.unwrap_or(DOCKER_HUB));
-            if config.is_none()
-                && let Some(value) = self.login(&name)?
-            {
-                let key = Some(ATTACHED_LOGIN_KEY.to_owned());
-                *config = Some(Secret {
-                    r#type: Some(Type::Value.into()),
-                    reference: Some(Reference { name: name.name, key }),
-                    value: Some(value),
-                });
-            }
+            self.attach_login(image, config)?;
+        }
+        Ok(())
+    }
+
+    fn attach_login(
+        &mut self,
+        image: &str,
+        config: &mut Option<Secret>,
+    ) -> Result<(), SecretError> {
+        let (host, _) = split_registry_host(image.strip_prefix("docker://").unwrap_or(image));
+        let name = SecretName::of_registry_login(host.unwrap_or(DOCKER_HUB));
+        if config.is_none()
+            && let Some(value) = self.login(&name)?
+        {
+            let key = Some(ATTACHED_LOGIN_KEY.to_owned());
+            *config = Some(Secret {
+                r#type: Some(Type::Value.into()),
+                reference: Some(Reference { name: name.name, key }),
+                value: Some(value),
+            });
         }
         Ok(())
     }

@@ -25,6 +25,7 @@ use tracing::Span;
 
 use super::enrollment::evidence;
 use super::heartbeats::{HeartbeatTimer, Pace, SilenceMonitor};
+use super::images::{ImageAgents, ImageAnswers, ImageLink};
 use super::scheduler_grpc::unavailable;
 use super::{Context, MAX_MESSAGE_BYTES, parse_message};
 use crate::access::agent_keys::{AgentKeys, SharedKey};
@@ -35,6 +36,7 @@ use crate::leader::queue;
 pub(crate) struct Api {
     handle: Handle,
     agent_keys: AgentKeys,
+    image_agents: ImageAgents,
     authority: Option<Arc<Authority>>,
     pace: Arc<Pace>,
     secrets: Secrets,
@@ -45,6 +47,7 @@ impl Api {
         Self {
             handle: context.handle,
             agent_keys: context.agent_keys,
+            image_agents: context.image_agents,
             authority: context.authority,
             pace: Pace::new(),
             secrets: context.secrets,
@@ -79,15 +82,16 @@ impl AgentLink for Api {
 
         let (reject, rejection) = oneshot::channel();
         let (heartbeats, monitor) = self.pace.link();
-        tokio::spawn(for_same_connection(read_messages(
-            incoming,
-            link.sender,
+        let images = ImageLink::new(self.image_agents.clone());
+        let incoming = Incoming {
+            messages: incoming,
+            sender: link.sender,
             monitor,
-            principal.clone(),
+            principal: principal.clone(),
             host_check,
-            reject,
-            link.span.clone(),
-        )));
+            images: images.answers(),
+        };
+        tokio::spawn(for_same_connection(read_messages(incoming, reject, link.span.clone())));
 
         let keys = self.agent_keys.clone();
         let outgoing = Outgoing {
@@ -97,6 +101,7 @@ impl AgentLink for Api {
             principal,
             keys,
             key: None,
+            images,
             secrets: Delivery::new(self.secrets.clone(), Confidential::marks(request.extensions())),
             span: link.span,
         };
@@ -119,6 +124,7 @@ struct Outgoing {
     /// Keeps the key with which the master signs access tokens for this agent. Dropping this stream
     /// removes the key.
     key: Option<SharedKey>,
+    images: ImageLink,
     secrets: Delivery,
     span: Span,
 }
@@ -128,6 +134,11 @@ impl Outgoing {
         let queued = tokio::select! {
             biased;
             heartbeat = self.heartbeats.next() => return Some(Ok(heartbeat)),
+            request = self.images.next(|request| self.secrets.insert_login(request)) => {
+                self.heartbeats.message_sent();
+                let message = Some(master_to_agent::Message::PrepareImage(request));
+                return Some(Ok(MasterToAgent { message }));
+            }
             queued = self.messages.recv() => queued,
         };
         let Some(mut message) = queued else {
@@ -139,6 +150,7 @@ impl Outgoing {
             Some(master_to_agent::Message::Registered(registered)) => {
                 self.key = self.keys.share(registered);
                 self.heartbeats.start(registered);
+                self.images.open(&registered.agent_id);
             }
             Some(master_to_agent::Message::Refused(refused)) => {
                 log_refusal(
@@ -157,36 +169,31 @@ impl Outgoing {
     }
 }
 
-/// Forwards an agent's messages until its stream ends. Dropping the sender then notifies the leader
-/// loop.
-async fn read_messages(
-    mut messages: Messages,
+/// Stream of one agent's messages, and their recipients.
+struct Incoming {
+    messages: Messages,
     sender: LinkSender,
-    mut monitor: SilenceMonitor,
+    monitor: SilenceMonitor,
     principal: Option<String>,
     host_check: Option<HostCheck>,
-    reject: oneshot::Sender<Status>,
-    span: Span,
-) {
-    if let Err(status) =
-        forward(&mut messages, &sender, &mut monitor, principal.as_deref(), host_check.as_ref())
-            .await
+    images: ImageAnswers,
+}
+
+/// Forwards an agent's messages until its stream ends. Dropping the sender then notifies the leader
+/// loop.
+async fn read_messages(mut incoming: Incoming, reject: oneshot::Sender<Status>, span: Span) {
+    if let Err(status) = forward(&mut incoming).await
         && is_unreadable(&status)
     {
         let event = "could not read a message from an agent; closing the agent's connection";
-        log_refusal(&span, principal.as_deref(), status.message(), event);
+        log_refusal(&span, incoming.principal.as_deref(), status.message(), event);
         // The receiver is gone if the agent has disconnected.
         let _ = reject.send(status);
     }
 }
 
-async fn forward(
-    messages: &mut Messages,
-    sender: &LinkSender,
-    monitor: &mut SilenceMonitor,
-    principal: Option<&str>,
-    host_check: Option<&HostCheck>,
-) -> Result<(), Status> {
+async fn forward(incoming: &mut Incoming) -> Result<(), Status> {
+    let Incoming { messages, sender, monitor, principal, host_check, images } = incoming;
     while let Some(bytes) = monitor.receive(messages.message(), sender).await? {
         // Reserve the memory before decoding, because a decoded message can be many times as large
         // as its encoding.
@@ -196,8 +203,15 @@ async fn forward(
 
         match &message.message {
             Some(agent_to_master::Message::Heartbeat(_)) => continue,
-            Some(agent_to_master::Message::Register(register)) if register.answers_heartbeats => {
-                monitor.agree();
+            Some(agent_to_master::Message::ImagePrepared(answer)) => {
+                images.deliver(answer);
+                continue;
+            }
+            Some(agent_to_master::Message::Register(register)) => {
+                if register.answers_heartbeats {
+                    monitor.agree();
+                }
+                images.set_supported(register.prepares_images);
             }
             _ => {}
         }
@@ -205,7 +219,7 @@ async fn forward(
         if let Some(host_check) = host_check
             && let Some(agent_to_master::Message::Register(register)) = &mut message.message
         {
-            Box::pin(host_check.apply(principal, register)).await?;
+            Box::pin(host_check.apply(principal.as_deref(), register)).await?;
         }
         check_release(&message).map_err(|error| Status::invalid_argument(error.to_string()))?;
         sender.send(message, memory).await.map_err(unavailable)?;

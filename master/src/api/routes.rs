@@ -13,6 +13,7 @@ use mezzo_proto::internal::v1::agent_link_server::AgentLinkServer;
 use mezzo_proto::internal::v1::names_server::NamesServer;
 use mezzo_proto::v1::master::allocation_server::AllocationServer;
 use mezzo_proto::v1::master::cluster_network_server::ClusterNetworkServer;
+use mezzo_proto::v1::master::images_server::ImagesServer;
 use mezzo_proto::v1::master::masters_server::MastersServer;
 use mezzo_proto::v1::plugins_server::PluginsServer;
 use mezzo_proto::v1::{secrets, state};
@@ -25,7 +26,7 @@ use super::refusal::to_http;
 use super::secrets::{SECRETS_GRPC_PATH, SECRETS_PATH};
 use super::{
     Context, STATE_GRPC_PATH, STATE_PATH, agent_link, allocation_service, endpoints, enrollment,
-    files, legacy_operator, masters_service, names_service, network_service, operator,
+    files, images, legacy_operator, masters_service, names_service, network_service, operator,
     operator_service::OperatorService, scheduler_grpc, scheduler_http,
     scheduler_service::SchedulerService, unary, web,
 };
@@ -74,6 +75,7 @@ pub(crate) async fn router(context: Context, static_routes: Routes) -> axum::Rou
     let masters = MastersServer::new(masters_service::Api::new(context.clone()));
     let allocation = AllocationServer::new(allocation_service::Api::new(context.clone()));
     let network = ClusterNetworkServer::new(network_service::Api::new(context.clone()));
+    let images = ImagesServer::new(images::Api::new(&context));
     let plugins = PluginsServer::new(context.plugins.clone());
 
     health.set_serving::<SchedulerService>().await;
@@ -87,6 +89,7 @@ pub(crate) async fn router(context: Context, static_routes: Routes) -> axum::Rou
         .add_service(masters.max_decoding_message_size(SMALL_MESSAGE_BYTES))
         .add_service(allocation.max_decoding_message_size(SMALL_MESSAGE_BYTES))
         .add_service(network.max_decoding_message_size(network_service::REQUEST_BYTES_MAX))
+        .add_service(images.max_decoding_message_size(images::REQUEST_BYTES_MAX))
         .add_service(plugins.max_decoding_message_size(SMALL_MESSAGE_BYTES))
         .add_service(health_service.max_decoding_message_size(SMALL_MESSAGE_BYTES));
 

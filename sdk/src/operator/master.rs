@@ -4,6 +4,7 @@ mod agents;
 mod allocation;
 mod cluster_network;
 mod commands;
+mod images;
 mod leader;
 mod leader_connection;
 mod lists;
@@ -17,6 +18,7 @@ mod state;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use self::images::ImageError;
 pub use self::masters::BackupReader;
 
 use crate::detection::Detector;

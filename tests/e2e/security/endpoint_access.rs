@@ -519,6 +519,7 @@ fn master_service_rows(fixture: &Fixture) -> Vec<String> {
         grpc_row("mezzo.internal.v1.Names/Watch", &empty_message),
         grpc_row("mezzo.v1.master.ClusterNetwork/Get", &empty_message),
         grpc_row("mezzo.v1.master.ClusterNetwork/Update", &empty_message),
+        grpc_row("mezzo.v1.master.Images/Prepare", &empty_message),
         grpc_row("mezzo.v1.state.State/Invoke", &empty_message),
         post_row("/api/v1/state", b"{}"),
         grpc_row("mezzo.v1.secrets.Secrets/Invoke", &remove_secret),

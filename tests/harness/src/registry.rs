@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 use std::io;
 use std::net::{Shutdown, TcpListener, TcpStream};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::thread;
 
@@ -59,19 +59,23 @@ impl Registry {
         }
         fs::write(directory.path().join("config.yml"), config)?;
 
-        let log = File::create(directory.path().join("log"))?;
-        let mut serve = Command::new("docker-registry");
-        serve
-            .arg("serve")
-            .arg(directory.path().join("config.yml"))
-            .stdout(log.try_clone()?)
-            .stderr(log);
-        let process = serve.spawn().context("cannot start docker-registry")?;
-
+        let process = serve(directory.path())?;
         let registry = Registry { directory, process, address, _reserved_port: port };
-        retry("the registry to listen", || Ok(TcpStream::connect(&registry.address)?))
-            .with_context(|| registry.log())?;
+        registry.wait_until_listening()?;
         Ok(registry)
+    }
+
+    /// Ends the process, so that connections are refused. The images and the address stay.
+    pub fn stop(&mut self) -> Result<()> {
+        self.process.kill()?;
+        self.process.wait()?;
+        Ok(())
+    }
+
+    /// Starts the process again after [`stop`](Self::stop).
+    pub fn resume(&mut self) -> Result<()> {
+        self.process = serve(self.directory.path())?;
+        self.wait_until_listening()
     }
 
     /// Returns the `host:port` on loopback.
@@ -94,7 +98,8 @@ impl Registry {
     }
 
     /// Builds and pushes the image `name`, and returns its full name. `script` runs in the image's
-    /// root directory. `config` are options of `umoci config`.
+    /// root directory. `config` are options of `umoci config`. Another push of `name` moves the
+    /// tag.
     pub fn push_busybox(&self, name: &str, script: &str, config: &[&str]) -> Result<String> {
         run(Command::new(BUILD_SCRIPT).arg(self.local_reference(name)).arg(script).args(config))?;
         self.push(name)
@@ -151,6 +156,12 @@ impl Registry {
         Ok(kill(Pid::from_raw(self.process.id().try_into()?), signal)?)
     }
 
+    fn wait_until_listening(&self) -> Result<()> {
+        retry("the registry to listen", || Ok(TcpStream::connect(&self.address)?))
+            .with_context(|| self.log())?;
+        Ok(())
+    }
+
     fn log(&self) -> String {
         fs::read_to_string(self.directory.path().join("log")).unwrap_or_default()
     }
@@ -159,8 +170,15 @@ impl Registry {
 impl Drop for Registry {
     fn drop(&mut self) {
         // The process may have ended already.
-        let _ = self.process.kill().and_then(|()| self.process.wait());
+        let _ = self.stop();
     }
+}
+
+fn serve(directory: &Path) -> Result<Child> {
+    let log = File::options().create(true).append(true).open(directory.join("log"))?;
+    let mut serve = Command::new("docker-registry");
+    serve.arg("serve").arg(directory.join("config.yml")).stdout(log.try_clone()?).stderr(log);
+    serve.spawn().context("cannot start docker-registry")
 }
 
 fn forward(client: TcpStream, server: TcpStream) -> io::Result<()> {

@@ -57,6 +57,7 @@ pub(crate) fn to_master(message: &ToMaster) -> String {
             format!("StatusUpdate {} {update_status} latest={latest}", update.framework_id)
         }
         ToMaster::Heartbeat(_) => "Heartbeat".to_owned(),
+        ToMaster::ImagePrepared(_) => "ImagePrepared".to_owned(),
         ToMaster::MachineShutdown(_) => "MachineShutdown".to_owned(),
         ToMaster::Pong(_) => "Pong".to_owned(),
         ToMaster::ProblemReport(report) => format!("{report:?}"),
@@ -99,6 +100,7 @@ pub(crate) fn to_agent(message: &ToAgent) -> String {
         }
         ToAgent::Heartbeat(_) => "Heartbeat".to_owned(),
         ToAgent::Ping(_) => "Ping".to_owned(),
+        ToAgent::PrepareImage(_) => "PrepareImage".to_owned(),
         ToAgent::Preempt(preempt) => format!("Preempt {:?}", preempt.container),
         ToAgent::ListTasks(_) => "ListTasks".to_owned(),
         ToAgent::RunTaskGroup(run) => {

@@ -12,7 +12,10 @@ use crate::cargo;
 const APIS: [(&str, &[&str]); 4] = [
     ("Scheduler API", &["scheduler_service", "scheduler"]),
     ("Executor API", &["executor_service", "executor"]),
-    ("Master operator API", &["master_service", "master", "masters_service", "allocation_service"]),
+    (
+        "Master operator API",
+        &["master_service", "master", "masters_service", "allocation_service", "images_service"],
+    ),
     ("Agent operator API", &["agent_service", "agent_session", "agent"]),
 ];
 

@@ -73,6 +73,8 @@ impl Core {
             lists_completed_tasks: true,
             supports_preemption: true,
             answers_heartbeats: true,
+            // The shell prepares images, and sets this field.
+            prepares_images: false,
             resizes_tasks: true,
             lacks_secret_resolver: !self.config.resolves_secrets,
             supports_cluster_network: true,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use crate::appc::AppcError;
 use crate::local::LocalError;
 use crate::manifest::ManifestError;
-use crate::registry::{HostsError, RegistryError};
+use crate::registry::{HostsError, RegistryError, RegistryFault};
 use crate::store::StoreError;
 use crate::unpack::UnpackError;
 
@@ -71,6 +71,32 @@ impl PullError {
     /// failed.
     pub fn is_transient(&self) -> bool {
         matches!(self, PullError::Registry(error) if error.fault.is_transient())
+    }
+
+    /// Returns whether the registry has denied the login, or lacks the image. Another agent would
+    /// get the same answer.
+    pub fn is_refusal(&self) -> bool {
+        let PullError::Registry(error) = self else { return false };
+        matches!(
+            error.fault,
+            RegistryFault::LoginRequired
+                | RegistryFault::Denied
+                | RegistryFault::NotFound { .. }
+                | RegistryFault::DigestNotFound { .. }
+        )
+    }
+
+    /// Returns whether the registry is down or has lost the digest. Such a failure says nothing
+    /// about the requester's permissions.
+    pub(crate) fn is_registry_failure(&self) -> bool {
+        let PullError::Registry(error) = self else { return false };
+        error.fault.is_transient()
+            || matches!(
+                error.fault,
+                RegistryFault::Tls(_)
+                    | RegistryFault::UnknownCa(_)
+                    | RegistryFault::DigestNotFound { .. }
+            )
     }
 
     pub(super) fn is_disk_full(&self) -> bool {

@@ -10,7 +10,7 @@ use super::{RegistryError, RegistryFault, Repository};
 
 /// Maximum number of consecutive retries of a request. The count starts again when an attempt
 /// receives new data.
-const RETRIES_MAX: u32 = 5;
+pub(super) const RETRIES_MAX: u32 = 5;
 
 /// The attempts of one request. A *round* tries each mirror and then the registry. Another round
 /// follows if the last endpoint had a transient failure.
@@ -50,7 +50,7 @@ impl<'a> Attempts<'a> {
     pub(super) async fn next(&mut self) -> Result<&'a Endpoint, RegistryError> {
         if self.untried.is_empty()
             && self.last_error.fault.is_transient()
-            && self.retries < RETRIES_MAX
+            && self.retries < self.repository.retries_max
         {
             self.repository.reporter.set_retrying(Some(self.last_error.to_string()));
             self.has_reported_retry = true;

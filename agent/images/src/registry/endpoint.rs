@@ -111,9 +111,7 @@ impl Endpoint {
         match response.status() {
             status if status.is_success() => Ok(response),
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Err(session.denial()),
-            StatusCode::NOT_FOUND => {
-                Err(RegistryFault::NotFound { path: format!("{}/{path}", self.repository) })
-            }
+            StatusCode::NOT_FOUND => Err(RegistryFault::not_found(&self.repository, path)),
             status => Err(RegistryFault::status(status)),
         }
     }

@@ -51,6 +51,12 @@ pub enum RegistryFault {
     NotFound { path: String },
 
     #[error(
+        "the registry has no {repository}@{digest} (HTTP 404); it may have deleted this version \
+         of the image; push that version again, or deploy the current version of the tag"
+    )]
+    DigestNotFound { repository: String, digest: String },
+
+    #[error(
         "the registry denied access to a request without credentials; check the name of the image, \
          or store credentials with `mezzo secret login REGISTRY`"
     )]
@@ -108,6 +114,17 @@ impl RegistryFault {
             Self::Network(_) | Self::Stalled(_) | Self::NotResumed { .. } => true,
             Self::Status(status) => matches!(status, 408 | 429 | 500 | 502..=504),
             _ => false,
+        }
+    }
+
+    pub(super) fn not_found(repository: &str, path: &str) -> RegistryFault {
+        match path.strip_prefix("manifests/") {
+            // A tag has no colon.
+            Some(digest) if digest.contains(':') => RegistryFault::DigestNotFound {
+                repository: repository.to_owned(),
+                digest: digest.to_owned(),
+            },
+            _ => RegistryFault::NotFound { path: format!("{repository}/{path}") },
         }
     }
 

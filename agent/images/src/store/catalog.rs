@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use mezzo_store::{Batch, Ticket};
 use rustix::fs::syncfs;
+use serde::{Deserialize, Serialize};
 
 use super::index::{ImageEntry, Index, is_leased, push_bounded};
 use super::records::{IMAGES, ImageRecord, LAYERS, LayerRecord, USES, encode};
@@ -19,6 +20,8 @@ use crate::reference::Reference;
 /// registry.
 const TAGS_MAX: usize = 64;
 const CREDENTIALS_MAX: usize = 64;
+/// Maximum number of [`Reader`]s to remember per image.
+const READERS_MAX: usize = 64;
 
 /// Identifies the credentials that an image pull uses for the registry. A cached private image is
 /// served only to requests with credentials that the registry has accepted for that image and for
@@ -38,6 +41,18 @@ impl Access {
         let Some(credentials) = credentials else { return Access::Public };
         // A role contains no space, so the separator is unambiguous.
         Access::Task(Digest::of([role.as_bytes(), b" ", credentials].concat()))
+    }
+}
+
+/// Identifies an owner and a full role that have obtained a private image. Unlike [`Access`], it
+/// reveals nothing about credentials, so it may be written to disk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Reader(Digest);
+
+impl Reader {
+    pub(crate) fn of(owner: &str, role: &str) -> Reader {
+        // A role contains no space, so the separator is unambiguous.
+        Reader(Digest::of(format!("{role} {owner}")))
     }
 }
 
@@ -67,6 +82,38 @@ impl ImageStore {
         Some(Image::new(reference.clone(), entry.content.clone()))
     }
 
+    /// Looks up a private image that `reader` has obtained before, without any I/O.
+    pub(crate) fn image_read_by(
+        &self,
+        reference: &Arc<Reference>,
+        reader: Reader,
+    ) -> Option<Image> {
+        let mut index = self.index.lock();
+        let entry = index.find(reference).filter(|entry| entry.readers.contains(&reader))?;
+        entry.mark_used();
+        Some(Image::new(reference.clone(), entry.content.clone()))
+    }
+
+    /// Returns whether [`ImageStore::add_reader`] is needed, without any I/O.
+    pub(crate) fn is_new_reader(&self, key: &ImageKey, reader: Reader) -> bool {
+        let index = self.index.lock();
+        let entry = index.images.get(key);
+        entry.is_some_and(|entry| !entry.is_public && !entry.readers.contains(&reader))
+    }
+
+    /// Records that `reader` has obtained an image. Logs a failure, which must not stop a launch.
+    pub(crate) fn add_reader(&self, key: &ImageKey, reader: Reader) {
+        let mut index = self.index.lock();
+        let Some(entry) = index.images.get_mut(key) else { return };
+        push_bounded(&mut entry.readers, reader, READERS_MAX);
+
+        let mut batch = Batch::new();
+        entry.record(&mut batch);
+        if let Err(error) = self.records.write(batch) {
+            tracing::warn!(image = %key, %error, "could not record the use of a private image");
+        }
+    }
+
     /// Returns a stored image and protects it from garbage collection. Checks no credentials, so
     /// the caller must just have fetched the image's manifest, which proves that the requester may
     /// read the image.
@@ -75,13 +122,15 @@ impl ImageStore {
     }
 
     /// Stores a pulled image: syncs its new layers to disk, writes the database records of the
-    /// layers and the image, and points the reference's tag to the image. If any record changed,
-    /// also returns a `Ticket`, with which the caller can wait until the records are on disk.
+    /// layers and the image, and with `moves_tag` points the reference's tag to the image. If any
+    /// record changed, also returns a `Ticket`, with which the caller can wait until the records
+    /// are on disk.
     pub(crate) fn commit(
         &self,
         reference: Arc<Reference>,
         access: Access,
         content: Arc<Content>,
+        moves_tag: bool,
     ) -> Result<(Image, Option<Ticket>), StoreError> {
         if !self.index.lock().is_durable(&content) {
             let layers = &self.paths.layers;
@@ -93,7 +142,7 @@ impl ImageStore {
         let mut index = self.index.lock();
         let mut batch = Batch::new();
         let content = index.add_image(content, access, &mut batch);
-        if reference.digest.is_none() {
+        if moves_tag {
             index.move_tag(&reference.tag, &content.key, &mut batch);
         }
 
@@ -179,6 +228,7 @@ impl Index {
             tags: Vec::new(),
             is_public: false,
             credentials: Vec::new(),
+            readers: Vec::new(),
             last_used_micros: 0,
             successors: 0,
         });
@@ -221,6 +271,7 @@ impl ImageEntry {
             digest: key.digest,
             tags: self.tags.clone(),
             is_public: self.is_public,
+            readers: self.readers.clone(),
             layers: layers.iter().map(|layer| layer.chain_id).collect(),
             config: self.content.config().clone(),
             config_version: self.content.config_version(),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::blobs::{Blob, Origin};
+use super::catalog::Reader;
 use super::files::CachedFile;
 use super::layers::Layer;
 use crate::digest::Digest;
@@ -49,6 +50,7 @@ pub(super) struct ImageEntry {
     pub(super) is_public: bool,
     /// Digests of the task credentials that the registry accepted. They are never written to disk.
     pub(super) credentials: Vec<Digest>,
+    pub(super) readers: Vec<Reader>,
     pub(super) last_used_micros: u64,
     /// Number of new images of the same repository since the last use, or since the store was
     /// opened.

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::StoreError;
 use super::blobs::Origin;
+use super::catalog::Reader;
 use crate::digest::Digest;
 use crate::image_config::ImageConfig;
 use crate::users::Accounts;
@@ -39,6 +40,8 @@ pub(super) struct ImageRecord {
     pub(super) digest: Digest,
     pub(super) tags: Vec<Option<String>>,
     pub(super) is_public: bool,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) readers: Vec<Reader>,
     /// The ChainIDs, bottom first.
     pub(super) layers: Vec<Digest>,
     pub(super) config: ImageConfig,

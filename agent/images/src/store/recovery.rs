@@ -124,6 +124,7 @@ impl Recovery<'_> {
             digest,
             tags,
             is_public,
+            readers,
             layers,
             config,
             config_version,
@@ -142,6 +143,7 @@ impl Recovery<'_> {
             tags,
             is_public,
             credentials: Vec::new(),
+            readers,
             last_used_micros: 0,
             successors: 0,
         };

@@ -22,6 +22,7 @@ mod comparisons;
 mod concurrency;
 mod containment;
 mod crashes;
+mod digests;
 mod faulty_registries;
 mod file_cache;
 mod local_sources;

@@ -106,6 +106,7 @@ impl TermParts<'_> {
             membership: membership.clone(),
             agent_keys,
             holder_probes: api::HolderProbes::default(),
+            image_agents: api::ImageAgents::default(),
             relay,
             authority,
             drivers,

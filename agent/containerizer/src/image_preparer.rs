@@ -1,0 +1,137 @@
+//! Resolves tags and downloads images for schedulers, before any task needs them.
+
+use std::time::Duration;
+
+use mezzo_agent_container::{Tenant, short_principal};
+use mezzo_agent_images::{Images, PullError, PullRequest, ReferenceError};
+use mezzo_proto::internal::v1::PrepareImage;
+use mezzo_proto::v1;
+use mezzo_proto::v1::master::PrepareImageResponse;
+use mezzo_proto::v1::master::prepare_image_response::Outcome;
+use mezzo_telemetry::chain;
+use mezzo_types::{ContainerError, FrameworkId, ImageRequest};
+use tokio::task::JoinError;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+use crate::blocking;
+use crate::launch_limits::FetchSlots;
+use crate::secrets::{Recipient, SecretError, Secrets};
+
+/// Executes the master's `PrepareImage`. Clones share their limits.
+#[derive(Clone, Debug)]
+pub struct ImagePreparer {
+    images: Images,
+    secrets: Secrets,
+    /// Limits the lookups of pull secrets. Downloads can hold the slots of launches for hours.
+    secret_slots: FetchSlots,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum PrepareError {
+    #[error("an agent without root cannot run images; start it with sudo")]
+    Rootless,
+    #[error(transparent)]
+    Message(#[from] ContainerError),
+    #[error(transparent)]
+    Name(#[from] ReferenceError),
+    #[error(transparent)]
+    Secret(#[from] SecretError),
+    #[error("the lookup of the pull secret ended unexpectedly; see the agent's log")]
+    Interrupted(#[from] JoinError),
+    #[error(transparent)]
+    Pull(#[from] PullError),
+    #[error(
+        "the request to the registry took more than {0:.0?}; check the registry and the network"
+    )]
+    TimedOut(Duration),
+}
+
+impl PrepareError {
+    fn outcome(&self) -> Outcome {
+        match self {
+            Self::Rootless => Outcome::NoAnswer,
+            Self::Message(_) | Self::Name(_) => Outcome::Refused,
+            Self::Pull(error) if error.is_refusal() => Outcome::Refused,
+            Self::Secret(_) | Self::Interrupted(_) | Self::Pull(_) | Self::TimedOut(_) => {
+                Outcome::Unavailable
+            }
+        }
+    }
+}
+
+impl ImagePreparer {
+    /// Creates a preparer. `secrets` has the pull secrets that the masters do not store.
+    pub fn new(images: Images, secrets: Secrets) -> Self {
+        Self { images, secrets, secret_slots: FetchSlots::default() }
+    }
+
+    /// Answers within the request's timeout. Dropping the future cancels the work.
+    pub async fn prepare(&self, request: PrepareImage) -> PrepareImageResponse {
+        let limit = Duration::from_millis(request.timeout_ms);
+        let result = timeout(limit, self.execute(request)).await;
+
+        match result.unwrap_or(Err(PrepareError::TimedOut(limit))) {
+            Ok(digest) => PrepareImageResponse {
+                outcome: Outcome::Done.into(),
+                digest: digest.unwrap_or_default(),
+                message: String::new(),
+            },
+            Err(error) => PrepareImageResponse {
+                outcome: error.outcome().into(),
+                digest: String::new(),
+                message: chain(&error).to_string(),
+            },
+        }
+    }
+
+    /// Returns the digest if the request is for resolving, and the image is in a registry.
+    async fn execute(&self, request: PrepareImage) -> Result<Option<String>, PrepareError> {
+        if mezzo_agent_sys::is_rootless() {
+            return Err(PrepareError::Rootless);
+        }
+
+        let PrepareImage { principal, role, image, download, .. } = request;
+        let image = ImageRequest::parse(&image.unwrap_or_default())?;
+        let credentials = match image.credentials {
+            Some(secret) => Some(self.read_secret(secret, &principal, &role).await?),
+            None => None,
+        };
+        let pull = PullRequest {
+            reference: image.name.parse()?,
+            always_pull: image.always_pull,
+            credentials,
+            owner: principal,
+            role,
+            progress: None,
+        };
+
+        if download {
+            self.images.pull(pull).await?;
+            return Ok(None);
+        }
+        Ok(self.images.resolve(&pull).await?)
+    }
+
+    async fn read_secret(
+        &self,
+        secret: v1::Secret,
+        principal: &str,
+        role: &str,
+    ) -> Result<Vec<u8>, PrepareError> {
+        // The call belongs to no framework, so each principal counts as one framework.
+        let framework =
+            v1::FrameworkInfo { principal: Some(principal.to_owned()), ..Default::default() };
+        let tenant = Tenant { principal: short_principal(&framework), role: role.to_owned() };
+        let _slot = self.secret_slots.acquire(&FrameworkId::from(principal), &tenant).await;
+
+        let secrets = self.secrets.clone();
+        let cancellation = CancellationToken::new();
+        let _cancel_on_drop = cancellation.clone().drop_guard();
+        let value = blocking::spawn(move || {
+            let recipient = Recipient { framework: &framework, role: &tenant.role };
+            secrets.resolve(&secret, recipient, &cancellation)
+        });
+        Ok(value.await??)
+    }
+}

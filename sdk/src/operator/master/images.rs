@@ -1,0 +1,124 @@
+//! Lets agents resolve and download images before a launch. A Mezzo extension that requires gRPC.
+
+use std::time::Duration;
+
+use mezzo_access::AuthChannel;
+use mezzo_types::AgentId;
+use tokio::time::timeout;
+use tonic::Code;
+
+use super::Master;
+use super::leader::OnFailover;
+use crate::error::OperatorError;
+use crate::v1;
+use crate::v1::master::PrepareImageRequest;
+use crate::v1::master::images_client::ImagesClient;
+use crate::v1::master::prepare_image_response::Outcome;
+
+const CALL: &str = "PrepareImage";
+
+/// Maximum durations of the calls. They exceed the master's own limits, whose errors say more.
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(10);
+const PULL_TIMEOUT: Duration = Duration::from_secs(31 * 60);
+
+/// Maximum number of preferred agents to send. The master uses the first three that it can ask.
+const PREFERRED_MAX: usize = 64;
+
+/// The reason why an image could not be resolved or pulled.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ImageError {
+    /// The name is invalid, or the registry denies the login or lacks the tag or digest.
+    #[error("{0}")]
+    Refused(String),
+    /// The registry, the download or the pull secret failed, or the role has too many unfinished
+    /// calls. A later call may succeed.
+    #[error("{0}")]
+    Unavailable(String),
+    /// No master or agent could be asked: they are unreachable or too old, or the master rejects
+    /// the call.
+    #[error("{0}")]
+    NoAnswer(String),
+}
+
+impl Master {
+    /// Returns the digest (`sha256:…`) that a task of `role` would get from the registry now. For a
+    /// multi-platform image, it is the digest of the index. Returns `None` if the agent takes the
+    /// image from another source than a registry.
+    ///
+    /// Up to three agents are asked, the `preferred` agents first. The call ends within 10 s.
+    ///
+    /// # Errors
+    /// See [`ImageError`].
+    pub async fn resolve_image(
+        &self,
+        role: &str,
+        image: &v1::Image,
+        preferred: &[AgentId],
+    ) -> Result<Option<String>, ImageError> {
+        let request = PrepareImageRequest {
+            role: role.to_owned(),
+            image: Some(image.clone()),
+            download: false,
+            agent_ids: preferred.iter().take(PREFERRED_MAX).map(AgentId::to_string).collect(),
+        };
+        let digest = self.prepare_image(request, RESOLVE_TIMEOUT).await?;
+        Ok((!digest.is_empty()).then_some(digest))
+    }
+
+    /// Has `agent` obtain the image as for a task of `role`, so that the launch needs no registry.
+    /// Returns at once if the image is stored, unless `image.cached` is false.
+    ///
+    /// A download may take 30 minutes, and goes on if the future is dropped.
+    ///
+    /// # Errors
+    /// See [`ImageError`]. The next call resumes an interrupted download.
+    pub async fn pull_image(
+        &self,
+        role: &str,
+        image: &v1::Image,
+        agent: &AgentId,
+    ) -> Result<(), ImageError> {
+        let request = PrepareImageRequest {
+            role: role.to_owned(),
+            image: Some(image.clone()),
+            download: true,
+            agent_ids: vec![agent.to_string()],
+        };
+        self.prepare_image(request, PULL_TIMEOUT).await?;
+        Ok(())
+    }
+
+    /// Returns the digest in the response, which may be empty.
+    async fn prepare_image(
+        &self,
+        request: PrepareImageRequest,
+        limit: Duration,
+    ) -> Result<String, ImageError> {
+        let no_answer = |error: OperatorError| ImageError::NoAnswer(error.to_string());
+        let send = |channel: AuthChannel| {
+            let request = request.clone();
+            async move { ImagesClient::new(channel).prepare(request).await }
+        };
+        let call = Box::pin(self.grpc(CALL).map_err(no_answer)?.call(OnFailover::Repeat, send));
+
+        let response = match timeout(limit, call).await {
+            Ok(Ok(response)) => response.into_inner(),
+            Ok(Err(status)) if status.code() == Code::Unimplemented => {
+                let message = "the leading master is older than Mezzo 0.3; finish the upgrade";
+                return Err(ImageError::NoAnswer(message.to_owned()));
+            }
+            Ok(Err(status)) => return Err(no_answer(self.status_error(CALL, status))),
+            Err(_elapsed) => {
+                let message = format!("no master answered within {limit:?}; run `mezzo status`");
+                return Err(ImageError::NoAnswer(message));
+            }
+        };
+
+        match response.outcome() {
+            Outcome::Done => Ok(response.digest),
+            Outcome::Refused => Err(ImageError::Refused(response.message)),
+            Outcome::Unavailable => Err(ImageError::Unavailable(response.message)),
+            Outcome::NoAnswer => Err(ImageError::NoAnswer(response.message)),
+        }
+    }
+}
