@@ -38,7 +38,12 @@ fn open_stream(client: &Curl, arguments: &[&str], expected: &str) -> Result<Chil
 }
 
 pub(super) fn open_events(client: &Curl, url: &str) -> Result<Child> {
-    open_stream(client, &["--include", "--header", "Accept: text/event-stream", url], "200")
+    // With --include, curl would hold the headers back until the first event.
+    open_stream(
+        client,
+        &["--dump-header", "-", "--header", "Accept: text/event-stream", url],
+        "200",
+    )
 }
 
 /// Logs in to the web interface. Returns a client that has only the cookie, and the session's key.
