@@ -18,17 +18,19 @@ mod list;
 mod logs;
 mod network;
 mod progress;
+mod project;
 mod rebalance;
 mod replace;
 mod routes;
+mod run;
 mod secret;
 mod show;
 mod tasks;
 mod versions;
 mod volumes;
 
-use mezzo_apps_model::api::ApplyMode;
-use mezzo_apps_model::{PathId, Timestamp};
+use mezzo_apps_model::PathId;
+use mezzo_apps_model::api::{Apply, ApplyMode, Restart};
 
 pub(crate) use self::acme::{AcmeArguments, acme};
 use self::client::{Client, SchedulerFlag};
@@ -41,6 +43,7 @@ use self::flags::{Draft, NetworkFlags, ServiceFlags, TaskFlags};
 pub(crate) use self::job::{JobArguments, job};
 pub(crate) use self::list::{AppRow, readiness};
 pub(crate) use self::logs::short_task_id;
+use self::project::{MessageFlag, PullFlag};
 pub(crate) use self::routes::settings::{RouterSettingsArguments, router_settings};
 pub(crate) use self::routes::{RoutesArguments, routes};
 pub(crate) use self::secret::{SecretArguments, default_role_of_apps, secret, service_references};
@@ -55,7 +58,9 @@ use crate::task::session::{self, ExecArguments};
 Examples:
   mezzo app create web --image nginx -p 80 --instances 3 --route web.localhost --wait
   mezzo app update web --image nginx:alpine --wait
-  mezzo app apply -f compose.yaml --wait
+  mezzo app apply -f compose.yaml -m 'new checkout' --wait
+  mezzo app rollback shop --wait
+  mezzo app run shop/web -- ./manage.py check
   mezzo app apply -f marathon.json --dry-run")]
 pub(crate) struct AppArguments {
     #[command(subcommand)]
@@ -75,7 +80,7 @@ enum AppCommand {
     /// List apps.
     #[command(alias = "list")]
     Ls {
-        /// Group whose apps to list.
+        /// Project or group whose apps and jobs to list.
         #[arg(default_value = "/")]
         group: RelativeId,
     },
@@ -88,10 +93,15 @@ enum AppCommand {
         #[command(flatten)]
         deploy: DeployFlags,
     },
-    /// Replace all instances step by step, with the latest versions of their secrets.
+    /// Replace all instances of an app or a project step by step, with the latest versions of their
+    /// secrets.
     Restart {
         #[command(flatten)]
         app: Name,
+        #[command(flatten)]
+        message: MessageFlag,
+        #[command(flatten)]
+        pull: PullFlag,
         #[command(flatten)]
         deploy: DeployFlags,
     },
@@ -106,24 +116,16 @@ enum AppCommand {
         #[command(flatten)]
         wait: WaitFlags,
     },
-    /// List the stored versions of an app, and their changes.
+    /// List the releases of a project, or the stored versions of an app.
     Versions {
         #[command(flatten)]
         app: Name,
         #[command(flatten)]
         values: ValueFlags,
     },
-    /// Return to the last release that worked. Other apps, volumes, and settings such as the
-    /// number of instances stay.
-    Rollback {
-        #[command(flatten)]
-        app: Name,
-        /// Version from `mezzo app versions` [default: the last other configuration that worked]
-        #[arg(long, value_name = "VERSION")]
-        to: Option<Timestamp>,
-        #[command(flatten)]
-        deploy: DeployFlags,
-    },
+    /// Return a project or an app to the last release that worked. Volumes, and settings such as
+    /// the number of instances, stay.
+    Rollback(versions::RollbackArguments),
     /// Continue a deployment that waits after its canaries or after a failure.
     Promote {
         #[command(flatten)]
@@ -133,6 +135,8 @@ enum AppCommand {
     },
     /// Run a command in an instance, like `mezzo exec`.
     Exec(ExecArguments),
+    /// Run a command once in a new task, with the definition of an app.
+    Run(run::RunArguments),
     /// List persistent volumes, or delete kept volumes.
     #[command(subcommand)]
     Volumes(volumes::VolumesCommand),
@@ -145,7 +149,7 @@ enum AppCommand {
 enum CommonCommand {
     /// Create or replace the apps, jobs and groups in a file, or the services of a Compose file.
     Apply(apply::ApplyArguments),
-    /// Show the settings and the instances.
+    /// Show the settings and the instances, or the release and the apps of a project.
     Show {
         #[command(flatten)]
         app: Name,
@@ -179,7 +183,8 @@ enum CommonCommand {
         #[command(flatten)]
         deploy: DeployFlags,
     },
-    /// Stop all instances, and delete the definition and the persistent volumes.
+    /// Stop all instances of an app, a job or a project, and delete the definitions and the
+    /// persistent volumes.
     #[command(alias = "remove", alias = "delete")]
     #[command(mut_arg("force", |flag| flag.help("Confirm the loss of persistent volumes, or of a certificate that other apps use")))]
     Rm {
@@ -199,6 +204,10 @@ struct Name {
 }
 
 impl Name {
+    async fn find(&self, client: &Client) -> Result<PathId, Failure> {
+        self.id.find(client).await
+    }
+
     fn id(&self, client: &Client) -> Result<PathId, Failure> {
         self.id.resolve(&client.global)
     }
@@ -227,7 +236,10 @@ impl<F: clap::Args> Definition<F> {
         mode: ApplyMode,
         write: fn(&F, &mut Draft),
     ) -> Result<(), Failure> {
-        let id = self.app.id(client)?;
+        let id = match mode {
+            ApplyMode::Update => self.app.find(client).await?,
+            _ => self.app.id(client)?,
+        };
         let mut draft = match mode {
             ApplyMode::Update => Draft::update(client.status(&id).await?.app),
             _ => self.task.defaults(&id, &client.global)?,
@@ -243,7 +255,8 @@ impl<F: clap::Args> Definition<F> {
         if mode != ApplyMode::Update {
             Defaults::of(&client.global).fill_in(&mut draft.changes);
         }
-        deploy::apply(client, draft.into_json(), mode, &self.deploy).await
+        let request = Apply { definition: draft.into_json(), mode, ..Apply::default() };
+        deploy::apply(client, request, &self.deploy).await
     }
 }
 
@@ -260,30 +273,33 @@ pub(crate) async fn app(global: &Global, arguments: AppArguments) -> Result<u8, 
     let client = &Client::for_apps(global, arguments.scheduler).await?;
     let result = match arguments.command {
         AppCommand::Exec(arguments) => return session::exec(global, arguments).await,
+        AppCommand::Run(arguments) => return run::run(client, arguments).await,
         AppCommand::Create(flags) => {
             flags.apply(client, ApplyMode::Create, ServiceFlags::write).await
         }
         AppCommand::Update(flags) => {
             flags.apply(client, ApplyMode::Update, ServiceFlags::write).await
         }
-        AppCommand::Ls { group } => list::apps(client, &group.resolve(global)?).await,
+        AppCommand::Ls { group } => list::apps(client, &group.find(client).await?).await,
         AppCommand::Scale { app, instances, deploy } => {
-            deploy::scale(client, &app.id(client)?, instances, &deploy).await
+            deploy::scale(client, &app.find(client).await?, instances, &deploy).await
         }
-        AppCommand::Restart { app, deploy } => {
-            deploy::restart(client, [app.id(client)?].into(), &deploy).await
+        AppCommand::Restart { app, message: MessageFlag { message }, pull, deploy } => {
+            let apps = [app.find(client).await?].into();
+            let request = Restart { apps, message, pull: pull.names(), ..Restart::default() };
+            deploy::restart(client, request, &deploy).await
         }
         AppCommand::Replace(arguments) => replace::run(client, arguments).await,
         AppCommand::Rebalance { app, wait } => {
-            rebalance::run(client, &app.id(client)?, &wait).await
+            rebalance::run(client, &app.find(client).await?, &wait).await
         }
         AppCommand::Versions { app, values } => {
-            versions::list(client, &app.id(client)?, &values).await
+            versions::list(client, &app.find(client).await?, &values).await
         }
-        AppCommand::Rollback { app, to, deploy } => {
-            versions::roll_back(client, &app.id(client)?, to, deploy).await
+        AppCommand::Rollback(arguments) => versions::roll_back(client, arguments).await,
+        AppCommand::Promote { app, wait } => {
+            deploy::promote(client, &app.find(client).await?, &wait).await
         }
-        AppCommand::Promote { app, wait } => deploy::promote(client, &app.id(client)?, &wait).await,
         AppCommand::Volumes(command) => volumes::run(client, command).await,
         AppCommand::Common(command) => common(client, command).await,
     };
@@ -294,23 +310,34 @@ async fn common(client: &Client, command: CommonCommand) -> Result<(), Failure> 
     match command {
         CommonCommand::Apply(arguments) => apply::run(client, arguments).await,
         CommonCommand::Show { app, definition: true } => {
-            show::definition(client, &app.id(client)?).await
+            show::definition(client, &app.find(client).await?).await
         }
         CommonCommand::Show { app, definition: false } => {
-            show::status(client, &app.id(client)?).await
+            show::status(client, &app.find(client).await?).await
         }
-        CommonCommand::Explain(app) => show::explain(client, &app.id(client)?).await,
+        CommonCommand::Explain(app) => show::explain(client, &app.find(client).await?).await,
         CommonCommand::Logs { app, failed, options } => {
-            logs::print(client, &app.id(client)?, failed, &options).await
+            logs::print(client, &app.find(client).await?, failed, &options).await
         }
-        CommonCommand::Events { name } => {
-            events::follow(client, &name.resolve(&client.global)?).await
-        }
+        CommonCommand::Events { name } => events::follow(client, &name.find(client).await?).await,
         CommonCommand::Adopt { app, deploy } => {
             holds::adopt(client, &app.id(client)?, &deploy).await
         }
-        CommonCommand::Rm { app, deploy } => {
-            deploy::remove(client, &app.id(client)?, &deploy).await
-        }
+        CommonCommand::Rm { app, deploy } => remove(client, &app, &deploy).await,
+    }
+}
+
+/// Removes an app, a job or a project, unless its name could be a mistake.
+async fn remove(client: &Client, name: &Name, flags: &DeployFlags) -> Result<(), Failure> {
+    let id = name.find(client).await?;
+    let project = client.as_project(&id).await?;
+    if id != name.id(client)? || (project.is_some() && !name.id.ends_with_name()) {
+        return Err(Failure::new(format!("the name is incomplete, and could stand for {id}"))
+            .hint(format!("if you mean that, run `mezzo app rm {id}`")));
+    }
+
+    match project {
+        Some(found) => project::remove(client, &found, flags).await,
+        None => deploy::remove(client, &id, flags).await,
     }
 }

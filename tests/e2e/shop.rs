@@ -20,6 +20,7 @@ mod steps {
     mod apply;
     mod growth;
     mod power_loss;
+    mod release;
     mod restarts;
     mod restore;
     mod rollback;

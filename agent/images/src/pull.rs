@@ -185,15 +185,21 @@ impl Pull {
         accounts.map_err(|error| PullError::Accounts(Arc::new(error)))
     }
 
-    /// Returns whether the reference's tag names the pulled image. In `NAME:TAG@DIGEST`, only the
-    /// registry may decide that. Otherwise a requester could redirect the tag for other tenants.
-    async fn is_tag_current(&self) -> bool {
+    /// Returns whether the reference's tag is stored with the pulled image. In `NAME:TAG@DIGEST`,
+    /// only the registry may decide that. Otherwise a requester could redirect the tag for other
+    /// tenants.
+    async fn may_take_tag(&self) -> bool {
         let Some(digest) = self.reference.digest else { return true };
         if self.reference.tag.is_none() {
             return false;
         }
 
         let tagged = Reference { digest: None, ..Reference::clone(&self.reference) };
+        // The tasks that name only the tag must keep the image that they have had.
+        if self.store.contains(&tagged) {
+            return false;
+        }
+
         let lookup = resolve(self.config.clone(), tagged, self.credentials.clone());
         let answer = tokio::time::timeout(RESOLVE_WAIT, lookup).await;
         matches!(answer, Ok(Ok(Some(current))) if current == digest)
@@ -203,7 +209,7 @@ impl Pull {
         let store = self.store.clone();
         let reference = self.reference.clone();
         let access = self.access;
-        let moves_tag = self.is_tag_current().await;
+        let moves_tag = self.may_take_tag().await;
         let (image, ticket) =
             blocking(move || store.commit(reference, access, content, moves_tag)).await?;
 

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use mezzo_apps_compose::is_compose;
-use mezzo_apps_model::api::ApplyMode;
+use mezzo_apps_model::api::Apply;
 use mezzo_apps_model::ignored_settings;
 
 use super::client::Client;
@@ -11,6 +11,7 @@ use super::compose::{self, ComposeFlags};
 use super::defaults::Defaults;
 use super::deploy::{self, DeployFlags};
 use super::file;
+use super::project::{MessageFlag, PullFlag};
 use crate::output::failure::{Failure, warn};
 
 #[derive(Debug, clap::Args)]
@@ -20,18 +21,43 @@ pub(super) struct ApplyArguments {
     #[arg(short, long, required = true)]
     file: Vec<PathBuf>,
     #[command(flatten)]
+    message: MessageFlag,
+    #[command(flatten)]
+    pull: PullFlag,
+    /// Reaction to the failure of an app.
+    #[arg(long, value_name = "ACTION", default_value = "rollback")]
+    on_failure: OnFailure,
+    #[command(flatten)]
     deploy: DeployFlags,
     #[command(flatten)]
     compose: ComposeFlags,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, clap::ValueEnum)]
+enum OnFailure {
+    /// Return the release as a whole, unless the app has `onFailure: pause`.
+    Rollback,
+    /// Keep all apps as they are.
+    Pause,
+}
+
 pub(super) async fn run(client: &Client, arguments: ApplyArguments) -> Result<(), Failure> {
-    let ApplyArguments { file, deploy, compose } = arguments;
+    let ApplyArguments {
+        file,
+        message: MessageFlag { message },
+        pull,
+        on_failure,
+        deploy,
+        compose,
+    } = arguments;
+    let pause_on_failure = on_failure == OnFailure::Pause;
+    let request = Apply { message, pull: pull.names(), pause_on_failure, ..Apply::default() };
+
     let document = file::read(&file)?;
     if let [path] = &file[..]
         && is_compose(&document)
     {
-        return compose::apply(client, path, document, &compose, &deploy).await;
+        return compose::apply(client, path, document, request, &compose, &deploy).await;
     }
 
     if is_compose(&document)
@@ -57,5 +83,5 @@ pub(super) async fn run(client: &Client, arguments: ApplyArguments) -> Result<()
     }
 
     let definition = Defaults::of(&client.global).complete(document);
-    deploy::apply(client, definition, ApplyMode::Replace, &deploy).await
+    deploy::apply(client, Apply { definition, ..request }, &deploy).await
 }

@@ -1,9 +1,10 @@
 //! Requests to the app scheduler.
 
-use hyper::{Method, Uri};
+use hyper::{Method, StatusCode, Uri};
 use mezzo_access::SchedulerKind;
 use mezzo_apps_model::PathId;
 use mezzo_apps_model::api::{AppStatus, NetworkStatus, PREFIX, Plan};
+use mezzo_apps_model::project::Project;
 use serde::Serialize;
 use serde_json::json;
 
@@ -50,6 +51,27 @@ impl Client {
 
     pub(super) async fn status(&self, id: &PathId) -> Result<AppStatus, RequestError> {
         self.get(&format!("{PREFIX}/apps{id}")).await
+    }
+
+    /// Returns the project that is the group `id`, or that holds the app `id`. Returns `None` for
+    /// any other id, and for a scheduler of Mezzo 0.2.
+    pub(super) async fn project(&self, id: &PathId) -> Result<Option<Project>, RequestError> {
+        match self.get(&format!("{PREFIX}/projects{id}")).await {
+            Err(RequestError::Refused(StatusCode::NOT_FOUND, _)) => Ok(None),
+            answer => answer.map(Some),
+        }
+    }
+
+    /// Returns the project if `id` names a group.
+    pub(super) async fn as_project(&self, id: &PathId) -> Result<Option<Project>, RequestError> {
+        Ok(self.project(id).await?.filter(|project| project.id == *id))
+    }
+
+    /// Returns the apps and jobs of a project.
+    pub(super) async fn members(&self, project: &Project) -> Result<Vec<AppStatus>, RequestError> {
+        let mut statuses = self.statuses(&project.id).await?;
+        statuses.retain(|status| project.holds(&status.app.id));
+        Ok(statuses)
     }
 
     /// Returns the state of the cluster network, with the names of the app `id` unless that is the

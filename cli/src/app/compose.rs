@@ -32,7 +32,8 @@ pub(super) struct ComposeFlags {
     #[arg(long, value_name = "FILE")]
     env_file: Vec<PathBuf>,
 
-    /// Remove the group's services that the file no longer has. Their volumes are kept.
+    /// Remove the group's services that the file no longer has, once the release has succeeded.
+    /// Their volumes are kept.
     #[arg(long)]
     prune: bool,
 }
@@ -41,6 +42,7 @@ pub(super) async fn apply(
     client: &Client,
     path: &Path,
     document: Value,
+    template: Apply,
     flags: &ComposeFlags,
     deploy: &DeployFlags,
 ) -> Result<(), Failure> {
@@ -52,6 +54,13 @@ pub(super) async fn apply(
         warn(&warning.to_string());
     }
 
+    if !deploy.force && translation.is_unrelated_to(&stored) {
+        return Err(Failure::new(format!(
+            "the file has none of the services of {}, so it may belong to another project",
+            translation.group
+        ))
+        .hint("choose another name with --group, or confirm with --force"));
+    }
     translation.check_volumes(&stored);
     let remove = pruned_apps(stored, &translation, flags.prune);
 
@@ -65,7 +74,7 @@ pub(super) async fn apply(
             force: deploy.force,
             remove: remove.clone(),
             pending_secrets,
-            ..Apply::default()
+            ..template.clone()
         }
     };
 

@@ -8,6 +8,7 @@ use std::str::FromStr;
 use mezzo_apps_model::{AppDefinition, PathId, PathIdError};
 use serde_json::Value;
 
+use super::client::Client;
 use crate::arguments::Global;
 use crate::output::failure::Failure;
 
@@ -27,6 +28,27 @@ impl FromStr for RelativeId {
 }
 
 impl RelativeId {
+    /// Returns false for a text such as `shop/`, which an unset variable leaves of an app's name.
+    pub(super) fn ends_with_name(&self) -> bool {
+        !matches!(self.0.rsplit('/').next(), Some("" | "." | ".."))
+    }
+
+    /// Like [`resolve`](Self::resolve), for an existing app or group. The project `shop` of the
+    /// role `shop` is `/shop`, so the name means that group unless `/shop/shop` exists.
+    pub(super) async fn find(&self, client: &Client) -> Result<PathId, Failure> {
+        let id = self.resolve(&client.global)?;
+        let group = Defaults::of(&client.global).group();
+        if let Ok(absolute) = self.0.parse::<PathId>()
+            && absolute != id
+            && absolute.is_within(&group)
+            && client.project(&id).await?.is_none()
+            && client.project(&absolute).await?.is_some()
+        {
+            return Ok(absolute);
+        }
+        Ok(id)
+    }
+
     pub(super) fn resolve(&self, global: &Global) -> Result<PathId, Failure> {
         Defaults::of(global).group().join(&self.0).map_err(|error| Failure::of(&error))
     }

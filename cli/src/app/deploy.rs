@@ -1,6 +1,5 @@
 //! The commands that start or continue a deployment.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use hyper::Method;
@@ -34,7 +33,7 @@ pub(super) struct DeployFlags {
     #[arg(long)]
     pub(super) dry_run: bool,
 
-    /// Replace a release of the same app that is still making progress, and make the change even if
+    /// Replace a release that is still making progress, and make the change even if
     /// it breaks an HTTPS site.
     #[arg(long)]
     pub(super) force: bool,
@@ -70,12 +69,10 @@ impl WaitFlags {
 /// Sends definitions, and prints the plan.
 pub(super) async fn apply(
     client: &Client,
-    definition: Value,
-    mode: ApplyMode,
+    body: Apply,
     flags: &DeployFlags,
 ) -> Result<(), Failure> {
-    let body =
-        Apply { definition, mode, force: flags.force, dry_run: flags.dry_run, ..Apply::default() };
+    let body = Apply { force: flags.force, dry_run: flags.dry_run, ..body };
     request(client, &format!("{PREFIX}/apply"), body, flags).await
 }
 
@@ -94,6 +91,9 @@ pub(super) async fn request(
         &plan,
         &String::from_iter(plan.changes.iter().map(describe).chain(effects)),
     )?;
+    if let Some(release) = &plan.release {
+        note(&format!("this is {release}"));
+    }
     finish(flags, progress::plan(client, plan)).await
 }
 
@@ -114,16 +114,17 @@ pub(super) async fn scale(
     }
 
     let changes = AppDefinition { instances: Some(instances), ..AppDefinition::new(id.clone()) };
-    apply(client, changes.to_json(), ApplyMode::Update, flags).await
+    let body = Apply { definition: changes.to_json(), mode: ApplyMode::Update, ..Apply::default() };
+    apply(client, body, flags).await
 }
 
 /// Restarts apps in one deployment, and prints the plan.
 pub(super) async fn restart(
     client: &Client,
-    apps: BTreeSet<PathId>,
+    body: Restart,
     flags: &DeployFlags,
 ) -> Result<(), Failure> {
-    let body = Restart { apps, force: flags.force, dry_run: flags.dry_run };
+    let body = Restart { force: flags.force, dry_run: flags.dry_run, ..body };
     request(client, &format!("{PREFIX}/restart"), body, flags).await
 }
 
@@ -198,7 +199,7 @@ struct Started {
 }
 
 /// Starts a deployment through `/v2`, and prints `action`.
-async fn start(
+pub(super) async fn start(
     client: &Client,
     method: Method,
     path: &str,
@@ -232,11 +233,17 @@ fn describe(change: &AppChange) -> String {
         ChangeKind::Revert => "undo the update, and keep the instances that it has not replaced",
         ChangeKind::Resize => "resize all instances in place",
         ChangeKind::Scale => "scale",
+        ChangeKind::Configure if change.is_job => "change the job",
         ChangeKind::Configure => "change settings, without a restart",
         ChangeKind::Unchanged => "unchanged",
     };
-    let fields =
-        Vec::from_iter(change.fields.iter().map(|field| format!("  {}\n", describe_field(field))));
+
+    // The digest of a replaced image adds nothing to the change of its name.
+    let relevant = change
+        .fields
+        .iter()
+        .filter(|field| !(field.path.starts_with("imageDigests.") && field.new.is_null()));
+    let fields = Vec::from_iter(relevant.map(|field| format!("  {}\n", describe_field(field))));
     format!("{}: {action}\n{}", change.id, fields.concat())
 }
 

@@ -6,7 +6,8 @@ use mezzo_apps_model::api::{ApplyMode, PREFIX, Run};
 use super::defaults::RelativeId;
 use super::flags::JobFlags;
 use super::{
-    Client, CommonCommand, Definition, Name, SchedulerFlag, WaitFlags, common, list, progress, show,
+    Client, CommonCommand, Definition, Name, SchedulerFlag, WaitFlags, common, deploy, list,
+    progress, show,
 };
 use crate::arguments::Global;
 use crate::output::failure::{Failure, note};
@@ -58,19 +59,22 @@ pub(crate) async fn job(global: &Global, arguments: JobArguments) -> Result<(), 
     match arguments.command {
         JobCommand::Create(flags) => flags.apply(client, ApplyMode::Create, JobFlags::write).await,
         JobCommand::Update(flags) => flags.apply(client, ApplyMode::Update, JobFlags::write).await,
-        JobCommand::Ls { group } => list::jobs(client, &group.resolve(global)?).await,
+        JobCommand::Ls { group } => list::jobs(client, &group.find(client).await?).await,
         JobCommand::Run { job, wait } => {
-            let id = job.id(client)?;
+            let id = job.find(client).await?;
             let run: Run = client.call(Method::POST, &format!("{PREFIX}/runs{id}"), None).await?;
             show::print(client, &run, &format!("{id}: start run {}\n", run.number))?;
             wait.run(progress::run(client, &id, run.number)).await
         }
-        JobCommand::Runs(job) => list::runs(client, &job.id(client)?).await,
+        JobCommand::Runs(job) => list::runs(client, &job.find(client).await?).await,
         JobCommand::Stop(job) => {
-            let id = job.id(client)?;
+            let id = job.find(client).await?;
             client.call::<()>(Method::DELETE, &format!("{PREFIX}/runs{id}"), None).await?;
             note(&format!("the active runs of {id} are being stopped"));
             Ok(())
+        }
+        JobCommand::Common(CommonCommand::Rm { app, deploy }) => {
+            deploy::remove(client, &app.id(client)?, &deploy).await
         }
         JobCommand::Common(command) => common(client, command).await,
     }

@@ -7,10 +7,11 @@ use mezzo_apps_model::{App, PathId, Timestamp};
 use serde::Serialize;
 
 use super::client::Client;
+use super::show;
 use crate::client::conditions::Silence;
 use crate::output::failure::Failure;
 use crate::output::quantity::age;
-use crate::output::{self, Row};
+use crate::output::{self, Format, Row};
 
 /// Width of the column with the image or command.
 const PROGRAM_CHARS_MAX: usize = 40;
@@ -164,8 +165,21 @@ impl Row for Run {
 
 pub(super) async fn apps(client: &Client, group: &PathId) -> Result<(), Failure> {
     let statuses = client.statuses(group).await?;
-    let apps = statuses.iter().filter(|status| status.app.mezzo.job.is_none());
-    output::print(client.global.output, &Vec::from_iter(apps.map(AppRow::new)))
+    let has_jobs = statuses.iter().any(|status| status.app.mezzo.job.is_some());
+    if has_jobs && !group.is_root() && matches!(client.global.output, Format::Table) {
+        return output::print_text(&tables(&statuses));
+    }
+    output::print(client.global.output, &app_rows(&statuses))
+}
+
+/// Returns a table of the apps, and a table of the jobs if there are any.
+pub(super) fn tables(statuses: &[AppStatus]) -> String {
+    let jobs = Vec::from_iter(statuses.iter().filter_map(JobRow::new));
+    show::with_table(output::table(&app_rows(statuses)), &jobs)
+}
+
+fn app_rows(statuses: &[AppStatus]) -> Vec<AppRow> {
+    statuses.iter().filter(|status| status.app.mezzo.job.is_none()).map(AppRow::new).collect()
 }
 
 pub(super) async fn jobs(client: &Client, group: &PathId) -> Result<(), Failure> {

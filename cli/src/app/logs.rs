@@ -1,9 +1,12 @@
 //! `mezzo app logs` and `mezzo job logs`.
 
+use std::collections::BTreeMap;
+
 use mezzo_apps_model::PathId;
-use mezzo_apps_model::api::InstanceState;
-use mezzo_sdk::is_terminal;
+use mezzo_apps_model::api::{AppStatus, InstanceState};
+use mezzo_apps_model::project::Project;
 use mezzo_sdk::v1::Task;
+use mezzo_sdk::{Master, is_terminal};
 use serde::Deserialize;
 
 use super::client::Client;
@@ -24,46 +27,95 @@ struct SchedulerInfo {
     framework_id: Option<String>,
 }
 
+/// Prints the output of an app, or of all apps and jobs of a project.
 pub(super) async fn print(
     client: &Client,
     id: &PathId,
     failed: bool,
     options: &LogOptions,
 ) -> Result<(), Failure> {
-    let status = client.status(id).await?;
-    if status.sleeping && options.follow && !failed {
-        wait_for_instance(client, id).await?;
+    let project = client.as_project(id).await?;
+    let statuses = match &project {
+        Some(found) => client.members(found).await?,
+        None => vec![client.status(id).await?],
+    };
+    if let [status] = &statuses[..]
+        && status.sleeping
+        && options.follow
+        && !failed
+    {
+        wait_for_instance(client, &status.app.id).await?;
     }
 
-    let info: SchedulerInfo = client.get("/v2/info").await?;
     let master = client.global.connect().await?;
-    let all = master.tasks().await?;
-
-    let name = id.safe_name();
-    let is_own = |task: &&Task| {
-        let app = instance_of(&task.task_id.value).map(|(app, _)| app);
-        info.framework_id.as_ref() == Some(&task.framework_id.value) && app == Some(&name)
-    };
-    let own = all.tasks.iter().chain(&all.completed_tasks).filter(is_own);
-    let (mut ended, mut tasks): (Vec<_>, Vec<_>) = own.partition(|task| is_terminal(task.state()));
-
+    let by_app = tasks_by_app(client, &master).await?;
+    let mut tasks = Vec::new();
     if failed {
-        let failure = status
-            .last_failure
-            .ok_or_else(|| Failure::new(format!("no task of {id} has failed")))?;
-        tasks = ended.into_iter().filter(|task| task.task_id.value == failure.task_id).collect();
+        let wanted = last_failed_task(project.as_ref(), &statuses);
+        let wanted = wanted.ok_or_else(|| Failure::new(format!("no task of {id} has failed")))?;
+        tasks.extend(by_app.values().flatten().filter(|task| task.task_id.value == *wanted));
     } else {
-        let of_last_run = status.last_run.map_or(0, |run| (run.succeeded + run.failed) as usize);
-        let count = of_last_run.max(tasks.is_empty().into()) * status.app.containers.len().max(1);
-        ended.sort_by(|left, right| last_status_time(left).total_cmp(&last_status_time(right)));
-        tasks.splice(..0, ended.split_off(ended.len().saturating_sub(count)));
+        for status in &statuses {
+            let own = by_app.get(&status.app.id.safe_name()).map_or(&[][..], Vec::as_slice);
+            tasks.extend(latest_tasks(status, own));
+        }
     }
 
     if tasks.is_empty() {
+        let name = if project.is_some() { "APP" } else { id.as_str() };
         return Err(Failure::new(format!("the master knows no such task of {id}"))
-            .hint(format!("`mezzo app explain {id}` says why no task starts")));
+            .hint(format!("`mezzo app explain {name}` says why no task starts")));
     }
     print_instances(&master, &tasks, options, short_task_id).await
+}
+
+/// Returns the scheduler's active and ended tasks by the [safe name](PathId::safe_name) of their
+/// app.
+pub(super) async fn tasks_by_app(
+    client: &Client,
+    master: &Master,
+) -> Result<BTreeMap<String, Vec<Task>>, Failure> {
+    let info: SchedulerInfo = client.get("/v2/info").await?;
+    let all = master.tasks().await?;
+
+    let mut by_app = BTreeMap::<_, Vec<_>>::new();
+    for task in all.tasks.into_iter().chain(all.completed_tasks) {
+        if info.framework_id.as_ref() == Some(&task.framework_id.value)
+            && let Some((app, _)) = instance_of(&task.task_id.value)
+        {
+            by_app.entry(app.to_owned()).or_default().push(task);
+        }
+    }
+    Ok(by_app)
+}
+
+/// A release also knows the task of an app that its return has removed.
+fn last_failed_task<'a>(
+    project: Option<&'a Project>,
+    statuses: &'a [AppStatus],
+) -> Option<&'a String> {
+    let lasting =
+        statuses.iter().filter(|status| status.app.one_off().is_none() || project.is_none());
+    let of_apps = lasting.flat_map(|status| &status.last_failure);
+    let releases = project.into_iter().flat_map(|project| &project.releases);
+    let of_releases =
+        releases.filter_map(|release| Some((release.time, release.failed_task.as_ref()?)));
+    let (_, task) =
+        of_apps.map(|failure| (failure.time, &failure.task_id)).chain(of_releases).max()?;
+    Some(task)
+}
+
+/// Returns the tasks of a job's last run and the active tasks, or else the tasks that ended last.
+fn latest_tasks<'a>(status: &AppStatus, own: &'a [Task]) -> Vec<&'a Task> {
+    let (mut ended, mut tasks): (Vec<_>, Vec<_>) =
+        own.iter().partition(|task| is_terminal(task.state()));
+    let of_last_run =
+        status.last_run.as_ref().map_or(0, |run| (run.succeeded + run.failed) as usize);
+    let count = of_last_run.max(tasks.is_empty().into()) * status.app.containers.len().max(1);
+
+    ended.sort_by(|left, right| last_status_time(left).total_cmp(&last_status_time(right)));
+    tasks.splice(..0, ended.split_off(ended.len().saturating_sub(count)));
+    tasks
 }
 
 /// Waits until a request has woken a sleeping app, and an instance has started.

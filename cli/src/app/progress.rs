@@ -1,5 +1,6 @@
 //! `--wait`: prints a line on stderr whenever a deployment or a run advances.
 
+mod project_return;
 mod routes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,6 +10,7 @@ use hyper::{Method, StatusCode};
 use mezzo_apps_model::api::{
     AppStatus, Deployment, DeploymentState, InstanceState, PREFIX, Plan, Progress, Run, RunState,
 };
+use mezzo_apps_model::project::ReleaseId;
 use mezzo_apps_model::{PathId, Seconds, Timestamp};
 use serde_json::json;
 use tokio::time::{sleep, timeout};
@@ -30,25 +32,28 @@ const SINGLE_READS_MAX: usize = 8;
 
 /// Follows a deployment, and its rollback, until it ends or needs a decision.
 pub(super) async fn deployment(client: &Client, id: &str) -> Result<(), Failure> {
-    wait(client, of_deployment(id)).await
+    wait(client, of_deployment(id), None).await
 }
 
 /// Follows all apps of a plan, changed or not, until they are deployed, fail or need a decision.
 pub(super) async fn plan(client: &Client, plan: Plan) -> Result<(), Failure> {
-    let Plan { deployment_id, releases, .. } = plan;
+    let Plan { deployment_id, releases, release, .. } = plan;
     if deployment_id.is_none() && releases.is_empty() {
         return Ok(());
     }
-    wait(client, Progress { deployment_id, releases, ..Progress::default() }).await
+    wait(client, Progress { deployment_id, releases, ..Progress::default() }, release).await
 }
 
 fn of_deployment(id: &str) -> Progress {
     Progress { deployment_id: Some(id.to_owned()), ..Progress::default() }
 }
 
-async fn wait(client: &Client, query: Progress) -> Result<(), Failure> {
+async fn wait(client: &Client, query: Progress, release: Option<ReleaseId>) -> Result<(), Failure> {
     let mut lines = Lines::new();
     let (ended, statuses) = follow(client, query, &mut lines).await?;
+    if let Some(release) = &release {
+        project_return::report(client, release, &mut lines).await?;
+    }
 
     if let Some(held) = statuses.iter().find(|status| status.held) {
         let id = &held.app.id;
@@ -58,8 +63,13 @@ async fn wait(client: &Client, query: Progress) -> Result<(), Failure> {
 
     let reason = ended.reason.as_deref().unwrap_or("it was cancelled");
     let name = subject(&ended, &statuses).map_or("NAME", PathId::as_str);
+    // The rollback of one app would leave the other apps with the new release.
+    let whole = match &release {
+        Some(release) if ended.apps.len() > 1 => release.project.as_str(),
+        _ => name,
+    };
     let choice = format!(
-        "continue with `mezzo app promote {name}`, or undo with `mezzo app rollback {name}`"
+        "continue with `mezzo app promote {name}`, or undo with `mezzo app rollback {whole}`"
     );
 
     let outcome = match (ended.state, &ended.rollback_id) {

@@ -8,12 +8,12 @@ use mezzo_apps_model::api::{
 };
 use mezzo_apps_model::{App, PathId};
 use serde::Serialize;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::client::Client;
 use super::list::{self, AppRow, JobRow, or_dash, readiness, relative, word};
 use super::logs::short_task_id;
-use super::{holds, network};
+use super::{holds, network, project};
 use crate::output::failure::Failure;
 use crate::output::{self, Format, Row, terminal};
 
@@ -34,12 +34,33 @@ pub(super) fn print(client: &Client, value: &impl Serialize, text: &str) -> Resu
 }
 
 pub(super) async fn definition(client: &Client, id: &PathId) -> Result<(), Failure> {
-    let mut fields = client.status(id).await?.app.to_json(true);
-    fields.retain(|key, _| !key.starts_with("version") && key != "secretVersions");
-    print(client, &fields, &serde_norway::to_string(&fields).map_err(|error| Failure::of(&error))?)
+    let document = if let Some(found) = client.as_project(id).await? {
+        let apps = client.members(&found).await?.into_iter().map(|status| status.app);
+        apps.filter(|app| app.one_off().is_none()).map(|app| own_fields(&app)).collect()
+    } else {
+        own_fields(&client.status(id).await?.app)
+    };
+    print(
+        client,
+        &document,
+        &serde_norway::to_string(&document).map_err(|error| Failure::of(&error))?,
+    )
+}
+
+/// Returns a definition without the fields that the scheduler sets.
+fn own_fields(app: &App) -> Value {
+    let mut fields = app.to_json(true);
+    fields.retain(|key, _| {
+        !matches!(&**key, "version" | "versionInfo" | "secretVersions" | "imageDigests")
+    });
+    fields.into()
 }
 
 pub(super) async fn status(client: &Client, id: &PathId) -> Result<(), Failure> {
+    if let Some(found) = client.as_project(id).await? {
+        return project::show(client, &found).await;
+    }
+
     let mut status = client.status(id).await?;
     status.instances.sort_by_key(|instance| (instance.index, instance.spare));
     let network = client.network(id).await?;
@@ -112,11 +133,12 @@ fn facts(status: &AppStatus, network: &NetworkStatus) -> Vec<(&'static str, Opti
         ("State:", Some(state)),
         ("Waiting:", status.waiting.clone()),
         ("Paused:", deployment.as_ref().and_then(|deployment| deployment.reason.clone())),
+        ("Stayed:", status.stayed.as_ref().map(|stay| stay.summary.clone())),
         ("Autoscaling:", autoscaling(status)),
         ("Scaled:", status.autoscale.as_ref().and_then(last_decision)),
         ("Rebalancing:", status.rebalance.as_ref().map(rebalancing)),
         ("Containers:", Some(list::containers(app))),
-        ("Image:", app.image().map(str::to_owned)),
+        ("Image:", Some(app.pinned_images().join(" "))),
         ("Command:", Some(list::command(app))),
         (
             "Resources:",
@@ -171,7 +193,7 @@ fn published_ports(app: &App) -> Vec<String> {
     published
 }
 
-fn with_table(text: String, rows: &[impl Row]) -> String {
+pub(super) fn with_table(text: String, rows: &[impl Row]) -> String {
     if rows.is_empty() { text } else { format!("{text}\n{}", output::table(rows)) }
 }
 

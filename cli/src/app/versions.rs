@@ -1,12 +1,16 @@
 //! `mezzo app versions` and `mezzo app rollback`.
 
+use hyper::StatusCode;
 use mezzo_apps_model::api::{PREFIX, Rollback};
+use mezzo_apps_model::project::Outcome;
 use mezzo_apps_model::{App, FieldChange, PathId, Timestamp};
 use serde::{Deserialize, Serialize};
 
+use super::Name;
 use super::client::{Client, RequestError};
 use super::deploy::{self, DeployFlags, ValueFlags};
-use super::list::{or_dash, relative};
+use super::list::{or_dash, relative, word};
+use super::project::{self, MessageFlag};
 use crate::output::failure::Failure;
 use crate::output::{self, Row};
 
@@ -19,27 +23,58 @@ struct VersionRow {
     instances: u32,
     /// The difference to the version before; null for the oldest stored version.
     changes: Option<String>,
+    /// The project's release that has created the version.
+    release: Option<u64>,
+    author: Option<String>,
+    outcome: Option<Outcome>,
 }
 
 impl Row for VersionRow {
-    const HEADINGS: &'static [&'static str] = &["VERSION", "CREATED", "INSTANCES", "CHANGES"];
+    const HEADINGS: &'static [&'static str] =
+        &["VERSION", "CREATED", "INSTANCES", "RELEASE", "AUTHOR", "OUTCOME", "CHANGES"];
+    const OPTIONAL_HEADINGS: &'static [&'static str] = &["RELEASE", "AUTHOR", "OUTCOME"];
 
     fn cells(&self) -> Vec<String> {
         let changes = output::truncated(&or_dash(self.changes.clone()), CHANGES_CHARS_MAX);
-        vec![self.version.to_string(), relative(self.version), self.instances.to_string(), changes]
+        vec![
+            self.version.to_string(),
+            relative(self.version),
+            self.instances.to_string(),
+            self.release.map(|number| number.to_string()).unwrap_or_default(),
+            self.author.clone().unwrap_or_default(),
+            self.outcome.map(word).unwrap_or_default(),
+            changes,
+        ]
     }
 }
 
 pub(super) async fn list(client: &Client, id: &PathId, flags: &ValueFlags) -> Result<(), Failure> {
+    let releases = match client.project(id).await? {
+        Some(found) if found.id == *id => return project::versions(client, &found),
+        holder => holder.unwrap_or_default().releases,
+    };
+
     let history = history(client, id).await?;
 
     let mut rows = Vec::new();
     for (index, app) in history.iter().enumerate() {
         let changes = match history.get(index + 1) {
-            Some(old) => Some(changes_since(client, app, old.version, flags).await?),
+            Some(old) => match changes_since(client, app, old.version, flags).await {
+                // A scheduler of Mezzo 0.2 cannot compare versions.
+                Err(RequestError::Refused(StatusCode::NOT_FOUND, _)) => None,
+                changes => Some(changes?),
+            },
             None => None,
         };
-        rows.push(VersionRow { version: app.version, instances: app.instances, changes });
+        let release = releases.iter().find(|release| release.time == app.version);
+        rows.push(VersionRow {
+            version: app.version,
+            instances: app.instances,
+            changes,
+            release: release.map(|release| release.number),
+            author: release.and_then(|release| release.author.clone()),
+            outcome: release.map(|release| release.outcome),
+        });
     }
     output::print(client.global.output, &rows)
 }
@@ -59,14 +94,63 @@ async fn changes_since(
     Ok(Vec::from_iter(fields.iter().map(deploy::describe_field)).join(", "))
 }
 
+#[derive(Debug, clap::Args)]
+pub(super) struct RollbackArguments {
+    #[command(flatten)]
+    app: Name,
+    /// Number of a project's release, or version of an app, from `mezzo app versions` [default: the
+    /// last other release that worked]
+    #[arg(long, value_name = "RELEASE", value_parser = parse_target)]
+    to: Option<Target>,
+    /// Also return the apps of a project whose data a later release has used.
+    #[arg(long)]
+    with_data: bool,
+    #[command(flatten)]
+    message: MessageFlag,
+    #[command(flatten)]
+    deploy: DeployFlags,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Target {
+    Release(u64),
+    Version(Timestamp),
+}
+
+fn parse_target(text: &str) -> Result<Target, &'static str> {
+    if let Ok(number) = text.parse() {
+        return Ok(Target::Release(number));
+    }
+    text.parse()
+        .map(Target::Version)
+        .or(Err("must be a number or a time from `mezzo app versions`"))
+}
+
 pub(super) async fn roll_back(
     client: &Client,
-    id: &PathId,
-    version: Option<Timestamp>,
-    flags: DeployFlags,
+    arguments: RollbackArguments,
 ) -> Result<(), Failure> {
-    let request = Rollback { version, force: flags.force, dry_run: flags.dry_run };
-    deploy::request(client, &format!("{PREFIX}/rollback{id}"), request, &flags).await
+    let RollbackArguments { app, to, with_data, message: MessageFlag { message }, deploy } =
+        arguments;
+    let mut request = Rollback {
+        with_data,
+        message,
+        force: deploy.force,
+        dry_run: deploy.dry_run,
+        ..Rollback::default()
+    };
+    match to {
+        Some(Target::Release(number)) => request.release = Some(number),
+        Some(Target::Version(version)) => request.version = Some(version),
+        None => {}
+    }
+    deploy::request(
+        client,
+        &format!("{PREFIX}/rollback{}", app.find(client).await?),
+        request,
+        &deploy,
+    )
+    .await
 }
 
 /// Returns the stored definitions, newest first.

@@ -67,6 +67,7 @@ pub(crate) async fn status(global: &Global) -> Result<u8, Failure> {
         services.finding,
         secrets::finding(key, !services.items.is_empty()),
     ]);
+    findings.extend(schedulers::stayed_apps(&apps.items));
     findings.extend(routers::finding(global, &frameworks, &apps.items).await);
     findings.extend(https);
     findings.extend(secrets::missing_version(&master, &apps.items).await);

@@ -49,11 +49,13 @@ pub(crate) use crate::task::run::arguments::{
     DEFAULT_CPUS, RunArguments, parse_memory, parse_variable,
 };
 pub(crate) use crate::task::run::container::parse_option as parse_docker_option;
-pub(crate) use crate::task::run::ending::failure_message;
+pub(crate) use crate::task::run::ending::{FAILED, exit_code, failure_message};
 pub(crate) use crate::task::run::health::HealthArguments;
+pub(crate) use crate::task::run::input::Input;
 pub(crate) use crate::task::run::network::{
     parse_allowed_role, parse_port as parse_published_port,
 };
+pub(crate) use crate::task::run::output::Output;
 
 /// Failover timeout: tasks keep running this long after `mezzo run` crashes or loses its
 /// connection.

@@ -17,11 +17,13 @@ mod error;
 mod explain;
 mod groups;
 mod holds;
+mod images;
 mod info;
 mod native;
 mod network;
 mod permissions;
 mod pods;
+mod projects;
 mod response;
 mod routes;
 mod secrets;
@@ -50,8 +52,8 @@ use crate::leader::{Handle, State};
 use crate::master_hosts;
 use crate::server::Node;
 
-/// Maximum number of times that one request asks for the versions of secrets, or for certificates.
-const LOOKUPS_MAX: usize = 4;
+/// Maximum number of times that one request asks for digests, versions of secrets or certificates.
+const LOOKUPS_MAX: usize = 5;
 
 pub(crate) type Reply = Result<Response, ApiError>;
 
@@ -133,9 +135,9 @@ async fn answer(
     }
 }
 
-/// Runs a handler in the leader's loop, and again after getting the secrets or the account that the
-/// handler asks for. A definition that newer settings of the cluster network may allow also gets a
-/// second attempt.
+/// Runs a handler in the leader's loop, and again after getting the digests, the secrets or the
+/// account that the handler asks for. A definition that newer settings of the cluster network may
+/// allow also gets a second attempt.
 async fn write(
     leader: &Handle,
     mut call: Call,
@@ -167,6 +169,11 @@ async fn write(
                 lookups += 1;
                 call = returned;
                 call.secrets = Some(Lookup::run(&leader.master, query).await);
+            }
+            (Err(ApiError::ImagesNeeded(query)), returned) if lookups < LOOKUPS_MAX => {
+                lookups += 1;
+                call = returned;
+                call.request.images.extend(images::resolve(&leader.master, query).await);
             }
             (Err(ApiError::CertificatesNeeded(ids)), returned) if lookups < LOOKUPS_MAX => {
                 lookups += 1;

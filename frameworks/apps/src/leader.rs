@@ -1,5 +1,6 @@
 //! Connects the core to the masters, the routers and the subscribers.
 
+mod pulls;
 mod quotas;
 mod state;
 mod subscribers;
@@ -88,6 +89,9 @@ impl Framework for Apps {
         if let Some(usage) = state.usage_reader.take() {
             state.core.handle(state.now(), Input::Usage(usage));
         }
+        while let Some(pulled) = state.puller.take() {
+            state.core.handle(state.now(), pulled);
+        }
         state.core.handle_timeout(state.now());
 
         while let Some(effect) = state.core.poll_effect() {
@@ -154,6 +158,7 @@ impl Apps {
                 state.send_endpoints(&id);
             }
             Effect::TakeInventory => self.take_inventory(state, term).await,
+            Effect::Pull(pull) => state.puller.start(pull, term),
             Effect::ReadRequests(id) => state.read_requests(id),
             Effect::ReadQuotas => match quotas::read(&term.master).await {
                 Ok(quotas) => state.core.handle(state.now(), Input::Quotas(quotas)),

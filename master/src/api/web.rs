@@ -43,6 +43,7 @@ pub(super) fn socket(context: Context, request: Request) -> Response {
         let caller = caller.clone();
         Ok(match method {
             "permission" => reply(std::future::ready(calls::permission(&caller, &parse(params)?))),
+            "appDefaults" => reply(std::future::ready(Ok(calls::app_defaults(&caller)))),
             "operator" => reply(calls::operator(context, caller, params)),
             "secrets" => reply(calls::secrets(context, caller, is_confidential, params)),
             "killTask" => reply(calls::kill_task(context, caller, parse(params)?)),

@@ -1,6 +1,16 @@
-//! The parameters of the calls that the master's handlers answer.
+//! The messages of the calls that the master's handlers answer.
 
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
+
+/// The values with which the editor completes a developer's new app. Empty for other users.
+#[derive(Debug, Default, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub struct AppDefaults {
+    /// The developer's roles. Relative names belong to the group of the first role.
+    pub roles: Vec<String>,
+    /// The Unix user of an app without an image.
+    pub user: Option<String>,
+}
 
 /// A permission that the page checks before it offers an action.
 #[derive(Debug, Deserialize)]

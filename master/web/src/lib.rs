@@ -30,7 +30,7 @@ mod socket;
 mod source;
 mod viewer;
 
-pub use call::{Explain, HandOver, KillTask, Permission};
+pub use call::{AppDefaults, Explain, HandOver, KillTask, Permission};
 pub use cluster::{
     Agent, AgentState, Cluster, Framework, FrameworkState, Iter, Load, Master, Masters, Offer,
     Role, RoleLoad, Task, TaskPage, Totals,

@@ -5,6 +5,7 @@ mod jobs;
 mod lifecycle;
 mod ports;
 mod problems;
+mod projects;
 mod restore;
 mod routes;
 mod sleep;

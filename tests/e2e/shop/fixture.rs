@@ -17,7 +17,8 @@ pub(super) const DATA_DIR: &str = "/var/lib/postgresql/data";
 pub(super) const VOLUME_MB: u64 = 256;
 const DATABASE_PORT: u16 = 5432;
 pub(super) const PASSWORD: &str = "sesame";
-const COMPOSE_FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/shop/compose.yaml");
+pub(super) const COMPOSE_FILE: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/shop/compose.yaml");
 
 /// A cluster with the apps `db`, `orders` and `web`, and customers who place orders.
 pub(super) struct Shop {

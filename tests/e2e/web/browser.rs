@@ -133,6 +133,16 @@ fn developer_watches_her_app_and_sees_no_other_role() -> Result<()> {
 }
 
 #[test]
+fn developer_creates_an_app_and_rolls_her_project_back() -> Result<()> {
+    let mut cluster = JoinedCluster::init(&["--agent"])?;
+    let laptop = cluster.add_user("ann", &["--role", "shop"])?;
+    let contexts = laptop.directory().join("contexts.yaml");
+    let variables = [("MEZZO_CONTEXTS_FILE", contexts.display().to_string())];
+    laptop.host().run(|| Playwright::start_with("project", &variables)).expect_success();
+    Ok(())
+}
+
+#[test]
 fn page_reports_outages_and_recovers() -> Result<()> {
     let mut masters = Masters::prepare(3)?;
     masters.set_flags(&["--root-submissions"]);

@@ -14,6 +14,8 @@ pub struct Task {
     pub index: u32,
     /// The last argument, or else the shell command. Tests choose the task's behaviour by it.
     pub command: String,
+    /// The image of a container of the type `MESOS`.
+    pub image: Option<v1::Image>,
     pub env: BTreeMap<String, String>,
     /// The references of the variables with secrets.
     pub secrets: Vec<String>,
@@ -45,6 +47,7 @@ impl Task {
             app: env.get("MARATHON_APP_ID").cloned().unwrap_or_default(),
             index: env.get("MEZZO_INSTANCE_INDEX").map_or(0, |index| index.parse().unwrap()),
             command: command.arguments.last().map_or(command.value(), String::as_str).to_owned(),
+            image: info.container.as_ref().and_then(|container| container.mesos.clone()?.image),
             env,
             secrets: secrets.map(|reference| reference.name.clone()).collect(),
             agent,

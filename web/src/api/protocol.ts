@@ -66,6 +66,7 @@ export interface Calls {
   search: Method<Pick<master.Filter, "text">, master.SearchResult[]>;
   /** Null if the user has the permission; otherwise a sentence that names the denying rule. */
   permission: Method<master.Permission, string | null>;
+  appDefaults: Method<NoParams, master.AppDefaults>;
   /**
    * A call of the operator API, such as DRAIN_AGENT, TEARDOWN, UPDATE_QUOTA, DESTROY_VOLUMES or
    * GET_MAINTENANCE_SCHEDULE. Calls that list the cluster's state are refused: use a window.

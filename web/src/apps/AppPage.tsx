@@ -9,6 +9,7 @@ import { AppEvents } from "./AppEvents";
 import { AppLogs } from "./AppLogs";
 import { AppOverview } from "./AppOverview";
 import { AppVersions } from "./AppVersions";
+import { AppWarnings } from "./AppWarnings";
 import { DeploymentOutcome } from "./DeploymentProgress";
 import { JobOverview } from "./JobOverview";
 import { kindOf } from "./model";
@@ -57,6 +58,7 @@ export function AppPage({ status, frameworkId, section, error }: AppPageProps) {
         </Notice>
       )}
       <UnknownInstances status={status} />
+      <AppWarnings status={status} />
       <DeploymentOutcome running={status.deployment} />
       <Content status={status} frameworkId={frameworkId} />
     </Page>

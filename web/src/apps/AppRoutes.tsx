@@ -3,19 +3,25 @@ import { Route, Switch, useLocation } from "wouter";
 import { Page } from "../components/Page";
 import { Failure, Loading } from "../components/Placeholder";
 import { useLastValue } from "../hooks/useLastValue";
+import { useQueryParameter } from "../hooks/useQueryParameter";
 import { useScheduler } from "./api";
 import { AppList } from "./AppList";
 import { AppPage } from "./AppPage";
 import { type AppStatus, type Kind, kindOf } from "./model";
 import { crumbsOf, idOfSafeName, lastSegment } from "./paths";
+import { ProjectPage } from "./ProjectPage";
 import "./apps.css";
 
 const Editor = lazy(() => import("../editor/Editor"));
+
+/** Excludes `..`, with which a link could aim the actions at another group than the title names. */
+const GROUP_ID = /^(\/[a-z0-9][a-z0-9.-]*)*/;
 
 /** All screens below `/apps` and `/jobs`. */
 export default function AppRoutes() {
   const [path] = useLocation();
   const kind = path.startsWith("/jobs") ? "job" : "app";
+  const group = GROUP_ID.exec(useQueryParameter("group")[0])?.[0];
   return (
     <Suspense key={kind} fallback={<Loading />}>
       <Switch>
@@ -28,7 +34,7 @@ export default function AppRoutes() {
           )}
         </Route>
         <Route>
-          <AppList kind={kind} />
+          {group ? <ProjectPage key={group} group={group} kind={kind} /> : <AppList kind={kind} />}
         </Route>
       </Switch>
     </Suspense>

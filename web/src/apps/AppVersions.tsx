@@ -5,16 +5,21 @@ import { Button } from "../components/Button";
 import { Loaded } from "../components/Loaded";
 import { Time } from "../components/Time";
 import { AppAction } from "./actions/AppAction";
-import { type AppProps, rollBack, useScheduler, useSchedulerOnce } from "./api";
+import { type AppProps, rollBack, useProject, useScheduler, useSchedulerOnce } from "./api";
 import { Diff } from "./Diff";
-import { type AppStatus, type FieldChange, kindOf, type Timestamp } from "./model";
+import { type AppStatus, type FieldChange, kindOf, type Release, type Timestamp } from "./model";
 import { appPath } from "./paths";
+import { ReleaseSummary } from "./ReleaseList";
+import { isFailedVersion } from "./releases";
 
 /** Number of versions that are loaded at a time. Each version takes two requests. */
 const BATCH = 10;
 
 export function AppVersions({ status }: AppProps) {
   const history = useScheduler<{ versions: Timestamp[] }>(`/v2/apps${status.app.id}/versions`);
+  const project = useProject(status.app.id);
+  // A scheduler of 0.2 has no projects.
+  const releases = project.error?.status === 404 ? [] : project.data?.releases;
   const [count, setCount] = useState(BATCH);
   const [showsValues, setShowsValues] = useState(false);
   return (
@@ -33,6 +38,7 @@ export function AppVersions({ status }: AppProps) {
                 status={status}
                 version={version}
                 previous={versions[index + 1]}
+                releases={releases}
                 showsValues={showsValues}
               />
             ))}
@@ -58,8 +64,16 @@ interface VersionProps {
   showsValues: boolean;
 }
 
-function Version({ previous, ...props }: VersionProps & { previous?: Timestamp }) {
+interface EntryProps extends VersionProps {
+  previous?: Timestamp;
+  /** Undefined while the project loads. */
+  releases?: Release[];
+}
+
+function Version({ previous, releases, ...props }: EntryProps) {
   const { status, version } = props;
+  const release = releases?.find(({ time }) => time === version);
+  const isOffered = releases && !isFailedVersion(releases, status.app.id, version);
   return (
     <li>
       <header className="row">
@@ -69,10 +83,11 @@ function Version({ previous, ...props }: VersionProps & { previous?: Timestamp }
         <span className="muted">
           <Time at={version} />
         </span>
+        {release && <ReleaseSummary release={release} />}
         {version === status.app.version ? (
           <span className="tag">Current</span>
         ) : (
-          <RollBack {...props} />
+          isOffered && <RollBack {...props} />
         )}
       </header>
       {previous ? (

@@ -5,7 +5,18 @@ import { type Reloadable, type Remote, useCall, useWatch } from "../api/hooks";
 import { RequestError } from "../api/multiplexer";
 import type { SchedulerResponse } from "../api/protocol";
 import { useWindow } from "../api/useWindow";
-import type { Apply, AppPage, AppStatus, Detail, Kind, Plan, Replace, Rollback } from "./model";
+import type {
+  Apply,
+  AppPage,
+  AppStatus,
+  Detail,
+  Kind,
+  Plan,
+  Project,
+  Replace,
+  Restart,
+  Rollback,
+} from "./model";
 import { taskIdPrefix } from "./paths";
 
 /** The scheduler's `AppPage::SIZE`. */
@@ -45,6 +56,16 @@ export function apply(body: Partial<Apply>) {
 
 export function rollBack(id: string, body: Partial<Rollback> = {}) {
   return request<Plan>("POST", `/mezzo/v1/rollback${id}`, body);
+}
+
+/** Reads the effects of `rollBack`, without changing anything. */
+export function useRollbackPlan(id: string, rollback: Partial<Rollback>): Reloadable<Plan> {
+  const body = { ...rollback, dryRun: true };
+  return unwrap(useCall("scheduler", { method: "POST", path: `/mezzo/v1/rollback${id}`, body }));
+}
+
+export function restart(body: Partial<Restart>) {
+  return request<Plan>("POST", "/mezzo/v1/restart", body);
 }
 
 export function replaceInstance(id: string, index: number) {
@@ -90,14 +111,9 @@ export function useAppPage(query: PageQuery): Remote<AppPage> {
   return useScheduler(pagePath(query));
 }
 
-/** Returns the apps of a group and its subgroups, without jobs. */
-export async function listApps(group: string): Promise<AppStatus[]> {
-  const apps: AppStatus[] = [];
-  for (let first = 0; ; first += PAGE_SIZE) {
-    const page = await request<AppPage>("GET", pagePath({ group, kind: "app", text: "", first }));
-    apps.push(...page.apps);
-    if (first + PAGE_SIZE >= page.total) return apps;
-  }
+/** Follows the project that is the group `id`, or that holds the app `id`. */
+export function useProject(id: string): Remote<Project> {
+  return useScheduler(`/mezzo/v1/projects${id}`);
 }
 
 /** An app, with the id of the framework that runs its tasks. */

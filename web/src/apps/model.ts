@@ -28,7 +28,8 @@ export function amountOf(app: App, resource: "cpus" | "mem"): number {
 }
 
 /** Returns the fields that a user chooses. */
-export function definitionOf({ version, versionInfo, secretVersions, ...definition }: App) {
+export function definitionOf(app: App) {
+  const { version, versionInfo, secretVersions, imageDigests, ...definition } = app;
   return definition;
 }
 

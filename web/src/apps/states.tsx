@@ -1,9 +1,9 @@
 import { SilentFor } from "../agents/Silence";
 import { Badge, type Tone } from "../components/Badge";
 import { formatConstant } from "../format";
-import type { AppStatus, Instance, Run } from "./model";
+import type { AppStatus, Instance, Outcome, Run } from "./model";
 
-type State = Instance["state"] | Run["state"];
+type State = Instance["state"] | Run["state"] | Outcome;
 
 /** Time after which an app is degraded if the instances that it has added are not ready. */
 const SCALING_MS = 120_000;
@@ -19,9 +19,13 @@ const TONES: Record<State, Tone> = {
   succeeded: "good",
   failed: "bad",
   stopped: "idle",
+  running: "busy",
+  returned: "bad",
+  "partly returned": "bad",
+  replaced: "idle",
 };
 
-/** Shows the state of an instance or a run. */
+/** Shows the state of an instance, a run or a release. */
 export function StateBadge({
   state,
   silentSince,
@@ -42,7 +46,8 @@ export function AppBadge({ status }: { status: AppStatus }) {
 
 export function needsAttention(status: AppStatus): boolean {
   const [tone] = appState(status);
-  return status.held || tone === "bad" || tone === "warning";
+  const hasWarning = Boolean(status.stayed?.needsAttention || status.imageWarning);
+  return status.held || hasWarning || tone === "bad" || tone === "warning";
 }
 
 function appState(status: AppStatus): [Tone, string] {

@@ -1,5 +1,6 @@
 import { Rocket } from "lucide-react";
 import { useLocation } from "wouter";
+import { useCall } from "../api/hooks";
 import { ForceField } from "../apps/actions/AppAction";
 import { apply } from "../apps/api";
 import { type AppStatus, definitionOf, type Kind } from "../apps/model";
@@ -9,6 +10,7 @@ import { Button } from "../components/Button";
 import { Card } from "../components/Card";
 import { Notice } from "../components/Notice";
 import { Page } from "../components/Page";
+import { withDefaults } from "./defaults";
 import { DefinitionForm } from "./DefinitionForm";
 import { print } from "./document";
 import { JsonEditor } from "./JsonEditor";
@@ -31,13 +33,15 @@ const TEMPLATES = {
 export default function Editor({ kind, status }: { kind: Kind; status?: AppStatus }) {
   const [, navigate] = useLocation();
   const app = status?.app;
-  const mode = app ? "replace" : "create";
+  const mode = app ? "edit" : "create";
   const draft = useDraft(app?.id ?? kind, print(app ? definitionOf(app) : TEMPLATES[kind]));
-  const dryRun = useDryRun(draft.isEdited ? draft.text : undefined, mode);
+  const { data: ownDefaults } = useCall("appDefaults", {});
+  const defaults = app ? undefined : ownDefaults;
+  const dryRun = useDryRun(draft.isEdited ? draft.text : undefined, mode, defaults);
 
   async function deploy(form: FormData) {
     const { changes } = await apply({
-      definition: JSON.parse(draft.text),
+      definition: withDefaults(JSON.parse(draft.text), defaults),
       mode,
       force: form.has("force"),
     });

@@ -1,18 +1,7 @@
-import { Diff } from "../apps/Diff";
-import type { AppChange } from "../apps/model";
+import { PlannedChanges } from "../apps/PlannedChanges";
 import { Notice } from "../components/Notice";
 import { lineNumber } from "./document";
 import type { DryRun } from "./useDryRun";
-
-const EFFECTS: Record<AppChange["kind"], string> = {
-  create: "will be created",
-  restart: "will replace its instances",
-  revert: "will return to an earlier configuration",
-  resize: "will resize its instances in place",
-  scale: "will be scaled",
-  configure: "will change without a restart",
-  unchanged: "will stay as it is",
-};
 
 /** Shows what a deployment would change, or why the scheduler would refuse it. */
 export function Plan({ dryRun }: { dryRun?: DryRun }) {
@@ -26,14 +15,7 @@ export function Plan({ dryRun }: { dryRun?: DryRun }) {
           <strong>Line {lineNumber(text, from)}:</strong> <code>{path.join(".")}</code> {message}
         </Notice>
       ))}
-      {changes.map(({ id, kind, fields }) => (
-        <div key={id} className="stack">
-          <Notice tone={kind === "unchanged" ? "idle" : "good"}>
-            <strong>{id}</strong> {EFFECTS[kind]}.
-          </Notice>
-          {fields.length > 0 && <Diff changes={fields} />}
-        </div>
-      ))}
+      <PlannedChanges changes={changes} />
     </div>
   );
 }

@@ -70,8 +70,8 @@ const NETWORK: Input = {
 };
 
 const PERMISSIONS: Input[] = [
-  { label: "User", binding: bind.text("user"), hint: "The scheduler's user by default" },
-  { label: "Role", binding: bind.text("role"), hint: "The scheduler's role by default" },
+  { label: "User", binding: bind.text("user"), hint: "Your user or the scheduler's by default" },
+  { label: "Role", binding: bind.text("role"), hint: "Your role or the scheduler's by default" },
 ];
 
 /** Inputs by the title of their section. */

@@ -1,9 +1,11 @@
 import { useEffect, useState } from "react";
 import { connectionStatus } from "../api/connection";
+import type { AppDefaults } from "../api/protocol";
 import { apply, Refusal } from "../apps/api";
 import type { AppChange, Apply } from "../apps/model";
 import { errorMessage } from "../format";
 import { useStore } from "../store";
+import { withDefaults } from "./defaults";
 import { locate, parse, type Problem } from "./document";
 
 /** The pause in typing after which the text is checked. */
@@ -19,7 +21,11 @@ export interface DryRun {
 }
 
 /** Lets the scheduler validate and plan `text`. The result is undefined until the first answer. */
-export function useDryRun(text: string | undefined, mode: Apply["mode"]): DryRun | undefined {
+export function useDryRun(
+  text: string | undefined,
+  mode: Apply["mode"],
+  defaults?: AppDefaults,
+): DryRun | undefined {
   const [result, setResult] = useState<DryRun>();
   const { state: connectionState } = useStore(connectionStatus);
 
@@ -27,23 +33,27 @@ export function useDryRun(text: string | undefined, mode: Apply["mode"]): DryRun
     if (text === undefined) return setResult(undefined);
     let isCurrent = true;
     const timer = setTimeout(async () => {
-      const answer = await dryRun(text, mode);
+      const answer = await dryRun(text, mode, defaults);
       if (isCurrent) setResult(answer);
     }, DELAY_MS);
     return () => {
       isCurrent = false;
       clearTimeout(timer);
     };
-  }, [text, mode, connectionState]);
+  }, [text, mode, defaults, connectionState]);
 
   return result;
 }
 
-async function dryRun(text: string, mode: Apply["mode"]): Promise<DryRun> {
+async function dryRun(text: string, mode: Apply["mode"], defaults?: AppDefaults): Promise<DryRun> {
   const { definition, syntaxError } = parse(text);
   if (syntaxError) return { text, problems: [syntaxError] };
   try {
-    const { changes } = await apply({ definition, mode, dryRun: true });
+    const { changes } = await apply({
+      definition: withDefaults(definition, defaults),
+      mode,
+      dryRun: true,
+    });
     return { text, problems: [], changes };
   } catch (error) {
     const fields = error instanceof Refusal ? error.fields : [];

@@ -39,6 +39,7 @@ export type App = {
   requirePorts: boolean;
   secrets?: { [key in string]: Secret };
   secretVersions?: { [key in string]: number };
+  imageDigests?: { [key in string]: string | null };
   taskKillGracePeriodSeconds?: number;
   upgradeStrategy: UpgradeStrategy;
   user?: string;
@@ -54,6 +55,7 @@ export type App = {
 export type AppChange = {
   id: PathId;
   kind: ChangeKind;
+  isJob?: boolean;
   fields: Array<FieldChange>;
 };
 
@@ -80,6 +82,8 @@ export type AppStatus = {
   waiting: string | null;
   drainWarning: string | null;
   cleanupWarning: string | null;
+  imageWarning?: string;
+  stayed?: Stay;
   sleeping?: boolean;
   autoscale: AutoscaleStatus | null;
   rebalance: Rebalance | null;
@@ -100,9 +104,12 @@ export type Apply = {
   needsHostIp: boolean;
   remove?: Array<PathId>;
   pendingSecrets?: Array<string>;
+  message?: string;
+  pull?: Array<string>;
+  pauseOnFailure?: boolean;
 };
 
-export type ApplyMode = "replace" | "create" | "update";
+export type ApplyMode = "replace" | "edit" | "create" | "update";
 
 export type Artifact = {
   uri: string;
@@ -358,6 +365,7 @@ export type Job = {
   timeout?: Seconds;
   schedule?: Schedule;
   runOnDeploy?: boolean;
+  oneOff?: OneOff;
 };
 
 export type KillSelection = "YOUNGEST_FIRST" | "OLDEST_FIRST";
@@ -395,6 +403,13 @@ export type NetworkStatus = {
 
 export type OnFailure = "rollback" | "rollback-with-data" | "pause";
 
+export type OneOff = {
+  detach: boolean;
+  stdin: boolean;
+};
+
+export type Outcome = "running" | "succeeded" | "returned" | "partly returned" | "failed" | "replaced";
+
 export type Overlap = "forbid" | "allow" | "replace";
 
 export type Parameter = {
@@ -424,6 +439,7 @@ export type Plan = {
   effects: Array<string>;
   roles?: { [key in PathId]: string };
   releases?: { [key in PathId]: Timestamp | null };
+  release?: ReleaseId;
 };
 
 export type PodCheck = {
@@ -509,6 +525,12 @@ export type PreStop = {
   command?: string;
 };
 
+export type Project = {
+  id: PathId;
+  releases: Array<Release>;
+  inner?: Array<PathId>;
+};
+
 export type Promote = "manual" | "auto";
 
 export type Protocol = "tcp" | "udp" | "udp,tcp";
@@ -537,6 +559,35 @@ export type Rebalance = {
   problem: string | null;
 };
 
+export type Release = {
+  number: number;
+  time: Timestamp;
+  kind: ReleaseKind;
+  author: string | null;
+  message: string | null;
+  apps: { [key in PathId]: ReleasedApp };
+  outcome: Outcome;
+  reason: string | null;
+  failedTask: string | null;
+  returnedBy: number | null;
+  returnsTo: number | null;
+  stayed: { [key in PathId]: Stay };
+  warnings: Array<string>;
+};
+
+export type ReleaseId = {
+  project: PathId;
+  number: number;
+};
+
+export type ReleaseKind = "apply" | "update" | "return";
+
+export type ReleasedApp = {
+  before: Timestamp | null;
+  after: Timestamp | null;
+  images: Array<string>;
+};
+
 export type Replace = {
   index: number;
   dryRun: boolean;
@@ -554,6 +605,8 @@ export type ResourceLimits = {
 
 export type Restart = {
   apps: Array<PathId>;
+  message?: string;
+  pull?: Array<string>;
   force: boolean;
   dryRun: boolean;
 };
@@ -566,6 +619,9 @@ export type RestartPolicy = {
 
 export type Rollback = {
   version: Timestamp | null;
+  release?: number;
+  withData?: boolean;
+  message?: string;
   force: boolean;
   dryRun: boolean;
 };
@@ -636,6 +692,11 @@ export type SecretUseKind = "pinned" | "explicit" | "earlier" | "login" | "certi
 export type SilentAgent = {
   host: string;
   since: Timestamp;
+};
+
+export type Stay = {
+  summary: string;
+  needsAttention: boolean;
 };
 
 export type TaskFailure = {

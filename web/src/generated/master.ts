@@ -46,6 +46,11 @@ export type AgentState = "active" | "deactivated" | "draining" | "drained" | "sh
 
 export type Amounts = Partial<Record<string, number>>;
 
+export type AppDefaults = {
+  roles: Array<string>;
+  user: string | null;
+};
+
 export type ClientMessage = {
   id: number;
   method: string;

@@ -121,6 +121,11 @@ impl ImageStore {
         Some(self.index.lock().images.get(key)?.content.clone())
     }
 
+    /// Returns whether any tenant has stored an image under `reference`.
+    pub(crate) fn contains(&self, reference: &Reference) -> bool {
+        self.index.lock().find(reference).is_some()
+    }
+
     /// Stores a pulled image: syncs its new layers to disk, writes the database records of the
     /// layers and the image, and with `moves_tag` points the reference's tag to the image. If any
     /// record changed, also returns a `Ticket`, with which the caller can wait until the records

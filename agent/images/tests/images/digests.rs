@@ -62,6 +62,19 @@ async fn digest_that_was_pulled_by_a_moved_tag_needs_no_registry() {
 }
 
 #[tokio::test]
+async fn pull_of_a_digest_leaves_the_stored_tag_alone() {
+    let agent = Agent::new();
+    let registry = Registry::start();
+    let name = registry.push("app", &version(b"1"));
+    agent.pull(&name).await.unwrap();
+
+    let newer = version(b"2");
+    registry.push("app", &newer);
+    agent.pull(&format!("{name}@{}", newer.digest())).await.unwrap();
+    assert_eq!(agent.read(&agent.pull(&name).await.unwrap(), "version"), b"1");
+}
+
+#[tokio::test]
 async fn missing_digest_does_not_fall_back_to_the_tag() {
     let agent = Agent::new();
     let registry = Registry::start();

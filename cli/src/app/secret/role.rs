@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use mezzo_apps_model::api::{SecretUse, SecretUseKind};
+use mezzo_apps_model::api::{Restart, SecretUse, SecretUseKind};
 use mezzo_apps_model::{MissingSecret, role_flag};
 use mezzo_sdk::Master;
 use mezzo_types::{SecretName, UNRESERVED_ROLE};
@@ -137,7 +137,8 @@ impl<'a> RoleSecrets<'a> {
         }
 
         let apps = pinned.iter().filter_map(|entry| entry.app.clone()).collect();
-        if let Err(failure) = deploy::restart(&client, apps, flags).await {
+        let request = Restart { apps, ..Restart::default() };
+        if let Err(failure) = deploy::restart(&client, request, flags).await {
             // A user cannot correct the endpoint of a service with `secret set`.
             if !name.starts_with(mezzo_types::SERVICE_SCHEME) {
                 self.warn_about_remaining_apps(name, latest).await;

@@ -22,6 +22,16 @@ const WARNING_PERIOD: Duration = Duration::from_hours(7 * 24);
 
 /// Returns the login in the environment, unless `--context` overrides it.
 pub(super) fn find(matches: &ArgMatches) -> Result<Option<Token>, Failure> {
+    // These flags name files, so their errors would print the secret as a path.
+    for id in ["token", "credential"] {
+        let mut values = matches.try_get_raw(id).into_iter().flatten().flatten();
+        if values.any(|value| value.to_string_lossy().starts_with("mezzo-ci-")) {
+            let name = format!("--{id} or MEZZO_{}", id.to_uppercase());
+            return Err(Failure::new(format!("{name} contains a login for CI"))
+                .hint(format!("put it into {LOGIN_VARIABLE} instead")));
+        }
+    }
+
     let Some(text) = env::var_os(LOGIN_VARIABLE) else { return Ok(None) };
     if matches.value_source("context") == Some(ValueSource::CommandLine) {
         return Ok(None);

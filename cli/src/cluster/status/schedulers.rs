@@ -64,12 +64,13 @@ fn summarize_apps(check: Check, statuses: &[AppStatus], held: &[Held]) -> Findin
     let mut unknown = Vec::from_iter(statuses.iter().filter(|status| status.unknown > 0));
     unknown.sort_by_key(|status| !status.down);
     let problems = unknown.iter().map(|status| format!("{}: {}", status.app.id, readiness(status)));
-    let cleanups = statuses.iter().filter_map(|status| {
-        Some(format!("{}: {}", status.app.id, status.cleanup_warning.as_ref()?))
+    let warnings = statuses.iter().filter_map(|status| {
+        let warning = status.cleanup_warning.as_ref().or(status.image_warning.as_ref())?;
+        Some(format!("{}: {warning}", status.app.id))
     });
 
     let remedy = "`mezzo app explain APP` gives the reason";
-    let mut finding = match join_problems(problems.chain(cleanups).collect()) {
+    let mut finding = match join_problems(problems.chain(warnings).collect()) {
         Some(problems) => check.warning(format!("{tally}; {problems}"), remedy),
         None => tally.finding(check, remedy),
     };
@@ -77,6 +78,21 @@ fn summarize_apps(check: Check, statuses: &[AppStatus], held: &[Held]) -> Findin
         finding.level = Level::Error;
     }
     finding
+}
+
+/// Returns a finding for each app that has not returned with its project.
+pub(super) fn stayed_apps(statuses: &[AppStatus]) -> Vec<Finding> {
+    let check = Check("projects");
+    let stays = statuses.iter().flat_map(|status| &status.stayed);
+    let findings = stays.map(|stay| {
+        let summary = format!("a release was rolled back; {}", stay.summary);
+        if stay.needs_attention {
+            check.warning(summary, "apply a file that works with this app as it is now")
+        } else {
+            check.ok(summary)
+        }
+    });
+    findings.collect()
 }
 
 pub(super) async fn services(

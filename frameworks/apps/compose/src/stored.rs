@@ -15,6 +15,13 @@ impl Translation {
             && !self.ids.contains(&app.id)
     }
 
+    /// Returns whether the group has services, and a valid file has none of them.
+    pub fn is_unrelated_to(&self, stored: &[App]) -> bool {
+        self.messages.errors.is_empty()
+            && stored.iter().any(|app| self.is_orphan(app))
+            && !stored.iter().any(|app| self.ids.contains(&app.id))
+    }
+
     /// Adds errors for the changes of volumes that work with Docker, but not here.
     pub fn check_volumes(&mut self, stored: &[App]) {
         for definition in &self.definitions {

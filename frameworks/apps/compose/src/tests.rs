@@ -106,7 +106,8 @@ fn routes_only_public_tcp_ports() {
     assert_eq!(Vec::from_iter(app.ports().map(|port| port.host_port)), [None, Some(0), Some(53)]);
     assert_eq!(app.mezzo.routes, [Route::tcp(8000, 1), Route::tcp(8001, 1)]);
     assert_eq!(app.health_checks[0].port_index, Some(1));
-    assert_eq!(app.upgrade_strategy.minimum_health_capacity, 0.0);
+    assert_eq!(app.upgrade_strategy.minimum_health_capacity, 0.5);
+    assert!(app.frees_host_port_first());
 }
 
 #[test]

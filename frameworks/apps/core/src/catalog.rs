@@ -4,6 +4,7 @@
 //! changing one app writes that app and its enclosing groups, regardless of the number of other
 //! apps.
 
+mod address;
 mod claims;
 mod domains;
 mod handovers;
@@ -14,9 +15,10 @@ mod usage;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use mezzo_apps_model::{App, PathId, Timestamp};
+use mezzo_apps_model::{App, ImageDigests, PathId, Timestamp};
 use serde::{Deserialize, Serialize};
 
+pub(crate) use address::Address;
 pub(crate) use claims::{Claims, dns_name, holders, stable_addresses};
 pub use domains::DomainError;
 use domains::Domains;
@@ -112,6 +114,29 @@ impl Catalog {
             return Err(Error::UnknownVersion(id.clone(), version));
         }
         Ok(within(&self.histories, id).filter_map(|history| history.at(version)).collect())
+    }
+
+    /// Returns the current definition of an app, or else the last definition before its removal.
+    pub(crate) fn last_definition(&self, id: &PathId) -> Option<Arc<App>> {
+        self.histories.get(id)?.times().rev().find_map(|time| self.app_version(id, time))
+    }
+
+    /// Enters digests into all versions that have an app's current release. The app gets no new
+    /// version, because no user has changed it.
+    pub(crate) fn set_digests(&mut self, id: &PathId, digests: &ImageDigests, store: &mut Store) {
+        let Some(current) = self.apps.get_mut(id) else { return };
+        let Some(history) = self.histories.get_mut(id) else { return };
+        Arc::make_mut(current).image_digests.clone_from(digests);
+
+        let release = current.config_version();
+        let versions = history.versions().take_while(|version| *version >= release);
+        for app in Vec::from_iter(versions.filter_map(|version| history.at(version))) {
+            if app.config_version() == release {
+                let app = App { image_digests: digests.clone(), ..Arc::unwrap_or_clone(app) };
+                history.insert(app.version, Some(&app));
+                store.put(Table::Versions, version_name(id, app.version), &(id, app.version, &app));
+            }
+        }
     }
 
     pub(crate) fn claims(&self) -> &Claims {

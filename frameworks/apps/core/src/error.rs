@@ -1,5 +1,6 @@
 //! Errors of the scheduler.
 
+use mezzo_apps_model::project::ReleaseId;
 use mezzo_apps_model::{Invalid, PathId, Timestamp};
 use mezzo_limits::Excess;
 use mezzo_toolkit::master_limits::{ROLE_LIST_BYTES_MAX, ROLES_MAX, SizeError};
@@ -32,6 +33,28 @@ pub enum Error {
         "App '{0}' is already being rolled back; wait until that ends, or name one of its versions with --to"
     )]
     RollingBack(PathId),
+    #[error(
+        "{release}{} is still running; wait until it ends, or replace it with --force",
+        .author.as_ref().map(|author| format!(", by {author},")).unwrap_or_default()
+    )]
+    Releasing { release: ReleaseId, author: Option<String> },
+    #[error(
+        "Project '{0}' has no working release before its current state; apply a file, or choose a release from `mezzo app versions {0}` with --to"
+    )]
+    NoEarlierRelease(PathId),
+    #[error("{0} is not stored; `mezzo app versions {project}` lists the releases", project = .0.project)]
+    UnknownRelease(ReleaseId),
+    #[error("{0} has not succeeded; choose another release from `mezzo app versions {project}`", project = .0.project)]
+    UnprovenRelease(ReleaseId),
+    /// The sentences about the apps that stay.
+    #[error("the project cannot return: {0}; --to selects another release")]
+    CannotReturn(String),
+    #[error("{app} cannot get the image {image}: {cause}")]
+    NoImage { app: PathId, image: String, cause: String },
+    #[error("invalid --pull={name}: it matches {count} apps of the change, and must match one")]
+    PullTarget { name: String, count: usize },
+    #[error("the definition of '{1}' in {0} is no longer stored; apply the file of that release")]
+    ReleaseIsGone(ReleaseId, PathId),
     #[error(transparent)]
     Domain(#[from] DomainError),
     #[error("App '{0}' has no kept volumes")]

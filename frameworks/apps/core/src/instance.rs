@@ -160,6 +160,37 @@ impl Instance {
         self.id.task_id(Some(&container.name), self.task.incarnation)
     }
 
+    /// Returns the name of the image that a status shows as started, with its digest if the image
+    /// comes from a registry.
+    pub(crate) fn reported_image<'a>(
+        &self,
+        status: &'a TaskStatus,
+    ) -> Option<(&str, Option<&'a str>)> {
+        let is_about = |task: TaskId| task == *status.task_id.value;
+        if !matches!(status.state(), TaskState::TaskRunning | TaskState::TaskFinished) {
+            return None;
+        }
+
+        let mut containers = self.task.containers.iter().zip(&self.app.containers);
+        let name = match containers.find(|(task, _)| is_about(self.container_id(task))) {
+            Some((_, container)) => &container.image.as_ref()?.id,
+            None if is_about(self.task_id()) => self.app.image()?,
+            None => return None,
+        };
+        let image = status.container_status.as_ref().and_then(|status| status.image.as_ref());
+        Some((name, image.and_then(mezzo_types::registry_digest)))
+    }
+
+    /// Returns whether a service's task starts with another digest than its release has.
+    pub(crate) fn has_other_image(&self, status: &TaskStatus) -> bool {
+        if self.app.image_digests.is_empty() || self.task.started_at.is_some() || self.run.is_some()
+        {
+            return false;
+        }
+        let Some((name, Some(digest))) = self.reported_image(status) else { return false };
+        self.app.digest(name).is_some_and(|pinned| pinned != digest)
+    }
+
     /// Returns the tasks that determine the instance's state: the latest task, or the live tasks of
     /// a pod.
     pub(crate) fn task_ids(&self) -> Vec<TaskId> {

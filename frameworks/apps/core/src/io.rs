@@ -1,9 +1,11 @@
 //! Inputs and effects of the scheduler.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
+use mezzo_apps_model::api::RunCommand;
 use mezzo_apps_model::routing::RouterSettings;
-use mezzo_apps_model::{Definitions, PathId, Timestamp};
+use mezzo_apps_model::{App, Definitions, PathId, Timestamp};
 use mezzo_proto::v1;
 use mezzo_types::{AgentId, FrameworkId, OfferId};
 
@@ -35,12 +37,22 @@ pub enum Input {
     Requests(PathId, RequestLoad),
     /// The answer to [`Effect::ReadUsage`], without the agents that did not answer.
     Usage(Usage),
+    /// The answer to [`Effect::Pull`], with the reason why the agent cannot get an image. An agent
+    /// that is too old for the call counts as a success.
+    Pulled(Pull, Result<(), String>),
     /// A router holds a request for the app. This starts one instance of a sleeping app, and
     /// changes no other app.
     Wake(PathId),
     /// The hosts whose certificates all routers are known to have, each with its expiry. Replaces
     /// the previous list.
     Certificates(BTreeMap<String, Timestamp>),
+}
+
+/// The download of a definition's images to an agent.
+#[derive(Clone, Debug)]
+pub struct Pull {
+    pub app: Arc<App>,
+    pub agent: AgentId,
 }
 
 /// A request that changes definitions; see [`Scheduler::plan`](crate::Scheduler::plan).
@@ -53,7 +65,7 @@ pub enum Change {
     RemoveApp(PathId),
     /// Removes a group with all its content, and destroys the persistent volumes.
     RemoveGroup(PathId),
-    /// Replaces all instances of these apps.
+    /// Replaces all instances of these apps, and of the apps in these groups.
     Restart(Vec<PathId>),
     /// Multiplies the instances of each app in a group, and rounds up.
     ScaleGroup(PathId, f64),
@@ -66,6 +78,11 @@ pub enum Change {
     /// Returns one app to a version, or else to the last other release that worked. The settings
     /// stay.
     RollBackApp(PathId, Option<Timestamp>),
+    /// Returns a project to a release, or else to the last other release that worked. `with_data`
+    /// includes the apps whose data a later release has used.
+    RollBackProject { id: PathId, release: Option<u64>, with_data: bool },
+    /// Adds a job that runs a command with the app's stable release, or else with its newest.
+    Run(PathId, RunCommand),
     /// Stops instances, and scales their apps down accordingly.
     KillAndScale(Vec<InstanceId>),
     /// Removes the entries for a host or TCP port from `mezzo.routes` of all apps.
@@ -96,6 +113,8 @@ pub enum Command {
     Rebalance(PathId),
     /// Starts a run of a job.
     StartRun(PathId),
+    /// Reports that the client of a [`Change::Run`] is still there.
+    KeepAlive(PathId),
     /// Stops the active runs of a job.
     StopRuns(PathId),
     /// Lets only a role and its sub-roles add routes for a TCP port, or in a domain and its
@@ -144,6 +163,8 @@ pub enum Effect {
     /// Asks agents for the counters of their tasks. The answer may follow in a later round, or
     /// never.
     ReadUsage(BTreeSet<AgentId>),
+    /// Starts a download. [`Input::Pulled`] must follow in any case.
+    Pull(Pull),
     /// Informs the subscribers of the event stream.
     Event(Event),
 }

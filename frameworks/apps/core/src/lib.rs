@@ -8,7 +8,8 @@
 //! | Part | State |
 //! |---|---|
 //! | `catalog` | Definitions of apps and groups, their versions, service ports, routes, and the owners of hosts and TCP ports |
-//! | `plan` | None; turns a change into definitions and their conditions, and chooses the versions of secrets |
+//! | `plan` | None; turns a change into definitions and their conditions, and chooses the versions of secrets and the digests of images |
+//! | `projects` | The numbered releases of each project, with their ways back |
 //! | `deployments` | The progress of running plans, and their locks on apps |
 //! | `workload` | The releases and instances of one app; decides which instances to start and to stop |
 //! | `autoscaler` | The recent load of one app; chooses its number of instances |
@@ -37,8 +38,10 @@ mod last_restore;
 mod missing_agents;
 mod offer;
 mod plan;
+mod projects;
 mod queue;
 mod quota;
+mod request;
 mod scheduler;
 mod store;
 mod stray_instance;
@@ -60,12 +63,14 @@ pub use error::{
 };
 pub use event::Event;
 pub use instance::{ContainerTask, Goal, Health, Instance, InstanceId, Task};
-pub use io::{Batch, Change, Command, Effect, Input};
+pub use io::{Batch, Change, Command, Effect, Input, Pull};
 pub use mezzo_toolkit::AgentProfile;
 pub use plan::{
-    Action, ActionKind, DeploymentId, FoundSecrets, GroupTransition, Plan, SecretQuery, Transition,
+    Action, ActionKind, DeploymentId, FoundImage, FoundImages, FoundSecrets, GroupTransition,
+    ImageQuery, Plan, SecretQuery, Transition,
 };
 pub use queue::{OfferStatistics, QueueEntry, UnusedOffer};
 pub use quota::{QuotaUsage, Quotas};
+pub use request::{Request, Source};
 pub use scheduler::Scheduler;
 pub use workload::Failure;

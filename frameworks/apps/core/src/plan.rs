@@ -2,8 +2,11 @@
 
 mod aliases;
 mod draft;
+mod images;
 mod order;
 mod ownership;
+mod project_return;
+mod release;
 mod secrets;
 mod validation;
 
@@ -16,6 +19,10 @@ use mezzo_types::Uuid16;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use draft::Draft;
+pub(crate) use images::ImageChoice;
+pub use images::{FoundImage, FoundImages, ImageQuery};
+pub(crate) use project_return::ProjectReturn;
+pub(crate) use release::ReleasePlan;
 use secrets::SecretRule;
 pub use secrets::{FoundSecrets, SecretQuery};
 
@@ -58,6 +65,10 @@ pub struct Plan {
     /// True for a request through `/mezzo/v1`. Its changes of settings join the running deployments
     /// of their apps, and only a release that is making progress locks an app.
     pub is_native: bool,
+    /// The tags that must be resolved. Unless this is empty, the change must be planned again.
+    pub image_query: ImageQuery,
+    /// `None` if the plan only continues an earlier change.
+    pub(crate) release: Option<Arc<ReleasePlan>>,
     /// The requested definitions that use secrets, including unchanged definitions.
     pub(crate) secret_rules: Vec<(Arc<App>, SecretRule)>,
     /// The deployment that this plan rolls back.
@@ -155,7 +166,35 @@ impl Plan {
 
     /// Returns whether the plan changes no app and no group.
     pub fn is_empty(&self) -> bool {
-        self.apps.is_empty() && self.groups.is_empty()
+        self.apps.is_empty() && self.groups.is_empty() && self.numbered_release().is_none()
+    }
+
+    /// Returns the apps that are removed when the release has succeeded.
+    pub fn pruned(&self) -> impl Iterator<Item = &PathId> {
+        self.release.iter().flat_map(|release| &release.pruned)
+    }
+
+    /// Returns the apps of a file or a return, including the unchanged and the pruned apps.
+    pub fn named(&self) -> impl Iterator<Item = &PathId> {
+        self.release.iter().flat_map(|release| &release.named).chain(self.pruned())
+    }
+
+    /// Returns the apps of a return that neither stay nor leave.
+    pub fn returning(&self) -> impl Iterator<Item = &PathId> {
+        let named = self
+            .release
+            .iter()
+            .flat_map(|release| release.named.iter().filter(|id| !release.stayed.contains_key(id)));
+        named.filter(|id| self.apps.get(id).is_none_or(|app| app.new.is_some()))
+    }
+
+    /// Returns the release, unless the plan changes only settings.
+    pub(crate) fn numbered_release(&self) -> Option<&ReleasePlan> {
+        let release = self.release.as_deref()?;
+        // A return may consist only of addresses.
+        let is_return = release.returns_to.is_some() && !self.apps.is_empty();
+        let has_release = self.apps.values().any(Transition::is_numbered);
+        (has_release || is_return || release.changes_pruning).then_some(release)
     }
 
     /// Returns whether the plan undoes a running deployment, which needs no force.
@@ -168,6 +207,11 @@ impl Transition {
     /// Returns whether only settings change.
     pub fn keeps_release(&self) -> bool {
         self.old.as_deref().map(App::config_version) == self.release()
+    }
+
+    /// Returns whether the change belongs in the history of the app's project.
+    pub(crate) fn is_numbered(&self) -> bool {
+        !self.keeps_release() && self.old.iter().chain(&self.new).any(|app| app.one_off().is_none())
     }
 
     /// Returns the `lastConfigChangeAt` of the new definition.

@@ -33,6 +33,7 @@ use crate::deployments::Deployments;
 use crate::instance::condition_of;
 use crate::last_restore::LastRestore;
 use crate::offer::Offer;
+use crate::projects::Projects;
 use crate::queue::Queue;
 use crate::store::{Store, Table};
 use crate::timers::Timer;
@@ -47,6 +48,7 @@ use crate::{
 pub struct Scheduler {
     catalog: Catalog,
     deployments: Deployments,
+    projects: Projects,
     workloads: Workloads,
     queue: Queue,
     measured: Measured,
@@ -91,6 +93,7 @@ impl Scheduler {
         let mut scheduler = Scheduler {
             deployments: Deployments::restore(&mut snapshot, &mut versions, &mut cx),
             workloads: Workloads::restore(&mut snapshot, &mut versions, &mut cx),
+            projects: Projects::restore(&mut snapshot, &catalog, &mut cx.store),
             catalog,
             queue: Queue::default(),
             measured: Measured::default(),
@@ -140,6 +143,10 @@ impl Scheduler {
             Input::Quotas(quotas) => self.check_quotas(quotas),
             Input::Requests(id, load) => self.apply_requests(&id, load),
             Input::Usage(usage) => self.apply_usage(&usage),
+            Input::Pulled(pull, result) => {
+                self.workloads
+                    .change(&pull.app.id, |workload| workload.pulled(&pull, result, &mut self.cx));
+            }
             Input::Wake(id) if self.can_wake(&id) => {
                 self.workloads.change(&id, |workload| workload.wake(&mut self.cx));
             }
@@ -207,6 +214,10 @@ impl Scheduler {
             while let Some(timer) = self.cx.pop_due_timer() {
                 self.fire(timer);
             }
+            if !self.projects.due_removals.is_empty() {
+                let pruned = std::mem::take(&mut self.projects.due_removals);
+                self.remove_apps(pruned);
+            }
 
             let Some(id) = self.workloads.pop_changed(&mut self.cx) else { return };
             let is_held = self.review_hold(&id);
@@ -231,6 +242,9 @@ impl Scheduler {
                     self.catalog.advance_handovers(&id, fulfils, cx);
                     self.workloads.notify_dependents(&id, cx);
                     self.deployments.complete(&id, cx);
+                    if let Some(app) = self.catalog.app(&id) {
+                        self.projects.complete(app, &mut cx.store);
+                    }
                 }
                 Progress::Failed(limit) => self.fail_deployment_of(&id, &limit),
             }
@@ -255,6 +269,12 @@ impl Scheduler {
             }
             Timer::App(id, timer) => {
                 workloads.change(&id, |workload| workload.handle_timer(timer, cx));
+            }
+            Timer::OneOff(id) => {
+                let is_one_off = self.catalog.app(&id).is_some_and(|app| app.one_off().is_some());
+                if is_one_off && !cx.config.no_launches && !cx.engine.holds.contains(&id) {
+                    self.remove_apps([id].into());
+                }
             }
             Timer::Claim(claim, role) => self.catalog.routes.ledger.remove(&claim, &role, cx),
             Timer::Quotas => self.ask_for_quotas(),
@@ -349,8 +369,32 @@ impl Scheduler {
         }
     }
 
+    /// Completes a release that waits for the digest of its first task.
+    fn pin_reported_image(&mut self, id: &InstanceId, status: &v1::TaskStatus) {
+        let Some(app) = self.catalog.app(&id.app).filter(|app| app.awaits_digest()) else { return };
+        let Some(instance) = self.workloads.instance(id) else { return };
+        let Some((name, digest)) = instance.reported_image(status) else { return };
+        if instance.app.config_version() != app.config_version()
+            || app.image_digests.get(name) != Some(&None)
+        {
+            return;
+        }
+
+        let mut digests = app.image_digests.clone();
+        match digest {
+            Some(digest) => digests.insert(name.to_owned(), Some(digest.to_owned())),
+            None => digests.remove(name),
+        };
+        self.catalog.set_digests(&id.app, &digests, &mut self.cx.store);
+        if let Some(app) = self.catalog.app(&id.app) {
+            self.workloads.change(&id.app, |workload| workload.set_digests(app, &mut self.cx));
+        }
+    }
+
     /// Passes a status to the workload of its instance.
     fn update_instance(&mut self, id: &InstanceId, status: &v1::TaskStatus) -> Standing {
+        self.pin_reported_image(id, status);
+
         let cx = &mut self.cx;
         let state = status.state();
         match self.workloads.instance(id) {

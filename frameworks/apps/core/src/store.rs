@@ -47,6 +47,7 @@ pub(crate) enum Table {
     Abandoned,
     Switches,
     Handovers,
+    Projects,
 }
 
 impl Table {
@@ -71,6 +72,7 @@ impl Table {
             Table::Abandoned => "abandoned",
             Table::Switches => "switch",
             Table::Handovers => "handover",
+            Table::Projects => "project",
         };
         format!("{table}:{name}")
     }

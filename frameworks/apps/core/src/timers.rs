@@ -16,6 +16,8 @@ pub(crate) enum Timer {
     /// The stop of a spare whose original has returned.
     Probation(InstanceId),
     App(PathId, AppTimer),
+    /// The removal of the job of `mezzo app run`.
+    OneOff(PathId),
     Shutdown(AgentId, ShutdownStep),
     /// The end of the time for which a role keeps a claim without a route.
     Claim(Claim, String),
@@ -31,6 +33,8 @@ pub(crate) enum Timer {
 pub(crate) enum AppTimer {
     Backoff,
     ProgressDeadline,
+    /// The next attempt of the downloads that have failed.
+    Pull,
     Rebalance,
     Resize,
     Schedule,

@@ -13,6 +13,7 @@ mod growth;
 mod instances;
 mod launch;
 mod places;
+mod pulls;
 mod quota;
 mod rebalance;
 mod releases;
@@ -33,9 +34,10 @@ mod unreachable;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mezzo_apps_model::api::RunState;
-use mezzo_apps_model::{App, PathId, Promote};
+use mezzo_apps_model::api::{RunCommand, RunState};
+use mezzo_apps_model::{App, OneOff, PathId, Promote};
 use mezzo_instances::Stop;
+use mezzo_proto::v1::TaskState;
 use mezzo_toolkit::Placement;
 use serde::{Deserialize, Serialize};
 
@@ -46,6 +48,7 @@ pub use failures::Failure;
 use failures::Failures;
 use instances::Instances;
 use places::PlaceSearch;
+use pulls::Pulls;
 use quota::QuotaState;
 use rebalance::Rebalance;
 use releases::{Releases, ReleasesRecord};
@@ -64,13 +67,15 @@ use crate::context::Context;
 use crate::store::Table;
 use crate::timers::{AppTimer, Timer};
 use crate::volume_writers::Writer;
-use crate::{Goal, Instance, RestoreError, Transition};
+use crate::{Goal, Instance, Pull, RestoreError, Transition};
 
 /// Time without a launch after which the stable release fills the empty slots. The master needs 5 s
 /// to rescind the offers of other frameworks.
 const STAND_IN_DELAY: Duration = Duration::from_secs(10);
 /// Longest wait for a job's schedule. Timers are monotonic, and the wall clock can jump.
 const SCHEDULE_WAIT_MAX: Duration = Duration::from_secs(60);
+/// Time for which the job of `mezzo app run --detach` outlasts its run.
+const DETACHED_RETENTION: Duration = Duration::from_secs(3600);
 
 /// The stored part of a [`Workload`].
 #[derive(Default, Serialize, Deserialize)]
@@ -186,7 +191,8 @@ impl Workload {
         self.record.rebalance = None;
         self.carry_count_over(app, is_new, cx);
         if let Some(job) = &app.mezzo.job {
-            self.record.runs.define(job, is_new, &mut self.instances, cx);
+            let runs_now = is_new && transition.restores.is_none();
+            self.record.runs.define(job, runs_now, &mut self.instances, cx);
         }
 
         if is_new || app.config_version() != self.app().config_version() {
@@ -232,7 +238,7 @@ impl Workload {
     }
 
     /// Stops the instances of an app with one instance per agent that its constraints no longer
-    /// allow. A mistyped constraint must not stop all ready instances.
+    /// allow. A mistyped constraint must not end the app.
     fn leave_excluded_agents(&mut self, cx: &mut Context) {
         if self.kind() != Kind::PerAgent || self.releases.conditions.are_limiting() {
             self.may_have_excluded_agents = false;
@@ -242,8 +248,13 @@ impl Workload {
         let app = self.app();
         let rules = Placement::new([app.plain_constraints(), app.pattern_constraints()].concat());
         let is_excluded = |instance: &Instance| !rules.check(&instance.agent, 1).is_empty();
-        let ready = Vec::from_iter(self.instances().filter(|instance| instance.is_ready()));
-        if !ready.is_empty() && ready.into_iter().all(is_excluded) {
+        let has_excluded =
+            self.instances().any(|old| is_excluded(old) && old.goal == Goal::Running);
+        let works = |instance: &Instance| {
+            !is_excluded(instance) && self.instances.target().counts_as_healthy(instance)
+        };
+        let may_serve = self.releases.is_update() || self.instances().any(Instance::is_ready);
+        if has_excluded && may_serve && !self.instances().any(works) {
             return;
         }
 
@@ -357,6 +368,10 @@ impl Workload {
         }
         if self.is_complete() {
             self.watch(false, cx);
+            // The agents may delete the images that no task uses.
+            if self.rebalancing().is_none() {
+                self.search.pulls = Pulls::default();
+            }
             return Progress::Complete;
         }
 
@@ -391,6 +406,8 @@ impl Workload {
             let order = self.stop_order();
             rollout::scale(&mut self.instances, capacity, order, &self.record.replacements, cx);
             self.replace_instances(cx);
+        } else if let Some(one_off) = self.app().one_off() {
+            self.advance_one_off(one_off, cx);
         } else if self.record.runs.is_abandoned() && self.instances.counts().tasks == 0 {
             self.record.runs.stop(&mut self.instances, Stop::Retire, cx);
             self.save(cx);
@@ -405,6 +422,40 @@ impl Workload {
         self.awaited_writer = self.find_awaited_writer(cx);
         self.forget_past_limits();
         self.time_stand_ins(cx);
+    }
+
+    /// Keeps the command of `mezzo app run` from being repeated, and schedules the job's removal.
+    fn advance_one_off(&mut self, one_off: OneOff, cx: &mut Context) {
+        let may_have_run =
+            |old: &Instance| old.is_idle() && old.task.state != TaskState::TaskDropped;
+        if self.instances().any(may_have_run) {
+            self.record.runs.stop(&mut self.instances, Stop::Retire, cx);
+            self.save(cx);
+        }
+
+        let timer = Timer::OneOff(self.id().clone());
+        if !one_off.detach {
+            cx.ensure_timer(timer, RunCommand::CLIENT_TIMEOUT);
+        } else if self.runs().iter().all(|run| run.state != RunState::Active) {
+            cx.ensure_timer(timer, DETACHED_RETENTION);
+        } else {
+            cx.set_timer(timer, None);
+        }
+    }
+
+    /// Lets the time until the removal of a one-off job begin again.
+    pub fn keep_alive(&self, cx: &mut Context) {
+        cx.set_timer(Timer::OneOff(self.id().clone()), None);
+    }
+
+    /// Takes the digests that the newest release has got from its first task.
+    pub fn set_digests(&mut self, pinned: &App, cx: &mut Context) {
+        self.releases.set_digests(pinned);
+        self.update_target(cx);
+    }
+
+    pub fn pulled(&mut self, pull: &Pull, result: Result<(), String>, cx: &mut Context) {
+        self.search.pulls.end(pull, result, cx);
     }
 
     /// Returns whether the instances have reached the definition, or those of a removed app have
@@ -465,6 +516,10 @@ impl Workload {
     pub fn handle_timer(&mut self, timer: AppTimer, cx: &mut Context) {
         match timer {
             AppTimer::Rebalance => self.handle_rebalance_timeout(cx),
+            AppTimer::Pull => {
+                self.search.pulls.forget_failures();
+                cx.engine.demands.revive(&self.app().role);
+            }
             _ if self.is_frozen(cx) => {}
             AppTimer::Backoff => {}
             // The releases take turns while neither can start.

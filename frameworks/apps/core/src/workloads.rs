@@ -131,6 +131,15 @@ impl Workloads {
         }
     }
 
+    /// Continues with the rollbacks that wait for a failed app, which may need their old releases.
+    pub fn continue_rollbacks_after(&mut self, id: &PathId, cx: &mut Context) {
+        for waiting in Vec::from_iter(holders(&self.dependents, id.clone()).cloned()) {
+            if self.get(&waiting).is_some_and(|app| app.releases().is_rollback()) {
+                self.change_conditions(&waiting, |workload| workload.dependency_deployed(id, cx));
+            }
+        }
+    }
+
     /// Returns the next changed app. Drops its workload if that has ended.
     pub fn pop_changed(&mut self, cx: &mut Context) -> Option<PathId> {
         let id = self.changed.pop_first().or_else(|| cx.writers.pop_woken())?;

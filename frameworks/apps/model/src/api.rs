@@ -13,6 +13,9 @@
 //! | `POST /progress` with [`Progress`] | [`Deployment`] that combines the states of the named apps |
 //! | `POST /promote/ID` | [`Deployment`] that continues after its canaries or a pause |
 //! | `POST /rollback/ID` with [`Rollback`] | [`Plan`] |
+//! | `GET /projects/ID` | [`Project`](crate::project::Project) that is the group, or that holds the app |
+//! | `POST /run/ID` with [`RunCommand`] | The id of the job that runs the command |
+//! | `POST /keep-alive/ID` | 204; that job continues |
 //! | `POST /rebalance/ID` | [`Rebalance`] that has started |
 //! | `POST /replace/ID` with [`Replace`] | [`Plan`] without a deployment |
 //! | `POST /restart` with [`Restart`] | [`Plan`] |
@@ -51,12 +54,13 @@
 //! Plans and differences contain free text only with the parameter `showValues=true`.
 
 use std::collections::{BTreeMap, BTreeSet};
-
 use std::net::Ipv4Addr;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::project::{ReleaseId, Stay};
 use crate::{App, AppChange, PathId, Seconds, Timestamp};
 
 /// The beginning of all paths of this API.
@@ -79,7 +83,7 @@ pub struct Apply {
     /// Ignored. The command line of 0.2 sends this field if the definition has a `hostIp`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub needs_host_ip: bool,
-    /// Apps to remove in the same deployment. Their volumes are kept.
+    /// Apps to remove once the release has succeeded. Their volumes are kept.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub remove: BTreeSet<PathId>,
@@ -88,6 +92,19 @@ pub struct Apply {
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub pending_secrets: BTreeSet<String>,
+    /// The message of the release.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
+    pub message: Option<String>,
+    /// Takes the images that the tags name now: for all apps without data, and for the apps with
+    /// these ids or last segments.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
+    pub pull: Option<BTreeSet<String>>,
+    /// True to keep all apps as they are if the release fails.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub pause_on_failure: bool,
 }
 
 /// The treatment of existing apps.
@@ -98,13 +115,15 @@ pub enum ApplyMode {
     /// Create the apps, or replace their definitions.
     #[default]
     Replace,
+    /// Like `Replace`, for the edit of a single app. It counts as an update, and not as a file.
+    Edit,
     /// Fail with 409 if an app exists.
     Create,
     /// Apply each app as a JSON merge patch (RFC 7386). Fail with 404 if an app does not exist.
     Update,
 }
 
-/// A request to return one app to an earlier release. The app keeps its settings and its volumes.
+/// A request to return an app or a project to an earlier release. Settings and volumes stay.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
@@ -112,6 +131,18 @@ pub struct Rollback {
     /// The version to return to. The default is the last configuration that worked, other than the
     /// current one.
     pub version: Option<Timestamp>,
+    /// For a project, the release to return to. The default is the last other release that worked.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
+    pub release: Option<u64>,
+    /// True if the apps of a project return even if a later release has used their data.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub with_data: bool,
+    /// The message of the release.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
+    pub message: Option<String>,
     /// True to cancel a running deployment that the rollback does not undo.
     pub force: bool,
     /// True to return the plan without changing anything.
@@ -124,11 +155,40 @@ pub struct Rollback {
 #[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
 pub struct Restart {
+    /// Apps, jobs and groups. A group stands for its apps and jobs, apart from migrations.
     pub apps: BTreeSet<PathId>,
+    /// The message of the release.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
+    pub message: Option<String>,
+    /// Takes the images that the tags name now: for all apps without data, and for the apps with
+    /// these ids or last segments.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
+    pub pull: Option<BTreeSet<String>>,
     /// True to cancel running deployments of the same apps.
     pub force: bool,
     /// True to return the plan without changing anything.
     pub dry_run: bool,
+}
+
+/// A request to run a command once, with the definition of an app.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct RunCommand {
+    pub command: Vec<String>,
+    /// Further variables.
+    pub env: BTreeMap<String, String>,
+    pub tty: bool,
+    /// True to keep standard input open.
+    pub stdin: bool,
+    /// True if the task continues without requests to `/keep-alive`.
+    pub detach: bool,
+}
+
+impl RunCommand {
+    /// Time after the last request to `/keep-alive` at which the task is stopped.
+    pub const CLIENT_TIMEOUT: Duration = Duration::from_secs(60);
 }
 
 /// A request to start one instance with new, empty volumes. Its old volumes are kept.
@@ -301,6 +361,10 @@ pub struct Plan {
     #[serde(default)]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub releases: BTreeMap<PathId, Option<Timestamp>>,
+    /// The numbered release that the request has started or joined.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
+    pub release: Option<ReleaseId>,
 }
 
 /// A request for the combined state of the apps of a [`Plan`], including the unchanged apps.
@@ -374,6 +438,14 @@ pub struct AppStatus {
     pub drain_warning: Option<String>,
     /// One sentence about an instance that has stopped, and waits for a step such as an unmount.
     pub cleanup_warning: Option<String>,
+    /// One sentence about a pinned image that an agent could not get.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
+    pub image_warning: Option<String>,
+    /// Set if the app has not returned with its project.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
+    pub stayed: Option<Stay>,
     /// True if the app has scaled to zero, and a routed request wakes it.
     #[serde(default)]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::{
-    Artifact, Check, Container, EnvValue, ExecutorResources, Extensions, HealthCheck,
+    Artifact, Check, Container, EnvValue, ExecutorResources, Extensions, HealthCheck, ImageDigests,
     KillSelection, Network, PathId, PersistentVolume, PodContainer, PodVolume, PortDefinition,
     ReadinessCheck, Residency, ResourceLimits, Secret, Timestamp, UnreachableStrategy,
     UpgradeStrategy, Volume,
@@ -106,6 +106,10 @@ pub struct App {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub secret_versions: BTreeMap<String, u64>,
+    /// The digests of the images that tasks run. Only the scheduler sets this field.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub image_digests: ImageDigests,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub task_kill_grace_period_seconds: Option<u32>,
     pub upgrade_strategy: UpgradeStrategy,
@@ -168,6 +172,7 @@ impl Default for App {
             require_ports: false,
             secrets: BTreeMap::new(),
             secret_versions: BTreeMap::new(),
+            image_digests: ImageDigests::new(),
             task_kill_grace_period_seconds: None,
             upgrade_strategy: UpgradeStrategy::default(),
             user: None,
@@ -183,7 +188,7 @@ impl Default for App {
 }
 
 impl App {
-    /// Returns the fields that Marathon would return, and `mezzo` and `secretVersions` only if
+    /// Returns the fields that Marathon would return, and the fields that Mezzo adds only if
     /// `with_mezzo` is true.
     pub fn to_json(&self, with_mezzo: bool) -> serde_json::Map<String, Value> {
         let Ok(Value::Object(mut fields)) = serde_json::to_value(self) else {
@@ -192,6 +197,7 @@ impl App {
         if !with_mezzo {
             fields.shift_remove("mezzo");
             fields.shift_remove("secretVersions");
+            fields.shift_remove("imageDigests");
         }
         fields
     }

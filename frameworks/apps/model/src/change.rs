@@ -16,6 +16,10 @@ const EXCERPT_CHARS_MAX: usize = 120;
 pub struct AppChange {
     pub id: PathId,
     pub kind: ChangeKind,
+    /// True if a job changes. Its running tasks stay as they are.
+    #[serde(rename = "isJob", default, skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub is_job: bool,
     /// Empty for a new app.
     pub fields: Vec<FieldChange>,
 }
@@ -95,7 +99,7 @@ impl AppChange {
             }
             Some(_) => ChangeKind::Configure,
         };
-        AppChange { id: new.id.clone(), kind, fields }
+        AppChange { id: new.id.clone(), kind, is_job: new.mezzo.job.is_some(), fields }
     }
 }
 

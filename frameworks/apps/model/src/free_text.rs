@@ -5,6 +5,7 @@ use serde_json::Value;
 
 use crate::api::{AppStatus, Deployment, Explanation};
 use crate::external_volume::DRIVER_OPTION;
+use crate::project::Release;
 use crate::{
     App, Artifact, CommandLine, Container, EnvValue, ExecCheck, Extensions, HealthCheck, Invalid,
     PodContainer,
@@ -121,6 +122,14 @@ impl FreeText for AppStatus {
 }
 
 impl FreeText for Deployment {
+    fn hide(&mut self) {
+        if let Some(reason) = &mut self.reason {
+            hide_message(reason);
+        }
+    }
+}
+
+impl FreeText for Release {
     fn hide(&mut self) {
         if let Some(reason) = &mut self.reason {
             hide_message(reason);

@@ -4,7 +4,7 @@ use jiff::tz::{TimeZone, TimeZoneDatabase};
 use mezzo_toolkit::next_cron_time;
 use serde::{Deserialize, Serialize};
 
-use crate::{Seconds, Timestamp};
+use crate::{OneOff, Seconds, Timestamp};
 
 /// The key `mezzo.job`. A run starts on request or by the schedule. A job without a schedule also
 /// runs when it is created.
@@ -28,6 +28,8 @@ pub struct Job {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub run_on_deploy: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub one_off: Option<OneOff>,
 }
 
 impl Default for Job {
@@ -39,6 +41,7 @@ impl Default for Job {
             timeout: None,
             schedule: None,
             run_on_deploy: false,
+            one_off: None,
         }
     }
 }

@@ -29,14 +29,17 @@ mod file;
 mod free_text;
 mod haproxy;
 mod host_name;
+mod images;
 mod invalid;
 mod job;
 mod names;
 mod network;
+mod one_off;
 mod parser;
 mod path_id;
 mod pod;
 mod process;
+pub mod project;
 mod release;
 mod route;
 pub mod routing;
@@ -73,11 +76,13 @@ pub use external_volume::{PluginVolume, VolumeAccess};
 pub use file::{ConfigFile, FileMode, FileModeError};
 pub use haproxy::{IgnoredLabel, LabelRoutes};
 pub use host_name::is_host_name;
+pub use images::ImageDigests;
 pub use invalid::{Detail, Invalid};
 pub use job::{Job, Overlap, Schedule};
 pub use mezzo_router_protocol::{RouteKey, RouteProtocol};
 pub use names::AppNames;
 pub use network::{AllowFrom, Network, NetworkMode, Port, PortDefinition, PortMapping, Protocol};
+pub use one_off::OneOff;
 pub use parser::{
     Definitions, GroupDefinition, GroupUpdate, Parser, Settings, Stored, ignored_settings,
     requested_version, similar_key,

@@ -4,7 +4,7 @@
 //! replaces the instances. All other fields are *settings*: they apply at once, and a rollback
 //! leaves them alone.
 
-use crate::{App, Extensions, PodContainer, PreStop, VolumeAccess};
+use crate::{App, Extensions, PodContainer, PreStop, VolumeAccess, VolumeMode};
 
 /// Copies each setting that only some releases allow. Autoscaling can need a route, so it comes
 /// after the routes.
@@ -54,6 +54,7 @@ impl App {
             task_kill_grace_period_seconds: release.task_kill_grace_period_seconds,
             secrets: release.secrets.clone(),
             secret_versions: release.secret_versions.clone(),
+            image_digests: release.image_digests.clone(),
             role: release.role.clone(),
             constraints: release.constraints.clone(),
             accepted_resource_roles: release.accepted_resource_roles.clone(),
@@ -109,12 +110,33 @@ impl App {
     /// write the same kind of data.
     pub fn same_code(&self, other: &App) -> bool {
         let mut containers = self.containers.iter().zip(&other.containers);
-        self.image() == other.image()
+        self.pinned_images() == other.pinned_images()
             && (&self.cmd, &self.args, &self.executor) == (&other.cmd, &other.args, &other.executor)
             && (&self.env, &self.secrets) == (&other.env, &other.secrets)
             && (&self.fetch, &self.mezzo.files) == (&other.fetch, &other.mezzo.files)
             && self.containers.len() == other.containers.len()
             && containers.all(|(left, right)| same_container_code(left, right))
+    }
+
+    /// Returns whether the releases differ, but only in the versions of their secrets.
+    pub fn only_rotates_secrets_of(&self, other: &App) -> bool {
+        let [left, right] = [self, other].map(|app| {
+            let mut app = app.clone();
+            app.secret_versions.clear();
+            app.image_digests.retain(|image, _| other.digest(image).is_some());
+            for secret in app.secrets.values_mut() {
+                secret.source.truncate(secret.source.find('@').unwrap_or(usize::MAX));
+            }
+            app
+        });
+        left.same_release(&right)
+            && (&self.secrets, &self.secret_versions) != (&other.secrets, &other.secret_versions)
+    }
+
+    /// Names a port, a volume or a label because of which the two apps cannot run side by side.
+    pub fn conflict_with(&self, other: &App) -> Option<String> {
+        let theirs = exclusive_resources(other);
+        exclusive_resources(self).into_iter().find(|resource| theirs.contains(resource))
     }
 
     /// Returns whether the tasks write to a volume that outlasts them.
@@ -123,6 +145,35 @@ impl App {
             || self.writes_outside_sandbox()
             || self.plugin_volumes().iter().any(|volume| volume.access != VolumeAccess::Reader)
     }
+}
+
+fn exclusive_resources(app: &App) -> Vec<String> {
+    let mut resources = Vec::new();
+    for port in app.ports() {
+        if port.service_port > 0 && !app.require_ports {
+            resources.push(format!("the service port {}", port.service_port));
+        }
+        if let Some(number @ 1..) = port.host_port {
+            resources.push(format!("the host port {number}"));
+        }
+    }
+
+    if app.is_single_instance() {
+        resources.push("the label MARATHON_SINGLE_INSTANCE_APP".to_owned());
+    }
+
+    let mut volumes = Vec::new();
+    for volume in app.volumes().iter().filter(|volume| volume.mode == Some(VolumeMode::Rw)) {
+        let external =
+            volume.external.iter().filter(|external| !external.shared || app.is_singleton());
+        volumes.extend(external.map(|external| &external.name));
+        volumes.extend(volume.host_path.iter().filter(|path| path.starts_with('/')));
+    }
+    if app.writes_outside_sandbox() {
+        volumes.extend(app.pod_volumes.iter().flat_map(|volume| &volume.host));
+    }
+    resources.extend(volumes.into_iter().map(|name| format!("the volume {name}")));
+    resources
 }
 
 fn same_container_code(left: &PodContainer, right: &PodContainer) -> bool {

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use mezzo_proto::v1;
 
+pub(crate) use self::container::image;
 use crate::demand::scalar;
 use crate::{App, Labels, Port};
 
@@ -100,10 +101,8 @@ fn command(app: &App, environment: v1::Environment) -> v1::CommandInfo {
 
 /// Moves the command, the container and the executor's share of the resources out of `task`.
 fn executor(app: &App, path: &str, task: &mut v1::TaskInfo) -> v1::ExecutorInfo {
-    let quote = |word: &str| format!("'{}'", word.replace('\'', r"'\''"));
-    let quoted_args = || Vec::from_iter(app.args.iter().map(|word| quote(word))).join(" ");
     let path = quote(path);
-    let arguments = app.cmd.clone().unwrap_or_else(quoted_args);
+    let arguments = app.cmd.clone().unwrap_or_else(|| shell_words(&app.args));
     let command = v1::CommandInfo {
         shell: Some(true),
         value: Some(format!("[ -x {path} ] || chmod +x {path}; exec {path} {arguments}")),
@@ -122,6 +121,15 @@ fn executor(app: &App, path: &str, task: &mut v1::TaskInfo) -> v1::ExecutorInfo 
             .concat(),
         ..v1::ExecutorInfo::default()
     }
+}
+
+/// Returns a command line that a shell splits into `words`.
+pub(crate) fn shell_words(words: &[String]) -> String {
+    Vec::from_iter(words.iter().map(|word| quote(word))).join(" ")
+}
+
+fn quote(word: &str) -> String {
+    format!("'{}'", word.replace('\'', r"'\''"))
 }
 
 /// Takes an amount out of `resources`. It may be spread over several reservations.

@@ -2,7 +2,7 @@
 
 use mezzo_tests_typescript::Declarations;
 
-use crate::{DeploymentPlan, Detail, api, routing};
+use crate::{DeploymentPlan, Detail, api, project, routing};
 
 /// Stands for [`crate::RouteProtocol`], whose crate does not derive `TS`.
 #[derive(ts_rs::TS)]
@@ -40,6 +40,7 @@ fn generated_file_is_current() {
         .with::<api::Rollback>()
         .with::<api::SecretUse>()
         .with::<api::Volume>()
+        .with::<project::Project>()
         .with::<routing::TrafficHistory>()
         .with::<DeploymentPlan>()
         .with::<Detail>()

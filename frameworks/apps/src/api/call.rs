@@ -9,7 +9,7 @@ use http::request::Parts;
 use http::{HeaderMap, Method, Uri};
 use mezzo_access::Caller;
 use mezzo_apps_certificates::Account;
-use mezzo_apps_core::Error;
+use mezzo_apps_core::{Error, Request};
 use mezzo_apps_model::{App, Invalid, PathId};
 use mezzo_authorization::Action;
 use mezzo_free_text::Values;
@@ -41,6 +41,8 @@ pub(super) struct Call {
     pub(super) wants_text: bool,
     /// True if the client has connected directly, over TLS or loopback.
     pub(super) is_confidential: bool,
+    /// The options of the change that the request makes.
+    pub(super) request: Request,
     pub(super) secrets: Option<Lookup>,
     pub(super) certificates: Loaded,
     pub(super) account: Option<Account>,
@@ -65,6 +67,7 @@ impl Call {
             && !accepted.contains("*/*");
 
         Self {
+            request: Request { author: caller.name().map(str::to_owned), ..Request::default() },
             caller,
             ip,
             method: head.method.clone(),

@@ -1,4 +1,5 @@
-//! The path of every change to definitions: parse, plan, authorize, pin the secrets, deploy.
+//! The path of every change to definitions: parse, plan, authorize, pin the images and secrets,
+//! deploy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -84,13 +85,21 @@ pub(super) fn plan_with_secrets(
         Change::Define(definitions) => {
             definitions.apps.iter().all(|app| app.version_info.is_some())
         }
-        other => matches!(other, Change::RollBackApp(..) | Change::RevertGroup(..)),
+        other => matches!(
+            other,
+            Change::RollBackApp(..) | Change::RollBackProject { .. } | Change::RevertGroup(..)
+        ),
     };
-    let mut plan = state.core.plan_for(state.now(), change, &|role| caller.may_view_owner(role))?;
+    let mut plan = state
+        .core
+        .plan_for(state.now(), change, &call.request, &|role| caller.may_view_owner(role))?;
 
     // The missing parents of a new app need no permission.
     for (id, _) in plan.groups.iter().filter(|(_, group)| group.old.is_some()) {
         caller.check_manage_group(id)?;
+    }
+    for id in plan.named() {
+        caller.check_manage(id)?;
     }
     for (id, transition) in &plan.apps {
         caller.check_manage(id)?;
@@ -102,6 +111,9 @@ pub(super) fn plan_with_secrets(
         }
     }
 
+    if !plan.image_query.is_empty() {
+        return Err(ApiError::ImagesNeeded(plan.image_query));
+    }
     secrets::pin(call, &mut plan, pending)?;
     certificates::check_plan(state, call, &mut plan, restores)?;
     Ok(plan)

@@ -7,7 +7,7 @@ use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use http::header::ALLOW;
 use mezzo_apps_certificates::{Harm, NothingToReissue, Obstacle, SecretId, SettingsError};
-use mezzo_apps_core::{DomainError, Error, SecretQuery};
+use mezzo_apps_core::{DomainError, Error, ImageQuery, SecretQuery};
 use mezzo_apps_model::{Detail, Invalid, PathId, TimestampError};
 use mezzo_authorization::AccessDenied;
 use mezzo_http_server::BodyError;
@@ -67,6 +67,9 @@ pub(crate) enum ApiError {
     NotRouter,
     #[error("the routes may be incomplete after the restore of the masters; adopt the held apps")]
     Recovering,
+    /// Reaches the client only if each plan needs further tags.
+    #[error("the apps changed while their images were looked up; try again")]
+    ImagesNeeded(ImageQuery),
     /// Reaches the client only if the query differs after each lookup.
     #[error("other requests kept changing the secrets of these apps; try again")]
     SecretsNeeded(SecretQuery),
@@ -123,9 +126,10 @@ impl ApiError {
             | Self::UnknownPod(_) => StatusCode::NOT_FOUND,
             Self::Method { .. } => StatusCode::METHOD_NOT_ALLOWED,
             Self::TooManyStreams => StatusCode::TOO_MANY_REQUESTS,
-            Self::Recovering | Self::SecretsNeeded(_) | Self::Secrets(_) => {
-                StatusCode::SERVICE_UNAVAILABLE
-            }
+            Self::Recovering
+            | Self::ImagesNeeded(_)
+            | Self::SecretsNeeded(_)
+            | Self::Secrets(_) => StatusCode::SERVICE_UNAVAILABLE,
             Self::CertificatesNeeded(_) | Self::CertificateStorage(_) | Self::AccountNeeded(_) => {
                 StatusCode::SERVICE_UNAVAILABLE
             }
@@ -167,10 +171,18 @@ fn core_status(error: &Error) -> StatusCode {
         | Error::NothingToPromote(_)
         | Error::NothingToRollBack(_)
         | Error::RollingBack(_)
+        | Error::Releasing { .. }
+        | Error::NoEarlierRelease(_)
+        | Error::UnknownRelease(_)
+        | Error::UnprovenRelease(_)
+        | Error::CannotReturn(_)
+        | Error::ReleaseIsGone(..)
         | Error::NotAJob(_)
         | Error::TooManyRuns(_) => StatusCode::CONFLICT,
         Error::TooManyDeployments(_) => StatusCode::FORBIDDEN,
         Error::Invalid(_)
+        | Error::NoImage { .. }
+        | Error::PullTarget { .. }
         | Error::TooLarge(..)
         | Error::TooManyPorts { .. }
         | Error::TooManyRoles(_) => StatusCode::UNPROCESSABLE_ENTITY,

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 
 use axum::response::IntoResponse;
 use http::StatusCode;
-use mezzo_apps_core::{Change, Command, DeploymentId, Error, Plan, Transition};
+use mezzo_apps_core::{Change, Command, DeploymentId, Error, Plan, Source, Transition};
 use mezzo_apps_model::api::{
     self, AppPage, AppStatus, Apply, ApplyMode, Replace, Restart, Rollback, VolumeState,
 };
-use mezzo_apps_model::{AppChange, ChangeKind, PathId};
+use mezzo_apps_model::{AppChange, ChangeKind, Invalid, PathId};
 use mezzo_free_text::Values;
 
 use super::changes::Force;
@@ -18,11 +18,26 @@ use crate::leader::State;
 use crate::view::RouteView;
 
 pub(super) fn apply(state: &mut State, call: &mut Call) -> Reply {
-    let Apply { definition, mode, force, dry_run, remove, mut pending_secrets, .. } =
-        serde_json::from_value(call.take_body()?)?;
+    let Apply {
+        definition,
+        mode,
+        force,
+        dry_run,
+        remove,
+        mut pending_secrets,
+        message,
+        pull,
+        pause_on_failure,
+        ..
+    } = serde_json::from_value(call.take_body()?)?;
     if !dry_run {
         pending_secrets.clear();
     }
+
+    call.request.source = if mode == ApplyMode::Replace { Source::File } else { Source::Command };
+    call.request.message = message;
+    call.request.pull = pull;
+    call.request.pauses_on_failure = pause_on_failure;
 
     // Report a missing or existing app first, because it can cause misleading errors in the parser.
     if mode != ApplyMode::Replace
@@ -45,20 +60,61 @@ pub(super) fn apply(state: &mut State, call: &mut Call) -> Reply {
 }
 
 pub(super) fn roll_back(state: &mut State, call: &mut Call) -> Reply {
-    let Rollback { version, force, dry_run } = serde_json::from_value(call.take_body()?)?;
-    let id = call.managed_app(state)?.id.clone();
-    let plan = changes::plan(state, call, Change::RollBackApp(id.clone(), version))?;
-    deploy(state, call, plan, vec![id], force, dry_run)
+    let Rollback { version, release, with_data, message, force, dry_run } =
+        serde_json::from_value(call.take_body()?)?;
+    call.request.source = Source::Command;
+    call.request.message = message;
+
+    let id = call.id()?;
+    let is_project = check_manage_app_or_group(state, call, &id)?;
+    if is_project && version.is_some() {
+        let rule = format!("'{id}' is a project; name the number of a release");
+        return Err(Invalid::at("/version", rule).into());
+    }
+    if !is_project && release.is_some() {
+        let rule = format!("'{id}' is no project; name a version from `mezzo app versions {id}`");
+        return Err(Invalid::at("/release", rule).into());
+    }
+
+    if !is_project {
+        let plan = changes::plan(state, call, Change::RollBackApp(id.clone(), version))?;
+        return deploy(state, call, plan, vec![id], force, dry_run);
+    }
+    let plan = changes::plan(state, call, Change::RollBackProject { id, release, with_data })?;
+    let ids = Vec::from_iter(plan.returning().cloned());
+    deploy(state, call, plan, ids, force, dry_run)
 }
 
 pub(super) fn restart(state: &mut State, call: &mut Call) -> Reply {
-    let Restart { apps, force, dry_run } = serde_json::from_value(call.take_body()?)?;
-    let ids = Vec::from_iter(apps);
-    for id in &ids {
-        call.caller.check_manage(id)?;
+    let Restart { apps, message, pull, force, dry_run } =
+        serde_json::from_value(call.take_body()?)?;
+    call.request.source = Source::Command;
+    call.request.message = message;
+    call.request.pull = pull;
+
+    for id in &apps {
+        check_manage_app_or_group(state, call, id)?;
     }
-    let plan = changes::plan(state, call, Change::Restart(ids.clone()))?;
+    let plan = changes::plan(state, call, Change::Restart(Vec::from_iter(apps)))?;
+    let ids = Vec::from_iter(plan.apps.keys().cloned());
     deploy(state, call, plan, ids, force, dry_run)
+}
+
+/// Checks that the caller may change an app, or a group with all its apps. Returns true for a
+/// group.
+fn check_manage_app_or_group(state: &State, call: &Call, id: &PathId) -> Result<bool, ApiError> {
+    let catalog = state.core.catalog();
+    if catalog.group(id).is_none() || !call.caller.may_view_group(id) {
+        call.caller.check_manage(id)?;
+        catalog.app(id).ok_or_else(|| Error::UnknownApp(id.clone()))?;
+        return Ok(false);
+    }
+
+    call.caller.check_manage_group(id)?;
+    for app in catalog.apps(id) {
+        call.caller.check_manage(&app.id)?;
+    }
+    Ok(true)
 }
 
 /// Describes the effects of a plan on the apps of the request, and starts the plan unless this is a
@@ -66,20 +122,20 @@ pub(super) fn restart(state: &mut State, call: &mut Call) -> Reply {
 fn deploy(
     state: &mut State,
     call: &Call,
-    mut plan: Plan,
+    plan: Plan,
     ids: Vec<PathId>,
     force: bool,
     dry_run: bool,
 ) -> Reply {
-    plan.is_native = true;
-
     let planned = |id: &PathId| plan.apps.get(id)?.new.as_ref();
     let definitions = ids.iter().filter_map(|id| planned(id).or(state.core.catalog().app(id)));
     let mut releases = BTreeMap::from_iter(
         definitions.clone().map(|app| (app.id.clone(), Some(app.config_version()))),
     );
     releases.extend(plan.apps.iter().map(|(id, transition)| (id.clone(), transition.release())));
+    releases.extend(plan.pruned().map(|id| (id.clone(), None)));
     let mut result = api::Plan {
+        release: if plan.is_empty() { state.core.release_of_plan(&plan) } else { None },
         releases,
         roles: definitions.map(|app| (app.id.clone(), app.role.clone())).collect(),
         deployment_id: None,
@@ -92,6 +148,7 @@ fn deploy(
         for id in plan.apps.keys() {
             apps::announce(state, call, id);
         }
+        result.release = state.core.release_of_plan(&plan);
         result.deployment_id = Some(plan.id.to_string());
     }
 
@@ -109,7 +166,7 @@ fn check_mode(state: &State, call: &Call, id: &PathId, mode: ApplyMode) -> Resul
 
 fn describe(plan: &Plan, id: PathId, values: Values) -> AppChange {
     let Some(Transition { old, new: Some(new), .. }) = plan.apps.get(&id) else {
-        return AppChange { id, kind: ChangeKind::Unchanged, fields: Vec::new() };
+        return AppChange { id, kind: ChangeKind::Unchanged, is_job: false, fields: Vec::new() };
     };
 
     let mut change = AppChange::between(old.as_deref(), new, values);
@@ -266,6 +323,23 @@ pub(super) fn start_run(state: &mut State, call: &mut Call) -> Reply {
     changes::check_run(state, call, &job)?;
     state.core.execute(state.now(), Command::StartRun(job.id.clone()))?;
     Ok(response::json(&state.core.runs(&job.id).last()))
+}
+
+pub(super) fn run_command(state: &mut State, call: &mut Call) -> Reply {
+    let command = serde_json::from_value(call.take_body()?)?;
+    let id = call.id()?;
+    if check_manage_app_or_group(state, call, &id)? {
+        return Err(Invalid::at("/id", format!("'{id}' is a group; name one of its apps")).into());
+    }
+
+    let plan = changes::deploy(state, call, Change::Run(id, command))?;
+    Ok(response::json(&plan.apps.keys().next()))
+}
+
+pub(super) fn keep_alive(state: &mut State, call: &Call) -> Reply {
+    let job = call.managed_app(state)?;
+    state.core.execute(state.now(), Command::KeepAlive(job.id.clone()))?;
+    Ok(StatusCode::NO_CONTENT.into_response())
 }
 
 pub(super) fn stop_runs(state: &mut State, call: &mut Call) -> Reply {

@@ -8,7 +8,7 @@ use mezzo_router_protocol::{ENDPOINTS_PATH, REPORTS_PATH};
 use self::Handler::{Explain, Read, Stream, Write};
 use super::{
     ApiError, Call, Reply, acme, apps, certificates, deployments, difference, domains, groups,
-    holds, info, native, pods, routes, secrets, streams, tasks,
+    holds, info, native, pods, projects, routes, secrets, streams, tasks,
 };
 use crate::leader::State;
 
@@ -18,7 +18,7 @@ pub(super) enum Handler {
     /// Runs in the leader's loop, and needs a master. May run again if it plans a change; see
     /// `secrets`.
     Write(fn(&mut State, &mut Call) -> Reply),
-    /// Runs in the leader's loop, so that no event is lost after a snapshot.
+    /// Runs in the leader's loop, so that no event is lost after a snapshot. Stores nothing.
     Stream(fn(&mut State, &Call) -> Reply),
     /// Also asks the master.
     Explain,
@@ -93,6 +93,9 @@ const ENDPOINTS: &[(&str, &str, Handler)] = &[
     ("POST", "/mezzo/v1/progress", Handler::Query(native::progress)),
     ("POST", "/mezzo/v1/promote/APP", Write(native::promote)),
     ("POST", "/mezzo/v1/rollback/APP", Write(native::roll_back)),
+    ("GET", "/mezzo/v1/projects/APP", Read(projects::show)),
+    ("POST", "/mezzo/v1/run/APP", Write(native::run_command)),
+    ("POST", "/mezzo/v1/keep-alive/APP", Stream(native::keep_alive)),
     ("POST", "/mezzo/v1/rebalance/APP", Write(native::rebalance)),
     ("POST", "/mezzo/v1/replace/APP", Write(native::replace)),
     ("POST", "/mezzo/v1/restart", Write(native::restart)),

@@ -15,6 +15,7 @@ use mezzo_telemetry::chain;
 use mezzo_types::Now;
 use tokio::time::Instant;
 
+use super::pulls::Puller;
 use super::subscribers::Subscribers;
 use super::usage::UsageReader;
 use crate::endpoints;
@@ -29,6 +30,7 @@ pub(crate) struct State {
     pub(crate) certificates: Certificates,
     certificate_driver: Driver,
     pub(super) usage_reader: UsageReader,
+    pub(super) puller: Puller,
     pub(crate) settings: Settings,
     /// `host:port` of the master while the scheduler is subscribed.
     pub(crate) master: Option<String>,
@@ -102,6 +104,7 @@ impl State {
             certificates,
             certificate_driver,
             usage_reader: UsageReader::default(),
+            puller: Puller::new(),
             verified_hosts: BTreeSet::new(),
             node,
             settings,

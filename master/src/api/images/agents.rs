@@ -25,33 +25,42 @@ const RESOLVE_TIMEOUT: Duration = Duration::from_secs(8);
 /// Maximum time for a download. The next call resumes the download.
 const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
-/// The registered agents that answer `PrepareImage`. Cheap to clone.
+/// The registered agents. Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ImageAgents(Arc<Mutex<Table>>);
 
 #[derive(Debug, Default)]
 struct Table {
+    /// The agents that answer `PrepareImage`.
     by_id: BTreeMap<String, AgentHandle>,
+    too_old: BTreeMap<String, AgentHandle>,
     /// The id of the last agent that the master chose. Agents take turns, so that a few broken
     /// agents cannot fail every call.
     last_chosen: String,
 }
 
 impl ImageAgents {
-    pub(super) fn insert(&self, agent_id: &str, agent: AgentHandle) {
-        self.0.lock().by_id.insert(agent_id.to_owned(), agent);
+    pub(super) fn insert(&self, agent_id: &str, agent: AgentHandle, is_supported: bool) {
+        let Table { by_id, too_old, .. } = &mut *self.0.lock();
+        let agents = if is_supported { by_id } else { too_old };
+        agents.insert(agent_id.to_owned(), agent);
     }
 
     /// Removes an agent, unless it has registered again over another link.
     pub(super) fn remove(&self, agent_id: &str, agent: &AgentHandle) {
-        let mut table = self.0.lock();
-        if table.by_id.get(agent_id) == Some(agent) {
-            table.by_id.remove(agent_id);
+        let Table { by_id, too_old, .. } = &mut *self.0.lock();
+        for agents in [by_id, too_old] {
+            if agents.get(agent_id) == Some(agent) {
+                agents.remove(agent_id);
+            }
         }
     }
 
     pub(super) async fn download(&self, request: PrepareImage, agent_id: &str) -> Answer {
         let agent = self.0.lock().by_id.get(agent_id).cloned();
+        if agent.is_none() && self.0.lock().too_old.contains_key(agent_id) {
+            return Err(PrepareError::TooOld(agent_id.to_owned()));
+        }
         let agent = agent.ok_or_else(|| PrepareError::NotConnected(agent_id.to_owned()))?;
 
         let answer = agent.ask(request, Instant::now() + DOWNLOAD_TIMEOUT).await;
@@ -89,7 +98,7 @@ impl ImageAgents {
 
     fn choose(&self, preferred: &[String]) -> Vec<AgentHandle> {
         let mut table = self.0.lock();
-        let Table { by_id, last_chosen } = &mut *table;
+        let Table { by_id, last_chosen, .. } = &mut *table;
 
         let mut chosen = Vec::new();
         for agent in preferred.iter().filter_map(|agent_id| by_id.get(agent_id)) {

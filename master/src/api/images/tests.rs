@@ -96,6 +96,7 @@ async fn old_agent_is_not_asked() {
     let _link = cluster.link('a', false);
     assert_eq!(cluster.resolve("a").await, "NoAnswer after 0 s from []");
     assert_eq!(cluster.failed_download("a").await, Outcome::NoAnswer);
+    assert_eq!(cluster.failed_download("disconnected").await, Outcome::Unavailable);
 }
 
 #[tokio::test(start_paused = true)]

@@ -3,8 +3,10 @@
 
 use http::StatusCode;
 use mezzo_access::{Caller, SocketAddresses};
-use mezzo_authorization::Object;
-use mezzo_master_web::{Cluster, Explain, Failure, HandOver, KillTask, Permission, to_json};
+use mezzo_authorization::{Object, PermissionSet};
+use mezzo_master_web::{
+    AppDefaults, Cluster, Explain, Failure, HandOver, KillTask, Permission, to_json,
+};
 use mezzo_proto::v1::master::allocation_server::Allocation;
 use mezzo_proto::v1::master::explain_request::Subject;
 use mezzo_proto::v1::master::masters_server::Masters;
@@ -30,6 +32,15 @@ pub(super) fn permission(
         None => caller.check(action, object).err(),
     };
     Ok(denied.map(|denied| denied.to_string()))
+}
+
+pub(super) fn app_defaults(caller: &Caller) -> AppDefaults {
+    match caller.acls().main_grant(caller.name()) {
+        Some(grant) if grant.permissions() == PermissionSet::Developer => {
+            AppDefaults { roles: grant.roles().to_vec(), user: grant.users().first().cloned() }
+        }
+        _ => AppDefaults::default(),
+    }
 }
 
 pub(super) async fn operator(

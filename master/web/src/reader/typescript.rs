@@ -46,6 +46,7 @@ fn generated_file_is_current() {
         .with::<WindowUpdate<()>>()
         .with::<agents::AgentDetail>()
         .with::<agents::AgentRow>()
+        .with::<call::AppDefaults>()
         .with::<call::Explain>()
         .with::<call::HandOver>()
         .with::<call::KillTask>()

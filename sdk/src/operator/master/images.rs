@@ -30,12 +30,12 @@ pub enum ImageError {
     /// The name is invalid, or the registry denies the login or lacks the tag or digest.
     #[error("{0}")]
     Refused(String),
-    /// The registry, the download or the pull secret failed, or the role has too many unfinished
-    /// calls. A later call may succeed.
+    /// A connection, the registry, the download or the pull secret failed, or the role has too many
+    /// unfinished calls. A later call may succeed.
     #[error("{0}")]
     Unavailable(String),
-    /// No master or agent could be asked: they are unreachable or too old, or the master rejects
-    /// the call.
+    /// The master or the agents are too old, the master denies the call, or no agent has resolved
+    /// the tag.
     #[error("{0}")]
     NoAnswer(String),
 }
@@ -107,10 +107,17 @@ impl Master {
                 let message = "the leading master is older than Mezzo 0.3; finish the upgrade";
                 return Err(ImageError::NoAnswer(message.to_owned()));
             }
-            Ok(Err(status)) => return Err(no_answer(self.status_error(CALL, status))),
+            Ok(Err(status))
+                if matches!(status.code(), Code::PermissionDenied | Code::Unauthenticated) =>
+            {
+                return Err(no_answer(self.status_error(CALL, status)));
+            }
+            Ok(Err(status)) => {
+                return Err(ImageError::Unavailable(self.status_error(CALL, status).to_string()));
+            }
             Err(_elapsed) => {
                 let message = format!("no master answered within {limit:?}; run `mezzo status`");
-                return Err(ImageError::NoAnswer(message));
+                return Err(ImageError::Unavailable(message));
             }
         };
 

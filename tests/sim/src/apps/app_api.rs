@@ -3,7 +3,9 @@
 //! Each method makes the same calls as its handler in `frameworks/apps/src/api`, and tells the
 //! invariants what an accepted request allows.
 
-use mezzo_apps_core::{Change, Command, Error, FoundSecrets, Instance, Plan, Scheduler};
+use mezzo_apps_core::{
+    Change, Command, Error, FoundSecrets, Instance, Plan, Request, Scheduler, Source,
+};
 use mezzo_apps_model::api::ApplyMode;
 use mezzo_apps_model::{Parser, PathId, Settings};
 use serde_json::Value;
@@ -54,12 +56,13 @@ impl AppApi<'_> {
     pub(super) fn change(&mut self, change: Change, force: bool) -> Result<(), Error> {
         let sets_settings = matches!(change, Change::Define(_));
         let is_rollback = matches!(change, Change::RollBackApp(..));
-        let mut plan = self.plan(change)?;
+        // Each role's group becomes a project.
+        let source = if sets_settings { Source::File } else { Source::Command };
+        let plan = self.plan(change, source)?;
         if plan.is_empty() {
             return Ok(());
         }
 
-        plan.is_native = true;
         let plan = self.core.deploy(now(self.world.now_ns), plan, force)?;
         self.world.rules.releases.note_plan(&plan, is_rollback);
         if sets_settings {
@@ -70,7 +73,7 @@ impl AppApi<'_> {
 
     /// Deploys a change through `/v2`, where a rollback also restores the settings.
     pub(super) fn change_v2(&mut self, change: Change, force: bool) -> Result<(), Error> {
-        let plan = self.plan(change)?;
+        let plan = self.plan(change, Source::Marathon)?;
         let plan = self.core.deploy(now(self.world.now_ns), plan, force)?;
         self.world.rules.releases.note_plan(&plan, plan.is_rollback());
         self.note_definitions(&plan);
@@ -129,8 +132,9 @@ impl AppApi<'_> {
         Ok(())
     }
 
-    fn plan(&mut self, change: Change) -> Result<Plan, Error> {
-        let mut plan = self.core.plan(now(self.world.now_ns), change)?;
+    fn plan(&mut self, change: Change, source: Source) -> Result<Plan, Error> {
+        let request = Request { source, ..Request::default() };
+        let mut plan = self.core.plan_for(now(self.world.now_ns), change, &request, &|_| true)?;
 
         let version = 1 + self.world.now_ns / SECRET_LIFETIME_NS;
         let mut found = FoundSecrets::default();

@@ -177,6 +177,7 @@ fn poll_apps(core: &mut apps::Scheduler, world: &mut World) -> Option<Effect> {
             apps::Effect::ReadQuotas => {
                 core.handle(now, Input::Quotas(Capacity::new(world).quota_usage()))
             }
+            apps::Effect::Pull(pull) => core.handle(now, Input::Pulled(pull, Ok(()))),
             apps::Effect::TakeInventory => {
                 let Some(parts) = world.leader_parts() else { continue };
                 core.handle(now, Input::Inventory(Box::new(parts.inventory().state())));

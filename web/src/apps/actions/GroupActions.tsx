@@ -3,7 +3,7 @@ import { useLocation } from "wouter";
 import { usePermission } from "../../api/hooks";
 import { ActionButton } from "../../components/ActionButton";
 import { Field } from "../../components/Field";
-import { listApps, Refusal, request } from "../api";
+import { request, restart } from "../api";
 import type { Kind } from "../model";
 import { lastSegment } from "../paths";
 import { ForceField } from "./AppAction";
@@ -22,44 +22,39 @@ export function GroupActions({ group, kind }: { group: string; kind: Kind }) {
 
   return (
     <>
-      {kind === "app" && (
-        <>
-          <ActionButton
-            label="Scale"
-            title={`Scale all apps in ${group}`}
-            icon={Scaling}
-            denied={denied}
-            run={(form) => scale(form, Number(form.get("factor")))}
-          >
-            <Field label="Factor" hint="Multiplies the number of instances of each app.">
-              <input name="factor" type="number" min={0} step="any" defaultValue={2} required />
-            </Field>
-            <ForceField />
-          </ActionButton>
-          <ActionButton
-            label="Restart"
-            title={`Restart all apps in ${group}`}
-            icon={RotateCw}
-            denied={denied}
-            run={(form) => restart(group, form.has("force"))}
-          >
-            <p>
-              Replaces all instances. The apps restart together, regardless of their dependencies.
-            </p>
-            <ForceField />
-          </ActionButton>
-          <ActionButton
-            label="Suspend"
-            title={`Suspend all apps in ${group}`}
-            icon={Pause}
-            denied={denied}
-            run={(form) => scale(form, 0)}
-          >
-            <p>Stops all instances. To start the apps again, scale each of them.</p>
-            <ForceField />
-          </ActionButton>
-        </>
-      )}
+      <ActionButton
+        label="Scale"
+        title={`Scale all apps in ${group}`}
+        icon={Scaling}
+        denied={denied}
+        run={(form) => scale(form, Number(form.get("factor")))}
+      >
+        <Field label="Factor" hint="Multiplies the number of instances of each app.">
+          <input name="factor" type="number" min={0} step="any" defaultValue={2} required />
+        </Field>
+        <ForceField />
+      </ActionButton>
+      <ActionButton
+        label="Restart"
+        title={`Restart all apps in ${group}`}
+        icon={RotateCw}
+        denied={denied}
+        command={`mezzo app restart ${group}`}
+        run={(form) => restart({ apps: [group], force: form.has("force") })}
+      >
+        <p>Replaces all instances in one deployment. Migrations do not run again.</p>
+        <ForceField />
+      </ActionButton>
+      <ActionButton
+        label="Suspend"
+        title={`Suspend all apps in ${group}`}
+        icon={Pause}
+        denied={denied}
+        run={(form) => scale(form, 0)}
+      >
+        <p>Stops all instances. To start the apps again, scale each of them.</p>
+        <ForceField />
+      </ActionButton>
       <ActionButton
         label="Remove"
         title={`Remove the group ${group}`}
@@ -74,22 +69,4 @@ export function GroupActions({ group, kind }: { group: string; kind: Kind }) {
       </ActionButton>
     </>
   );
-}
-
-/** The scheduler restarts only single apps, so each app gets its own deployment. */
-async function restart(group: string, force: boolean) {
-  const apps = (await listApps(group)).filter(({ app }) => app.instances > 0);
-  const refusals: string[] = [];
-  for (const { app } of apps) {
-    try {
-      await request("POST", `/v2/apps${app.id}/restart?force=${force}`);
-    } catch (error) {
-      if (!(error instanceof Refusal)) throw error;
-      refusals.push(`${app.id}: ${error.message}`);
-    }
-  }
-  if (refusals.length > 0) {
-    const count = apps.length - refusals.length;
-    throw new Error(`Restarted ${count} of ${apps.length} apps. ${refusals.join(" ")}`);
-  }
 }

@@ -9,44 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use mezzo_apps_model::{PathId, Route, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::{Catalog, Claim};
+use super::{Address, Catalog, Claim};
 use crate::Plan;
 use crate::context::Context;
 use crate::store::{Snapshot, Table};
 use crate::workload::Awaited;
-
-/// A way for clients to reach an app.
-#[derive(Clone, PartialEq, Serialize, Deserialize)]
-pub(crate) enum Address {
-    Route(Route),
-    Alias { group: PathId, name: String },
-}
-
-impl Address {
-    /// Returns whether both addresses get the same requests.
-    fn is_same(&self, other: &Address) -> bool {
-        match (self, other) {
-            (Address::Route(left), Address::Route(right)) => left.key() == right.key(),
-            _ => self == other,
-        }
-    }
-
-    fn is_in(&self, addresses: &[Address]) -> bool {
-        addresses.iter().any(|other| self.is_same(other))
-    }
-
-    pub fn route(&self) -> Option<&Route> {
-        if let Address::Route(route) = self { Some(route) } else { None }
-    }
-
-    /// Returns the name that the address shares with the addresses whose requests it could take.
-    fn name(&self) -> String {
-        match self {
-            Address::Route(route) => Claim::of(route).to_string(),
-            Address::Alias { group, name } => format!("{group}/{name}"),
-        }
-    }
-}
 
 type Addresses = BTreeMap<PathId, Vec<Address>>;
 
@@ -136,14 +103,8 @@ impl Catalog {
     }
 
     fn defined_addresses(&self, id: &PathId) -> Vec<Address> {
-        let mut addresses = Vec::from_iter(self.routes(id).iter().cloned().map(Address::Route));
-        for name in self.app(id).into_iter().flat_map(|app| &app.mezzo.aliases) {
-            addresses.push(Address::Alias {
-                group: id.parent().unwrap_or_default(),
-                name: name.clone(),
-            });
-        }
-        addresses
+        let routes = self.routes(id).iter().cloned().map(Address::Route);
+        routes.chain(self.app(id).into_iter().flat_map(|app| Address::aliases_of(app))).collect()
     }
 
     fn served_addresses(&self, id: &PathId) -> Vec<Address> {
@@ -182,13 +143,17 @@ impl Catalog {
             retain(&mut open.kept, |id, address| !address.is_in(&self.defined_addresses(id)));
             retain(&mut open.withheld, |id, address| address.is_in(&self.defined_addresses(id)));
 
+            // A change that takes over the kept addresses takes the place of a removed app.
+            let takes_over = open.kept.values().flatten().all(|kept| names.contains(&kept.name()));
+            if takes_over && !new.until.is_empty() {
+                open.until.retain(|id, _| self.app(id).is_some());
+            }
+
             for (from, to) in [(open.kept, &mut new.kept), (open.withheld, &mut new.withheld)] {
                 for (id, addresses) in from {
                     to.entry(id).or_default().extend(addresses);
                 }
             }
-            // The new change takes the place of a removed app.
-            open.until.retain(|id, _| new.until.is_empty() || self.app(id).is_some());
             open.until.append(&mut new.until);
             new.until = open.until;
         }

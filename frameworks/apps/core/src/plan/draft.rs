@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use mezzo_apps_model::api::RunCommand;
 use mezzo_apps_model::{App, Definitions, Extensions, Invalid, PathId, Timestamp, VersionInfo};
 
 use super::{GroupTransition, Plan, SecretRule, Transition, aliases, order, ownership, validation};
@@ -19,7 +20,9 @@ pub(crate) struct Draft<'a> {
     config: &'a Config,
     version: Timestamp,
     /// The apps whose instances are replaced although their configuration stays the same.
-    restarts: BTreeSet<PathId>,
+    pub(super) restarts: BTreeSet<PathId>,
+    /// True if a project returns.
+    pub(super) is_return: bool,
     /// The versions to which a rollback returns.
     pub(super) restores: BTreeMap<PathId, Timestamp>,
     /// Selects the roles that errors may name.
@@ -38,6 +41,7 @@ impl<'a> Draft<'a> {
             version: time.max(latest.plus(Duration::from_millis(1))),
             restarts: BTreeSet::new(),
             restores: BTreeMap::new(),
+            is_return: false,
             may_view_role: &|_| false,
         }
     }
@@ -98,6 +102,43 @@ impl<'a> Draft<'a> {
         self.put(self.existing_app(id)?);
         self.restarts.insert(id.clone());
         Ok(())
+    }
+
+    /// Restarts the apps and jobs of a group. A migration runs again only if its image changes.
+    pub fn restart_group(&mut self, apps: &[&App]) -> Result<(), Error> {
+        for app in apps.iter().filter(|app| app.one_off().is_none()) {
+            if app.mezzo.runs_on_deploy() {
+                self.put(App::clone(app));
+            } else {
+                self.restart(&app.id)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the job that runs a command with the definition of `app`.
+    pub fn add_one_off(&mut self, app: &App, command: RunCommand) -> Result<(), Error> {
+        // A short suffix leaves room in the DNS name.
+        let mut number = self.version.unix_ms() & 0xffff;
+        loop {
+            let id = format!("{}-run-{number:04x}", app.id).parse();
+            let id = id.map_err(|error| Invalid::at("/id", error))?;
+            if self.catalog.last_definition(&id).is_none() {
+                self.put(app.to_one_off(id, command)?);
+                return Ok(());
+            }
+            number += 1;
+        }
+    }
+
+    /// Returns an app that the draft makes compete with `app`, and the resource that both need.
+    pub(super) fn new_rival_of(&self, app: &App) -> Option<(&PathId, String)> {
+        let mut others = self.apps.values().flatten().filter(|other| other.id != app.id);
+        others.find_map(|other| {
+            let resource = app.conflict_with(other)?;
+            let known = self.catalog.app(&other.id).and_then(|old| app.conflict_with(old));
+            known.is_none().then_some((&other.id, resource))
+        })
     }
 
     pub fn remove_app(&mut self, id: &PathId) -> Result<(), Error> {

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use mezzo_apps_model::{Invalid, PathId};
 
 use super::{Action, ActionKind, Draft, Plan, Transition};
+use crate::Instance;
 use crate::workload::{Awaited, Workload};
 use crate::workloads::Workloads;
 
@@ -40,7 +41,8 @@ pub(super) fn add_conditions(
         if transition.restores.is_none() && !releases.is_some_and(|known| known.has_proven(app)) {
             // The plan itself orders the apps to which it gives a release.
             let inherited = releases.into_iter().flat_map(|known| known.conditions.after.clone());
-            for (other, release) in inherited.chain(unfinished_jobs(&id, draft, workloads)) {
+            for (other, release) in inherited.chain(unfinished_dependencies(&id, draft, workloads))
+            {
                 if plan
                     .apps
                     .get(&other)
@@ -59,7 +61,39 @@ pub(super) fn add_conditions(
         }
         plan.apps.entry(id).and_modify(|transition| transition.after = after);
     }
+
+    if draft.is_return {
+        reverse_conditions(plan, workloads);
+    }
     Ok(())
+}
+
+/// Lets each app wait for its dependents instead, because their new releases have never run with
+/// its earlier release.
+fn reverse_conditions(plan: &mut Plan, workloads: &Workloads) {
+    let mut reversed = Vec::new();
+    for (id, transition) in &mut plan.apps {
+        let release = transition.release();
+        let mut instances = workloads.get(id).into_iter().flat_map(Workload::instances);
+        let runs_new_release = instances
+            .any(|instance| !instance.is_idle() && Some(instance.app.config_version()) != release);
+
+        for (dependency, _) in transition.after.extract_if(.., |_, release| release.is_some()) {
+            if runs_new_release {
+                reversed.push((dependency, id.clone(), release));
+            }
+        }
+    }
+
+    for (dependency, dependent, release) in reversed {
+        // A dependency that is down has nothing to lose.
+        let mut instances = workloads.get(&dependency).into_iter().flat_map(Workload::instances);
+        if instances.any(Instance::is_ready)
+            && let Some(transition) = plan.apps.get_mut(&dependency)
+        {
+            transition.after.insert(dependent, release);
+        }
+    }
 }
 
 /// Returns the nearest dependencies that the plan gives a release, and those on the way that it
@@ -85,11 +119,16 @@ fn changed_dependencies(id: &PathId, plan: &Plan, draft: &Draft, visits: &mut us
     changed
 }
 
-/// Returns the direct dependencies whose runs have yet to succeed.
-fn unfinished_jobs(id: &PathId, draft: &Draft, workloads: &Workloads) -> Awaited {
+/// Returns the direct dependencies whose runs have yet to succeed, and those that the same request
+/// leaves paused.
+fn unfinished_dependencies(id: &PathId, draft: &Draft, workloads: &Workloads) -> Awaited {
     let named = prerequisites(draft, id).into_iter().flat_map(|other| workloads.within(other));
-    let jobs = named.filter(|job| job.releases().conditions.needs_run);
-    jobs.map(|job| (job.id().clone(), Some(job.app().config_version()))).collect()
+    let unfinished = named.filter(|other| {
+        let conditions = &other.releases().conditions;
+        conditions.needs_run
+            || (conditions.failure.is_some() && draft.apps.contains_key(other.id()))
+    });
+    unfinished.map(|other| (other.id().clone(), Some(other.app().config_version()))).collect()
 }
 
 /// Returns the length of the longest path of dependencies below each app of the draft, and rejects
@@ -124,7 +163,7 @@ pub(super) fn depths(draft: &Draft) -> Result<BTreeMap<PathId, usize>, Invalid> 
 
 /// Returns the dependencies of an app and of its groups, or the apps of a group. An unknown id has
 /// no prerequisites.
-fn prerequisites<'a>(draft: &'a Draft, id: &'a PathId) -> Vec<&'a PathId> {
+pub(super) fn prerequisites<'a>(draft: &'a Draft, id: &'a PathId) -> Vec<&'a PathId> {
     let Some(app) = draft.app(id) else {
         return draft.apps_within(id).map(|app| &app.id).collect();
     };

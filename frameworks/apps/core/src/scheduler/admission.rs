@@ -54,9 +54,10 @@ impl Scheduler {
             let claims = new.mezzo.routes.iter().chain(&labeled).map(Claim::of);
             let new_claims = claims.filter(|claim| !self.catalog.is_claimed(claim)).count();
 
-            // An app has records for its version, its workload, each instance and each claim.
+            // An app has records for its version, its workload, its release, each instance and each
+            // claim.
             *growths.entry(tenant::of_app(id)).or_default() +=
-                encode(&(new, after)).len() + (2 + added + new_claims) * RECORD_BYTES;
+                encode(&(new, after)).len() + (3 + added + new_claims) * RECORD_BYTES;
             only_shrinks &= old.is_some_and(|old| is_smaller(new, old));
         }
 

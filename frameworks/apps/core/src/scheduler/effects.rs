@@ -1,6 +1,7 @@
 //! The effects of a plan that the changed fields of its definitions do not show.
 
-use mezzo_apps_model::{App, PluginVolume};
+use mezzo_apps_model::project::{Release, ReleaseKind};
+use mezzo_apps_model::{App, PathId, PluginVolume};
 
 use super::Scheduler;
 use crate::workload::{Workload, counted, volumes_to_reclaim};
@@ -39,14 +40,13 @@ impl Scheduler {
             if let (Some(old), None) = (&transition.old, &transition.new) {
                 effects.push(format!("{id}: remove"));
                 if old.is_resident() && !plan.destroys_volumes {
-                    effects.push(format!("the volumes of {id} are kept; `mezzo app volumes rm {id} --force` deletes them"));
+                    effects.push(kept_volumes(id));
                 }
             }
 
             if let Some(app) = &transition.new {
                 let releases = self.workloads.get(id).map(Workload::releases);
-                let last_on_data =
-                    releases.and_then(|known| known.release_on_data().or(known.stable()));
+                let last_on_data = releases.and_then(|known| known.last_on_data());
                 let returns = transition.restores.is_some() || app.config_version() < plan.version;
                 if returns
                     && !transition.keeps_release()
@@ -60,6 +60,10 @@ impl Scheduler {
                 if app.mezzo.runs_on_deploy()
                     && transition.restores.is_none()
                     && app.config_version() == plan.version
+                    && !transition
+                        .stable
+                        .as_ref()
+                        .is_some_and(|old| app.only_rotates_secrets_of(old))
                 {
                     effects
                         .push(format!("{id} runs once, and the deployment waits for its success"));
@@ -74,10 +78,58 @@ impl Scheduler {
             }
         }
 
+        effects.extend(self.effects_on_project(plan, force));
         for warning in self.route_warnings(plan).iter().chain(&plan.warnings) {
             effects.push(format!("warning: {warning}"));
         }
         effects
+    }
+
+    fn effects_on_project(&self, plan: &Plan, force: bool) -> Vec<String> {
+        let mut effects = Vec::new();
+        let Some(release) = &plan.release else { return effects };
+        if !force && let Some(record) = self.blocking_release(plan) {
+            effects
+                .push(format!("{} prevents this change, unless the change is forced", record.id()));
+        }
+
+        for id in &release.pruned {
+            effects.push(format!("{id}: remove, once the other apps have been deployed"));
+            if self.catalog.app(id).is_some_and(|app| app.is_resident()) {
+                effects.push(kept_volumes(id));
+            }
+        }
+
+        if release.kind == ReleaseKind::Apply {
+            let changed = plan.apps.iter().filter(|(_, app)| !app.keeps_release());
+            effects.extend(changed.filter_map(|(id, _)| self.overwritten_update(id)));
+        }
+        if let (Some(project), Some(number)) = (&release.project, release.returns_to) {
+            effects.push(format!("{project} returns to release {number}"));
+        }
+        effects.extend(release.stayed.values().map(|stay| stay.summary.clone()));
+        effects.extend(release.warnings.iter().map(|warning| format!("warning: {warning}")));
+        effects
+    }
+
+    /// Names the change of a single app that has come after the last file.
+    fn overwritten_update(&self, id: &PathId) -> Option<String> {
+        let last = self.projects.history_of(id).find(|record| record.undo.contains_key(id))?;
+        let before = self.catalog.app_version(id, last.undo[id].version()?)?;
+        let current = self.catalog.app(id)?;
+        // A restart changes only the parts that no file has.
+        let restarted = App {
+            secret_versions: current.secret_versions.clone(),
+            image_digests: current.image_digests.clone(),
+            ..App::clone(&before)
+        };
+        let Release { kind, number, author, .. } = &last.release;
+        if *kind != ReleaseKind::Update || restarted.same_release(current) {
+            return None;
+        }
+
+        let author = author.as_ref().map(|author| format!(" by {author}")).unwrap_or_default();
+        Some(format!("the file overwrites the update of {id}{author} in release {number}"))
     }
 
     fn effects_on_volumes(&self, old: Option<&App>, app: &App) -> Vec<String> {
@@ -146,4 +198,8 @@ impl Scheduler {
         }
         effects
     }
+}
+
+fn kept_volumes(id: &PathId) -> String {
+    format!("the volumes of {id} are kept; `mezzo app volumes rm {id} --force` deletes them")
 }

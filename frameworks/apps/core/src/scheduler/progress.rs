@@ -82,6 +82,10 @@ impl Scheduler {
         waited: Duration,
         may_view: MayView,
     ) -> Verdict {
+        // The removal begins as soon as the other apps have succeeded.
+        if release.is_none() && self.projects.is_pruned(id) {
+            return (Succeeded, None);
+        }
         if self.release_of(id) != release {
             return (Failed, Some(format!("{id}: the change was rolled back or replaced")));
         }

@@ -3,61 +3,54 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use mezzo_apps_model::{App, Invalid, PathId};
+use mezzo_apps_model::project::Outcome;
+use mezzo_apps_model::{App, Definitions, Invalid, PathId};
 use mezzo_types::Now;
 
 use super::Scheduler;
 use crate::context::Context;
-use crate::plan::Draft;
+use crate::plan::{Draft, ImageChoice, ReleasePlan};
+use crate::projects::Record;
 use crate::workload::Workload;
 use crate::{
     Change, Command, Deployment, DeploymentId, Error, Event, Goal, Immovable, Instance, InstanceId,
-    Plan, Transition,
+    Plan, Request, Source, Transition,
 };
 
 impl Scheduler {
     /// Validates a change and returns its effects, without changing anything. [`Plan::pin_secrets`]
     /// completes the plan.
     pub fn plan(&self, now: Now, change: Change) -> Result<Plan, Error> {
-        self.plan_for(now, change, &|_| false)
+        self.plan_for(now, change, &Request::default(), &|_| false)
     }
 
-    /// Like [`plan`](Self::plan), but an error names the role that owns a route if the caller may
-    /// view that role.
+    /// Like [`plan`](Self::plan), for any request. An error names the role that owns a route if the
+    /// caller may view that role.
     pub fn plan_for(
         &self,
         now: Now,
         change: Change,
+        request: &Request,
         may_view_role: &dyn Fn(&str) -> bool,
     ) -> Result<Plan, Error> {
         let mut draft = Draft::new(&self.catalog, &self.cx.config, now.into());
         draft.may_view_role = may_view_role;
+        let mut release = ReleasePlan::new(request)?;
         let mut reverts = None;
         let mut victims = Vec::new();
         let destroys_volumes = matches!(change, Change::RemoveApp(_) | Change::RemoveGroup(_));
 
         match change {
-            Change::Define(definitions) => {
-                for app in &definitions.apps {
-                    self.check_volume_sizes(app)?;
-                    self.check_volume_agents(app)?;
+            Change::Define(mut definitions) => {
+                if request.source == Source::File {
+                    release.add_file(&mut definitions)?;
                 }
-                let repeated = self.failed_jobs(&definitions.apps);
-                draft.define(definitions)?;
-                for id in &repeated {
-                    draft.restart(id)?;
-                }
+                self.define(&mut draft, definitions)?;
+                release.prepare_pruning(&mut draft)?;
             }
             Change::RemoveApp(id) => draft.remove_app(&id)?,
             Change::RemoveGroup(id) => draft.remove_group(&id)?,
-            Change::Restart(ids) => {
-                for id in ids {
-                    if self.is_held(&id) {
-                        return Err(Error::Held(id));
-                    }
-                    draft.restart(&id)?;
-                }
-            }
+            Change::Restart(ids) => self.restart(&mut draft, &ids)?,
             Change::ScaleGroup(id, factor) => draft.scale_group(&id, factor)?,
             Change::RevertGroup(id, version) => draft.revert_group(&id, version)?,
             Change::RollBack(id) => {
@@ -69,11 +62,66 @@ impl Scheduler {
             Change::RollBackApp(id, version) => {
                 reverts = self.roll_back_app(&mut draft, &id, version)?;
             }
+            Change::RollBackProject { id, release: number, with_data } => {
+                reverts =
+                    self.roll_back_project(&mut draft, &mut release, id, number, with_data)?;
+            }
+            Change::Run(id, command) => {
+                let newest = draft.existing_app(&id)?;
+                let stable = self.workloads.get(&id).and_then(|known| known.releases().stable());
+                draft.add_one_off(stable.map_or(&newest, Arc::as_ref), command)?;
+            }
             Change::KillAndScale(ids) => victims = self.scale_down(&mut draft, ids)?,
             Change::RemoveRoutes(claim) => draft.remove_routes(&claim)?,
         }
 
-        Ok(Plan { reverts, destroys_volumes, victims, ..self.finish(draft)? })
+        let images = ImageChoice::make(&mut draft, request, &release.pruned, &self.workloads)?;
+        let stays = Vec::from_iter(release.stayed.values().map(|stay| stay.summary.clone()));
+        let plan = self.finish(draft, release)?;
+        if plan.is_empty() && !stays.is_empty() {
+            return Err(Error::CannotReturn(stays.join("; ")));
+        }
+
+        Ok(Plan {
+            reverts,
+            destroys_volumes,
+            victims,
+            is_native: request.source != Source::Marathon,
+            image_query: images.query,
+            warnings: images.warnings,
+            ..plan
+        })
+    }
+
+    fn define(&self, draft: &mut Draft, definitions: Definitions) -> Result<(), Error> {
+        for app in &definitions.apps {
+            self.check_volume_sizes(app)?;
+            self.check_volume_agents(app)?;
+        }
+
+        let repeated = self.failed_jobs(&definitions.apps);
+        draft.define(definitions)?;
+        for id in &repeated {
+            draft.restart(id)?;
+        }
+        Ok(())
+    }
+
+    fn restart(&self, draft: &mut Draft, ids: &[PathId]) -> Result<(), Error> {
+        for id in ids {
+            let apps = self.projects.apps(id, &self.catalog);
+            let mut members = apps.iter().map(|app| &app.id).chain([id]);
+            if let Some(held) = members.find(|app| self.is_held(app)) {
+                return Err(Error::Held(held.clone()));
+            }
+
+            if self.catalog.group(id).is_some() && !id.is_root() {
+                draft.restart_group(&apps)?;
+            } else {
+                draft.restart(id)?;
+            }
+        }
+        Ok(())
     }
 
     /// Returns the unchanged jobs among `apps` whose runs have failed. Each gets another run.
@@ -94,6 +142,23 @@ impl Scheduler {
         }
         let is_releasing = self.workloads.get(id).is_some_and(Workload::is_releasing);
         !plan.is_native || (is_releasing && plan.apps[id].new.is_some())
+    }
+
+    /// Returns the numbered release that a plan replaces only by force, because it is making
+    /// progress. A request may always undo a release as a whole.
+    pub(super) fn blocking_release(&self, plan: &Plan) -> Option<&Record> {
+        let is_return = plan.numbered_release()?.returns_to.is_some();
+        if !plan.is_native || is_return {
+            return None;
+        }
+
+        let is_releasing = |id| self.workloads.get(id).is_some_and(Workload::is_releasing);
+        self.projects.replaced_by(plan).into_iter().find(|record| {
+            let is_undone = plan.is_rollback() && record.release.apps.len() == 1;
+            record.release.outcome == Outcome::Running
+                && !is_undone
+                && record.pending.iter().any(is_releasing)
+        })
     }
 
     /// Ends the wait of an app's newest release, or else of its routes and aliases. Returns the
@@ -125,10 +190,17 @@ impl Scheduler {
         self.cx.now = now;
         let conflicts = self.conflicts(&plan);
         let only_joins = plan.apps.keys().all(|id| self.deployments.of(id).is_some());
-        let is_in_use =
-            |id: &PathId| self.workloads.get(id).is_some() || self.deployments.of(id).is_some();
+        let is_in_use = |id: &PathId| {
+            self.workloads.get(id).is_some()
+                || self.deployments.of(id).is_some()
+                || !self.projects.versions(id).is_empty()
+        };
         self.catalog.purge_removed(&mut self.cx, is_in_use);
 
+        if !force && let Some(record) = self.blocking_release(&plan) {
+            let author = record.release.author.clone();
+            return Err(Error::Releasing { release: record.id(), author });
+        }
         if !force && plan.apps.keys().any(|id| self.is_locked(id, &plan)) {
             return Err(Error::Locked(conflicts.into_iter().collect()));
         }
@@ -200,6 +272,7 @@ impl Scheduler {
             Command::StartRun(id) => {
                 self.command(&id, Workload::start_run)?.ok_or(Error::NotAJob(id))??;
             }
+            Command::KeepAlive(id) => _ = self.command(&id, |job, cx| job.keep_alive(cx))?,
             Command::StopRuns(id) => {
                 self.command(&id, Workload::stop_runs)?.ok_or(Error::NotAJob(id.clone()))??;
                 self.cx.engine.kill_strays(&id);
@@ -237,8 +310,13 @@ impl Scheduler {
         Ok(victims)
     }
 
-    pub(super) fn finish(&self, draft: Draft) -> Result<Plan, Error> {
-        let plan = draft.finish(&self.workloads)?;
+    pub(super) fn finish(&self, draft: Draft, mut release: ReleasePlan) -> Result<Plan, Error> {
+        let is_pruned = |id| self.projects.is_pruned(id);
+        let changes_pruning =
+            release.named.iter().any(is_pruned) || !release.pruned.iter().all(is_pruned);
+        release.changes_pruning = changes_pruning;
+
+        let plan = Plan { release: Some(Arc::new(release)), ..draft.finish(&self.workloads)? };
         self.check_definitions(&plan)?;
         Ok(plan)
     }
@@ -257,11 +335,13 @@ impl Scheduler {
             self.fail(id, reason, rollback, |app| plan.displaces(app));
         }
 
-        let Scheduler { catalog, deployments, workloads, cx, .. } = self;
+        let Scheduler { catalog, deployments, projects, workloads, cx, .. } = self;
+        projects.begin(&plan, workloads, &mut cx.store);
         catalog.commit(&plan, cx, |id| {
             let running = workloads.get(id).into_iter().flat_map(Workload::versions);
             let plans = deployments.of(id).map(Deployment::plan).into_iter().chain([&plan]);
-            running.chain(plans.flat_map(|plan| plan.apps[id].versions()).flatten()).collect()
+            let planned = plans.flat_map(|plan| plan.apps[id].versions()).flatten();
+            running.chain(planned).chain(projects.versions(id)).collect()
         });
         for transition in plan.apps.values() {
             announce_health_checks(transition, cx);
@@ -276,7 +356,45 @@ impl Scheduler {
             self.workloads.change(id, |workload| workload.retire(&victims, &mut self.cx));
         }
 
-        // An app that only gets new settings stays in its running deployment.
+        let plan = self.start_or_join_deployment(plan);
+        // The release waits for the unchanged apps that it has taken over, and for no pruned app.
+        for id in plan.named() {
+            self.workloads.change(id, |_| ());
+            if plan.numbered_release().is_some() && self.has_failed_before(id) {
+                let reason = format!("{id}: its release has failed before, and is unchanged");
+                self.projects.fail(id, &reason, None, false, &mut self.cx.store);
+            }
+        }
+        for id in plan.pruned() {
+            self.deployments.complete(id, &mut self.cx);
+        }
+        plan
+    }
+
+    /// Returns whether an app's newest release has not worked, and no deadline will report that.
+    fn has_failed_before(&self, id: &PathId) -> bool {
+        let Some(releases) = self.workloads.get(id).map(Workload::releases) else { return false };
+        releases.conditions.failure.is_some()
+            || (!releases.is_proven() && self.deployments.of(id).is_none())
+    }
+
+    /// Removes apps whose removal an earlier request has decided. Their volumes are kept.
+    pub(super) fn remove_apps(&mut self, mut removed: BTreeSet<PathId>) {
+        removed.retain(|id| self.catalog.app(id).is_some());
+        for id in &removed {
+            self.deployments.complete(id, &mut self.cx);
+        }
+
+        let mut draft = Draft::new(&self.catalog, &self.cx.config, self.cx.time());
+        let defined = draft.define(Definitions { removed, ..Definitions::default() });
+        // No rule forbids a removal.
+        if let Ok(plan) = defined.and_then(|()| draft.finish(&self.workloads)) {
+            self.start(plan, "one of its apps was pruned");
+        }
+    }
+
+    /// An app that only gets new settings stays in its running deployment.
+    fn start_or_join_deployment(&mut self, plan: Arc<Plan>) -> Arc<Plan> {
         let Some(joined) = plan.apps.keys().find_map(|id| self.deployments.of(id)) else {
             self.deployments.start(&plan, &mut self.cx);
             return plan;

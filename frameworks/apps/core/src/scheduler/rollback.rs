@@ -1,10 +1,11 @@
-//! Rollbacks of single apps, on request or after a failure. They change neither other apps nor
-//! settings.
+//! Rollbacks of apps and returns of projects, on request or after a failure.
 
+use mezzo_apps_model::project::ReleaseId;
 use mezzo_apps_model::{OnFailure, PathId, Timestamp};
 
 use super::Scheduler;
-use crate::plan::Draft;
+use crate::plan::{Draft, ProjectReturn, ReleasePlan};
+use crate::projects::{Reaction, Record};
 use crate::workload::Workload;
 use crate::{Deployment, DeploymentId, Error, Plan};
 
@@ -44,7 +45,46 @@ impl Scheduler {
         Ok(undone.map(|plan| plan.id))
     }
 
-    /// Pauses, rolls back or ends the deployment of an app that has exceeded `limit`.
+    /// Plans the return of a project on request. Returns a running deployment that it undoes.
+    pub(super) fn roll_back_project(
+        &self,
+        draft: &mut Draft,
+        release: &mut ReleasePlan,
+        project: PathId,
+        number: Option<u64>,
+        with_data: bool,
+    ) -> Result<Option<DeploymentId>, Error> {
+        let number = match number {
+            Some(number) => number,
+            None => self.default_target(&project, with_data)?,
+        };
+        let target = ReleaseId { project, number };
+        let way_back = self.projects.way_back(&target)?;
+        ProjectReturn::new(target, &way_back, with_data, &self.catalog, &self.workloads)?
+            .write(draft, release)?;
+
+        let mut returning = way_back.keys().filter(|id| !release.stayed.contains_key(id));
+        Ok(returning.find_map(|id| self.deployments.of(id)).map(|running| running.plan().id))
+    }
+
+    /// Returns the last release that has worked, and differs from the project by more than
+    /// restarts.
+    fn default_target(&self, project: &PathId, with_data: bool) -> Result<u64, Error> {
+        let is_settled = self.projects.history(project).next().is_some_and(Record::has_succeeded);
+        for number in self.projects.default_targets(project, with_data) {
+            let target = ReleaseId { project: project.clone(), number };
+            let way_back = self.projects.way_back(&target)?;
+            let back =
+                ProjectReturn::new(target, &way_back, with_data, &self.catalog, &self.workloads)?;
+            if !is_settled || !back.has_arrived() {
+                return Ok(number);
+            }
+        }
+        Err(Error::NoEarlierRelease(project.clone()))
+    }
+
+    /// Reacts to an app that has exceeded `limit`. Its numbered release returns as a whole, if it
+    /// can.
     pub(super) fn fail_deployment_of(&mut self, id: &PathId, limit: &str) {
         let Some(deployment) = self.deployments.of(id) else { return };
         let Some(workload) = self.workloads.get(id) else { return };
@@ -56,12 +96,62 @@ impl Scheduler {
             Some(cause) => format!("{id}: {limit}; {cause}"),
             None => format!("{id}: {limit}"),
         };
+        let releases = workload.releases();
+        let failed_release = workload.app().config_version();
+        let failure = workload.last_failure().filter(|failure| failure.version >= failed_release);
+        let task = failure.map(|failure| failure.task_id.clone());
+
+        // The release is to blame only for the apps to which it has given new code.
+        let is_new = !releases.is_proven() && !releases.is_rollback();
+        let record =
+            self.projects.open_release(id).filter(|record| is_new && record.pending.contains(id));
+        let pauses = workload.app().mezzo.on_failure == Some(OnFailure::Pause)
+            || record.is_some_and(|record| record.reaction == Reaction::Pause);
+
+        let mut whole_return = None;
+        if !pauses && let Some(record) = record.filter(|record| record.can_return()) {
+            match self.plan_automatic_return(record, deployment) {
+                Ok(plan) => whole_return = Some(plan).filter(|plan| !plan.is_empty()),
+                Err(error) => reason += &format!("; the release cannot return as a whole: {error}"),
+            }
+        }
+
+        self.projects.fail(id, &reason, task, pauses && is_new, &mut self.cx.store);
+        if let Some(plan) = whole_return {
+            self.start(plan, &reason);
+        }
+        if self.catalog.app(id).is_some_and(|app| app.config_version() == failed_release) {
+            self.fail_alone(id, reason, pauses);
+        }
+    }
+
+    fn plan_automatic_return(&self, record: &Record, failed: &Deployment) -> Result<Plan, Error> {
+        let ReleaseId { project, number } = record.id();
+        let message = Some(format!("release {number} has failed"));
+        let target = ReleaseId { number: self.projects.state_before(&project, number), project };
+
+        let mut draft = Draft::new(&self.catalog, &self.cx.config, self.cx.time());
+        let mut release = ReleasePlan { message, ..ReleasePlan::default() };
+        ProjectReturn::new(target, &record.undo, false, &self.catalog, &self.workloads)?
+            .write(&mut draft, &mut release)?;
+        Ok(Plan {
+            reverts: Some(failed.plan().id),
+            is_native: true,
+            ..self.finish(draft, release)?
+        })
+    }
+
+    /// Pauses, rolls back or ends the deployment of one app.
+    fn fail_alone(&mut self, id: &PathId, mut reason: String, pauses: bool) {
+        let Some(deployment) = self.deployments.of(id) else { return };
+        let Some(workload) = self.workloads.get(id) else { return };
         let failed = deployment.plan().id;
 
         // Scaling and rollbacks are not undone, and a job may have done a part of its work.
         let releases = workload.releases();
         let settings = &workload.app().mezzo;
         if releases.is_proven() || releases.is_rollback() || settings.job.is_some() {
+            self.workloads.continue_rollbacks_after(id, &mut self.cx);
             self.fail(failed, &reason, None, |app| app == id);
             return;
         }
@@ -72,7 +162,7 @@ impl Scheduler {
                 "; the new release has used the app's data, so only `mezzo app rollback {id}` starts the old release on that data"
             );
         }
-        if has_used_data || settings.on_failure == Some(OnFailure::Pause) {
+        if has_used_data || pauses {
             self.workloads.change(id, |workload| workload.pause(reason, &mut self.cx));
             return;
         }
@@ -105,6 +195,8 @@ impl Scheduler {
         let Some(app) = self.catalog.app(workload.id()) else { return Ok(None) };
         let mut draft = Draft::new(&self.catalog, &self.cx.config, self.cx.time());
         draft.put_back(stable, app);
-        Ok(Some(Plan { reverts: Some(failed.plan().id), ..self.finish(draft)? }))
+        let message = Some("automatic rollback".to_owned());
+        let release = ReleasePlan { message, ..ReleasePlan::default() };
+        Ok(Some(Plan { reverts: Some(failed.plan().id), ..self.finish(draft, release)? }))
     }
 }

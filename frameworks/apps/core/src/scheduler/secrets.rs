@@ -1,6 +1,7 @@
 //! Finds the apps that need a secret.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use mezzo_apps_model::api::{SecretUse, SecretUseKind};
 use mezzo_apps_model::{App, PathId};
@@ -15,7 +16,10 @@ impl Scheduler {
         let mut uses = BTreeSet::new();
         for current in self.catalog.apps(&PathId::root()) {
             let own = uses_of(current, role);
-            for earlier in self.definitions_in_effect(&current.id) {
+            let before = self.definition_before_release(&current.id);
+            for earlier in
+                self.definitions_in_effect(&current.id).into_iter().chain(before.as_deref())
+            {
                 for entry in uses_of(earlier, role).difference(&own) {
                     uses.insert(SecretUse { kind: SecretUseKind::Earlier, ..entry.clone() });
                 }
@@ -23,6 +27,12 @@ impl Scheduler {
             uses.extend(own);
         }
         uses
+    }
+
+    /// Returns the definition that an app gets if its open release returns.
+    fn definition_before_release(&self, id: &PathId) -> Option<Arc<App>> {
+        let record = self.projects.open_release(id).filter(|record| !record.is_return())?;
+        self.catalog.app_version(id, record.undo.get(id)?.version()?)
     }
 
     /// Returns each configuration that an app's instances have or approach, and the target of an

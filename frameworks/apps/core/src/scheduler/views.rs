@@ -3,14 +3,18 @@
 use std::sync::Arc;
 
 use mezzo_apps_model::api;
+use mezzo_apps_model::project::{Project, ReleaseId};
 use mezzo_apps_model::{App, PathId, Stored};
 use mezzo_toolkit::{Mismatch, Rejections, mark_gone_advice};
 use mezzo_types::{AgentId, FrameworkId, Now};
 
 use super::Scheduler;
+use crate::projects::Record;
 use crate::volume_writers::Writer;
 use crate::workload::Workload;
-use crate::{Catalog, Deployment, DeploymentId, Error, Failure, Instance, InstanceId, QueueEntry};
+use crate::{
+    Catalog, Deployment, DeploymentId, Error, Failure, Instance, InstanceId, Plan, QueueEntry,
+};
 
 impl Scheduler {
     /// Returns the id to subscribe with; `None` before the first subscription.
@@ -92,6 +96,30 @@ impl Scheduler {
         self.workloads.get(job).map_or(&[], Workload::runs)
     }
 
+    /// Returns the project that is the group `id`, or that holds the app `id`. An app outside of
+    /// projects gets the root group, which has no releases.
+    pub fn project(&self, id: &PathId) -> Project {
+        let holder = self.catalog.app(id).map(|_| self.projects.project_of(id).unwrap_or_default());
+        let id = holder.unwrap_or_else(|| id.clone());
+        let releases = self.projects.history(&id).map(|record| record.release.clone()).collect();
+        let mut inner = Vec::new();
+        if self.projects.history(&id).next().is_some() {
+            let groups = self.catalog.groups(&id).skip(1).map(|group| group.id.clone());
+            inner.extend(groups.filter(|group| self.projects.history(group).next().is_some()));
+        }
+        Project { id, releases, inner }
+    }
+
+    /// Returns the numbered release that a deployed plan has started, or that its file has joined.
+    pub fn release_of_plan(&self, plan: &Plan) -> Option<ReleaseId> {
+        let project = plan.release.as_ref()?.project.clone();
+        let project = project.or_else(|| self.projects.project_of(plan.apps.keys().next()?))?;
+        let started =
+            self.projects.history(&project).find(|record| record.release.time == plan.version);
+        let joined = || plan.named().find_map(|id| self.projects.open_release(id));
+        started.or_else(joined).map(Record::id)
+    }
+
     /// Returns the running deployments.
     pub fn deployments(&self) -> impl Iterator<Item = &Deployment> {
         self.deployments.iter()
@@ -163,6 +191,12 @@ impl Scheduler {
                 .or_else(|| self.open_decision(id, &may_view)),
             drain_warning: workload.and_then(Workload::drain_warning),
             cleanup_warning: workload.and_then(Workload::cleanup_warning),
+            image_warning: workload.and_then(Workload::image_warning),
+            stayed: self.projects.stay_of(id).cloned().map(|mut stay| {
+                // A migration that was running may have failed since.
+                stay.needs_attention |= workload.and_then(Workload::failed_deploy_run).is_some();
+                stay
+            }),
             sleeping: self.is_sleeping(id),
             autoscale: workload.and_then(|workload| workload.autoscale_status(now, &self.cx)),
             rebalance: workload.and_then(Workload::rebalance_status),
@@ -191,6 +225,9 @@ impl Scheduler {
             Some(workload) => workload.summary(now, obstacle),
             None => obstacle?,
         };
+        if let Some(warning) = self.workloads.get(id).and_then(Workload::image_warning) {
+            summary += &format!("; {warning}");
+        }
         if let Some((_, wait)) = self.wait_for_handover(id, &may_view) {
             summary += &format!("; {wait}");
         }

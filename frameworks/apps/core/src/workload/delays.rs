@@ -25,6 +25,8 @@ pub(super) enum DelayChange<'a> {
 pub(super) struct Delays {
     /// The release that has failed last in each slot, and its delay.
     backoffs: BTreeMap<SlotKey, (Timestamp, Backoff)>,
+    /// The same for the release that has failed before, because two releases can fail in turn.
+    displaced: BTreeMap<SlotKey, (Timestamp, Backoff)>,
     /// The running delays, by their ends in monotonic nanoseconds.
     running: BTreeSet<(Option<u64>, SlotKey)>,
 }
@@ -64,14 +66,16 @@ impl Delays {
     fn start(&mut self, instance: &Instance, now: Now) {
         let Instance { app, task, .. } = instance;
         let key = instance.slot();
-        let mut backoff = match self.remove(key) {
-            Some((release, backoff))
-                if release == app.config_version() && is_failed_start(task, now.into()) =>
-            {
-                backoff
+        let mut backoff = Backoff::default();
+        for (release, known) in
+            [self.displaced.remove(&key), self.remove(key)].into_iter().flatten()
+        {
+            if release != app.config_version() {
+                self.displaced.insert(key, (release, known));
+            } else if is_failed_start(task, now.into()) {
+                backoff = known;
             }
-            _ => Backoff::default(),
-        };
+        }
 
         let policy = BackoffPolicy {
             initial: Duration::from_secs(app.backoff_seconds.into()),

@@ -13,7 +13,7 @@ use super::external_volumes::check_external_volumes;
 use super::places::relaunch_obstacle;
 use super::scale_order::prepare_new_volume;
 use super::slots::SlotKey;
-use super::target::{Kind, Mark, Stage};
+use super::target::{Kind, Mark, Stage, active};
 use crate::context::Context;
 use crate::instance::VolumeState;
 use crate::offer::Offer;
@@ -59,7 +59,8 @@ impl Workload {
             count = 0;
         }
 
-        let may_launch = self.instances.target().replacement().is_some();
+        let may_launch =
+            self.instances.target().replacement().is_some() && self.launch_limit(app) > 0;
         let watches_agents =
             self.kind() == Kind::PerAgent && self.app().instances > 0 && may_launch;
         let has_lost_tasks = self.kind() == Kind::Job && self.instances.count(Mark::Lost) > 0;
@@ -93,6 +94,25 @@ impl Workload {
 
     /// Returns the definition and the number of the instances that are due.
     pub(super) fn next_launches(&self) -> (&Arc<App>, u32) {
+        let (app, count) = self.missing_launches();
+        (app, count.min(self.launch_limit(app)))
+    }
+
+    /// Allows only one task of a release until that task has reported the release's digests.
+    fn launch_limit(&self, app: &App) -> u32 {
+        if !app.awaits_digest() || app.config_version() != self.app().config_version() {
+            return u32::MAX;
+        }
+        let slots = self.instances.marked(Mark::Current).map(|key| self.instances.slot(key));
+        let has_first = slots.flat_map(active).any(|instance| {
+            instance.app.config_version() == app.config_version()
+                && instance.task.started_at.is_none()
+                && !instance.is_suspect()
+        });
+        u32::from(!has_first)
+    }
+
+    fn missing_launches(&self) -> (&Arc<App>, u32) {
         let Some(job) = &self.app().mezzo.job else {
             let capacity = self.capacity();
             let counts = self.instances.counts();
@@ -161,6 +181,7 @@ impl Workload {
         let mut launched = 0;
         let mut is_constrained = false;
         while (is_per_agent || launched < need.count)
+            && self.launch_limit(app) > 0
             && let Some(Reverse((queued, index))) = candidates.pop()
         {
             let offer = &mut offers[index];

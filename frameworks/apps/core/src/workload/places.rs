@@ -6,6 +6,8 @@
 //! | The instance's own room | Its agent is active and suits the replacement, and the quota allows it |
 //! | That room and more, or another agent | An offer |
 //!
+//! The agent of the place must also have the replacement's images.
+//!
 //! The instance stores its place, and the scheduler keeps that room from all other apps. An
 //! instance with persistent volumes has its reservation instead; see `growth`.
 
@@ -17,6 +19,7 @@ use mezzo_types::NetworkMode;
 
 use super::Workload;
 use super::launch::Attempt;
+use super::pulls::{MissingImage, Pulls};
 use super::slots::{SlotKey, Slots};
 use super::target::{Kind, Mark, active};
 use crate::context::Context;
@@ -35,11 +38,12 @@ pub(super) struct PlaceSearch {
     unplaced: Vec<(InstanceId, NoPlace)>,
     /// A slot whose place was not offered in time. No instance stops first while it is vacant.
     pub lost: Option<SlotKey>,
+    pub pulls: Pulls,
 }
 
 /// The reason why a replacement cannot take the room of its instance.
 #[derive(thiserror::Error, Debug)]
-enum NoPlace {
+pub(super) enum NoPlace {
     #[error("the agent is deactivated; `mezzo reactivate {0}` ends that")]
     Deactivated(String),
     #[error("the instance must leave the agent")]
@@ -54,6 +58,8 @@ enum NoPlace {
     Quota(Shortage),
     #[error("the master has not reported the quotas yet")]
     UnknownQuota,
+    #[error(transparent)]
+    Image(#[from] MissingImage),
     /// No other agent could help either.
     #[error("{0}")]
     NoLaunch(&'static str),
@@ -62,10 +68,9 @@ enum NoPlace {
 impl PlaceSearch {
     /// Returns the instances for which an offer could show a place.
     fn seeking(&self) -> impl Iterator<Item = &InstanceId> {
-        let seeking = self
-            .unplaced
-            .iter()
-            .filter(|(_, reason)| !matches!(reason, NoPlace::UnknownQuota | NoPlace::NoLaunch(_)));
+        let seeking = self.unplaced.iter().filter(|(_, reason)| {
+            !matches!(reason, NoPlace::UnknownQuota | NoPlace::Image(_) | NoPlace::NoLaunch(_))
+        });
         seeking.map(|(id, _)| id)
     }
 }
@@ -156,8 +161,10 @@ impl Workload {
     /// Stops an instance whose replacement fits into its room, or notes why it does not fit.
     fn replace_in_place(&mut self, id: InstanceId, cx: &mut Context) {
         let Some(instance) = self.instances.get(&id) else { return };
-        let Err(reason) = self.check_own_room(instance, cx) else {
-            _ = self.stop_for_replacement(&id, Some(instance.agent.clone()), cx);
+        let agent = instance.agent.clone();
+        let room = self.check_own_room(instance, cx);
+        let Err(reason) = room.and_then(|()| self.require_images(&id, &agent, cx)) else {
+            _ = self.stop_for_replacement(&id, Some(agent), cx);
             return;
         };
 
@@ -167,6 +174,18 @@ impl Workload {
             cx.ensure_timer(Timer::Quotas, CHECK_INTERVAL);
         }
         self.search.unplaced.push((id, reason));
+    }
+
+    /// Checks that `place` has the images of an instance's replacement, or starts their download.
+    pub(super) fn require_images(
+        &mut self,
+        id: &InstanceId,
+        place: &AgentProfile,
+        cx: &mut Context,
+    ) -> Result<(), NoPlace> {
+        let Some(old) = self.instances.get(id) else { return Ok(()) };
+        let Some(app) = self.instances.target().replacement() else { return Ok(()) };
+        Ok(self.search.pulls.require(app, &place.id, old, cx)?)
     }
 
     fn check_own_room(&self, instance: &Instance, cx: &Context) -> Result<(), NoPlace> {
@@ -271,7 +290,9 @@ impl Workload {
     ) {
         for instance in Vec::from_iter(self.unplaced().cloned()) {
             let Some(offer) = self.find_place(&instance, offers, statistics, cx) else { continue };
-            if self.stop_for_replacement(&instance.id, Some(offer.agent().clone()), cx).is_ok() {
+            if self.require_images(&instance.id, offer.agent(), cx).is_ok()
+                && self.stop_for_replacement(&instance.id, Some(offer.agent().clone()), cx).is_ok()
+            {
                 self.keep_place(&instance.id, offer);
             }
         }
@@ -308,7 +329,10 @@ impl Workload {
 
         let placement = self.instances.placement(attempt.app);
         fitting.into_iter().min_by_key(|offer| {
-            (cx.agents.places(&offer.agent().id).count(), placement.crowding(offer.agent()))
+            let agent = offer.agent();
+            let pull = self.search.pulls.outcome(&agent.id, attempt.app);
+            let places = cx.agents.places(&agent.id).count();
+            (pull == Some(false), places, placement.crowding(agent), pull.is_none())
         })
     }
 
@@ -334,6 +358,13 @@ impl Workload {
     pub(super) fn place_phrase(&self, rejections: Option<&Rejections>) -> Option<String> {
         let (id, reason) = self.search.unplaced.first()?;
         let Instance { index, agent, .. } = self.instances.get(id)?;
+        if matches!(reason, NoPlace::Image(MissingImage::Downloading)) {
+            return Some(format!(
+                "instance {index} keeps running while {} downloads the image",
+                agent.hostname
+            ));
+        }
+
         let mut phrase = format!(
             "instance {index} keeps running, because its replacement could not start on {}: {reason}",
             agent.hostname
@@ -342,6 +373,11 @@ impl Workload {
             && let Some(summary) = rejections.and_then(Rejections::summary)
         {
             phrase += &format!("; {summary}");
+        }
+        if !matches!(reason, NoPlace::Image(_))
+            && let Some(missing) = self.search.pulls.obstacle()
+        {
+            phrase += &format!("; a place was offered, but {missing}");
         }
         Some(phrase)
     }

@@ -13,6 +13,7 @@ use mezzo_types::AgentId;
 use serde::{Deserialize, Serialize};
 
 use super::launch::Attempt;
+use super::pulls::MissingImage;
 use super::target::{Kind, Mark, active, is_active};
 use super::{Workload, counted};
 use crate::context::Context;
@@ -72,7 +73,7 @@ impl Workload {
         Ok(())
     }
 
-    fn rebalancing(&self) -> Option<&Rebalance> {
+    pub(super) fn rebalancing(&self) -> Option<&Rebalance> {
         self.record.rebalance.as_ref().filter(|rebalance| !rebalance.has_ended)
     }
 
@@ -151,6 +152,11 @@ impl Workload {
         let offer = &mut offers[index];
         let has_begun = if next.starts_first {
             self.launch_one(attempt, offer, cx).is_ok()
+        } else if let Err(missing) = self.require_images(&next.instance, offer.agent(), cx) {
+            if let Some(rebalance) = &mut self.record.rebalance {
+                rebalance.problem = Some(format!("{}: {missing}", offer.agent().hostname));
+            }
+            false
         } else {
             self.keep_place(&next.instance, offer);
             self.stop_for_replacement(&next.instance, Some(offer.agent().clone()), cx).is_ok()
@@ -235,8 +241,10 @@ impl Workload {
             return;
         }
 
+        let is_downloading =
+            matches!(self.search.pulls.obstacle(), Some(MissingImage::Downloading));
         let timeout = match self.app().mezzo.progress_deadline {
-            _ if waits_for_offer || self.seeks_move() => OFFER_WAIT,
+            _ if waits_for_offer || (self.seeks_move() && !is_downloading) => OFFER_WAIT,
             Some(deadline) => deadline.0,
             None => DEFAULT_DEADLINE,
         };

@@ -22,6 +22,8 @@ pub(crate) struct Releases {
     restores: Option<Timestamp>,
     /// True if the newest release is an earlier release again, or a restart of such a release.
     has_returned: bool,
+    /// True if a release has followed a stop of the app that the stable release does not show.
+    was_stopped: bool,
     stable: Option<Arc<App>>,
     /// Versions of the releases that worked before `stable`, oldest first.
     earlier: Vec<Timestamp>,
@@ -41,6 +43,8 @@ pub(super) struct ReleasesRecord {
     restores: Option<Timestamp>,
     #[serde(default)]
     has_returned: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    was_stopped: bool,
     stable: Option<Timestamp>,
     #[serde(default)]
     earlier: Vec<Timestamp>,
@@ -55,6 +59,7 @@ impl Releases {
             conditions: Conditions::default(),
             restores: None,
             has_returned: false,
+            was_stopped: false,
             stable: None,
             earlier: Vec::new(),
             on_data: None,
@@ -66,8 +71,16 @@ impl Releases {
         record: ReleasesRecord,
         versions: &mut VersionCache,
     ) -> Result<Releases, RestoreError> {
-        let ReleasesRecord { newest, conditions, restores, has_returned, stable, earlier, on_data } =
-            record;
+        let ReleasesRecord {
+            newest,
+            conditions,
+            restores,
+            has_returned,
+            was_stopped,
+            stable,
+            earlier,
+            on_data,
+        } = record;
         let newest = versions.get(id, newest)?;
         let stable = stable.map(|version| versions.get(id, version)).transpose()?;
         let on_data = match on_data {
@@ -75,8 +88,16 @@ impl Releases {
             None => None,
         };
 
-        let mut releases =
-            Releases { newest, conditions, restores, has_returned, stable, earlier, on_data };
+        let mut releases = Releases {
+            newest,
+            conditions,
+            restores,
+            has_returned,
+            was_stopped,
+            stable,
+            earlier,
+            on_data,
+        };
         // Mezzo 0.2 does not store this condition.
         releases.conditions.needs_run |= releases.is_untried_migration();
         Ok(releases)
@@ -88,6 +109,7 @@ impl Releases {
             conditions: self.conditions.clone(),
             restores: self.restores,
             has_returned: self.has_returned,
+            was_stopped: self.was_stopped,
             stable: self.stable.as_ref().map(|stable| stable.version),
             earlier: self.earlier.clone(),
             on_data: self.on_data.as_ref().map(|(app, launches)| (app.version, *launches)),
@@ -154,13 +176,26 @@ impl Releases {
         self.newest = app;
     }
 
+    /// Takes the digests of a definition that has the newest release.
+    pub(super) fn set_digests(&mut self, pinned: &App) {
+        let on_data = self.on_data.as_mut().map(|(app, _)| app);
+        for app in [&mut self.newest].into_iter().chain(&mut self.stable).chain(on_data) {
+            if app.config_version() == pinned.config_version() {
+                Arc::make_mut(app).image_digests.clone_from(&pinned.image_digests);
+            }
+        }
+    }
+
     /// Replaces the newest release.
     pub(super) fn push(&mut self, app: Arc<App>, restores: Option<Timestamp>, after: Awaited) {
         let was_running = self.newest.instances > 0;
         let secret_versions = self.newest.secret_versions.clone();
         let is_restart = App { secret_versions, ..App::clone(&app) }.same_release(&self.newest);
+        // The restart of an unfinished rollback is still a rollback.
+        let unfinished = if is_restart && !self.is_proven() { self.restores } else { None };
         self.newest = app;
-        self.restores = restores;
+        self.restores = restores.or(unfinished);
+        self.was_stopped |= !was_running && self.is_update();
         self.has_returned =
             self.is_rollback() || self.is_proven() || (self.has_returned && is_restart);
 
@@ -171,18 +206,22 @@ impl Releases {
             needs_run: self.is_untried_migration(),
             failure: None,
         };
-        if self.is_rollback() || self.is_proven() {
+        if restores.is_some() || self.is_proven() {
             self.on_data = None;
         }
     }
 
     fn is_untried_migration(&self) -> bool {
-        self.newest.mezzo.runs_on_deploy() && !self.is_proven() && !self.is_rollback()
+        self.newest.mezzo.runs_on_deploy()
+            && !self.is_proven()
+            && !self.is_rollback()
+            && !self.stable().is_some_and(|stable| self.newest.only_rotates_secrets_of(stable))
     }
 
     /// Makes the newest release the stable release.
     pub(super) fn prove(&mut self) {
         self.conditions.needs_run = false;
+        self.was_stopped = false;
         self.on_data = None;
 
         let old = self.stable.replace(self.newest.clone());
@@ -208,7 +247,7 @@ impl Releases {
         let stays_stopped = !after.is_empty()
             && self.newest.mezzo.job.is_none()
             && !self.is_proven()
-            && !self.is_update();
+            && (self.was_stopped || !self.is_update());
         if !is_wanted || *needs_run || stays_stopped {
             return None;
         }
@@ -226,6 +265,11 @@ impl Releases {
     pub fn release_on_data(&self) -> Option<&Arc<App>> {
         let (app, _) = self.on_data.as_ref()?;
         (self.newest.mezzo.on_failure != Some(OnFailure::RollbackWithData)).then_some(app)
+    }
+
+    /// Returns the last release that has run on the app's data.
+    pub fn last_on_data(&self) -> Option<&Arc<App>> {
+        self.release_on_data().or(self.stable())
     }
 
     /// Returns whether `app` could convert the data of the stable release.
@@ -266,5 +310,9 @@ pub(super) fn with_settings(release: &Arc<App>, settings: &Arc<App>) -> Arc<App>
     }
     let mut app = App::join(release, settings);
     app.mezzo.routes.clone_from(&release.mezzo.routes);
+    // The release may have got its digests after the launch.
+    if release.config_version() == settings.config_version() {
+        app.image_digests.clone_from(&settings.image_digests);
+    }
     Arc::new(app)
 }

@@ -166,6 +166,25 @@ impl Workload {
         })
     }
 
+    /// Describes the remedy if instances are missing because an agent could not get a pinned image.
+    pub fn image_warning(&self) -> Option<String> {
+        let app = self.app();
+        let failure = self.last_failure()?;
+        let is_named = |name: &&String| {
+            app.digest(name).is_some_and(|digest| failure.message.contains(digest))
+        };
+        let name = app.image_digests.keys().find(is_named)?;
+        let is_missing = match self.kind() {
+            Kind::Job => self.failed_run().is_some(),
+            _ => self.record.failures.count() > 0 && !self.has_full_strength(),
+        };
+
+        let id = self.id();
+        is_missing.then(|| format!(
+            "if the registry has deleted the pinned image, `mezzo app restart {id} --pull={id}` takes the current {name}"
+        ))
+    }
+
     /// Returns the reason why instances are missing, unless they are just starting.
     pub fn obstacle(&self, now: Now, rejections: Option<&Rejections>) -> Option<String> {
         let failure = self.failure_phrase().map_or(String::new(), |phrase| format!("; {phrase}"));
@@ -285,7 +304,9 @@ impl Workload {
         let id = self.id();
         Some(match &self.releases.conditions.failure {
             Some(reason) if self.releases.release_on_data().is_some() => {
-                format!("the update is paused: {reason}")
+                format!(
+                    "the update is paused: {reason}; `mezzo app promote {id}` tries the new release again"
+                )
             }
             Some(reason) => format!(
                 "the update is paused: {reason}; undo it with `mezzo app rollback {id}`, or continue with `mezzo app promote {id}`"

@@ -73,10 +73,13 @@ impl Slots {
     }
 
     fn of(target: Target, delays: Delays, instances: impl IntoIterator<Item = Instance>) -> Slots {
-        let mut slots = Slots { delays, ..Slots::new(target) };
+        let mut slots = Slots::new(target);
         for instance in instances {
             slots.insert(instance);
         }
+
+        // A slot that is only half filled could lose its delay.
+        slots.delays = delays;
         for key in slots.delays.slots() {
             slots.mark(key);
         }

@@ -209,7 +209,7 @@ impl Target {
         self.has_stand_in_release(instance) && instance.task.staged_at > self.app.config_version()
     }
 
-    fn has_stand_in_release(&self, instance: &Instance) -> bool {
+    pub fn has_stand_in_release(&self, instance: &Instance) -> bool {
         self.stand_in.as_deref().map(App::config_version) == Some(instance.app.config_version())
     }
 

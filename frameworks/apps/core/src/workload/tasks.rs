@@ -41,6 +41,8 @@ impl Workload {
             return false;
         }
 
+        let has_other_image = instance.has_other_image(status);
+
         // Clients of `/v2/events` expect each state that Marathon reports.
         if let Some(starting) = instance.omitted_starting(status) {
             self.instances.update(id, &starting, cx);
@@ -48,6 +50,10 @@ impl Workload {
 
         if let Some(size) = &status.size {
             resize::observe(&mut self.instances, id, size, cx);
+        }
+        // Another task has decided the digest while this task's agent was silent.
+        if has_other_image {
+            self.instances.stop(id, Goal::Running, Stop::Failed, cx);
         }
         let Some(instance) = self.instances.update(id, status, cx) else { return true };
 
@@ -156,8 +162,10 @@ impl Workload {
         } else if state != TaskKilled || is_unresponsive || instance.run.is_some() {
             let target = self.instances.target();
             let is_current = target.is_current(instance);
-            let is_relaunched =
-                is_current || target.stage != Stage::Rolling || target.is_stand_in(instance);
+            // A version can be ahead of the clock, so the time of a launch can hide a stand-in.
+            let is_stand_in = target.is_stand_in(instance)
+                || (target.has_stand_in_release(instance) && instance.task.started_at.is_none());
+            let is_relaunched = is_current || target.stage != Stage::Rolling || is_stand_in;
             self.record.failures.set_last(instance, message, cx.time());
 
             // The failures of an old version must not delay the version that repairs it.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mezzo_apps_core::{Change, Command, Config, DomainError, Error};
+use mezzo_apps_core::{Change, Command, Config, DomainError, Error, Request};
 use serde_json::{Value, json};
 
 use crate::names::refusal;
@@ -71,7 +71,10 @@ fn refusal_names_only_a_visible_role() {
     let world = after_removal();
     for is_visible in [false, true] {
         let change = world.define(&[site("shop", &["pay.test"])]);
-        let error = world.scheduler.plan_for(world.now(), change, &|_| is_visible).unwrap_err();
+        let error = world
+            .scheduler
+            .plan_for(world.now(), change, &Request::default(), &|_| is_visible)
+            .unwrap_err();
         assert_eq!(error.to_string().contains("bank"), is_visible, "{error}");
     }
 }

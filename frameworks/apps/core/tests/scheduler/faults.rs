@@ -44,3 +44,31 @@ fn delay_of_a_canary_does_not_delay_the_stable_release() {
     world.run(30.0);
     assert_eq!(world.commands("/web"), ["v1"]);
 }
+
+#[test]
+fn delay_grows_while_both_releases_fail() {
+    let fields = json!({"backoffFactor": 2, "mezzo": {"canary": 1}});
+    let mut world = World::running(1, &[app("/web", 1, fields)]);
+    let old = world.ids("/web").remove(0);
+    world.put(&[json!({"id": "/web", "cmd": "crash"})]);
+    world.cluster.report(&old, TaskState::TaskFailed);
+    for _ in 0..1200 {
+        for task in world.cluster.tasks.values_mut() {
+            task.command = "crash".to_owned();
+        }
+        world.run(0.1);
+    }
+    assert!(world.checker.launches() < 30, "{} launches", world.checker.launches());
+}
+
+#[test]
+fn delay_of_a_canary_does_not_delay_the_successor_of_a_killed_instance() {
+    let fields = json!({"backoffFactor": 200, "mezzo": {"canary": 1}});
+    let mut world = World::running(1, &[app("/web", 1, fields)]);
+    let old = world.ids("/web").remove(0);
+    world.update("/web", json!({"cmd": "crash"}));
+    world.probe(&old, false);
+    world.cluster.report(&old, TaskState::TaskKilled);
+    world.run(30.0);
+    assert_eq!(world.commands("/web"), ["v1"]);
+}

@@ -157,3 +157,28 @@ fn constraint_that_no_agent_meets_stops_no_instance() {
     world.update("/web", json!({"constraints": [["hostname", "IS", "typo"]]}));
     assert_eq!(world.ids("/web").len(), 2);
 }
+
+#[test]
+fn mistyped_constraint_and_a_short_fault_do_not_end_the_app() {
+    let mut world = World::running(2, &[app("/web", 1, json!({"mezzo": {"instances": "every"}}))]);
+    world.update("/web", json!({"constraints": [["hostname", "IS", "typo"]]}));
+    for is_healthy in [false, false, true] {
+        for task in world.ids("/web") {
+            world.probe(&task, is_healthy);
+        }
+        world.run(5.0);
+    }
+    world.run(60.0);
+    assert_eq!(world.ids("/web").len(), 2);
+}
+
+#[test]
+fn excluded_agent_is_left_only_for_an_available_instance() {
+    let on = |host: &str| json!([["hostname", "IS", host]]);
+    let settings = json!({"instances": "every", "minHealthyTime": 2});
+    let fields = json!({"healthChecks": [], "constraints": on("host0"), "mezzo": settings});
+    let mut world = World::running(2, &[app("/web", 1, fields)]);
+    let old = world.ids("/web").remove(0);
+    world.update("/web", json!({"cmd": "crash", "constraints": on("host1")}));
+    assert!(world.ids("/web").contains(&old));
+}

@@ -87,3 +87,12 @@ fn route_moves_to_a_working_app_after_the_failed_app_was_removed() {
     world.run(30.0);
     assert_eq!(served(&world), ["", "shop"]);
 }
+
+#[test]
+fn unrelated_route_does_not_drop_a_kept_route() {
+    let mut world = failed_move();
+    world.change(Change::RemoveApp(id("/next")));
+    world.put(&[site("/web", "v1", &["extra"])]);
+    world.run(10.0);
+    assert_eq!(served(&world), ["extra shop", ""]);
+}

@@ -7,10 +7,11 @@
 use std::collections::BTreeSet;
 
 use mezzo_apps_core::{Change, Command};
-use mezzo_apps_model::api::DeploymentState;
+use mezzo_apps_model::api::{DeploymentState, RunCommand};
 use serde_json::{Value, json};
 
 use crate::cluster::ClusterExt;
+use crate::projects;
 use crate::world::{Records, World, app, id, job, resident};
 
 const SAMPLES: [&str; 11] = [
@@ -103,7 +104,7 @@ fn scenario() -> Records {
 
     let special =
         records_of_silent_agents().into_iter().chain(records_of_scaling()).chain(records_of_hold());
-    let special = special.chain(records_of_releases());
+    let special = special.chain(records_of_releases()).chain(records_of_project());
     special.chain(records_of_replacement()).chain(world.records).chain(backup).collect()
 }
 
@@ -189,9 +190,23 @@ fn records_of_releases() -> Records {
     for name in ["/placed", "/converted", "/undone"] {
         world.update(name, json!({"cmd": "sick"}));
     }
+    world.update("/converted", json!({"instances": 0}));
+    world.update("/converted", json!({"cmd": "hang", "instances": 1}));
     world.change(Change::RollBackApp(id("/undone"), None));
     let names = ["web", "next", "placed", "converted", "undone"];
     world.records.retain(|key, _| names.iter().any(|name| key.contains(name)));
+    world.records
+}
+
+/// Returns the records of a project that has partly returned, and of a one-off job.
+fn records_of_project() -> Records {
+    let mut world = projects::after(&[
+        &[projects::site("web", "v1"), projects::database("v1", &[])],
+        &[projects::site("next", "crash"), projects::database("v2", &[])],
+    ]);
+    let command = RunCommand { command: vec!["check".to_owned()], ..RunCommand::default() };
+    world.change(Change::Run(id("/shop/db"), command));
+    world.records.retain(|key, _| key.starts_with("project:") || key.contains("-run-"));
     world.records
 }
 

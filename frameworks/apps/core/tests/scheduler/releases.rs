@@ -283,3 +283,31 @@ fn stopped_app_can_be_rolled_back_twice() {
     world.update("/web", json!({"instances": 1}));
     assert_eq!(world.commands("/web"), ["v1"]);
 }
+
+#[test]
+fn app_that_was_stopped_after_a_failed_migration_stays_stopped_during_the_next() {
+    let migration = |command: &str| job(json!({"runOnDeploy": true}), command);
+    let web = app("/web", 1, json!({"dependencies": ["/job"]}));
+    let mut world = World::running(1, &[migration("exit"), web]);
+    world.put(&[migration("crash"), json!({"id": "/web", "cmd": "v2"})]);
+    world.run(30.0);
+    world.update("/web", json!({"instances": 0}));
+    world.put(&[migration("endless"), json!({"id": "/web", "cmd": "v3", "instances": 1})]);
+    world.run(30.0);
+    assert!(world.ids("/web").is_empty());
+}
+
+#[test]
+fn restarted_rollback_is_never_rolled_back() {
+    let fields = json!({"cpus": 8, "mezzo": {"progressDeadline": 20}});
+    let mut world = World::running(1, &[app("/web", 1, fields)]);
+    world.update("/web", json!({"cmd": "v2"}));
+    world.update("/web", json!({"instances": 2}));
+    for change in [Change::RollBackApp(id("/web"), None), Change::Restart(vec![id("/web")])] {
+        world.change(change);
+        world.run(60.0);
+    }
+    world.cluster.add_agent();
+    world.run(30.0);
+    assert_eq!(world.commands("/web"), ["v1"; 2]);
+}

@@ -13,6 +13,7 @@ use crate::cluster::ClusterExt;
 use crate::https;
 use crate::requests::{BROKEN, TOO_LARGE, User, give_up_volumes};
 use crate::rivals::Rivals;
+use crate::team::Team;
 use crate::world::{Records, World, app, id, job, resident, with_volume};
 
 const AGENTS: usize = 3;
@@ -43,7 +44,9 @@ fn same_seed_gives_same_records() {
 
 fn simulate_all(seeds: Range<u64>) {
     let chosen = chosen_seed().map(|seed| seed..seed + 1);
-    let fails = |seed: &u64| std::panic::catch_unwind(|| simulate(*seed)).is_err();
+    let fails = |seed: &u64| {
+        std::panic::catch_unwind(|| (simulate(*seed), simulate_project(*seed))).is_err()
+    };
     let failed = Vec::from_iter(chosen.unwrap_or(seeds).filter(fails).take(3));
     assert!(failed.is_empty(), "the seeds {failed:?} failed; repeat one with MEZZO_SIM_SEED=N");
 }
@@ -118,6 +121,30 @@ fn simulate(seed: u64) -> World {
     check_broken_agent(&mut world);
     Rivals::default().compete(&mut world);
     world
+}
+
+/// Lets a [`Team`] work under the same faults.
+fn simulate_project(seed: u64) {
+    let mut world = World::with(AGENTS, seed, Config { versions_max: 2, ..Config::default() });
+    world.is_traced = chosen_seed().is_some();
+    world.cluster.add_ports();
+    let mut team = Team::default();
+    team.deploy_working_file(&mut world);
+
+    for _ in 0..ACTIONS {
+        if world.below(4) == 0 {
+            fault(&mut world);
+        } else {
+            team.act(&mut world);
+        }
+        let seconds = pick(&mut world, &[0.0, 0.5, 3.0, 8.0, 30.0]);
+        world.run(seconds);
+        team.check(&world);
+    }
+
+    end_faults(&mut world);
+    world.run(30.0);
+    team.deploy_working_file(&mut world);
 }
 
 /// Sometimes changes the routes of `/web`, or the certificate that the routers have.
@@ -302,9 +329,7 @@ pub fn random_task(world: &mut World) -> Option<String> {
     if tasks.is_empty() { None } else { Some(pick(world, &tasks)) }
 }
 
-/// Ends the faults, and makes the deployments satisfiable: replaces broken commands and sizes, and
-/// promotes canaries.
-fn heal(world: &mut World) {
+fn end_faults(world: &mut World) {
     world.crash_after = None;
     for agent in 0..AGENTS {
         world.cluster.set_draining(agent, false);
@@ -314,7 +339,12 @@ fn heal(world: &mut World) {
             world.cluster.set_unreachable(agent, false);
         }
     }
+}
 
+/// Ends the faults, and makes the deployments satisfiable: replaces broken commands and sizes, and
+/// promotes canaries.
+fn heal(world: &mut World) {
+    end_faults(world);
     for seconds in [30.0, 30.0, 60.0] {
         for app in Vec::from_iter(world.scheduler.catalog().apps(&id("/")).cloned()) {
             let mut repair = json!({"id": app.id, "mem": app.mem.min(512.0)});

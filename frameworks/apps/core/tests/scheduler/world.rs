@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use mezzo_apps_core::{
     Change, Command, Config, Effect, Error, Event, FoundSecrets, Goal, Input, InstanceId, Plan,
-    Scheduler,
+    Request, Scheduler, Source,
 };
 use mezzo_apps_model::api::{DeploymentState, Progress};
 use mezzo_apps_model::{Definitions, Parser, PathId, Seconds, Settings};
@@ -22,6 +22,7 @@ use crate::autoscaling::Load;
 use crate::checker::Checker;
 use crate::cluster::{Cluster, ClusterExt, ROLE, empty_cluster};
 use crate::https::Site;
+use crate::registry::Registry;
 
 /// 2027-01-01T00:00:00Z.
 pub const START: Now = Now { mono_ns: 0, unix_ns: 1_798_761_600_000_000_000 };
@@ -58,11 +59,16 @@ pub fn job(settings: Value, command: &str) -> Value {
     json!({"id": "/job", "cmd": command, "portDefinitions": [], "mezzo": {"job": settings}})
 }
 
+pub fn by_ann(source: Source) -> Request {
+    Request { source, author: Some("ann".to_owned()), ..Request::default() }
+}
+
 pub struct World {
     pub scheduler: Scheduler,
     pub cluster: Cluster,
     pub checker: Checker,
     pub load: Load,
+    pub registry: Registry,
     pub site: Site,
     pub records: Records,
     pub written_bytes: usize,
@@ -95,6 +101,7 @@ impl World {
             cluster: empty_cluster(),
             checker: Checker::default(),
             load: Load::default(),
+            registry: Registry::default(),
             site: Site::default(),
             records: BTreeMap::new(),
             written_bytes: 0,
@@ -161,14 +168,35 @@ impl World {
     }
 
     pub fn try_change(&mut self, change: Change, force: bool) -> Result<Arc<Plan>, Error> {
-        self.trace(&change);
-        let mut plan = self.scheduler.plan(self.now(), change)?;
+        self.request(change, Request::default(), force)
+    }
+
+    /// Plans a change as the API does, with the answers of the registry and the masters.
+    pub fn plan(&self, change: Change, mut request: Request) -> Result<Plan, Error> {
+        let first = self.scheduler.plan_for(self.now(), change.clone(), &request, &|_| false)?;
+        for key in first.image_query.into_keys() {
+            request.images.insert(key.clone(), self.registry.resolve(&key.1));
+        }
+
+        let mut plan = self.scheduler.plan_for(self.now(), change, &request, &|_| false)?;
+        assert!(plan.image_query.is_empty());
         let query = plan.secret_query();
         let mut found = self.secrets.clone();
         found
             .versions
             .retain(|(role, name), _| query.get(role).is_some_and(|asked| asked.contains(name)));
         plan.pin_secrets(&found)?;
+        Ok(plan)
+    }
+
+    pub fn request(
+        &mut self,
+        change: Change,
+        request: Request,
+        force: bool,
+    ) -> Result<Arc<Plan>, Error> {
+        self.trace(&change);
+        let plan = self.plan(change, request)?;
         let result = self.scheduler.deploy(self.now(), plan, force);
         self.finish_round();
         result
@@ -184,8 +212,7 @@ impl World {
 
     /// Changes apps as `mezzo app apply` does without `--force`. Returns the question of `--wait`.
     pub fn apply(&mut self, apps: &[Value]) -> Result<Progress, Error> {
-        let mut plan = self.scheduler.plan(self.now(), self.define(apps))?;
-        plan.is_native = true;
+        let plan = self.plan(self.define(apps), by_ann(Source::File))?;
         let plan = self.scheduler.deploy(self.now(), plan, false)?;
 
         let mut query =
@@ -345,6 +372,7 @@ impl World {
             let is_accept = call.accept.is_some();
             self.cluster.call(call);
             if is_accept {
+                self.registry.provision(&mut self.cluster);
                 self.peak_tasks = self.peak_tasks.max(self.cluster.live_tasks().count());
             }
         } else if let Some(input) = self.cluster.events.pop_front() {
@@ -453,6 +481,10 @@ impl World {
                 }
             }
             Effect::TakeInventory => self.deliver(Input::Inventory(Box::new(self.cluster.state()))),
+            Effect::Pull(pull) => {
+                let result = self.registry.pull(&pull);
+                self.deliver(Input::Pulled(pull, result));
+            }
             Effect::ReadQuotas => self.deliver(Input::Quotas(self.cluster.quotas())),
             Effect::ReadRequests(app) => {
                 let load = self.load.read_requests(&self.cluster);

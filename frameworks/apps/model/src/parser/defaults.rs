@@ -25,6 +25,7 @@ pub(super) fn fill_in(app: &mut App, request: &Value, old: Option<&App>, setting
         }
     }
     app.secret_versions = old.map(|old| old.secret_versions.clone()).unwrap_or_default();
+    app.image_digests = old.map(|old| app.digests_in(old)).unwrap_or_default();
 
     if app.mezzo.job.is_some() {
         app.instances = 0;

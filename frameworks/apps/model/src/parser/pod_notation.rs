@@ -19,7 +19,7 @@ const RENAMED: [(&str, &str); 10] = [
     ("/scheduling/unreachableStrategy", "unreachableStrategy"),
 ];
 /// The fields that have the same name in both notations.
-const COMMON: [&str; 13] = [
+const COMMON: [&str; 14] = [
     "id",
     "labels",
     "version",
@@ -27,6 +27,7 @@ const COMMON: [&str; 13] = [
     "containers",
     "secrets",
     "secretVersions",
+    "imageDigests",
     "volumes",
     "networks",
     "executorResources",

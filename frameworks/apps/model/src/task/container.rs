@@ -44,9 +44,10 @@ impl App {
 
 pub(super) fn build(app: &App, launch: &Launch, ports: &[Port<'_>]) -> Option<v1::ContainerInfo> {
     let has_terminal = app.tty == Some(true);
+    let has_input = app.one_off().is_some_and(|job| job.stdin);
     let container = match &app.container {
         Some(container) => container,
-        None if has_terminal || app.is_pod() => &Container::default(),
+        None if has_terminal || has_input || app.is_pod() => &Container::default(),
         None => return None,
     };
 
@@ -60,6 +61,7 @@ pub(super) fn build(app: &App, launch: &Launch, ports: &[Port<'_>]) -> Option<v1
         volumes: volumes.map(|entry| volume(app, entry)).collect(),
         network_infos: networks.map(|entry| network(app, entry, launch, ports)).collect(),
         linux_info: container.linux_info.as_ref().map(linux_info),
+        open_stdin: (has_input && !has_terminal).then_some(true),
         tty_info: has_terminal.then(v1::TtyInfo::default),
         ..v1::ContainerInfo::default()
     };
@@ -77,18 +79,23 @@ pub(super) fn build(app: &App, launch: &Launch, ports: &[Port<'_>]) -> Option<v1
     Some(info)
 }
 
-fn image(app: &App, docker: &Docker) -> v1::Image {
+pub(crate) fn image(app: &App, docker: &Docker) -> v1::Image {
     let config = docker.pull_config.as_ref().and_then(|config| secret(app, &config.secret));
     v1::Image {
         r#type: v1::image::Type::Docker as i32,
         docker: Some(v1::image::Docker {
-            name: docker.image.clone(),
+            name: app.pinned_image(&docker.image),
             config,
             ..Default::default()
         }),
-        cached: Some(!docker.force_pull_image),
+        cached: Some(!forces_pull(app, docker)),
         appc: None,
     }
+}
+
+/// A pinned image cannot change, so its launch must not depend on the registry.
+fn forces_pull(app: &App, docker: &Docker) -> bool {
+    docker.force_pull_image && app.digest(&docker.image).is_none()
 }
 
 /// Takes the port mappings out of `networks`, because a `DockerInfo` has its own field for them.
@@ -114,14 +121,14 @@ fn docker_info(app: &App, docker: &Docker, networks: &mut Vec<v1::NetworkInfo>) 
 
     let parameters = docker.parameters.iter().cloned();
     DockerInfo {
-        image: docker.image.clone(),
+        image: app.pinned_image(&docker.image),
         network: Some(network as i32),
         port_mappings,
         privileged: Some(docker.privileged),
         parameters: parameters
             .map(|entry| v1::Parameter { key: entry.key, value: entry.value })
             .collect(),
-        force_pull_image: Some(docker.force_pull_image),
+        force_pull_image: Some(forces_pull(app, docker)),
         config: docker.pull_config.as_ref().and_then(|config| secret(app, &config.secret)),
         ..DockerInfo::default()
     }

@@ -119,6 +119,7 @@ fn as_app(pod: &App, container: &PodContainer, ports: &[Port<'_>]) -> App {
         role: pod.role.clone(),
         secrets: pod.secrets.clone(),
         secret_versions: pod.secret_versions.clone(),
+        image_digests: pod.image_digests.clone(),
         env: BTreeMap::from_iter(generated.chain(pod.env.clone()).chain(own.environment)),
         labels: pod.labels.clone().into_iter().chain(own.labels).collect(),
         user: own.user.or_else(|| pod.user.clone()),

@@ -1,0 +1,250 @@
+//! Chooses the digests of images for the definitions of a plan.
+//!
+//! A new digest is a new release, so a plan depends on the registries' answers. The shell
+//! authorizes a first plan, answers its query, and plans again.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use mezzo_apps_model::{App, ImageDigests, PathId};
+use mezzo_proto::v1;
+use mezzo_types::AgentId;
+
+use super::Draft;
+use crate::workload::Workload;
+use crate::workloads::Workloads;
+use crate::{Error, Request, Source};
+
+/// Maximum number of an app's agents that a query names.
+const PREFERRED_AGENTS_MAX: usize = 3;
+
+/// The tags to resolve, by role and name, each with the agents to ask first.
+pub type ImageQuery = BTreeMap<(String, String), (v1::Image, Vec<AgentId>)>;
+/// The answers to an [`ImageQuery`].
+pub type FoundImages = BTreeMap<(String, String), FoundImage>;
+
+/// An agent's answer about a tag.
+#[derive(Clone, Debug, PartialEq)]
+pub enum FoundImage {
+    Digest(String),
+    /// The image does not come from a registry.
+    Local,
+    /// The registry denies the login, or lacks the tag.
+    Refused(String),
+    NoAnswer(String),
+}
+
+/// The treatment of one image of one definition.
+enum Rule {
+    /// The entry stays as it is.
+    Keep,
+    /// The digest stays, and the author learns whether the tag has moved.
+    Compare(String),
+    /// The definition takes the tag's digest, if the registry answers.
+    Resolve,
+    /// The same, but the change fails without an answer.
+    Pull,
+    /// The release's first task decides.
+    Await,
+    Unpin,
+}
+
+/// The choice of digests for one draft.
+pub(crate) struct ImageChoice<'a> {
+    request: &'a Request,
+    /// The first image that prevents the change.
+    refusal: Option<Error>,
+    pub query: ImageQuery,
+    pub warnings: Vec<String>,
+}
+
+impl<'a> ImageChoice<'a> {
+    /// Writes the digests into the definitions that were parsed, or that restart.
+    pub fn make(
+        draft: &mut Draft,
+        request: &'a Request,
+        pruned: &BTreeSet<PathId>,
+        workloads: &Workloads,
+    ) -> Result<ImageChoice<'a>, Error> {
+        let mut choice =
+            ImageChoice { request, refusal: None, query: ImageQuery::new(), warnings: Vec::new() };
+        for name in request.pull.iter().flatten() {
+            let count = draft.apps.keys().filter(|id| has_name(id, name)).count();
+            if count != 1 {
+                return Err(Error::PullTarget { name: name.clone(), count });
+            }
+        }
+
+        let mut project_digests = ImageDigests::new();
+        for stored in draft.apps.keys().filter_map(|id| draft.catalog.app(id)) {
+            project_digests.extend(stored.image_digests.clone());
+        }
+
+        for app in draft.apps.values_mut().flatten() {
+            let restarts = draft.restarts.contains(&app.id);
+            let is_parsed = app.version_info.is_none();
+            let may_change = is_parsed || restarts || request.pull.is_some();
+            if !may_change || pruned.contains(&app.id) || app.image_names().next().is_none() {
+                continue;
+            }
+
+            let workload = workloads.get(&app.id).filter(|known| !known.is_removed());
+            let is_new_release = restarts || !keep_known_release(app, workload);
+            if is_new_release && request.source == Source::File {
+                share_digests(app, workload, &project_digests);
+            }
+            choice.pin(app, workload, is_new_release);
+        }
+
+        match choice.refusal.take() {
+            Some(error) => Err(error),
+            None => Ok(choice),
+        }
+    }
+
+    fn pin(&mut self, app: &mut App, workload: Option<&Workload>, is_new_release: bool) {
+        let old = workload.map(|workload| &**workload.app());
+        // A new release also gets the latest version of its `pullConfig`.
+        let unpinned = App {
+            image_digests: ImageDigests::new(),
+            secret_versions: BTreeMap::new(),
+            ..app.clone()
+        };
+        for (name, image) in unpinned.task_images() {
+            let key = (app.role.clone(), name.clone());
+            match (self.rule(app, &name, old, is_new_release), self.request.images.get(&key)) {
+                (Rule::Keep, _) => {}
+                (Rule::Await, _) => _ = app.image_digests.entry(name).or_default(),
+                (Rule::Unpin, _) => _ = app.image_digests.remove(&name),
+                (_, None) => {
+                    let instances = workload.into_iter().flat_map(Workload::instances);
+                    let agents = instances.map(|instance| instance.agent.id.clone());
+                    self.query.insert(key, (image, agents.take(PREFERRED_AGENTS_MAX).collect()));
+                }
+                (Rule::Compare(digest), Some(found)) => self.compare(app, &name, &digest, found),
+                (Rule::Pull, Some(FoundImage::NoAnswer(cause))) => {
+                    self.refuse(app, &name, &format!("{cause}; try again, or leave out --pull"));
+                }
+                (Rule::Resolve, Some(FoundImage::Refused(cause))) if app.may_fetch_login() => {
+                    self.take(app, name, &FoundImage::NoAnswer(cause.clone()));
+                }
+                (Rule::Pull | Rule::Resolve, Some(found)) => self.take(app, name, found),
+            }
+        }
+    }
+
+    fn rule(&self, app: &App, name: &str, old: Option<&App>, is_new_release: bool) -> Rule {
+        let Request { source, pull, .. } = self.request;
+        let is_file = *source == Source::File;
+        let forces_pull = app.image_names().any(|(image, forces)| image == name && forces);
+        let is_unpinned = !app.image_digests.contains_key(name)
+            && old.is_some_and(|old| old.image_names().any(|(image, _)| image == name));
+        let is_named = pull.iter().flatten().any(|name| has_name(&app.id, name));
+        let is_pulled = is_named || (pull.is_some() && !app.has_data());
+
+        if name.contains('@') {
+            return Rule::Keep;
+        }
+        if *source == Source::Marathon {
+            return match (is_new_release, forces_pull) {
+                (false, _) => Rule::Keep,
+                (true, true) => Rule::Unpin,
+                (true, false) => Rule::Await,
+            };
+        }
+
+        match app.digest(name) {
+            // An app from `/v2` follows its tag until a file takes the app over.
+            None if is_unpinned && forces_pull && !is_file => Rule::Keep,
+            _ if is_pulled => Rule::Pull,
+            Some(_) if !is_new_release && !is_file => Rule::Keep,
+            Some(_) if forces_pull => Rule::Resolve,
+            Some(digest) => Rule::Compare(digest.to_owned()),
+            None if !is_new_release => Rule::Keep,
+            // The tag may have moved since the agents stored the image that now runs.
+            None if is_unpinned && !forces_pull => Rule::Await,
+            None => Rule::Resolve,
+        }
+    }
+
+    fn compare(&mut self, app: &App, name: &str, digest: &str, found: &FoundImage) {
+        let id = &app.id;
+        self.warnings.push(match found {
+            FoundImage::Digest(latest) if latest != digest && app.has_data() => format!(
+                "the tag {name} has moved; {id} has data, and keeps its image unless you pass --pull={id}"
+            ),
+            FoundImage::Digest(latest) if latest != digest => {
+                format!("the tag {name} has moved; {id} keeps its image unless you pass --pull")
+            }
+            FoundImage::Refused(cause) | FoundImage::NoAnswer(cause) => {
+                format!("could not check the tag {name}, so {id} keeps its image: {cause}")
+            }
+            FoundImage::Digest(_) | FoundImage::Local => return,
+        });
+    }
+
+    fn take(&mut self, app: &mut App, name: String, found: &FoundImage) {
+        match (found, app.digest(&name)) {
+            (FoundImage::Digest(digest), _) => {
+                app.image_digests.insert(name, Some(digest.clone()));
+            }
+            (FoundImage::Local, _) => _ = app.image_digests.remove(&name),
+            (FoundImage::Refused(cause), _) => self.refuse(app, &name, cause),
+            (FoundImage::NoAnswer(_), Some(digest)) => self.compare(app, &name, digest, found),
+            (FoundImage::NoAnswer(cause), None) => {
+                self.warnings.push(format!(
+                    "could not check the tag {name}, so {} keeps the image of its first instance: {cause}",
+                    app.id
+                ));
+                app.image_digests.insert(name, None);
+            }
+        }
+    }
+
+    fn refuse(&mut self, app: &App, name: &str, cause: &str) {
+        let error =
+            Error::NoImage { app: app.id.clone(), image: name.to_owned(), cause: cause.to_owned() };
+        self.refusal.get_or_insert(error);
+    }
+}
+
+/// Gives the names that are new to an app the digests that the other apps of its file have.
+fn share_digests(app: &mut App, workload: Option<&Workload>, project_digests: &ImageDigests) {
+    for name in Vec::from_iter(app.image_names().map(|(name, _)| name.clone())) {
+        let mut known = workload.into_iter().flat_map(|old| old.app().image_names());
+        if !known.any(|(image, _)| *image == name)
+            && let Some(digest) = project_digests.get(&name)
+        {
+            app.image_digests.entry(name).or_insert_with(|| digest.clone());
+        }
+    }
+}
+
+fn has_name(id: &PathId, name: &str) -> bool {
+    id.as_str().strip_suffix(name).is_some_and(|group| group.is_empty() || group.ends_with('/'))
+}
+
+/// Returns whether `app` needs no new instances, because it has the newest or the stable release.
+/// It then gets the digests of that release.
+fn keep_known_release(app: &mut App, workload: Option<&Workload>) -> bool {
+    let Some(releases) = workload.map(Workload::releases) else { return false };
+    if app.same_release(releases.newest()) || app.can_resize(releases.newest()) {
+        return true;
+    }
+    let Some(stable) = releases.stable() else { return false };
+
+    let reverted = App {
+        image_digests: stable.image_digests.clone(),
+        secret_versions: stable.secret_versions.clone(),
+        ..app.clone()
+    };
+    if reverted.same_release(stable) {
+        app.image_digests = reverted.image_digests;
+        return true;
+    }
+
+    // An unfinished release with another tag must not make the app forget the stable image.
+    for (name, digest) in app.digests_in(stable) {
+        app.image_digests.entry(name).or_insert(digest);
+    }
+    false
+}

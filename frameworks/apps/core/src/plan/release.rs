@@ -1,0 +1,97 @@
+//! The part of a plan that becomes a numbered release.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use mezzo_apps_model::project::{MESSAGE_BYTES_MAX, ReleaseKind, Stay};
+use mezzo_apps_model::{App, Definitions, Invalid, PathId};
+
+use super::Draft;
+use crate::catalog::Address;
+use crate::projects::Reaction;
+use crate::{Error, Request, Source};
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ReleasePlan {
+    pub kind: ReleaseKind,
+    pub author: Option<String>,
+    pub message: Option<String>,
+    pub reaction: Reaction,
+    /// The project of a file or a return. In other changes, each app counts for its own project.
+    pub project: Option<PathId>,
+    /// The apps of that file or return, including the unchanged apps.
+    pub named: BTreeSet<PathId>,
+    /// The apps that are removed when the release has succeeded.
+    pub pruned: BTreeSet<PathId>,
+    /// True if the plan adds or withdraws such a removal.
+    pub changes_pruning: bool,
+    pub returns_to: Option<u64>,
+    pub stayed: BTreeMap<PathId, Stay>,
+    pub warnings: Vec<String>,
+}
+
+impl ReleasePlan {
+    pub fn new(request: &Request) -> Result<ReleasePlan, Invalid> {
+        let Request { source, author, message, pauses_on_failure, .. } = request;
+        let bytes = message.as_ref().map_or(0, String::len);
+        if bytes > MESSAGE_BYTES_MAX {
+            let rule =
+                format!("has {bytes} bytes, and the limit is {MESSAGE_BYTES_MAX}; shorten it");
+            return Err(Invalid::at("/message", rule));
+        }
+
+        let reaction = match source {
+            Source::Marathon => Reaction::Alone,
+            _ if *pauses_on_failure => Reaction::Pause,
+            _ => Reaction::Return,
+        };
+        Ok(ReleasePlan {
+            author: author.clone(),
+            message: message.clone(),
+            reaction,
+            ..Default::default()
+        })
+    }
+
+    /// Finds the project of a file, and takes over the file's removals.
+    pub fn add_file(&mut self, definitions: &mut Definitions) -> Result<(), Invalid> {
+        let named = BTreeSet::from_iter(definitions.apps.iter().map(|app| app.id.clone()));
+        let mut groups = named.iter().take(1).flat_map(PathId::ancestors);
+        let holds_all =
+            |group: &PathId| named.iter().chain(&definitions.removed).all(|id| id.is_within(group));
+        self.project = groups.find(holds_all).filter(|group| !group.is_root());
+
+        if self.project.is_some() {
+            self.kind = ReleaseKind::Apply;
+            self.pruned = &std::mem::take(&mut definitions.removed) - &named;
+            self.named = named;
+        } else if self.reaction == Reaction::Pause {
+            let rule = "needs apps in one group; give each app `mezzo.onFailure: pause` instead";
+            return Err(Invalid::at("/pauseOnFailure", rule));
+        }
+        Ok(())
+    }
+
+    /// Lets the pruned apps hand their addresses over, and checks that they can keep running.
+    pub fn prepare_pruning(&self, draft: &mut Draft) -> Result<(), Error> {
+        for id in &self.pruned {
+            let mut pruned = draft.existing_app(id)?;
+            if let Some((rival, resource)) = draft.new_rival_of(&pruned) {
+                let rule = format!(
+                    "'{rival}' needs {resource} of '{id}', which runs until the release has succeeded; first prune '{id}' with a file that lacks '{rival}'"
+                );
+                return Err(Invalid::at("/remove", rule).into());
+            }
+
+            for app in self.named.iter().filter_map(|id| draft.app(id)) {
+                let old = draft.catalog.app(&app.id).map(AsRef::<App>::as_ref);
+                for address in Address::only_in(Some(app), old) {
+                    address.remove_from(&mut pruned);
+                }
+            }
+            if draft.app(id) != Some(&pruned) {
+                draft.put(pruned);
+            }
+        }
+        Ok(())
+    }
+}

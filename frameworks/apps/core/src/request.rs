@@ -1,0 +1,32 @@
+//! The circumstances of a change.
+
+use std::collections::BTreeSet;
+
+use crate::FoundImages;
+
+/// The options and the author of a [`Change`](crate::Change).
+#[derive(Clone, Debug, Default)]
+pub struct Request {
+    pub source: Source,
+    pub author: Option<String>,
+    pub message: Option<String>,
+    /// True to keep all apps as they are if the release fails.
+    pub pauses_on_failure: bool,
+    /// Takes the images that the tags name now: for all apps without data, and for the apps with
+    /// these ids or last segments.
+    pub pull: Option<BTreeSet<String>>,
+    /// The answers to the [`image_query`](crate::Plan::image_query) of an earlier plan.
+    pub images: FoundImages,
+}
+
+/// The way in which a change has reached the scheduler.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Source {
+    /// A request to `/v2`. No registry is asked, and each app fails alone.
+    #[default]
+    Marathon,
+    /// A request to `/mezzo/v1` that changes single fields or apps.
+    Command,
+    /// A request to `/mezzo/v1` with whole definitions, which form a project.
+    File,
+}

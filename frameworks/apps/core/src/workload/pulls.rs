@@ -1,0 +1,83 @@
+//! Downloads that precede a stop, so that a slow or failing registry causes no downtime.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use mezzo_apps_model::{App, Timestamp};
+use mezzo_types::AgentId;
+
+use crate::context::Context;
+use crate::timers::{AppTimer, Timer};
+use crate::{Effect, Instance, Pull};
+
+/// Time after which a failed download is tried again.
+const RETRY_DELAY: Duration = Duration::from_secs(30);
+
+/// The reason why an agent cannot start a release at once.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(super) enum MissingImage {
+    #[error("the agent is still downloading the image")]
+    Downloading,
+    #[error("the agent cannot get the image: {0}")]
+    Failed(String),
+}
+
+/// The state of each download, by agent and release.
+#[derive(Default)]
+pub(super) struct Pulls(BTreeMap<(AgentId, Timestamp), Result<(), MissingImage>>);
+
+impl Pulls {
+    /// Checks that `agent` has the images with which `app` replaces `old`, or starts their
+    /// download.
+    pub fn require(
+        &mut self,
+        app: &Arc<App>,
+        agent: &AgentId,
+        old: &Instance,
+        cx: &mut Context,
+    ) -> Result<(), MissingImage> {
+        let images = app.task_images();
+        let is_stored = old.agent.id == *agent
+            && images == old.app.task_images()
+            && images.values().all(|image| image.cached != Some(false));
+        if images.is_empty() || is_stored {
+            return Ok(());
+        }
+
+        let state = self.0.entry((agent.clone(), app.config_version())).or_insert_with(|| {
+            cx.ask(Effect::Pull(Pull { app: app.clone(), agent: agent.clone() }));
+            Err(MissingImage::Downloading)
+        });
+        state.clone()
+    }
+
+    /// Returns whether the download to an agent has succeeded, or `None` if it has not ended.
+    pub fn outcome(&self, agent: &AgentId, app: &App) -> Option<bool> {
+        match self.0.get(&(agent.clone(), app.config_version()))? {
+            Err(MissingImage::Downloading) => None,
+            ended => Some(ended.is_ok()),
+        }
+    }
+
+    pub fn end(&mut self, pull: &Pull, result: Result<(), String>, cx: &mut Context) {
+        let Pull { app, agent } = pull;
+        let Some(state) = self.0.get_mut(&(agent.clone(), app.config_version())) else { return };
+        *state = result.map_err(MissingImage::Failed);
+
+        // The next offers show this agent again, or another agent to try.
+        cx.engine.demands.revive(&app.role);
+        if state.is_err() {
+            cx.ensure_timer(Timer::App(app.id.clone(), AppTimer::Pull), RETRY_DELAY);
+        }
+    }
+
+    /// Returns the first download that has not succeeded.
+    pub fn obstacle(&self) -> Option<&MissingImage> {
+        self.0.values().find_map(|state| state.as_ref().err())
+    }
+
+    pub fn forget_failures(&mut self) {
+        self.0.retain(|_, state| !matches!(state, Err(MissingImage::Failed(_))));
+    }
+}

@@ -1,0 +1,67 @@
+//! The images of an app, and the digests to which a release pins them.
+
+use std::collections::BTreeMap;
+
+use mezzo_proto::v1;
+
+use crate::{App, Engine, task};
+
+/// Digests such as `sha256:…` by the name of the image. `None` stands for the digest that the
+/// release's first task will report. An image without an entry is not pinned.
+pub type ImageDigests = BTreeMap<String, Option<String>>;
+
+impl App {
+    /// Returns the names of the images, each with its `forcePullImage`.
+    pub fn image_names(&self) -> impl Iterator<Item = (&String, bool)> {
+        let of_app = self.docker().map(|docker| (&docker.image, docker.force_pull_image));
+        let of_pod = self.containers.iter().filter_map(|container| container.image.as_ref());
+        of_pod.map(|image| (&image.id, image.force_pull == Some(true))).chain(of_app)
+    }
+
+    /// Returns whether the registry's login may be among the files in `fetch`, as is usual with
+    /// Marathon. Only a launch has such a login, so a refusal before the launch proves nothing.
+    pub fn may_fetch_login(&self) -> bool {
+        let is_docker = self.container.as_ref().is_some_and(|own| own.engine == Engine::Docker);
+        // The agent reads `.docker/config.json`, which usually comes as `docker.tar.gz`.
+        let mut names = self.fetch.iter().flat_map(|file| file.dest_path.iter().chain([&file.uri]));
+        is_docker && names.any(|name| name.contains("docker"))
+    }
+
+    /// Returns the digest to which an image is pinned.
+    pub fn digest(&self, image: &str) -> Option<&str> {
+        self.image_digests.get(image)?.as_deref()
+    }
+
+    /// Returns whether a task has yet to report the digest of an image.
+    pub fn awaits_digest(&self) -> bool {
+        self.image_digests.values().any(Option::is_none)
+    }
+
+    /// Returns the name under which tasks ask for an image: `NAME@DIGEST` if it is pinned.
+    pub fn pinned_image(&self, image: &str) -> String {
+        match self.digest(image) {
+            Some(digest) => format!("{image}@{digest}"),
+            None => image.to_owned(),
+        }
+    }
+
+    /// Returns the [`pinned_image`](Self::pinned_image) of each container.
+    pub fn pinned_images(&self) -> Vec<String> {
+        self.image_names().map(|(name, _)| self.pinned_image(name)).collect()
+    }
+
+    /// Returns the images as the tasks will request them, by their names in the definition.
+    pub fn task_images(&self) -> BTreeMap<String, v1::Image> {
+        match self.docker() {
+            Some(docker) => [(docker.image.clone(), task::image(self, docker))].into(),
+            None => self.container_apps().flat_map(|app| app.task_images()).collect(),
+        }
+    }
+
+    /// Returns the digests that `other` has for the images of this definition.
+    pub fn digests_in(&self, other: &App) -> ImageDigests {
+        let mut digests = other.image_digests.clone();
+        digests.retain(|image, _| self.image_names().any(|(name, _)| name == image));
+        digests
+    }
+}

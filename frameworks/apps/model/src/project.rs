@@ -1,0 +1,135 @@
+//! The numbered releases of projects, as the API reports them.
+//!
+//! A *project* is the innermost group that holds all apps of an applied file.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{PathId, Timestamp};
+
+/// Maximum size of a release's message.
+pub const MESSAGE_BYTES_MAX: usize = 500;
+
+/// A project with its stored releases, newest first.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub struct Project {
+    pub id: PathId,
+    pub releases: Vec<Release>,
+    /// The other projects inside this project's group.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub inner: Vec<PathId>,
+}
+
+impl Project {
+    /// Returns whether an app belongs to this project, and not to a project inside it.
+    pub fn holds(&self, app: &PathId) -> bool {
+        app.is_within(&self.id) && !self.inner.iter().any(|other| app.is_within(other))
+    }
+
+    /// Returns the release with this number, if it is still stored.
+    pub fn release(&self, number: u64) -> Option<&Release> {
+        self.releases.iter().find(|release| release.number == number)
+    }
+}
+
+/// The name of a [`Release`].
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub struct ReleaseId {
+    pub project: PathId,
+    pub number: u64,
+}
+
+impl fmt::Display for ReleaseId {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "release {} of {}", self.number, self.project)
+    }
+}
+
+/// A change that has given apps of a project new releases, or has removed apps.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(default, rename_all = "camelCase")]
+pub struct Release {
+    /// Counts the project's releases, from 1.
+    pub number: u64,
+    /// The time of the change, which is also the version of its definitions.
+    pub time: Timestamp,
+    pub kind: ReleaseKind,
+    /// The principal; `None` for the scheduler itself, and without authentication.
+    pub author: Option<String>,
+    pub message: Option<String>,
+    /// The apps that change.
+    pub apps: BTreeMap<PathId, ReleasedApp>,
+    pub outcome: Outcome,
+    /// The cause of a failure, beginning with the app.
+    pub reason: Option<String>,
+    /// The task of this release that failed last.
+    pub failed_task: Option<String>,
+    /// The number of the release that has undone this release.
+    pub returned_by: Option<u64>,
+    /// For a return, its target. 0 stands for the state before the first release.
+    pub returns_to: Option<u64>,
+    /// For a return, the apps that it has left alone.
+    pub stayed: BTreeMap<PathId, Stay>,
+    pub warnings: Vec<String>,
+}
+
+/// The request behind a [`Release`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(rename_all = "camelCase")]
+pub enum ReleaseKind {
+    /// A user has applied a file.
+    Apply,
+    /// Single apps were created, changed, restarted, rolled back or removed.
+    #[default]
+    Update,
+    /// The project has returned to an earlier release, on request or after a failure.
+    Return,
+}
+
+/// The part of one app in a [`Release`].
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub struct ReleasedApp {
+    /// The app's `lastConfigChangeAt` before the release; `None` for an added app.
+    pub before: Option<Timestamp>,
+    /// The same after the release; `None` for a removed app.
+    pub after: Option<Timestamp>,
+    /// The names of the images, with their digests if those are pinned.
+    pub images: Vec<String>,
+}
+
+/// The state of a [`Release`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(rename_all = "camelCase")]
+pub enum Outcome {
+    #[default]
+    Running,
+    Succeeded,
+    /// All apps have returned, apart from migrations.
+    Returned,
+    #[serde(rename = "partly returned")]
+    PartlyReturned,
+    /// The release has failed and stays. It still succeeds if its apps recover.
+    Failed,
+    /// A later change has overtaken the release.
+    Replaced,
+}
+
+/// The reason why an app keeps its release although its project returns.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(rename_all = "camelCase")]
+pub struct Stay {
+    /// One sentence with the app, the cause and the next command.
+    pub summary: String,
+    /// False for a migration, which is meant to stay.
+    pub needs_attention: bool,
+}

@@ -1,0 +1,62 @@
+import { Undo2 } from "lucide-react";
+import { useState } from "react";
+import { usePermission } from "../../api/hooks";
+import { ActionButton } from "../../components/ActionButton";
+import { Command } from "../../components/Copy";
+import { Loaded } from "../../components/Loaded";
+import { rollBack, useRollbackPlan } from "../api";
+import { PlannedChanges } from "../PlannedChanges";
+import { ForceField } from "./AppAction";
+
+interface RollBackProps {
+  id: string;
+  release: number;
+}
+
+export function RollBackProject({ id, release }: RollBackProps) {
+  const denied = usePermission("manage_apps", `${id}/`);
+  const run = (form: FormData) =>
+    rollBack(id, { release, withData: form.has("withData"), force: form.has("force") });
+  return (
+    <ActionButton
+      label="Roll back"
+      title={`Roll back ${id} to release ${release}`}
+      icon={Undo2}
+      denied={denied}
+      run={run}
+    >
+      <RollbackForm id={id} release={release} />
+    </ActionButton>
+  );
+}
+
+function RollbackForm({ id, release }: RollBackProps) {
+  const [withData, setWithData] = useState(false);
+  const plan = useRollbackPlan(id, { release, withData });
+  return (
+    <>
+      <p>Undoes the later releases. Settings and volumes stay as they are.</p>
+      <label className="row">
+        <input
+          type="checkbox"
+          name="withData"
+          checked={withData}
+          onChange={(event) => setWithData(event.target.checked)}
+        />
+        Include apps with data
+      </label>
+      <ForceField />
+      <Loaded remote={plan}>
+        {({ changes, effects }) => (
+          <>
+            <PlannedChanges changes={changes} />
+            {effects.map((effect) => (
+              <p key={effect}>{effect}</p>
+            ))}
+          </>
+        )}
+      </Loaded>
+      <Command text={`mezzo app rollback ${id} --to ${release}${withData ? " --with-data" : ""}`} />
+    </>
+  );
+}
