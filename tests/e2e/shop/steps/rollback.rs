@@ -45,6 +45,8 @@ fn broken_update_is_rolled_back_without_a_failed_order() -> Result<()> {
         let error = shop.error_of(&format!("{BROKEN_UPDATE} --on-failure pause"))?;
         ensure!(error.contains("the deployment is paused"), "{error}");
         shop.run("app rollback orders --wait")?;
+        // A rollback keeps the settings.
+        shop.run("app update orders --on-failure rollback --wait")?;
         check_unchanged()?;
 
         // The broken configurations are newer than the first release, but have never worked. The
