@@ -132,19 +132,15 @@ impl Subscribers {
     pub(super) fn send_event(&self, event: &Notification, time: Timestamp) {
         let kind = event.kind();
         let audience = event.audience();
-        let complete = LazyCell::new(|| Bytes::from(event.to_frame(time)));
-        let hidden = LazyCell::new(|| Bytes::from(Values::Hidden.of(event).to_frame(time)));
+        // Subscribers often copy events into logs, so even an app's managers get no values.
+        let frame = LazyCell::new(|| Bytes::from(Values::Hidden.of(event).to_frame(time)));
 
         for subscriber in &self.all {
             if let Topic::Events(kinds) = &subscriber.topic
                 && (kinds.is_empty() || kinds.iter().any(|wanted| wanted == kind))
-                && let caller = subscriber.caller.refreshed()
-                && caller.belongs_to(&audience)
+                && subscriber.caller.refreshed().belongs_to(&audience)
             {
-                match caller.values(audience.apps()) {
-                    Values::Shown => subscriber.send(&complete),
-                    Values::Hidden => subscriber.send(&hidden),
-                }
+                subscriber.send(&frame);
             }
         }
     }

@@ -178,17 +178,6 @@ pub(crate) enum Audience {
     AllApps,
 }
 
-impl Audience {
-    /// Returns the apps whose failures an event may describe.
-    pub(crate) fn apps(&self) -> Vec<&PathId> {
-        match self {
-            Self::App(id) => vec![id],
-            Self::Deployment(plan) => plan.apps.keys().collect(),
-            Self::Everyone | Self::Group(_) | Self::AllApps => Vec::new(),
-        }
-    }
-}
-
 impl Notification {
     /// Returns the `eventType`.
     pub(crate) fn kind(&self) -> &'static str {

@@ -38,7 +38,7 @@ fn password_reaches_no_viewer_plan_or_event() {
 
     viewer_events.assert_clean_until(HIDDEN_FAILURE);
     master_events.assert_clean_until(HIDDEN_FAILURE);
-    manager_events.assert_clean_until("appDefinition");
+    manager_events.assert_clean_until(HIDDEN_FAILURE);
     assert_routes_are_clean(&secured, text(&plan["deploymentId"]));
     assert_daemons_are_clean(&secured);
 
