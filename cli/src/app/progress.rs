@@ -37,11 +37,13 @@ pub(super) async fn deployment(client: &Client, id: &str) -> Result<(), Failure>
 
 /// Follows all apps of a plan, changed or not, until they are deployed, fail or need a decision.
 pub(super) async fn plan(client: &Client, plan: Plan) -> Result<(), Failure> {
-    let Plan { deployment_id, releases, release, .. } = plan;
+    let Plan { deployment_id, releases, replaced_settings, release, .. } = plan;
     if deployment_id.is_none() && releases.is_empty() {
         return Ok(());
     }
-    wait(client, Progress { deployment_id, releases, ..Progress::default() }, release).await
+
+    let query = Progress { deployment_id, releases, replaced_settings, ..Progress::default() };
+    wait(client, query, release).await
 }
 
 fn of_deployment(id: &str) -> Progress {

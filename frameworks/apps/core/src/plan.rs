@@ -188,6 +188,20 @@ impl Plan {
         named.filter(|id| self.apps.get(id).is_none_or(|app| app.new.is_some()))
     }
 
+    /// Returns the previous version of each app of which only the settings change.
+    pub fn replaced_settings(&self) -> BTreeMap<PathId, Timestamp> {
+        let mut versions = BTreeMap::new();
+        for (id, transition) in &self.apps {
+            if let Transition { old: Some(old), new: Some(new), .. } = transition
+                && transition.keeps_release()
+                && !new.same_definition(old)
+            {
+                versions.insert(id.clone(), old.version);
+            }
+        }
+        versions
+    }
+
     /// Returns the release, unless the plan changes only settings.
     pub(crate) fn numbered_release(&self) -> Option<&ReleasePlan> {
         let release = self.release.as_deref()?;

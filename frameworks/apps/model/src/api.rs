@@ -361,6 +361,10 @@ pub struct Plan {
     #[serde(default)]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub releases: BTreeMap<PathId, Option<Timestamp>>,
+    /// The previous version of each app of which only the settings change.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[cfg_attr(test, ts(skip))]
+    pub replaced_settings: BTreeMap<PathId, Timestamp>,
     /// The numbered release that the request has started or joined.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, ts(optional))]
@@ -373,6 +377,8 @@ pub struct Plan {
 pub struct Progress {
     pub deployment_id: Option<String>,
     pub releases: BTreeMap<PathId, Option<Timestamp>>,
+    /// See [`Plan::replaced_settings`]. An app that has these settings again counts as failed.
+    pub replaced_settings: BTreeMap<PathId, Timestamp>,
     /// Time since the plan. An app without a deployment fails after its `progressDeadline`.
     pub waited: Seconds,
 }

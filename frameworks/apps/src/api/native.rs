@@ -137,6 +137,7 @@ fn deploy(
     let mut result = api::Plan {
         release: if plan.is_empty() { state.core.release_of_plan(&plan) } else { None },
         releases,
+        replaced_settings: plan.replaced_settings(),
         roles: definitions.map(|app| (app.id.clone(), app.role.clone())).collect(),
         deployment_id: None,
         changes: ids.into_iter().map(|id| describe(&plan, id, call.requested_values())).collect(),
@@ -246,7 +247,7 @@ pub(super) fn deployment(state: &State, call: &Call) -> Reply {
 
 pub(super) fn progress(state: &State, call: &mut Call) -> Reply {
     let query: api::Progress = serde_json::from_value(call.take_body()?)?;
-    for id in query.releases.keys() {
+    for id in query.releases.keys().chain(query.replaced_settings.keys()) {
         call.caller.check_manage(id)?;
     }
 

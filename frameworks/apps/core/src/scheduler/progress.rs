@@ -32,7 +32,9 @@ impl Scheduler {
             .releases
             .iter()
             .map(|(id, release)| self.judge(now, id, *release, query.waited.0, may_view));
-        let (state, reason) = worst(verdicts);
+        let settings =
+            query.replaced_settings.iter().map(|(id, version)| self.judge_settings(id, *version));
+        let (state, reason) = worst(verdicts.chain(settings));
 
         // The deployment knows why it has failed, unless an earlier leader has ended it.
         let id = query.deployment_id.clone().unwrap_or_default();
@@ -114,6 +116,16 @@ impl Scheduler {
                 (Failed, Some(format!("{id}: {limit}{}", cause.unwrap_or_default())))
             }
             _ => verdict,
+        }
+    }
+
+    /// Fails if an app has the settings of the version `replaced` again.
+    fn judge_settings(&self, id: &PathId, replaced: Timestamp) -> Verdict {
+        match (self.catalog.app(id), self.catalog.app_version(id, replaced)) {
+            (Some(app), Some(former)) if app.same_definition(&former) => {
+                (Failed, Some(format!("{id}: the change of its settings was undone")))
+            }
+            _ => (Succeeded, None),
         }
     }
 

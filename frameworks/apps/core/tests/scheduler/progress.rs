@@ -45,7 +45,7 @@ fn only_a_release_that_replaces_a_progressing_release_needs_force() {
     assert!(matches!(world.apply(&next), Err(Error::Locked(_))));
 
     let scaling = world.apply(&[json!({"id": "/web", "instances": 2, "mezzo": {"canary": 0}})]);
-    assert_eq!(scaling.unwrap(), release);
+    assert_eq!(scaling.unwrap().deployment_id, release.deployment_id);
     world.fail_over();
     assert_eq!(world.wait(&release), AwaitingPromotion);
     assert_eq!(world.commands("/web"), ["v1", "v2", "v1"]);
@@ -61,7 +61,10 @@ fn wait_fails_if_the_scaling_was_cancelled() {
     world.run(5.0);
     let deployment = world.scheduler.deployment_of(&id("/web")).unwrap().plan().id;
     world.change(Change::RollBack(deployment));
-    assert_ne!(world.wait(&query), Succeeded);
+    assert_eq!(world.wait(&query), Failed);
+
+    world.fail_over();
+    assert_eq!(world.wait(&query), Failed);
 }
 
 #[test]

@@ -215,8 +215,11 @@ impl World {
         let plan = self.plan(self.define(apps), by_ann(Source::File))?;
         let plan = self.scheduler.deploy(self.now(), plan, false)?;
 
-        let mut query =
-            Progress { deployment_id: Some(plan.id.to_string()), ..Progress::default() };
+        let mut query = Progress {
+            deployment_id: Some(plan.id.to_string()),
+            replaced_settings: plan.replaced_settings(),
+            ..Progress::default()
+        };
         for name in apps.iter().map(|app| id(app["id"].as_str().unwrap())) {
             let release = self.scheduler.catalog().app(&name).map(|app| app.config_version());
             query.releases.insert(name, release);
