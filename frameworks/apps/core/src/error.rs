@@ -1,6 +1,6 @@
 //! Errors of the scheduler.
 
-use mezzo_apps_model::project::ReleaseId;
+use mezzo_apps_model::project::{ReleaseId, Stay};
 use mezzo_apps_model::{Invalid, PathId, Timestamp};
 use mezzo_limits::Excess;
 use mezzo_toolkit::master_limits::{ROLE_LIST_BYTES_MAX, ROLES_MAX, SizeError};
@@ -46,9 +46,11 @@ pub enum Error {
     UnknownRelease(ReleaseId),
     #[error("{0} has not succeeded; choose another release from `mezzo app versions {project}`", project = .0.project)]
     UnprovenRelease(ReleaseId),
-    /// The sentences about the apps that stay.
-    #[error("the project cannot return: {0}; --to selects another release")]
-    CannotReturn(String),
+    #[error("the project cannot return: {}; --to selects another release", join_stays(.0))]
+    AllAppsStay(Vec<Stay>),
+    /// An app that returns needs a port or a volume of an app that stays.
+    #[error("the project cannot return: {app} needs {resource}, but {}; --to selects another release", .stay.summary)]
+    ReturnConflict { app: PathId, resource: String, stay: Stay },
     #[error("{app} cannot get the image {image}: {cause}")]
     NoImage { app: PathId, image: String, cause: String },
     #[error("invalid --pull={name}: it matches {count} apps of the change, and must match one")]
@@ -179,3 +181,7 @@ pub struct Violation {
 #[derive(Debug, thiserror::Error)]
 #[error("invalid instance id")]
 pub struct InvalidInstanceId;
+
+fn join_stays(stays: &[Stay]) -> String {
+    Vec::from_iter(stays.iter().map(|stay| stay.summary.as_str())).join("; ")
+}

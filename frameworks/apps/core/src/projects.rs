@@ -3,14 +3,16 @@
 //!
 //! A release starts and stops nothing. It knows when all its apps have arrived, and the way back.
 
+mod history;
 mod record;
 mod undo;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mezzo_apps_model::project::{Outcome, Release, ReleaseId, ReleaseKind, ReleasedApp, Stay};
+use mezzo_apps_model::project::{Outcome, Release, ReleaseId, ReleaseKind, ReleasedApp};
 use mezzo_apps_model::{App, PathId, Timestamp};
 
+use history::History;
 pub(crate) use record::{Reaction, Record};
 pub(crate) use undo::{Before, Undo};
 
@@ -18,12 +20,7 @@ use crate::plan::ReleasePlan;
 use crate::store::{Snapshot, Store, Table};
 use crate::workload::Workload;
 use crate::workloads::Workloads;
-use crate::{Catalog, Error, Plan, Transition};
-
-/// Number of releases that a project keeps.
-const RELEASES_MAX: usize = 20;
-/// Number of successful releases that are kept in any case, with their versions.
-const SUCCESSES_MIN: usize = 5;
+use crate::{Catalog, Plan, Transition};
 
 #[derive(Default)]
 pub(crate) struct Projects {
@@ -55,10 +52,18 @@ impl Projects {
         projects
     }
 
-    /// Returns the releases of a project, newest first.
-    pub fn history(&self, project: &PathId) -> impl Iterator<Item = &Record> + use<'_> {
-        let id = |number| ReleaseId { project: project.clone(), number };
-        self.records.range(id(0)..=id(u64::MAX)).rev().map(|(_, record)| &**record)
+    /// Returns the releases of a project. The history of any other group is empty.
+    pub fn history(&self, project: &PathId) -> History<'_> {
+        History::new(project.clone(), &self.records)
+    }
+
+    /// Returns the releases of an app's project.
+    pub fn history_of(&self, app: &PathId) -> Option<History<'_>> {
+        Some(History::new(self.project_of(app)?, &self.records))
+    }
+
+    pub fn is_project(&self, group: &PathId) -> bool {
+        self.history(group).newest().is_some()
     }
 
     /// Returns the innermost project that holds an app.
@@ -66,21 +71,16 @@ impl Projects {
         if self.records.is_empty() {
             return None;
         }
-        app.ancestors().find(|group| self.history(group).next().is_some())
+        app.ancestors().find(|group| self.is_project(group))
     }
 
     /// Returns the apps of a group. A project lacks the apps of the projects inside it.
     pub fn apps<'a>(&self, group: &PathId, catalog: &'a Catalog) -> Vec<&'a App> {
         let mut apps = Vec::from_iter(catalog.apps(group).map(|app| &**app));
-        if self.history(group).next().is_some() {
+        if self.is_project(group) {
             apps.retain(|app| self.project_of(&app.id).as_ref() == Some(group));
         }
         apps
-    }
-
-    /// Returns the releases of an app's project, newest first.
-    pub fn history_of(&self, app: &PathId) -> impl Iterator<Item = &Record> + use<'_> {
-        self.project_of(app).into_iter().flat_map(|project| self.history(&project))
     }
 
     pub fn open_release(&self, app: &PathId) -> Option<&Record> {
@@ -101,124 +101,11 @@ impl Projects {
         ids.into_iter().map(|id| &*self.records[id]).collect()
     }
 
-    /// Returns the reason why an app has not returned with its project, until a later release
-    /// changes the app or a file succeeds.
-    pub fn stay_of(&self, app: &PathId) -> Option<&Stay> {
-        let last = self.history_of(app).find(|record| {
-            let Release { kind, apps, stayed, .. } = &record.release;
-            let is_new_start = *kind == ReleaseKind::Apply && record.has_succeeded();
-            let has_changed = apps.get(app).is_some_and(|entry| entry.before != entry.after);
-            stayed.contains_key(app) || has_changed || is_new_start
-        });
-        last?.release.stayed.get(app)
-    }
-
     /// Returns the versions that an app had before its open release, and in the last successes.
     pub fn versions(&self, app: &PathId) -> Vec<Timestamp> {
-        let open = self.open_release(app).and_then(|record| record.undo.get(app));
-        let mut needed = Vec::from_iter(open);
-        let mut next_change = None;
-        let mut successes = 0;
-        for record in self.history_of(app) {
-            if record.has_succeeded() && successes < SUCCESSES_MIN {
-                needed.extend(next_change);
-                successes += usize::from(!record.is_return());
-            }
-            next_change = record.undo.get(app).or(next_change);
-        }
-        needed.into_iter().filter_map(Undo::version).collect()
-    }
-
-    /// Returns the number of the last successful release before `number`, or else 0.
-    fn success_before(&self, project: &PathId, number: u64) -> u64 {
-        let mut earlier = self.history(project).filter(|record| record.release.number < number);
-        earlier.find(|record| record.has_succeeded()).map_or(0, |record| record.release.number)
-    }
-
-    /// Returns the release whose state preceded the release `number`. A complete return stands for
-    /// its target.
-    pub fn state_before(&self, project: &PathId, number: u64) -> u64 {
-        let number = self.success_before(project, number);
-        let record = self.records.get(&ReleaseId { project: project.clone(), number });
-        let complete = record.filter(|record| !record.is_partial());
-        let Some(target) = complete.and_then(|record| record.release.returns_to) else {
-            return number;
-        };
-
-        // An automatic return leaves the releases of other apps alone.
-        let mut successes =
-            last_successes(self.history(project).filter(|old| old.release.number < number));
-        if successes.any(|other| other.release.number > target) { number } else { target }
-    }
-
-    /// Returns the releases to which a rollback without a number could return, newest first.
-    pub fn default_targets(&self, project: &PathId, with_data: bool) -> Vec<u64> {
-        let Some(last) = self.history(project).next() else { return Vec::new() };
-        if let Some(target) = last.release.returns_to
-            && (!last.has_succeeded() || (last.is_partial() && with_data))
-        {
-            return vec![target];
-        }
-
-        if with_data
-            && !last.has_succeeded()
-            && let Some(back) = self.history(project).find(|record| record.has_succeeded())
-            && back.is_partial()
-        {
-            return Vec::from_iter(back.release.returns_to);
-        }
-
-        // A further rollback must not return to a release that a rollback has left.
-        let mut targets = Vec::new();
-        let mut position = last.release.number;
-        for record in self.history(project) {
-            let Release { number, returns_to, .. } = record.release;
-            if number < position && record.has_succeeded() {
-                targets.push(self.state_before(project, number + 1));
-                position = number;
-            }
-            if number == position {
-                position = returns_to.or_else(|| self.first_undone_by(record)).unwrap_or(number);
-            }
-        }
-
-        if position > 0 {
-            targets.push(0);
-        }
-        targets
-    }
-
-    /// Returns the oldest release that the rollback of a single app has left.
-    fn first_undone_by(&self, rollback: &Record) -> Option<u64> {
-        let restored = rollback.restores?;
-        let app = rollback.release.apps.keys().next()?;
-        let later =
-            self.history(&rollback.project).take_while(|other| other.release.time > restored);
-        let first = later.filter(|other| other.release.apps.contains_key(app)).last()?;
-        Some(first.release.number)
-    }
-
-    /// Combines the ways back of all releases after `target`.
-    pub fn way_back(&self, target: &ReleaseId) -> Result<BTreeMap<PathId, Undo>, Error> {
-        let history = Vec::from_iter(self.history(&target.project));
-        let predates_project =
-            history.last().is_some_and(|oldest| oldest.release.number == 1 && !oldest.is_first);
-        match self.records.get(target) {
-            Some(record) if record.has_succeeded() => {}
-            Some(_) => return Err(Error::UnprovenRelease(target.clone())),
-            None if target.number > 0 => return Err(Error::UnknownRelease(target.clone())),
-            None if predates_project => {}
-            None => return Err(Error::NoEarlierRelease(target.project.clone())),
-        }
-
-        // An earlier release may still have been running, and have returned since.
-        let is_later =
-            |release: &Release| release.returned_by.unwrap_or(release.number) > target.number;
-        let mut undo = BTreeMap::new();
-        for record in history.iter().rev().filter(|record| is_later(&record.release)) {
-            Undo::append(&mut undo, record.undo.clone());
-        }
-        Ok(undo)
+        let open = self.open_release(app).and_then(|record| record.undo.get(app)?.version());
+        let successes = self.history_of(app).map(|history| history.successful_versions(app));
+        open.into_iter().chain(successes.unwrap_or_default()).collect()
     }
 
     /// Gives a plan the next number of each project that it changes, and ends the releases that it
@@ -229,7 +116,7 @@ impl Projects {
         }
 
         for (group, _) in plan.groups.iter().filter(|(_, group)| group.new.is_none()) {
-            for id in Vec::from_iter(self.history(group).map(Record::id)) {
+            for id in Vec::from_iter(self.history(group).iter().map(Record::id)) {
                 self.close(&id, store, |_| ());
                 self.remove(&id, store);
             }
@@ -308,7 +195,7 @@ impl Projects {
             warnings,
             ..
         } = plan.clone();
-        let number = self.history(project).next().map_or(1, |last| last.release.number + 1);
+        let number = self.history(project).newest().map_or(1, |last| last.release.number + 1);
         Record {
             project: project.clone(),
             release: Release {
@@ -437,19 +324,10 @@ impl Projects {
     }
 
     fn drop_old_releases(&mut self, project: &PathId, store: &mut Store) {
-        let kept = Vec::from_iter(last_successes(self.history(project)).map(Record::id));
-        let history = Vec::from_iter(self.history(project));
-        let mut dropped = Vec::new();
-        for (record, next) in history.iter().skip(1).zip(&history).skip(RELEASES_MAX - 1).rev() {
-            if !record.is_open && !next.is_open && !kept.contains(&record.id()) {
-                dropped.push((record.id(), next.id()));
-            }
-        }
-
-        for (id, next) in dropped {
+        for (id, next) in self.history(project).expired() {
             let Some(mut record) = self.remove(&id, store) else { continue };
             // The way back to an earlier release leads through the dropped release.
-            if self.success_before(project, id.number) > 0
+            if self.history(project).success_before(id.number) > 0
                 && let Some(next) = self.records.get_mut(&next)
             {
                 Undo::append(&mut record.undo, std::mem::take(&mut next.undo));
@@ -458,13 +336,6 @@ impl Projects {
             }
         }
     }
-}
-
-/// Each failed release is followed by a successful return, so returns do not count.
-fn last_successes<'a>(
-    history: impl Iterator<Item = &'a Record>,
-) -> impl Iterator<Item = &'a Record> {
-    history.filter(|record| record.has_succeeded() && !record.is_return()).take(SUCCESSES_MIN)
 }
 
 /// Enters an app into a new release, if the app changes, is pruned, or has yet to work.

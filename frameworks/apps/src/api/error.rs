@@ -175,7 +175,8 @@ fn core_status(error: &Error) -> StatusCode {
         | Error::NoEarlierRelease(_)
         | Error::UnknownRelease(_)
         | Error::UnprovenRelease(_)
-        | Error::CannotReturn(_)
+        | Error::AllAppsStay(_)
+        | Error::ReturnConflict { .. }
         | Error::ReleaseIsGone(..)
         | Error::NotAJob(_)
         | Error::TooManyRuns(_) => StatusCode::CONFLICT,

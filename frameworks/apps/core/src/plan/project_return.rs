@@ -117,10 +117,11 @@ impl<'a> ProjectReturn<'a> {
 
         for (id, stay) in release.stayed.iter().filter(|(_, stay)| stay.needs_attention) {
             if let Some((rival, resource)) = draft.new_rival_of(&self.members[id].last) {
-                return Err(Error::CannotReturn(format!(
-                    "{rival} needs {resource}, but {}",
-                    stay.summary
-                )));
+                return Err(Error::ReturnConflict {
+                    app: rival.clone(),
+                    resource,
+                    stay: stay.clone(),
+                });
             }
         }
 

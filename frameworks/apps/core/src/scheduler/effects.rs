@@ -114,7 +114,8 @@ impl Scheduler {
 
     /// Names the change of a single app that has come after the last file.
     fn overwritten_update(&self, id: &PathId) -> Option<String> {
-        let last = self.projects.history_of(id).find(|record| record.undo.contains_key(id))?;
+        let last =
+            self.projects.history_of(id)?.iter().find(|record| record.undo.contains_key(id))?;
         let before = self.catalog.app_version(id, last.undo[id].version()?)?;
         let current = self.catalog.app(id)?;
         // A restart changes only the parts that no file has.

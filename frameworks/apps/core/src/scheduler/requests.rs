@@ -76,10 +76,10 @@ impl Scheduler {
         }
 
         let images = ImageChoice::make(&mut draft, request, &release.pruned, &self.workloads)?;
-        let stays = Vec::from_iter(release.stayed.values().map(|stay| stay.summary.clone()));
+        let stays = Vec::from_iter(release.stayed.values().cloned());
         let plan = self.finish(draft, release)?;
         if plan.is_empty() && !stays.is_empty() {
-            return Err(Error::CannotReturn(stays.join("; ")));
+            return Err(Error::AllAppsStay(stays));
         }
 
         Ok(Plan {

@@ -58,8 +58,8 @@ impl Scheduler {
             Some(number) => number,
             None => self.default_target(&project, with_data)?,
         };
+        let way_back = self.projects.history(&project).way_back(number)?;
         let target = ReleaseId { project, number };
-        let way_back = self.projects.way_back(&target)?;
         ProjectReturn::new(target, &way_back, with_data, &self.catalog, &self.workloads)?
             .write(draft, release)?;
 
@@ -70,10 +70,11 @@ impl Scheduler {
     /// Returns the last release that has worked, and differs from the project by more than
     /// restarts.
     fn default_target(&self, project: &PathId, with_data: bool) -> Result<u64, Error> {
-        let is_settled = self.projects.history(project).next().is_some_and(Record::has_succeeded);
-        for number in self.projects.default_targets(project, with_data) {
+        let history = self.projects.history(project);
+        let is_settled = history.newest().is_some_and(Record::has_succeeded);
+        for number in history.default_targets(with_data) {
             let target = ReleaseId { project: project.clone(), number };
-            let way_back = self.projects.way_back(&target)?;
+            let way_back = history.way_back(number)?;
             let back =
                 ProjectReturn::new(target, &way_back, with_data, &self.catalog, &self.workloads)?;
             if !is_settled || !back.has_arrived() {
@@ -128,7 +129,8 @@ impl Scheduler {
     fn plan_automatic_return(&self, record: &Record, failed: &Deployment) -> Result<Plan, Error> {
         let ReleaseId { project, number } = record.id();
         let message = Some(format!("release {number} has failed"));
-        let target = ReleaseId { number: self.projects.state_before(&project, number), project };
+        let target =
+            ReleaseId { number: self.projects.history(&project).state_before(number), project };
 
         let mut draft = Draft::new(&self.catalog, &self.cx.config, self.cx.time());
         let mut release = ReleasePlan { message, ..ReleasePlan::default() };

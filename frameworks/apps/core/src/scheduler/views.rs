@@ -101,11 +101,12 @@ impl Scheduler {
     pub fn project(&self, id: &PathId) -> Project {
         let holder = self.catalog.app(id).map(|_| self.projects.project_of(id).unwrap_or_default());
         let id = holder.unwrap_or_else(|| id.clone());
-        let releases = self.projects.history(&id).map(|record| record.release.clone()).collect();
+        let releases =
+            self.projects.history(&id).iter().map(|record| record.release.clone()).collect();
         let mut inner = Vec::new();
-        if self.projects.history(&id).next().is_some() {
+        if self.projects.is_project(&id) {
             let groups = self.catalog.groups(&id).skip(1).map(|group| group.id.clone());
-            inner.extend(groups.filter(|group| self.projects.history(group).next().is_some()));
+            inner.extend(groups.filter(|group| self.projects.is_project(group)));
         }
         Project { id, releases, inner }
     }
@@ -114,8 +115,11 @@ impl Scheduler {
     pub fn release_of_plan(&self, plan: &Plan) -> Option<ReleaseId> {
         let project = plan.release.as_ref()?.project.clone();
         let project = project.or_else(|| self.projects.project_of(plan.apps.keys().next()?))?;
-        let started =
-            self.projects.history(&project).find(|record| record.release.time == plan.version);
+        let started = self
+            .projects
+            .history(&project)
+            .iter()
+            .find(|record| record.release.time == plan.version);
         let joined = || plan.named().find_map(|id| self.projects.open_release(id));
         started.or_else(joined).map(Record::id)
     }
@@ -173,6 +177,7 @@ impl Scheduler {
         let app = self.catalog.app(id)?;
         let workload = self.workloads.get(id);
         let last_failure = self.last_failure(id).cloned();
+        let stay = self.projects.history_of(id).and_then(|history| history.stay_of(id));
 
         Some(api::AppStatus {
             app: App::clone(app),
@@ -192,7 +197,7 @@ impl Scheduler {
             drain_warning: workload.and_then(Workload::drain_warning),
             cleanup_warning: workload.and_then(Workload::cleanup_warning),
             image_warning: workload.and_then(Workload::image_warning),
-            stayed: self.projects.stay_of(id).cloned().map(|mut stay| {
+            stayed: stay.cloned().map(|mut stay| {
                 // A migration that was running may have failed since.
                 stay.needs_attention |= workload.and_then(Workload::failed_deploy_run).is_some();
                 stay
@@ -230,6 +235,13 @@ impl Scheduler {
         }
         if let Some((_, wait)) = self.wait_for_handover(id, &may_view) {
             summary += &format!("; {wait}");
+        }
+        if let Some(record) = self.projects.open_release(id)
+            && record.release.apps.len() > 1
+            && self.workloads.get(id).and_then(Workload::decision_phrase).is_some()
+        {
+            summary +=
+                &format!("; `mezzo app rollback {}` undoes the whole release", record.project);
         }
 
         let rejections = self.queue.rejections(id).into_iter().flat_map(Rejections::iter);

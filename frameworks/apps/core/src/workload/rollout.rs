@@ -58,7 +58,8 @@ impl Capacity {
             Stage::Canaries(count) => count.min(desired),
             Stage::Rolling | Stage::Waiting => 0,
         };
-        // Canaries that remain from a failure or a larger app must not take the room of others.
+        // Canaries that remain from a failure or a larger app must leave room for the stable
+        // instances.
         if let Stage::Canaries(_) = target.stage {
             max_tasks = max_tasks.saturating_add(canaries.max(slots.count(Mark::Current)));
         }

@@ -29,8 +29,8 @@ pub(super) enum Kind {
 pub(super) enum Stage {
     /// The release replaces all instances.
     Rolling,
-    /// The release keeps its instances, and gets no others. It waits for other apps, has failed, or
-    /// is being tried as a resize.
+    /// The release keeps its instances, and starts no further instance. It waits for other apps,
+    /// has failed, or is being tried as a resize.
     Waiting,
     /// Up to this number of instances start beside the old instances, which they do not replace.
     Canaries(u32),

@@ -233,6 +233,8 @@ fn paused_release_stays_until_a_user_returns_it() {
     world.request(file(&world, &pair("hang", "v2")), request, false).unwrap();
     world.run(60.0);
     assert!(running(&world).contains("web=hang") && running(&world).contains("worker=v2"));
+    let explanation = world.scheduler.explain(world.now(), &id("/shop/web"), |_| true).unwrap();
+    assert!(explanation.summary.contains("`mezzo app rollback /shop`"));
 
     roll_back(&mut world, None, false).unwrap();
     assert_eq!(running(&world), "web=v1 worker=v1");
