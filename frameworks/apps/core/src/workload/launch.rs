@@ -515,6 +515,7 @@ impl Workload {
         }
         cx.launch_bytes.take(&attempt.app.role, offer.launch_bytes() - earlier_bytes);
 
+        let staged_at = self.instances.target().launch_time(attempt.app, cx.time());
         let instance = Instance {
             has_surplus: attempt.app.is_resident() && offer.has_surplus(&id, cx),
             has_room_for: None,
@@ -532,7 +533,7 @@ impl Workload {
             agent,
             volumes: allocation.volumes,
             goal: Goal::Running,
-            task: Task::staged(attempt.app, incarnation, allocation.ports, cx.time()),
+            task: Task::staged(attempt.app, incarnation, allocation.ports, staged_at),
             volume_state: previous.map_or(VolumeState::Requested, |previous| {
                 previous.volume_state.max(VolumeState::Reserved)
             }),

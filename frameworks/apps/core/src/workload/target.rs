@@ -2,8 +2,9 @@
 
 use std::cmp::Reverse;
 use std::sync::Arc;
+use std::time::Duration;
 
-use mezzo_apps_model::{App, NoSpares};
+use mezzo_apps_model::{App, NoSpares, Timestamp};
 use mezzo_toolkit::Demand;
 
 use super::releases::{Releases, with_settings};
@@ -206,10 +207,23 @@ impl Target {
 
     /// Returns whether an instance was launched because the newest release could not fill its slot.
     pub fn is_stand_in(&self, instance: &Instance) -> bool {
-        self.has_stand_in_release(instance) && instance.task.staged_at > self.app.config_version()
+        // An instance keeps a later release than the stand-in, if that has used its volumes.
+        let keeps_own_release =
+            instance.is_resident() && self.stand_in.is_some() && !self.matches(&instance.app);
+        (self.has_stand_in_release(instance) || keeps_own_release)
+            && instance.task.staged_at > self.app.config_version()
     }
 
-    pub fn has_stand_in_release(&self, instance: &Instance) -> bool {
+    /// Returns the time to record for a launch of `app`. That time identifies a
+    /// [stand-in](Self::is_stand_in), so it follows the newest release even if the clock is behind.
+    pub fn launch_time(&self, app: &App, now: Timestamp) -> Timestamp {
+        if self.matches(app) {
+            return now;
+        }
+        now.max(self.app.config_version().plus(Duration::from_millis(1)))
+    }
+
+    fn has_stand_in_release(&self, instance: &Instance) -> bool {
         self.stand_in.as_deref().map(App::config_version) == Some(instance.app.config_version())
     }
 

@@ -162,10 +162,8 @@ impl Workload {
         } else if state != TaskKilled || is_unresponsive || instance.run.is_some() {
             let target = self.instances.target();
             let is_current = target.is_current(instance);
-            // A version can be ahead of the clock, so the time of a launch can hide a stand-in.
-            let is_stand_in = target.is_stand_in(instance)
-                || (target.has_stand_in_release(instance) && instance.task.started_at.is_none());
-            let is_relaunched = is_current || target.stage != Stage::Rolling || is_stand_in;
+            let is_relaunched =
+                is_current || target.stage != Stage::Rolling || target.is_stand_in(instance);
             self.record.failures.set_last(instance, message, cx.time());
 
             // The failures of an old version must not delay the version that repairs it.

@@ -1,5 +1,7 @@
 //! Releases, their conditions, and the settings that they leave alone.
 
+use std::time::Duration;
+
 use mezzo_apps_core::{Change, Command};
 use mezzo_apps_model::api::DeploymentState::{AwaitingPromotion, Failed, Paused, Succeeded};
 use mezzo_proto::v1::TaskState;
@@ -310,4 +312,20 @@ fn restarted_rollback_is_never_rolled_back() {
     world.cluster.add_agent();
     world.run(30.0);
     assert_eq!(world.commands("/web"), ["v1"; 2]);
+}
+
+#[test]
+fn stand_in_starts_although_the_clock_is_behind_the_release() {
+    let mut world = World::running(1, &[app("/web", 2, json!({}))]);
+    world.clock_error = Duration::from_secs(3600);
+    world.put(&[json!({"id": "/web", "cmd": "crash"})]);
+    world.clock_error = Duration::ZERO;
+    world.run(5.0);
+
+    for task in world.ids("/web") {
+        world.cluster.report(&task, TaskState::TaskFailed);
+    }
+    world.run(30.0);
+    let ready = world.scheduler.instances(&id("/web")).filter(|instance| instance.is_ready());
+    assert_eq!(ready.count(), 2);
 }

@@ -37,6 +37,12 @@ mod thousand_seeds {
     }
 }
 
+/// In this seed, the release that has last used a volume stands in for a release that is stuck.
+#[test]
+fn stand_in_with_the_release_of_its_volume_is_not_killed_at_once() {
+    simulate_project(683);
+}
+
 #[test]
 fn same_seed_gives_same_records() {
     assert_eq!(simulate(7).records, simulate(7).records);

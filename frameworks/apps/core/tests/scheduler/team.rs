@@ -89,8 +89,10 @@ impl Team {
         check_digests(world);
 
         let last = releases(world).remove(0);
-        if last.returns_to.is_some()
+        // An app that stays can return to its own stable release, right after its project.
+        if last.kind != ReleaseKind::Apply
             && let Some(baseline) = self.baseline.take()
+            && last.returns_to.is_some()
             && last.author.is_none()
         {
             check_return(&last, &baseline, &definitions(world));
