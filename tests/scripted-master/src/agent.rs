@@ -51,24 +51,28 @@ impl Agent {
         self.offer = Some((id.clone(), self.free.clone()));
 
         let address = v1::Address { ip: self.ip.clone(), ..Default::default() };
-        let rack = v1::Attribute {
-            name: "rack".to_owned(),
-            r#type: v1::value::Type::Text as i32,
-            text: Some(v1::value::Text { value: self.rack.clone() }),
-            ..Default::default()
-        };
         v1::Offer {
             id,
             agent_id: self.id.clone(),
             hostname: self.hostname.clone(),
             url: Some(v1::Url { address, ..Default::default() }),
-            attributes: if self.rack.is_empty() { Vec::new() } else { vec![rack] },
+            attributes: self.attributes(),
             resources: resources.to_proto(),
             domain: self.region.map(domain),
             volume_drivers: Vec::from_iter((!self.lacks_driver).then(|| "ebs".to_owned())),
             allocation_info: Some(v1::resource::AllocationInfo { role: Some(role.to_owned()) }),
             ..Default::default()
         }
+    }
+
+    pub(crate) fn attributes(&self) -> Vec<v1::Attribute> {
+        let rack = v1::Attribute {
+            name: "rack".to_owned(),
+            r#type: v1::value::Type::Text as i32,
+            text: Some(v1::value::Text { value: self.rack.clone() }),
+            ..Default::default()
+        };
+        if self.rack.is_empty() { Vec::new() } else { vec![rack] }
     }
 
     pub(crate) fn take(&mut self, resources: &Resources) {

@@ -124,8 +124,9 @@ impl<I> Master<I> {
                 tasks.iter().fold(agent.free.clone(), |total, task| &total + &task.resources);
             let id = Some(agent.id.clone());
             let hostname = agent.hostname.clone();
+            let attributes = agent.attributes();
             state.get_agents.get_or_insert_default().agents.push(get_agents::Agent {
-                agent_info: v1::AgentInfo { id, hostname, ..Default::default() },
+                agent_info: v1::AgentInfo { id, hostname, attributes, ..Default::default() },
                 total_resources: total.unallocated().to_proto(),
                 ..Default::default()
             });
