@@ -110,9 +110,14 @@ fn request_for_all(world: &mut World, apps: &[Value; 2], name: &PathId) {
 
 /// Makes a request that names one app, and checks that the other app does not notice.
 fn request_for_app(world: &mut World, name: &PathId, other: &PathId) {
+    // A pause for the named app describes that app, so the request may end the pause.
+    let wait = format!("the deployment waits for {name},");
     let observe = |world: &World| {
         let status = world.scheduler.status(world.now(), other, |_| true)?;
-        let state = status.deployment.map(|deployment| deployment.state);
+        let own = status.deployment.filter(|deployment| {
+            deployment.reason.as_ref().is_none_or(|reason| !reason.contains(&wait))
+        });
+        let state = own.map(|deployment| deployment.state);
         Some((status.app, state.filter(|state| *state != DeploymentState::Running)))
     };
     let before = observe(world);
