@@ -211,6 +211,12 @@ impl Plan {
         (has_release || is_return || release.changes_pruning).then_some(release)
     }
 
+    /// Returns whether the plan may have requested the deletion of volumes. Unlike
+    /// `destroys_volumes`, the answer survives a failover.
+    pub(crate) fn may_destroy_volumes(&self) -> bool {
+        !self.is_rollback()
+    }
+
     /// Returns whether the plan undoes a running deployment, which needs no force.
     pub fn is_rollback(&self) -> bool {
         self.reverts.is_some()

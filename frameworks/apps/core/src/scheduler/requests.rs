@@ -423,10 +423,11 @@ impl Scheduler {
     ) {
         let Scheduler { deployments, workloads, cx, .. } = self;
         let Some(failed) = deployments.fail(id, reason, rollback, cx) else { return };
+        let undoes_deletion = rollback.is_some() && failed.plan().may_destroy_volumes();
         for (id, transition) in &failed.plan().apps {
             workloads.change(id, |workload| {
                 workload.watch(false, cx);
-                if transition.new.is_none() && rollback.is_some() && leaves(id) {
+                if transition.new.is_none() && undoes_deletion && leaves(id) {
                     workload.keep_volumes(cx);
                 }
             });
@@ -475,8 +476,10 @@ impl Scheduler {
     fn cancel(&mut self, id: DeploymentId) -> Result<(), Error> {
         let plan = self.deployments.get(id).ok_or(Error::UnknownDeployment(id))?.plan().clone();
         self.fail(id, "a user cancelled it", None, |_| true);
-        for (id, _) in plan.apps.iter().filter(|(_, transition)| transition.new.is_none()) {
-            self.workloads.change(id, |workload| workload.keep_volumes(&mut self.cx));
+        for (id, transition) in &plan.apps {
+            if transition.new.is_none() && plan.may_destroy_volumes() {
+                self.workloads.change(id, |workload| workload.keep_volumes(&mut self.cx));
+            }
         }
         Ok(())
     }

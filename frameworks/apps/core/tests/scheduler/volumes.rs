@@ -424,6 +424,31 @@ fn cancelled_removal_keeps_the_volumes_that_still_exist() {
 }
 
 #[test]
+fn removal_that_is_cancelled_after_a_failover_keeps_the_volumes() {
+    let mut world = World::running(1, &[resident("/db", 1)]);
+    world.cluster.set_unreachable(0, true);
+    let removal = world.change(Change::RemoveApp(id("/db")));
+    world.fail_over();
+    world.execute(Command::Cancel(removal.id)).unwrap();
+
+    world.cluster.set_unreachable(0, false);
+    world.run(60.0);
+    assert_eq!(states(&world), [Kept]);
+}
+
+#[test]
+fn undone_rollback_does_not_undo_a_wipe() {
+    let (mut world, creation) = unfinished_creation();
+    world.kill(&world.ids("/db")[0], true).unwrap();
+    let (_, wiped) = world.volumes("/db").remove(0);
+
+    let removal = world.change(Change::RollBack(creation.id));
+    world.change(Change::RollBack(removal.id));
+    world.run(60.0);
+    assert!(!format!("{:?}", world.cluster.state()).contains(&wiped));
+}
+
+#[test]
 fn app_that_is_created_during_its_removal_starts_empty() {
     let mut world = World::running(1, &[resident("/db", 1)]);
     let before = world.volumes("/db");
