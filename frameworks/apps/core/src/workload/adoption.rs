@@ -25,6 +25,7 @@ impl Workload {
             self.save(cx);
         }
 
+        self.end_rebalance(Some("the masters were restored from a backup"), cx);
         self.keep_volumes(cx);
         for id in self.instances.ids(|_| true) {
             cx.changed_instances.insert(id.clone());

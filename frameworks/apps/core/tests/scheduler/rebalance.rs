@@ -137,3 +137,16 @@ fn drained_instance_goes_to_the_emptier_agent() {
     agents.sort_unstable();
     assert_eq!(agents, [0, 1, 1]);
 }
+
+#[test]
+fn restore_does_not_resume_a_rebalancing() {
+    let mut world = World::running(1, &[app("/web", 6, json!({}))]);
+    start(&mut world);
+    world.run(1.0);
+    let backup = world.records.clone();
+    finish(&mut world);
+
+    world.cluster.add_agent();
+    world.restore(&backup);
+    assert_eq!(finish(&mut world).1, [6, 0, 0]);
+}
