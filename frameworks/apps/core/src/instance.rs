@@ -273,7 +273,9 @@ impl Instance {
 
     /// Returns the agent whose room is kept for the next task of the instance's slot.
     pub(crate) fn kept_place(&self) -> Option<&Arc<AgentProfile>> {
-        let is_needed = self.goal == Goal::Running && (self.task.stopping || self.is_idle());
+        // An unreachable task may never end, and must not block the room of a healthy agent.
+        let is_ending = self.task.stopping && self.task.state != TaskState::TaskUnreachable;
+        let is_needed = self.goal == Goal::Running && (is_ending || self.is_idle());
         if is_needed { self.place.as_ref() } else { None }
     }
 

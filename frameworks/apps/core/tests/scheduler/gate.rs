@@ -32,6 +32,19 @@ fn silence_never_ends_a_singleton() {
 }
 
 #[test]
+fn unreachable_singleton_blocks_no_other_agent() {
+    let labels = json!({"MARATHON_SINGLE_INSTANCE_APP": "true"});
+    let mut world = World::running(2, &[app("/one", 1, json!({"labels": labels}))]);
+    world.cluster.set_unreachable(0, true);
+    world.run(1.0);
+    world.update("/one", json!({"cmd": "v2"}));
+
+    world.put(&[app("/web", 1, json!({"cpus": 16}))]);
+    world.run(60.0);
+    assert_eq!(world.commands("/web"), ["v1"]);
+}
+
+#[test]
 fn instance_on_a_deactivated_agent_keeps_running() {
     let per_agent = app("/web", 1, json!({"mezzo": {"instances": "every"}}));
     for definition in [resident("/web", 1), per_agent, stopping_first(json!({}))] {
