@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use mezzo_apps_core::{Goal, Instance, InstanceId, Scheduler};
 use mezzo_apps_model::PathId;
 use mezzo_proto::storage::v1::agent_record::State;
+use mezzo_proto::v1::TaskState;
 use mezzo_types::AgentId;
 
 use super::Decision;
@@ -129,6 +130,11 @@ fn needs_place(instance: &Instance, core: &Scheduler, world: &World) -> bool {
     let record = world.log.registry.agents.get(&instance.agent.id);
     let must_leave = record.is_some_and(|record| record.drain_info.is_some())
         || has_maintenance(world, &instance.agent.hostname);
+
+    // After the deadline of a drain, the agent has begun the stop.
+    if must_leave && instance.task.state == TaskState::TaskKilling {
+        return false;
+    }
 
     // The launches of a crashing release wait for their backoff, and not for a place.
     let is_excused =
