@@ -21,6 +21,7 @@
 
 mod addresses;
 mod agent;
+mod deficit;
 mod drivers;
 mod endpoints;
 mod entries;

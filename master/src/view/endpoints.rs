@@ -7,6 +7,7 @@ use std::sync::Arc;
 use mezzo_proto::v1;
 use mezzo_proto::v1::quota::QuotaConfig;
 
+use super::deficit::guarantee_deficit;
 use super::framework::FrameworkEntry;
 use super::pages::{Entry, Form};
 use super::parts::{ChunkedBody, Parts};
@@ -191,9 +192,15 @@ impl Snapshot {
 
     /// Builds the response of `/roles`.
     pub(crate) fn roles(&self) -> ChunkedBody {
+        let roles = self.known_roles();
+        let deficit = guarantee_deficit(self, &roles);
+
         let mut out = Vec::new();
         let mut response = Object::begin(&mut out);
-        response.list("roles", self.known_roles(), |out, (name, usage)| {
+        if !deficit.is_empty() {
+            response.field("guarantee_deficit", |out| legacy::quantities(out, &deficit));
+        }
+        response.list("roles", roles, |out, (name, usage)| {
             object(out, |object| {
                 object.text("name", &name);
                 object.number("weight", self.weights.get(&name).copied().unwrap_or(1.0));

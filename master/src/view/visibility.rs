@@ -44,6 +44,10 @@ impl Viewer {
         self.0.may(Action::ViewRoles, Some(role))
     }
 
+    pub(super) fn sees_all_roles(&self) -> bool {
+        self.0.may_all(Action::ViewRoles)
+    }
+
     pub(super) fn sees_framework(&self, info: &v1::FrameworkInfo) -> bool {
         self.0.may_view_framework(&info.user, info.principal.as_deref(), roles_of(info))
     }

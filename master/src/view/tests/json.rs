@@ -518,3 +518,18 @@ fn roles_match_mesos() {
         }]})
     );
 }
+
+#[test]
+fn roles_report_guarantees_that_exceed_the_free_resources() {
+    let quota = |(role, value): (&str, f64)| {
+        let guarantees = BTreeMap::from([("cpus".to_owned(), v1::value::Scalar { value })]);
+        (role.to_owned(), QuotaConfig { role: role.to_owned(), guarantees, ..Default::default() })
+    };
+    let view = cluster();
+    let quotas = [("role-f", 3.0), ("role-f/db", 2.0), ("web", 4.0), ("web/shop", 1.0)];
+    view.apply(ViewChange::Quotas(quotas.map(quota).into()));
+
+    // The roles lack 2 and 4 CPUs, and 5.4 CPUs are free.
+    let roles = parse_json(view.snapshot_with_roles().roles());
+    assert_eq!(roles["guarantee_deficit"], json!({"cpus": 0.6}));
+}
