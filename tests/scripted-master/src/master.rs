@@ -66,6 +66,10 @@ pub struct Master<I> {
     pub limits_offers: bool,
     /// The quota limit of the role, which cuts each offer.
     pub cpu_limit: Option<f64>,
+    /// The guarantee of the role. It is only reported, and changes no offer.
+    pub cpu_guarantee: Option<f64>,
+    /// The CPUs that the cluster lacks for all guarantees. They are only reported too.
+    pub cpu_deficit: Option<f64>,
     settings: Settings<I>,
     /// The unacknowledged updates of each task that has any, oldest first.
     updates: BTreeMap<String, VecDeque<TaskStatus>>,
@@ -89,6 +93,8 @@ impl<I> Master<I> {
             demands: Vec::new(),
             limits_offers: false,
             cpu_limit: None,
+            cpu_guarantee: None,
+            cpu_deficit: None,
             settings,
             updates: BTreeMap::new(),
             operation_updates: Vec::new(),

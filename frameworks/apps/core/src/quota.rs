@@ -1,5 +1,5 @@
-//! Quota limits, which keep offers away from a role. Offers do not reveal a limit, so the scheduler
-//! asks the master.
+//! Quota limits and the guarantees of other roles, which keep offers away from a role. Offers
+//! reveal neither, so the scheduler asks the master.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -16,17 +16,52 @@ pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum age of a reading on which the stop of an instance may rely.
 const READING_AGE_MAX: Duration = Duration::from_secs(2);
 
-/// The limits of a role and its sub-roles, and the amounts that count against them.
+/// The quota of a role and its sub-roles, and the amounts that count against it.
 #[derive(Clone, Debug, Default)]
 pub struct QuotaUsage {
     /// Limits by resource name. A missing resource has no limit.
     pub limits: BTreeMap<String, f64>,
+    /// Guarantees by resource name.
+    pub guarantees: BTreeMap<String, f64>,
     /// The resources of tasks, executors and reservations, without offers.
     pub consumed: BTreeMap<String, f64>,
 }
 
-/// The usage of quotas by role.
-pub type Quotas = BTreeMap<String, QuotaUsage>;
+/// The quotas of the cluster.
+#[derive(Clone, Debug, Default)]
+pub struct Quotas {
+    /// The usage by role.
+    pub roles: BTreeMap<String, QuotaUsage>,
+    /// The part of all unmet guarantees that the free resources do not cover, by resource name.
+    pub deficit: BTreeMap<String, f64>,
+}
+
+impl Quotas {
+    /// Returns a resource of `needed` that the master would keep for the guarantees of other roles,
+    /// after `role` has released `freed`.
+    pub(crate) fn withheld(
+        &self,
+        role: &str,
+        needed: &Quantities,
+        freed: &Quantities,
+    ) -> Option<ResourceName> {
+        for (resource, needed) in needed.iter() {
+            let Some(deficit) = amount(&self.deficit, resource) else { continue };
+            let freed = freed.get(resource);
+
+            let mut usages = role_and_ancestors(role).filter_map(|role| self.roles.get(role));
+            let is_guaranteed = usages.any(|usage| {
+                let consumed = amount(&usage.consumed, resource).unwrap_or_default();
+                let guarantee = amount(&usage.guarantees, resource).unwrap_or_default();
+                consumed.saturating_sub(freed).saturating_add(needed) <= guarantee
+            });
+            if !is_guaranteed && needed > freed.saturating_sub(deficit) {
+                return Some(resource.clone());
+            }
+        }
+        None
+    }
+}
 
 /// The last reading of the quotas.
 #[derive(Default)]
@@ -69,7 +104,7 @@ impl Shortage {
         freed: &Quantities,
     ) -> Option<Shortage> {
         for role in role_and_ancestors(role) {
-            let Some(usage) = quotas.get(role) else { continue };
+            let Some(usage) = quotas.roles.get(role) else { continue };
             for (resource, needed) in needed.iter() {
                 let Some(limit) = amount(&usage.limits, resource) else { continue };
                 let consumed = amount(&usage.consumed, resource).unwrap_or_default();

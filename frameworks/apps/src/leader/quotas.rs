@@ -1,4 +1,4 @@
-//! Reads the quota limits and their usage from the master.
+//! Reads the quotas and their usage from the master.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,6 +24,8 @@ pub(super) enum QuotaError {
 #[derive(Deserialize)]
 struct Answer {
     roles: Vec<Role>,
+    #[serde(default)]
+    guarantee_deficit: BTreeMap<String, f64>,
 }
 
 #[derive(Deserialize)]
@@ -34,6 +36,7 @@ struct Role {
 
 #[derive(Deserialize)]
 struct Quota {
+    guarantee: BTreeMap<String, f64>,
     limit: BTreeMap<String, f64>,
     consumed: BTreeMap<String, f64>,
 }
@@ -43,9 +46,11 @@ pub(super) async fn read(master: &Master) -> Result<Quotas, QuotaError> {
     let body =
         timeout(READ_TIMEOUT, master.roles_json()).await.map_err(|_| QuotaError::Timeout)??;
     let answer: Answer = serde_json::from_slice(&body)?;
-    let mut quotas = Quotas::new();
+
+    let mut roles = BTreeMap::new();
     for Role { name, quota } in answer.roles {
-        quotas.insert(name, QuotaUsage { limits: quota.limit, consumed: quota.consumed });
+        let Quota { guarantee, limit, consumed } = quota;
+        roles.insert(name, QuotaUsage { limits: limit, guarantees: guarantee, consumed });
     }
-    Ok(quotas)
+    Ok(Quotas { roles, deficit: answer.guarantee_deficit })
 }

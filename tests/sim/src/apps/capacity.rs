@@ -21,6 +21,8 @@ pub(super) struct Capacity<'a> {
 pub(super) struct Machine<'a> {
     pub(super) id: AgentId,
     pub(super) hostname: &'a str,
+    /// False if the agent is deactivated.
+    is_active: bool,
     /// False if the agent is deactivated, or has maintenance scheduled.
     pub(super) is_open: bool,
     pub(super) total: Resources,
@@ -69,15 +71,32 @@ impl<'a> Capacity<'a> {
         consumed
     }
 
-    /// Returns the limits and their usage, as the master's endpoint `/roles` does.
+    /// Returns the quotas and their usage, as the master's endpoint `/roles` does.
     pub(super) fn quota_usage(&self) -> Quotas {
-        let mut usage = Quotas::new();
+        let mut usage = Quotas::default();
         for (role, quota) in &self.world.log.registry.quotas {
-            let limits = quota.limits.iter().map(|(name, limit)| (name.clone(), limit.value));
+            let [limits, guarantees] = [&quota.limits, &quota.guarantees].map(|amounts| {
+                amounts.iter().map(|(name, amount)| (name.clone(), amount.value)).collect()
+            });
             let consumed = [("cpus".to_owned(), self.consumed(role) as f64 / 1000.0)].into();
-            usage.insert(role.clone(), QuotaUsage { limits: limits.collect(), consumed });
+            usage.roles.insert(role.clone(), QuotaUsage { limits, guarantees, consumed });
+        }
+
+        let deficit = self.owed() - self.free_by_agent().sum::<i64>();
+        if deficit > 0 {
+            usage.deficit.insert("cpus".to_owned(), deficit as f64 / 1000.0);
         }
         usage
+    }
+
+    /// Returns the sum of the unmet guarantees.
+    fn owed(&self) -> i64 {
+        self.world.log.registry.quotas.keys().map(|role| self.unmet_guarantee(role).max(0)).sum()
+    }
+
+    /// Returns the free CPUs of each active agent.
+    fn free_by_agent(&self) -> impl Iterator<Item = i64> {
+        self.machines.iter().filter(|machine| machine.is_active).map(Machine::free)
     }
 
     /// Returns the role's guarantee minus its consumption.
@@ -91,7 +110,6 @@ impl<'a> Capacity<'a> {
     pub(super) fn may_exceed_guarantee(&self, role: &str, cpus: i64, machine: &Machine) -> bool {
         let quotas = &self.world.log.registry.quotas;
         let limit = quotas.get(role).and_then(|quota| cpus_in(&quota.limits));
-        let owed: i64 = quotas.keys().map(|role| self.unmet_guarantee(role).max(0)).sum();
         // The master rescinds only offers that fit a demand, so an idle framework may keep those of
         // other machines.
         let free = if self.world.frameworks.iter().any(|framework| framework.subscribed) {
@@ -99,7 +117,7 @@ impl<'a> Capacity<'a> {
         } else {
             self.machines.iter().filter(|machine| machine.is_open).map(Machine::free).sum()
         };
-        limit.is_none_or(|limit| self.consumed(role) + cpus <= limit) && free - cpus >= owed
+        limit.is_none_or(|limit| self.consumed(role) + cpus <= limit) && free - cpus >= self.owed()
     }
 
     pub(super) fn task_count(&self, app: &PathId) -> usize {
@@ -130,6 +148,7 @@ impl<'a> Machine<'a> {
         Some(Machine {
             id,
             hostname,
+            is_active: !record.deactivated,
             is_open: !record.deactivated && !has_maintenance(world, hostname),
             total: Resources::from_proto(total).ok()?,
             tasks,

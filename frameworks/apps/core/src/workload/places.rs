@@ -3,7 +3,7 @@
 //!
 //! | Place | Proof |
 //! |---|---|
-//! | The instance's own room | Its agent is active and suits the replacement, and the quota allows it |
+//! | The instance's own room | Its agent is active and suits the replacement, and the quotas allow it |
 //! | That room and more, or another agent | An offer |
 //!
 //! The agent of the place must also have the replacement's images.
@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use mezzo_instances::{Replacement, Stop, Wait};
 use mezzo_toolkit::{AcceptedResources, AgentProfile, Demand, Mismatch, Rejections};
-use mezzo_types::NetworkMode;
+use mezzo_types::{NetworkMode, ResourceName};
 
 use super::Workload;
 use super::launch::Attempt;
@@ -56,6 +56,11 @@ pub(super) enum NoPlace {
     NeedsOffer,
     #[error("{0}")]
     Quota(Shortage),
+    #[error(
+        "the guarantees of other roles would take the freed {0}; add an agent, or change the \
+         guarantees with `mezzo quota set`"
+    )]
+    Withheld(ResourceName),
     #[error("the master has not reported the quotas yet")]
     UnknownQuota,
     #[error(transparent)]
@@ -168,7 +173,7 @@ impl Workload {
             return;
         };
 
-        if matches!(reason, NoPlace::Quota(_) | NoPlace::UnknownQuota) {
+        if matches!(reason, NoPlace::Quota(_) | NoPlace::Withheld(_) | NoPlace::UnknownQuota) {
             cx.needs_quotas |= cx.quotas.recent(cx.now).is_none();
             cx.quotas.readers.insert(id.app.clone());
             cx.ensure_timer(Timer::Quotas, CHECK_INTERVAL);
@@ -203,9 +208,14 @@ impl Workload {
             return Err(NoPlace::NeedsOffer);
         }
 
-        // A role that is above its limit does not get the freed resources back.
+        // The quotas decide whether the role gets the freed resources back.
         let quotas = cx.quotas.recent(cx.now).ok_or(NoPlace::UnknownQuota)?;
         let [needed, freed] = [&attempt.demand, &instance.demand()].map(Demand::quantities);
+        if attempt.demand.accepted != AcceptedResources::Reserved
+            && let Some(resource) = quotas.withheld(&attempt.app.role, &needed, &freed)
+        {
+            return Err(NoPlace::Withheld(resource));
+        }
         let shortage = Shortage::find(quotas, &attempt.app.role, &needed, &freed);
         shortage.map_or(Ok(()), |shortage| Err(NoPlace::Quota(shortage)))
     }

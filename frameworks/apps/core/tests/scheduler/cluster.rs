@@ -57,9 +57,13 @@ impl ClusterExt for Cluster {
     }
 
     fn quotas(&self) -> Quotas {
-        let limits = self.cpu_limit.iter().map(|limit| ("cpus".to_owned(), *limit)).collect();
-        let consumed = [("cpus".to_owned(), self.used_cpus())].into();
-        [(ROLE.to_owned(), QuotaUsage { limits, consumed })].into()
+        let cpus = |cpus: Option<f64>| cpus.iter().map(|cpus| ("cpus".to_owned(), *cpus)).collect();
+        let usage = QuotaUsage {
+            limits: cpus(self.cpu_limit),
+            guarantees: cpus(self.cpu_guarantee),
+            consumed: cpus(Some(self.used_cpus())),
+        };
+        Quotas { roles: [(ROLE.to_owned(), usage)].into(), deficit: cpus(self.cpu_deficit) }
     }
 
     fn subscribe(&mut self, framework: &str) {

@@ -123,6 +123,18 @@ fn instance_above_its_quota_keeps_running() {
 }
 
 #[test]
+fn instance_keeps_running_if_other_guarantees_would_take_its_room() {
+    let mut world = World::running(1, &[stopping_first(json!({"cpus": 2}))]);
+    world.cluster.cpu_deficit = Some(1.0);
+    world.update("/web", json!({"cmd": "v2"}));
+    assert_eq!(world.commands("/web"), ["v1"]);
+
+    world.cluster.cpu_guarantee = Some(2.0);
+    world.run(15.0);
+    assert_eq!(world.commands("/web"), ["v2"]);
+}
+
+#[test]
 fn replacement_in_a_drain_must_stay_ready_for_the_whole_time() {
     let mut world = World::running(2, &[app("/web", 1, json!({"mezzo": {"minHealthyTime": 10}}))]);
     world.cluster.set_draining(0, true);
