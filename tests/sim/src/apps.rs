@@ -288,7 +288,7 @@ fn settle(
             next_check_ns = world.now_ns + CHECK_INTERVAL_NS;
             result = result.and_then(|()| fairness::check_guarantees(world));
         }
-        if let Err(failure) = world.rules.gate.check_replacements(world.now_ns) {
+        if let Err(failure) = rules::Gate::check_replacements(world) {
             world.monitor.fail(failure.name, failure.detail);
         }
 

@@ -120,6 +120,25 @@ impl<'a> Capacity<'a> {
         limit.is_none_or(|limit| self.consumed(role) + cpus <= limit) && free - cpus >= self.owed()
     }
 
+    /// Returns whether the guarantees leave the role the `cpus` of a task on `agent` after its end.
+    pub(super) fn may_replace(&self, role: &str, cpus: i64, agent: &AgentId) -> bool {
+        let is_active =
+            self.machines.iter().any(|machine| machine.id == *agent && machine.is_active);
+        let lost = if is_active { 0 } else { cpus };
+        self.unmet_guarantee(role) >= 0 || self.free_by_agent().sum::<i64>() - lost >= self.owed()
+    }
+
+    /// Returns whether the guarantees of other roles may keep `cpus` from the role.
+    pub(super) fn may_withhold(&self, role: &str, cpus: i64) -> bool {
+        // An idle framework may keep the offers of all agents but one.
+        let free = if self.world.frameworks.iter().any(|framework| framework.subscribed) {
+            self.free_by_agent().filter(|free| *free >= cpus).min()
+        } else {
+            self.free_by_agent().any(|free| free >= cpus).then(|| self.free_by_agent().sum())
+        };
+        cpus > self.unmet_guarantee(role) && free.is_some_and(|free| free - cpus < self.owed())
+    }
+
     pub(super) fn task_count(&self, app: &PathId) -> usize {
         self.machines.iter().map(|machine| machine.task_count(app)).sum()
     }

@@ -12,7 +12,7 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::scheduler::Call;
 
 use self::deletions::Deletions;
-use self::gate::Gate;
+pub(super) use self::gate::Gate;
 use self::holds::Holds;
 use self::releases::Releases;
 pub(super) use self::values::check_values;

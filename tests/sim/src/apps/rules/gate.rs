@@ -3,7 +3,8 @@
 //! - `singleton-alone`, `writer-alone`: a singleton, or the writer of an external volume, is not
 //!   launched while its earlier process runs, unless an operator has marked that agent as gone.
 //! - `stop-has-place`: in a healthy cluster, a running instance stops for its replacement only if
-//!   that replacement has started, or then starts.
+//!   that replacement has started, or then starts. The guarantees of other roles may take the
+//!   place, but only if they left room for it at the time of the stop.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +16,7 @@ use mezzo_types::AgentId;
 
 use super::Decision;
 use super::holds::Holds;
-use crate::apps::capacity::has_maintenance;
+use crate::apps::capacity::{Capacity, has_maintenance, thousandths};
 use crate::apps::definitions::is_crashing;
 use crate::invariants::Failure;
 use crate::world::{MS, World};
@@ -30,8 +31,30 @@ pub(crate) struct Gate {
     exclusive: BTreeMap<PathId, BTreeSet<(String, AgentId)>>,
     /// True if neither a fault nor another request can take the place of a replacement.
     is_calm: bool,
-    /// The time of each kill whose replacement has not been launched, by app and index.
-    vacancies: BTreeMap<(PathId, u32), u64>,
+    /// The kills whose replacements have not been launched, by app and index.
+    vacancies: BTreeMap<(PathId, u32), Vacancy>,
+}
+
+struct Vacancy {
+    killed_ns: u64,
+    role: String,
+    cpus: i64,
+    /// True if the place is not reserved, and the guarantees left room for it at the kill.
+    may_be_taken: bool,
+}
+
+impl Vacancy {
+    fn new(instance: &Instance, world: &World) -> Self {
+        let role = instance.app.role.clone();
+        let cpus = thousandths(instance.app.cpus);
+        let may_be_taken = !instance.app.is_resident()
+            && Capacity::new(world).may_replace(&role, cpus, &instance.agent.id);
+        Vacancy { killed_ns: world.now_ns, role, cpus, may_be_taken }
+    }
+
+    fn is_taken_by_guarantees(&self, world: &World) -> bool {
+        self.may_be_taken && Capacity::new(world).may_withhold(&self.role, self.cpus)
+    }
 }
 
 impl Gate {
@@ -49,11 +72,17 @@ impl Gate {
     }
 
     /// Reports each overdue replacement once.
-    pub(crate) fn check_replacements(&mut self, now_ns: u64) -> Result<(), Failure> {
-        let mut overdue = self
-            .vacancies
-            .extract_if(.., |_, killed_ns| now_ns - *killed_ns > REPLACEMENT_TIMEOUT_NS);
-        let Some(((app, index), _)) = overdue.next() else { return Ok(()) };
+    pub(crate) fn check_replacements(world: &mut World) -> Result<(), Failure> {
+        let now_ns = world.now_ns;
+        let vacancies = &mut world.rules.gate.vacancies;
+        let overdue = vacancies
+            .extract_if(.., |_, vacancy| now_ns - vacancy.killed_ns > REPLACEMENT_TIMEOUT_NS)
+            .next();
+        let Some(((app, index), vacancy)) = overdue else { return Ok(()) };
+        if vacancy.is_taken_by_guarantees(world) {
+            return Ok(());
+        }
+
         let detail =
             format!("instance {index} of {app} was stopped, but nothing starts in its place");
         Err(Failure::new("stop-has-place", detail))
@@ -83,7 +112,7 @@ impl Gate {
             && is_running(task, world)
             && needs_place(instance, core, world)
         {
-            self.vacancies.insert(slot, world.now_ns);
+            self.vacancies.insert(slot, Vacancy::new(instance, world));
         }
         Ok(())
     }
