@@ -99,11 +99,12 @@ impl Workload {
         let Some(instance) = self.instances.get(id).cloned() else { return };
         let staged = cx.time().since(instance.task.staged_at);
         match instance.phase() {
-            phase if phase != Phase::Stopping && cx.engine.holds.contains(self.id()) => {}
+            // A place expires in a hold too, because it blocks other apps.
             Phase::Idle if !instance.is_resident() => {
                 self.search.lost = Some(instance.slot());
                 self.instances.edit(id, cx, |instance| instance.place = None);
             }
+            phase if phase != Phase::Stopping && cx.engine.holds.contains(self.id()) => {}
             // The volumes were probably never created. If they were, they may hold data, so they
             // are not released.
             Phase::Idle => self.instances.forget(id, cx),

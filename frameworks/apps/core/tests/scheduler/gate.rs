@@ -45,6 +45,19 @@ fn unreachable_singleton_blocks_no_other_agent() {
 }
 
 #[test]
+fn place_of_a_held_app_expires() {
+    let mut world = World::running(1, &[stopping_first(json!({}))]);
+    world.put(&[json!({"id": "/web", "cmd": "crash", "backoffSeconds": 100})]);
+    world.run(5.0);
+    world.restore(&world.records.clone());
+
+    world.put(&[app("/large", 1, json!({"cpus": 16}))]);
+    world.run(60.0);
+    assert_eq!(world.held(), ["/web"]);
+    assert_eq!(world.commands("/large"), ["v1"]);
+}
+
+#[test]
 fn instance_on_a_deactivated_agent_keeps_running() {
     let per_agent = app("/web", 1, json!({"mezzo": {"instances": "every"}}));
     for definition in [resident("/web", 1), per_agent, stopping_first(json!({}))] {
