@@ -1,10 +1,11 @@
 //! `mezzo logins`.
 
 use std::net::IpAddr;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use mezzo_authorization::{GrantError, PermissionSet};
-use mezzo_enrollment::{Client, Login, NewCiLogin, Token};
+use mezzo_enrollment::{Client, Directory, Login, NewCiLogin, Token, export_login};
 use serde::Serialize;
 
 use super::users::{GrantColumns, GrantFlags, describe};
@@ -45,6 +46,10 @@ pub(crate) struct CreateArguments {
     /// Time after which the login expires; at most 365d.
     #[arg(long, value_name = "TIME", default_value = "90d", value_parser = positive_duration)]
     ttl: Duration,
+    /// Write ca.pem, cert.pem and key.pem to this directory instead of printing a secret, for a
+    /// program such as Prometheus. The certificate lasts as long as the login.
+    #[arg(long, value_name = "DIR")]
+    cert_dir: Option<PathBuf>,
 }
 
 /// The JSON form of a login. Times are in seconds since 1970.
@@ -104,7 +109,7 @@ impl Row for LoginRow {
 pub(crate) async fn logins(global: &Global, command: LoginsCommand) -> Result<(), Failure> {
     let client = client(global)?;
     match command {
-        LoginsCommand::Create(arguments) => create(&client, arguments, global.output).await,
+        LoginsCommand::Create(arguments) => create(global, &client, arguments).await,
         LoginsCommand::Ls { user } => {
             let mut rows = Vec::from_iter(client.logins().await?.into_iter().map(LoginRow::from));
             rows.retain(|row| user.as_ref().is_none_or(|user| row.user == *user));
@@ -116,11 +121,20 @@ pub(crate) async fn logins(global: &Global, command: LoginsCommand) -> Result<()
 }
 
 async fn create(
+    global: &Global,
     client: &Client,
     arguments: CreateArguments,
-    format: Format,
 ) -> Result<(), Failure> {
-    let CreateArguments { name, grant, ttl } = arguments;
+    let CreateArguments { name, grant, ttl, cert_dir } = arguments;
+    let directory = cert_dir.map(Directory::new);
+    if let Some(directory) = directory.as_ref().filter(|directory| directory.has_pem_files()) {
+        let path = directory.path().display();
+        return Err(Failure::new(format!(
+            "--cert-dir {path} already holds a key or a certificate"
+        ))
+        .hint("choose another directory, or remove the old files"));
+    }
+
     let own = client.whoami().await?.grant;
     let defaults = own.filter(|own| own.permissions() != PermissionSet::Admin);
     let grant = grant.apply(defaults.as_ref()).map_err(|error| match error {
@@ -129,16 +143,26 @@ async fn create(
     })?;
 
     let summary = describe(&name, &grant);
-    let (token, login) =
-        client.create_ci_login(NewCiLogin { name, grant, ttl_secs: ttl.as_secs() }).await?;
-    if format == Format::Json {
-        return output::print(
-            format,
-            &[LoginRow { token: Some(token.to_string()), ..login.into() }],
-        );
+    let request =
+        NewCiLogin { name, grant, ttl_secs: ttl.as_secs(), long_lived: directory.is_some() };
+    let (token, login) = client.create_ci_login(request).await?;
+    if let Some(directory) = &directory {
+        export_login(&token, &global.master, directory).await.map_err(|error| {
+            Failure::of(&error)
+                .hint(format!("run `mezzo logins revoke {}`, and try again", login.id))
+        })?;
+    }
+
+    if global.output == Format::Json {
+        let token = directory.is_none().then(|| token.to_string());
+        return output::print(Format::Json, &[LoginRow { token, ..login.into() }]);
     }
 
     note(&format!("created the login {summary}, which expires in {}", age(ttl.as_secs_f64())));
+    if let Some(directory) = directory {
+        note(&format!("wrote ca.pem, cert.pem and key.pem to {}", directory.path().display()));
+        return Ok(());
+    }
     note(&format!("store this secret in the variable {LOGIN_VARIABLE}; it is not shown again:"));
     print_text(&format!("{token}\n"))
 }

@@ -299,6 +299,9 @@ pub struct NewCiLogin {
     pub name: String,
     pub grant: Grant,
     pub ttl_secs: u64,
+    /// True if a certificate lasts as long as the login, for a program that cannot renew it.
+    #[serde(default)]
+    pub long_lived: bool,
 }
 
 /// A CI login or the login of a user's computer, without its secret.

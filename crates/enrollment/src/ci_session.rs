@@ -1,4 +1,4 @@
-//! The identity of one command that runs with a CI login.
+//! The certificates of a CI login.
 
 use mezzo_access::Identity;
 use mezzo_authorization::Grant;
@@ -6,7 +6,7 @@ use rcgen::KeyPair;
 
 use crate::api::{CI_PATH, CiRequest, CiResponse, SigningRequest};
 use crate::transport::{Transport, Trust};
-use crate::{EnrollmentError, Token};
+use crate::{Directory, EnrollmentError, Token};
 
 /// A new key and its certificate, which exist only in memory. Only masters see the login's secret.
 #[derive(Debug, Clone)]
@@ -27,15 +27,30 @@ impl CiSession {
     /// No master proves that it has the token's CA, or the login has ended.
     pub async fn open(token: &Token, master: Option<&str>) -> Result<Self, EnrollmentError> {
         let own_masters = token.masters.join(",");
-        let transport = Transport::new(Trust::Pinned(token.ca), master.unwrap_or(&own_masters))?;
-
-        let key = KeyPair::generate()?;
-        let request =
-            CiRequest { secret: token.secret.clone(), request: SigningRequest::new(&key)? };
-        let CiResponse { ca, certificate, masters, grant, expires } =
-            transport.call(CI_PATH, &request).await?;
+        let (key, response) = certify(token, master.unwrap_or(&own_masters)).await?;
+        let CiResponse { ca, certificate, masters, grant, expires } = response;
 
         let identity = Identity::from_pem(ca, certificate, key.serialize_pem())?;
         Ok(Self { identity, masters, grant, login_id: token.secret.id(), expires })
     }
+}
+
+/// Writes a new key of a CI login, its certificate and the CA's certificate to `directory`.
+///
+/// # Errors
+/// As [`CiSession::open`], or a file cannot be written.
+pub async fn export_login(
+    token: &Token,
+    master: &str,
+    directory: &Directory,
+) -> Result<(), EnrollmentError> {
+    let (key, response) = certify(token, master).await?;
+    directory.install_ci(&key, &response)
+}
+
+async fn certify(token: &Token, master: &str) -> Result<(KeyPair, CiResponse), EnrollmentError> {
+    let transport = Transport::new(Trust::Pinned(token.ca), master)?;
+    let key = KeyPair::generate()?;
+    let request = CiRequest { secret: token.secret.clone(), request: SigningRequest::new(&key)? };
+    Ok((key, transport.call(CI_PATH, &request).await?))
 }

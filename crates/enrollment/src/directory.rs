@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 #[cfg(feature = "daemon")]
 use crate::Ca;
-use crate::api::{JoinResponse, SigningRequest};
+use crate::api::{CiResponse, JoinResponse, SigningRequest};
 use crate::validity::is_valid_at;
 use crate::{EnrollmentError, Holder, Intent, Member, Subject, short_id};
 
@@ -78,6 +78,11 @@ impl Directory {
 
     pub fn is_enrolled(&self) -> bool {
         self.0.join(ENROLLMENT).exists()
+    }
+
+    /// Returns whether a new identity would overwrite a key or a certificate.
+    pub fn has_pem_files(&self) -> bool {
+        [CA, KEY, CERTIFICATE].iter().any(|name| self.0.join(name).exists())
     }
 
     /// Returns whether no master has started with this CA yet.
@@ -232,6 +237,13 @@ impl Directory {
         let lifetime_secs = response.lifetime_secs;
         let member = response.member.clone();
         self.write_json(ENROLLMENT, &Enrollment { subject, lifetime_secs, member })
+    }
+
+    /// Stores the certificate of a CI login, which nothing renews.
+    pub(crate) fn install_ci(&self, key: &KeyPair, response: &CiResponse) -> Result<()> {
+        self.write(CA, &response.ca)?;
+        self.write(KEY, &key.serialize_pem())?;
+        self.save_certificate(&response.certificate)
     }
 
     fn request_for(&self, key: &str) -> Result<SigningRequest> {

@@ -42,7 +42,7 @@ pub use api::{
 #[cfg(feature = "daemon")]
 pub use bootstrap::{DEFAULT_LIFETIME, init};
 pub use ca::{CA_LIFETIME, Ca, Certified, Intent, ProvenKey};
-pub use ci_session::CiSession;
+pub use ci_session::{CiSession, export_login};
 pub use client::Client;
 pub use directory::{Directory, Enrollment};
 pub use enroll::{Joined, join, leave, renew_if_due};

@@ -344,8 +344,7 @@ impl Authority {
         self.store.publish(&mut records)?;
         let grant = login.rights(now(), &records)?;
 
-        // The certificate ends with the login, also on a daemon that cannot reach the leader.
-        let lifetime = self.own.lifetime().min(login.expires().saturating_sub(now()));
+        let lifetime = login.certificate_lifetime(now(), &records);
         let subject = Subject { holder: Holder::User, name: login.principal(), hosts: Vec::new() };
         json(CiResponse {
             ca: self.ca.certificate_pem().to_owned(),

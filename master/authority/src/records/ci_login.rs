@@ -23,6 +23,9 @@ pub(crate) struct CiLogin {
     grant: Grant,
     origin: Origin,
     expires: u64,
+    /// See [`NewCiLogin::long_lived`].
+    #[serde(default)]
+    long_lived: bool,
 }
 
 impl CiLogin {
@@ -32,14 +35,22 @@ impl CiLogin {
         secret: &Secret,
         owner: &str,
         address: IpAddr,
-        NewCiLogin { name, grant, ttl_secs }: NewCiLogin,
+        NewCiLogin { name, grant, ttl_secs, long_lived }: NewCiLogin,
     ) -> Result<Self> {
         if check_user_name(&name).is_err() {
             return Err(AuthorityError::LoginName(name));
         }
         let expires = expiry(now, ttl_secs)?;
         let origin = Origin { time: now.as_secs(), address };
-        Ok(Self { digest: secret.digest(), owner: owner.to_owned(), name, grant, origin, expires })
+        Ok(Self {
+            digest: secret.digest(),
+            owner: owner.to_owned(),
+            name,
+            grant,
+            origin,
+            expires,
+            long_lived,
+        })
     }
 
     pub(super) fn digest(&self) -> Fingerprint {
@@ -53,6 +64,13 @@ impl CiLogin {
     /// Returns the expiry, as the time since 1970.
     pub(crate) fn expires(&self) -> Duration {
         Duration::from_secs(self.expires)
+    }
+
+    /// Returns the lifetime of a new certificate. The certificate ends with the login, also on a
+    /// daemon that cannot reach the leader.
+    pub(crate) fn certificate_lifetime(&self, now: Duration, records: &Records) -> Duration {
+        let remaining = self.expires().saturating_sub(now);
+        if self.long_lived { remaining } else { remaining.min(records.certificate_lifetime) }
     }
 
     /// Returns the principal. It contains the id, so that no later login revives the certificates
@@ -110,7 +128,10 @@ impl CiLogin {
 
     /// Revokes the digest like a key, so that the revocation also survives a restore.
     pub(super) fn revoke(&self, now: Duration, records: &Records) -> Change {
-        let until = records.revocation_end(now).min(self.kept_until(records));
+        let mut until = self.kept_until(records);
+        if !self.long_lived {
+            until = until.min(records.revocation_end(now));
+        }
         Change::RevokedKey(self.digest, Some(until))
     }
 

@@ -33,7 +33,12 @@ impl Cluster {
     }
 
     fn create(&mut self, secret: &Secret, owner: &str, grant: Grant) -> Result<()> {
-        let settings = NewCiLogin { name: "deploy".to_owned(), grant, ttl_secs: TTL.as_secs() };
+        let settings = NewCiLogin {
+            name: "deploy".to_owned(),
+            grant,
+            ttl_secs: TTL.as_secs(),
+            long_lived: false,
+        };
         let login = CiLogin::new(self.now, secret, owner, evidence().source(), settings)?;
         self.commit(|records, now| Ok(Logins::new(records, now).add(login)?.1))
     }
@@ -97,6 +102,26 @@ fn ci_login_of_removed_user_never_returns() {
     cluster.now += 32 * DAY;
     cluster.commit(|records, now| Ok(records.prune(now))).unwrap();
     assert!(matches!(cluster.rights(&secret), Err(LoginUnknown)));
+}
+
+#[test]
+fn revocation_outlasts_long_lived_certificate() {
+    let mut cluster = Cluster::with_logins(&Secret::generate());
+    let secret = Secret::generate();
+    let settings = NewCiLogin {
+        name: "prometheus".to_owned(),
+        grant: developer(&["shop"]),
+        ttl_secs: TTL.as_secs(),
+        long_lived: true,
+    };
+    let login = CiLogin::new(cluster.now, &secret, "ann", evidence().source(), settings).unwrap();
+    assert_eq!(login.certificate_lifetime(cluster.now, &cluster.records), TTL);
+    cluster.commit(|records, now| Ok(Logins::new(records, now).add(login)?.1)).unwrap();
+
+    cluster.revoke(&secret.id());
+    cluster.now += TTL;
+    cluster.commit(|records, now| Ok(records.prune(now))).unwrap();
+    assert!(matches!(cluster.rights(&secret), Err(LoginRevoked)));
 }
 
 #[test]
