@@ -4,9 +4,11 @@
 //! - `updates`: rolling updates and replacements, compared with Nomad.
 //! - `scale`: many apps on simulated agents, running or sleeping; a replacement among many agents.
 //! - `wake`: the first request to a sleeping app, compared with Podman.
+//! - `notify`: the message about a failed job, compared with Prometheus and Alertmanager.
 //! - `deployer`: the client of the scheduler.
 
 mod deployer;
+pub mod notify;
 pub mod scale;
 pub mod start;
 pub mod updates;

@@ -16,6 +16,7 @@ mod driver;
 mod exec;
 mod many_tasks;
 mod open_loop;
+pub mod output;
 mod rate;
 mod start;
 

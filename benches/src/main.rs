@@ -81,7 +81,7 @@ use self::scheduling::lending;
 type Bench = fn(&Sizes, &mut dyn FnMut(Measurement)) -> Result<()>;
 
 /// All benchmarks. The argument `api` selects every name that starts with `api/`.
-const BENCHES: [(&str, Bench); 57] = [
+const BENCHES: [(&str, Bench); 58] = [
     ("allocator", allocator::run),
     ("api/state", api::state),
     ("api/watchers", api::watchers),
@@ -95,6 +95,7 @@ const BENCHES: [(&str, Bench); 57] = [
     ("apps/agents", apps::scale::run_agents),
     ("apps/sleeping", apps::scale::run_sleeping),
     ("apps/wake", apps::wake::run),
+    ("apps/notify", apps::notify::run),
     ("control-plane", control_plane::run),
     ("default-app", default_app::run),
     ("disks", disks::run),
@@ -178,13 +179,14 @@ fn compare(other: &Path, names: &[String]) -> Result<()> {
     match names.join(" ").as_str() {
         "" | "launch" => launch::comparison::run(other, &Sizes::FULL, report),
         "launch/recovery" => launch::comparison::recovery(other, &Sizes::FULL, report),
+        "launch/output" => launch::output::compare(other, &Sizes::FULL, report),
         "api/scale" => api::compare_scale(other, report),
         "default-app" => default_app::compare(other, report),
         "failover" => failover::compare(other, report),
         "router" => router::compare(other, &Sizes::FULL, report),
         names => bail!(
-            "cannot compare builds in `{names}`; choose one of launch, launch/recovery, api/scale, \
-             default-app, failover and router"
+            "cannot compare builds in `{names}`; choose one of launch, launch/recovery, \
+             launch/output, api/scale, default-app, failover and router"
         ),
     }
 }

@@ -14,9 +14,11 @@ mod file;
 mod flags;
 mod holds;
 mod job;
+mod journal;
 mod list;
 mod logs;
 mod network;
+mod notify;
 mod progress;
 mod project;
 mod rebalance;
@@ -38,11 +40,12 @@ use self::defaults::{Defaults, RelativeId};
 use self::deploy::{DeployFlags, ValueFlags, WaitFlags};
 pub(crate) use self::domains::{DomainArguments, domain};
 pub(crate) use self::drain::warn_about_quota_limits;
-pub(crate) use self::flags::persistent_volume_name;
 use self::flags::{Draft, NetworkFlags, ServiceFlags, TaskFlags};
 pub(crate) use self::job::{JobArguments, job};
+pub(crate) use self::journal::{EventsArguments, events};
 pub(crate) use self::list::{AppRow, readiness};
-pub(crate) use self::logs::short_task_id;
+pub(crate) use self::logs::{app_of, short_task_id};
+pub(crate) use self::notify::{NotifyArguments, notify};
 use self::project::{MessageFlag, PullFlag};
 pub(crate) use self::routes::settings::{RouterSettingsArguments, router_settings};
 pub(crate) use self::routes::{RoutesArguments, routes};
@@ -159,17 +162,16 @@ enum CommonCommand {
     },
     /// Explain why instances do not start, and the last decision of autoscaling.
     Explain(Name),
-    /// Print the output of the instances, or of the tasks that ended last.
+    /// Print or search the output of the instances, in order of time.
     Logs {
         #[command(flatten)]
         app: Name,
-        /// Print the output of the task that failed last.
-        #[arg(long)]
-        failed: bool,
+        #[command(flatten)]
+        choice: logs::TaskChoice,
         #[command(flatten)]
         options: LogOptions,
     },
-    /// Print events as they happen, until Ctrl-C.
+    /// Watch tasks start and end, until Ctrl-C. `mezzo events` lists past changes and problems.
     Events {
         /// App, job or group whose events to print.
         #[arg(default_value = "/")]
@@ -316,8 +318,8 @@ async fn common(client: &Client, command: CommonCommand) -> Result<(), Failure> 
             show::status(client, &app.find(client).await?).await
         }
         CommonCommand::Explain(app) => show::explain(client, &app.find(client).await?).await,
-        CommonCommand::Logs { app, failed, options } => {
-            logs::print(client, &app.find(client).await?, failed, &options).await
+        CommonCommand::Logs { app, choice, options } => {
+            logs::print(client, &app.find(client).await?, &choice, &options).await
         }
         CommonCommand::Events { name } => events::follow(client, &name.find(client).await?).await,
         CommonCommand::Adopt { app, deploy } => {

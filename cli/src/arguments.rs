@@ -21,7 +21,10 @@ use clap::{Arg, Args, CommandFactory, Parser, Subcommand};
 use mezzo_enrollment::{CiSession, Directory};
 use mezzo_sdk::{Identity, IdentityFlags, Master};
 
-use crate::app::{AppArguments, DomainArguments, JobArguments, RoutesArguments, SecretArguments};
+use crate::app::{
+    AppArguments, DomainArguments, EventsArguments, JobArguments, NotifyArguments, RoutesArguments,
+    SecretArguments,
+};
 use crate::client::context::{ContextCommand, ContextName, LeadersFile};
 use crate::cluster::admin::{DrainArguments, MaintenanceCommand, QuotaCommand, WeightsCommand};
 use crate::cluster::can_i::CanIArguments;
@@ -207,12 +210,16 @@ pub(crate) enum Command {
     App(AppArguments),
     /// Run tasks to completion, once or on a schedule.
     Job(JobArguments),
+    /// List the releases, changes and problems of apps, jobs and services.
+    Events(EventsArguments),
     /// List the routes of apps with their traffic and certificates, and the routers.
     Routes(RoutesArguments),
     /// List, assign and free the domains, hosts and TCP ports of routes.
     Domain(DomainArguments),
     /// Store passwords, keys and registry logins for tasks.
     Secret(SecretArguments),
+    /// Send failures and other events to a chat or another webhook.
+    Notify(NotifyArguments),
     /// Operate stateful services, such as Kafka, Cassandra and MySQL.
     Service(ServiceArguments),
     /// Run a command on the cluster, show its output and exit with its exit code.

@@ -6,11 +6,9 @@
 //! | `scheduler` | the HTTP client of `mezzo app` and `mezzo service` |
 //! | `agent_calls` | calls to one agent or to all agents |
 //! | `find` | lookup of tasks, agents and frameworks |
-//! | `conditions` | agents that are suspect or shutting down |
 //! | `diagnosis` | probes that explain why the masters are unavailable |
 
 pub(crate) mod agent_calls;
-pub(crate) mod conditions;
 pub(crate) mod context;
 pub(crate) mod diagnosis;
 pub(crate) mod find;

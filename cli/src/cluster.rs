@@ -17,7 +17,6 @@
 //! | `ui` | login links and the local proxy for the web interface |
 
 pub(crate) mod admin;
-pub(crate) mod broken_paths;
 pub(crate) mod can_i;
 pub(crate) mod gone;
 pub(crate) mod images;

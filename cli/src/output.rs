@@ -21,6 +21,7 @@ use std::io::Write;
 
 use comfy_table::presets::NOTHING;
 use comfy_table::{ContentArrangement, Table};
+pub(crate) use mezzo_text::truncated;
 use serde::Serialize;
 
 use self::failure::Failure;
@@ -120,14 +121,6 @@ fn lines<R: Row>(rows: &[R]) -> Vec<Vec<String>> {
         }
     }
     lines
-}
-
-/// Replaces everything after the first `chars_max` characters of a cell with an ellipsis.
-pub(crate) fn truncated(cell: &str, chars_max: usize) -> String {
-    match cell.char_indices().nth(chars_max) {
-        None => cell.to_owned(),
-        Some((end, _)) => format!("{}…", &cell[..end]),
-    }
 }
 
 /// Formats a JSON array with one object per line, which suits tools such as grep.

@@ -4,6 +4,7 @@ mod change;
 mod delete;
 mod flags;
 mod last_error;
+mod logs;
 mod package;
 mod settings;
 mod show;
@@ -35,6 +36,9 @@ pub(crate) async fn service(global: &Global, arguments: ServiceArguments) -> Res
         ServiceCommand::Ls => return show::list(&client.await?).await,
         ServiceCommand::Status(name) => return show::status(&client.await?, &name.service).await,
         ServiceCommand::Explain(name) => return show::explain(&client.await?, &name.service).await,
+        ServiceCommand::Logs { name, node, options } => {
+            return logs::print(&client.await?, &name.service, node.as_deref(), &options).await;
+        }
         ServiceCommand::Endpoints { name, item, secrets } => {
             return show::endpoints(&client.await?, &name.service, item, secrets).await;
         }

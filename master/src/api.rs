@@ -33,6 +33,7 @@ mod routes;
 mod scheduler_grpc;
 mod scheduler_http;
 mod scheduler_service;
+mod scrape_targets;
 pub(crate) mod secrets;
 pub(crate) mod stale;
 pub(crate) mod stream_names;

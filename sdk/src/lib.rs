@@ -121,12 +121,14 @@ pub use crate::leader_memory::LeaderMemory;
 pub use crate::network::Port;
 pub use crate::offer_capacity::OfferCapacity;
 pub use crate::operator::{
-    Agent, BackupReader, ClusterEvent, ClusterEvents, FileReader, FileRequest, ImageError, Master,
-    SessionInput, SessionOutput, agent_addresses,
+    Agent, BackupReader, ClusterEvent, ClusterEvents, FileReader, FileRequest, ImageError,
+    LogPages, Master, SessionInput, SessionOutput, agent_addresses,
 };
 pub use crate::pod::Pod;
 pub use crate::scheduler::{Acknowledgement, Calls, Event, Events, Scheduler};
-pub use crate::scheduler_candidates::scheduler_candidates;
+pub use crate::scheduler_candidates::{
+    SchedulerSearchError, scheduler_address, scheduler_candidates,
+};
 pub use crate::secret::Secret;
 pub use crate::status::{ProcessExit, state_name, was_evicted};
 pub use crate::task::{Demand, Task};

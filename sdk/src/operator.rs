@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use crate::v1;
 
-pub use crate::operator::agent::{Agent, SessionInput, SessionOutput};
+pub use crate::operator::agent::{Agent, LogPages, SessionInput, SessionOutput};
 pub use crate::operator::file_reader::{FileReader, FileRequest};
 pub use crate::operator::location::agent_addresses;
 pub use crate::operator::master::{BackupReader, ImageError, Master};

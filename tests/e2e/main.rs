@@ -1,5 +1,6 @@
 //! End-to-end tests with real processes, a real kernel and real clients. Run them as root.
 
+mod alerts;
 mod api;
 mod apps;
 mod attacks;

@@ -55,7 +55,9 @@ test("an app is scaled, promoted, rolled back after failures, and suspended with
   await expect(user.main).toContainText("was rolled back");
   await expect(user.header).toContainText("Running");
   await user.follow("Events");
-  await expect(user.rows("Events", "Failed").first()).toContainText("status 7");
+  await expect(user.items("History", "Rollback")).not.toHaveCount(0);
+  await user.follow("Tasks");
+  await expect(user.rows("Tasks", "Failed")).not.toHaveCount(0);
 
   // The rollback has kept the settings of the failed release.
   await deploy(request, [{ id: "/shop/web", mezzo: { canary: 1, minHealthyTime: 0 } }]);

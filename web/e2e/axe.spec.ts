@@ -1,6 +1,6 @@
 import AxeBuilder from "@axe-core/playwright";
 import { SCREENS } from "../src/shell/navigation";
-import { deploy } from "./support/cluster";
+import { deploy, token } from "./support/cluster";
 import { expect, test } from "./support/test";
 import type { User } from "./support/User";
 
@@ -9,7 +9,7 @@ const VOLUME = { containerPath: "data", mode: "RW", persistent: { size: 32 } };
 const APPS = [
   { id: "/shop/web", cmd: COLOURS, mezzo: { routes: ["shop.localhost"], minHealthyTime: 0 } },
   { id: "/shop/db", container: { type: "MESOS", volumes: [VOLUME] } },
-  { id: "/report", cmd: "echo done", mezzo: { job: {} } },
+  { id: "/report", cmd: "echo failed; exit 1", mezzo: { job: { retries: 0 } } },
 ];
 
 test("no screen has a serious finding in either theme", async ({ page, user, request }) => {
@@ -20,6 +20,18 @@ test("no screen has a serious finding in either theme", async ({ page, user, req
   await check(user);
   await user.logIn("ops");
   await expect(user.rows("Apps", "Running")).toHaveCount(2);
+
+  await request.put("/ui/api/scheduler/mezzo/v1/notification-networks?network=127.0.0.1", {
+    data: {},
+    headers: { Authorization: `Bearer ${token("ops")}` },
+    failOnStatusCode: true,
+  });
+  await user.openScreen("Notifications");
+  await user.button("Add target").click();
+  await user.fill({ Name: "chat", "Webhook URL": "http://127.0.0.1:9/" });
+  await check(user);
+  await user.button("Add", user.dialog).click();
+  await expect(user.items("Targets")).toHaveCount(1);
 
   for (const { label } of SCREENS) {
     await user.openScreen(label);
@@ -38,6 +50,16 @@ test("no screen has a serious finding in either theme", async ({ page, user, req
   }
   await user.follow("Files");
   await page.getByRole("button", { name: "stdout" }).click();
+  await check(user);
+
+  await user.openScreen("Apps");
+  await user.openRow("Apps", "shop");
+  await checkTabs(user);
+  await user.openLogs();
+  await user.fill({ "Search the output": "colour" });
+  await expect(user.output.getByRole("button")).toHaveCount(6);
+  await check(user);
+  await user.button("Health checks").click();
   await check(user);
 
   await user.openScreen("Apps");

@@ -17,7 +17,7 @@ test("hostile names, output and files execute nothing", async ({ page, user }) =
   await expect(user.header).toContainText(ATTACK);
   await expect(injected).toHaveCount(0);
   await user.openLogs();
-  await expect(user.output).toHaveText(`${ATTACK} link`);
+  await expect(user.lines).toHaveText([`${ATTACK} link`]);
   await expect(user.output.locator('[data-colour="red"]')).toHaveText(ATTACK);
   await expect(injected).toHaveCount(0);
 
@@ -35,34 +35,29 @@ test("hostile names, output and files execute nothing", async ({ page, user }) =
 });
 
 test("a long log can be scrolled back, searched, and opened at a time", async ({ page, user }) => {
-  // Line N states the time N seconds after 1970.
-  mezzo(
-    "run",
-    "--name",
-    "long",
-    "--",
-    "sh",
-    "-c",
-    "seq -f @%g 20000 | date -u -f - '+%FT%TZ line %s.'",
-  );
+  // The pauses give one line a time of its own.
+  const parts = ["1 3599", "3600 3600", "3601 20000"].map((range) => `seq -f 'line %g.' ${range}`);
+  mezzo("run", "--name", "long", "--", "sh", "-c", parts.join("; sleep 1; "));
   const line = (number: number) => user.output.getByText(`line ${number}.`);
+  const count = user.main.getByText(/^[\d,]+ (loaded )?lines$/);
   await page.goto("/ui/tasks?state=ended");
   await user.openRow("Tasks", "long");
   await user.openLogs();
   await expect(line(20_000)).toBeInViewport();
-  await expect(user.main).toContainText("992 loaded lines");
 
+  const loaded = await count.innerText();
   await user.output.evaluate((node) => node.scrollTo({ top: 0 }));
-  await expect(user.main).toContainText("1,984 loaded lines");
-  await expect(line(19_010)).toBeInViewport();
+  await expect(count).not.toHaveText(loaded);
+  await expect(line(20_002 - Number(loaded.replace(/\D/g, "")))).toBeInViewport();
 
-  await user.perform("Jump", { "Local time": "1970-01-01T01:00" });
-  await expect(user.main).toContainText("10,000 loaded lines");
-  await expect(line(3600)).toBeInViewport();
+  await user.fill({ "Search the output": "LINE 3600." });
+  await expect(user.lines).toHaveText(["line 3600."]);
+  await user.output.getByRole("button").click();
+  await expect(line(3599)).toBeInViewport();
+  await expect(line(3601)).toBeInViewport();
 
-  await user.fill({ "Search the output": "LINE 7777" });
-  await expect(user.output).toHaveText("1970-01-01T02:09:37Z line 7777.");
-  await user.fill({ "Search the output": "" });
+  await user.perform("Jump", { "Local time": "2000-01-01T00:00" });
+  await expect(line(1)).toBeInViewport();
   await user.button("Follow").click();
   await expect(line(20_000)).toBeInViewport();
 });

@@ -14,6 +14,8 @@ test("a plan says why it waits, and can be paused and resumed", async ({ page, u
   mezzo("service", "node", "start", "notes", "web-0", "--wait");
   await user.perform("Resume");
   await expect(user.rows("Ended plans", "restart")).toContainText("Complete");
+  await user.follow("Events");
+  await expect(user.items("History", "restart")).not.toHaveCount(0);
 });
 
 test("a drain lists the nodes on its agent", async ({ page, user }) => {

@@ -32,6 +32,10 @@ app shop/checkout 10 2 6G "$WORKER" --role shop
 app shop/search 6 3 12G "$WORKER" --role shop
 
 mezzo job create backup --schedule '30 2 * * *' -- sleep 60
+mezzo notify allow 127.0.0.1
+echo http://127.0.0.1:9/ | mezzo notify add chat --role shop
+echo http://127.0.0.1:9/ | mezzo notify add ops --cluster
+mezzo job create data/export --role data --retries 0 -- sh -c 'echo "bucket not found"; exit 1'
 mezzo app scale shop/web 14 --wait
 mezzo app update shop/checkout --env RELEASE=2.4.0 --canary 2
 mezzo maintenance schedule node-c1 node-c2 --in 48h --for 2h

@@ -12,7 +12,9 @@ use std::process::Stdio;
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
 
-use crate::packages::{BENCHMARKS, BROWSER, CLIENTS, DOCKER, EXAMPLES, IMAGES, LIBMESOS, PODMAN};
+use crate::packages::{
+    ALERTING, BENCHMARKS, BROWSER, CLIENTS, DOCKER, EXAMPLES, IMAGES, LIBMESOS, PODMAN,
+};
 use crate::{cargo, host, provenance, web};
 
 const RESULTS_FILE: &str = "docs/development/benchmarks.jsonl";
@@ -62,6 +64,9 @@ pub fn run(options: &Options) -> Result<()> {
     };
     if runs("default-app") {
         host::prepare(&[DOCKER])?;
+    }
+    if runs("apps") || runs("apps/notify") {
+        host::prepare(&[ALERTING])?;
     }
     if runs("web") {
         host::prepare_to_test(&[PODMAN, LIBMESOS, BENCHMARKS, CLIENTS, BROWSER])?;

@@ -35,8 +35,10 @@ const PURE: &[&str] = &[
     "mezzo-authorization",
     "mezzo-free-text",
     "mezzo-limits",
+    "mezzo-text",
     "mezzo-toolkit",
     "mezzo-instances",
+    "mezzo-journal",
     "mezzo-apps-certificates",
     "mezzo-apps-core",
     "mezzo-status-updates",
@@ -48,6 +50,7 @@ const PURE: &[&str] = &[
     "mezzo-agent-container",
     "mezzo-agent-core",
     "mezzo-apps-model",
+    "mezzo-apps-notifications",
     "mezzo-router-protocol",
     "mezzo-services-core",
 ];

@@ -75,8 +75,7 @@ fn build(binaries: &Path, runs_samples: bool) -> Result<()> {
     let pages = Vec::from_iter(between(&summary, "](", ")").map(Path::new));
     check_listed(Path::new("docs"), &pages)?;
     let generated = generate(binaries, &pages, runs_samples)?;
-    alerts::check(&read_source("docs/operations/alerts.md")?)
-        .context("cannot verify docs/operations/alerts.md")?;
+    alerts::check().context("cannot verify packaging/prometheus")?;
 
     let directory = cargo::target()?.join("docs");
     if directory.exists() {
@@ -120,7 +119,7 @@ fn generate(
         master.table(),
         agent.table()
     );
-    check_alerts(&read_source("docs/operations/alerts.md")?, &metrics)?;
+    alerts::check_names(&metrics)?;
 
     let commands = reference::commands(&binaries.join("mezzo"), &[])?;
     command_lines::check(&commands, listed)?;
@@ -147,18 +146,6 @@ fn generate(
 
     let path = |name| PathBuf::from(format!("docs/reference/{name}.md"));
     Ok(pages.into_iter().map(|(name, text)| (path(name), text)).collect())
-}
-
-/// Checks that every metric in the page `alerts` appears in the generated list `metrics`.
-fn check_alerts(alerts: &str, metrics: &str) -> Result<()> {
-    let words = alerts.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
-    for name in words.filter(|word| word.starts_with("mezzo_")) {
-        ensure!(
-            metrics.contains(&format!("`{name}`")),
-            "docs/operations/alerts.md: unknown metric {name}"
-        );
-    }
-    Ok(())
 }
 
 /// Checks that `pages` contains every Markdown file below `directory`.
@@ -199,13 +186,6 @@ fn write(path: &Path, content: impl AsRef<[u8]>) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn rejects_alert_on_unknown_metric() {
-        let metrics = "| `mezzo_failed_total` | counter |";
-        check_alerts("rate(mezzo_failed_total[1m])", metrics).unwrap();
-        check_alerts("rate(mezzo_failed[1m])", metrics).unwrap_err();
-    }
 
     #[test]
     fn rejects_unlisted_page() {

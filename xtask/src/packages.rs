@@ -214,6 +214,11 @@ pub const BENCHMARKS: &[Package] = &[
     program("crun", "crun", "is the baseline of the launch benchmarks"),
 ];
 
+pub const ALERTING: &[Package] = &[
+    program("prometheus", "prometheus", "is the baseline of notifications"),
+    program("prometheus-alertmanager", "prometheus-alertmanager", "sends the alerts of Prometheus"),
+];
+
 pub const DOCKER: &[Package] =
     &[program("docker.io", "dockerd", "runs the containers of Swarm and Nomad")];
 

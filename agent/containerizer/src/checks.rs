@@ -2,7 +2,7 @@
 //!
 //! | probe | how |
 //! |---|---|
-//! | command | the launcher starts it in the container's namespaces and control groups, as the task's user, with the task's environment and the check's own, in the sandbox; its output goes to the task's `stderr` |
+//! | command | the launcher starts it in the container's namespaces and control groups, as the task's user, with the task's environment and the check's own, in the sandbox; its output goes to the file `.check-output` |
 //! | TCP | a socket of the task's network namespace connects to the loopback interface, or to the task's address if the bridge publishes the port |
 //! | HTTP(S) | a GET request is sent over such a socket; certificates are not verified; by default, redirects are followed as long as they lead back to the task |
 //!

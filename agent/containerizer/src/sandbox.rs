@@ -11,6 +11,7 @@
 //! sandbox, where the parent could replace it.
 //!
 //! - `log`, `rotation`: output is rotated by size while the task writes it.
+//! - `times`, `search`: output is read in order of time, and filtered.
 //! - `dropped`: output that could not be written is counted.
 //! - `collector`, `removal`: sandboxes of ended runs are removed by age and free disk space.
 //! - `beneath`, `changes`: safely reading and following files that a hostile task controls.
@@ -25,6 +26,8 @@ mod removal;
 mod retention;
 mod rotation;
 mod sandboxes;
+pub mod search;
+pub mod times;
 
 use std::fs::{self, DirBuilder, Permissions};
 use std::io;

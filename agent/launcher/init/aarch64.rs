@@ -6,14 +6,18 @@ pub mod number {
     pub const DUP3: usize = 24;
     pub const FCNTL: usize = 25;
     pub const IOCTL: usize = 29;
+    pub const FTRUNCATE: usize = 46;
     pub const CHDIR: usize = 49;
     pub const FCHMOD: usize = 52;
     pub const OPENAT: usize = 56;
     pub const CLOSE: usize = 57;
     pub const PIPE2: usize = 59;
     pub const GETDENTS64: usize = 61;
+    pub const LSEEK: usize = 62;
     pub const READ: usize = 63;
     pub const WRITE: usize = 64;
+    pub const PREAD64: usize = 67;
+    pub const PWRITE64: usize = 68;
     pub const PPOLL: usize = 73;
     pub const SIGNALFD4: usize = 74;
     pub const READLINKAT: usize = 78;
@@ -21,6 +25,7 @@ pub mod number {
     pub const CAPSET: usize = 91;
     pub const EXIT_GROUP: usize = 94;
     pub const WAITID: usize = 95;
+    pub const CLOCK_GETTIME: usize = 113;
     pub const KILL: usize = 129;
     pub const RT_SIGPROCMASK: usize = 135;
     pub const RT_SIGTIMEDWAIT: usize = 137;

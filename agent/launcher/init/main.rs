@@ -39,11 +39,14 @@ mod check;
 mod command;
 mod forwarder;
 mod input;
+mod mark;
 mod options;
 mod output;
 mod processes;
 mod protocol;
 mod syscall;
+mod thinning;
+mod times;
 
 use command::Command;
 use forwarder::Forwarder;
@@ -152,11 +155,15 @@ unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
 
     output.close_writers();
     input.hand_over(command);
-    syscall::change_directory(c"/");
     if is_check {
+        syscall::change_directory(c"/");
         check::supervise(command, signals, input, output);
     }
     syscall::close(STATUS_FD);
+    // The times of the output go to the working directory. Without an image, that is the sandbox.
+    if options.image {
+        syscall::change_directory(protocol::SANDBOX_IN_IMAGE);
+    }
 
     supervise(command, signals, &mut input, &mut output, options, record)
 }

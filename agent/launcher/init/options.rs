@@ -14,6 +14,7 @@ pub struct Options {
     pub output_packets: bool,
     pub executable: bool,
     pub rootless: bool,
+    pub image: bool,
 }
 
 impl Options {
@@ -30,6 +31,7 @@ impl Options {
                 option::OUTPUT_PACKETS => options.output_packets = true,
                 option::EXECUTABLE => options.executable = true,
                 option::ROOTLESS => options.rootless = true,
+                option::IMAGE => options.image = true,
                 _ => {}
             }
         }

@@ -9,8 +9,11 @@
 
 use crate::input::Input;
 use crate::options::Options;
-use crate::protocol::{DROPPED_OFFSET, KIND_STDERR, KIND_STDOUT, OUTPUT_PACKET_SIZE};
+use crate::protocol::{
+    CHECK_OUTPUT_BYTES_MAX, DROPPED_OFFSET, KIND_STDERR, KIND_STDOUT, OUTPUT_PACKET_SIZE,
+};
 use crate::syscall::{self, EAGAIN, PollFd};
+use crate::times::Times;
 
 /// Maximum number of times that the pipes are read after the command has exited. The limit is
 /// needed because other processes may keep writing. 64 reads of 16 KiB empty a pipe of the maximum
@@ -32,6 +35,9 @@ pub struct Output {
     has_lost_packet: bool,
     /// The mapped exit file, or null for a check.
     exit_file: *mut u64,
+    times: Times,
+    /// Number of bytes that a check may still store.
+    check_bytes_left: usize,
 }
 
 impl Output {
@@ -50,6 +56,8 @@ impl Output {
             in_packets: options.output_packets,
             has_lost_packet: false,
             exit_file,
+            times: Times::EMPTY,
+            check_bytes_left: CHECK_OUTPUT_BYTES_MAX,
         })
     }
 
@@ -128,10 +136,16 @@ impl Output {
                 length @ 1.. => {
                     *kind = if file == 1 { KIND_STDOUT } else { KIND_STDERR };
                     let start = usize::from(!self.in_packets);
-                    let dropped = syscall::write(
-                        file,
-                        buffer.get(start..=length as usize).unwrap_or_default(),
-                    );
+                    let bytes = buffer.get(start..=length as usize).unwrap_or_default();
+                    let dropped = if self.in_packets {
+                        syscall::write(file, bytes)
+                    } else if self.exit_file.is_null() {
+                        let stored = bytes.get(..self.check_bytes_left).unwrap_or(bytes);
+                        self.check_bytes_left -= stored.len();
+                        syscall::write(file, stored)
+                    } else {
+                        self.times.write(file == 2, bytes)
+                    };
 
                     self.has_lost_packet |= self.in_packets && dropped > 0;
                     if dropped > 0

@@ -38,7 +38,15 @@ pub mod option {
     pub const EXECUTABLE: u8 = b'x';
     /// The container has neither a cgroup nor a pid namespace, so init must kill its processes.
     pub const ROOTLESS: u8 = b'r';
+    /// The container has an image, so its sandbox is at `SANDBOX_IN_IMAGE`.
+    pub const IMAGE: u8 = b'm';
 }
+
+/// The constant of `mezzo-agent-container`, on which init cannot depend.
+pub const SANDBOX_IN_IMAGE: &core::ffi::CStr = c"/mnt/mesos/sandbox";
+
+/// Maximum output that one run of a check stores. A run empties a file that has reached this size.
+pub const CHECK_OUTPUT_BYTES_MAX: usize = 16 << 10;
 
 /// The signal that makes the init of a rootless container kill the container: SIGPWR. SIGKILL would
 /// end only init.

@@ -13,11 +13,13 @@ mod machine;
 
 use machine::number;
 
+use crate::mark::Mark;
 use crate::protocol::EXIT_FILE_SIZE;
 
 const EINTR: isize = -4;
 pub const EAGAIN: isize = -11;
 const EFAULT: isize = -14;
+const EFBIG: isize = -27;
 const F_SETFD: usize = 2;
 const F_SETFL: usize = 4;
 const F_DUPFD_CLOEXEC: usize = 1030;
@@ -31,6 +33,7 @@ const PR_SET_NAME: usize = 15;
 const PR_SET_CHILD_SUBREAPER: usize = 36;
 const SIG_SETMASK: usize = 2;
 const SIGCHLD: usize = 17;
+const SIGXFSZ: i32 = 25;
 const WNOHANG: usize = 1;
 const WEXITED: usize = 4;
 const WNOWAIT: usize = 0x100_0000;
@@ -41,9 +44,13 @@ const WALL: usize = 0x4000_0000;
 const AT_FDCWD: isize = -100;
 const O_CLOEXEC: usize = 0x8_0000;
 const O_RDWR: usize = 2;
+const O_CREAT: usize = 0x40;
+const O_EXCL: usize = 0x80;
 const O_NOCTTY: usize = 0x100;
 const O_NONBLOCK: usize = 0x800;
 const AT_EMPTY_PATH: usize = 0x1000;
+const SEEK_END: usize = 2;
+const CLOCK_REALTIME: usize = 0;
 const TIOCSWINSZ: usize = 0x5414;
 const TIOCSCTTY: usize = 0x540e;
 const TIOCSPTLCK: usize = 0x4004_5431;
@@ -128,6 +135,63 @@ pub fn write_once(fd: i32, bytes: &[u8]) -> isize {
 pub unsafe fn read(fd: i32, buffer: *mut u8, size: usize) -> isize {
     // SAFETY: guaranteed by the caller.
     unsafe { call(number::READ, [fd as usize, buffer as usize, size, 0]) }
+}
+
+/// Creates a file that must not exist, not even as a link. Returns the descriptor, or a negative
+/// errno.
+pub fn create(path: &CStr) -> i32 {
+    let flags = O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC;
+    let arguments = [AT_FDCWD as usize, path.as_ptr() as usize, flags, 0o644];
+    // SAFETY: the kernel reads a C string.
+    (unsafe { call(number::OPENAT, arguments) }) as i32
+}
+
+/// Seeks to the end of a file, and returns its length.
+pub fn length(fd: i32) -> Option<u64> {
+    // SAFETY: no pointer arguments.
+    unsafe { call(number::LSEEK, [fd as usize, 0, SEEK_END, 0]) }.try_into().ok()
+}
+
+pub fn truncate(fd: i32, length: usize) {
+    // SAFETY: no pointer arguments.
+    unsafe { call(number::FTRUNCATE, [fd as usize, length, 0, 0]) };
+}
+
+/// Reads up to N marks, from the mark with the number `index`.
+pub fn read_marks<const N: usize>(
+    fd: i32,
+    index: usize,
+    buffer: &mut MaybeUninit<[Mark; N]>,
+) -> &mut [Mark] {
+    let start = buffer.as_mut_ptr().cast::<Mark>();
+    let size = size_of::<Mark>();
+    // SAFETY: the buffer has N marks, of which the kernel initialises `bytes`. All bit patterns are
+    // valid.
+    unsafe {
+        let bytes = call(number::PREAD64, [fd as usize, start as usize, N * size, index * size]);
+        core::slice::from_raw_parts_mut(start, bytes.max(0) as usize / size)
+    }
+}
+
+/// Writes `marks` from the number `index` on. Returns the number of marks that were written whole.
+pub fn write_marks(fd: i32, index: usize, marks: &[Mark]) -> usize {
+    let size = size_of::<Mark>();
+    let arguments = [fd as usize, marks.as_ptr() as usize, size_of_val(marks), index * size];
+    // SAFETY: the kernel reads `marks`, which have no padding.
+    let bytes = unsafe { call(number::PWRITE64, arguments) };
+    if bytes == EFBIG {
+        // Forwarding the signal would kill the command.
+        discard_signal(SIGXFSZ);
+    }
+    bytes.max(0) as usize / size
+}
+
+/// Returns the milliseconds since 1970.
+pub fn unix_ms() -> u64 {
+    let mut time = [0u64; 2];
+    // SAFETY: the kernel writes a `struct timespec`, which has two 64-bit fields.
+    unsafe { call(number::CLOCK_GETTIME, [CLOCK_REALTIME, &raw mut time as usize, 0, 0]) };
+    time[0] * 1000 + time[1] / 1_000_000
 }
 
 /// Creates a pipe with mode 0666, so that any user can reopen it through a path such as

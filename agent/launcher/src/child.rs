@@ -17,13 +17,13 @@ use nix::sys::prctl::set_dumpable;
 use nix::sys::resource::{Resource, rlim_t, setrlimit};
 use nix::sys::stat::{Mode, SFlag, fstat, umask};
 use nix::sys::wait::{WaitStatus, waitpid};
-use nix::unistd::{Pid, chdir, fchdir, read, sethostname, setsid, write};
+use nix::unistd::{Pid, chdir, fchdir, ftruncate, read, sethostname, setsid, write};
 
 use crate::cgroup_entry::{CgroupEntry, RemainingCgroups, fork_into};
-use crate::enter::{BaseEnvironment, EnterPlan, merge_environments};
+use crate::enter::{BaseEnvironment, CHECK_OUTPUT, EnterPlan, merge_environments};
 use crate::failure::{Failure, Step, failure_record};
 use crate::launch::ExecPlan;
-use crate::protocol::{EXIT_FD, PROC_FD, STATUS_FD};
+use crate::protocol::{CHECK_OUTPUT_BYTES_MAX, EXIT_FD, PROC_FD, STATUS_FD};
 use crate::{file_systems, nested_namespace, rootfs, secrets};
 
 /// File mode mask of a command: by default, only the owner can write the files that it creates.
@@ -391,8 +391,17 @@ fn open_for_append(name: &CStr) -> Option<OwnedFd> {
     if name.is_empty() {
         return None;
     }
-    let flags = OFlag::O_WRONLY | OFlag::O_APPEND | OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK;
-    let file = open(name, flags | OFlag::O_CLOEXEC, Mode::empty()).ok()?;
-    let kind = SFlag::from_bits_truncate(fstat(&file).ok()?.st_mode) & SFlag::S_IFMT;
+
+    // An agent of 0.2 names the task's `stderr`, which must never be emptied.
+    let is_of_checks = name.to_bytes() == CHECK_OUTPUT.as_bytes();
+    let mut flags = OFlag::O_WRONLY | OFlag::O_APPEND | OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK;
+    flags.set(OFlag::O_CREAT, is_of_checks);
+    let file = open(name, flags | OFlag::O_CLOEXEC, Mode::from_bits_truncate(0o644)).ok()?;
+
+    let status = fstat(&file).ok()?;
+    if is_of_checks && status.st_size >= CHECK_OUTPUT_BYTES_MAX as i64 {
+        ftruncate(&file, 0).ok()?;
+    }
+    let kind = SFlag::from_bits_truncate(status.st_mode) & SFlag::S_IFMT;
     (kind == SFlag::S_IFREG).then_some(file)
 }

@@ -22,6 +22,10 @@ use crate::request_error::RequestError;
 use crate::session::SessionOptions;
 use crate::wire::{Call, ENTER_DESCRIPTORS, EnterCall, MAX_CGROUPS};
 
+/// The [output file](EnterSpec::output) of checks. Unlike other files, it is created on demand, and
+/// emptied when it is full.
+pub const CHECK_OUTPUT: &str = ".check-output";
+
 /// A command to run in the namespaces of a live process.
 #[derive(Clone, Debug)]
 pub struct EnterSpec<'a> {

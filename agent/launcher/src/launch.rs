@@ -98,6 +98,7 @@ fn init_options(spec: &ProcessSpec) -> Vec<u8> {
         (option::INPUT, spec.input),
         (option::OUTPUT_PACKETS, spec.output_packets),
         (option::DROP_KILL, init_needs_kill(spec)),
+        (option::IMAGE, spec.rootfs.is_some()),
         (option::ROOTLESS, mezzo_agent_sys::is_rootless()),
     ];
     let mut options = spec.stop_signal.unwrap_or(SIGTERM as u32).to_string().into_bytes();

@@ -26,6 +26,7 @@
 //!   was dead;
 //! - [`SocketStore`], [`SocketLoan`]: keep the DNS sockets open while the agent is down;
 //! - [`LastOutput`]: the last output of a killed container;
+//! - [`Mark`]: the times of a container's output;
 //! - [`serve`], [`resume`]: the daemon, which `mezzo-launcher` runs.
 //!
 //! If a process dies:
@@ -64,6 +65,8 @@ mod last_output;
 mod launch;
 mod launch_files;
 mod log;
+#[path = "../init/mark.rs"]
+mod mark;
 mod mounts;
 mod nested_namespace;
 mod overlay;
@@ -82,6 +85,9 @@ mod spawn;
 mod state;
 mod table;
 mod terminals;
+#[cfg(test)]
+#[path = "../init/thinning.rs"]
+mod thinning;
 mod upgrade;
 mod wire;
 mod zygote;
@@ -92,7 +98,7 @@ pub use container::{Container, ContainerState, Event};
 pub use context::CommandContext;
 pub use context_file::{read_context_file, write_context_file};
 pub use daemon::{ResumeConfig, ServeError, ServerConfig, resume, serve};
-pub use enter::{CheckReport, EnterSpec, RunAs, check_socket};
+pub use enter::{CHECK_OUTPUT, CheckReport, EnterSpec, RunAs, check_socket};
 pub use exit_file::{create_exit_file, read_dropped_bytes, read_exit_file};
 pub use failure::{Failure, Step};
 pub use held_sockets::SocketPair;
@@ -100,6 +106,7 @@ pub use inspect::inspect_packet;
 pub use last_output::LastOutput;
 pub use launch_files::LaunchFiles;
 pub use log::Chain;
+pub use mark::{MARKS_MAX, Mark, TIMES_FILE};
 pub use protocol::KILL_REQUEST;
 pub use secrets::{IMAGE_FILE_MODE, PRIVATE_FILE_MODE, SECRETS};
 pub use session::{InputPacket, OutputPacket, SessionOptions};

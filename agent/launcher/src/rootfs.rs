@@ -4,12 +4,11 @@
 //! container without an image instead starts with all host files, and `confinement` hides some of
 //! them.
 
-use std::ffi::CString;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
-use mezzo_agent_container::{Rootfs, SANDBOX_IN_IMAGE};
+use mezzo_agent_container::Rootfs;
 use mezzo_agent_sys::{MountRestriction, attach_beneath_root, attach_mount, copy_mount, forbid_at};
 use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
@@ -19,6 +18,7 @@ use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
 use crate::cgroup_view::CgroupView;
 use crate::mounts::{Owners, copy_mounts_at, open_or_create, path};
 use crate::overlay::Overlays;
+use crate::protocol::SANDBOX_IN_IMAGE;
 use crate::terminals::mount_terminals;
 
 const NOSUID_NOEXEC: MsFlags = MsFlags::MS_NOSUID.union(MsFlags::MS_NOEXEC);
@@ -86,7 +86,7 @@ impl<'a> NewRoot<'a> {
         mount(Some("sysfs"), "/sys", Some("sysfs"), flags, NONE)?;
         self.cgroups.attach(self.spec.privileged)?;
 
-        attach_mount(self.sandbox.as_fd(), &CString::new(SANDBOX_IN_IMAGE)?)?;
+        attach_mount(self.sandbox.as_fd(), SANDBOX_IN_IMAGE)?;
         Ok(chdir(SANDBOX_IN_IMAGE)?)
     }
 

@@ -13,6 +13,7 @@ use mezzo_access::{AuditGuard, Caller};
 use mezzo_agent_containerizer::sandbox::beneath::{SandboxPathError, is_beneath};
 use mezzo_agent_containerizer::sandbox::changes::Changes;
 use mezzo_agent_containerizer::sandbox::log::LogLocks;
+use mezzo_agent_containerizer::sandbox::search::PatternError;
 use mezzo_agent_containerizer::sandbox::{DroppedOutput, SandboxId, sandbox_path};
 use mezzo_agent_core::TaskStage;
 use mezzo_agent_helper::Fingerprint;
@@ -60,6 +61,10 @@ pub(crate) enum FileError {
     Denied(#[from] AccessDenied),
     #[error(transparent)]
     TooMany(#[from] TooManyFiles),
+    #[error(transparent)]
+    Pattern(#[from] PatternError),
+    #[error("could not read the sandbox")]
+    Thread(#[from] JoinError),
     #[error("'{path}' is incomplete: {loss}")]
     Lost { path: String, loss: Loss },
     #[error("could not read '{path}'")]
@@ -70,6 +75,18 @@ pub(crate) enum FileError {
     },
 }
 
+impl FileError {
+    /// Describes the failure to open `path` in the sandbox of `task`.
+    pub(super) fn opening(path: &str, task: TaskId, error: SandboxPathError) -> FileError {
+        let path = path.to_owned();
+        match error {
+            SandboxPathError::Missing => FileError::NoFile { path, task },
+            SandboxPathError::Failed(source) => FileError::Read { path, source },
+            reason => FileError::Refused { path, task, reason },
+        }
+    }
+}
+
 /// The sandboxes of this agent.
 #[derive(Clone, Debug)]
 pub(crate) struct Files {
@@ -78,7 +95,7 @@ pub(crate) struct Files {
     pub(super) locks: LogLocks,
     pub(super) open_files: OpenFiles,
     pub(super) threads: ReadThreads,
-    changes: Changes,
+    pub(super) changes: Changes,
     pub(super) nested: Option<Arc<NestedContainers>>,
 }
 
@@ -171,38 +188,10 @@ impl Files {
             return Err(FileError::Path { path: request.path });
         }
 
-        let location = self.locate(caller, framework.as_ref(), &task, request.follow).await?;
+        let (directory, stage) =
+            self.task_sandbox(caller, framework, &task, request.follow).await?;
         let read_error = |source| FileError::Read { path: request.path.clone(), source };
-        let thread_error = |error: JoinError| read_error(io::Error::other(error));
-        let files = self.clone();
         let threads = self.threads.of(caller);
-
-        let (directory, stage) = match location {
-            Some(mut location) => {
-                let container = location.container.as_ref();
-                self.view.check_sandbox(
-                    caller,
-                    &location.framework,
-                    &location.executor,
-                    container,
-                )?;
-                if request.follow {
-                    // Wait until the sandbox has been created.
-                    location.stage.wait_for(|stage| *stage != TaskStage::Launching).await.ok();
-                }
-                let stage = location.stage.clone();
-                let sandbox = threads.run(move || files.sandbox(&location));
-                (sandbox.await.map_err(thread_error)??, Some(stage))
-            }
-            None => {
-                let framework = framework.ok_or_else(|| unknown_task(caller, &task))?;
-                let caller = caller.clone();
-                let executor = ExecutorId::from(task.as_str());
-                let find = move || files.find_authorized_run(&caller, &framework, &executor, None);
-                let latest = threads.run(find).await.map_err(thread_error)??;
-                (latest.ok_or(FileError::NoTask { task: task.clone() })?, None)
-            }
-        };
 
         let path = request.path.clone();
         let locks = self.locks.clone();
@@ -217,12 +206,8 @@ impl Files {
             };
             Ok((source.span()?, source, fingerprint))
         });
-        let opened = opened.await.map_err(thread_error)?;
-        let (span, source, fingerprint) = opened.map_err(|error| match error {
-            SandboxPathError::Missing => FileError::NoFile { path: request.path.clone(), task },
-            SandboxPathError::Failed(source) => read_error(source),
-            reason => FileError::Refused { path: request.path.clone(), task, reason },
-        })?;
+        let (span, source, fingerprint) =
+            opened.await?.map_err(|error| FileError::opening(&request.path, task, error))?;
 
         let min_position = if absolute_offsets { span.oldest } else { span.unrotated };
         let base = if absolute_offsets { 0 } else { span.unrotated };
@@ -251,6 +236,47 @@ impl Files {
         Ok(Reader::new(request.path, content, cursor, follow, threads, permit))
     }
 
+    /// Finds a task's sandbox, and checks that the caller may read it. Also returns the task's
+    /// stage, unless the agent has forgotten the task. With `follow`, waits for a launching task.
+    pub(super) async fn task_sandbox(
+        &self,
+        caller: &Caller,
+        framework: Option<FrameworkId>,
+        task: &TaskId,
+        follow: bool,
+    ) -> Result<(PathBuf, Option<watch::Receiver<TaskStage>>), FileError> {
+        let location = self.locate(caller, framework.as_ref(), task, follow).await?;
+        let files = self.clone();
+        let threads = self.threads.of(caller);
+
+        Ok(match location {
+            Some(mut location) => {
+                let container = location.container.as_ref();
+                self.view.check_sandbox(
+                    caller,
+                    &location.framework,
+                    &location.executor,
+                    container,
+                )?;
+                if follow {
+                    // Wait until the sandbox has been created.
+                    location.stage.wait_for(|stage| *stage != TaskStage::Launching).await.ok();
+                }
+                let stage = location.stage.clone();
+                let sandbox = threads.run(move || files.sandbox(&location));
+                (sandbox.await??, Some(stage))
+            }
+            None => {
+                let framework = framework.ok_or_else(|| unknown_task(caller, task))?;
+                let caller = caller.clone();
+                let executor = ExecutorId::from(task.as_str());
+                let find = move || files.find_authorized_run(&caller, &framework, &executor, None);
+                let latest = threads.run(find).await??;
+                (latest.ok_or(FileError::NoTask { task: task.clone() })?, None)
+            }
+        })
+    }
+
     /// Looks up a task in the view. With `follow`, waits for a launching task to get its container.
     async fn locate(
         &self,
@@ -268,7 +294,7 @@ impl Files {
         location.map_err(|_| FileError::Ambiguous { task: task.clone() })
     }
 
-    fn dropped_output(&self, sandbox: &Path, path: &str) -> Option<DroppedOutput> {
+    pub(super) fn dropped_output(&self, sandbox: &Path, path: &str) -> Option<DroppedOutput> {
         // A sandbox directory is named after its container.
         let container = sandbox.file_name()?.to_str()?.into();
         self.nested
@@ -362,7 +388,7 @@ fn unknown_task(caller: &Caller, task: &TaskId) -> FileError {
 }
 
 /// Opens the sandbox directory of an executor's run.
-pub(crate) fn open_run(path: &Path) -> Result<OwnedFd, SandboxPathError> {
+pub(super) fn open_run(path: &Path) -> Result<OwnedFd, SandboxPathError> {
     let flags = OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
     Ok(open(path, flags, Mode::empty())?)
 }

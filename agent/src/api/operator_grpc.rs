@@ -103,9 +103,10 @@ pub(super) fn http_error_status(HttpError { code, message }: HttpError) -> Statu
 pub(super) fn file_error_status(error: FileError) -> Status {
     let message = mezzo_telemetry::chain(&error).to_string();
     match error {
-        FileError::Incomplete(_) | FileError::Path { .. } | FileError::Ambiguous { .. } => {
-            Status::invalid_argument(message)
-        }
+        FileError::Incomplete(_)
+        | FileError::Path { .. }
+        | FileError::Ambiguous { .. }
+        | FileError::Pattern(_) => Status::invalid_argument(message),
         FileError::NoTask { .. } | FileError::NoFile { .. } | FileError::NoSandbox { .. } => {
             Status::not_found(message)
         }
@@ -113,6 +114,6 @@ pub(super) fn file_error_status(error: FileError) -> Status {
         FileError::TooMany(_) => Status::resource_exhausted(message),
         FileError::Refused { .. } => Status::failed_precondition(message),
         FileError::Lost { .. } => Status::data_loss(message),
-        FileError::Read { .. } => Status::internal(message),
+        FileError::Read { .. } | FileError::Thread(_) => Status::internal(message),
     }
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use mezzo_agent_containerizer::sandbox::DroppedOutput;
 use mezzo_agent_containerizer::sandbox::changes::FileSubscription;
+use mezzo_agent_containerizer::sandbox::log::HOLE_BYTES_MIN;
 use mezzo_agent_core::TaskStage;
 use mezzo_agent_helper::Fingerprint;
 use mezzo_proto::v1::agent::FileChunk;
@@ -17,11 +18,6 @@ use super::files::{CHUNK_BYTES, FileError};
 use super::open_files::OpenFile;
 use super::read_threads::PrincipalThreads;
 use super::source::Source;
-
-/// Reads skip a hole in a sparse file only if the hole has at least this many bytes. Smaller holes
-/// are not skipped, because the kernel can report freshly written data as a small hole while a task
-/// appends to the file.
-const HOLE_BYTES_MIN: u64 = 64 << 20;
 
 /// The reason why a part of a file is missing.
 #[derive(Debug, thiserror::Error)]

@@ -8,6 +8,7 @@ use mezzo_access::{Caller, known_endpoint};
 use mezzo_authorization::Action;
 use mezzo_http_server::{SMALL_MESSAGE_BYTES, attach_messages, detach_messages};
 use mezzo_proto::v1::agent::images_server::ImagesServer;
+use mezzo_proto::v1::agent::logs_server::LogsServer;
 use mezzo_proto::v1::agent::operator_server::OperatorServer;
 use mezzo_proto::v1::agent::sessions_server::SessionsServer;
 use mezzo_proto::v1::agent::volumes_server::VolumesServer;
@@ -21,7 +22,7 @@ use super::metrics::scrape;
 use super::statistics::run_blocking;
 use super::{
     Context, MAX_MESSAGE_BYTES, accept_executor_tokens, browse, executor_grpc, executor_http,
-    images_grpc, logging, operator, operator_grpc, state, statistics,
+    images_grpc, logging, logs_grpc, operator, operator_grpc, state, statistics,
 };
 
 /// Endpoints that need the `get_endpoints` permission: the same as in Mesos, plus the Prometheus
@@ -70,9 +71,11 @@ pub(crate) async fn router(context: Context) -> Result<axum::Router, RoutesError
     let executor = ExecutorService::new(executor_grpc::Api::new(context.clone()));
     health.set_serving::<ExecutorService>().await;
     let images = ImagesServer::new(images_grpc::Api(context.images.clone()));
+    let logs = LogsServer::new(logs_grpc::Api(context.clone()));
 
     let mut routes = tonic::service::Routes::new(operator)
         .add_service(images)
+        .add_service(logs)
         .add_service(executor)
         .add_service(reflection)
         .add_service(plugins.max_decoding_message_size(SMALL_MESSAGE_BYTES))

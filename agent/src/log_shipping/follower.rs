@@ -11,6 +11,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use mezzo_agent_containerizer::sandbox::changes::{Changes, FileSubscription};
 use mezzo_agent_containerizer::sandbox::log::LogLocks;
+use mezzo_agent_containerizer::sandbox::times::Times;
 use mezzo_agent_core::TaskStage;
 use mezzo_limits::Budget;
 use mezzo_permits::{NestedPermit, NestedPermits};
@@ -182,14 +183,23 @@ impl Followers {
         stream: &Arc<Stream>,
         progress: Progress,
     ) -> io::Result<(Chunk, oneshot::Receiver<()>)> {
-        let (start, output) = match output_file::open(&stream.record, &self.locks)? {
-            Some(log) => output_file::read(&log, progress.sent)?,
-            None => (progress.end, Vec::new()),
+        let ((start, output), times) = match output_file::open(&stream.record, &self.locks)? {
+            Some(log) => (output_file::read(&log, progress.sent)?, log.times()?),
+            None => ((progress.end, Vec::new()), Times::default()),
+        };
+
+        let now = Timestamp::now();
+        let time_at = |position| {
+            let period = times.period(usize::from(stream.record.stream == "stderr"), position);
+            let unix_ms = period.unix_ms.and_then(|unix_ms| unix_ms.try_into().ok());
+            let time = unix_ms.and_then(|unix_ms| Timestamp::from_millisecond(unix_ms).ok());
+            // A task can forge its times. Collectors may refuse times in the future.
+            (time.unwrap_or(now).min(now), period.positions.end)
         };
 
         let is_last = progress.is_complete && start + output.len() as u64 >= progress.end;
-        let header = Header::new(Timestamp::now(), &self.hostname, &stream.record);
-        let (messages, used) = header.encode(start, &output, is_last);
+        let header = Header::new(&self.hostname, &stream.record);
+        let (messages, used) = header.encode(start, &output, is_last, time_at);
         self.throttle.charge(&stream.record.role, messages.len());
 
         let mut range = start..start + used;

@@ -3,11 +3,11 @@
 use std::io;
 use std::path::Path;
 
-use mezzo_agent_containerizer::sandbox::beneath::{SandboxPathError, open_beneath};
+use mezzo_agent_containerizer::sandbox::beneath::SandboxPathError;
 use mezzo_agent_containerizer::sandbox::log::{Log, LogLocks};
 use mezzo_proto::storage::v1::LogStreamRecord;
 
-use crate::api::open_run;
+use crate::api::open_log;
 
 /// Size of one read. It exceeds the longest message, so a full read always has something to send.
 const READ_BYTES: usize = 64 << 10;
@@ -18,11 +18,7 @@ const READ_BYTES: usize = 64 << 10;
 /// Callers close the file after each use, because an open file would keep the disk space of a
 /// removed sandbox.
 pub(super) fn open(record: &LogStreamRecord, locks: &LogLocks) -> io::Result<Option<Log>> {
-    let opened = open_run(Path::new(&record.sandbox)).and_then(|sandbox| {
-        let file = open_beneath(&sandbox, &record.stream)?;
-        Ok(Log::reader(sandbox, file, &record.stream, locks.clone())?)
-    });
-    match opened {
+    match open_log(Path::new(&record.sandbox), &record.stream, locks) {
         Ok(log) => Ok(Some(log)),
         Err(SandboxPathError::Failed(error)) => Err(error),
         Err(_) => Ok(None),

@@ -16,16 +16,15 @@ const APP_NAME: &str = "mezzo-task";
 /// examples.
 const DATA_ID: &str = "mezzo@32473";
 
-/// The start of a message, up to its position.
+/// The part of a message between its time and its position.
 pub(super) struct Header(String);
 
 impl Header {
-    pub(super) fn new(time: Timestamp, hostname: &str, record: &LogStreamRecord) -> Header {
+    pub(super) fn new(hostname: &str, record: &LogStreamRecord) -> Header {
         let host = hostname.replace(|character: char| !character.is_ascii_graphic(), "_");
         let stream = &record.stream;
 
-        let mut text =
-            format!("{PRIORITY_AND_VERSION} {time:.6} {host} {APP_NAME} - {stream} [{DATA_ID}");
+        let mut text = format!("{host} {APP_NAME} - {stream} [{DATA_ID}");
         for (name, value) in [
             ("role", &record.role),
             ("framework", &record.framework_id),
@@ -41,20 +40,38 @@ impl Header {
 
     /// Encodes the first lines of `output`, which starts at `position`. Returns the messages, and
     /// the number of bytes of `output` that they cover. An unfinished line is left for later,
-    /// unless `is_last` says that no output follows.
-    pub(super) fn encode(&self, position: u64, output: &[u8], is_last: bool) -> (Vec<u8>, u64) {
+    /// unless `is_last` says that no output follows. `time_at` returns the time of a position, and
+    /// the position at which that time ends.
+    pub(super) fn encode(
+        &self,
+        position: u64,
+        output: &[u8],
+        is_last: bool,
+        time_at: impl Fn(u64) -> (Timestamp, u64),
+    ) -> (Vec<u8>, u64) {
+        let mut start = String::new();
+        let mut time_end = 0;
         let mut messages = Vec::new();
         let mut used = 0;
+
         while messages.len() < CHUNK_BYTES
             && let Some((text, ending)) = first_line(&output[used..], is_last)
         {
+            let line_end = used + text.len() + usize::from(ending == Ending::Newline);
+            let last_position = position + line_end as u64 - 1;
+            if last_position >= time_end {
+                let (time, end) = time_at(last_position);
+                start = format!("{PRIORITY_AND_VERSION} {time:.6} {}", self.0);
+                time_end = end;
+            }
+
             let mark = if ending == Ending::Split { " partial=\"true\"" } else { "" };
             let fields = format!(" position=\"{}\"{mark}] ", position + used as u64);
-            let length = format!("{} ", self.0.len() + fields.len() + text.len());
-            for part in [length.as_bytes(), self.0.as_bytes(), fields.as_bytes(), text] {
+            let length = format!("{} ", start.len() + fields.len() + text.len());
+            for part in [length.as_bytes(), start.as_bytes(), fields.as_bytes(), text] {
                 messages.extend_from_slice(part);
             }
-            used += text.len() + usize::from(ending == Ending::Newline);
+            used = line_end;
         }
         (messages, used as u64)
     }
@@ -99,7 +116,9 @@ mod tests {
     use super::*;
 
     fn encode(output: &str, is_last: bool) -> (String, u64) {
-        let (messages, used) = Header("[".to_owned()).encode(0, output.as_bytes(), is_last);
+        let time_at = |position| (Timestamp::from_second(position as i64).unwrap(), position + 1);
+        let (messages, used) =
+            Header("[".to_owned()).encode(0, output.as_bytes(), is_last, time_at);
         (String::from_utf8(messages).unwrap(), used)
     }
 
@@ -108,17 +127,18 @@ mod tests {
         let task_name = "\\\" role=\"x\"]\n".to_owned();
         let record = LogStreamRecord { task_name, stream: "stderr".into(), ..Default::default() };
         let expected = concat!(
-            r#"<14>1 1970-01-01T00:00:00.000000Z a_b mezzo-task - stderr [mezzo@32473 role="" framework="" "#,
+            r#"a_b mezzo-task - stderr [mezzo@32473 role="" framework="" "#,
             r#"task_name="\\\" role=\"x\"\] " task_id="" container="" stream="stderr""#
         );
-        assert_eq!(Header::new(Timestamp::UNIX_EPOCH, "a b", &record).0, expected);
+        assert_eq!(Header::new("a b", &record).0, expected);
     }
 
     #[test]
     fn unfinished_line_waits_for_end_of_task() {
-        let first = r#"17 [ position="0"] a"#;
+        let first = r#"51 <14>1 1970-01-01T00:00:01.000000Z [ position="0"] a"#;
         assert_eq!(encode("a\nb", false), (first.to_owned(), 2));
-        assert_eq!(encode("a\nb", true), (format!(r#"{first}17 [ position="2"] b"#), 3));
+        let second = r#"51 <14>1 1970-01-01T00:00:02.000000Z [ position="2"] b"#;
+        assert_eq!(encode("a\nb", true), (format!("{first}{second}"), 3));
     }
 
     #[test]
@@ -126,9 +146,8 @@ mod tests {
         let start = "x".repeat(LINE_BYTES_MAX - 1);
         assert!(!encode(&format!("{start}x\n"), false).0.contains("partial"));
         let (messages, _) = encode(&format!("{start}é\n"), false);
-        assert!(
-            messages.ends_with(&format!(r#" partial="true"] {start}22 [ position="16383"] é"#))
-        );
+        assert!(messages.contains(&format!(r#" partial="true"] {start}56 <14>1"#)));
+        assert!(messages.ends_with(r#"[ position="16383"] é"#));
     }
 
     #[test]

@@ -8,6 +8,7 @@ pub(super) struct History<T> {
     items_max: usize,
     bytes_max: usize,
     bytes: usize,
+    has_evicted: bool,
     items: VecDeque<Record<T>>,
 }
 
@@ -21,7 +22,7 @@ struct Record<T> {
 
 impl<T> History<T> {
     pub(super) fn new(items_max: usize, bytes_max: usize) -> Self {
-        History { items_max, bytes_max, bytes: 0, items: VecDeque::new() }
+        History { items_max, bytes_max, bytes: 0, has_evicted: false, items: VecDeque::new() }
     }
 
     /// Adds an item of size `bytes`, and evicts the oldest items beyond the limits.
@@ -34,6 +35,7 @@ impl<T> History<T> {
         {
             let Some(oldest) = self.items.pop_front() else { return };
             self.bytes -= oldest.bytes;
+            self.has_evicted = true;
         }
     }
 
@@ -43,6 +45,15 @@ impl<T> History<T> {
             !is_selected(&record.item) || record.framework_user.as_deref() == Some(user)
         });
         self.bytes = self.items.iter().map(|record| record.bytes).sum();
+    }
+
+    /// Returns the oldest item if older items may have been evicted, also before a restart.
+    pub(super) fn oldest_if_full(&self) -> Option<&T> {
+        if self.has_evicted || self.items.len() == self.items_max {
+            self.iter().next()
+        } else {
+            None
+        }
     }
 
     /// Returns the items, the oldest first.
@@ -70,5 +81,6 @@ mod tests {
         assert_eq!(push(5, 85), [4, 5]);
         assert_eq!(push(6, 500), [6], "the newest entry should be kept");
         assert_eq!(push(7, 10), [7]);
+        assert_eq!(history.oldest_if_full(), Some(&7));
     }
 }

@@ -10,6 +10,7 @@ use mezzo_authorization::{AccessDenied, Action, Object};
 use mezzo_free_text::{FreeText, Values};
 use mezzo_legacy_json::{allocation_role, roles_of};
 use mezzo_proto::v1;
+use mezzo_proto::v1::agent::EndedTasks;
 use mezzo_proto::v1::agent::response::{GetExecutors, GetFrameworks, GetTasks};
 use mezzo_types::{ContainerId, ExecutorId, FrameworkId, ResourceOperation, Resources, user_of};
 
@@ -253,6 +254,25 @@ impl Viewer<'_> {
 
     pub(crate) fn tasks(&self) -> GetTasks {
         self.visible_tasks(self.view.tasks())
+    }
+
+    /// Returns the completed tasks of `framework` whose ids have one of the prefixes.
+    pub(crate) fn ended_tasks(&self, framework: &FrameworkId, prefixes: &[String]) -> EndedTasks {
+        let state = self.view.state.read();
+        let entries = state.completed.iter().filter(|entry| {
+            entry.task.framework_id == *framework
+                && prefixes.iter().any(|prefix| entry.task.task_id.as_str().starts_with(prefix))
+        });
+        let completed_tasks = entries.map(Entry::to_proto).collect();
+        let oldest = state.completed.oldest_if_full();
+        let seconds = oldest.and_then(|entry| entry.statuses.back()?.timestamp).unwrap_or(0.0);
+        drop(state);
+
+        let visible = self.visible_tasks(GetTasks { completed_tasks, ..GetTasks::default() });
+        EndedTasks {
+            tasks: visible.completed_tasks,
+            complete_since_unix_ms: (seconds * 1e3) as u64,
+        }
     }
 
     fn visible_tasks(&self, mut tasks: GetTasks) -> GetTasks {

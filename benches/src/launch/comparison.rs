@@ -84,7 +84,7 @@ async fn start_tasks(cluster: &Cluster, count: usize) -> Result<Driver> {
     Ok(driver)
 }
 
-fn start(program: &Path) -> Result<Cluster> {
+pub(super) fn start(program: &Path) -> Result<Cluster> {
     let mut cluster = Cluster::prepare(super::options())?;
     cluster.upgrade_to(program.to_owned());
     let started = cluster.start_master().and_then(|()| cluster.start_agent());

@@ -28,6 +28,10 @@ impl FromStr for RelativeId {
 }
 
 impl RelativeId {
+    pub(super) fn as_str(&self) -> &str {
+        &self.0
+    }
+
     /// Returns false for a text such as `shop/`, which an unset variable leaves of an app's name.
     pub(super) fn ends_with_name(&self) -> bool {
         !matches!(self.0.rsplit('/').next(), Some("" | "." | ".."))

@@ -23,7 +23,6 @@ pub(super) use self::draft::Draft;
 pub(super) use self::job::JobFlags;
 pub(super) use self::network::NetworkFlags;
 pub(super) use self::service::ServiceFlags;
-pub(crate) use self::service::persistent_volume_name;
 pub(super) use self::task::TaskFlags;
 
 /// Returns a parser that accepts the names in `choices`, and lists them in the help.

@@ -4,11 +4,11 @@ use std::time::UNIX_EPOCH;
 
 use mezzo_apps_model::api::{AppStatus, DeploymentState, PREFIX, Run, RunState};
 use mezzo_apps_model::{App, PathId, Timestamp};
+use mezzo_health::Silence;
 use serde::Serialize;
 
 use super::client::Client;
 use super::show;
-use crate::client::conditions::Silence;
 use crate::output::failure::Failure;
 use crate::output::quantity::age;
 use crate::output::{self, Format, Row};

@@ -1,20 +1,20 @@
 //! `mezzo app logs` and `mezzo job logs`.
 
-use std::collections::BTreeMap;
-
-use mezzo_apps_model::PathId;
-use mezzo_apps_model::api::{AppStatus, InstanceState};
+use hyper::StatusCode;
+use mezzo_apps_model::api::{AppStatus, PREFIX, Run, RunState};
 use mezzo_apps_model::project::Project;
-use mezzo_sdk::v1::Task;
-use mezzo_sdk::{Master, is_terminal};
+use mezzo_apps_model::{PathId, RUN_LABEL, Timestamp};
+use mezzo_sdk::is_terminal;
+use mezzo_sdk::v1::{FrameworkId, Task, TaskState};
 use serde::Deserialize;
 
-use super::client::Client;
+use super::client::{Client, RequestError};
 use super::progress;
 use super::tasks::{SEPARATOR, instance_of};
 use crate::client::find::last_status_time;
 use crate::output::failure::{Failure, note};
-use crate::task::logs::{LogOptions, print_instances};
+use crate::task::logs::{self, Arrivals, Connections, Family, LogOptions};
+use crate::task::lookup::container_name;
 
 /// Number of characters of the UUID in a short task id.
 const UUID_CHARS: usize = 8;
@@ -27,66 +27,170 @@ struct SchedulerInfo {
     framework_id: Option<String>,
 }
 
+/// Time by which an agent's clock may lag behind the scheduler's.
+const CLOCK_SKEW_MS: i64 = 5000;
+
+/// The flags that choose tasks.
+#[derive(Debug, Default, clap::Args)]
+pub(super) struct TaskChoice {
+    /// Print the output of the task that failed last.
+    #[arg(long)]
+    failed: bool,
+    /// Print the output of this run of a job; `mezzo job runs` lists the numbers.
+    #[arg(long, value_name = "NUMBER", conflicts_with = "failed")]
+    run: Option<u64>,
+    /// Name of a container in the pod.
+    #[arg(long, value_name = "NAME")]
+    container: Option<String>,
+}
+
+impl TaskChoice {
+    pub(super) fn of_container(container: Option<&str>) -> Self {
+        TaskChoice { container: container.map(str::to_owned), ..TaskChoice::default() }
+    }
+}
+
 /// Prints the output of an app, or of all apps and jobs of a project.
 pub(super) async fn print(
     client: &Client,
     id: &PathId,
-    failed: bool,
+    choice: &TaskChoice,
     options: &LogOptions,
 ) -> Result<(), Failure> {
     let project = client.as_project(id).await?;
+    let mut removed = None;
     let statuses = match &project {
         Some(found) => client.members(found).await?,
-        None => vec![client.status(id).await?],
+        None => match client.status(id).await {
+            // The output outlives its app.
+            Err(error @ RequestError::Refused(StatusCode::NOT_FOUND, _))
+                if options.includes_ended() =>
+            {
+                removed = Some(error);
+                Vec::new()
+            }
+            status => vec![status?],
+        },
     };
-    if let [status] = &statuses[..]
-        && status.sleeping
-        && options.follow
-        && !failed
-    {
-        wait_for_instance(client, &status.app.id).await?;
-    }
+    let is_job = project.is_none() && statuses.iter().any(|it| it.app.mezzo.job.is_some());
+    let run = match choice.run {
+        Some(number) if is_job => Some(find_run(client, id, number).await?),
+        Some(_) => return Err(Failure::new(format!("--run needs a job, but {id} is not a job"))),
+        None => None,
+    };
 
-    let master = client.global.connect().await?;
-    let by_app = tasks_by_app(client, &master).await?;
-    let mut tasks = Vec::new();
-    if failed {
-        let wanted = last_failed_task(project.as_ref(), &statuses);
-        let wanted = wanted.ok_or_else(|| Failure::new(format!("no task of {id} has failed")))?;
-        tasks.extend(by_app.values().flatten().filter(|task| task.task_id.value == *wanted));
+    let prefix = if choice.failed {
+        let task = last_failed_task(project.as_ref(), &statuses).cloned();
+        task.ok_or_else(|| Failure::new(format!("no task of {id} has failed")))?
+    } else if project.is_some() {
+        id.safe_name()
     } else {
-        for status in &statuses {
-            let own = by_app.get(&status.app.id.safe_name()).map_or(&[][..], Vec::as_slice);
-            tasks.extend(latest_tasks(status, own));
-        }
+        task_prefix(id)
+    };
+    let accepts = |task: &Task| {
+        (!choice.failed || task.task_id.value == prefix)
+            && project
+                .as_ref()
+                .is_none_or(|project| app_of(task).is_some_and(|app| project.holds(&app)))
+            && run.as_ref().is_none_or(|run| is_of_run(task, run))
+            && choice.container.as_ref().is_none_or(|name| name == container_name(&task.name))
+    };
+    let framework = framework_id(client).await?;
+    let family = Family { framework, prefix: prefix.clone(), accepts: &accepts };
+
+    let connections = Connections::new(client.global.connect().await?).await?;
+    let mut known = family.among(&connections.master.tasks().await?);
+    let wants_all = options.includes_ended() || run.is_some();
+    if wants_all || known.is_empty() {
+        known = family.history(&connections, &known, options).await;
+    }
+    if known.is_empty()
+        && let Some(error) = removed
+    {
+        return Err(error.into());
     }
 
-    if tasks.is_empty() {
+    let tasks = if wants_all || choice.failed {
+        known.clone()
+    } else {
+        statuses.iter().flat_map(|status| latest_tasks(status, &known)).cloned().collect()
+    };
+    if tasks.len() < known.len() {
+        note("earlier tasks are left out; --all or --since includes them");
+    }
+
+    let arrivals = if !options.follow || choice.failed {
+        None
+    } else if is_job {
+        Some(Arrivals::new(family, &known).until(end_of_runs(client, id, choice.run)))
+    } else {
+        Some(Arrivals::new(family, &known))
+    };
+    if arrivals.is_some() && matches!(&statuses[..], [status] if status.sleeping) {
+        note(&format!("{id} is sleeping; waiting for a request to wake it"));
+    }
+    if tasks.is_empty() && arrivals.is_none() && !options.includes_ended() {
         let name = if project.is_some() { "APP" } else { id.as_str() };
-        return Err(Failure::new(format!("the master knows no such task of {id}"))
+        return Err(Failure::new(format!("the cluster knows no such task of {id}"))
             .hint(format!("`mezzo app explain {name}` says why no task starts")));
     }
-    print_instances(&master, &tasks, options, short_task_id).await
+    logs::print(&connections, tasks, arrivals, &statuses, options).await
 }
 
-/// Returns the scheduler's active and ended tasks by the [safe name](PathId::safe_name) of their
-/// app.
-pub(super) async fn tasks_by_app(
-    client: &Client,
-    master: &Master,
-) -> Result<BTreeMap<String, Vec<Task>>, Failure> {
-    let info: SchedulerInfo = client.get("/v2/info").await?;
-    let all = master.tasks().await?;
+/// Returns the active and ended tasks of an app that the master knows.
+pub(super) async fn tasks_of(client: &Client, id: &PathId) -> Result<Vec<Task>, Failure> {
+    let framework = framework_id(client).await?;
+    let family = Family { framework, prefix: task_prefix(id), accepts: &|_| true };
+    Ok(family.among(&client.global.connect().await?.tasks().await?))
+}
 
-    let mut by_app = BTreeMap::<_, Vec<_>>::new();
-    for task in all.tasks.into_iter().chain(all.completed_tasks) {
-        if info.framework_id.as_ref() == Some(&task.framework_id.value)
-            && let Some((app, _)) = instance_of(&task.task_id.value)
-        {
-            by_app.entry(app.to_owned()).or_default().push(task);
+async fn framework_id(client: &Client) -> Result<FrameworkId, Failure> {
+    let info: SchedulerInfo = client.get("/v2/info").await?;
+    Ok(FrameworkId { value: info.framework_id.unwrap_or_default() })
+}
+
+/// Returns the app that a task's id names.
+pub(crate) fn app_of(task: &Task) -> Option<PathId> {
+    let (name, _) = instance_of(&task.task_id.value)?;
+    PathId::from_safe_name(name).ok()
+}
+
+fn task_prefix(app: &PathId) -> String {
+    format!("{}{SEPARATOR}", app.safe_name())
+}
+
+async fn find_run(client: &Client, id: &PathId, number: u64) -> Result<Run, Failure> {
+    let runs: Vec<Run> = client.get(&format!("{PREFIX}/runs{id}")).await?;
+    runs.into_iter().find(|run| run.number == number).ok_or_else(|| {
+        Failure::new(format!("{id} has no recent run {number}"))
+            .hint(format!("`mezzo job runs {id}` lists the runs; --since also finds older output"))
+    })
+}
+
+/// Waits until the run `number` has ended, or else all runs.
+async fn end_of_runs(client: &Client, id: &PathId, number: Option<u64>) -> Result<(), Failure> {
+    progress::watch(client, async |client| {
+        let runs: Vec<Run> = client.get(&format!("{PREFIX}/runs{id}")).await?;
+        let mut awaited = runs.iter().filter(|run| number.is_none_or(|it| it == run.number));
+        Ok(awaited.all(|run| run.state != RunState::Active).then_some(()))
+    })
+    .await
+}
+
+fn is_of_run(task: &Task, run: &Run) -> bool {
+    let start_ms = task.statuses.first().map_or(i64::MAX, |it| (it.timestamp() * 1e3) as i64);
+    let end_ms = run.ended_at.map_or(i64::MAX, Timestamp::unix_ms);
+    let mut labels = task.labels.iter().flat_map(|labels| &labels.labels);
+
+    match labels.rfind(|label| label.key == RUN_LABEL) {
+        // An earlier job with the same name has used the same numbers.
+        Some(label) => {
+            label.value() == run.number.to_string()
+                && start_ms >= run.started_at.unix_ms() - CLOCK_SKEW_MS
         }
+        // Tasks of 0.2 have no label, and an agent's stored history may lack the labels.
+        None => (run.started_at.unix_ms()..=end_ms).contains(&start_ms),
     }
-    Ok(by_app)
 }
 
 /// A release also knows the task of an app that its return has removed.
@@ -106,9 +210,12 @@ fn last_failed_task<'a>(
 }
 
 /// Returns the tasks of a job's last run and the active tasks, or else the tasks that ended last.
-fn latest_tasks<'a>(status: &AppStatus, own: &'a [Task]) -> Vec<&'a Task> {
-    let (mut ended, mut tasks): (Vec<_>, Vec<_>) =
-        own.iter().partition(|task| is_terminal(task.state()));
+fn latest_tasks<'a>(status: &AppStatus, known: &'a [Task]) -> Vec<&'a Task> {
+    let prefix = task_prefix(&status.app.id);
+    let own = known.iter().filter(|task| {
+        task.task_id.value.starts_with(&prefix) && task.state() != TaskState::TaskUnreachable
+    });
+    let (mut ended, mut tasks): (Vec<_>, Vec<_>) = own.partition(|task| is_terminal(task.state()));
     let of_last_run =
         status.last_run.as_ref().map_or(0, |run| (run.succeeded + run.failed) as usize);
     let count = of_last_run.max(tasks.is_empty().into()) * status.app.containers.len().max(1);
@@ -116,17 +223,6 @@ fn latest_tasks<'a>(status: &AppStatus, own: &'a [Task]) -> Vec<&'a Task> {
     ended.sort_by(|left, right| last_status_time(left).total_cmp(&last_status_time(right)));
     tasks.splice(..0, ended.split_off(ended.len().saturating_sub(count)));
     tasks
-}
-
-/// Waits until a request has woken a sleeping app, and an instance has started.
-pub(super) async fn wait_for_instance(client: &Client, id: &PathId) -> Result<(), Failure> {
-    note(&format!("{id} is sleeping; waiting for a request to wake it"));
-    progress::watch(client, async |client| {
-        let instances = client.status(id).await?.instances;
-        let mut started = instances.iter().filter(|instance| instance.started_at.is_some());
-        Ok(started.any(|instance| instance.state != InstanceState::Stopping).then_some(()))
-    })
-    .await
 }
 
 /// Returns the beginning of a task id, which commands such as `mezzo logs` accept:

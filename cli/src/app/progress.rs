@@ -12,11 +12,11 @@ use mezzo_apps_model::api::{
 };
 use mezzo_apps_model::project::ReleaseId;
 use mezzo_apps_model::{PathId, Seconds, Timestamp};
+use mezzo_health::Silence;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
 use super::client::{Client, RequestError};
-use crate::client::conditions::Silence;
 use crate::output::failure::{Failure, note};
 
 /// Minimum time between two reads of the state. A busy scheduler reports changes all the time.
@@ -152,7 +152,8 @@ async fn follow(
             if status.app.mezzo.job.is_none() {
                 lines.report(status, deployment.version, instance_counts(status));
             } else if let Some(run) = &status.last_run {
-                lines.report(status, run.started_at, task_counts(status, run));
+                let since = run.started_at.max(deployment.version);
+                lines.report(status, since, task_counts(status, run));
             }
         }
 
@@ -219,7 +220,7 @@ pub(super) async fn run(client: &Client, id: &PathId, number: u64) -> Result<(),
         RunState::Stopped => "was stopped",
     };
     Err(Failure::new(format!("run {number} of {id} {outcome}"))
-        .hint(format!("`mezzo job logs {id}` prints its output")))
+        .hint(format!("`mezzo job logs {id} --run {number}` prints its output")))
 }
 
 /// Calls `read` now and after each change in the scheduler, until it returns a value. Survives a

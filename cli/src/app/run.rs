@@ -14,7 +14,7 @@ use super::{Name, logs, progress, show};
 use crate::client::find::last_status_time;
 use crate::output::failure::{Failure, note, warn};
 use crate::platform::interrupt::Interrupts;
-use crate::task::run::{FAILED, Input, Output, exit_code, failure_message, parse_variable};
+use crate::task::run::{FAILED, Input, Output, exit_code, failure_with_remedy, parse_variable};
 use crate::task::session::TERM;
 
 /// Number of signs of life within the scheduler's timeout.
@@ -120,7 +120,9 @@ async fn attend(client: &Client, job: &PathId, interactive: bool) -> Result<u8, 
 
     let task = last_task(client, &status).await?;
     let Some(end) = task.statuses.last() else { return Ok(FAILED) };
-    if let Some(message) = failure_message(job.as_str(), end) {
+    if let Some(message) =
+        failure_with_remedy(job.as_str(), end, |end| status.app.memory_remedy(end))
+    {
         note(&message);
     }
     let has_succeeded = status.last_run.is_some_and(|run| run.state == RunState::Succeeded);
@@ -151,11 +153,9 @@ async fn wait_until(
 }
 
 async fn last_task(client: &Client, job: &AppStatus) -> Result<Task, Failure> {
-    let master = client.global.connect().await?;
-    let tasks = logs::tasks_by_app(client, &master).await?.remove(&job.app.id.safe_name());
-    let last = tasks
+    let last = logs::tasks_of(client, &job.app.id)
+        .await?
         .into_iter()
-        .flatten()
         .max_by(|left, right| last_status_time(left).total_cmp(&last_status_time(right)));
 
     last.ok_or_else(|| match &job.last_failure {

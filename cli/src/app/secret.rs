@@ -6,7 +6,7 @@
 //! - `service_references`: the apps that a change of a service affects.
 //! - `uses`: the questions to the app scheduler.
 
-mod input;
+pub(super) mod input;
 mod list;
 mod role;
 pub(crate) mod service_references;

@@ -16,10 +16,11 @@ use tokio::time::timeout;
 
 use super::client::{Client, SchedulerFlag};
 use super::defaults::Defaults;
-use super::logs::wait_for_instance;
+use super::logs::TaskChoice;
 use crate::arguments::Global;
 use crate::client::find::{self, last_status_time};
 use crate::output::failure::{Failure, note};
+use crate::task::logs::{self, Connections, LogOptions};
 use crate::task::lookup::container_name;
 
 /// The text between the app's name and the UUID in a task id.
@@ -102,18 +103,28 @@ impl<'a> AppTasks<'a> {
         Ok(())
     }
 
-    /// Waits for an instance if the app is sleeping. Returns true if it has waited, which makes the
-    /// tasks outdated.
-    pub(crate) async fn wait_if_sleeping(&self) -> Result<bool, Failure> {
-        if self.check_running().is_err()
-            && let Ok(client) =
-                Client::for_apps(self.global, SchedulerFlag::from_environment()).await
-            && client.status(&self.id).await.is_ok_and(|status| status.sleeping)
-        {
-            wait_for_instance(&client, &self.id).await?;
-            return Ok(true);
+    /// Prints the output of the named instance or of all instances.
+    pub(crate) async fn print_logs(
+        self,
+        connections: &Connections,
+        container: Option<&str>,
+        options: &LogOptions,
+    ) -> Result<(), Failure> {
+        // Only the scheduler knows whether further tasks will come.
+        if self.index.is_none() && (options.follow || options.includes_ended()) {
+            if exists(self.global, &self.id).await {
+                let client =
+                    Client::for_apps(self.global, SchedulerFlag::from_environment()).await?;
+                let choice = TaskChoice::of_container(container);
+                return super::logs::print(&client, &self.id, &choice, options).await;
+            }
+            note(
+                "the app scheduler has no status of the app; using the tasks that the master lists",
+            );
         }
-        Ok(false)
+
+        let tasks = self.all(options.includes_ended()).await?;
+        logs::print(connections, tasks.into_iter().cloned().collect(), None, &[], options).await
     }
 
     /// Fails if all tasks have ended.
@@ -124,16 +135,16 @@ impl<'a> AppTasks<'a> {
         Ok(())
     }
 
-    /// Returns the active tasks of the named instance or of all instances, or else the task that
-    /// ended last.
-    pub(crate) async fn all(mut self) -> Result<Vec<&'a Task>, Failure> {
+    /// Returns the tasks of the named instance or of all instances. Without `includes_ended`, these
+    /// are the active tasks, or else the task that ended last.
+    async fn all(mut self, includes_ended: bool) -> Result<Vec<&'a Task>, Failure> {
         if self.tasks.is_empty() {
             return Err(not_running(&self.id));
         }
         if self.index.is_some() {
             self.keep_one_instance().await?;
         }
-        Ok(self.current())
+        Ok(if includes_ended { self.tasks } else { self.current() })
     }
 
     /// Returns a task of the named instance, or else of the first ready instance.

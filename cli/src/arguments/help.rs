@@ -8,9 +8,9 @@ use clap::Command;
 /// Title and commands of each group, in the order of the help. Commands that a build lacks are
 /// skipped.
 const GROUPS: &[(&str, &[&str])] = &[
-    ("Basic", &["dev", "app", "run", "job", "service", "secret", "ui"]),
+    ("Basic", &["dev", "app", "run", "job", "service", "secret", "notify", "ui"]),
     ("Task", &["ps", "logs", "top", "stats", "resize", "kill"]),
-    ("Debugging", &["explain", "exec", "debug", "attach", "port-forward", "fs", "cp"]),
+    ("Debugging", &["events", "explain", "exec", "debug", "attach", "port-forward", "fs", "cp"]),
     ("Cluster", &["cluster", "status", "doctor", "agents", "masters", "frameworks", "plugins"]),
     ("Resource", &["images", "volumes", "routes", "domain", "quota", "weights"]),
     (

@@ -1,9 +1,10 @@
-//! Value parsers for flags that must be greater than zero. `mezzo-types` defines the syntax of
-//! durations and sizes.
+//! Value parsers for times, and for flags that must be greater than zero. `mezzo-types` defines the
+//! syntax of durations and sizes.
 
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
-use mezzo_types::{parse_megabytes, parse_seconds};
+use mezzo_apps_model::Timestamp;
+use mezzo_types::{parse_duration, parse_megabytes, parse_seconds};
 
 /// Parses a finite number.
 pub(crate) fn positive_amount(text: &str) -> Result<f64, String> {
@@ -28,6 +29,23 @@ pub(crate) fn positive_duration(text: &str) -> Result<Duration, String> {
         Duration::ZERO => Err("the duration must be greater than zero".to_owned()),
         duration => Ok(duration),
     }
+}
+
+/// Parses the value of `--since`: a duration before now, or a time. A time without an offset is in
+/// UTC, like the times that commands print.
+pub(crate) fn since(text: &str) -> Result<Timestamp, String> {
+    since_at(text, UNIX_EPOCH.elapsed().unwrap_or_default())
+}
+
+fn since_at(text: &str, unix_now: Duration) -> Result<Timestamp, String> {
+    if let Ok(age) = parse_duration(text) {
+        return Ok(Timestamp::default().plus(unix_now.saturating_sub(age)));
+    }
+
+    let completed = ["", "Z", "T00:00Z"].map(|rest| format!("{text}{rest}"));
+    completed.iter().find_map(|time| time.parse().ok()).ok_or_else(|| {
+        "expected a duration such as 2h or 7d, or a time such as 2026-03-01T22:00".to_owned()
+    })
 }
 
 #[cfg(test)]
@@ -105,6 +123,17 @@ mod tests {
                     assert_eq!(bytes, Some(&(u64::from(megabytes) << 20)), "{id}");
                 }
             }
+        }
+    }
+
+    #[test]
+    fn since_accepts_durations_and_times() {
+        let now = Duration::from_secs(8 * 86_400);
+        for text in ["7d", "168h", "1970-01-02", "1970-01-02 00:00", "1970-01-02T01:00:00+01:00"] {
+            assert_eq!(since_at(text, now), Ok(Timestamp::from_unix_ms(86_400_000)), "{text}");
+        }
+        for text in ["", "2", "-2h", "yesterday"] {
+            since_at(text, now).expect_err(text);
         }
     }
 

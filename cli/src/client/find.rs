@@ -18,7 +18,7 @@ use crate::output::failure::{Failure, note};
 const CONCURRENT_QUERIES: usize = 32;
 /// Maximum cluster size, in agents, for asking the agents about a task that the master has
 /// forgotten.
-const QUERIED_AGENTS_MAX: usize = 2000;
+pub(crate) const QUERIED_AGENTS_MAX: usize = 2000;
 /// Maximum number of matches that an error lists.
 const LISTED_MAX: usize = 8;
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use mezzo_health::masters::master_state;
 use mezzo_sdk::Master;
 use mezzo_sdk::v1::master::MasterStatus;
 use serde::Serialize;
@@ -73,15 +74,6 @@ impl MasterRow {
         // A master's format is 0 until the master has reported it.
         let format = format.max(cluster_format);
         Self { node_id, address, state, votes, behind, release, format, cluster_format }
-    }
-}
-
-pub(crate) fn master_state(master: &MasterStatus) -> &'static str {
-    match master {
-        MasterStatus { leads: true, .. } => "leading",
-        MasterStatus { active: false, .. } => "silent",
-        MasterStatus { votes: false, .. } => "joining",
-        _ => "following",
     }
 }
 

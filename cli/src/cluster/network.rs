@@ -1,5 +1,6 @@
 //! `mezzo cluster network`.
 
+use mezzo_health::tunnel::BrokenPaths;
 use mezzo_sdk::v1::master::update_network_request::Ranges;
 use mezzo_sdk::v1::master::{
     BrokenPath, GetNetworkRequest, GetNetworkResponse, NetworkMachine, NetworkSettings,
@@ -9,7 +10,6 @@ use mezzo_types::ClusterRange;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::broken_paths::BrokenPaths;
 use crate::arguments::Global;
 use crate::output::failure::{Failure, note, warn};
 use crate::output::terminal::escape_json;

@@ -17,11 +17,12 @@ use std::path::PathBuf;
 
 use clap::Parser;
 use mezzo_access::SchedulerKind;
+use mezzo_health::Finding;
 
 use crate::arguments::{Arguments, Command, DEFAULT_MASTER, Global};
 use crate::cluster::DEFAULT_PATH;
 use crate::output::failure::{Failure, note};
-use crate::output::findings::{self, Finding};
+use crate::output::findings;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use mezzo_health::{Check, Finding, Level};
 
 use crate::output::failure::Failure;
 use crate::output::terminal::escape_name;
@@ -11,55 +11,14 @@ use crate::output::{self, Format};
 /// Time limit for one server. It exceeds the master's timeout for connecting to an agent.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Level {
-    Ok,
-    /// The check does not apply, or the caller lacks a permission.
-    Skipped,
-    Warning,
-    /// Makes the command exit with 1.
-    Error,
-}
-
-/// The result of one check, and its JSON form.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Finding {
-    /// The daemon whose settings were checked; null for the machine or the cluster as a whole.
-    pub(crate) daemon: Option<String>,
-    check: String,
-    pub(crate) level: Level,
-    message: String,
-    /// Null unless the level is `warning` or `error`.
-    remedy: Option<String>,
-}
-
-/// The name of a check. Its methods create the findings.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Check(pub(crate) &'static str);
-
-impl Check {
-    pub(crate) fn ok(self, message: impl Into<String>) -> Finding {
-        let check = self.0.to_owned();
-        let message = message.into();
-        Finding { daemon: None, check, level: Level::Ok, message, remedy: None }
-    }
-
-    pub(crate) fn skipped(self, reason: impl Into<String>) -> Finding {
-        Finding { level: Level::Skipped, ..self.ok(reason) }
-    }
-
-    pub(crate) fn warning(self, message: impl Into<String>, remedy: impl Into<String>) -> Finding {
-        Finding { level: Level::Warning, remedy: Some(remedy.into()), ..self.ok(message) }
-    }
-
-    pub(crate) fn error(self, message: impl Into<String>, remedy: impl Into<String>) -> Finding {
-        Finding { level: Level::Error, ..self.warning(message, remedy) }
-    }
-
+pub(crate) trait ReportFailure {
     /// Reports a failure. Mezzo's messages give the next step after a semicolon; other messages get
     /// `default_remedy`.
-    pub(crate) fn failed(self, level: Level, failure: &Failure, default_remedy: &str) -> Finding {
+    fn failed(self, level: Level, failure: &Failure, default_remedy: &str) -> Finding;
+}
+
+impl ReportFailure for Check {
+    fn failed(self, level: Level, failure: &Failure, default_remedy: &str) -> Finding {
         let text = failure.to_string();
         let (problem, remedy) = text.split_once("; ").unwrap_or((&text, default_remedy));
         let message = [&[problem.to_owned()], failure.causes()].concat().join(": ");

@@ -1,6 +1,7 @@
 //! Sums of resources, and formatting of ports and ages.
 
 use mezzo_sdk::v1;
+pub(crate) use mezzo_text::age;
 
 /// Sums a scalar resource. Adds thousandths as integers to avoid rounding errors.
 pub(crate) fn scalar(resources: &[v1::Resource], name: &str) -> f64 {
@@ -43,17 +44,6 @@ pub(crate) fn ports(resources: &[v1::Resource]) -> String {
     ranges.join(",")
 }
 
-/// Formats an age with at most two units: `12s`, `3m20s`, `5h00m`, `2d03h`.
-pub(crate) fn age(seconds: f64) -> String {
-    let seconds = if seconds.is_finite() && seconds > 0.0 { seconds as u64 } else { 0 };
-    match seconds {
-        0..60 => format!("{seconds}s"),
-        60..3600 => format!("{}m{:02}s", seconds / 60, seconds % 60),
-        3600..86_400 => format!("{}h{:02}m", seconds / 3600, seconds / 60 % 60),
-        _ => format!("{}d{:02}h", seconds / 86_400, seconds / 3600 % 24),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -77,15 +67,6 @@ mod tests {
             ..v1::Resource::default()
         });
         assert_eq!(ports(&resources), "1-7,9");
-    }
-
-    #[test]
-    fn formats_ages() {
-        let cases =
-            [(-3.0, "0s"), (59.9, "59s"), (61.0, "1m01s"), (3_660.0, "1h01m"), (90_000.0, "1d01h")];
-        for (seconds, text) in cases {
-            assert_eq!(age(seconds), text);
-        }
     }
 
     #[test]

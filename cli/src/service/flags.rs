@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use hyper::Uri;
 
 use super::settings::Settings;
+use crate::task::logs::LogOptions;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -56,6 +57,15 @@ pub(super) enum ServiceCommand {
     Status(Name),
     /// Show why a service is not ready, or why its plans wait.
     Explain(Name),
+    /// Print or search the output of the nodes, in order of time.
+    Logs {
+        #[command(flatten)]
+        name: Name,
+        /// Node whose output to print [default: all nodes]
+        node: Option<String>,
+        #[command(flatten)]
+        options: LogOptions,
+    },
     /// Show the addresses and files that clients need.
     Endpoints {
         #[command(flatten)]

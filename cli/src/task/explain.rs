@@ -7,6 +7,9 @@ mod policy;
 use std::collections::BTreeMap;
 
 use clap::Subcommand;
+use mezzo_health::Conditions;
+use mezzo_sdk::Master;
+use mezzo_sdk::v1::Task;
 use mezzo_sdk::v1::master::agents_verdict::Obstacle;
 use mezzo_sdk::v1::master::claim::Standing;
 use mezzo_sdk::v1::master::explain_request::Subject;
@@ -18,9 +21,8 @@ use serde::Serialize;
 
 use self::policy::PolicyFields;
 use crate::arguments::Global;
-use crate::client::conditions::warn_if_unknown;
 use crate::client::find;
-use crate::output::failure::Failure;
+use crate::output::failure::{Failure, warn};
 use crate::output::{self, Row};
 use crate::task::lookup::{Lookup, TaskArguments};
 
@@ -278,6 +280,16 @@ fn format_quota(quota: &ConsumedQuota) -> String {
 
     let preemptible = quota.preemptible.then(|| "preemptible".to_owned());
     parts.into_values().chain(preemptible).collect::<Vec<_>>().join("; ")
+}
+
+/// Prints a warning if one of the `tasks` is on a suspect agent. Prints nothing if the agents
+/// cannot be listed.
+async fn warn_if_unknown(master: &Master, tasks: &[&Task]) {
+    let Ok(agents) = master.agents().await else { return };
+    let conditions = Conditions::new(&agents);
+    if let Some(silence) = tasks.iter().find_map(|task| conditions.silence_of_task(task)) {
+        warn(&format!("the current state is unknown: {silence}"));
+    }
 }
 
 #[cfg(test)]

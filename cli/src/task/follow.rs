@@ -9,7 +9,8 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use crate::output::failure::warn;
-use crate::task::gaps::Cursor;
+use crate::task::gaps::{Cursor, Gap};
+use crate::task::logs::CHECK_OUTPUT;
 
 /// Pause between attempts to reach an unavailable agent, for example during its restart.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -110,34 +111,45 @@ pub(crate) async fn copy(
             }
         };
 
-        retry.rejected_tokens =
-            if failure.is_unauthenticated() { retry.rejected_tokens + 1 } else { 0 };
-        // Retry only errors that may be temporary. "Not found" is such an error: the master returns
-        // it for a restarting agent until the agent has registered again.
-        let is_transient = failure.is_lost()
-            || failure.is_not_found()
-            || (1..TOKEN_ATTEMPTS_MAX).contains(&retry.rejected_tokens);
-        let timeout = if *end.has_ended.borrow() { RETRY_TIMEOUT_AFTER_END } else { RETRY_TIMEOUT };
-        let unavailable_for = retry.unavailable_since.get_or_insert_with(Instant::now).elapsed();
-        if !is_transient || unavailable_for >= timeout {
+        let has_ended = *end.has_ended.borrow();
+        if !retry.pause(&failure, has_ended).await {
             return Err(CopyError::Read(failure.to_string()));
         }
-
-        if unavailable_for >= WARN_AFTER && !std::mem::replace(&mut retry.has_warned, true) {
-            let minutes = RETRY_TIMEOUT.as_secs() / 60;
-            warn(&format!("{failure}; retrying for {minutes} minutes"));
-        }
-        sleep(RETRY_PAUSE).await;
     }
 }
 
 /// Retry state while the agent is unavailable.
 #[derive(Default)]
-struct RetryState {
+pub(super) struct RetryState {
     unavailable_since: Option<Instant>,
     has_warned: bool,
     /// Number of consecutive connection attempts in which the agent rejected the access token.
     rejected_tokens: u32,
+}
+
+impl RetryState {
+    /// Waits for the next attempt. Returns false if there is to be no further attempt.
+    pub(super) async fn pause(&mut self, failure: &OperatorError, has_ended: bool) -> bool {
+        self.rejected_tokens =
+            if failure.is_unauthenticated() { self.rejected_tokens + 1 } else { 0 };
+        // Retry only errors that may be temporary. "Not found" is such an error: the master returns
+        // it for a restarting agent until the agent has registered again.
+        let is_transient = failure.is_lost()
+            || failure.is_not_found()
+            || (1..TOKEN_ATTEMPTS_MAX).contains(&self.rejected_tokens);
+        let timeout = if has_ended { RETRY_TIMEOUT_AFTER_END } else { RETRY_TIMEOUT };
+        let unavailable_for = self.unavailable_since.get_or_insert_with(Instant::now).elapsed();
+        if !is_transient || unavailable_for >= timeout {
+            return false;
+        }
+
+        if unavailable_for >= WARN_AFTER && !std::mem::replace(&mut self.has_warned, true) {
+            let minutes = RETRY_TIMEOUT.as_secs() / 60;
+            warn(&format!("{failure}; retrying for {minutes} minutes"));
+        }
+        sleep(RETRY_PAUSE).await;
+        true
+    }
 }
 
 enum ReadError {
@@ -167,6 +179,10 @@ async fn read(
     *retry = RetryState::default();
     while let Some(chunk) = end.limit(reader.next()).await?.map_err(ReadError::Operator)? {
         for gap in cursor.advance(&chunk) {
+            // Checks routinely empty their file.
+            if gap == Gap::Truncated && request.path == CHECK_OUTPUT {
+                continue;
+            }
             warn(&format!("{} of task {}: {gap}", request.path, request.task_id.value));
         }
         write(sink, &chunk.data).await?;

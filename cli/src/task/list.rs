@@ -8,18 +8,17 @@ mod task_network;
 mod task_row;
 
 use std::collections::{HashMap, HashSet};
-use std::time::{SystemTime, UNIX_EPOCH};
 
+use mezzo_health::Conditions;
+pub(crate) use mezzo_health::now_seconds;
 use mezzo_sdk::v1::master::response::GetTasks;
 use mezzo_sdk::{is_terminal, v1};
 
 use crate::arguments::Global;
-use crate::client::conditions::Conditions;
 use crate::client::find;
 use crate::output::failure::{Failure, note, warn};
 use crate::output::{self, Format};
 use crate::task::list::agent_row::AgentRow;
-pub(crate) use crate::task::list::agent_row::{agent_state, seconds};
 use crate::task::list::disk_usage::DiskUsage;
 use crate::task::list::framework_row::FrameworkRow;
 use crate::task::list::task_row::TaskRow;
@@ -213,11 +212,6 @@ pub(crate) async fn frameworks(
         .map(|(framework, completed)| FrameworkRow::new(framework, completed, &active_tasks, now))
         .collect();
     output::print(global.output, &rows)
-}
-
-/// Returns the current time in seconds since 1970.
-pub(crate) fn now_seconds() -> f64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0.0, |time| time.as_secs_f64())
 }
 
 /// Formats an amount with up to three decimals and no trailing zeros.

@@ -49,7 +49,9 @@ pub(crate) use crate::task::run::arguments::{
     DEFAULT_CPUS, RunArguments, parse_memory, parse_variable,
 };
 pub(crate) use crate::task::run::container::parse_option as parse_docker_option;
-pub(crate) use crate::task::run::ending::{FAILED, exit_code, failure_message};
+pub(crate) use crate::task::run::ending::{
+    FAILED, exit_code, failure_message, failure_with_remedy,
+};
 pub(crate) use crate::task::run::health::HealthArguments;
 pub(crate) use crate::task::run::input::Input;
 pub(crate) use crate::task::run::network::{

@@ -92,6 +92,10 @@ impl PermissionSet {
                 Action::ViewTasks | Action::ViewExecutors => Some(Scope::All),
                 // Autoscaling reads the CPU use of tasks from their agents.
                 Action::ViewContainers => Some(Scope::All),
+                // The app scheduler imports the service scheduler's journal.
+                Action::ViewServices => Some(Scope::All),
+                // The master's metrics show the state of its disk and of its certificate.
+                Action::GetEndpoints => Some(Scope::Endpoints),
                 _ => launching(action),
             },
         }

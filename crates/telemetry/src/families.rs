@@ -34,6 +34,11 @@ impl Labels {
         labels
     }
 
+    /// Returns the value of a label that was passed to [`new`](Self::new).
+    pub fn get(&self, name: &str) -> Option<&str> {
+        self.common.iter().find(|(own, _)| *own == name).map(|(_, value)| value.as_str())
+    }
+
     fn is_empty(&self) -> bool {
         self.common.is_empty() && self.extra.is_empty()
     }
@@ -71,7 +76,7 @@ struct Family {
     values: Vec<(Labels, Value)>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 enum Value {
     Number(f64),
     Histogram { sum: f64, buckets: Vec<(f64, u64)> },
@@ -104,7 +109,20 @@ impl Families {
         self.add(name, MetricType::Histogram, labels, Value::Histogram { sum, buckets });
     }
 
+    /// Returns a copy of the samples whose labels `keep` accepts.
+    #[must_use]
+    pub fn filtered(&self, keep: impl Fn(&Labels) -> bool) -> Families {
+        let mut kept = Families::default();
+        for (name, Family { kind, values }) in &self.by_name {
+            for (labels, value) in values.iter().filter(|(labels, _)| keep(labels)) {
+                kept.add(name, *kind, labels, value.clone());
+            }
+        }
+        kept
+    }
+
     fn add(&mut self, name: &'static str, kind: MetricType, labels: &Labels, value: Value) {
+        debug_assert!(!name.starts_with("mezzo_"), "{name} would get its prefix twice");
         let family =
             self.by_name.entry(name).or_insert_with(|| Family { kind, values: Vec::new() });
         family.values.push((labels.clone(), value));

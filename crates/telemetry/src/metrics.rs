@@ -202,8 +202,18 @@ impl Metrics {
     /// `mezzo_master_tasks_running`, a counter's name ends in `_total`, and a timer `…_ms` becomes
     /// a histogram `…_seconds`.
     pub fn render_prometheus(&self) -> String {
+        self.render_prometheus_with(Families::default())
+    }
+
+    /// Like [`render_prometheus`](Self::render_prometheus), with further samples for this scrape.
+    pub fn render_prometheus_with(&self, mut families: Families) -> String {
+        let sources = self.shared.family_sources.lock().clone();
+        for source in sources {
+            source(&mut families);
+        }
+
         let mut registry = Registry::default();
-        registry.register_collector(Box::new(MetricsCollector(self.clone())));
+        registry.register_collector(Box::new(MetricsCollector { metrics: self.clone(), families }));
         let mut out = String::new();
         // Writing to a string cannot fail.
         let _ = text::encode(&mut out, &registry);
@@ -219,15 +229,6 @@ impl Metrics {
     fn instruments(&self) -> Vec<(String, Instrument)> {
         let instruments = self.shared.instruments.lock();
         instruments.iter().map(|(name, instrument)| (name.clone(), instrument.clone())).collect()
-    }
-
-    fn read_family_sources(&self) -> Families {
-        let sources = self.shared.family_sources.lock().clone();
-        let mut families = Families::default();
-        for source in sources {
-            source(&mut families);
-        }
-        families
     }
 }
 
@@ -247,13 +248,16 @@ impl fmt::Debug for Metrics {
 }
 
 #[derive(Debug)]
-struct MetricsCollector(Metrics);
+struct MetricsCollector {
+    metrics: Metrics,
+    families: Families,
+}
 
 impl Collector for MetricsCollector {
     fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), fmt::Error> {
         let mut instruments: BTreeMap<String, Instrument> = BTreeMap::new();
-        let mut readings = read_sources(&self.0.shared.sources).values;
-        for (name, instrument) in self.0.instruments() {
+        let mut readings = read_sources(&self.metrics.shared.sources).values;
+        for (name, instrument) in self.metrics.instruments() {
             readings.remove(&name);
             instruments.insert(name, instrument);
         }
@@ -285,7 +289,7 @@ impl Collector for MetricsCollector {
             }
         }
 
-        self.0.read_family_sources().encode(&mut encoder)
+        self.families.encode(&mut encoder)
     }
 }
 

@@ -19,8 +19,10 @@ mod groups;
 mod holds;
 mod images;
 mod info;
+mod journal;
 mod native;
 mod network;
+mod notifications;
 mod permissions;
 mod pods;
 mod projects;
@@ -41,7 +43,7 @@ use mezzo_access::{AuditGuard, Caller};
 use mezzo_apps_core::Error;
 use mezzo_authorization::Action;
 use mezzo_scheduler_shell::{Api, DispatchError};
-use mezzo_telemetry::Metrics;
+use mezzo_telemetry::{Families, Labels, Metrics};
 
 use self::call::Call;
 pub(crate) use self::error::ApiError;
@@ -50,6 +52,7 @@ use self::secrets::Lookup;
 use self::table::Handler;
 use crate::leader::{Handle, State};
 use crate::master_hosts;
+use crate::metrics::series;
 use crate::server::Node;
 
 /// Maximum number of times that one request asks for digests, versions of secrets or certificates.
@@ -79,10 +82,17 @@ impl Api for Node {
         self.metrics.to_json()
     }
 
-    fn observe(&self, state: Option<&State>) {
+    fn observe(&self, state: Option<&State>) -> Families {
         self.metrics.observe(state.map(|state| &state.core));
         let statuses = state.map(|state| state.certificates.statuses(state.now().into(), |_| true));
         self.metrics.observe_certificates(&statuses.unwrap_or_default());
+        state
+            .map(|state| series::collect(&state.core, state.now(), &self.routers))
+            .unwrap_or_default()
+    }
+
+    fn may_view_series(caller: &Caller, labels: &Labels) -> bool {
+        series::may_view(caller, labels)
     }
 }
 
@@ -112,27 +122,43 @@ async fn answer(
             node.routers.catch_up().await;
             Ok(response)
         }
+        Handler::AddTarget => {
+            let audit = start_audit(&call);
+            finish_audit(audit, notifications::add(node, leader, call, &head.headers, body).await)
+        }
+        Handler::TestTarget => {
+            let audit = start_audit(&call);
+            finish_audit(audit, notifications::test(leader, call).await)
+        }
         Handler::Report => routes::report(node, leader, call, &head.headers, body).await,
         Handler::Network => network::status(leader, call).await,
+        Handler::Journal => journal::list(leader, call).await,
         Handler::Explain => explain::explain(leader, call).await,
         Handler::Write(change) => {
-            let audit = AuditGuard::new(&call.caller, format!("{} {}", head.method, head.uri));
+            let mut audit = start_audit(&call);
             let writing = async {
                 // Spend no memory on the body of a caller that may change nothing.
                 call.caller.acls().check_each(call.caller.name(), Action::ManageApps, [])?;
                 let masters = node.master_hosts.get(&leader.master).await;
                 call.read_body(node, &head.headers, body).await?;
-                write(leader, call, masters, change).await
+                write(leader, call, masters, change, &mut audit).await
             };
             let reply = writing.await;
-
-            // Dropping the guard logs that the outcome is unknown.
-            if !matches!(&reply, Err(ApiError::Dispatch(error)) if error.is_interruption()) {
-                audit.log_outcome(&reply);
-            }
-            reply
+            finish_audit(audit, reply)
         }
     }
+}
+
+fn start_audit(call: &Call) -> AuditGuard {
+    AuditGuard::new(&call.caller, format!("{} {}", call.method, call.uri))
+}
+
+fn finish_audit(audit: AuditGuard, reply: Reply) -> Reply {
+    // Dropping the guard logs that the outcome is unknown.
+    if !matches!(&reply, Err(ApiError::Dispatch(error)) if error.is_interruption()) {
+        audit.log_outcome(&reply);
+    }
+    reply
 }
 
 /// Runs a handler in the leader's loop, and again after getting the digests, the secrets or the
@@ -143,6 +169,7 @@ async fn write(
     mut call: Call,
     masters: BTreeSet<String>,
     change: fn(&mut State, &mut Call) -> Reply,
+    audit: &mut AuditGuard,
 ) -> Reply {
     let mut lookups = 0;
     let mut settings = None;
@@ -161,7 +188,9 @@ async fn write(
                 state.core.set_cluster_network(newer_settings);
             }
 
-            (change(state, &mut call), call)
+            let reply = change(state, &mut call);
+            call.changed_apps = std::mem::take(&mut state.changed_apps);
+            (reply, call)
         });
 
         match attempt.await? {
@@ -192,7 +221,10 @@ async fn write(
                 }
                 call = returned;
             }
-            (reply, _) => return reply,
+            (reply, call) => {
+                audit.set_changed(&call.changed_apps);
+                return reply;
+            }
         }
     }
 }

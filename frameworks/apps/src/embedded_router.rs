@@ -47,6 +47,7 @@ pub(crate) async fn bind(
     let settings = Settings {
         name: if flags.is_dev { "localhost".to_owned() } else { flags.shell.host() },
         is_embedded: !flags.is_dev,
+        admin_address: None,
         ip,
         http: vec![http],
         https,

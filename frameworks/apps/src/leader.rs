@@ -25,14 +25,16 @@ use mezzo_sdk::v1::master::NetworkSettings;
 use mezzo_sdk::v1::scheduler::Call;
 use mezzo_sdk::{Event, v1};
 use mezzo_telemetry::chain;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
 pub(crate) use self::state::State;
 pub(crate) use self::subscribers::Topic;
-use crate::endpoints;
 use crate::master_hosts::host_of;
 use crate::server::Node;
+use crate::service_scheduler::import_journal;
 use crate::view;
+use crate::{endpoints, health};
 
 /// Maximum time for which a round waits for the master's state.
 const INVENTORY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -67,6 +69,14 @@ impl Framework for Apps {
         Ok((state, v1::FrameworkInfo { id, ..framework.into() }))
     }
 
+    fn spawn_companions(&self, tasks: &mut JoinSet<()>, leader: &Arc<Handle>) {
+        health::spawn(tasks, &self.node, leader);
+
+        let replica = Arc::clone(&self.node.replica);
+        let leader = Arc::clone(leader);
+        tasks.spawn(async move { match import_journal(&replica, &leader).await {} });
+    }
+
     fn handle(state: &mut State, event: Event) {
         state.handle(event);
     }
@@ -99,7 +109,9 @@ impl Framework for Apps {
         }
 
         self.update_recovery(state);
+        state.drained_agents.store(term).await?;
         state.update_certificates(term).await?;
+        state.notify(term).await?;
         state.finish_round();
         Ok(())
     }

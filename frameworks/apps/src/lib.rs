@@ -12,6 +12,9 @@
 //! | `endpoints` | addresses of instances |
 //! | `routers` | the routers' reports, and waiting for them |
 //! | `tls` | certificates of routes, from ACME and from secrets |
+//! | `notifications` | requests to webhooks |
+//! | `service_scheduler` | requests to the service scheduler, and the import of its journal |
+//! | `health` | periodic checks of the cluster, for the journal |
 //! | `master_hosts` | names of the masters, which routes must not take |
 //! | `metrics` | counters and gauges |
 
@@ -20,12 +23,15 @@ mod embedded_router;
 mod endpoints;
 mod error;
 mod flags;
+mod health;
 mod json;
 mod leader;
 mod master_hosts;
 mod metrics;
+mod notifications;
 mod routers;
 mod server;
+mod service_scheduler;
 mod tls;
 mod view;
 

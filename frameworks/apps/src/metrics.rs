@@ -1,5 +1,7 @@
 //! The metrics of one copy; `catalog.tsv` describes them.
 
+pub(crate) mod series;
+
 use mezzo_apps_core::{Event, Scheduler};
 use mezzo_apps_model::PathId;
 use mezzo_apps_model::certificates::{CertificateState, CertificateStatus};

@@ -2,6 +2,7 @@
 
 mod error;
 mod explain;
+mod journal;
 mod reads;
 mod secrets;
 mod writes;
@@ -17,11 +18,12 @@ use mezzo_authorization::{AccessDenied, Action, Object};
 use mezzo_http_server::query_value;
 use mezzo_scheduler_shell::{Api, Handle};
 use mezzo_services_core::Service;
-use mezzo_telemetry::Metrics;
+use mezzo_telemetry::{Families, Labels, Metrics};
 use serde::Serialize;
 
 use self::error::ApiError;
 use crate::leader::State;
+use crate::metrics;
 use crate::server::Daemon;
 
 type Reply = Result<Response, ApiError>;
@@ -41,6 +43,9 @@ impl Api for Daemon {
             if let ["v1", "services", name, "explain"] = segments(&uri)[..] {
                 return explain::answer(leader, caller, name.to_owned()).await.into_response();
             }
+            if segments(&uri) == ["v1", "journal"] {
+                return journal::answer(leader, &caller, &uri).await.into_response();
+            }
             return leader
                 .read(move |state| reads::answer(state, &caller, &uri))
                 .await
@@ -57,11 +62,15 @@ impl Api for Daemon {
     }
 
     fn metrics(&self) -> &Metrics {
-        &self.metrics.registry
+        &self.metrics
     }
 
-    fn observe(&self, state: Option<&State>) {
-        self.metrics.observe(state.map(|state| &state.core));
+    fn observe(&self, state: Option<&State>) -> Families {
+        metrics::observe(&self.metrics, state.map(|state| &state.core))
+    }
+
+    fn may_view_series(caller: &Caller, labels: &Labels) -> bool {
+        metrics::may_view_series(caller, labels)
     }
 }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use futures::TryStreamExt;
 use mezzo_access::SchedulerLeader;
-use mezzo_scheduler_shell::{Clock, Framework, ShellError, Term, get_from_leader};
+use mezzo_scheduler_shell::{Clock, Framework, JournalFeed, ShellError, Term, get_from_leader};
 use mezzo_sdk::state::{Entry, StateError};
 use mezzo_sdk::v1::state::Name;
 use mezzo_sdk::{Event, v1};
@@ -28,6 +28,7 @@ pub(crate) struct State {
     pub(crate) clock: Clock,
     pub(crate) encryption: Encryption,
     pub(crate) references: References,
+    pub(crate) journal_feed: JournalFeed,
     /// Signals the end of each round.
     pub(crate) rounds: watch::Sender<()>,
 }
@@ -86,6 +87,7 @@ impl Framework for Services {
                 clock,
                 encryption: Encryption::default(),
                 references: References::default(),
+                journal_feed: JournalFeed::default(),
                 rounds: watch::Sender::new(()),
             },
             info,
@@ -156,6 +158,7 @@ impl Framework for Services {
             // A reset of the key makes the stored values unreadable.
             state.references = References::default();
         }
+        state.journal_feed.announce(state.core.journal());
         state.rounds.send_replace(());
         Ok(())
     }

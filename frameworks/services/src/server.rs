@@ -6,10 +6,9 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use mezzo_access::SchedulerKind;
 use mezzo_scheduler_shell::{self as shell, PortChoice, Replica, ShellError};
-use mezzo_telemetry::Heartbeat;
+use mezzo_telemetry::{Heartbeat, Metrics};
 
 use crate::leader::Services;
-use crate::metrics::Instruments;
 
 /// Settings of the service scheduler. All copies must have the same settings, apart from their
 /// addresses.
@@ -32,7 +31,7 @@ pub struct Flags {
 pub(crate) struct Daemon {
     pub(crate) replica: Arc<Replica>,
     pub(crate) user: String,
-    pub(crate) metrics: Instruments,
+    pub(crate) metrics: Metrics,
 }
 
 /// A copy of the scheduler that has bound its port.
@@ -51,7 +50,7 @@ impl Server {
         let daemon = Daemon {
             replica: Arc::clone(shell.replica()),
             user: flags.mesos_user,
-            metrics: Instruments::new(),
+            metrics: Metrics::new(),
         };
         Ok(Server { daemon: Arc::new(daemon), shell })
     }

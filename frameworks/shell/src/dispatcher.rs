@@ -15,12 +15,12 @@ use mezzo_access::{
     Authenticator, Caller, ConnectionPrincipal, Principal, Realm, SchedulerLeader, Sender,
     SocketAddresses, Verifiers, refuse_restricted,
 };
-use mezzo_authorization::Action;
 use mezzo_http_server::Confidential;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::election::Role;
+use crate::exporter::{Exporter, Format};
 use crate::{Api, DispatchError, Handle, Replica, peer};
 
 /// Maximum time for which a request waits for a leader. It covers a failover with the default
@@ -30,12 +30,7 @@ const ELECTION_WAIT: Duration = Duration::from_secs(8);
 /// Time in which the last responses of a former leader can still arrive.
 const HANDOVER_WAIT: Duration = Duration::from_secs(1);
 
-/// Maximum time for which a scrape waits for the leader's state. After that, it reports the
-/// previous gauges.
-const SCRAPE_WAIT: Duration = Duration::from_secs(1);
-
 const JSON: &str = "application/json";
-const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 /// Name of the caller in the own requests of a copy of the scheduler. The name alone grants no
 /// permission.
@@ -52,6 +47,7 @@ enum Destination<S> {
 struct Dispatcher<A: Api> {
     replica: Arc<Replica>,
     api: Arc<A>,
+    exporter: Exporter<A>,
     role: watch::Receiver<Role<A::State>>,
     verifiers: Verifiers,
 }
@@ -66,7 +62,9 @@ pub(crate) fn router<A: Api>(
     let realm = if replica.flags.authenticates() { Realm::Closed(kind.name) } else { Realm::Open };
     let realm_of = move |path: &str| if path == "/ping" { Realm::Open } else { realm };
     let has_acls = replica.flags.acls.is_some();
-    let for_clients = Arc::new(Dispatcher { replica, api, role, verifiers: verifiers.clone() });
+    let exporter = Exporter::new(Arc::clone(&api));
+    let for_clients =
+        Arc::new(Dispatcher { replica, api, exporter, role, verifiers: verifiers.clone() });
     let for_standbys = for_clients.clone();
     let router = Router::new().fallback(move |request| for_clients.clone().answer_client(request));
     let router = Authenticator::new(verifiers, None, realm_of).wrap(router);
@@ -80,18 +78,8 @@ impl<A: Api> Dispatcher<A> {
         let principal = request.extensions().get::<Principal>();
         match request.uri().path() {
             "/ping" => return Ok(ping(&request)),
-            "/metrics" => {
-                self.prepare_scrape(principal).await?;
-                return Ok(([(CONTENT_TYPE, JSON)], self.api.metrics_json()).into_response());
-            }
-            "/metrics/prometheus" => {
-                self.prepare_scrape(principal).await?;
-                return Ok((
-                    [(CONTENT_TYPE, OPEN_METRICS)],
-                    self.api.metrics().render_prometheus(),
-                )
-                    .into_response());
-            }
+            "/metrics" => return self.scrape(principal, Format::Json).await,
+            "/metrics/prometheus" => return self.scrape(principal, Format::OpenMetrics).await,
             _ => {}
         }
 
@@ -203,21 +191,10 @@ impl<A: Api> Dispatcher<A> {
         self.api.answer(leader, caller, ip, request).await
     }
 
-    /// Authorizes a request for this copy's metrics, and updates the gauges.
-    async fn prepare_scrape(&self, principal: Option<&Principal>) -> Result<(), DispatchError> {
-        Caller::with_current(principal.cloned(), self.replica.acls.clone())
-            .check(Action::GetEndpoints, Some("/metrics"))?;
-
+    async fn scrape(&self, principal: Option<&Principal>, format: Format) -> Reply {
+        let caller = Caller::with_current(principal.cloned(), self.replica.acls.clone());
         let role = self.role.borrow().clone();
-        match role {
-            Role::Leader(leader) => {
-                let api = Arc::clone(&self.api);
-                let _ =
-                    timeout(SCRAPE_WAIT, leader.read(move |state| api.observe(Some(state)))).await;
-            }
-            Role::Unknown | Role::Standby(_) => self.api.observe(None),
-        }
-        Ok(())
+        self.exporter.answer(role, caller, format).await
     }
 }
 

@@ -131,8 +131,9 @@ impl<F: Framework> Candidate<F> {
                 "this copy of the {} now leads",
                 self.replica.kind
             );
-            self.role.send_replace(Role::Leader(Arc::new(handle)));
-            leader.run().await
+            let handle = Arc::new(handle);
+            self.role.send_replace(Role::Leader(Arc::clone(&handle)));
+            leader.run(handle).await
         };
 
         // Cancelling the leader is as safe as a crash.

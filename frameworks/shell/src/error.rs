@@ -75,6 +75,8 @@ pub enum DispatchError {
     InterruptedByFullDisk(String),
     #[error("could not forward the request to the leading scheduler: {0}")]
     Forward(std::io::Error),
+    #[error("invalid {name}={value}: must be {expected}")]
+    Parameter { name: &'static str, value: String, expected: &'static str },
     #[error("could not build the response; see the scheduler's log")]
     Internal,
 }
@@ -93,6 +95,7 @@ impl DispatchError {
             | Self::Interrupted
             | Self::DiskFull(_)
             | Self::InterruptedByFullDisk(_) => StatusCode::SERVICE_UNAVAILABLE,
+            Self::Parameter { .. } => StatusCode::BAD_REQUEST,
             Self::Forward(_) => StatusCode::BAD_GATEWAY,
             Self::Internal => StatusCode::INTERNAL_SERVER_ERROR,
         }

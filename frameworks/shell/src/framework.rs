@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::io;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use axum::extract::Request;
 use axum::response::Response;
@@ -10,7 +11,8 @@ use mezzo_access::{Caller, SchedulerLeader};
 use mezzo_sdk::state::{Entry, StateError};
 use mezzo_sdk::v1::master::NetworkSettings;
 use mezzo_sdk::{Event, v1};
-use mezzo_telemetry::Metrics;
+use mezzo_telemetry::{Families, Labels, Metrics};
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::{Handle, ShellError, Term};
@@ -35,6 +37,9 @@ pub trait Framework: Send {
         is_from_backup: bool,
         disk_shortage: Option<String>,
     ) -> Result<(Self::State, v1::FrameworkInfo), ShellError>;
+
+    /// Starts tasks that run beside the loop. The end of the term cancels them.
+    fn spawn_companions(&self, _tasks: &mut JoinSet<()>, _leader: &Arc<Handle<Self::State>>) {}
 
     /// Passes an event of the master to the core.
     fn handle(state: &mut Self::State, event: Event);
@@ -91,6 +96,10 @@ pub trait Api: Send + Sync + 'static {
         self.metrics().render_snapshot()
     }
 
-    /// Updates the gauges before a scrape. Only the leader has a state.
-    fn observe(&self, state: Option<&Self::State>);
+    /// Updates the gauges before a scrape, and returns the series of single apps or services. Only
+    /// the leader has a state.
+    fn observe(&self, state: Option<&Self::State>) -> Families;
+
+    /// Returns whether `caller` may see a series of [`observe`](Self::observe).
+    fn may_view_series(caller: &Caller, labels: &Labels) -> bool;
 }

@@ -63,9 +63,15 @@ impl<S: Send + Sync + 'static> Handle<S> {
         &self,
         change: impl FnOnce(&mut S) -> T + Send + 'static,
     ) -> Result<T, DispatchError> {
+        self.check_writable()?;
+        self.in_round(change).await
+    }
+
+    /// Fails in a read-only term.
+    pub fn check_writable(&self) -> Result<(), DispatchError> {
         match &self.read_only_cause {
             Some(shortage) => Err(DispatchError::DiskFull(shortage.clone())),
-            None => self.in_round(change).await,
+            None => Ok(()),
         }
     }
 

@@ -13,6 +13,7 @@ use mezzo_sdk::state::{Batch, Lease, StateError};
 use mezzo_sdk::v1::master::NetworkSettings;
 use mezzo_sdk::{Event, Master};
 use tokio::sync::{Notify, RwLock, mpsc};
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::handle::{Job, Shared};
@@ -142,7 +143,10 @@ impl<'a, F: Framework> Leader<'a, F> {
     }
 
     /// Runs until a caller asks this leader to abdicate.
-    pub(crate) async fn run(mut self) -> Result<(), ShellError> {
+    pub(crate) async fn run(mut self, handle: Arc<Handle<F::State>>) -> Result<(), ShellError> {
+        let mut companions = JoinSet::new();
+        self.framework.spawn_companions(&mut companions, &handle);
+
         loop {
             let deadline = match &self.shared.read().await.state {
                 state if F::abdicates(state) => return Ok(()),

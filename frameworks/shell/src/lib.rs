@@ -11,6 +11,7 @@
 //! | `leader`, `handle` | the loop around the core, and the access of requests to its state |
 //! | `connection`, `denied_roles`, `postponed_roles`, `names` | calls to the master, and DNS names |
 //! | `read_only` | terms during which the masters' disks are full |
+//! | `journal` | pages of a core's journal, and the wait for its news |
 //! | `offer_holders` | the frameworks that keep offers from a waiting task |
 //! | `dispatcher`, `peer` | authentication, and the choice between answering and forwarding a request |
 
@@ -19,9 +20,11 @@ mod denied_roles;
 mod dispatcher;
 mod election;
 mod error;
+mod exporter;
 mod flags;
 mod framework;
 mod handle;
+mod journal;
 mod leader;
 mod names;
 mod offer_holders;
@@ -37,6 +40,7 @@ pub use error::{DispatchError, ShellError, refusal};
 pub use flags::Flags;
 pub use framework::{Api, Framework};
 pub use handle::Handle;
+pub use journal::{JOURNAL_WAIT, JournalFeed, JournalQuery, may_view_service};
 pub use leader::Term;
 pub use mezzo_clock::Clock;
 pub use names::Names;

@@ -163,6 +163,11 @@ impl Authority {
             ROSTER_PATH => self.stream_roster(caller).await,
             ADMIN_PATH => {
                 let call: Call = from_slice(body)?;
+                // The app scheduler's periodic search for lost routers would flood the audit log.
+                let daemon = caller.name().and_then(Holder::daemon_with);
+                if matches!((&call, daemon), (Call::ListMachines, Some(Holder::AppScheduler))) {
+                    return json(self.store.lock().await?.machines());
+                }
                 audited(AuditGuard::new(caller, format!("{call:?}")), self.execute(caller, call))
                     .await
             }

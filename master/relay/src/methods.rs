@@ -3,6 +3,7 @@
 
 mod agent;
 mod files;
+mod logs;
 mod scheduler;
 mod terminal;
 #[cfg(test)]
@@ -60,6 +61,8 @@ impl Relay {
         Some(match method {
             "readFile" => flatten(client.call(params, files::read)),
             "listFiles" => once(client.call(params, files::list)),
+            "readLog" => once(client.call(params, logs::read)),
+            "followLog" => flatten(client.call(params, logs::follow)),
             "usage" => flatten(client.call(params, agent::usage)),
             "usageHistory" => flatten(client.call(params, agent::usage_history)),
             "terminal" => flatten(client.call(params, terminal::open)),

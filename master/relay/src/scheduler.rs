@@ -71,7 +71,7 @@ impl Relay {
     ///
     /// # Errors
     /// The path belongs to no scheduler, or no trusted scheduler answers.
-    pub(crate) async fn scheduler(
+    pub async fn scheduler(
         &self,
         caller: &Caller,
         request: Request,

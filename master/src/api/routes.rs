@@ -6,7 +6,7 @@ use axum::extract::Request;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use http::{Method, StatusCode, header};
-use mezzo_access::known_endpoint;
+use mezzo_access::{Caller, known_endpoint};
 use mezzo_http_server::{SMALL_MESSAGE_BYTES, attach_messages, detach_messages};
 use mezzo_master_relay::Relay;
 use mezzo_proto::internal::v1::agent_link_server::AgentLinkServer;
@@ -28,7 +28,7 @@ use super::{
     Context, STATE_GRPC_PATH, STATE_PATH, agent_link, allocation_service, endpoints, enrollment,
     files, images, legacy_operator, masters_service, names_service, network_service, operator,
     operator_service::OperatorService, scheduler_grpc, scheduler_http,
-    scheduler_service::SchedulerService, unary, web,
+    scheduler_service::SchedulerService, scrape_targets, unary, web,
 };
 
 /// Endpoints that require the `get_endpoints` permission: those of Mesos, plus the Prometheus
@@ -119,6 +119,10 @@ async fn dispatch(context: Context, request: Request) -> Response {
             Ok(text) => json(text, &request),
             Err(refusal) => to_http(refusal),
         },
+        "/metrics/targets" => {
+            let caller = Caller::of(request.extensions());
+            Box::pin(scrape_targets::answer(&context, &caller)).await.unwrap_or_else(to_http)
+        }
         "/redirect" => redirect(&context),
         // Match the full path: the rules for logins and sessions do not know the prefix `/master`.
         _ if full_path == mezzo_master_web::SOCKET_PATH => web::socket(context, request),

@@ -324,7 +324,7 @@ impl RequiredAuthentication {
                     ("mesos-master-scheduler", self.frameworks)
                 }
                 "/state" | "/state-summary" | "/slaves" | "/frameworks" | "/tasks" | "/roles"
-                | "/flags" | "/metrics" | "/metrics/snapshot" => {
+                | "/flags" | "/metrics" | "/metrics/snapshot" | "/metrics/targets" => {
                     ("mesos-master-readonly", self.readonly)
                 }
                 path if is_under(path, "/files") => ("mesos-master-readonly", self.readonly),

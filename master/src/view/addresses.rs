@@ -1,11 +1,13 @@
 //! Tells the relay and the authority where agents, tasks and frameworks are.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use mezzo_access::Caller;
 use mezzo_master_authority::Presence;
 use mezzo_master_core::{AgentState, FrameworkOwner};
 use mezzo_master_relay::{Registration, TaskRoute};
+use mezzo_proto::v1::AgentInfo;
 use mezzo_types::AgentId;
 
 use super::View;
@@ -17,11 +19,14 @@ impl View {
     /// Returns the `host:port` of an agent.
     pub(crate) fn agent_address(&self, id: &str) -> Option<String> {
         let state = self.state.lock();
-        let info = &state.agent(id)?.facts.info;
-        Some(match info.hostname.parse::<std::net::Ipv6Addr>() {
-            Ok(ip) => format!("[{ip}]:{}", info.port()),
-            Err(_) => format!("{}:{}", info.hostname, info.port()),
-        })
+        Some(address_of(&state.agent(id)?.facts.info))
+    }
+
+    /// Returns the `host:port` of each agent that is not marked gone.
+    pub(crate) fn agent_addresses(&self) -> BTreeSet<String> {
+        let Agents { registered, recovered, unreachable, .. } = self.state.lock().agents.clone();
+        let lists = [registered, recovered, unreachable];
+        lists.iter().flat_map(Pages::iter).map(|agent| address_of(&agent.facts.info)).collect()
     }
 
     /// Returns the id, host name and state of all agents.
@@ -85,5 +90,12 @@ impl View {
             })
         });
         registrations.collect()
+    }
+}
+
+fn address_of(info: &AgentInfo) -> String {
+    match info.hostname.parse::<std::net::Ipv6Addr>() {
+        Ok(ip) => format!("[{ip}]:{}", info.port()),
+        Err(_) => format!("{}:{}", info.hostname, info.port()),
     }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use mezzo_authorization::{Action, Object};
 use mezzo_free_text::Values;
 use mezzo_proto::v1::{self, TaskState};
+use mezzo_text::status_message;
 use serde::Serialize;
 
 use crate::cluster::{Agent, AgentState, Framework, FrameworkState, Task};
@@ -165,7 +166,7 @@ impl Event {
         let mut message = ["Task", shortened(task.name()), verb].join(" ");
         if severity == Severity::Warning && !status.message().is_empty() {
             // All users share this sentence. It links to the task, which has the whole message.
-            message.extend([": ", &Values::Hidden.of_message(shortened(status.message()))]);
+            message.extend([": ", &Values::Hidden.of_message(shortened(&status_message(status)))]);
         }
 
         let framework_id = framework.id.as_ref()?.value.clone();

@@ -56,6 +56,20 @@ impl Admin {
     }
 }
 
+/// Returns the `host:port` at which other machines reach a port of the router `name`.
+pub(crate) fn remote_address(bound: SocketAddr, name: &str) -> Option<String> {
+    if bound.ip().is_loopback() {
+        return None;
+    }
+    if !bound.ip().is_unspecified() {
+        return Some(bound.to_string());
+    }
+    Some(match name.parse() {
+        Ok(ip) => SocketAddr::new(ip, bound.port()).to_string(),
+        Err(_) => format!("{name}:{}", bound.port()),
+    })
+}
+
 /// Stale routes count as healthy, because an outage of the masters must not take all routers out of
 /// a load balancer.
 async fn health(State(node): State<Arc<Node>>) -> Response {

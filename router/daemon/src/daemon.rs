@@ -37,6 +37,8 @@ pub struct Settings {
     pub name: String,
     /// True if `mezzo routes` should advise moving the router out of the scheduler's process.
     pub is_embedded: bool,
+    /// See [`RouterInfo::admin_address`].
+    pub admin_address: Option<String>,
     /// The address of TCP routes.
     pub ip: IpAddr,
     pub http: Vec<TcpListener>,
@@ -199,5 +201,6 @@ fn describe(settings: &Settings) -> io::Result<RouterInfo> {
         http_ports: settings.http.iter().map(port).collect::<io::Result<_>>()?,
         https_port: settings.https.as_ref().map(port).transpose()?,
         embedded: settings.is_embedded,
+        admin_address: settings.admin_address.clone(),
     })
 }

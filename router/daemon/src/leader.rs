@@ -11,7 +11,7 @@ use http::{Method, Request, StatusCode};
 use hyper::client::conn::http1::SendRequest;
 use mezzo_access::{Identity, SchedulerKind, SchedulerLeader, Sender, dial};
 use mezzo_router_protocol::KEEP_ALIVE;
-use mezzo_sdk::{ConnectError, OperatorError};
+use mezzo_sdk::{ConnectError, OperatorError, SchedulerSearchError};
 use serde_json::Value;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt};
 use tokio::time::error::Elapsed;
@@ -38,15 +38,8 @@ pub(crate) enum FollowError {
     Masters(#[from] ConnectError),
     #[error("could not list the frameworks")]
     Frameworks(#[from] OperatorError),
-    #[error("no app scheduler leads; start `mezzo app-scheduler`")]
-    NoScheduler,
-    #[error("several frameworks claim to be the app scheduler; `mezzo frameworks` lists them")]
-    SeveralSchedulers,
-    #[error(
-        "not sending the credential to {0}: without TLS, the app scheduler must authenticate to \
-         the masters as `marathon`"
-    )]
-    Unproven(String),
+    #[error(transparent)]
+    Search(#[from] SchedulerSearchError),
     #[error("could not connect to {address}")]
     Connect { address: String, source: io::Error },
     #[error("the app scheduler responded with {status}: {message}")]
@@ -58,6 +51,11 @@ pub(crate) enum FollowError {
     Timeout(#[from] Elapsed),
     #[error("the connection failed")]
     Connection(#[from] io::Error),
+}
+
+impl FollowError {
+    pub(crate) const NO_SCHEDULER: Self =
+        Self::Search(SchedulerSearchError::Missing(SchedulerKind::APPS));
 }
 
 /// The way to a leader.

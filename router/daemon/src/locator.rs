@@ -4,10 +4,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::Uri;
 use mezzo_access::{Identity, SchedulerKind, SchedulerLeader};
-use mezzo_sdk::v1::master::response::GetFrameworks;
-use mezzo_sdk::{Master, Transport, scheduler_candidates};
+use mezzo_sdk::{Master, Transport, scheduler_address};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -46,7 +44,7 @@ impl Locator {
             Locator::Election { leaders, announced, local } => {
                 let mut leaders = leaders.clone();
                 let peer = leaders.wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
-                let peer = peer.ok_or(FollowError::NoScheduler)?;
+                let peer = peer.ok_or(FollowError::NO_SCHEDULER)?;
                 let is_local = peer.address == *announced;
                 (if is_local { local.to_string() } else { peer.address.clone() }, Some(peer))
             }
@@ -84,60 +82,5 @@ impl Locator {
 
 async fn ask_masters(masters: &str, identity: &Identity) -> Result<String, FollowError> {
     let master = Master::connect_as(identity.clone(), Transport::Grpc, masters).await?;
-    announced_address(&master.frameworks().await?, identity)
-}
-
-fn announced_address(all: &GetFrameworks, identity: &Identity) -> Result<String, FollowError> {
-    let kind = SchedulerKind::APPS;
-    let mut candidates = scheduler_candidates(kind, all);
-    // The framework of an earlier installation stays listed until its failover timeout.
-    if candidates.iter().any(|framework| framework.connected) {
-        candidates.retain(|framework| framework.connected);
-    }
-    let framework = match candidates[..] {
-        [] => return Err(FollowError::NoScheduler),
-        [framework] => framework,
-        _ => return Err(FollowError::SeveralSchedulers),
-    };
-
-    let url: Uri = framework.framework_info.webui_url().parse().unwrap_or_default();
-    let host = url.host().ok_or(FollowError::NoScheduler)?;
-    let address = format!("{host}:{}", url.port_u16().unwrap_or(kind.default_port));
-
-    let exposes_credential = identity.auth_header().header().is_some() && !identity.is_encrypted();
-    if exposes_credential && framework.authenticated_principal() != kind.name {
-        return Err(FollowError::Unproven(address));
-    }
-    Ok(address)
-}
-
-#[cfg(test)]
-mod tests {
-    use mezzo_access::Credential;
-    use mezzo_sdk::v1::master::response::get_frameworks::Framework;
-    use mezzo_sdk::v1::{FrameworkInfo, TimeInfo};
-
-    use super::*;
-
-    fn framework(principal: &str) -> Framework {
-        Framework {
-            framework_info: FrameworkInfo {
-                name: "marathon".to_owned(),
-                webui_url: Some(format!("http://{principal}:1")),
-                ..FrameworkInfo::default()
-            },
-            authenticated_principal: Some(principal.to_owned()),
-            registered_time: Some(TimeInfo { nanoseconds: 1 }),
-            ..Framework::default()
-        }
-    }
-
-    #[test]
-    fn sends_no_credential_to_a_tenant_that_takes_the_schedulers_name() {
-        let identity = Identity::from(Credential::new("router/a", "secret"));
-        let mut all = GetFrameworks { frameworks: vec![framework("ann")], ..Default::default() };
-        assert!(matches!(announced_address(&all, &identity), Err(FollowError::Unproven(_))));
-        all.frameworks.push(framework("marathon"));
-        assert_eq!(announced_address(&all, &identity).unwrap(), "marathon:1");
-    }
+    Ok(scheduler_address(SchedulerKind::APPS, &master.frameworks().await?, identity)?)
 }

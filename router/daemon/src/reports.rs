@@ -101,7 +101,7 @@ pub(crate) async fn keep_sending(node: &Node, leader: &Leader) -> Infallible {
 
 /// Tells the leader that this process no longer uses any backend.
 pub(crate) async fn send_last(node: &Node) -> Result<(), FollowError> {
-    let leader = node.leader.borrow().clone().ok_or(FollowError::NoScheduler)?;
+    let leader = node.leader.borrow().clone().ok_or(FollowError::NO_SCHEDULER)?;
     send(&leader, &mut None, Report { busy: [].into(), ..next_report(node) }).await
 }
 

@@ -13,7 +13,7 @@ use mezzo_router::{AccessLog, Config, Limits};
 use mezzo_telemetry::{Heartbeat, Metrics, ServiceManager};
 use nix::unistd::gethostname;
 
-use crate::admin::Admin;
+use crate::admin::{Admin, remote_address};
 use crate::{Daemon, Flags, Locator, RouterError, Settings, Sockets};
 
 /// A router that has bound its ports and loaded its stored routes.
@@ -68,6 +68,7 @@ impl Server {
         let names = flags.allowed_hosts.iter().chain([&name]).map(String::as_str);
         let pages = PageFlags::default().rules(flags.admin_ip, names);
         let settings = Settings {
+            admin_address: remote_address(admin.local_addr().map_err(RouterError::Start)?, &name),
             name,
             is_embedded: false,
             ip: flags.ip,

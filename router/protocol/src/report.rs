@@ -64,6 +64,9 @@ pub struct RouterInfo {
     /// True if the router runs in the process of `mezzo app-scheduler`, whose restarts interrupt
     /// its traffic.
     pub embedded: bool,
+    /// The `host:port` of the router's metrics, if other machines can reach them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub admin_address: Option<String>,
 }
 
 /// A fault of a router, such as a port that it could not bind.

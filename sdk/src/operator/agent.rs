@@ -2,11 +2,13 @@
 
 mod containers;
 mod images;
+mod logs;
 mod plugins;
 mod queries;
 mod sessions;
 mod volumes;
 
+pub use logs::LogPages;
 pub use sessions::{SessionInput, SessionOutput};
 
 use crate::detection::{Detector, no_address};

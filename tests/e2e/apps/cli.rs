@@ -3,6 +3,7 @@
 mod files;
 mod jobs;
 mod lifecycle;
+mod logs;
 mod ports;
 mod problems;
 mod projects;
@@ -82,6 +83,7 @@ fn image_is_served_and_a_broken_version_rolls_back() {
     assert_failed(&broken, "status 3");
     assert_eq!(fixture.task_ids("/web"), tasks);
     assert_eq!(fixture.cli("app logs web --failed"), "no database");
+    assert_contains(&fixture.cli("app logs web --failed --timestamps"), "Z no database");
     assert_failed(&fixture.try_cli("app rollback web"), "no earlier release");
 }
 

@@ -177,10 +177,12 @@ fn prometheus_discovers_instances_and_scrapes_scheduler() {
     let exported = metrics.lines().filter_map(|line| line.strip_prefix("# TYPE "));
     let catalog = include_str!("../../../frameworks/apps/src/catalog.tsv");
     let of_router = include_str!("../../../router/daemon/src/catalog.tsv");
-    assert_eq!(
-        exported.clone().filter(|family| !family.starts_with("mezzo_router_")).count(),
-        catalog.lines().filter(|row| !row.starts_with('#')).count()
-    );
+    for row in catalog.lines() {
+        // A family with labels exists only while it has a subject, such as a job.
+        if let [name, kind, _, "-", ..] = Vec::from_iter(row.split('\t'))[..] {
+            assert!(metrics.contains(&format!("# TYPE {name} {kind}")), "{name} is not exported");
+        }
+    }
     for family in exported {
         let row = family.replace(' ', "\t");
         assert!(catalog.contains(&row) || of_router.contains(&row), "no catalog has {family}");

@@ -129,4 +129,5 @@ fn app_with_tty_has_a_terminal() {
         json!({ "tty": true, "cmd": "[ -t 0 ] && echo terminal; exec cat" }),
     ));
     wait("the output", || (fixture.mezzo(&["logs", "console"]) == "terminal").then_some(()));
+    assert!(fixture.mezzo(&["logs", "--timestamps", "console"]).ends_with("Z terminal"));
 }

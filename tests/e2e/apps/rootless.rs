@@ -90,6 +90,7 @@ fn commands_run_as_the_user_and_leave_no_process() {
     home.run(&format!("mezzo run --detach --name stubborn --grace 100ms -- sh -c '{stubborn}'"));
     let pid =
         wait("the pid", || Some(home.run("mezzo logs stubborn")).filter(|pid| !pid.is_empty()));
+    assert!(home.run("mezzo logs --timestamps stubborn").contains("Z "));
 
     dev.crash();
     let dev = home.start();

@@ -31,7 +31,7 @@ fn ci_login_works_without_files_until_it_ends() -> Result<()> {
     retry("the service scheduler", || pipeline.run(&["service", "ls"]))?;
     pipeline.run(&["app", "create", "web", "--wait", "--", "sh", "-c", "echo up; sleep 10000"])?;
     let mut command = enter_app(&pipeline)?;
-    assert_contains(&pipeline.run(&["app", "logs", "web"])?, "up");
+    assert_contains(&pipeline.run(&["app", "logs", "web", "--since=1h", "-t"])?, "Z up");
     assert_contains(&pipeline.run(&["run", "--", "echo", "hello"])?, "hello");
     pipeline.run_with_input(&["secret", "set", "key"], "value")?;
     pipeline.check_has_no_files()?;

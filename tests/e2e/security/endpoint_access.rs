@@ -428,6 +428,7 @@ fn master_http_rows(fixture: &Fixture, subscribe: &str) -> Vec<String> {
         "/next-leader",
         "/metrics",
         "/metrics/snapshot",
+        "/metrics/targets",
         "/state",
         "/state-summary",
         "/slaves",
@@ -709,6 +710,7 @@ fn agent_grpc_rows(fixture: &Fixture, subscribe: &[u8]) -> Vec<String> {
         v1::agent::Call { r#type: Some(Type::GetFlags as i32), ..v1::agent::Call::default() };
     let task_id = Some(v1::TaskId { value: fixture.task.clone() });
     let read = v1::agent::ReadFileRequest { task_id, path: "stdout".into(), ..Default::default() };
+    let log = v1::agent::LogRequest { task_id: read.task_id.clone(), ..Default::default() };
     let kind = Some(v1::agent::start_session::Kind::Attach(Default::default()));
     let start = v1::agent::StartSession { task_id: read.task_id.clone(), kind, framework_id: None };
     let attach = v1::agent::SessionRequest {
@@ -725,6 +727,9 @@ fn agent_grpc_rows(fixture: &Fixture, subscribe: &[u8]) -> Vec<String> {
         ("mezzo.v1.agent.Operator/ReadFile", framed(&read)),
         ("mezzo.v1.agent.Operator/Statistics", framed(&())),
         ("mezzo.v1.agent.Operator/UsageHistory", framed(&())),
+        ("mezzo.v1.agent.Logs/Read", framed(&log)),
+        ("mezzo.v1.agent.Logs/Follow", framed(&log)),
+        ("mezzo.v1.agent.Logs/ListEnded", framed(&())),
         ("mezzo.v1.agent.Sessions/Connect", framed(&attach)),
         ("mezzo.v1.agent.Images/List", framed(&())),
         ("mezzo.v1.agent.Images/Pull", framed(&())),

@@ -15,6 +15,7 @@ fn acls() -> Value {
     json!({
         "permissive": false,
         "administrators": { "values": ["ops"] },
+        "get_endpoints": ann("paths", &["/metrics"]),
         "view_services": services,
         "view_service_secrets": ann("services", &["east"]),
         "manage_services": services,
@@ -97,10 +98,9 @@ fn passwords_force_and_own_packages_need_their_own_permissions() -> Result<()> {
         assert!(caller == "ops" || status != 200 || !reply.body.contains("bank"));
     }
 
-    let metrics = send(&leader, "ops", "GET", "/metrics/prometheus", &none)?.body;
-    assert!(
-        metrics.contains(r#"mezzo_services_nodes{service="bank",state="pending"} 1"#),
-        "{metrics}"
-    );
+    let metrics = send(&leader, "ann", "GET", "/metrics/prometheus", &none)?.body;
+    let pending = r#"mezzo_services_nodes{service="zk",role="services/zk",state="pending"} 1"#;
+    assert!(metrics.lines().any(|line| line.starts_with(pending)), "{metrics}");
+    assert!(!metrics.contains("bank"), "{metrics}");
     Ok(())
 }

@@ -32,6 +32,9 @@ fn bad_update_is_rolled_back_and_volumes_grow() -> Result<()> {
     let report = String::from_utf8(cluster.try_mezzo("status")?.stdout)?;
     assert!(report.contains("db: update has failed, 1 of 2 nodes is down"), "{report}");
     cluster.mezzo("service rollback db --wait")?;
+    let found = cluster.try_mezzo("service logs db web-0 --grep ^error")?;
+    let found = String::from_utf8([found.stdout, found.stderr].concat())?;
+    assert!(found.contains(" | error: many is not a number"), "{found}");
     assert_eq!(field(&cluster.status("db")?, "task")[1], field(&before, "task")[1]);
 
     let error = cluster.mezzo("service run db fill --wait").unwrap_err();

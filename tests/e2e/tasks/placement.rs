@@ -68,8 +68,11 @@ fn logs_prints_all_instances_and_named_volume_causes_warning() {
     let (cluster, _second) = two_agents();
     let run = mezzo(&cluster, "run --name=say --instances=2 -v data:data -- printf a\\nb");
     assert!(run.contains("each agent has its own volume \"data\""), "{run}");
-    assert_eq!(mezzo(&cluster, "logs say"), "say.0 | a\nsay.0 | b\nsay.1 | a\nsay.1 | b\n");
-    assert_eq!(mezzo(&cluster, "logs -f --tail=1 say").lines().count(), 2);
+    let logs = mezzo(&cluster, "logs say");
+    let mut lines = Vec::from_iter(logs.lines());
+    lines.sort_unstable();
+    assert_eq!(lines, ["say.0 | a", "say.0 | b", "say.1 | a", "say.1 | b"]);
+    assert_eq!(mezzo(&cluster, "logs -f --tail=3 say").lines().count(), 3);
     assert_eq!(mezzo(&cluster, "logs say.1"), "a\nb");
     assert_eq!(mezzo(&cluster, "run --agent=localhost --patience=1h -v data:data -- true"), "");
 

@@ -3,7 +3,7 @@
 
 use anyhow::Result;
 use mezzo_tests_harness::{
-    Cluster, JoinedCluster, Marathon, Masters, Options, ServiceCluster, ServiceOptions,
+    Cluster, JoinedCluster, Marathon, Masters, Options, ServiceCluster, ServiceOptions, Webhook,
 };
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
@@ -139,6 +139,22 @@ fn developer_creates_an_app_and_rolls_her_project_back() -> Result<()> {
     let contexts = laptop.directory().join("contexts.yaml");
     let variables = [("MEZZO_CONTEXTS_FILE", contexts.display().to_string())];
     laptop.host().run(|| Playwright::start_with("project", &variables)).expect_success();
+    Ok(())
+}
+
+#[test]
+fn developer_adds_a_target_reads_events_and_searches_logs() -> Result<()> {
+    let mut cluster = JoinedCluster::init(&["--agent"])?;
+    let laptop = cluster.add_user("ann", &["--role", "shop"])?;
+    let webhook = Webhook::on(&laptop)?;
+    cluster.first.run(&["notify", "allow", &laptop.ip().to_string()])?;
+
+    let variables = [
+        ("MEZZO_CONTEXTS_FILE", laptop.directory().join("contexts.yaml").display().to_string()),
+        ("TEST_WEBHOOK", webhook.url()),
+    ];
+    laptop.host().run(|| Playwright::start_with("night", &variables)).expect_success();
+    webhook.wait_for(&["PROBLEM", "/shop/backup"])?;
     Ok(())
 }
 

@@ -12,10 +12,12 @@ mod framing;
 mod launcher;
 mod launches;
 mod layers;
+mod logs;
 mod master;
 mod master_world;
 mod messages;
 mod mutate;
+mod notifications;
 mod packages;
 mod plausible;
 mod seeds;
@@ -71,6 +73,12 @@ pub const TARGETS: &[Target] = &[
     },
     Target { name: "launcher_packets", body: launcher::packets, seeds: seeds::launcher_packets },
     Target { name: "image_layers", body: layers::archive, seeds: layers::seeds },
+    Target { name: "log_pages", body: logs::pages, seeds: logs::seeds },
+    Target {
+        name: "webhook_templates",
+        body: notifications::templates,
+        seeds: notifications::seeds,
+    },
     Target { name: "v0_messages", body: v0::messages, seeds: v0::seeds },
     Target { name: "join_requests", body: enrollment::requests, seeds: enrollment::seeds },
     Target { name: "web_queries", body: web::queries, seeds: web::seeds },

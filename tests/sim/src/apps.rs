@@ -11,6 +11,7 @@
 //! | `rules` | The checks of each decision of a scheduler |
 //! | `capacity` | The CPUs of machines and roles, counted on the hosts |
 //! | `fairness` | The checks of `guarantee-honoured` and `eviction-used` |
+//! | `journal` | The check of `journal-is-true` |
 //! | `false_alarms` | The check of `suspicion-harmless` |
 //!
 //! A run deploys every [`Feature`], and injects the faults of tier 1 while users try all
@@ -24,6 +25,7 @@ mod developer;
 mod fairness;
 mod false_alarms;
 mod inventory;
+mod journal;
 mod master_parts;
 mod operator;
 mod rules;
@@ -251,6 +253,7 @@ fn simulate(world: &mut World, rng: &mut Rng, faults: u64) {
             change_calmly(action, &mut users, world, rng);
         }
     }
+    journal::check(world);
 }
 
 fn change_calmly(action: Action, users: &mut Users, world: &mut World, rng: &mut Rng) {

@@ -6,6 +6,8 @@ export class User {
   readonly main: Locator;
   readonly dialog: Locator;
   readonly output: Locator;
+  /** The lines of the output, without their times and labels. */
+  readonly lines: Locator;
   /** The title of the screen, with the state and the actions of its subject. */
   readonly header: Locator;
 
@@ -14,6 +16,7 @@ export class User {
     this.main = page.getByRole("main");
     this.dialog = page.getByRole("dialog");
     this.output = page.getByRole("log");
+    this.lines = this.output.locator("samp");
     this.header = page.locator("header:has(h1)");
   }
 
@@ -33,6 +36,11 @@ export class User {
   rows(table: string, text?: string): Locator {
     const rows = this.main.getByRole("table", { name: table, exact: true }).locator("tbody tr");
     return rows.filter({ hasText: text });
+  }
+
+  items(list: string, text?: string): Locator {
+    const items = this.main.getByRole("list", { name: list, exact: true }).getByRole("listitem");
+    return items.filter({ hasText: text });
   }
 
   async activate(element: Locator) {

@@ -1,7 +1,8 @@
+import { mezzo } from "./cluster";
 import { expect, test } from "./test";
 import type { User } from "./User";
 
-/** Goes from an empty cluster to a running app, its logs, a rollback and a killed task. */
+/** Goes from an empty cluster to a running app, its logs, a rollback, its events and a target. */
 export async function completeWorkflow(user: User) {
   await test.step("create an app", async () => {
     await user.page.goto("/");
@@ -46,7 +47,19 @@ export async function completeWorkflow(user: User) {
     await user.perform("Kill");
     await expect(user.header).toContainText("Killed");
     await user.openLogs();
-    await expect(user.output).toHaveText("first 0");
+    await expect(user.lines).toHaveText(["first 0"]);
+  });
+
+  await test.step("read its events, and add and remove a target", async () => {
+    await user.openScreen("Events");
+    await user.activate(user.button("24 hours"));
+    await expect(user.items("History", "Rollback").first()).toContainText("/shop/web");
+
+    mezzo("notify", "allow", "127.0.0.1");
+    await user.openScreen("Notifications");
+    await user.perform("Add target", { Name: "chat", "Webhook URL": "http://127.0.0.1:9/" }, "Add");
+    await user.perform("Remove");
+    await expect(user.main).toContainText("No targets");
   });
 }
 
@@ -54,7 +67,7 @@ export async function completeWorkflow(user: User) {
 async function expectRunning(user: User, word: string) {
   await expect(user.header).toContainText("Running");
   await user.openLogs();
-  const lines = async () => (await user.output.locator("samp").allTextContents()).sort();
+  const lines = async () => (await user.lines.allTextContents()).sort();
   await expect.poll(lines).toEqual([`${word} 0`, `${word} 1`]);
   await expect(user.header).toContainText("Running");
 }

@@ -54,6 +54,8 @@ export interface Watches {
 export interface Streams {
   window: Method<WindowQuery, master.WindowUpdate<Rows[master.Table]>>;
   readFile: Method<relay.ReadFile, relay.FileChunk>;
+  /** A task's output from `start`, until the task ends. */
+  followLog: Method<relay.LogRequest, relay.LogPage>;
   /** The samples that an agent has recorded, and then new samples every 3 s. */
   usageHistory: Method<relay.UsageFilter, proto.UsageHistory>;
   /** Runs a command in a task until the request is cancelled. It must not be repeated. */
@@ -82,6 +84,8 @@ export interface Calls {
   explain: Method<master.Explain, proto.Explanation>;
   /** Answers when the terminal with this id has accepted the input. */
   terminalInput: Method<relay.TerminalInput, null>;
+  /** One page of a task's output. Its `start` and `end` are the range that is left to read. */
+  readLog: Method<relay.LogRequest, relay.LogPage>;
   listFiles: Method<relay.FileRef, relay.FileEntry[]>;
   agentImages: Method<relay.AgentRef, { images?: proto.StoredImage[] }>;
   agentVolumes: Method<relay.AgentRef, { volumes?: proto.StoredVolume[] }>;

@@ -2,18 +2,20 @@ import { Redirect, useLocation } from "wouter";
 import { Notice } from "../components/Notice";
 import { Page } from "../components/Page";
 import { useShortcuts } from "../hooks/useShortcuts";
+import { Journal } from "../journal/Journal";
+import { OpenProblems } from "../journal/OpenProblems";
+import { TaskList } from "../tasks/TaskTable";
 import { AppActions } from "./actions/AppActions";
 import { JobActions } from "./actions/JobActions";
 import type { AppProps } from "./api";
-import { AppEvents } from "./AppEvents";
 import { AppLogs } from "./AppLogs";
 import { AppOverview } from "./AppOverview";
 import { AppVersions } from "./AppVersions";
 import { AppWarnings } from "./AppWarnings";
 import { DeploymentOutcome } from "./DeploymentProgress";
 import { JobOverview } from "./JobOverview";
-import { kindOf } from "./model";
-import { appPath, crumbsOf, lastSegment } from "./paths";
+import { type Kind, kindOf } from "./model";
+import { appPath, crumbsOf, lastSegment, taskIdPrefix } from "./paths";
 import { AppBadge } from "./states";
 import { UnknownInstances } from "./UnknownInstances";
 
@@ -21,7 +23,8 @@ const SECTIONS = [
   { name: "", label: "Overview", Content: Overview },
   { name: "logs", label: "Logs", Content: AppLogs },
   { name: "versions", label: "Versions", Content: AppVersions },
-  { name: "events", label: "Events", Content: AppEvents },
+  { name: "events", label: "Events", Content: Events },
+  { name: "tasks", label: "Tasks", Content: Tasks },
 ];
 
 interface AppPageProps extends AppProps {
@@ -46,11 +49,11 @@ export function AppPage({ status, frameworkId, section, error }: AppPageProps) {
     <Page
       title={lastSegment(id)}
       crumbs={crumbsOf(id, kind)}
-      command={`mezzo ${section === "versions" ? "app" : kind} ${section || "show"} ${id}`}
+      command={commandOf(section, kind, id)}
       status={<AppBadge status={status} />}
       actions={kind === "job" ? <JobActions status={status} /> : <AppActions status={status} />}
       tabs={SECTIONS.map(({ name, label }) => ({ label, href: name ? `${path}/${name}` : path }))}
-      fill={section === "logs"}
+      fill={section === "logs" || section === "tasks"}
     >
       {error && (
         <Notice tone="warning">
@@ -65,7 +68,26 @@ export function AppPage({ status, frameworkId, section, error }: AppPageProps) {
   );
 }
 
+function commandOf(section: string, kind: Kind, id: string): string {
+  if (section === "tasks") return "mezzo ps --all";
+  if (section === "events") return `mezzo events ${id}`;
+  return `mezzo ${section === "versions" ? "app" : kind} ${section || "show"} ${id}`;
+}
+
 function Overview(props: AppProps) {
-  const { job } = props.status.app.mezzo;
-  return job ? <JobOverview {...props} job={job} /> : <AppOverview {...props} />;
+  const { id, mezzo } = props.status.app;
+  return (
+    <>
+      <OpenProblems app={id} />
+      {mezzo.job ? <JobOverview {...props} job={mezzo.job} /> : <AppOverview {...props} />}
+    </>
+  );
+}
+
+function Events({ status }: AppProps) {
+  return <Journal app={status.app.id} />;
+}
+
+function Tasks({ status, frameworkId }: AppProps) {
+  return <TaskList scope={{ frameworkId, idPrefix: taskIdPrefix(status.app.id) }} />;
 }

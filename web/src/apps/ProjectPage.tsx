@@ -1,30 +1,67 @@
+import { useLocation } from "wouter";
 import { Card } from "../components/Card";
 import { Loaded } from "../components/Loaded";
 import { Page } from "../components/Page";
+import { useQueryParameter } from "../hooks/useQueryParameter";
+import { useShortcuts } from "../hooks/useShortcuts";
+import { Journal } from "../journal/Journal";
+import { OpenProblems } from "../journal/OpenProblems";
 import { GroupActions } from "./actions/GroupActions";
 import { NewApp, NoApps } from "./AppList";
+import { ProjectLogs } from "./AppLogs";
 import { AppTree } from "./AppTree";
 import { AppWarnings } from "./AppWarnings";
 import { type AppStatus, type Kind, kindOf } from "./model";
-import { crumbsOf, lastSegment, LIST_TITLES } from "./paths";
+import { crumbsOf, groupPath, lastSegment, LIST_TITLES } from "./paths";
 import { ReleaseList } from "./ReleaseList";
 import { useAppList } from "./useAppList";
 
+const SECTIONS = [
+  { name: "", label: "Overview", command: "app ls" },
+  { name: "logs", label: "Logs", command: "app logs" },
+  { name: "events", label: "Events", command: "events" },
+] as const;
+
 /** Shows a group, with its releases if it is a project. `kind` is the list that leads here. */
 export function ProjectPage({ group, kind }: { group: string; kind: Kind }) {
-  const { page, error, text, controls } = useAppList({ group });
+  const [tab] = useQueryParameter("tab");
+  const section = SECTIONS.find(({ name }) => name === tab) ?? SECTIONS[0];
+  const tabPath = (name: string) => groupPath(group, kind) + (name && `&tab=${name}`);
+  const [, navigate] = useLocation();
+  useShortcuts({
+    l: () => document.activeElement?.closest("[data-logs]") ?? navigate(tabPath("logs")),
+  });
+
   return (
     <Page
       title={lastSegment(group)}
       crumbs={crumbsOf(group, kind)}
-      command={`mezzo app ls ${group}`}
+      command={`mezzo ${section.command} ${group}`}
       actions={
         <>
           <GroupActions group={group} kind={kind} />
           <NewApp kind={kind} />
         </>
       }
+      tabs={SECTIONS.map(({ name, label }) => ({
+        label,
+        href: tabPath(name),
+        isCurrent: name === section.name,
+      }))}
+      fill={section.name === "logs"}
     >
+      {section.name === "" && <Overview group={group} kind={kind} />}
+      {section.name === "logs" && <ProjectLogs group={group} />}
+      {section.name === "events" && <Journal app={group} />}
+    </Page>
+  );
+}
+
+function Overview({ group, kind }: { group: string; kind: Kind }) {
+  const { page, error, text, controls } = useAppList({ group });
+  return (
+    <>
+      <OpenProblems app={group} />
       {controls}
       <Loaded remote={{ data: page, error }}>
         {({ apps }) => (
@@ -39,7 +76,7 @@ export function ProjectPage({ group, kind }: { group: string; kind: Kind }) {
           </>
         )}
       </Loaded>
-    </Page>
+    </>
   );
 }
 

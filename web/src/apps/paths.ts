@@ -44,6 +44,10 @@ export function taskIdPrefix(id: string): string {
   return safeName(id) + INSTANCE_SEPARATOR;
 }
 
+export function groupTaskIdPrefix(group: string): string {
+  return safeName(`${group}/`);
+}
+
 /** Returns the id of a task's app, if the task's id has the app scheduler's format. */
 export function appOfTask(taskId: string): string | undefined {
   const end = taskId.lastIndexOf(INSTANCE_SEPARATOR);

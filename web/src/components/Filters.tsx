@@ -43,3 +43,16 @@ export function Segments<T extends string>({ label, value, options, onChange }: 
     </div>
   );
 }
+
+/** A choice between more options than {@link Segments} can show. */
+export function Choice({ label, value, options, onChange }: SegmentsProps<string>) {
+  return (
+    <select aria-label={label} value={value} onChange={(event) => onChange(event.target.value)}>
+      {options.map((option) => (
+        <option key={option.value} value={option.value}>
+          {option.label}
+        </option>
+      ))}
+    </select>
+  );
+}

@@ -28,6 +28,38 @@ export type FileRef = {
   taskId: string;
 };
 
+export type LogChunk = {
+  time: number | null;
+  stream: LogStream;
+  text: string;
+};
+
+export type LogPage = {
+  chunks: Array<LogChunk>;
+  start: LogPosition;
+  end: LogPosition;
+  newest: LogPosition;
+  deletedBytes: number;
+};
+
+export type LogPosition = {
+  stdout: number;
+  stderr: number;
+};
+
+export type LogRequest = {
+  start?: LogPosition;
+  end?: LogPosition;
+  backward?: boolean;
+  since?: number;
+  pattern?: string;
+  stream?: LogStream;
+  frameworkId: string;
+  taskId: string;
+};
+
+export type LogStream = "stdout" | "stderr";
+
 export type NewSession = {
   principal: string;
   expires: number;

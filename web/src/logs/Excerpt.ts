@@ -1,75 +1,122 @@
-import { type Bytes, endOf, join } from "../files/bytes";
+import type { LogPage, LogPosition, LogStream } from "../api/protocol";
 import { formatBytes } from "../format";
-import { type Line, splitLines, wholeLines } from "./lines";
+import { splitLines } from "./lines";
 
-export interface RankedLine extends Line {
-  /** Position among the lines of other files: the stated time, or else the time of arrival. */
+/** The period that a page without times is assumed to cover, so that such tasks take turns. */
+const UNTIMED_PAGE_MS = 60_000;
+
+export interface Line {
+  key: number;
+  /** The line with its control sequences. */
+  raw: string;
+  stream: LogStream;
+  /** Unix milliseconds. Null if the agent has recorded no time. */
+  time: number | null;
+  /** The time by which lines are merged. It never decreases within a task, even if a clock does. */
   rank: number;
 }
 
-/** Consecutive lines of one file. The excerpt can grow and shrink at both ends. */
+/** One end of an excerpt. */
+export interface Edge {
+  /** Unknown until the agent has answered. */
+  position?: LogPosition;
+  /** The nearest rank that a line beyond this end can have. */
+  rank: number;
+  hasMore: boolean;
+}
+
+/** The lines of one page. Only the ends of a page are positions at which reading can resume. */
+interface Block {
+  lines: Line[];
+  before: Edge;
+  after: Edge;
+}
+
+/** Consecutive lines of one task. The excerpt can grow and shrink at both ends. */
 export class Excerpt {
-  lines: RankedLine[] = [];
-  /** The bytes of the last line, which the next chunk may continue. */
-  #tail?: Bytes;
-  /** Offset before which rotation is known to have deleted everything. */
-  #oldest = 0;
+  static #nextKey = 0;
+  older: Edge;
+  newer: Edge;
+  readonly #blocks: Block[] = [];
 
-  get start(): number {
-    return this.lines[0]?.offset ?? 0;
+  constructor(older: Edge, newer: Edge) {
+    this.older = older;
+    this.newer = newer;
   }
 
-  /** The offset at which reading continues; unknown before the first chunk. */
-  get end(): number | undefined {
-    return this.#tail && endOf(this.#tail);
+  get lines(): Line[] {
+    return this.#blocks.flatMap((block) => block.lines);
   }
 
-  get hasOlder(): boolean {
-    return this.start > this.#oldest;
+  /** Adds a page that was read backward from {@link older}. */
+  prepend(page: LogPage, now: number): void {
+    const lines = Excerpt.#linesOf(page.chunks.toReversed());
+    let { rank } = this.older;
+    for (const line of lines.toReversed()) {
+      rank = Math.min(rank, line.time ?? now);
+      line.rank = rank;
+    }
+    if (lines[0]?.time === null) rank -= UNTIMED_PAGE_MS;
+
+    this.#blocks.unshift(...blockOf(lines, page.end, this.older.position ?? page.newest));
+    this.older = { position: page.end, rank, hasMore: !isLast(page) };
+    this.newer.position ??= page.newest;
+    this.newer.rank = Math.max(this.newer.rank, lines.at(-1)?.rank ?? -Infinity);
   }
 
-  append(chunk: Bytes, now: number): void {
-    if (chunk.data.length === 0) return;
-    const { end } = this;
-    const { data, offset } = join(this.#tail, chunk);
-    const added = (end === undefined ? wholeLines : splitLines)(data, offset);
-    const lastOffset = added.at(-1)?.offset ?? offset;
-    this.#tail = { offset: lastOffset, data: data.slice(lastOffset - offset) };
+  /** Adds a page that was read forward from {@link newer}. */
+  append(page: LogPage, now: number): void {
+    const lines = Excerpt.#linesOf([...gapOf(page), ...page.chunks]);
+    let { rank } = this.newer;
+    for (const line of lines) {
+      rank = Math.max(rank, line.time ?? now);
+      line.rank = rank;
+    }
 
-    const last = this.lines.at(-1);
-    if (end === undefined || chunk.offset < end) this.lines = [];
-    else if (chunk.offset > end) added.unshift(gap(end, chunk.offset));
-    else if (last?.offset === offset) Object.assign(last, added.shift());
-    this.lines = this.lines.concat(ranked(added, last?.rank ?? 0, now));
+    this.#blocks.push(...blockOf(lines, this.newer.position, page.start));
+    this.newer = { position: page.start, rank, hasMore: this.newer.hasMore && !isLast(page) };
   }
 
-  /** Adds at most `count` lines from bytes that end at {@link start}. */
-  prepend({ data, offset }: Bytes, count: number): void {
-    const older = wholeLines(data, offset).filter((line) => line.offset < this.start);
-    if (older.length === 0) this.#oldest = this.start;
-    this.lines = ranked(older.slice(-count), 0, this.lines[0]?.rank ?? 0).concat(this.lines);
+  /** Drops the oldest pages that have only unwanted lines. Returns false if there is no such page. */
+  dropOldest(unwanted: Set<Line>): boolean {
+    const count = countUnwanted(this.#blocks, unwanted);
+    this.older = this.#blocks.splice(0, count).at(-1)?.after ?? this.older;
+    return count > 0;
   }
 
-  keepNewest(count: number): void {
-    this.lines = this.lines.slice(-count);
+  /** Like {@link dropOldest}, at the other end. */
+  dropNewest(unwanted: Set<Line>): boolean {
+    const count = countUnwanted(this.#blocks.toReversed(), unwanted);
+    this.newer = this.#blocks.splice(this.#blocks.length - count)[0]?.before ?? this.newer;
+    return count > 0;
   }
 
-  keepOldest(count: number): void {
-    const [firstDropped] = this.lines.splice(count);
-    if (firstDropped) this.#tail = { offset: firstDropped.offset, data: new Uint8Array() };
+  static #linesOf(chunks: LogPage["chunks"]): Line[] {
+    return chunks.flatMap(({ text, stream, time }) =>
+      splitLines(text).map((raw) => ({ key: Excerpt.#nextKey++, raw, stream, time, rank: 0 })),
+    );
   }
 }
 
-/** Ranks never decrease, so that merging keeps the order within each file. */
-function ranked(lines: Line[], lowest: number, highest: number): RankedLine[] {
-  let rank = Math.max(lowest, lines.find((line) => line.time)?.time ?? highest);
-  return lines.map((line) => {
-    rank = Math.max(lowest, Math.min(highest, Math.max(rank, line.time ?? rank)));
-    return { ...line, rank };
-  });
+function isLast({ start, end }: LogPage): boolean {
+  return start.stdout === end.stdout && start.stderr === end.stderr;
 }
 
-function gap(from: number, to: number): Line {
-  const text = `[${formatBytes(to - from)} of output were rotated away]`;
-  return { offset: from, raw: text, text, time: undefined };
+function blockOf(lines: Line[], start: LogPosition | undefined, end: LogPosition): Block[] {
+  const first = lines[0];
+  const last = lines.at(-1);
+  if (!first || !last) return [];
+
+  const before = { position: start, rank: first.rank, hasMore: true };
+  return [{ lines, before, after: { position: end, rank: last.rank, hasMore: true } }];
+}
+
+function countUnwanted(blocks: Block[], unwanted: Set<Line>): number {
+  const index = blocks.findIndex(({ lines }) => lines.some((line) => !unwanted.has(line)));
+  return index < 0 ? blocks.length : index;
+}
+
+function gapOf({ deletedBytes, chunks: [next] }: LogPage): LogPage["chunks"] {
+  if (deletedBytes === 0 || !next) return [];
+  return [{ ...next, text: `[${formatBytes(deletedBytes)} of output were rotated away]` }];
 }

@@ -5,18 +5,10 @@ import { Button } from "../components/Button";
 import { Dialog } from "../components/Dialog";
 import { Field } from "../components/Field";
 import { DownloadLink } from "../files/DownloadLink";
-import type { MergedLog } from "./MergedLog";
 import { type LogTask, STREAMS } from "./source";
 
-export function JumpToTime({ log }: { log: MergedLog }) {
-  async function jump(form: FormData) {
-    if (!log.state.get().entries.some(({ line }) => line.time)) {
-      throw new Error(
-        "These lines state no times. Let the task print them, as in 2026-03-01T12:00:00Z.",
-      );
-    }
-    await log.jumpTo(Date.parse(String(form.get("time"))));
-  }
+export function JumpToTime({ onJump }: { onJump: (time: number) => void }) {
+  const jump = async (form: FormData) => onJump(Date.parse(String(form.get("time"))));
   return (
     <ActionButton label="Jump" title="Jump to a time" icon={Clock} run={jump}>
       <TimeField />
@@ -28,7 +20,7 @@ function TimeField() {
   // The Swedish format is ISO 8601 in local time, which the input expects.
   const [now] = useState(() => new Date().toLocaleString("sv"));
   return (
-    <Field label="Local time" hint="Searches the whole output by the times that its lines state.">
+    <Field label="Local time" hint="Shows the lines that were written around this time.">
       <input name="time" type="datetime-local" step={1} defaultValue={now} required />
     </Field>
   );

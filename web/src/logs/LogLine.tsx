@@ -1,11 +1,26 @@
 import { styledSpans } from "./ansi";
 import type { LogEntry } from "./MergedLog";
 
-/** `needle` is the searched text in lowercase. */
-export function LogLine({ line, source, needle }: LogEntry & { needle: string }) {
-  const { task, stream } = source;
+const CLOCK = new Intl.DateTimeFormat("en", {
+  month: "short",
+  day: "2-digit",
+  hour: "2-digit",
+  minute: "2-digit",
+  second: "2-digit",
+  hourCycle: "h23",
+});
+
+interface LogLineProps extends LogEntry {
+  /** The searched text in lowercase. */
+  needle: string;
+  onJump: (time: number) => void;
+}
+
+export function LogLine({ line, task, needle, onJump }: LogLineProps) {
+  const { time, stream } = line;
   return (
     <div className="log-line" data-stream={stream}>
+      {time !== null && <LineTime time={time} onJump={needle ? onJump : undefined} />}
       {task.label && (
         <span className="log-label" title={`${stream} of ${task.taskId} on ${task.hostname}`}>
           {task.label}
@@ -19,6 +34,23 @@ export function LogLine({ line, source, needle }: LogEntry & { needle: string })
         ))}
       </samp>
     </div>
+  );
+}
+
+function LineTime({ time, onJump }: { time: number; onJump?: (time: number) => void }) {
+  const date = new Date(time);
+  if (Number.isNaN(date.getTime())) return null;
+  const local = CLOCK.format(date).replace(",", "");
+  return (
+    <time className="log-label" dateTime={date.toISOString()} title={date.toISOString()}>
+      {onJump ? (
+        <button type="button" title="Show all lines around this time" onClick={() => onJump(time)}>
+          {local}
+        </button>
+      ) : (
+        local
+      )}
+    </time>
   );
 }
 

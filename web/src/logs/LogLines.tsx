@@ -2,7 +2,7 @@ import { useVirtualizer } from "@tanstack/react-virtual";
 import { type UIEvent, useCallback, useLayoutEffect, useRef } from "react";
 import { useStore } from "../store";
 import { LogLine } from "./LogLine";
-import type { LogEntry, MergedLog } from "./MergedLog";
+import type { MergedLog } from "./MergedLog";
 
 const LINE_HEIGHT = 20;
 /** Distance in pixels within which the view counts as being at an end. */
@@ -10,38 +10,40 @@ const EDGE = 2 * LINE_HEIGHT;
 
 interface LogLinesProps {
   log: MergedLog;
-  entries: LogEntry[];
+  /** The time to which the user has jumped. */
+  target?: number;
   needle: string;
   wraps: boolean;
+  onJump: (time: number) => void;
 }
 
 /** Renders the visible lines, and loads further lines when the user scrolls to an end. */
-export function LogLines({ log, entries, needle, wraps }: LogLinesProps) {
-  const { isFollowing, isLoading, hasOlder, hasNewer, target } = useStore(log.state);
+export function LogLines({ log, target, needle, wraps, onJump }: LogLinesProps) {
+  const { entries, isFollowing, isLoading, hasOlder, hasNewer } = useStore(log.state);
   const viewport = useRef<HTMLDivElement>(null);
   const lastScroll = useRef({ scrollTop: 0, scrollHeight: 0 });
+  const hasJumped = useRef(false);
   const list = useVirtualizer({
     count: entries.length,
     getScrollElement: () => viewport.current,
-    getItemKey: useCallback(
-      (index: number) => `${entries[index]?.source.key}/${entries[index]?.line.offset}`,
-      [entries],
-    ),
+    getItemKey: useCallback((index: number) => entries[index]?.line.key ?? -1, [entries]),
     estimateSize: () => LINE_HEIGHT,
     // Keeps the visible lines in place when older lines are added above them.
     anchorTo: "end",
     overscan: 20,
   });
   const height = list.getTotalSize();
-  const targetIndex = target ? entries.findIndex(({ line }) => (line.time ?? 0) >= target) : -1;
+  const targetIndex = target ? entries.findIndex(({ line }) => line.rank >= target) : -1;
 
   useLayoutEffect(() => {
     if (isFollowing) viewport.current?.scrollTo({ top: height });
   }, [isFollowing, height, entries]);
 
   useLayoutEffect(() => {
-    if (!isLoading && targetIndex >= 0) list.scrollToIndex(targetIndex, { align: "center" });
-  }, [list, isLoading, target, targetIndex]);
+    if (!target || hasJumped.current) return;
+    hasJumped.current = !isLoading;
+    list.scrollToIndex(targetIndex < 0 ? entries.length - 1 : targetIndex, { align: "center" });
+  }, [list, isLoading, target, targetIndex, entries]);
 
   function onScroll({ currentTarget: { scrollTop, scrollHeight, clientHeight } }: UIEvent) {
     const last = lastScroll.current;
@@ -51,8 +53,8 @@ export function LogLines({ log, entries, needle, wraps }: LogLinesProps) {
     const movedUp = scrollTop < last.scrollTop && scrollHeight >= last.scrollHeight && !isAtEnd;
     if (movedUp) log.setFollowing(false);
     if (isLoading) return;
-    if (movedUp && scrollTop < EDGE && hasOlder) void log.loadOlder();
-    if (scrollTop > last.scrollTop && isAtEnd && hasNewer) log.loadNewer();
+    if (movedUp && scrollTop < EDGE && hasOlder) log.load("older");
+    if (scrollTop > last.scrollTop && isAtEnd && hasNewer) log.load("newer");
   }
 
   return (
@@ -75,7 +77,7 @@ export function LogLines({ log, entries, needle, wraps }: LogLinesProps) {
             aria-current={index === targetIndex && "time"}
             style={{ top: start }}
           >
-            {entries[index] && <LogLine {...entries[index]} needle={needle} />}
+            {entries[index] && <LogLine {...entries[index]} needle={needle} onJump={onJump} />}
           </div>
         ))}
       </div>

@@ -1,77 +1,140 @@
 import { ArrowDownToLine, ScrollText, WrapText } from "lucide-react";
-import { type ReactNode, useEffect, useMemo, useState } from "react";
+import { type ReactNode, useEffect, useMemo, useReducer, useState } from "react";
+import { connection } from "../api/connection";
 import { Button } from "../components/Button";
 import { Segments, TextFilter } from "../components/Filters";
 import { Notice } from "../components/Notice";
 import { Empty, Loading } from "../components/Placeholder";
-import { formatCount, formatNumber } from "../format";
+import { formatCount } from "../format";
 import { useQueryParameter } from "../hooks/useQueryParameter";
+import { useSettled } from "../hooks/useSettled";
 import { useStore } from "../store";
+import { FileTail } from "./FileTail";
 import { DownloadLogs, JumpToTime } from "./LogActions";
 import { LogLines } from "./LogLines";
-import { type LogState, MergedLog } from "./MergedLog";
-import { logSources, type LogTask, STREAMS } from "./source";
+import { type LogFailure, type LogState, MergedLog } from "./MergedLog";
+import { type LogTask, patternOf, STREAMS } from "./source";
 import "./logs.css";
+
+/** The file of a sandbox to which the commands of health checks write. */
+const CHECK_OUTPUT = ".check-output";
 
 const STREAM_OPTIONS = [
   { value: "", label: "Both" },
   ...STREAMS.map((value) => ({ value, label: value })),
+  { value: "checks", label: "Health checks" },
 ];
 
 /** Shows the merged output of tasks. `children` are further filters. */
 export function LogViewer({ tasks, children }: { tasks: LogTask[]; children?: ReactNode }) {
   const [search, setSearch] = useQueryParameter("search");
-  const [stream, setStream] = useQueryParameter("stream");
+  const [choice, setChoice] = useQueryParameter("stream");
+  const [at, setAt] = useQueryParameter("at");
   const [wraps, setWraps] = useState(true);
-  const [log] = useState(() => new MergedLog());
-  useEffect(() => log.setSources(logSources(tasks, stream)), [log, tasks, stream]);
-  useEffect(() => () => log.setSources([]), [log]);
+  const [restarts, restart] = useReducer((count: number) => count + 1, 0);
 
-  const state = useStore(log.state);
-  const needle = search.toLowerCase();
-  const matches = useMemo(
-    () => state.entries.filter(({ line }) => !needle || line.text.toLowerCase().includes(needle)),
-    [state.entries, needle],
+  const text = useSettled(search);
+  const showsChecks = choice === "checks";
+  const stream = STREAMS.find((name) => name === choice);
+  const time = Date.parse(at) > 0 ? Date.parse(at) : undefined;
+  const key = JSON.stringify([text, choice, time, restarts]);
+  const log = useMemo(
+    () => new MergedLog({ pattern: patternOf(text), stream, time }, connection),
+    [key],
   );
+  // A staging task has no sandbox yet.
+  const started = useMemo(() => tasks.filter(({ state }) => state !== "TASK_STAGING"), [tasks]);
+  useEffect(() => log.setTasks(showsChecks ? [] : started), [log, showsChecks, started]);
+  useEffect(() => () => log.close(), [log]);
+  const state = useStore(log.state);
+
+  function jump(time: number) {
+    setAt(new Date(time).toISOString());
+    setSearch("");
+    restart();
+  }
+
+  function toggleFollowing() {
+    if (state.isFollowing) return log.setFollowing(false);
+    setAt("");
+    restart();
+  }
 
   return (
     <>
-      <div className="row">
-        <TextFilter label="Search the output" value={search} onChange={setSearch} />
-        <Segments label="Stream" value={stream} options={STREAM_OPTIONS} onChange={setStream} />
+      <div className="log-filters row">
+        <Segments label="Stream" value={choice} options={STREAM_OPTIONS} onChange={setChoice} />
         {children}
-        <div className="log-actions row">
-          <JumpToTime log={log} />
-          <DownloadLogs tasks={tasks} />
-          <Button icon={WrapText} aria-pressed={wraps} onClick={() => setWraps(!wraps)}>
-            Wrap
-          </Button>
-          <Button
-            icon={ArrowDownToLine}
-            aria-pressed={state.isFollowing}
-            onClick={() => log.setFollowing(!state.isFollowing)}
-          >
-            Follow
-          </Button>
-        </div>
-      </div>
-      {state.error && <Notice tone="warning">{state.error}</Notice>}
-      <div className="log">
-        {matches.length > 0 ? (
-          <LogLines log={log} entries={matches} needle={needle} wraps={wraps} />
-        ) : (
-          <NoLines state={state} />
+        {!showsChecks && (
+          <>
+            <TextFilter label="Search the output" value={search} onChange={setSearch} />
+            <div className="log-actions row">
+              <JumpToTime onJump={jump} />
+              <DownloadLogs tasks={tasks} />
+              <Button icon={WrapText} aria-pressed={wraps} onClick={() => setWraps(!wraps)}>
+                Wrap
+              </Button>
+              <Button
+                icon={ArrowDownToLine}
+                aria-pressed={state.isFollowing}
+                onClick={toggleFollowing}
+              >
+                Follow
+              </Button>
+            </div>
+          </>
         )}
-        <LogFooter log={log} matches={search ? matches.length : undefined} />
       </div>
+      <Failures failures={state.failures} />
+      {showsChecks ? (
+        <FileTail label="Output of health checks" tasks={started} paths={[CHECK_OUTPUT]}>
+          Only a health check that runs a command has output.
+        </FileTail>
+      ) : (
+        <div className="log">
+          {state.entries.length > 0 ? (
+            <LogLines
+              key={key}
+              log={log}
+              target={time}
+              needle={text.toLowerCase()}
+              wraps={wraps}
+              onJump={jump}
+            />
+          ) : (
+            <NoLines state={state} isSearch={text !== ""} />
+          )}
+          <LogFooter log={log} />
+        </div>
+      )}
     </>
   );
 }
 
-function NoLines({ state }: { state: LogState }) {
-  if (state.entries.length > 0) return <Empty icon={ScrollText} title="No loaded line matches" />;
-  if (state.error) return <Empty icon={ScrollText} title="The output is not available" />;
+function Failures({ failures }: { failures: LogFailure[] }) {
+  const [first] = failures;
+  if (!first) return null;
+  // An agent of 0.2 serves only the files.
+  const outdated = failures.filter(({ error }) => error.status === 501).map(({ task }) => task);
+  return (
+    <>
+      <Notice tone="warning">
+        {failures.length > 1 && `${formatCount(failures.length, "task")} are missing. `}
+        Cannot read the output on {first.task.hostname}: {first.error.message}
+      </Notice>
+      {outdated.length > 0 && (
+        <FileTail label="Output without times" tasks={outdated} paths={STREAMS} />
+      )}
+    </>
+  );
+}
+
+function NoLines({ state, isSearch }: { state: LogState; isSearch: boolean }) {
   if (state.isLoading) return <Loading />;
+  if (isSearch) return <Empty icon={ScrollText} title="No line matches" />;
+  if (state.failures.length > 0) {
+    return <Empty icon={ScrollText} title="The output is not available" />;
+  }
   return (
     <Empty icon={ScrollText} title="No output">
       Lines appear here as soon as a task writes them.
@@ -79,21 +142,21 @@ function NoLines({ state }: { state: LogState }) {
   );
 }
 
-function LogFooter({ log, matches }: { log: MergedLog; matches?: number }) {
-  const { entries, hasOlder, hasNewer } = useStore(log.state);
+function LogFooter({ log }: { log: MergedLog }) {
+  const { entries, isLoading, hasOlder, hasNewer } = useStore(log.state);
   return (
     <footer className="row">
       <span className="muted">
-        {matches !== undefined && `${formatNumber(matches)} of `}
         {formatCount(entries.length, hasOlder || hasNewer ? "loaded line" : "line")}
+        {isLoading && ", reading…"}
       </span>
       {hasOlder && (
-        <Button variant="quiet" onClick={() => log.loadOlder()}>
+        <Button variant="quiet" onClick={() => log.load("older")}>
           Load older
         </Button>
       )}
       {hasNewer && (
-        <Button variant="quiet" onClick={() => log.loadNewer()}>
+        <Button variant="quiet" onClick={() => log.load("newer")}>
           Load newer
         </Button>
       )}

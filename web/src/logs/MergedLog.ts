@@ -1,16 +1,25 @@
-import { errorMessage } from "../format";
+import type { Multiplexer, RequestError } from "../api/multiplexer";
 import { Store } from "../store";
-import type { RankedLine } from "./Excerpt";
-import { LogFile } from "./LogFile";
-import type { LogSource } from "./source";
+import type { Line } from "./Excerpt";
+import { type Direction, LogReader } from "./LogReader";
+import type { LogQuery, LogTask } from "./source";
 
-/** Number of lines in the browser. The files that have output share it equally. */
-const LINES_MAX = 10_000;
-const RENDER_INTERVAL_MS = 100;
+/** Number of lines in the view. Each task holds up to a page more at each end. */
+export const LINES_MAX = 10_000;
+/** Number of lines that the view has at first, and that each request for more lines adds. */
+export const LINES_PER_LOAD = 500;
+/** Number of tasks that are read at once. Each read costs the master a connection to an agent. */
+const READERS_MAX = 8;
+const UPDATE_INTERVAL_MS = 50;
 
 export interface LogEntry {
-  line: RankedLine;
-  source: LogSource;
+  line: Line;
+  task: LogTask;
+}
+
+export interface LogFailure {
+  task: LogTask;
+  error: RequestError;
 }
 
 export interface LogState {
@@ -19,126 +28,191 @@ export interface LogState {
   isLoading: boolean;
   hasOlder: boolean;
   hasNewer: boolean;
-  /** The time of the last jump, in Unix milliseconds. */
-  target?: number;
-  error?: string;
+  failures: LogFailure[];
 }
 
-/** The lines of several files in the order of their times. */
+/**
+ * The lines of several tasks in the order of their times.
+ *
+ * The view is a period, and widens only as far as every task has been read. Otherwise the old lines
+ * of a quiet task would suggest that a busy task had written nothing at that time.
+ */
 export class MergedLog {
-  readonly #files = new Map<string, LogFile>();
-  #isFollowing = true;
-  #isBusy = false;
-  #target?: number;
-  #error?: string;
-  #timer?: number;
-  readonly state = new Store(this.#snapshot());
+  readonly state: Store<LogState>;
+  readonly #readers = new Map<string, LogReader>();
+  readonly #query: LogQuery;
+  readonly #connection: Multiplexer;
+  /** The lowest rank in the view. */
+  #from: number;
+  /** The highest rank in the view. */
+  #to: number;
+  /** The directions in which the view has yet to widen, one after the other. */
+  readonly #loads: Direction[];
+  /** Number of lines in the view at which the current load ends. */
+  #goal = LINES_PER_LOAD;
+  #isFollowing: boolean;
+  #timer?: ReturnType<typeof setTimeout>;
 
-  /** Files that stay in the list keep their lines. An empty list ends all requests. */
-  setSources(sources: LogSource[]): void {
-    const removed = this.#select((file) => !sources.some(({ key }) => key === file.source.key));
-    const added = sources.filter(({ key }) => !this.#files.has(key));
-    for (const { key, task } of sources) this.#files.get(key)?.update(task);
-    for (const file of removed) {
-      file.pause();
-      this.#files.delete(file.source.key);
+  constructor(query: LogQuery, connection: Multiplexer) {
+    this.#query = query;
+    this.#connection = connection;
+    this.#from = query.time ?? Date.now();
+    this.#to = query.time ?? Infinity;
+    this.#isFollowing = query.time === undefined;
+    this.#loads = this.#isFollowing ? ["older"] : ["newer", "older"];
+    this.state = new Store(this.#snapshot([]));
+  }
+
+  /** Tasks that stay in the list keep their lines. */
+  setTasks(tasks: LogTask[]): void {
+    const keys = new Set(tasks.map(({ key }) => key));
+    for (const key of this.#readers.keys()) if (!keys.has(key)) this.#remove(key);
+
+    const onChange = () => this.#scheduleUpdate();
+    for (const task of tasks) {
+      const reader = this.#readers.get(task.key);
+      if (reader) reader.task = task;
+      else
+        this.#readers.set(task.key, new LogReader(task, this.#query, this.#connection, onChange));
     }
-    for (const source of added) {
-      this.#files.set(source.key, new LogFile(source, () => this.#onChange()));
-    }
-    if (added.length + removed.length > 0) this.#publish();
+    this.#scheduleUpdate();
+  }
+
+  /** Ends all requests. */
+  close(): void {
+    for (const key of this.#readers.keys()) this.#remove(key);
+    clearTimeout(this.#timer);
+    this.#timer = undefined;
   }
 
   setFollowing(isFollowing: boolean): void {
     if (isFollowing === this.#isFollowing) return;
     this.#isFollowing = isFollowing;
-    this.#target = this.#error = undefined;
-    for (const file of this.#select((file) => isFollowing && file.isPaused)) file.restart();
-    this.#publish();
+    this.#update();
   }
 
-  loadOlder(): Promise<void> {
-    this.#target = undefined;
-    const files = this.#select((file) => file.excerpt.hasOlder);
-    return this.#load(files, (file) => file.loadOlder(this.#share(0.5)));
+  load(direction: Direction): void {
+    if (this.#loads.length > 0) return;
+    this.#isFollowing = false;
+    this.#loads.push(direction);
+    // Lines that are added during a scroll event would make the list return to its old position.
+    this.#scheduleUpdate();
   }
 
-  loadNewer(): void {
-    this.#target = undefined;
-    for (const file of this.#select((file) => file.isPaused)) {
-      file.excerpt.keepNewest(this.#share(0.5));
-      file.resume();
+  #remove(key: string): void {
+    this.#readers.get(key)?.cancel("older");
+    this.#readers.get(key)?.cancel("newer");
+    this.#readers.delete(key);
+  }
+
+  #scheduleUpdate(): void {
+    this.#timer ??= setTimeout(() => {
+      this.#timer = undefined;
+      this.#update();
+    }, UPDATE_INTERVAL_MS);
+  }
+
+  #update(): void {
+    const [load] = this.#loads;
+    const isWidening = load !== undefined && !this.#widen(load, this.#goal);
+    if (load && !isWidening) {
+      this.#loads.shift();
+      this.#scheduleUpdate();
     }
-    this.#publish();
+
+    // New output must not push out the lines that the user is reading.
+    const dropsOldest = this.#isFollowing || load === "newer";
+    const entries = this.#trim(dropsOldest, Math.max(isWidening ? this.#goal : 0, LINES_MAX));
+
+    for (const direction of ["older", "newer"] as const) {
+      for (const reader of this.#due(direction)) reader.read(direction);
+    }
+    for (const reader of this.#readers.values()) {
+      if (reader.excerpt.newer.rank > this.#to) reader.pause();
+      else reader.follow();
+    }
+
+    const state = this.#snapshot(entries);
+    if (!isWidening) this.#goal = state.entries.length + LINES_PER_LOAD;
+    this.state.set(state);
   }
 
-  jumpTo(time: number): Promise<void> {
-    this.#target = time;
-    const files = this.#select((file) => file.excerpt.lines.some((line) => line.time));
-    return this.#load(files, async (file) => {
-      const offset = await file.offsetOf(time);
-      const isWanted = this.#target === time && this.#files.get(file.source.key) === file;
-      if (isWanted) file.restart(offset);
+  /** Widens the view over the lines that are loaded. Returns false if more lines must be read. */
+  #widen(direction: Direction, size: number): boolean {
+    const ranks = this.#merge().map(({ line }) => line.rank);
+    const unread = this.#unread(direction)[0]?.excerpt[direction].rank;
+
+    if (direction === "older") {
+      const wanted = ranks.filter((rank) => rank <= this.#to).at(-size) ?? -Infinity;
+      this.#from = Math.min(this.#from, Math.max(wanted, unread ?? wanted));
+      return unread === undefined || wanted >= unread;
+    }
+    const wanted = ranks.filter((rank) => rank >= this.#from)[size - 1] ?? Infinity;
+    this.#to = Math.max(this.#to, Math.min(wanted, unread ?? wanted));
+    return unread === undefined || wanted <= unread;
+  }
+
+  /** Narrows the view to `size` lines, and returns the entries that are still loaded. */
+  #trim(dropsOldest: boolean, size: number): LogEntry[] {
+    const entries = this.#merge();
+    const view = entries.filter((entry) => this.#shows(entry));
+    const outermost = view.at(dropsOldest ? -size : size - 1);
+    if (!outermost || view.length === size) return entries;
+
+    const index = entries.indexOf(outermost);
+    const excess = dropsOldest ? entries.slice(0, index) : entries.slice(index + 1);
+    const unwanted = new Set(excess.map(({ line }) => line));
+    for (const reader of this.#readers.values()) {
+      if (dropsOldest && reader.excerpt.dropOldest(unwanted)) reader.cancel("older");
+      if (!dropsOldest && reader.excerpt.dropNewest(unwanted)) reader.cancel("newer");
+    }
+
+    if (dropsOldest) this.#from = outermost.line.rank;
+    else this.#to = outermost.line.rank;
+    return this.#merge();
+  }
+
+  #merge(): LogEntry[] {
+    return [...this.#readers.values()]
+      .flatMap(({ excerpt, task }) => excerpt.lines.map((line) => ({ line, task })))
+      .sort((left, right) => left.line.rank - right.line.rank);
+  }
+
+  #shows({ line: { rank } }: LogEntry): boolean {
+    return rank >= this.#from && rank <= this.#to;
+  }
+
+  /** Returns the readers that have further lines, nearest first. A failed reader delays no other. */
+  #unread(direction: Direction): LogReader[] {
+    const readers = [...this.#readers.values()]
+      .filter(({ excerpt, error }) => excerpt[direction].hasMore && !error)
+      .sort((left, right) => left.excerpt[direction].rank - right.excerpt[direction].rank);
+    return direction === "older" ? readers.reverse() : readers;
+  }
+
+  /** Returns the readers that may lack lines of the view, or that keep the view from widening. */
+  #due(direction: Direction): LogReader[] {
+    const isWidening = this.#loads[0] === direction;
+    const nearest = this.#unread(direction).slice(0, READERS_MAX);
+    return nearest.filter(({ excerpt: { older, newer, lines } }) => {
+      const lacksLines = direction === "older" ? older.rank > this.#from : newer.rank < this.#to;
+      const hasReserve = lines.some(({ rank }) =>
+        direction === "older" ? rank < this.#from : rank > this.#to,
+      );
+      return lacksLines || (isWidening && !hasReserve);
     });
   }
 
-  async #load(files: LogFile[], load: (file: LogFile) => Promise<void>): Promise<void> {
-    this.#isBusy = true;
-    this.#isFollowing = false;
-    this.#publish();
-    const results = await Promise.allSettled(files.map(load));
-    const failure = results.find((result) => result.status === "rejected");
-    this.#error = failure && errorMessage(failure.reason);
-    this.#isBusy = false;
-    this.#onChange();
-  }
-
-  #select(predicate: (file: LogFile) => boolean): LogFile[] {
-    return [...this.#files.values()].filter(predicate);
-  }
-
-  /** Returns a fraction of the number of lines that one file may keep. */
-  #share(fraction = 1): number {
-    const files = this.#select((file) => file.excerpt.lines.length > 0);
-    return Math.floor((fraction * LINES_MAX) / Math.max(files.length, 1));
-  }
-
-  #onChange(): void {
-    const share = this.#share();
-    for (const file of this.#select((file) => file.excerpt.lines.length > share)) {
-      if (this.#isFollowing) {
-        file.excerpt.keepNewest(share);
-      } else {
-        // New output must not push out the lines that the user is reading.
-        file.pause();
-        file.excerpt.keepOldest(share);
-      }
-    }
-    this.#timer ??= window.setTimeout(() => this.#publish(), RENDER_INTERVAL_MS);
-  }
-
-  #publish(): void {
-    clearTimeout(this.#timer);
-    this.#timer = undefined;
-    this.state.set(this.#snapshot());
-  }
-
-  #snapshot(): LogState {
-    const files = [...this.#files.values()];
-    const failed = files.find((file) => file.error);
-    const entries = files.flatMap(({ excerpt, source }) =>
-      excerpt.lines.map((line) => ({ line, source })),
-    );
+  #snapshot(loaded: LogEntry[]): LogState {
+    const readers = [...this.#readers.values()];
+    const ranks = loaded.map(({ line }) => line.rank);
     return {
-      entries: entries.sort((left, right) => left.line.rank - right.line.rank),
+      entries: loaded.filter((entry) => this.#shows(entry)),
       isFollowing: this.#isFollowing,
-      isLoading: this.#isBusy || files.some((file) => !file.hasAnswered),
-      hasOlder: files.some((file) => file.excerpt.hasOlder),
-      hasNewer: files.some((file) => file.isPaused),
-      target: this.#target,
-      error: failed
-        ? `Cannot read the output on ${failed.source.task.hostname}: ${failed.error}`
-        : this.#error,
+      isLoading: this.#loads.length + this.#due("older").length + this.#due("newer").length > 0,
+      hasOlder: this.#unread("older").length > 0 || ranks.some((rank) => rank < this.#from),
+      hasNewer: this.#unread("newer").length > 0 || ranks.some((rank) => rank > this.#to),
+      failures: readers.flatMap(({ task, error }) => (error ? { task, error } : [])),
     };
   }
 }

@@ -1,22 +1,21 @@
-import type { TaskRow } from "../api/protocol";
+import type { LogStream, TaskRow } from "../api/protocol";
 
-export const STREAMS = ["stdout", "stderr"] as const;
+export const STREAMS: LogStream[] = ["stdout", "stderr"];
 
 export interface LogTask extends TaskRow {
   /** Tells the task's lines from the lines of other tasks. */
   label?: string;
 }
 
-export interface LogSource {
-  key: string;
-  task: LogTask;
-  stream: (typeof STREAMS)[number];
+export interface LogQuery {
+  /** A regular expression, which the agents apply. */
+  pattern?: string;
+  stream?: LogStream;
+  /** The time at which reading begins, in Unix milliseconds. By default it begins at the end. */
+  time?: number;
 }
 
-/** Returns the files of the tasks that have a sandbox. An empty `only` selects both streams. */
-export function logSources(tasks: LogTask[], only: string): LogSource[] {
-  const streams = STREAMS.filter((stream) => !only || stream === only);
-  return tasks
-    .filter((task) => task.state !== "TASK_STAGING")
-    .flatMap((task) => streams.map((stream) => ({ key: `${task.key}/${stream}`, task, stream })));
+/** Returns the pattern that matches a text in any case. */
+export function patternOf(text: string): string {
+  return text && `(?i)${text.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&")}`;
 }

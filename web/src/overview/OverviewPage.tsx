@@ -12,12 +12,14 @@ import { Page } from "../components/Page";
 import { Empty } from "../components/Placeholder";
 import { Time } from "../components/Time";
 import { firstLine, formatCount } from "../format";
+import { OpenProblems } from "../journal/OpenProblems";
 import { targetPath } from "../paths";
 import { AllocationCharts } from "./AllocationCharts";
 import { Apps } from "./Apps";
 import { ClusterMap } from "./ClusterMap";
 import "./OverviewPage.css";
 
+const PROBLEMS_MAX = 5;
 const TONES: Record<Severity, Tone> = { info: "idle", warning: "warning", critical: "bad" };
 
 export function OverviewPage() {
@@ -37,6 +39,7 @@ export function OverviewPage() {
         {(overview) => (
           <>
             <Health overview={overview} apps={page?.apps ?? []} />
+            {page && <OpenProblems limit={PROBLEMS_MAX} />}
             <AllocationCharts overview={overview} />
             <div className="split">
               <div className="stack">

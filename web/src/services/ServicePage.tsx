@@ -5,6 +5,8 @@ import { Loaded } from "../components/Loaded";
 import { Notice } from "../components/Notice";
 import { Page } from "../components/Page";
 import { type Column, Table } from "../components/Table";
+import { Journal } from "../journal/Journal";
+import { OpenProblems } from "../journal/OpenProblems";
 import {
   type Endpoints,
   hasEnded,
@@ -39,16 +41,27 @@ const PLAN_COLUMNS: Column<PlanStatus>[] = [
   { title: "State", width: 140, cell: ({ state }) => <StateBadge state={state} /> },
 ];
 
-export default function ServicePage({ params: { name } }: { params: { name: string } }) {
-  const remote = useScheduler<ServiceStatus>(`/v1/services/${encodeURIComponent(name)}`);
+export default function ServicePage({ params }: { params: { name: string; tab?: string } }) {
+  const { name, tab } = params;
+  const path = `/services/${encodeURIComponent(name)}`;
+  const remote = useScheduler<ServiceStatus>(`/v1${path}`);
+  const command = tab === "events" ? "events" : "service status";
   return (
     <Page
       title={name}
       crumbs={[{ label: "Services", href: "/services" }]}
-      command={remote.data && `mezzo service status ${remote.data.name}`}
+      command={remote.data && `mezzo ${command} ${remote.data.name}`}
       status={remote.data && <StateBadge state={remote.data.state} />}
+      tabs={[
+        { label: "Overview", href: path },
+        { label: "Events", href: `${path}/events` },
+      ]}
     >
-      <Loaded remote={remote}>{(service) => <Details {...service} />}</Loaded>
+      {tab === "events" ? (
+        <Journal service={name} />
+      ) : (
+        <Loaded remote={remote}>{(service) => <Details {...service} />}</Loaded>
+      )}
     </Page>
   );
 }
@@ -57,6 +70,7 @@ function Details({ name, state, reasons, plans, nodes, parameters }: ServiceStat
   const clients = useScheduler<Endpoints>(`/v1/services/${name}/endpoints`);
   return (
     <>
+      <OpenProblems service={name} />
       {reasons.length > 0 && (
         <Notice tone={TONES[state]}>
           {reasons.map((reason, index) => (

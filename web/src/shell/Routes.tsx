@@ -15,6 +15,8 @@ import { TasksPage } from "../tasks/TasksPage";
 import { VolumesPage } from "../volumes/VolumesPage";
 
 const AppRoutes = lazy(() => import("../apps/AppRoutes"));
+const EventsPage = lazy(() => import("../journal/EventsPage"));
+const NotificationsPage = lazy(() => import("../notifications/NotificationsPage"));
 const SecretsPage = lazy(() => import("../secrets/SecretsPage"));
 const ServicesPage = lazy(() => import("../services/ServicesPage"));
 const ServicePage = lazy(() => import("../services/ServicePage"));
@@ -27,7 +29,7 @@ export function Routes() {
         <Route path="/" component={OverviewPage} />
         <Route path={/^\/(apps|jobs)(\/.*)?$/} component={AppRoutes} />
         <Route path="/services" component={ServicesPage} />
-        <Route path="/services/:name" component={ServicePage} />
+        <Route path="/services/:name/:tab?" component={ServicePage} />
         <Route path="/tasks" component={TasksPage} />
         <Route path="/tasks/:framework/:task/:tab?" component={TaskPage} />
         <Route path="/agents" component={AgentsPage} />
@@ -37,6 +39,8 @@ export function Routes() {
         <Route path="/roles" component={RolesPage} />
         <Route path="/volumes" component={VolumesPage} />
         <Route path="/secrets" component={SecretsPage} />
+        <Route path="/events" component={EventsPage} />
+        <Route path="/notifications" component={NotificationsPage} />
         <Route path="/masters" component={MastersPage} />
         <Route path="/maintenance" component={MaintenancePage} />
         <Route>

@@ -1,10 +1,12 @@
 import {
+  Bell,
   Box,
   CalendarClock,
   Crown,
   Database,
   Gauge,
   HardDrive,
+  History,
   KeyRound,
   Layers,
   Scale,
@@ -37,6 +39,8 @@ export const NAVIGATION = [
   {
     title: "Operations",
     screens: [
+      { label: "Events", href: "/events", icon: History, keys: "g h" },
+      { label: "Notifications", href: "/notifications", icon: Bell, keys: "g n" },
       { label: "Masters", href: "/masters", icon: Crown, keys: "g m" },
       { label: "Maintenance", href: "/maintenance", icon: Wrench, keys: "g w" },
     ],

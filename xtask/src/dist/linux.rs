@@ -35,6 +35,8 @@ const FILES: &[(&str, &str)] = &[
     ("packaging/mezzo-router.default", "etc/default/mezzo-router"),
     ("packaging/mezzo-services.default", "etc/default/mezzo-services"),
     ("packaging/grafana-dashboard.json", "usr/share/mezzo/grafana-dashboard.json"),
+    ("packaging/prometheus/mezzo-rules.yml", "usr/share/mezzo/prometheus/mezzo-rules.yml"),
+    ("packaging/prometheus/prometheus.yml", "usr/share/mezzo/prometheus/prometheus.yml"),
     ("CHANGELOG.md", "usr/share/doc/mezzo/CHANGELOG.md"),
     ("docs/operations/install.md", "usr/share/doc/mezzo/install.md"),
 ];

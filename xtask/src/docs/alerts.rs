@@ -1,26 +1,32 @@
-//! Checks the Prometheus configuration and the alert rules of `docs/operations/alerts.md` with
-//! promtool.
+//! Checks the configuration and the alert rules in `packaging/prometheus`.
 
 use std::process::Command;
 
-use anyhow::{Context, Result};
+use anyhow::{Result, bail, ensure};
 
-use super::{between, write};
+use super::{read_source, write};
 use crate::{apt, cargo};
 
-/// Unit tests of the rules, in promtool's format.
-const RULE_TESTS: &str = include_str!("alerts_test.yml");
+const CONFIG: &str = "packaging/prometheus/prometheus.yml";
+const RULES: &str = "packaging/prometheus/mezzo-rules.yml";
+const RULE_TESTS: &str = "xtask/src/docs/alerts_test.yml";
+const PAGE: &str = "docs/operations/alerts.md";
 
-/// Checks the files that `page` tells the reader to save, and runs the unit tests of the rules.
+/// Checks the files with promtool, and runs the unit tests of the rules.
 ///
 /// # Errors
 /// When promtool is not available, rejects a file, or reports a failed test.
-pub fn check(page: &str) -> Result<()> {
+pub fn check() -> Result<()> {
     let directory = tempfile::tempdir()?;
-    for name in ["prometheus.yml", "mezzo-rules.yml"] {
-        write(&directory.path().join(name), saved_file(page, name)?)?;
+    for (name, source) in
+        [("prometheus.yml", CONFIG), ("mezzo-rules.yml", RULES), ("tests.yml", RULE_TESTS)]
+    {
+        write(&directory.path().join(name), read_source(source)?)?;
     }
-    write(&directory.path().join("tests.yml"), RULE_TESTS)?;
+    // promtool requires these files, but does not read them.
+    for name in ["mezzo/cert.pem", "mezzo/key.pem"] {
+        write(&directory.path().join(name), "")?;
+    }
 
     // Take promtool from Debian's `prometheus` package, because conda-forge's package does not
     // include it.
@@ -33,13 +39,28 @@ pub fn check(page: &str) -> Result<()> {
     Ok(())
 }
 
-/// Returns the content of the file `name` that `page` tells the reader to save. That is the first
-/// YAML block after a phrase such as "Save this as `name`".
-fn saved_file<'a>(page: &'a str, name: &str) -> Result<&'a str> {
-    let words = format!("this as `{name}`");
-    page.split_once(words.as_str())
-        .and_then(|(_, rest)| between(rest, "```yaml\n", "```").next())
-        .with_context(|| format!("no YAML block follows the words {words:?}"))
+/// Checks the names in the rules and on their page. `metrics` is the generated list of metrics.
+///
+/// # Errors
+/// When a metric does not exist, or the page omits an alert.
+pub fn check_names(metrics: &str) -> Result<()> {
+    let rules = read_source(RULES)?;
+    let page = read_source(PAGE)?;
+    for (path, text) in [(RULES, &rules), (PAGE, &page)] {
+        if let Some(name) = unknown_metric(text, metrics) {
+            bail!("{path}: unknown metric {name}");
+        }
+    }
+
+    for alert in rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")) {
+        ensure!(page.contains(&format!("`{alert}`")), "{PAGE} does not list the alert {alert}");
+    }
+    Ok(())
+}
+
+fn unknown_metric<'a>(text: &'a str, metrics: &str) -> Option<&'a str> {
+    let mut words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+    words.find(|word| word.starts_with("mezzo_") && !metrics.contains(&format!("`{word}`")))
 }
 
 #[cfg(test)]
@@ -47,10 +68,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn finds_yaml_block_by_file_name() {
-        let page = "Save this as `a`:\n```yaml\nx: 1\n```\nSave this as `b`:\n```yaml\ny: 2\n```\n";
-        assert_eq!(saved_file(page, "a").unwrap(), "x: 1\n");
-        assert_eq!(saved_file(page, "b").unwrap(), "y: 2\n");
-        saved_file(page, "c").unwrap_err();
+    fn finds_unknown_metric() {
+        let metrics = "| `mezzo_failed_total` | counter |";
+        assert_eq!(unknown_metric("rate(mezzo_failed_total[1m])", metrics), None);
+        assert_eq!(unknown_metric("rate(mezzo_failed[1m])", metrics), Some("mezzo_failed"));
     }
 }

@@ -1,30 +1,157 @@
-# Unit tests of the rules in docs/operations/alerts.md, for `promtool test rules`. Each series has one value per minute.
+# Unit tests of the rules in packaging/prometheus, for `promtool test rules`. Each series has one value per minute.
 rule_files: [mezzo-rules.yml]
 evaluation_interval: 1m
 tests:
-  - name: MezzoTaskFailed fires for five minutes after the counter rises
+  - name: MezzoAppDown ignores a restart, lasts through a failover, and ends with the app
     interval: 1m
     input_series:
-      - series: mezzo_master_tasks_failed_total{instance="a"}
-        values: 0+0x9 1+0x10
+      - series: mezzo_marathon_elected{instance="a"}
+        values: 1+0x4 stale
+      - series: mezzo_marathon_elected{instance="b"}
+        values: 0+0x6 1+0x5
+      - series: mezzo_marathon_app_down{instance="a",app="/db"}
+        values: 1 0 1 1 1 stale
+      - series: mezzo_marathon_app_down{instance="b",app="/db"}
+        values: _x7 1 stale
     alert_rule_test:
-      - {alertname: MezzoTaskFailed, eval_time: 9m, exp_alerts: []}
-      - alertname: MezzoTaskFailed
-        eval_time: 10m
+      - {alertname: MezzoAppDown, eval_time: 2m, exp_alerts: []}
+      - alertname: MezzoAppDown
+        eval_time: 6m
         exp_alerts:
-          - exp_annotations: {summary: "A task failed. Run: mezzo ps --all"}
-      - {alertname: MezzoTaskFailed, eval_time: 16m, exp_alerts: []}
+          - exp_labels: {app: /db, severity: page}
+            exp_annotations: {summary: "The app /db has no ready instance. Run: mezzo app explain /db"}
+      - alertname: MezzoAppDown
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {app: /db, severity: page}
+            exp_annotations: {summary: "The app /db has no ready instance. Run: mezzo app explain /db"}
+      - {alertname: MezzoAppDown, eval_time: 8m, exp_alerts: []}
 
-  - name: MezzoTaskFailed does not fire when the counter restarts or the leader changes
+  - name: An app that is down is neither degraded nor crashing
     interval: 1m
     input_series:
-      - series: mezzo_master_tasks_failed_total{instance="a"}
-        values: 3+0x4 0+0x4 stale
-      - series: mezzo_master_tasks_failed_total{instance="b"}
-        values: _x10 0+0x4
+      - series: mezzo_marathon_app_down{app="/db"}
+        values: 1+0x15
+      - series: mezzo_marathon_app_instances_desired{app="/db"}
+        values: 2+0x15
+      - series: mezzo_marathon_app_instances_ready{app="/db"}
+        values: 0+0x15
+      - series: mezzo_marathon_problem{app="/db",kind="crash_loop"}
+        values: 3+0x15
+      - series: mezzo_marathon_app_down{app="/web"}
+        values: 0+0x15
+      - series: mezzo_marathon_app_instances_desired{app="/web"}
+        values: 2+0x15
+      - series: mezzo_marathon_app_instances_ready{app="/web"}
+        values: 1+0x15
+      - series: mezzo_marathon_problem{app="/web",kind="crash_loop"}
+        values: 3+0x15
     alert_rule_test:
-      - {alertname: MezzoTaskFailed, eval_time: 6m, exp_alerts: []}
-      - {alertname: MezzoTaskFailed, eval_time: 12m, exp_alerts: []}
+      - alertname: MezzoAppDegraded
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {app: /web, severity: warning}
+            exp_annotations: {summary: "The app /web lacks ready instances. Run: mezzo app explain /web"}
+      - alertname: MezzoAppCrashLoop
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {app: /web, kind: crash_loop, severity: warning}
+            exp_annotations: {summary: "The app /web keeps crashing. Run: mezzo app logs /web --failed"}
+
+  - name: MezzoRouteErrors ignores a small share and a single error
+    interval: 1m
+    input_series:
+      - series: mezzo_marathon_route_requests_total{app="/web",route="broken"}
+        values: 0+10x5
+      - series: mezzo_marathon_route_errors_total{app="/web",route="broken"}
+        values: 0+5x5
+      - series: mezzo_marathon_route_requests_total{app="/web",route="busy"}
+        values: 0+1000x5
+      - series: mezzo_marathon_route_errors_total{app="/web",route="busy"}
+        values: 0+10x5
+      - series: mezzo_marathon_route_requests_total{app="/web",route="quiet"}
+        values: 0 0 1+0x3
+      - series: mezzo_marathon_route_errors_total{app="/web",route="quiet"}
+        values: 0 0 1+0x3
+    alert_rule_test:
+      - alertname: MezzoRouteErrors
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {app: /web, route: broken, severity: page}
+            exp_annotations: {summary: "50% of the requests to broken fail. Run: mezzo app logs /web"}
+
+  - name: The journal's problems name their subjects
+    interval: 1m
+    input_series:
+      - series: mezzo_marathon_problem{app="/web",kind="release_failed"}
+        values: 1 1
+      - series: mezzo_marathon_problem{app="/dump",kind="job_missed"}
+        values: 1 2
+      - series: mezzo_services_problem{service="db",kind="down"}
+        values: 1 1
+      - series: mezzo_services_problem{service="db",kind="plan_failed"}
+        values: 0 1
+    alert_rule_test:
+      - alertname: MezzoReleaseFailed
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {app: /web, kind: release_failed, severity: warning}
+            exp_annotations: {summary: "A release of /web failed. Run: mezzo events /web"}
+      - alertname: MezzoJobMissed
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {app: /dump, kind: job_missed, severity: warning}
+            exp_annotations: {summary: "The job /dump did not run on time. Run: mezzo events /dump"}
+      - alertname: MezzoServiceDown
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {service: db, severity: page}
+            exp_annotations: {summary: "Nodes of the service db are down. Run: mezzo service explain db"}
+      - {alertname: MezzoServicePlanFailed, eval_time: 0m, exp_alerts: []}
+      - alertname: MezzoServicePlanFailed
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {service: db, severity: warning}
+            exp_annotations: {summary: "A backup or other plan of the service db failed or is overdue. Run: mezzo service explain db"}
+
+  - name: MezzoVolumeFull names the app, or else the role
+    interval: 1m
+    input_series:
+      - series: mezzo_marathon_app_volume{app="/db",role="shop",volume="v"}
+        values: 1+0x2
+      - series: mezzo_volume_size_bytes{role="shop",volume="v"}
+        values: 100+0x2
+      - series: mezzo_volume_used_bytes{role="shop",volume="v"}
+        values: 85 90 90
+      - series: mezzo_volume_size_bytes{role="services/kafka",volume="v"}
+        values: 100+0x2
+      - series: mezzo_volume_used_bytes{role="services/kafka",volume="v"}
+        values: 85 90 90
+    alert_rule_test:
+      - {alertname: MezzoVolumeFull, eval_time: 1m, exp_alerts: []}
+      - alertname: MezzoVolumeFull
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {app: /db, role: shop, volume: v, severity: page}
+            exp_annotations: {summary: "A volume of /db is 90% full. Run: mezzo status"}
+          - exp_labels: {role: services/kafka, volume: v, severity: page}
+            exp_annotations: {summary: "A volume of services/kafka is 90% full. Run: mezzo status"}
+
+  - name: MezzoNoScheduler fires only for a scheduler without a leader
+    interval: 1m
+    input_series:
+      - series: up{job="mezzo-apps"}
+        values: 0 0
+      - series: up{job="mezzo-services"}
+        values: 1 1
+      - series: mezzo_services_elected{job="mezzo-services"}
+        values: 1 1
+    alert_rule_test:
+      - alertname: MezzoNoScheduler
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {job: mezzo-apps, severity: page}
+            exp_annotations: {summary: "No copy of mezzo-apps leads, so failed tasks are not replaced. Run: mezzo status"}
 
   - name: MezzoTunnelBroken fires only for a fault that lasts
     interval: 1m
@@ -36,7 +163,7 @@ tests:
       - alertname: MezzoTunnelBroken
         eval_time: 4m
         exp_alerts:
-          - exp_labels: {instance: a, severity: page}
+          - exp_labels: {severity: page}
             exp_annotations: {summary: "Tasks cannot reach the tasks of another machine. Run: mezzo status"}
 
   - name: MezzoAgentSuspect fires even if the suspicion ends between two scrapes
@@ -49,20 +176,21 @@ tests:
       - alertname: MezzoAgentSuspect
         eval_time: 10m
         exp_alerts:
-          - exp_annotations: {summary: "An agent stopped answering. Run: mezzo agents"}
+          - exp_labels: {severity: warning}
+            exp_annotations: {summary: "An agent stopped answering. Run: mezzo agents"}
 
   - name: MezzoRouterOverloaded ignores a burst, and ends after the overload
     interval: 10s
     input_series:
-      - series: mezzo_router_overloads{instance="burst"}
+      - series: mezzo_marathon_router_overloads{router="burst"}
         values: 0+0x17 1 0+0x30
-      - series: mezzo_router_overloads{instance="flood"}
+      - series: mezzo_marathon_router_overloads{router="flood"}
         values: 1+0x24 0+0x24
     alert_rule_test:
       - alertname: MezzoRouterOverloaded
         eval_time: 3m
         exp_alerts:
-          - exp_labels: {instance: flood}
+          - exp_labels: {router: flood, severity: warning}
             exp_annotations: {summary: "The router flood refuses or evicts clients. Run: mezzo routes"}
       - {alertname: MezzoRouterOverloaded, eval_time: 6m, exp_alerts: []}
 
@@ -78,4 +206,5 @@ tests:
       - alertname: MezzoRouteRenewalFailed
         eval_time: 31m
         exp_alerts:
-          - exp_annotations: {summary: "The certificate of a route could not be renewed. Run: mezzo routes"}
+          - exp_labels: {severity: warning}
+            exp_annotations: {summary: "The certificate of a route could not be renewed. Run: mezzo routes"}

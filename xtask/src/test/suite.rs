@@ -50,6 +50,8 @@ pub enum Suite {
     Compose,
     /// Check that overload, paused daemons, packet loss and partitions harm no app
     FalseAlarms,
+    /// Check that outages reach a webhook, and fire the packaged rules in Prometheus
+    Alerts,
     /// Run Spark on two agents, with faults
     Spark,
     /// Build and run the sample frameworks in Java, Scala, C++ and Go
@@ -161,7 +163,7 @@ impl Suite {
             Suite::Package => host::prepare_to_test(&[PACKAGING, SYSTEMD, MUSL]),
             Suite::Costs => host::prepare_to_test(&[VALGRIND]),
             Suite::Network => host::prepare_to_test(&[NETWORK]),
-            Suite::Compose => {
+            Suite::Compose | Suite::Alerts => {
                 prebuilt::require_manager().context("install micromamba first")?;
                 host::prepare_to_test(&[])
             }
@@ -222,6 +224,7 @@ impl Suite {
             | Suite::Router
             | Suite::Compose
             | Suite::FalseAlarms
+            | Suite::Alerts
             | Suite::Spark
             | Suite::Samples
             | Suite::Comparisons

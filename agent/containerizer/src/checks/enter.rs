@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use mezzo_agent_container::SANDBOX_IN_IMAGE;
 use mezzo_agent_launcher::{
-    ClientError, EnterSpec, LauncherClient, RefusalCode, RunAs, SessionOptions, check_socket,
+    CHECK_OUTPUT, ClientError, EnterSpec, LauncherClient, RefusalCode, RunAs, SessionOptions,
+    check_socket,
 };
 use mezzo_proto::v1;
 use mezzo_telemetry::chain;
@@ -19,7 +20,7 @@ use crate::{CommandLine, blocking, plain_value};
 
 pub(crate) struct EnterRequest {
     pub(crate) command: v1::CommandInfo,
-    /// `None` for a check, which has no input and writes to the task's `stderr`.
+    /// `None` for a check, which has no input and writes to [`CHECK_OUTPUT`].
     pub(crate) session: Option<Session>,
 }
 
@@ -100,7 +101,7 @@ fn enter(
         environment: own_variables.clone(),
         run_as: RunAs::Container(target.container.to_string()),
         directory: if target.has_image { SANDBOX_IN_IMAGE.into() } else { target.sandbox.clone() },
-        output: Some("stderr".into()),
+        output: Some(CHECK_OUTPUT.into()),
         pidfd: pidfd.as_fd(),
         stdin: checks.null.as_fd(),
         report: report.as_fd(),

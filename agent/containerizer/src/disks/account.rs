@@ -131,9 +131,8 @@ impl State {
             limit.is_none_or(|limit| usage.inodes <= limit.inodes)
         };
 
-        let names = logs.names();
+        let (logs, names) = logs.measure(&sandbox.path, sandbox.project.is_some());
         let files = sandbox.usage(|name| names.iter().any(|log| log == name), &mut proceed)?;
-        let logs = logs.measure(&sandbox.path, &names);
         let layers = self.layers.as_ref().filter(|layers| !layers.shares_project_with(sandbox));
         Ok(Measurement {
             sandbox: files + Usage { bytes: logs.counted, inodes: 0 },

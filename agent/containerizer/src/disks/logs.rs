@@ -11,6 +11,7 @@ use std::path::Path;
 use mezzo_agent_disk::{Usage, stop_counting};
 
 use crate::sandbox::log::{draft_name, piece_name};
+use crate::sandbox::times::times_name;
 use crate::sandbox::{LogLimits, OUTPUTS};
 
 /// Space that the file system may add to a small file, for metadata and alignment.
@@ -41,7 +42,11 @@ impl Logs {
 
     /// Returns the names of all log files that the sandbox can have.
     pub(super) fn names(&self) -> Vec<String> {
-        OUTPUTS.map(str::to_owned).into_iter().chain(self.rotated_names()).collect()
+        self.output_names().chain([times_name()]).collect()
+    }
+
+    fn output_names(&self) -> impl Iterator<Item = String> {
+        OUTPUTS.map(str::to_owned).into_iter().chain(self.rotated_names())
     }
 
     fn rotated_names(&self) -> impl Iterator<Item = String> {
@@ -52,9 +57,29 @@ impl Logs {
         })
     }
 
-    /// Measures the log files with these `names`.
-    pub(super) fn measure(&self, sandbox: &Path, names: &[String]) -> LogUsage {
+    /// Measures the log files. Also returns their names, which a walk must skip.
+    pub(super) fn measure(&self, sandbox: &Path, has_project: bool) -> (LogUsage, Vec<String>) {
         let mut usage = LogUsage::default();
+        let mut names = Vec::from_iter(self.output_names());
+        self.add(sandbox, &names, &mut usage);
+
+        // `mezzo-init` creates the file of times with the first output, inside the project.
+        let has_output = usage.uncounted > 0;
+        if has_output
+            && has_project
+            && let Ok(directory) = File::open(sandbox)
+        {
+            let _ = stop_counting(directory.as_fd(), &times_name());
+        }
+        // A file that has left its project must be measured even if the task has emptied its logs.
+        if has_output || has_project {
+            self.add(sandbox, &[times_name()], &mut usage);
+            names.push(times_name());
+        }
+        (usage, names)
+    }
+
+    fn add(&self, sandbox: &Path, names: &[String], usage: &mut LogUsage) {
         for name in names {
             let Some(file) =
                 fs::symlink_metadata(sandbox.join(name)).ok().filter(fs::Metadata::is_file)
@@ -73,7 +98,6 @@ impl Logs {
             usage.uncounted += bytes.min(allowed);
             usage.counted += bytes.saturating_sub(allowed);
         }
-        usage
     }
 
     /// Takes the files out of the sandbox's project that an interrupted rotation has left there.

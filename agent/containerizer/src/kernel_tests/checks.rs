@@ -71,7 +71,13 @@ async fn check_runs_in_context_of_command() {
     assert_eq!(f.check("c1", script).await, CheckOutcome::Exited(3));
     let sandbox = f.sandbox("c1").display().to_string();
     let expected = ["nobody", &sandbox, "of the task", "of the check", "mezzo-init", "1", ""];
-    assert_eq!(f.output("c1", "stderr"), expected.join("\n"));
+    assert_eq!(f.output("c1", ".check-output"), expected.join("\n"));
+    assert_eq!(f.output("c1", "stderr"), "");
+
+    assert_eq!(f.check("c1", "seq 100000").await, CheckOutcome::Exited(0));
+    assert!(f.output("c1", ".check-output").len() < 32 << 10);
+    assert_eq!(f.check("c1", "echo last").await, CheckOutcome::Exited(0));
+    assert_eq!(f.output("c1", ".check-output"), "last\n");
 
     assert_eq!(f.check("c1", "exit 0").await, CheckOutcome::Exited(0));
     let killed = f.check("c1", "kill -KILL $$").await;

@@ -48,6 +48,7 @@ use nix::unistd::{UnlinkatFlags, Whence, lseek, unlinkat};
 use parking_lot::RwLock;
 
 use super::beneath::open_file;
+use super::times::Times;
 use crate::host::path_lookup::Links;
 use crate::host::xattr::xattr_name;
 use locks::LogLock;
@@ -57,6 +58,10 @@ pub use locks::LogLocks;
 /// Maximum number of rotated files per output file. The agent ignores files with a higher suffix,
 /// such as `stdout.101`.
 pub const PIECES_MAX: u32 = 100;
+/// Readers skip a hole in a sparse file only if the hole has at least this many bytes. Smaller
+/// holes are not skipped, because the kernel can report freshly written data as a small hole while
+/// a task appends to the file.
+pub const HOLE_BYTES_MIN: u64 = 64 << 20;
 /// Extended attribute of a rotated file. It stores where the file's data starts in the task's whole
 /// output. Only root can change the attribute, so tasks cannot forge it.
 const ATTRIBUTE: &str = "log";
@@ -297,6 +302,11 @@ impl Log {
 
     pub fn file(&self) -> &File {
         &self.file
+    }
+
+    /// Returns the times of the sandbox's output so far.
+    pub fn times(&self) -> io::Result<Times> {
+        Times::open(&self.directory)
     }
 
     /// Returns whether a rotation has ever begun. If not, there is nothing to

@@ -144,9 +144,9 @@ fn no_descriptor_signal_or_limit_leaks_in() {
     assert_eq!(next_line(&mut output), hard.min(65_536).to_string());
     assert_eq!(next_line(&mut output), "ready");
 
-    // Init holds the two log files, the two output pipes and the signalfd, but not the exit file.
-    assert_eq!(descriptors(pid), [1, 2, 3, 6, 8]);
-    assert_eq!(fs::read_link(format!("/proc/{pid}/cwd")).expect("cwd"), PathBuf::from("/"));
+    // Init holds the times, the log files, the output pipes and the signalfd, but no exit file.
+    assert_eq!(descriptors(pid), [0, 1, 2, 3, 6, 8]);
+    assert!(PathBuf::from(format!("/proc/{pid}/cwd/.log-times")).exists());
 
     fixture.client().signal("c", SIGTERM).expect("signal");
     assert_eq!(fixture.expect_exited("c"), SIGTERM);

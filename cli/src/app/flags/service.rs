@@ -5,7 +5,7 @@ use std::time::Duration;
 use mezzo_apps_model::{
     AppDefinition, GiveUp, HealthCheck, HealthCommand, HealthProtocol, Instances, OnFailure, Patch,
     PortDefinition, PreStop, Promote, Protocol, RestartPolicy, Seconds, UpgradeFields, Volume,
-    VolumeMode,
+    VolumeMode, persistent_volume_name,
 };
 use mezzo_sdk::{CheckPort, Port};
 use mezzo_types::parse_seconds;
@@ -281,11 +281,6 @@ fn health_check(flags: &HealthArguments, by_default: bool) -> Option<HealthCheck
         max_consecutive_failures: flags.health_retries.unwrap_or(3),
         ..HealthCheck::default()
     })
-}
-
-/// Returns the name of the volume that `--persistent-volume` creates for `target`.
-pub(crate) fn persistent_volume_name(target: &str) -> String {
-    target.trim_matches('/').replace('/', "-")
 }
 
 /// Returns Marathon's notation: the volume lies in the sandbox, and a second entry mounts it at the

@@ -1,10 +1,12 @@
 //! `--wait` for a release that returns as a whole.
 
+use mezzo_apps_model::PathId;
 use mezzo_apps_model::api::{DeploymentState, Progress};
-use mezzo_apps_model::project::{Outcome, ReleaseId};
+use mezzo_apps_model::project::{Outcome, Release, ReleaseId};
 
 use super::{Lines, follow};
 use crate::app::client::Client;
+use crate::app::tasks::instance_of;
 use crate::output::failure::Failure;
 
 /// Follows the return of a release, and then fails with its outcome. Succeeds if the release has
@@ -36,9 +38,18 @@ pub(super) async fn report(
     sentences.extend(back.stayed.values().map(|stay| stay.summary.clone()));
     sentences.extend(back.warnings.iter().cloned());
 
-    let hint = match failed.failed_task {
-        Some(_) => format!("see `mezzo app logs {} --failed`", id.project),
+    let hint = match &failed.failed_task {
+        Some(task) => {
+            format!("see `mezzo app logs {} --failed`", kept_app(task, back).unwrap_or(&id.project))
+        }
         None => format!("see `mezzo app show {}`", id.project),
     };
     Err(Failure::new(sentences.join("\n  ")).hint(hint))
+}
+
+/// Returns the app of a task, unless the return `back` removes that app.
+fn kept_app<'a>(task_id: &str, back: &'a Release) -> Option<&'a PathId> {
+    let (name, _) = instance_of(task_id)?;
+    let returned = back.apps.iter().filter(|(_, app)| app.after.is_some()).map(|(id, _)| id);
+    returned.chain(back.stayed.keys()).find(|id| id.safe_name() == name)
 }

@@ -37,7 +37,7 @@ enum InputError {
 }
 
 /// Reads all of stdin, or one hidden line after `prompt` if stdin is a terminal.
-pub(super) async fn read(prompt: &str, keeps_line_break: bool) -> Result<Vec<u8>, Failure> {
+pub(crate) async fn read(prompt: &str, keeps_line_break: bool) -> Result<Vec<u8>, Failure> {
     read_value(prompt, keeps_line_break).await.map_err(|error| Failure::of(&error))
 }
 

@@ -1,77 +1,14 @@
-//! Summarizes the answers of the leading master.
+//! Counts the resources, frameworks and tasks.
 
+use mezzo_health::agents::agent_state;
+use mezzo_health::{Check, Conditions, Finding, Tally};
 use mezzo_sdk::is_terminal;
-use mezzo_sdk::v1::master::ListMastersResponse;
 use mezzo_sdk::v1::master::response::{GetAgents, GetFrameworks, GetTasks};
-use mezzo_sdk::v1::{Metric, Resource, TaskState};
+use mezzo_sdk::v1::{Resource, TaskState};
 
-use super::tally::Tally;
-use crate::client::conditions::Conditions;
-use crate::cluster::masters::master_state;
-use crate::output::findings::{Check, Finding};
 use crate::output::quantity;
-use crate::task::list::{agent_state, all_tasks, amount, now_seconds};
+use crate::task::list::{all_tasks, amount};
 use crate::task::waiting::WaitingTasks;
-
-/// A week. Certificates with the default lifetime renew themselves earlier.
-const EXPIRY_WARNING_S: f64 = 7.0 * 86_400.0;
-
-pub(super) fn masters(list: &ListMastersResponse) -> Finding {
-    let mut tally = Tally::new(&["silent"]);
-    for master in &list.masters {
-        if master.leads {
-            tally.add(&format!("leading ({})", master.address), "");
-        } else {
-            tally.add(master_state(master), &master.address);
-        }
-    }
-
-    let check = Check("masters");
-    if list.masters.len() == 2 && !tally.has("silent") {
-        return check.warning(
-            tally.to_string(),
-            "add a third master; the loss of either master would leave no leader",
-        );
-    }
-    tally.finding(
-        check,
-        "run `mezzo doctor` on the silent masters; the cluster needs a majority of its masters",
-    )
-}
-
-/// Reports the leader's disk. `metrics` is empty if the caller may not read them.
-pub(super) fn storage(metrics: &[Metric]) -> Finding {
-    let check = Check("storage");
-    let is_set = |name| metrics.iter().any(|metric| metric.name == name && metric.value() > 0.0);
-    if metrics.is_empty() {
-        check.skipped("you may not read the metrics")
-    } else if is_set("master/store_refusing") {
-        check.error(
-            "the leader refuses new tasks, because its disk is full",
-            "free space in its work directory",
-        )
-    } else if is_set("master/store_slow") {
-        check.warning(
-            "the leader's disk is slow",
-            "check that disk; `mezzo master hand-over` selects another leader",
-        )
-    } else {
-        check.ok("the leader's disk accepts writes")
-    }
-}
-
-/// Reports the leader's certificate, if it has one.
-pub(super) fn certificate(metrics: &[Metric]) -> Option<Finding> {
-    let expiry =
-        metrics.iter().find(|metric| metric.name == "tls/certificate_expiry_timestamp_seconds")?;
-    let remaining_s = expiry.value() - now_seconds();
-    let message = format!("the leader's certificate expires in {}", quantity::age(remaining_s));
-    Some(if remaining_s < EXPIRY_WARNING_S {
-        Check("certificate").warning(message, "run `mezzo doctor` on the masters")
-    } else {
-        Check("certificate").ok(message)
-    })
-}
 
 /// Sums the resources of the active agents, without revocable resources.
 pub(super) fn resources(list: &GetAgents, conditions: &Conditions<'_>) -> Finding {

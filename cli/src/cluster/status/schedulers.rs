@@ -3,15 +3,20 @@
 use hyper::StatusCode;
 use mezzo_access::SchedulerKind;
 use mezzo_apps_model::api::{AppStatus, Held, PREFIX};
+use mezzo_apps_model::routing::RouterStatus;
+use mezzo_apps_notifications::api::TARGETS_PATH;
+use mezzo_health::secrets::MissingVersions;
+use mezzo_health::{Check, Finding, Level, Tally, https, notifications, routers};
+use mezzo_sdk::Master;
 use mezzo_sdk::v1::master::response::GetFrameworks;
 use mezzo_services_core::api::{ServiceState, ServiceStatus};
 use serde::de::DeserializeOwned;
 
-use super::tally::Tally;
 use crate::app::{AppRow, readiness};
 use crate::arguments::Global;
 use crate::client::scheduler::{Client, RequestError, candidates};
-use crate::output::findings::{Check, Finding, Level, in_time};
+use crate::cluster::client;
+use crate::output::findings::{ReportFailure, in_time};
 
 /// Maximum number of apps or services whose problems are listed, which keeps the report on one
 /// screen.
@@ -136,6 +141,54 @@ fn join_problems(mut parts: Vec<String>) -> Option<String> {
         parts.push(format!("{omitted} more"));
     }
     (!parts.is_empty()).then(|| parts.join("; "))
+}
+
+/// Returns `None` without routes that use TLS. The finding for apps reports a scheduler that does
+/// not answer.
+pub(super) async fn certificates(global: &Global, frameworks: &GetFrameworks) -> Option<Finding> {
+    let path = format!("{PREFIX}/certificates");
+    let summary =
+        ask(global, frameworks, https::CHECK, SchedulerKind::APPS, &path, https::finding).await;
+    (!summary.items.is_empty()).then_some(summary.finding)
+}
+
+/// Returns `None` if the caller can view no target of notifications.
+pub(super) async fn targets(global: &Global, frameworks: &GetFrameworks) -> Option<Finding> {
+    let check = notifications::CHECK;
+    let kind = SchedulerKind::APPS;
+    let summary = ask(global, frameworks, check, kind, TARGETS_PATH, notifications::finding).await;
+    (!summary.items.is_empty()).then_some(summary.finding)
+}
+
+/// Returns `None` if no app has a route.
+pub(super) async fn routing(
+    global: &Global,
+    frameworks: &GetFrameworks,
+    apps: &[AppStatus],
+) -> Option<Finding> {
+    let check = routers::CHECK;
+    let mut routes = apps.iter().flat_map(|status| &status.routes).peekable();
+    routes.peek()?;
+    if let Some(route) = routes.find(|route| route.failed) {
+        return Some(check.error(format!("no router serves {}", route.url), "see `mezzo routes`"));
+    }
+
+    // Among users, only an administrator can list the machines of a joined cluster.
+    let listing = async { Ok(routers::joined(&client(global)?).await?) };
+    let joined = in_time("the master", listing).await.unwrap_or_default();
+    let summarize = |statuses: &[RouterStatus]| routers::finding(statuses, joined.len());
+    let path = format!("{PREFIX}/routers");
+    Some(ask(global, frameworks, check, SchedulerKind::APPS, &path, summarize).await.finding)
+}
+
+/// Warns of the first service whose version of a secret is gone.
+pub(super) async fn service_secrets(global: &Global, master: &Master) -> Option<Finding> {
+    let request = async {
+        let client = Client::new(global, SchedulerKind::SERVICES, None).await?;
+        Ok(client.get("/v1/secrets").await?)
+    };
+    let services = in_time("the service scheduler", request).await.ok()?;
+    MissingVersions::of_services(master, services).await.first_finding()
 }
 
 /// Gets `path` from a scheduler, if that scheduler is among the `frameworks`.

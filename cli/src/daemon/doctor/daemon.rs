@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use mezzo_access::{SchedulerKind, ValidCertificate};
 use mezzo_agent::{advertised_ip, local_ip};
+use mezzo_health::agents::agent_state;
+use mezzo_health::{Check, Finding, Level};
 use mezzo_sdk::{ConnectError, Identity, IdentityFlags, Master, OperatorError, Transport};
 use tokio::net::TcpStream;
 
@@ -12,9 +14,8 @@ use super::{host, masters};
 use crate::arguments::Global;
 use crate::daemon::router::becomes_current;
 use crate::output::failure::Failure;
-use crate::output::findings::{Check, Finding, Level, in_time};
+use crate::output::findings::{ReportFailure, in_time};
 use crate::output::quantity::age;
-use crate::task::list::agent_state;
 
 const CERTIFICATE: Check = Check("certificate");
 const PORT: Check = Check("port");

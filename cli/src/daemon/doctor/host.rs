@@ -11,12 +11,13 @@ use mezzo_agent_containerizer::disks::FileSystems;
 use mezzo_agent_containerizer::isolators::{IsolationOptions, Isolators};
 use mezzo_agent_containerizer::volumes::VolumeRoot;
 use mezzo_agent_network::{NetworkError, Trial};
+use mezzo_health::{Check, Finding, Level};
 use mezzo_types::Resources;
 use nix::unistd::{AccessFlags, access, geteuid};
 
 use super::tunnel;
 use crate::output::failure::Failure;
-use crate::output::findings::{Check, Finding, Level};
+use crate::output::findings::ReportFailure;
 
 const CGROUPS: Check = Check("cgroups");
 const FEATURES: Check = Check("ebpf-features");

@@ -6,10 +6,12 @@ use std::path::{Path, PathBuf};
 
 use tokio::process::Command;
 
+use mezzo_health::{Check, Finding, Level};
+
 use crate::arguments::hidden_connection_flags;
 use crate::cluster::{DEFAULT_PATH, Daemon, environment};
 use crate::output::failure::Failure;
-use crate::output::findings::{Check, Finding, Level};
+use crate::output::findings::ReportFailure;
 
 /// The directory in which `systemctl enable` links the packaged units.
 const ENABLED_UNITS: &str = "/etc/systemd/system/multi-user.target.wants";

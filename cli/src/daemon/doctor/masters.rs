@@ -6,11 +6,12 @@ use std::time::{Duration, SystemTime};
 use futures::future::join_all;
 use hyper::{Request, StatusCode, header};
 use mezzo_discovery::Detector;
+use mezzo_health::{Check, Finding, Level};
 use mezzo_sdk::{Identity, ServerKind};
 use tokio::net::TcpStream;
 
 use crate::output::failure::Failure;
-use crate::output::findings::{Check, Finding, Level, in_time};
+use crate::output::findings::{ReportFailure, in_time};
 use crate::output::quantity::age;
 
 const MASTERS: Check = Check("masters");

@@ -4,10 +4,11 @@ use std::path::Path;
 
 use mezzo_agent_containerizer::NETWORK_NAMESPACES;
 use mezzo_agent_network::{Peer, TunnelTrial};
+use mezzo_health::tunnel::MTU_REMEDY;
+use mezzo_health::{Check, Finding, Level};
 
-use crate::cluster::broken_paths::MTU_REMEDY;
 use crate::output::failure::Failure;
-use crate::output::findings::{Check, Finding, Level};
+use crate::output::findings::ReportFailure;
 
 const NETWORK: Check = Check("cluster-network");
 const TUNNEL: Check = Check("tunnel");

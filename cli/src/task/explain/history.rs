@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 
 use mezzo_sdk::v1::{Task, TaskStatus};
 use mezzo_sdk::{ProcessExit, state_name};
+use mezzo_text::status_message;
 use serde::Serialize;
 
 use crate::output::Row;
@@ -48,7 +49,8 @@ pub(super) fn status_rows(task: &Task) -> Vec<StatusRow> {
             signal,
             healthy: status.healthy,
             reason: status.reason.is_some().then(|| status.reason().as_str_name()),
-            message: status.message.clone().filter(|message| !message.is_empty()),
+            message: Some(status_message(status).into_owned())
+                .filter(|message| !message.is_empty()),
             agent_id: task.agent_id.value.clone(),
             seconds_later,
         }

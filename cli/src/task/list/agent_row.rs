@@ -1,11 +1,12 @@
 //! A line of `mezzo agents`.
 
+use mezzo_health::agents::agent_state;
+use mezzo_health::{Condition, Suspect, seconds};
+use mezzo_sdk::v1::AgentInfo;
 use mezzo_sdk::v1::master::response::get_agents::{Agent, Away};
-use mezzo_sdk::v1::{AgentInfo, DrainState, TimeInfo};
 use mezzo_types::AgentProblems;
 use serde::Serialize;
 
-use crate::client::conditions::{Condition, Suspect};
 use crate::output::narrow::{self, NarrowRow};
 use crate::output::{Row, quantity};
 use crate::task::list::amount;
@@ -230,27 +231,6 @@ fn usage(used: f64, total: f64) -> String {
     format!("{} of {}", amount(used), amount(total))
 }
 
-/// Returns the state of a registered agent, without regard to its [`Condition`].
-pub(crate) fn agent_state(agent: &Agent) -> &'static str {
-    let drain = agent.drain_info.as_ref().map(|info| info.state());
-    if drain == Some(DrainState::Draining) {
-        "draining"
-    } else if drain == Some(DrainState::Drained) {
-        "drained"
-    } else if agent.deactivated == Some(true) {
-        "deactivated"
-    } else if agent.active {
-        "active"
-    } else {
-        "disconnected"
-    }
-}
-
-/// Converts a time to seconds since 1970.
-pub(crate) fn seconds(time: TimeInfo) -> f64 {
-    time.nanoseconds as f64 / 1e9
-}
-
 impl Row for AgentRow {
     const HEADINGS: &'static [&'static str] = &[
         "AGENT", "HOST", "STATE", "SINCE", "CPUS", "MEM", "DISK", "PORTS", "RELEASE", "LENT",
@@ -321,7 +301,8 @@ mod tests {
         let deactivated = Agent { deactivated: Some(true), ..agent() };
         assert_eq!(AgentRow::registered(&deactivated, 0.0).state, "deactivated");
 
-        for (state, name) in [(DrainState::Draining, "draining"), (DrainState::Drained, "drained")]
+        for (state, name) in
+            [(v1::DrainState::Draining, "draining"), (v1::DrainState::Drained, "drained")]
         {
             let info = v1::DrainInfo { state: state as i32, config: v1::DrainConfig::default() };
             let drained = Agent { drain_info: Some(info), ..deactivated.clone() };

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use mezzo_health::Silence;
 use mezzo_sdk::v1::task_status::Reason;
 use mezzo_sdk::v1::{CheckStatusInfo, FrameworkInfo, ResourceStatistics, Task, TaskState};
 use mezzo_sdk::{ProcessExit, is_terminal, state_name};
@@ -9,7 +10,6 @@ use mezzo_types::MesosPhrase;
 use serde::Serialize;
 
 use crate::app::instance_of;
-use crate::client::conditions::Silence;
 use crate::client::find::last_status_time;
 use crate::cluster::images::short_digest;
 use crate::output::narrow::{self, NarrowRow};

@@ -2,7 +2,7 @@
 
 use mezzo_sdk::v1::{TaskState, TaskStatus};
 use mezzo_sdk::{ProcessExit, Task, state_name, was_evicted};
-use mezzo_types::format_size;
+use mezzo_text::{OutOfMemory, status_message};
 
 /// Exit code of `mezzo run` for a task that failed without an exit code of its own.
 pub(crate) const FAILED: u8 = 1;
@@ -42,14 +42,6 @@ pub(crate) fn with_program_name(task: &Task, status: &TaskStatus) -> TaskStatus 
     TaskStatus { message, ..status.clone() }
 }
 
-/// Returns a short message without memory statistics, if the task was killed at its memory limit.
-fn out_of_memory_message(status: &TaskStatus) -> Option<String> {
-    let limit = format_size(status.limitation.as_ref()?.memory_limit_bytes?);
-    Some(format!(
-        "out of memory: the task reached its limit of {limit}\nhint: raise the limit with `mezzo run --mem MB`"
-    ))
-}
-
 /// Describes a task's failure: a summary line, then the rest of the status message. Returns `None`
 /// if the task succeeded.
 pub(crate) fn failure_message(task_id: &str, status: &TaskStatus) -> Option<String> {
@@ -66,8 +58,8 @@ pub(crate) fn failure_message(task_id: &str, status: &TaskStatus) -> Option<Stri
     };
 
     let mut text = format!("{task_id} {verb}");
-    let out_of_memory = out_of_memory_message(status);
-    let message = out_of_memory.as_deref().unwrap_or(status.message()).trim();
+    let message = status_message(status);
+    let message = message.trim();
     let (first, details) = message.split_once('\n').unwrap_or((message, ""));
     if !first.is_empty() {
         text.push_str(": ");
@@ -81,6 +73,24 @@ pub(crate) fn failure_message(task_id: &str, status: &TaskStatus) -> Option<Stri
         text.push_str(detail.trim_end());
     }
     Some(text)
+}
+
+/// Like [`failure_message`], for a caller that knows how to give the task more memory.
+pub(crate) fn failure_with_remedy(
+    task_id: &str,
+    status: &TaskStatus,
+    remedy: impl FnOnce(OutOfMemory) -> String,
+) -> Option<String> {
+    let message = failure_message(task_id, status)?;
+    Some(match OutOfMemory::of(status) {
+        Some(end) => format!("{message}; {}", remedy(end)),
+        None => message,
+    })
+}
+
+/// Returns the step that gives a task of `mezzo run` more memory.
+pub(super) fn memory_remedy(end: OutOfMemory) -> String {
+    format!("raise the limit with `mezzo run --mem {}`", end.suggested_size())
 }
 
 #[cfg(test)]
@@ -148,10 +158,10 @@ mod tests {
         failed.reason = Some(Reason::ContainerLimitationMemory as i32);
 
         assert_eq!(
-            failure_message("hog", &failed).as_deref(),
+            failure_with_remedy("hog", &failed, memory_remedy).as_deref(),
             Some(
                 "hog failed: out of memory: the task reached its limit of 32MB \
-                 (REASON_CONTAINER_LIMITATION_MEMORY)\n  hint: raise the limit with `mezzo run --mem MB`"
+                 (REASON_CONTAINER_LIMITATION_MEMORY); raise the limit with `mezzo run --mem 64MB`"
             )
         );
     }
@@ -159,12 +169,12 @@ mod tests {
     #[test]
     fn failure_text_includes_message_and_reason() {
         let mut failed = status(TaskState::TaskFailed, None, Some(9));
-        failed.message = Some("Memory limit exceeded: 64 MB\n\nrss 1\ncache 2\n".to_owned());
-        failed.reason = Some(Reason::ContainerLimitationMemory as i32);
+        failed.message = Some("Limit exceeded: 64 MB\n\nrss 1\ncache 2\n".to_owned());
+        failed.reason = Some(Reason::ContainerLimitation as i32);
         assert_eq!(
             failure_message("hog", &failed).as_deref(),
             Some(
-                "hog failed: Memory limit exceeded: 64 MB (REASON_CONTAINER_LIMITATION_MEMORY)\n  \
+                "hog failed: Limit exceeded: 64 MB (REASON_CONTAINER_LIMITATION)\n  \
                  rss 1\n  cache 2"
             )
         );

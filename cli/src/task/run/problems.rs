@@ -104,10 +104,16 @@ fn container_of(task: &Task) -> ContainerRequest {
 
 #[cfg(test)]
 mod tests {
-    use mezzo_sdk::Port;
+    use mezzo_sdk::{Port, v1};
 
     use super::*;
-    use crate::client::conditions::tests::broken_bridge;
+
+    fn broken_bridge(agent: &str) -> v1::AgentCondition {
+        let mut problems = mezzo_types::AgentProblems::default();
+        problems.set(mezzo_types::ProblemKind::Network("bridge".to_owned()), Some("no forwarding"));
+        let agent_id = v1::AgentId { value: agent.to_owned() };
+        v1::AgentCondition { agent_id, problems: problems.to_proto(), ..Default::default() }
+    }
 
     #[test]
     fn broken_bridge_excludes_only_bridged_tasks() {

@@ -13,7 +13,7 @@ use crate::output::{self, Format, print_text};
 use crate::platform::interrupt::Interrupts;
 use crate::task::run::batch::Batch;
 use crate::task::run::demand::StatedDemand;
-use crate::task::run::ending::{FAILED, exit_code, failure_message};
+use crate::task::run::ending::{FAILED, exit_code, failure_with_remedy, memory_remedy};
 use crate::task::run::input::Input;
 use crate::task::run::output::Output;
 use crate::task::run::summary::{DetachedTask, Summary};
@@ -476,7 +476,7 @@ impl<'r> Runner<'r> {
         let mut failures = self
             .batch
             .ended_tasks()
-            .filter_map(|(task, status)| failure_message(task.id(), status))
+            .filter_map(|(task, status)| failure_with_remedy(task.id(), status, memory_remedy))
             .peekable();
         // Do not print a failure message for a single task that `mezzo run` itself killed.
         if self.stop_code.is_none() || self.batch.len() > 1 {
@@ -541,7 +541,7 @@ impl<'r> Runner<'r> {
 
         let mut code = 0;
         for (task, status) in self.batch.ended_tasks() {
-            if let Some(message) = failure_message(task.id(), status) {
+            if let Some(message) = failure_with_remedy(task.id(), status, memory_remedy) {
                 note(&message);
             }
             if code == 0 {

@@ -8,6 +8,9 @@ use crate::{Caller, may_log_refusal};
 /// Maximum logged length of a request, reason or principal. Callers control these texts.
 const CHARACTERS_MAX: usize = 1000;
 
+/// Maximum number of changed objects that a line names. An import may change thousands.
+const NAMES_MAX: usize = 100;
+
 /// Truncates a text to [`CHARACTERS_MAX`] characters.
 pub(crate) fn truncated(text: &str) -> &str {
     let end = text.char_indices().nth(CHARACTERS_MAX).map_or(text.len(), |(index, _)| index);
@@ -21,6 +24,7 @@ pub(crate) fn truncated(text: &str) -> &str {
 pub struct AuditGuard {
     principal: String,
     request: String,
+    changed: Option<String>,
     is_logged: bool,
 }
 
@@ -36,18 +40,29 @@ impl AuditGuard {
         request.truncate(truncated(&request).len());
         request.shrink_to_fit();
         let principal = truncated(principal.unwrap_or("-")).to_owned();
-        Self { principal, request, is_logged: false }
+        Self { principal, request, changed: None, is_logged: false }
+    }
+
+    /// Names the objects that the request has changed, if its description cannot show them.
+    pub fn set_changed(&mut self, names: impl IntoIterator<Item: Display>) {
+        let mut names = names.into_iter();
+        let mut list = Vec::from_iter(names.by_ref().take(NAMES_MAX).map(|name| name.to_string()));
+        let omitted = names.count();
+        if omitted > 0 {
+            list.push(format!("and {omitted} more"));
+        }
+        self.changed = if list.is_empty() { None } else { Some(list.join(" ")) };
     }
 
     /// Logs the outcome of the request. Log lines about refused requests are rate-limited by
     /// [`may_log_refusal`].
     pub fn log_outcome<T, E: Display>(mut self, outcome: &Result<T, E>) {
         self.is_logged = true;
-        let Self { principal, request, .. } = &self;
+        let Self { principal, request, changed, .. } = &self;
         match outcome {
             Ok(_) => {
                 tracing::info!(
-                    target: "mezzo::audit", principal, request = request,
+                    target: "mezzo::audit", principal, request = request, changed,
                     "request carried out"
                 );
             }
@@ -71,7 +86,7 @@ impl AuditGuard {
 
 impl Drop for AuditGuard {
     fn drop(&mut self) {
-        let Self { principal, request, is_logged } = self;
+        let Self { principal, request, is_logged, .. } = self;
         if !*is_logged {
             tracing::info!(
                 target: "mezzo::audit", principal, request = request,

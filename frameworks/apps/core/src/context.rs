@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use mezzo_apps_model::{App, PathId, Timestamp};
 use mezzo_instances::{Recovery, Reservation};
+use mezzo_journal::{Journal, Outages};
 use mezzo_limits::{Budget, Excess};
 use mezzo_proto::v1::master::NetworkSettings;
 use mezzo_proto::v1::scheduler::Call;
@@ -36,6 +37,8 @@ pub(crate) struct Context {
     pub network: Option<NetworkSettings>,
     pub ids: IdSource,
     pub store: Store,
+    pub journal: Journal,
+    pub outages: Outages,
     pub agents: Agents,
     pub engine: Engine,
     /// True if the master has reported that it waits for no agent.
@@ -62,13 +65,22 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    pub fn new(config: Config, now: Now, seed: [u64; 2], store: Store, engine: Engine) -> Context {
+    pub fn new(
+        config: Config,
+        now: Now,
+        seed: [u64; 2],
+        store: Store,
+        journal: Journal,
+        engine: Engine,
+    ) -> Context {
         Context {
             config,
             now,
             region: None,
             ids: IdSource::new(seed),
             store,
+            outages: Outages::restore(&journal),
+            journal,
             agents: Agents::default(),
             engine,
             has_all_agents: false,
@@ -209,6 +221,7 @@ impl Context {
     /// Returns the writes first, then the endpoints, so that both precede the launches and kills
     /// that depend on them.
     pub fn poll_effect(&mut self) -> Option<Effect> {
+        self.store.put_journal(&mut self.journal);
         if let Some(batch) = self.store.poll_batch() {
             return Some(Effect::Persist(batch));
         }

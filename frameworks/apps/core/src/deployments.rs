@@ -153,12 +153,10 @@ impl Deployments {
         }
     }
 
-    /// Records that an app has reached its definition.
-    pub fn complete(&mut self, app: &PathId, cx: &mut Context) {
-        let Some(&id) = self.locks.get(app) else { return };
-        if self.running.get_mut(&id).is_some_and(|deployment| deployment.pending.remove(app)) {
-            self.review(id, cx);
-        }
+    /// Records that an app has reached its definition. Returns the plan that has thereby succeeded.
+    pub fn complete(&mut self, app: &PathId, cx: &mut Context) -> Option<Arc<Plan>> {
+        let id = *self.locks.get(app)?;
+        if self.running.get_mut(&id)?.pending.remove(app) { self.review(id, cx) } else { None }
     }
 
     /// Ends a deployment as failed, and returns it.
@@ -189,13 +187,15 @@ impl Deployments {
         self.review(id, cx);
     }
 
-    fn review(&mut self, id: DeploymentId, cx: &mut Context) {
-        let Some(deployment) = self.running.get_mut(&id) else { return };
+    fn review(&mut self, id: DeploymentId, cx: &mut Context) -> Option<Arc<Plan>> {
+        let deployment = self.running.get_mut(&id)?;
         deployment.advance(cx);
-        if deployment.pending.is_empty() {
-            cx.emit(Event::DeploymentSucceeded(deployment.plan.clone()));
-            self.end(id, DeploymentState::Succeeded, cx);
+        if !deployment.pending.is_empty() {
+            return None;
         }
+
+        cx.emit(Event::DeploymentSucceeded(deployment.plan.clone()));
+        self.end(id, DeploymentState::Succeeded, cx).map(|(ended, _)| ended.plan)
     }
 
     fn end(

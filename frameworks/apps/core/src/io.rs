@@ -6,6 +6,7 @@ use std::sync::Arc;
 use mezzo_apps_model::api::RunCommand;
 use mezzo_apps_model::routing::RouterSettings;
 use mezzo_apps_model::{App, Definitions, PathId, Timestamp};
+use mezzo_journal::Report;
 use mezzo_proto::v1;
 use mezzo_types::{AgentId, FrameworkId, OfferId};
 
@@ -46,6 +47,8 @@ pub enum Input {
     /// The hosts whose certificates all routers are known to have, each with its expiry. Replaces
     /// the previous list.
     Certificates(BTreeMap<String, Timestamp>),
+    /// News from outside the core: the cluster's problems, and the service scheduler's entries.
+    Journal(Report),
 }
 
 /// The download of a definition's images to an agent.

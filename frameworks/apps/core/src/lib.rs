@@ -12,6 +12,7 @@
 //! | `projects` | The numbered releases of each project, with their ways back |
 //! | `deployments` | The progress of running plans, and their locks on apps |
 //! | `workload` | The releases and instances of one app; decides which instances to start and to stop |
+//! | `chronicle` | None; words the changes and failures for the [journal](mezzo_journal) |
 //! | `autoscaler` | The recent load of one app; chooses its number of instances |
 //! | `queue` | Apps that wait for offers |
 //! | `quota` | None; finds the limit that blocks a launch |
@@ -26,6 +27,7 @@
 mod agents;
 mod autoscaler;
 mod catalog;
+mod chronicle;
 mod config;
 mod context;
 mod deployments;

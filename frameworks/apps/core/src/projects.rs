@@ -29,6 +29,8 @@ pub(crate) struct Projects {
     open: BTreeMap<PathId, ReleaseId>,
     /// The pruned apps of the releases that have just succeeded.
     pub due_removals: BTreeSet<PathId>,
+    /// The releases whose outcomes the journal still lacks.
+    closed: Vec<ReleaseId>,
 }
 
 impl Projects {
@@ -273,6 +275,12 @@ impl Projects {
         record.save(store);
     }
 
+    /// Returns the releases that have ended since the last call.
+    pub fn take_closed(&mut self) -> impl Iterator<Item = &Record> {
+        let records = &self.records;
+        self.closed.drain(..).filter_map(|id| records.get(&id).map(Box::as_ref))
+    }
+
     fn open_release_mut(&mut self, app: &PathId) -> Option<&mut Record> {
         self.records.get_mut(self.open.get(app)?).map(Box::as_mut)
     }
@@ -315,6 +323,7 @@ impl Projects {
         record.pending.clear();
         record.pruned.clear();
         record.save(store);
+        self.closed.push(id.clone());
     }
 
     fn remove(&mut self, id: &ReleaseId, store: &mut Store) -> Option<Box<Record>> {

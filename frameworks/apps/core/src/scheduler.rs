@@ -23,11 +23,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_apps_model::PathId;
 use mezzo_instances::{Doubt, Standing};
+use mezzo_journal::{Journal, SubjectKind};
 use mezzo_proto::v1::{self, TaskState};
 use mezzo_types::{Now, TaskId, is_terminal};
 
 use self::autoscaling::Measured;
 use crate::catalog::VersionCache;
+use crate::chronicle::{changes, failures};
 use crate::context::{Context, Engine};
 use crate::deployments::Deployments;
 use crate::instance::condition_of;
@@ -77,7 +79,7 @@ impl Scheduler {
             Engine::new(snapshot.read(Table::Framework).pop(), config.principal.clone());
         engine.demands.set_permanent_roles([config.default_role.clone()].into());
 
-        let mut cx = Context::new(config, now, seed, store, engine);
+        let mut cx = Context::new(config, now, seed, store, snapshot.journal(), engine);
         volume_deletions::restore(&mut snapshot, &mut cx);
         cx.kept.restore(&mut snapshot);
         cx.last_restore = LastRestore::read(&mut snapshot);
@@ -108,6 +110,15 @@ impl Scheduler {
         }
         if let Some(time) = scheduler.cx.last_restore.time() {
             scheduler.cx.engine.search.set_restored_at(time.unix_ms().saturating_mul(1_000_000));
+        }
+
+        // A version without a journal may have removed apps that have problems.
+        for subject in scheduler.cx.journal.open_problems().map(|entry| &entry.subject) {
+            if matches!(subject.kind, SubjectKind::App | SubjectKind::Job)
+                && let Ok(id) = subject.name.parse()
+            {
+                scheduler.workloads.change(&id, |_| ());
+            }
         }
 
         scheduler.resume_deployments();
@@ -154,6 +165,7 @@ impl Scheduler {
             Input::Certificates(expiries) => {
                 self.catalog.routes.switches.set_certificates(expiries, &mut self.cx);
             }
+            Input::Journal(report) => self.cx.journal.apply(now, report),
             Input::AgentRemoved(agent) => self.agent_removed(&agent),
             Input::AgentConditions(event) => {
                 let former = self.cx.engine.apply_conditions(now, &event);
@@ -188,6 +200,10 @@ impl Scheduler {
         self.cx.poll_effect()
     }
 
+    pub fn journal(&self) -> &Journal {
+        &self.cx.journal
+    }
+
     /// Checks the consistency of the whole state, for tests.
     pub fn check_invariants(&self) -> Result<(), Violation> {
         for workload in self.workloads.iter() {
@@ -214,6 +230,9 @@ impl Scheduler {
             while let Some(timer) = self.cx.pop_due_timer() {
                 self.fire(timer);
             }
+            for release in self.projects.take_closed() {
+                changes::record_outcome(release, &self.catalog, &mut self.cx);
+            }
             if !self.projects.due_removals.is_empty() {
                 let pruned = std::mem::take(&mut self.projects.due_removals);
                 self.remove_apps(pruned);
@@ -222,6 +241,11 @@ impl Scheduler {
             let Some(id) = self.workloads.pop_changed(&mut self.cx) else { return };
             let is_held = self.review_hold(&id);
             self.review_measurements(&id);
+
+            let is_deploying = self.is_pending(&id);
+            if let Some(workload) = self.workloads.get_mut(&id) {
+                failures::report_runs(workload, is_deploying, &mut self.cx);
+            }
 
             let cx = &mut self.cx;
             let (progress, need) = match self.workloads.get_mut(&id) {
@@ -237,17 +261,48 @@ impl Scheduler {
 
             match progress {
                 Progress::Ongoing => {}
-                Progress::Complete => {
-                    let fulfils = |release| self.workloads.fulfils(&id, release);
-                    self.catalog.advance_handovers(&id, fulfils, cx);
-                    self.workloads.notify_dependents(&id, cx);
-                    self.deployments.complete(&id, cx);
-                    if let Some(app) = self.catalog.app(&id) {
-                        self.projects.complete(app, &mut cx.store);
-                    }
-                }
+                Progress::Complete => self.complete(&id),
                 Progress::Failed(limit) => self.fail_deployment_of(&id, &limit),
             }
+            self.review_outage(&id);
+        }
+    }
+
+    /// Informs the parts that wait for an app to reach its definition.
+    fn complete(&mut self, id: &PathId) {
+        let Scheduler { catalog, deployments, projects, workloads, cx, .. } = self;
+        catalog.advance_handovers(id, |release| workloads.fulfils(id, release), cx);
+        workloads.notify_dependents(id, cx);
+        if let Some(plan) = deployments.complete(id, cx) {
+            changes::record_deployment(&plan, projects, cx);
+        }
+
+        let Some(app) = catalog.app(id) else { return };
+        projects.complete(app, &mut cx.store);
+        if let Some(workload) = workloads.get(id) {
+            failures::end_release(workload, cx);
+        }
+    }
+
+    fn review_outage(&mut self, id: &PathId) {
+        let now = self.cx.now;
+        let (Some(app), Some(workload)) = (self.catalog.app(id), self.workloads.get(id)) else {
+            // A held app may lack only its records.
+            if !self.is_held(id) {
+                failures::end_all(id, &mut self.cx);
+            }
+            return;
+        };
+
+        let is_down = self.is_down(now, app);
+        let health = failures::health_of(workload, is_down, self.is_pending(id), &self.cx);
+        let review = self.cx.outages.review(now, id.as_str(), health, &mut self.cx.journal);
+        if let Some(wait) = review.wait {
+            self.cx.ensure_timer(Timer::Outage(id.clone()), wait);
+        }
+        if let Some(kind) = review.problem {
+            let state = workload.summary(now, self.obstacle(now, app, |_| false));
+            failures::report_outage(workload, kind, &state, &mut self.cx);
         }
     }
 
@@ -276,6 +331,7 @@ impl Scheduler {
                     self.remove_apps([id].into());
                 }
             }
+            Timer::Outage(id) => self.review_outage(&id),
             Timer::Claim(claim, role) => self.catalog.routes.ledger.remove(&claim, &role, cx),
             Timer::Quotas => self.ask_for_quotas(),
             Timer::Requests => self.ask_for_requests(),

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Display;
 
 use mezzo_apps_model::PathId;
+use mezzo_journal::Journal;
 use mezzo_limits::Shares;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -105,6 +106,10 @@ pub(crate) struct Snapshot {
 }
 
 impl Snapshot {
+    pub fn journal(&self) -> Journal {
+        Journal::restore("apps", &self.records)
+    }
+
     /// Passes the records of a table to `restore`, ordered by name. Sets the records aside that
     /// cannot be used.
     pub fn load<T: DeserializeOwned>(
@@ -190,7 +195,7 @@ impl Store {
         (store, Snapshot { records: values, unreadable: Vec::new() })
     }
 
-    /// Returns the size of all records, as the masters count it.
+    /// Returns the size of all records except the journal, as the masters count it.
     pub fn bytes(&self) -> usize {
         self.shares.total()
     }
@@ -220,6 +225,15 @@ impl Store {
 
     pub fn delete(&mut self, table: Table, name: impl Display) {
         self.replace(&table.key(name), &[]);
+    }
+
+    /// Adds the journal's changes, unless they would cause a write for mere repeats.
+    pub fn put_journal(&mut self, journal: &mut Journal) {
+        if journal.has_unstored_news() || !self.changes.is_empty() {
+            for (key, value) in journal.take_changes() {
+                self.replace(&key, &value.unwrap_or_default());
+            }
+        }
     }
 
     pub fn protect(&mut self, key: &str) {
@@ -308,8 +322,12 @@ fn tenant_in_key(key: &str) -> Option<PathId> {
     Some(tenant::of_app(&app))
 }
 
-/// The masters hold each key twice.
+/// The masters hold each key twice. The journal has its own limit, and does not count, so that it
+/// never takes the room of a change.
 fn stored_bytes(key: &str, value_bytes: usize) -> usize {
+    if key.starts_with(mezzo_journal::KEY_PREFIX) {
+        return 0;
+    }
     ENTRY_BYTES + 2 * (KEY_PREFIX_BYTES + key.len()) + value_bytes
 }
 

@@ -18,6 +18,8 @@ pub(crate) enum Timer {
     App(PathId, AppTimer),
     /// The removal of the job of `mezzo app run`.
     OneOff(PathId),
+    /// The time at which an outage may begin or end.
+    Outage(PathId),
     Shutdown(AgentId, ShutdownStep),
     /// The end of the time for which a role keeps a claim without a route.
     Claim(Claim, String),

@@ -55,6 +55,7 @@ use releases::{Releases, ReleasesRecord};
 use replacements::Replacements;
 pub(crate) use report::counted;
 use rollout::Capacity;
+pub(crate) use runs::RunNews;
 use runs::Runs;
 use scale_order::StopOrder;
 pub(crate) use scale_order::volumes_to_reclaim;

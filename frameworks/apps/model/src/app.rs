@@ -3,14 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use mezzo_journal::{Subject, SubjectKind};
+use mezzo_text::OutOfMemory;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::{
     Artifact, Check, Container, EnvValue, ExecutorResources, Extensions, HealthCheck, ImageDigests,
-    KillSelection, Network, PathId, PersistentVolume, PodContainer, PodVolume, PortDefinition,
-    ReadinessCheck, Residency, ResourceLimits, Secret, Timestamp, UnreachableStrategy,
-    UpgradeStrategy, Volume,
+    KillSelection, Limit, Network, PathId, PersistentVolume, PodContainer, PodVolume,
+    PortDefinition, ReadinessCheck, Residency, ResourceLimits, Secret, Timestamp,
+    UnreachableStrategy, UpgradeStrategy, Volume,
 };
 
 /// Names and values that describe an app, a port or a network.
@@ -247,6 +249,28 @@ impl App {
         of_app.chain(of_pod).filter_map(|(name, persistent)| Some((name, persistent.as_ref()?)))
     }
 
+    /// Returns the step that gives the tasks more memory after this `end`.
+    pub fn memory_remedy(&self, end: OutOfMemory) -> String {
+        if self.is_pod() {
+            return "raise the container's `mem`, and run `mezzo app apply -f FILE`".to_owned();
+        }
+        // `--mem` sets only the request, which cannot exceed a separate limit.
+        if let Some(ResourceLimits { mem: Some(Limit::Amount(_)), .. }) = self.resource_limits {
+            return "raise `mem_limit` in the Compose file or `resourceLimits.mem` in the \
+                    definition, and run `mezzo app apply -f FILE`"
+                .to_owned();
+        }
+
+        let (noun, id) = match &self.mezzo.job {
+            // `mezzo app run` copies the limit of an app.
+            Some(job) if job.one_off.is_some() => ("app", "APP"),
+            Some(_) => ("job", self.id.as_str()),
+            None => ("app", self.id.as_str()),
+        };
+        let size = end.suggested_size();
+        format!("run `mezzo {noun} update {id} --mem {size}`, or raise `mem_limit` in Compose")
+    }
+
     /// Returns whether persistent volumes bind each instance to its agent.
     pub fn is_resident(&self) -> bool {
         self.persistent_volumes().next().is_some()
@@ -280,4 +304,10 @@ impl App {
         let default = if has_clients { ROUTED_DRAIN_TIME } else { Duration::ZERO };
         self.mezzo.pre_stop.as_ref().and_then(|stop| stop.wait).map_or(default, |wait| wait.0)
     }
+}
+
+/// Returns the subject of an app's entries in the journal.
+pub fn subject_of(app: &App) -> Subject {
+    let kind = if app.mezzo.job.is_some() { SubjectKind::Job } else { SubjectKind::App };
+    Subject::new(kind, app.id.as_str(), &app.role)
 }

@@ -201,3 +201,8 @@ pub struct ExternalVolume {
     /// True if several instances may use the volume.
     pub shared: bool,
 }
+
+/// Returns the name of the volume that `--persistent-volume` creates for `target`.
+pub fn persistent_volume_name(target: &str) -> String {
+    target.trim_matches('/').replace('/', "-")
+}

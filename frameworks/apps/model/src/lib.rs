@@ -53,7 +53,7 @@ mod typescript;
 mod validation;
 mod vip;
 
-pub use app::{App, Labels, VersionInfo};
+pub use app::{App, Labels, VersionInfo, subject_of};
 pub use autoscale::{Autoscale, AutoscaleTarget, LoadMetric};
 pub use change::{AppChange, ChangeKind, FieldChange};
 pub use check::{
@@ -62,7 +62,7 @@ pub use check::{
 };
 pub use container::{
     Container, DiskType, Docker, Engine, ExternalVolume, IpcInfo, IpcMode, LinuxInfo, Parameter,
-    PersistentVolume, Seccomp, Volume, VolumeMode,
+    PersistentVolume, Seccomp, Volume, VolumeMode, persistent_volume_name,
 };
 pub use definition::{
     AppDefinition, AutoscaleFields, ContainerFields, DockerFields, ExtensionFields, JobFields,
@@ -101,7 +101,7 @@ pub use spare::NoSpares;
 pub use strategy::{
     KillSelection, Residency, TaskLostBehavior, UnreachableStrategy, UpgradeStrategy,
 };
-pub use task::Launch;
+pub use task::{Launch, RUN_LABEL};
 pub use time::{Seconds, Timestamp, TimestampError};
 pub use validation::FILES_MAX;
 pub use vip::{Vip, VipError, VipHost, VipLabel};

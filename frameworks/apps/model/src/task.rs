@@ -15,6 +15,9 @@ pub(crate) use self::container::image;
 use crate::demand::scalar;
 use crate::{App, Labels, Port};
 
+/// Key of the label with which the task of a job names its run.
+pub const RUN_LABEL: &str = "mezzo.run";
+
 /// Default grace period of an app with a `preStop` command, as in Kubernetes. The agent's default
 /// is only 3 seconds.
 const PRE_STOP_GRACE_SECONDS: u32 = 30;
@@ -69,6 +72,10 @@ impl App {
             ..v1::TaskInfo::default()
         };
 
+        if let Some(run) = launch.run {
+            let label = v1::Label { key: RUN_LABEL.to_owned(), value: Some(run.to_string()) };
+            task.labels.get_or_insert_default().labels.push(label);
+        }
         files::add(self, &mut task.container);
         checks::add(self, &ports, &mut task);
         if let Some(path) = self.custom_executor() {

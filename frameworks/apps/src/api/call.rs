@@ -1,5 +1,6 @@
 //! A request, as handlers see it.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -9,7 +10,7 @@ use http::request::Parts;
 use http::{HeaderMap, Method, Uri};
 use mezzo_access::Caller;
 use mezzo_apps_certificates::Account;
-use mezzo_apps_core::{Error, Request};
+use mezzo_apps_core::{Command, Error, Request};
 use mezzo_apps_model::{App, Invalid, PathId};
 use mezzo_authorization::Action;
 use mezzo_free_text::Values;
@@ -46,6 +47,8 @@ pub(super) struct Call {
     pub(super) secrets: Option<Lookup>,
     pub(super) certificates: Loaded,
     pub(super) account: Option<Account>,
+    /// The apps that the handler has changed, for the audit log.
+    pub(super) changed_apps: BTreeSet<PathId>,
     captures: Captures,
     body: Option<serde_json::Result<Value>>,
     /// Kept for a handler that runs again. The text is much smaller than a copy of `body`.
@@ -77,6 +80,7 @@ impl Call {
             secrets: None,
             certificates: Loaded::new(),
             account: None,
+            changed_apps: BTreeSet::new(),
             captures,
             body: None,
             text: None,
@@ -113,6 +117,13 @@ impl Call {
     pub(super) fn take_body(&mut self) -> Result<Value, ApiError> {
         let parse_again = || self.text.as_ref().map(|text| serde_json::from_slice(&text.bytes));
         Ok(self.body.take().or_else(parse_again).transpose()?.unwrap_or_default())
+    }
+
+    /// Carries out a command in the caller's name.
+    pub(super) fn execute(&self, state: &mut State, command: Command) -> Result<(), Error> {
+        let apps = state.core.execute(state.now(), command, self.caller.name())?;
+        state.changed_apps.extend(apps);
+        Ok(())
     }
 
     /// Accepts a router, or a copy of this scheduler. Without authentication, a router looks like

@@ -192,6 +192,7 @@ pub(super) fn start(
     match state.core.deploy(state.now(), plan, force.replaces_deployments) {
         Ok(plan) => {
             certificates::accept(state, call);
+            state.changed_apps.extend(plan.apps.keys().chain(plan.pruned()).cloned());
 
             let apps = plan.apps.keys().take(LOGGED_APPS_MAX).map(PathId::as_str);
             tracing::info!(

@@ -29,7 +29,7 @@ pub(super) fn cancel(state: &mut State, call: &mut Call) -> Reply {
     }
 
     if call.flag("force") {
-        state.core.execute(state.now(), Command::Cancel(plan.id))?;
+        call.execute(state, Command::Cancel(plan.id))?;
         return Ok(StatusCode::ACCEPTED.into_response());
     }
 
@@ -48,6 +48,6 @@ pub(super) fn queue(state: &State, call: &Call) -> Reply {
 
 pub(super) fn reset_delay(state: &mut State, call: &mut Call) -> Reply {
     let app = call.managed_app(state)?;
-    state.core.execute(state.now(), Command::ResetDelay(app.id.clone()))?;
+    call.execute(state, Command::ResetDelay(app.id.clone()))?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }

@@ -27,7 +27,7 @@ pub(super) fn assign(state: &mut State, call: &mut Call) -> Reply {
     let name = named_claim(call)?;
     let text = name.to_string();
     let role = Some(call.parameter("role").unwrap_or_default());
-    state.core.execute(state.now(), Command::Assign { name, role, force: call.flag("force") })?;
+    call.execute(state, Command::Assign { name, role, force: call.flag("force") })?;
 
     let assigned = state.core.domains().into_iter().find(|domain| domain.name == text);
     Ok(response::json(&assigned))
@@ -37,7 +37,7 @@ pub(super) fn release(state: &mut State, call: &mut Call) -> Reply {
     call.caller.check_all(Action::ManageApps)?;
     let name = named_claim(call)?;
     let force = call.flag("force");
-    state.core.execute(state.now(), Command::Assign { name, role: None, force })?;
+    call.execute(state, Command::Assign { name, role: None, force })?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
@@ -69,7 +69,7 @@ pub(super) fn free(state: &mut State, call: &mut Call) -> Reply {
         }
     }
 
-    state.core.execute(state.now(), Command::Free { claim, force })?;
+    call.execute(state, Command::Free { claim, force })?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 

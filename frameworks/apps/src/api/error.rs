@@ -9,6 +9,7 @@ use http::header::ALLOW;
 use mezzo_apps_certificates::{Harm, NothingToReissue, Obstacle, SecretId, SettingsError};
 use mezzo_apps_core::{DomainError, Error, ImageQuery, SecretQuery};
 use mezzo_apps_model::{Detail, Invalid, PathId, TimestampError};
+use mezzo_apps_notifications::TargetError;
 use mezzo_authorization::AccessDenied;
 use mezzo_http_server::BodyError;
 use mezzo_scheduler_shell::DispatchError;
@@ -19,6 +20,7 @@ use super::breakage::Breakage;
 use super::response;
 use super::secrets::LookupError;
 use super::selector::SelectorError;
+use crate::notifications::WebhookError;
 use crate::tls::{AcmeError, LoadError, Registration};
 use crate::view::DeploymentRef;
 
@@ -98,6 +100,18 @@ pub(crate) enum ApiError {
     #[error("could not change the ACME settings: {}", chain(.0))]
     Acme(#[from] Box<AcmeError>),
     #[error(transparent)]
+    Target(#[from] TargetError),
+    #[error("name the target's owner with either role=ROLE or cluster=true")]
+    TargetOwner,
+    #[error(
+        "invalid target: needs `url`, and may have `on` (failures or all), `heartbeat` and `template`"
+    )]
+    TargetFields,
+    #[error("could not use the {field}: {cause}")]
+    TargetUrl { field: &'static str, cause: WebhookError },
+    #[error("could not deliver the sample: {0}")]
+    TargetTest(WebhookError),
+    #[error(transparent)]
     Dispatch(#[from] DispatchError),
 }
 
@@ -142,6 +156,13 @@ impl ApiError {
             | Self::AcmeHarm(_)
             | Self::Reissue(_)
             | Self::Acme(_) => StatusCode::UNPROCESSABLE_ENTITY,
+            Self::TargetOwner | Self::TargetFields => StatusCode::BAD_REQUEST,
+            Self::Target(TargetError::Unknown(_)) => StatusCode::NOT_FOUND,
+            Self::Target(TargetError::Exists(_)) => StatusCode::CONFLICT,
+            Self::Target(TargetError::TooManyTests) => StatusCode::TOO_MANY_REQUESTS,
+            Self::Target(_) | Self::TargetUrl { .. } | Self::TargetTest(_) => {
+                StatusCode::UNPROCESSABLE_ENTITY
+            }
             Self::Dispatch(error) => error.status(),
         }
     }

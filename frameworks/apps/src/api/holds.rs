@@ -22,7 +22,7 @@ pub(super) fn adopt(state: &mut State, call: &mut Call) -> Reply {
 
     let mut deployment_id = None;
     if !dry_run {
-        state.core.execute(state.now(), Command::Adopt(id.clone()))?;
+        call.execute(state, Command::Adopt(id.clone()))?;
         deployment_id = state.core.deployment_of(&id).map(|running| running.plan().id.to_string());
     }
 
@@ -32,6 +32,6 @@ pub(super) fn adopt(state: &mut State, call: &mut Call) -> Reply {
 pub(super) fn discard(state: &mut State, call: &mut Call) -> Reply {
     let id = call.id()?;
     call.caller.check_manage(&id)?;
-    state.core.execute(state.now(), Command::Discard(id))?;
+    call.execute(state, Command::Discard(id))?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }

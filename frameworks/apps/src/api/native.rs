@@ -272,13 +272,14 @@ pub(super) fn promote(state: &mut State, call: &mut Call) -> Reply {
         call.caller.check_manage(app)?;
     }
 
-    let deployment = state.core.promote(state.now(), &id)?;
+    let deployment = state.core.promote(state.now(), &id, call.caller.name())?;
+    state.changed_apps.insert(id.clone());
     Ok(response::json(&state.core.deployment_status(deployment)))
 }
 
 pub(super) fn rebalance(state: &mut State, call: &mut Call) -> Reply {
     let id = call.managed_app(state)?.id.clone();
-    state.core.execute(state.now(), Command::Rebalance(id.clone()))?;
+    call.execute(state, Command::Rebalance(id.clone()))?;
     let status = state.core.status(state.now(), &id, |other| call.caller.may_view(other));
     Ok(response::json(&status.and_then(|status| status.rebalance)))
 }
@@ -291,7 +292,7 @@ pub(super) fn replace(state: &mut State, call: &mut Call) -> Reply {
 
     let effects = state.core.effects_of_replacing(&app.id, index)?;
     if !dry_run {
-        state.core.execute(state.now(), Command::Replace { app: app.id.clone(), index })?;
+        call.execute(state, Command::Replace { app: app.id.clone(), index })?;
     }
     Ok(response::json(&api::Plan { effects, ..api::Plan::default() }))
 }
@@ -311,7 +312,7 @@ pub(super) fn delete_kept_volumes(state: &mut State, call: &mut Call) -> Reply {
     call.caller.check_manage(&id)?;
     let mut volumes = state.core.volumes(&id);
     volumes.retain(|volume| volume.app == id && volume.state == VolumeState::Kept);
-    state.core.execute(state.now(), Command::DeleteKeptVolumes(id))?;
+    call.execute(state, Command::DeleteKeptVolumes(id))?;
     Ok(response::json(&volumes))
 }
 
@@ -322,7 +323,7 @@ pub(super) fn runs(state: &State, call: &Call) -> Reply {
 pub(super) fn start_run(state: &mut State, call: &mut Call) -> Reply {
     let job = call.managed_app(state)?;
     changes::check_run(state, call, &job)?;
-    state.core.execute(state.now(), Command::StartRun(job.id.clone()))?;
+    call.execute(state, Command::StartRun(job.id.clone()))?;
     Ok(response::json(&state.core.runs(&job.id).last()))
 }
 
@@ -339,12 +340,12 @@ pub(super) fn run_command(state: &mut State, call: &mut Call) -> Reply {
 
 pub(super) fn keep_alive(state: &mut State, call: &Call) -> Reply {
     let job = call.managed_app(state)?;
-    state.core.execute(state.now(), Command::KeepAlive(job.id.clone()))?;
+    call.execute(state, Command::KeepAlive(job.id.clone()))?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
 pub(super) fn stop_runs(state: &mut State, call: &mut Call) -> Reply {
     let job = call.managed_app(state)?;
-    state.core.execute(state.now(), Command::StopRuns(job.id.clone()))?;
+    call.execute(state, Command::StopRuns(job.id.clone()))?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }

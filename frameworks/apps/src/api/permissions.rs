@@ -7,6 +7,8 @@ use mezzo_access::{Caller, SchedulerKind};
 use mezzo_apps_model::{App, PathId, referenced_service};
 use mezzo_authorization::{AccessDenied, Action, Object};
 use mezzo_free_text::Values;
+use mezzo_journal::{Entry, SubjectKind};
+use mezzo_scheduler_shell::may_view_service;
 use mezzo_types::service_role;
 
 use crate::view::Audience;
@@ -15,6 +17,7 @@ use crate::view::Audience;
 pub(crate) trait Permissions {
     fn may_view(&self, app: &PathId) -> bool;
     fn may_view_group(&self, group: &PathId) -> bool;
+    fn may_view_entry(&self, entry: &Entry) -> bool;
     fn belongs_to(&self, audience: &Audience) -> bool;
     fn check_manage(&self, app: &PathId) -> Result<(), AccessDenied>;
     fn check_manage_group(&self, group: &PathId) -> Result<(), AccessDenied>;
@@ -45,6 +48,16 @@ impl Permissions for Caller {
 
     fn values<'a>(&self, apps: impl IntoIterator<Item = &'a PathId>) -> Values {
         Values::shown_if(apps.into_iter().all(|id| self.may(Action::ManageApps, Some(id.as_str()))))
+    }
+
+    fn may_view_entry(&self, Entry { subject, .. }: &Entry) -> bool {
+        match subject.kind {
+            SubjectKind::App | SubjectKind::Job => self.may(Action::ViewApps, Some(&subject.name)),
+            SubjectKind::Project => subject.name.parse().is_ok_and(|id| self.may_view_group(&id)),
+            SubjectKind::Service => may_view_service(self, subject),
+            // These entries can name the apps and routes of any role.
+            SubjectKind::Cluster => self.may_all(Action::ViewApps),
+        }
     }
 
     fn may_view_owner(&self, role: &str) -> bool {

@@ -96,7 +96,7 @@ fn kill(state: &mut State, call: &Call, ids: &[String]) -> Result<Vec<Instance>,
     let killed = Vec::from_iter(known.cloned());
 
     let instances = killed.iter().map(|instance| instance.id.clone()).collect();
-    state.core.execute(state.now(), Command::Kill { instances, wipe: call.flag("wipe") })?;
+    call.execute(state, Command::Kill { instances, wipe: call.flag("wipe") })?;
     Ok(killed)
 }
 

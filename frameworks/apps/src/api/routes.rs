@@ -79,7 +79,7 @@ pub(super) fn configure(state: &mut State, call: &mut Call) -> Reply {
     call.caller.check_all(Action::ManageApps)?;
     let tcp_ports = usable_ports(state, &call.parameter("tcpPorts").unwrap_or_default())
         .map_err(|error| Invalid::at("/tcpPorts", error))?;
-    state.core.execute(state.now(), Command::ConfigureRouters(RouterSettings { tcp_ports }))?;
+    call.execute(state, Command::ConfigureRouters(RouterSettings { tcp_ports }))?;
     settings(state, call)
 }
 

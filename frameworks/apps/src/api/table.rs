@@ -2,13 +2,14 @@
 //! which axum's router cannot express.
 
 use http::Method;
+use mezzo_apps_notifications::api::{NETWORKS_PATH, TARGETS_PATH};
 use mezzo_http_server::percent_decoded;
 use mezzo_router_protocol::{ENDPOINTS_PATH, REPORTS_PATH};
 
 use self::Handler::{Explain, Read, Stream, Write};
 use super::{
     ApiError, Call, Reply, acme, apps, certificates, deployments, difference, domains, groups,
-    holds, info, native, pods, projects, routes, secrets, streams, tasks,
+    holds, info, native, notifications, pods, projects, routes, secrets, streams, tasks,
 };
 use crate::leader::State;
 
@@ -24,6 +25,8 @@ pub(super) enum Handler {
     Explain,
     /// Also asks the master.
     Network,
+    /// May wait for new entries.
+    Journal,
     /// Like `Read`, but responds when the routers have caught up, so that the routes of an ended
     /// deployment work.
     Routed(fn(&State, &Call) -> Reply),
@@ -31,6 +34,10 @@ pub(super) enum Handler {
     Query(fn(&State, &mut Call) -> Reply),
     /// Takes the report of a router, outside the leader's loop.
     Report,
+    /// Also resolves the URLs of a target of notifications.
+    AddTarget,
+    /// Also waits for the target's receiver.
+    TestTarget,
 }
 
 /// The first match counts. `APP` stands for at least one segment, `GROUP` for any number, and
@@ -130,6 +137,14 @@ const ENDPOINTS: &[(&str, &str, Handler)] = &[
     ("GET", "/mezzo/v1/router/challenges/ITEM", Read(acme::challenge)),
     ("GET", "/mezzo/v1/certificates", Handler::Routed(certificates::list)),
     ("POST", "/mezzo/v1/certificates", Write(certificates::reload)),
+    ("GET", TARGETS_PATH, Read(notifications::list)),
+    ("POST", "/mezzo/v1/notifications/ITEM", Handler::AddTarget),
+    ("DELETE", "/mezzo/v1/notifications/ITEM", Write(notifications::remove)),
+    ("POST", "/mezzo/v1/notifications/ITEM/test", Handler::TestTarget),
+    ("GET", NETWORKS_PATH, Read(notifications::networks)),
+    ("PUT", NETWORKS_PATH, Write(notifications::allow)),
+    ("DELETE", NETWORKS_PATH, Write(notifications::disallow)),
+    ("GET", "/mezzo/v1/journal", Handler::Journal),
     ("GET", "/mezzo/v1/changes", Stream(streams::changes)),
     ("GET", ENDPOINTS_PATH, Stream(streams::endpoints)),
 ];

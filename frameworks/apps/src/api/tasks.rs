@@ -101,6 +101,6 @@ fn kill(
     let known = instances.iter().filter_map(|id| state.core.instance(id));
     let response = respond(&Vec::from_iter(known.map(TaskView::new)));
 
-    state.core.execute(state.now(), Command::Kill { instances, wipe })?;
+    call.execute(state, Command::Kill { instances, wipe })?;
     Ok(response)
 }

@@ -7,8 +7,9 @@ use mezzo_apps_certificates::Certificates;
 use mezzo_apps_core::{Config, Input, RestoreError, Scheduler};
 use mezzo_apps_model::routing::{PortRanges, RouterSettings};
 use mezzo_apps_model::{PathId, Route, Settings};
+use mezzo_apps_notifications::{Notifier, Round};
 use mezzo_router_protocol::{Update, WakeState};
-use mezzo_scheduler_shell::{Clock, Term, join_host_port};
+use mezzo_scheduler_shell::{Clock, JournalFeed, Term, join_host_port};
 use mezzo_sdk::state::{Entry, StateError};
 use mezzo_sdk::{Event, v1};
 use mezzo_telemetry::chain;
@@ -19,6 +20,8 @@ use super::pulls::Puller;
 use super::subscribers::Subscribers;
 use super::usage::UsageReader;
 use crate::endpoints;
+use crate::health::DrainedAgents;
+use crate::notifications::Sender;
 use crate::routers::Fleet;
 use crate::server::Node;
 use crate::tls::Driver;
@@ -29,8 +32,11 @@ pub(crate) struct State {
     pub(crate) core: Scheduler,
     pub(crate) certificates: Certificates,
     certificate_driver: Driver,
+    pub(crate) notifier: Notifier,
+    notification_sender: Sender,
     pub(super) usage_reader: UsageReader,
     pub(super) puller: Puller,
+    pub(crate) drained_agents: DrainedAgents,
     pub(crate) settings: Settings,
     /// `host:port` of the master while the scheduler is subscribed.
     pub(crate) master: Option<String>,
@@ -46,6 +52,9 @@ pub(crate) struct State {
     pub(super) wake_states: BTreeMap<PathId, WakeState>,
     /// Events of the current round.
     pub(crate) events: Vec<Notification>,
+    /// The apps that the current request has changed.
+    pub(crate) changed_apps: BTreeSet<PathId>,
+    pub(crate) journal_feed: JournalFeed,
     /// True if the leadership ends after the current round.
     pub(crate) abdicates: bool,
     clock: Clock,
@@ -60,6 +69,8 @@ impl State {
     ) -> Result<Self, RestoreError> {
         let (certificate_driver, certificates) =
             Driver::restore(&mut entries, disk_shortage.as_deref());
+        let drained_agents = DrainedAgents::restore(&mut entries);
+        let targets = Sender::take_records(&mut entries);
 
         let flags = &node.flags;
         let tcp_ports = if flags.is_dev { PortRanges::all() } else { PortRanges::default() };
@@ -92,6 +103,7 @@ impl State {
             tracing::error!(error = %chain(error), "the app scheduler continues without a record");
         }
         let is_recovering = core.is_recovering(clock.now());
+        let notifier = Notifier::restore(clock.now(), &targets, core.journal());
 
         let term = uuid::Uuid::new_v4().as_u64_pair().0;
         let has_routes = core.catalog().all_routes().next().is_some();
@@ -103,8 +115,11 @@ impl State {
             core,
             certificates,
             certificate_driver,
+            notifier,
+            notification_sender: Sender::new(),
             usage_reader: UsageReader::default(),
             puller: Puller::new(),
+            drained_agents,
             verified_hosts: BTreeSet::new(),
             node,
             settings,
@@ -112,6 +127,8 @@ impl State {
             subscribers: Subscribers::new(),
             wake_states: BTreeMap::new(),
             events: Vec::new(),
+            changed_apps: BTreeSet::new(),
+            journal_feed: JournalFeed::default(),
             abdicates: false,
             clock,
         })
@@ -123,7 +140,12 @@ impl State {
 
     pub(super) fn deadline(&self) -> Instant {
         let latest = self.certificate_driver.deadline(&self.certificates, self.now().into());
-        self.core.poll_timeout().map_or(latest, |time| self.clock.instant(time).min(latest))
+        let timeouts = [
+            self.core.poll_timeout(),
+            self.notifier.poll_timeout(),
+            self.notification_sender.poll_timeout(),
+        ];
+        timeouts.into_iter().flatten().map(|time| self.clock.instant(time)).fold(latest, Ord::min)
     }
 
     /// Passes an event of the master to the core.
@@ -214,6 +236,17 @@ impl State {
         Ok(())
     }
 
+    /// Sends the journal's news to the targets of notifications. The core's writes must precede it.
+    pub(super) async fn notify(&mut self, term: &mut Term) -> Result<(), StateError> {
+        let round = Round {
+            now: self.now(),
+            journal: self.core.journal(),
+            rights: &*self.node,
+            is_read_only: term.is_read_only(),
+        };
+        self.notification_sender.finish_round(&mut self.notifier, round, term).await
+    }
+
     /// Lets the core end switches to HTTPS, once the masters and all routers have the certificates.
     pub(super) fn confirm_certificates(&mut self) {
         let routers = &self.node.routers;
@@ -245,6 +278,7 @@ impl State {
             self.subscribers.send_event(&event, time);
         }
         self.subscribers.send_change();
+        self.journal_feed.announce(self.core.journal());
     }
 }
 

@@ -14,7 +14,7 @@ use super::traffic::Counters;
 /// Time without a report after which nothing waits for a router.
 const SILENCE_MAX: Duration = REPORT_INTERVAL.saturating_mul(3);
 /// Time for which a silent router stays listed.
-const LISTED_MAX: Duration = Duration::from_secs(3600);
+pub(crate) const LISTED_MAX: Duration = Duration::from_secs(3600);
 /// Maximum number of processes of one principal, including the ended processes that are still
 /// listed.
 const PROCESSES_MAX: usize = 64;

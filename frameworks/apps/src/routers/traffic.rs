@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_apps_model::routing::TrafficHistory;
 use mezzo_apps_model::{PathId, RouteKey};
-use mezzo_router_protocol::{RouteTraffic, Traffic};
+use mezzo_router_protocol::{LATENCY_BOUNDS_MS, RouteTraffic, Traffic};
 use tokio::time::Instant;
 
 use super::history::History;
@@ -26,8 +26,25 @@ struct Counter {
     apps: BTreeSet<PathId>,
     /// The time of the last report with traffic on the route.
     active_at: Option<Instant>,
-    traffic: Traffic,
+    totals: Totals,
     history: History,
+}
+
+/// The traffic of a route under this leader.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Totals {
+    pub(crate) traffic: Traffic,
+    /// The sums of [`RouteTraffic::latencies`].
+    pub(crate) latencies: [u64; LATENCY_BOUNDS_MS.len() + 1],
+}
+
+impl Totals {
+    fn add(&mut self, change: &RouteTraffic) {
+        self.traffic.merge(change.traffic);
+        for (sum, count) in self.latencies.iter_mut().zip(change.latencies) {
+            *sum = sum.saturating_add(count.into());
+        }
+    }
 }
 
 impl Counters {
@@ -60,7 +77,7 @@ impl Counters {
         let elapsed = now - *self.started_at.get_or_insert(now);
         for change in changes {
             if let Some(counter) = self.by_route.get_mut(&change.route) {
-                counter.traffic.merge(change.traffic);
+                counter.totals.add(change);
                 counter.history.record(elapsed, change);
                 counter.active_at = Some(now);
             }
@@ -85,8 +102,13 @@ impl Counters {
         History::sum(now - self.started_at.unwrap_or(now), routes)
     }
 
+    pub(crate) fn totals(&self, app: &PathId) -> BTreeMap<RouteKey, Totals> {
+        let keys = self.routes_of(app).iter();
+        keys.filter_map(|key| Some((key.clone(), self.by_route.get(key)?.totals))).collect()
+    }
+
     pub(crate) fn of(&self, key: &RouteKey) -> Traffic {
-        self.by_route.get(key).map(|counter| counter.traffic).unwrap_or_default()
+        self.by_route.get(key).map(|counter| counter.totals.traffic).unwrap_or_default()
     }
 }
 

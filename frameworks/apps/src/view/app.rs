@@ -153,7 +153,7 @@ impl<'a> TaskFailure<'a> {
         Self {
             app_id,
             host: &failure.host,
-            message: values.of_message(&failure.message),
+            message: values.of_message(failure.marathon_message()),
             state: failure.state.as_str_name(),
             task_id: &failure.task_id,
             timestamp: failure.time,

@@ -239,8 +239,8 @@ struct TerminatedInstance<'a> {
 
 impl<'a> TerminatedInstance<'a> {
     fn new(failure: &'a Failure, values: Values) -> Self {
-        let Failure { task_id, state, message, time, .. } = failure;
-        let message = values.of_message(message);
+        let Failure { task_id, state, time, .. } = failure;
+        let message = values.of_message(failure.marathon_message());
         let container = TerminatedContainer {
             container_id: task_id,
             last_known_state: state.as_str_name(),

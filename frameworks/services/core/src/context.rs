@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use mezzo_journal::{Journal, Outages};
 use mezzo_proto::v1;
 use mezzo_types::{AgentId, Now, OfferId};
 
@@ -25,6 +26,8 @@ pub(crate) struct Context {
     /// All services, except the service that is being changed.
     pub services: Services,
     pub ledger: Ledger,
+    pub journal: Journal,
+    pub outages: Outages,
     /// The services whose roles the framework lacks.
     pub unlisted: BTreeSet<String>,
     pub unreadable: BTreeMap<String, Unreadable>,

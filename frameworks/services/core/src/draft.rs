@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use mezzo_journal::{Kind, Note, Subject, SubjectKind};
 use serde_json::Value;
 
 use crate::api::{Changes, NodeAction, PackageSource};
@@ -24,6 +25,8 @@ pub struct Draft {
     pub service: Service,
     /// The services that the profile `dev` creates, each after the services that it uses.
     pub dependencies: Vec<Service>,
+    /// The entry for the journal.
+    pub(crate) note: Note,
 }
 
 struct Drafter<'a> {
@@ -61,6 +64,7 @@ impl Draft {
                 .ok_or_else(|| Error::UnknownService(name.to_owned()))?,
         };
 
+        let summary = command.describe();
         let is_rollback = matches!(command, Command::Rollback);
         let redefines = matches!(
             command,
@@ -112,7 +116,11 @@ impl Draft {
             }
         }
 
-        let draft = Draft { service, dependencies: drafter.dependencies };
+        let subject = Subject::new(SubjectKind::Service, name, service.role());
+        let kind = if is_rollback { Kind::Rollback } else { Kind::Change };
+        let note = Note::new(subject, kind, summary);
+
+        let draft = Draft { service, dependencies: drafter.dependencies, note };
         if redefines {
             draft.check_sizes(cx)?;
             // A rollback repairs a running service, and only adds the copy of a stored release.
@@ -121,6 +129,12 @@ impl Draft {
             }
         }
         Ok(draft)
+    }
+
+    /// Names the author of the command.
+    #[must_use]
+    pub fn by(self, author: Option<&str>) -> Draft {
+        Draft { note: self.note.author(author), ..self }
     }
 
     fn check_sizes(&self, cx: &Context) -> Result<(), Error> {

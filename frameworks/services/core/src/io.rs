@@ -1,5 +1,6 @@
 //! Settings, inputs and effects of the scheduler.
 
+use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
@@ -76,6 +77,52 @@ pub enum Command {
         plan: Option<String>,
         force: bool,
     },
+}
+
+impl Command {
+    /// Describes the command for the journal. Names parameters, but no values.
+    pub(crate) fn describe(&self) -> String {
+        match self {
+            Command::Create(_) => "created".to_owned(),
+            Command::Update(Changes { package, profile, parameters, generate, retire }) => {
+                let names = parameters.keys().chain(generate).chain(retire).map(String::as_str);
+                let mut parts = Vec::from_iter(names);
+                parts.extend(package.as_ref().map(|_| "the package"));
+                parts.extend(profile.as_ref().map(|_| "the profile"));
+                with_list("updated", &parts)
+            }
+            Command::Rollback => "rolled back".to_owned(),
+            Command::Adopt { .. } => "adopted".to_owned(),
+            Command::Delete { data: true, .. } => "deleted with its data".to_owned(),
+            Command::Delete { data: false, .. } => "deleted".to_owned(),
+            Command::AddNodes(new) => format!("nodes of the type {} added", new.r#type),
+            Command::Nodes { action, selection, .. } => {
+                let noun = match action {
+                    NodeAction::Update => "update",
+                    NodeAction::Remove => "removal",
+                    NodeAction::Start => "start",
+                    NodeAction::Stop => "stop",
+                    NodeAction::Restart => "restart",
+                    NodeAction::Replace => "replacement",
+                };
+                with_list(&format!("{noun} of nodes requested"), &selection.nodes)
+            }
+            Command::Run { plan, .. } => format!("{plan} started"),
+            Command::Plan { action, plan, .. } => {
+                let verb = match action {
+                    PlanAction::Pause => "paused",
+                    PlanAction::Resume => "resumed",
+                    PlanAction::Retry => "retried",
+                    PlanAction::Cancel => "cancelled",
+                };
+                with_list(&format!("plans {verb}"), plan.as_slice())
+            }
+        }
+    }
+}
+
+fn with_list(phrase: &str, items: &[impl Borrow<str>]) -> String {
+    if items.is_empty() { phrase.to_owned() } else { format!("{phrase}: {}", items.join(", ")) }
 }
 
 /// I/O for the shell. The shell finishes each `Persist` before it continues, and before it answers

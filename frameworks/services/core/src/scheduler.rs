@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_instances::Standing;
+use mezzo_journal::{Journal, Outages};
 use mezzo_proto::v1;
 use mezzo_toolkit::{OfferPool, calls};
 use mezzo_types::{AgentId, FrameworkId, Now};
@@ -15,7 +16,7 @@ use crate::records::{
     Batch, FRAMEWORK_KEY, HOLD_PREFIX, RESTORED_KEY, SERVICE_PREFIX, ServiceRecords, Unreadable,
     encode, read, read_service,
 };
-use crate::service::{REFUSAL, unlisted};
+use crate::service::{Chronicle, REFUSAL, unlisted};
 use crate::{Command, Config, Draft, Effect, Error, Input, RestoreError, Service, Violation};
 
 /// The state of the leading scheduler.
@@ -42,12 +43,15 @@ impl Scheduler {
         records: &BTreeMap<String, Vec<u8>>,
     ) -> Result<Scheduler, RestoreError> {
         let engine = Engine::new(read(records, FRAMEWORK_KEY)?, config.principal.clone());
+        let journal = Journal::restore("services", records);
         let mut cx = Context {
             config,
             now,
             engine,
             services: [].into(),
             ledger: Ledger::new(),
+            outages: Outages::restore(&journal),
+            journal,
             unlisted: [].into(),
             unreadable: [].into(),
             was_restored: records.contains_key(RESTORED_KEY),
@@ -75,6 +79,14 @@ impl Scheduler {
                     cx.unreadable.insert(name.to_owned(), unreadable);
                     cx.effects.push_back(Effect::KeepNames(name.to_owned()));
                 }
+            }
+        }
+
+        // A version without a journal may have deleted services that have problems.
+        let troubled = cx.journal.open_problems().map(|entry| entry.subject.name.clone());
+        for name in BTreeSet::from_iter(troubled) {
+            if !cx.services.contains_key(&name) && !cx.unreadable.contains_key(&name) {
+                Chronicle::end_problems(&name, &mut cx);
             }
         }
 
@@ -143,6 +155,7 @@ impl Scheduler {
             && let Some(unreadable) = self.cx.unreadable.remove(name)
         {
             self.deletions.extend(unreadable.into_deletions());
+            Chronicle::end_problems(name, &mut self.cx);
         }
     }
 
@@ -157,6 +170,10 @@ impl Scheduler {
     /// Returns the id with which to subscribe.
     pub fn framework_id(&self) -> Option<&FrameworkId> {
         self.cx.engine.framework_id()
+    }
+
+    pub fn journal(&self) -> &Journal {
+        &self.cx.journal
     }
 
     pub fn is_subscribed(&self) -> bool {
@@ -257,6 +274,8 @@ impl Scheduler {
     /// Applies a draft. No other input may come between [`draft`](Self::draft) and this call.
     pub fn commit(&mut self, now: Now, draft: Draft) {
         self.cx.now = now;
+        self.cx.journal.record(now, draft.note);
+
         for service in draft.dependencies.into_iter().chain([draft.service]) {
             let name = service.name().to_owned();
             self.cx.ledger.update(&name, Some(&service));
@@ -345,14 +364,21 @@ impl Scheduler {
             self.cx.ledger.update(&name, self.cx.services.get(&name));
             let old = self.stored.remove(&name).unwrap_or_default();
             let new = self.cx.services.get(&name).map(ServiceRecords::of);
-            let batch =
+            let mut batch =
                 new.as_ref().unwrap_or(&ServiceRecords::default()).changes_since(&old, &name);
             if let Some(new) = new {
                 self.stored.insert(name, new);
             }
             if !batch.is_empty() {
+                // No entry may be stored before the change that it describes.
+                if self.changed.is_empty() {
+                    batch.extend(self.cx.journal.take_changes());
+                }
                 return Some(Effect::Persist(batch));
             }
+        }
+        if self.cx.journal.has_unstored_news() {
+            return Some(Effect::Persist(self.cx.journal.take_changes()));
         }
 
         let cx = &mut self.cx;
@@ -386,8 +412,10 @@ impl Scheduler {
     ) -> Option<T> {
         let (name, mut service) = self.cx.services.remove_entry(name)?;
         let was_deployed = service.is_deployed();
+        let chronicle = Chronicle::before(&service);
         let result = change(&mut service, &mut self.cx);
         service.settle(&mut self.cx);
+        chronicle.record(&service, &mut self.cx);
 
         self.deadlines.remove(&name);
         if let Some(deadline) = self.cx.take_deadline() {

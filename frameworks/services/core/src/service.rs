@@ -15,12 +15,14 @@
 //! | `names` | publishes the DNS names of nodes and leaders |
 //! | `hold`, `adoption` | protect and adopt the tasks that a backup of the masters lacks |
 //! | `footprint`, `blockage` | measure the service for the limits, and stop its launches |
+//! | `chronicle` | records the service's plans and outages in the journal |
 //! | `status`, `problems`, `preview` | describe the service, and the effects of a command |
 
 mod adoption;
 mod audit;
 mod blame;
 mod blockage;
+mod chronicle;
 mod commands;
 mod conditions;
 mod demands;
@@ -57,6 +59,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::adoption::Executor;
 pub(crate) use self::blockage::unlisted;
+pub(crate) use self::chronicle::Chronicle;
 use self::demands::DemandInputs;
 use self::hold::Restore;
 use self::offers::Need;

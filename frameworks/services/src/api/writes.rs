@@ -186,7 +186,7 @@ fn apply(state: &mut State, submission: Submission) -> Result<Outcome, ApiError>
     }
 
     let status = core.status(&draft.service);
-    core.commit(clock.now(), draft);
+    core.commit(clock.now(), draft.by(caller.name()));
     json(&status).map(Outcome::Answered)
 }
 

@@ -2,7 +2,7 @@
 
 use mezzo_tests_typescript::Declarations;
 
-use super::{TaskRef, agent, files, scheduler, terminal};
+use super::{TaskRef, agent, files, logs, scheduler, terminal};
 use crate::login;
 
 #[test]
@@ -18,6 +18,8 @@ fn generated_file_is_current() {
         .with::<files::ReadFile>()
         .with::<login::CurrentSession>()
         .with::<login::NewSession>()
+        .with::<logs::LogPage>()
+        .with::<logs::LogRequest>()
         .with::<scheduler::Call>()
         .with::<scheduler::SchedulerResponse>()
         .with::<scheduler::Watch>()

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use mezzo_proto::v1;
+use mezzo_text::status_message;
 use mezzo_types::is_terminal;
 use serde::Serialize;
 
@@ -128,7 +129,7 @@ fn row(reader: &Reader<'_>, (framework, task): Found<'_>) -> TaskRow {
         resources: Amounts(resources.quantities()),
         started_at: task.started_at(),
         ended_at: if is_terminal(status.state()) { status.timestamp } else { None },
-        message: shortened(status.message()).to_owned(),
+        message: shortened(&status_message(&status)).to_owned(),
     }
 }
 
@@ -186,7 +187,7 @@ fn status(status: &v1::TaskStatus) -> TaskStatus {
     TaskStatus {
         state: status.state().as_str_name(),
         time: status.timestamp,
-        message: status.message().to_owned(),
+        message: status_message(status).into_owned(),
         reason: status.reason.map(|_| status.reason().as_str_name()),
         source: status.source.map(|_| status.source().as_str_name()),
         healthy: status.healthy,

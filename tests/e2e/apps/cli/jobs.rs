@@ -15,6 +15,9 @@ fn job_completes_each_index_in_each_run() {
     let mut printed = Vec::from_iter(logs.lines().filter_map(|line| line.rsplit(' ').next()));
     printed.sort_unstable();
     assert_eq!(printed, ["2.0", "2.1", "2.2"]);
+    let first = fixture.cli("job logs sum --run 1 --follow");
+    assert_eq!((first.lines().count(), first.matches("| 1.").count()), (3, 3), "{first}");
+    assert_failed(&fixture.try_cli("job logs sum --run 3"), "/sum has no recent run 3");
     assert_contains(&fixture.cli("job ls"), "succeeded");
     assert_eq!(fixture.cli_json("app ls"), json!([]));
 }

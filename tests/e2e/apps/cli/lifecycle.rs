@@ -117,3 +117,20 @@ fn persistent_volume_keeps_a_secret_across_restarts() {
     assert_failed(&fixture.try_cli("app rm db"), "would delete the data");
     fixture.cli("app rm db --force --wait");
 }
+
+#[test]
+fn lack_of_memory_is_one_line_with_a_remedy_except_for_marathon() {
+    let fixture = Fixture::start();
+    let remedy = "app update /hog --mem 64MB";
+    let line = format!("out of memory: the task reached its limit of 32MB; run `mezzo {remedy}`");
+    let created = fixture.try_cli("app create hog --mem 32 --max-restarts 0 --min-healthy-time 1m --wait -- exec tail /dev/zero");
+    assert_failed(&created, &line);
+
+    for command in ["app show hog", "app explain hog", "events hog"] {
+        let text = fixture.cli(command);
+        assert!(text.contains(&line) && !text.contains("STATISTICS"), "{command}: {text}");
+    }
+    let failure = &fixture.get("/v2/apps/hog")["app"]["lastTaskFailure"];
+    assert_contains(&failure["message"].to_string(), "Memory limit exceeded: Requested: 32MB");
+    fixture.cli(&format!("{remedy} --dry-run"));
+}

@@ -121,7 +121,7 @@ impl AppApi<'_> {
     }
 
     pub(super) fn execute(&mut self, command: Command) -> Result<(), Error> {
-        self.core.execute(now(self.world.now_ns), command.clone())?;
+        self.core.execute(now(self.world.now_ns), command.clone(), None)?;
         let holds = &mut self.world.rules.holds;
         match command {
             Command::Adopt(id) => holds.note_adoption(id.as_str()),

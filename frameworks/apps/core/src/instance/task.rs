@@ -6,6 +6,7 @@ use mezzo_apps_model::{App, Timestamp};
 use mezzo_instances::has_ended;
 use mezzo_proto::v1::task_status::Reason;
 use mezzo_proto::v1::{CheckStatusInfo, TaskState, TaskStatus};
+use mezzo_text::OutOfMemory;
 use mezzo_toolkit::PendingCleanup;
 use serde::{Deserialize, Serialize};
 
@@ -53,6 +54,8 @@ pub struct Task {
     /// Set while the task's process has ended, but the task has not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) cleanup: Option<PendingCleanup>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) out_of_memory: Option<OutOfMemory>,
 }
 
 /// The combined result of a task's health checks. The agent reports each failure, but only the
@@ -115,6 +118,7 @@ impl Task {
 
         if has_ended(state) {
             self.cleanup = None;
+            self.out_of_memory = OutOfMemory::of(status).or(self.out_of_memory);
         } else if let Some(cleanup) = PendingCleanup::from_status(status) {
             self.cleanup = Some(cleanup);
         }

@@ -16,6 +16,8 @@ pub(crate) struct ReleasePlan {
     pub author: Option<String>,
     pub message: Option<String>,
     pub reaction: Reaction,
+    /// True if the apps get new releases only to replace their instances.
+    pub is_restart: bool,
     /// The project of a file or a return. In other changes, each app counts for its own project.
     pub project: Option<PathId>,
     /// The apps of that file or return, including the unchanged apps.

@@ -72,7 +72,7 @@ impl Scheduler {
         self.catalog.app(id).map(|app| app.config_version())
     }
 
-    fn is_pending(&self, id: &PathId) -> bool {
+    pub(super) fn is_pending(&self, id: &PathId) -> bool {
         self.deployments.of(id).is_some_and(|running| running.pending().contains(id))
     }
 

@@ -8,6 +8,8 @@ use mezzo_apps_model::{App, Definitions, Invalid, PathId};
 use mezzo_types::Now;
 
 use super::Scheduler;
+use crate::chronicle::changes;
+use crate::chronicle::commands::Description;
 use crate::context::Context;
 use crate::plan::{Draft, ImageChoice, ReleasePlan};
 use crate::projects::Record;
@@ -36,6 +38,7 @@ impl Scheduler {
         let mut draft = Draft::new(&self.catalog, &self.cx.config, now.into());
         draft.may_view_role = may_view_role;
         let mut release = ReleasePlan::new(request)?;
+        release.is_restart = matches!(change, Change::Restart(_));
         let mut reverts = None;
         let mut victims = Vec::new();
         let destroys_volumes = matches!(change, Change::RemoveApp(_) | Change::RemoveGroup(_));
@@ -163,8 +166,22 @@ impl Scheduler {
 
     /// Ends the wait of an app's newest release, or else of its routes and aliases. Returns the
     /// deployment that continues.
-    pub fn promote(&mut self, now: Now, id: &PathId) -> Result<DeploymentId, Error> {
+    pub fn promote(
+        &mut self,
+        now: Now,
+        id: &PathId,
+        author: Option<&str>,
+    ) -> Result<DeploymentId, Error> {
         self.cx.now = now;
+        let description = Description::of(&Command::Promote(id.clone()), &self.deployments);
+        let deployment = self.end_wait(id)?;
+
+        description.record(author, &self.catalog, &mut self.cx);
+        self.settle();
+        Ok(deployment)
+    }
+
+    fn end_wait(&mut self, id: &PathId) -> Result<DeploymentId, Error> {
         let app = self.catalog.app(id).ok_or_else(|| Error::UnknownApp(id.clone()))?.clone();
         let releases = self.workloads.get(id).map(Workload::releases);
         if releases.is_some_and(|releases| releases.conditions.are_limiting()) {
@@ -175,12 +192,10 @@ impl Scheduler {
             return Err(Error::NothingToPromote(id.clone()));
         }
 
-        let deployment = match self.deployments.of(id) {
+        Ok(match self.deployments.of(id) {
             Some(running) => running.plan().id,
             None => self.begin_deployment(Plan::follow(&app, self.cx.time())),
-        };
-        self.settle();
-        Ok(deployment)
+        })
     }
 
     /// Stores the definitions of a plan, and starts its deployment. `force` takes its apps out of
@@ -226,9 +241,16 @@ impl Scheduler {
         Ok(plan)
     }
 
-    /// Carries out a command.
-    pub fn execute(&mut self, now: Now, command: Command) -> Result<(), Error> {
+    /// Carries out a command, and returns the apps that it has changed.
+    pub fn execute(
+        &mut self,
+        now: Now,
+        command: Command,
+        author: Option<&str>,
+    ) -> Result<Vec<PathId>, Error> {
         self.cx.now = now;
+        let description = Description::of(&command, &self.deployments);
+
         match command {
             Command::Cancel(id) => self.cancel(id)?,
             Command::Adopt(id) => self.adopt(&id)?,
@@ -258,7 +280,7 @@ impl Scheduler {
             Command::ResetDelay(id) => {
                 self.command(&id, Workload::reset_failures)?;
             }
-            Command::Promote(id) => _ = self.promote(now, &id)?,
+            Command::Promote(id) => _ = self.end_wait(&id)?,
             Command::Rebalance(id) => {
                 let outcome = match self.deployments.of(&id) {
                     Some(_) => Err(Immovable::Deploying),
@@ -279,8 +301,9 @@ impl Scheduler {
             }
         }
 
+        let apps = description.record(author, &self.catalog, &mut self.cx);
         self.settle();
-        Ok(())
+        Ok(apps)
     }
 
     /// Lowers `instances` by one for each index, and returns the instances that are not already
@@ -343,6 +366,7 @@ impl Scheduler {
             let planned = plans.flat_map(|plan| plan.apps[id].versions()).flatten();
             running.chain(planned).chain(projects.versions(id)).collect()
         });
+        changes::record_plan(&plan, projects, catalog, cx);
         for transition in plan.apps.values() {
             announce_health_checks(transition, cx);
         }

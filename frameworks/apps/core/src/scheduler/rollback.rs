@@ -4,6 +4,7 @@ use mezzo_apps_model::project::ReleaseId;
 use mezzo_apps_model::{OnFailure, PathId, Timestamp};
 
 use super::Scheduler;
+use crate::chronicle::failures;
 use crate::plan::{Draft, ProjectReturn, ReleasePlan};
 use crate::projects::{Reaction, Record};
 use crate::workload::Workload;
@@ -93,19 +94,22 @@ impl Scheduler {
             return;
         }
 
-        let mut reason = match workload.cause(self.queue.rejections(id)) {
-            Some(cause) => format!("{id}: {limit}; {cause}"),
-            None => format!("{id}: {limit}"),
+        let cause = match workload.cause(self.queue.rejections(id)) {
+            Some(cause) => format!("{limit}; {cause}"),
+            None => limit.to_owned(),
         };
+        let mut reason = format!("{id}: {cause}");
         let releases = workload.releases();
         let failed_release = workload.app().config_version();
         let failure = workload.last_failure().filter(|failure| failure.version >= failed_release);
         let task = failure.map(|failure| failure.task_id.clone());
 
+        let numbered = self.projects.open_release(id).filter(|record| record.pending.contains(id));
+        failures::report_release(workload, numbered, &cause, task.is_some(), &mut self.cx);
+
         // The release is to blame only for the apps to which it has given new code.
         let is_new = !releases.is_proven() && !releases.is_rollback();
-        let record =
-            self.projects.open_release(id).filter(|record| is_new && record.pending.contains(id));
+        let record = if is_new { numbered } else { None };
         let pauses = workload.app().mezzo.on_failure == Some(OnFailure::Pause)
             || record.is_some_and(|record| record.reaction == Reaction::Pause);
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use mezzo_apps_model::api;
 use mezzo_apps_model::project::{Project, ReleaseId};
-use mezzo_apps_model::{App, PathId, Stored};
+use mezzo_apps_model::{App, PathId, Stored, Timestamp};
 use mezzo_toolkit::{Mismatch, Rejections, mark_gone_advice};
 use mezzo_types::{AgentId, FrameworkId, Now};
 
@@ -76,14 +76,33 @@ impl Scheduler {
         let workload = self.workloads.get(&app.id);
         let is_asleep =
             workload.is_some_and(|workload| workload.is_sleeping() || workload.has_just_woken(now));
-        should_run && !is_asleep && !self.instances(&app.id).any(Instance::is_ready)
+        should_run && !is_asleep && !workload.is_some_and(Workload::has_ready_instance)
     }
 
     /// Returns whether an app is held, or has fewer ready instances than it should.
     pub fn needs_attention(&self, app: &PathId) -> bool {
         let expected = self.workloads.get(app).map_or(0, Workload::expected);
-        let ready = self.instances(app).filter(|instance| instance.is_shown_ready()).count();
-        self.is_held(app) || ready < expected as usize
+        self.is_held(app) || self.ready_count(app) < expected as usize
+    }
+
+    /// Returns the number of instances that an app should have now.
+    pub fn target(&self, app: &App) -> u32 {
+        self.workloads.get(&app.id).map_or(app.instances, Workload::expected)
+    }
+
+    /// Returns the number of an app's instances that are shown as ready.
+    pub fn ready_count(&self, app: &PathId) -> usize {
+        self.instances(app).filter(|instance| instance.is_shown_ready()).count()
+    }
+
+    /// Returns the number of an app's tasks that have failed under this leader.
+    pub fn failure_total(&self, app: &PathId) -> u64 {
+        self.workloads.get(app).map_or(0, Workload::failure_total)
+    }
+
+    /// Returns the end of a job's latest successful run.
+    pub fn last_success(&self, job: &PathId) -> Option<Timestamp> {
+        self.workloads.get(job)?.last_success()
     }
 
     /// Returns the latest failure of an app's tasks.
@@ -181,13 +200,13 @@ impl Scheduler {
 
         Some(api::AppStatus {
             app: App::clone(app),
-            target: workload.map_or(app.instances, Workload::expected),
+            target: self.target(app),
             instances: workload.into_iter().flat_map(Workload::instance_statuses).collect(),
             deployment: self
                 .deployments
                 .of(id)
                 .map(|running| self.status_of(running, vec![id.clone()], &may_view)),
-            ready: self.instances(id).filter(|instance| instance.is_shown_ready()).count(),
+            ready: self.ready_count(id),
             down: self.is_down(now, app),
             unknown: workload.map_or(0, |workload| workload.unknown().count()),
             silent_agents: workload.map(Workload::silent_agents).unwrap_or_default(),

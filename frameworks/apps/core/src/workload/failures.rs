@@ -4,12 +4,13 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use mezzo_apps_model::Timestamp;
-use mezzo_proto::v1::TaskState;
+use mezzo_proto::v1::task_status::Reason;
+use mezzo_proto::v1::{TaskState, TaskStatus};
 use mezzo_types::AgentId;
 use serde::{Deserialize, Serialize};
 
 use super::failed_starts::AGENTS_MAX;
-use crate::instance::state_name;
+use crate::instance::{message_of, state_name};
 use crate::{Instance, Task};
 
 /// Upper bound on `restart.attempts`, because the time of each failure is stored.
@@ -25,10 +26,21 @@ pub struct Failure {
     pub host: String,
     #[serde(with = "state_name")]
     pub state: TaskState,
+    /// The cause, for people.
     pub message: String,
+    /// The agent's text, if `message` replaces it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    original_message: Option<String>,
     pub time: Timestamp,
     /// Version of the app with which the task was launched.
     pub version: Timestamp,
+}
+
+impl Failure {
+    /// Returns the cause in the words that clients of Marathon expect.
+    pub fn marathon_message(&self) -> &str {
+        self.original_message.as_ref().unwrap_or(&self.message)
+    }
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -44,6 +56,12 @@ pub(super) struct Failures {
     gave_up: bool,
     #[serde(skip)]
     agents: BTreeSet<AgentId>,
+    /// The agent's report of an exceeded disk limit, while only failed launches have followed.
+    #[serde(skip)]
+    disk_excess: Option<String>,
+    /// Number of failures under this leader, whatever their cause.
+    #[serde(skip)]
+    total: u64,
 }
 
 impl Failures {
@@ -55,6 +73,10 @@ impl Failures {
         self.count
     }
 
+    pub fn total(&self) -> u64 {
+        self.total
+    }
+
     pub fn never_healthy(&self) -> u32 {
         self.never_healthy
     }
@@ -64,7 +86,7 @@ impl Failures {
     }
 
     pub fn reset(&mut self) {
-        *self = Failures { last: self.last.take(), ..Failures::default() };
+        *self = Failures { last: self.last.take(), total: self.total, ..Failures::default() };
     }
 
     /// Allows restarts again, but keeps the failures that count against a release.
@@ -78,13 +100,32 @@ impl Failures {
         &self.agents
     }
 
+    pub fn disk_excess(&self) -> Option<&str> {
+        self.disk_excess.as_deref()
+    }
+
+    /// Notes the last status of a task.
+    pub fn note_end(&mut self, status: &TaskStatus) {
+        match status.reason() {
+            Reason::ContainerLimitationDisk => self.disk_excess = Some(message_of(status)),
+            Reason::ContainerLaunchFailed => {}
+            _ => self.disk_excess = None,
+        }
+    }
+
     pub fn set_last(&mut self, instance: &Instance, message: String, time: Timestamp) {
+        self.total += 1;
+        let (message, original_message) = match out_of_memory_line(instance) {
+            Some(line) => (line, Some(message)),
+            None => (message, None),
+        };
         self.last = Some(Failure {
             task_id: instance.task_id().to_string(),
             agent_id: instance.agent.id.to_string(),
             host: instance.agent.hostname.clone(),
             state: instance.task.state,
             message,
+            original_message,
             time,
             version: instance.app.version,
         });
@@ -116,4 +157,13 @@ impl Failures {
 pub(super) fn is_failed_start(task: &Task, time: Timestamp) -> bool {
     let never_healthy = task.health.healthy == Some(false) && task.health.first_success.is_none();
     never_healthy || task.started_at.is_none_or(|started| time.since(started) < START_TIME)
+}
+
+/// Returns the cause and the remedy if an instance has ended for lack of memory.
+fn out_of_memory_line(Instance { app, task, .. }: &Instance) -> Option<String> {
+    let (prefix, end) = match task.main_container() {
+        Some(main) => (format!("{}: ", main.name), main.task.out_of_memory?),
+        None => (String::new(), task.out_of_memory?),
+    };
+    Some(format!("{prefix}{end}; {}", app.memory_remedy(end)))
 }

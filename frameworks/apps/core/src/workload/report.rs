@@ -35,6 +35,14 @@ impl Workload {
         self.record.runs.all()
     }
 
+    pub fn last_success(&self) -> Option<Timestamp> {
+        self.record.runs.last_success()
+    }
+
+    pub fn failure_total(&self) -> u64 {
+        self.record.failures.total()
+    }
+
     pub fn next_run(&self) -> Option<Timestamp> {
         self.record.runs.due()
     }
@@ -46,6 +54,20 @@ impl Workload {
     /// Returns the number of instances whose tasks the master has yet to report.
     pub fn unconfirmed(&self) -> u32 {
         self.instances().filter(|instance| !instance.confirmed).count() as u32
+    }
+
+    /// Returns whether the master has reported all tasks on which decisions rely.
+    pub fn is_confirmed(&self) -> bool {
+        self.instances.counts().unconfirmed == 0
+    }
+
+    pub fn has_ready_instance(&self) -> bool {
+        self.instances.counts().ready > 0
+    }
+
+    /// Returns whether tasks should run, and no task exists.
+    pub fn lacks_all_tasks(&self) -> bool {
+        self.instances.counts().tasks == 0 && self.desired() > 0
     }
 
     pub fn gave_up(&self) -> bool {
@@ -166,6 +188,11 @@ impl Workload {
         })
     }
 
+    /// Returns the report of the exceeded disk limit with which the latest failures began.
+    pub fn disk_excess(&self) -> Option<&str> {
+        self.record.failures.disk_excess()
+    }
+
     /// Describes the remedy if instances are missing because an agent could not get a pinned image.
     pub fn image_warning(&self) -> Option<String> {
         let app = self.app();
@@ -238,9 +265,7 @@ impl Workload {
 
         let rejections = rejections?;
         let summary = rejections.summary()?;
-        let resident =
-            self.instances().find(|instance| is_waiting(instance) && instance.is_resident());
-        let home = resident.map(|instance| home_suffix(instance, rejections)).unwrap_or_default();
+        let home = self.home_suffix(Some(rejections)).unwrap_or_default();
         Some(format!("{instances} cannot start: {summary}{home}"))
     }
 
@@ -251,7 +276,7 @@ impl Workload {
         let numbers = self.numbers_phrase();
         let outlook = self.outlook_suffix();
         let state = match (self.silence_phrase(now), obstacle) {
-            (None, None) => format!("{numbers}{outlook}"),
+            (None, None) => format!("{numbers}{outlook}{}", self.start_suffix()),
             (None, Some(obstacle)) => obstacle,
             (Some(silence), None) => format!("{numbers}, {silence}{outlook}"),
             (Some(silence), Some(obstacle)) => format!("{numbers}, {silence}; {obstacle}"),
@@ -262,11 +287,50 @@ impl Workload {
         }
     }
 
+    /// Explains why none of the starting instances of an app is ready.
+    fn start_suffix(&self) -> String {
+        let mut suffix = String::new();
+        if self.kind() == Kind::Job || self.expected() == 0 || self.has_ready_instance() {
+            return suffix;
+        }
+
+        if self.instances().any(|instance| instance.shown_phase() == Phase::NotReady) {
+            let id = self.id();
+            suffix += &format!(
+                "; the checks have not passed; `mezzo app logs {id} --checks` prints the output of their commands"
+            );
+        }
+        if let Some(failure) = self.failure_phrase() {
+            suffix += &format!("; {failure}");
+        }
+        suffix
+    }
+
     fn no_offers_phrase(&self) -> Option<String> {
         let need = self.need().filter(|need| need.count > 0 || self.expected() == 0)?;
         let instances = counted(need.count.max(1), "instance");
         let role = &need.app.role;
-        Some(format!("{instances} cannot start: no agent has offered resources to the role {role}"))
+        let home = self.home_suffix(None).unwrap_or_default();
+        Some(format!(
+            "{instances} cannot start: no agent has offered resources to the role {role}{home}"
+        ))
+    }
+
+    /// Names the agent for which an instance with volumes waits.
+    fn home_suffix(&self, rejections: Option<&Rejections>) -> Option<String> {
+        let instance =
+            self.instances().find(|instance| is_waiting(instance) && instance.is_resident())?;
+        let Instance { index, agent, .. } = instance;
+
+        let mut suffix = format!("; the volumes of instance {index} are on {}", agent.hostname);
+        if rejections.is_none_or(|known| known.iter().all(|(offered, _)| *offered != agent.id)) {
+            suffix += &format!(
+                ", which makes no offers; if `mezzo agents` shows it as drained, `mezzo reactivate {}` ends that",
+                agent.hostname
+            );
+            suffix += &replacement_suffix(instance);
+        }
+        Some(suffix)
     }
 
     fn numbers_phrase(&self) -> String {
@@ -374,18 +438,6 @@ impl Workload {
         }
         Ok(())
     }
-}
-
-/// Names the agent for which an instance with volumes waits.
-fn home_suffix(instance: &Instance, rejections: &Rejections) -> String {
-    let Instance { index, agent, .. } = instance;
-    let mut suffix = format!("; the volumes of instance {index} are on {}", agent.hostname);
-    if rejections.iter().all(|(offered, _)| *offered != agent.id) {
-        suffix +=
-            ", which makes no offers; check with `mezzo agents` whether it is drained or down";
-        suffix += &replacement_suffix(instance);
-    }
-    suffix
 }
 
 /// Names the command that ends the wait for the machine of an instance with volumes.

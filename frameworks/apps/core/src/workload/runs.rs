@@ -21,6 +21,14 @@ const ENDED_MAX: usize = 20;
 /// A clock that is set back by less than this time repeats no run.
 const CLOCK_TOLERANCE: Duration = Duration::from_secs(60);
 
+/// An event that the journal still lacks.
+pub(crate) enum RunNews {
+    /// The run with this number has reached its final state.
+    Ended(u64, RunState),
+    /// A scheduled time has got no run, for the cause in this clause.
+    Missed(Timestamp, &'static str),
+}
+
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Runs {
     /// Oldest first.
@@ -33,6 +41,11 @@ pub(super) struct Runs {
     /// but no task follows.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_abandoned: bool,
+    #[serde(skip)]
+    news: Vec<RunNews>,
+    /// The end of the latest successful run that has left `runs`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    dropped_success: Option<Timestamp>,
 }
 
 impl Runs {
@@ -40,8 +53,16 @@ impl Runs {
         &self.runs
     }
 
+    pub fn last_success(&self) -> Option<Timestamp> {
+        self.runs.iter().filter_map(success_time).max().max(self.dropped_success)
+    }
+
     pub fn due(&self) -> Option<Timestamp> {
         self.due
+    }
+
+    pub fn take_news(&mut self) -> Vec<RunNews> {
+        std::mem::take(&mut self.news)
     }
 
     /// Adopts a new definition, which also applies to the remaining tasks of active runs.
@@ -55,6 +76,9 @@ impl Runs {
 
     /// Schedules the next run after `time`, and drops the times that have passed.
     pub fn skip_missed(&mut self, job: &Job, time: Timestamp) {
+        if let Some(due) = self.due.filter(|due| *due <= time && job.schedule.is_some()) {
+            self.news.push(RunNews::Missed(due, "the job was held or being changed"));
+        }
         self.due = job.schedule.as_ref().and_then(|schedule| schedule.next_after(time));
     }
 
@@ -74,17 +98,19 @@ impl Runs {
         instances: &mut Instances,
         cx: &mut Context,
     ) -> bool {
-        if self.due.is_none_or(|due| due > cx.time()) {
-            return false;
-        }
+        let Some(due) = self.due.filter(|due| *due <= cx.time()) else { return false };
         let Some(schedule) = &job.schedule else { return false };
         self.due = schedule.next_after(cx.time());
+        if schedule.next_after(due) != self.due {
+            self.news.push(RunNews::Missed(due, "no scheduler could start it in time"));
+        }
 
         if schedule.overlap == Overlap::Replace {
             self.stop(instances, Stop::Retire, cx);
         }
-        if schedule.overlap == Overlap::Allow || self.launched.is_empty() {
-            self.start(cx.time());
+        let may_start = schedule.overlap == Overlap::Allow || self.launched.is_empty();
+        if !may_start || !self.start(cx.time()) {
+            self.news.push(RunNews::Missed(due, "an earlier run had not ended"));
         }
         true
     }
@@ -171,13 +197,20 @@ impl Runs {
             run.state = state;
             run.ended_at = Some(time);
             self.launched.remove(&run.number);
+            self.news.push(RunNews::Ended(run.number, state));
         }
 
         self.is_abandoned &= !self.launched.is_empty();
 
         let excess = self.runs.len().saturating_sub(self.launched.len() + ENDED_MAX);
-        self.runs.extract_if(.., |run| run.state != RunState::Active).take(excess).for_each(drop);
+        for run in self.runs.extract_if(.., |run| run.state != RunState::Active).take(excess) {
+            self.dropped_success = self.dropped_success.max(success_time(&run));
+        }
     }
+}
+
+fn success_time(run: &Run) -> Option<Timestamp> {
+    if run.state == RunState::Succeeded { run.ended_at } else { None }
 }
 
 fn outcome(job: &Job, run: &Run) -> Option<RunState> {

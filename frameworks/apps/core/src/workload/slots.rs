@@ -24,6 +24,7 @@ pub(super) struct Counts {
     pub tasks: u32,
     /// Number of the `tasks` that [may stop later](Instance::may_stop_later).
     pub stopping_later: u32,
+    pub ready: u32,
     /// Instances that count toward the minimum health.
     pub healthy: u32,
     /// Instances that would count toward the minimum health again if they recovered.
@@ -236,6 +237,7 @@ impl Slots {
         for (count, applies) in [
             (&mut self.counts.tasks, counts_as_task),
             (&mut self.counts.stopping_later, counts_as_task && instance.may_stop_later()),
+            (&mut self.counts.ready, instance.is_ready()),
             (&mut self.counts.healthy, self.target.counts_as_healthy(instance)),
             (&mut self.counts.recovering, self.target.counts_as_recovering(instance)),
             (&mut self.counts.unconfirmed, !instance.confirmed && instance.suspicion.is_none()),

@@ -8,7 +8,8 @@ use super::delays::DelayChange;
 use super::failures::is_failed_start;
 use super::instances::{ask_master, is_agent_lost};
 use super::target::{Kind, Stage};
-use super::{Workload, resize, rollout, scale_order};
+use super::{RunNews, Workload, resize, rollout, scale_order};
+use crate::chronicle::failures::report_crash;
 use crate::context::Context;
 use crate::instance::{Phase, message_of};
 use crate::{Error, Event, Goal, Instance, InstanceId, Irreplaceable};
@@ -72,6 +73,7 @@ impl Workload {
             cx.emit(Event::UnhealthyKill { instance: instance.clone(), reason: message.clone() });
         }
 
+        self.record.failures.note_end(status);
         match (status.reason(), status.state()) {
             (Reason::AgentDraining, _) => {
                 self.instances.change_delays(DelayChange::Reset(instance.slot()), cx);
@@ -182,6 +184,13 @@ impl Workload {
             if is_own_fault && is_relaunched && is_failed_start(&instance.task, cx.time()) {
                 self.failed_starts.record(&instance.agent.id, cx.now);
             }
+
+            // The crashes of a release on trial are reported when they exceed its limit.
+            let is_on_trial =
+                is_current && !self.releases.is_proven() && app.mezzo.max_failures.is_some();
+            if is_own_fault && is_relaunched && !is_on_trial && instance.run.is_none() {
+                report_crash(self, instance.index, cx);
+            }
         } else {
             return;
         }
@@ -277,6 +286,10 @@ impl Workload {
         self.record.runs.stop(&mut self.instances, Stop::Requested, cx);
         self.save(cx);
         Ok(())
+    }
+
+    pub fn take_run_news(&mut self) -> Vec<RunNews> {
+        self.record.runs.take_news()
     }
 
     fn require_job(&self) -> Result<(), Error> {

@@ -62,6 +62,21 @@ fn missed_times_cause_one_run_and_history_is_bounded() {
 }
 
 #[test]
+fn last_success_outlasts_the_history_and_a_failover() {
+    let settings = json!({"retries": 0, "schedule": {"cron": "* * * * *"}});
+    let mut world = World::running(1, &[job(settings.clone(), "exit")]);
+    world.run(120.0);
+    world.put(&[job(settings, "crash")]);
+    world.run(60.0);
+    let success = world.scheduler.last_success(&id("/job")).unwrap();
+
+    world.run(3.0 * 3600.0);
+    world.fail_over();
+    assert!(!runs(&world).contains(&Succeeded));
+    assert_eq!(world.scheduler.last_success(&id("/job")), Some(success));
+}
+
+#[test]
 fn schedule_continues_after_the_clock_returns_from_the_future() {
     for fails_over in [false, true] {
         let schedule = json!({"schedule": {"cron": "* * * * *"}});

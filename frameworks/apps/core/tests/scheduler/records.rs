@@ -233,9 +233,9 @@ fn fields(records: &Records) -> BTreeSet<String> {
 
 #[test]
 fn every_stored_field_has_a_sample_and_keeps_its_name() {
-    // The samples of claims are in `claims.rs`.
+    // The samples of claims are in `claims.rs`, and the journal's crate has its own.
     let mut records = scenario();
-    records.retain(|key, _| !key.starts_with("claim:"));
+    records.retain(|key, _| !key.starts_with("claim:") && !key.starts_with("journal:"));
 
     if let Some(path) = std::env::var_os("MEZZO_RECORD_TO") {
         let lines = records.iter().flat_map(|(key, value)| [key.as_bytes(), b"\t", value, b"\n"]);

@@ -10,11 +10,11 @@ use mezzo_proto::v1::TaskState;
 use serde_json::{Value, json};
 
 use crate::cluster::ClusterExt;
-use crate::https;
 use crate::requests::{BROKEN, TOO_LARGE, User, give_up_volumes};
 use crate::rivals::Rivals;
 use crate::team::Team;
 use crate::world::{Records, World, app, id, job, resident, with_volume};
+use crate::{https, journal};
 
 const AGENTS: usize = 3;
 const ACTIONS: usize = 16;
@@ -125,6 +125,7 @@ fn simulate(seed: u64) -> World {
     check_stop_and_start(&mut world);
     check_failing_index(&mut world);
     check_broken_agent(&mut world);
+    journal::check_at_rest(&mut world);
     Rivals::default().compete(&mut world);
     world
 }
@@ -151,6 +152,7 @@ fn simulate_project(seed: u64) {
     end_faults(&mut world);
     world.run(30.0);
     team.deploy_working_file(&mut world);
+    journal::check_at_rest(&mut world);
 }
 
 /// Sometimes changes the routes of `/web`, or the certificate that the routers have.

@@ -248,7 +248,7 @@ impl World {
 
     pub fn execute(&mut self, command: Command) -> Result<(), Error> {
         self.trace(&command);
-        let result = self.scheduler.execute(self.now(), command);
+        let result = self.scheduler.execute(self.now(), command, Some("ann")).map(drop);
         self.finish_round();
         result
     }

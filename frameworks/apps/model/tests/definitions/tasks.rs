@@ -131,3 +131,20 @@ fn route_cannot_lead_to_a_foreign_address() {
         assert_eq!(errors, Vec::from_iter((!is_valid).then_some("/mezzo/routes(0)/portIndex")));
     }
 }
+
+#[test]
+fn memory_remedy_names_the_setting_that_limits_the_task() {
+    let mut status = v1::TaskStatus::default();
+    status.set_reason(v1::task_status::Reason::ContainerLimitationMemory);
+    let end = mezzo_text::OutOfMemory::of(&status).unwrap();
+
+    for (definition, expected) in [
+        (r#"{"id": "/a"}"#, "run `mezzo app update /a --mem SIZE`"),
+        (r#"{"id": "/a", "mezzo": {"job": {}}}"#, "run `mezzo job update /a --mem SIZE`"),
+        (r#"{"id": "/a", "resourceLimits": {"mem": 512}}"#, "raise `mem_limit`"),
+        (r#"{"id": "/a", "containers": [{"name": "c"}]}"#, "raise the container's `mem`"),
+    ] {
+        let remedy = serde_json::from_str::<App>(definition).unwrap().memory_remedy(end);
+        assert!(remedy.starts_with(expected), "{remedy}");
+    }
+}

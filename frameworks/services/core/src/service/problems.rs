@@ -45,7 +45,7 @@ impl Service {
 
     /// A node may be down during its own step or before its first start, if nothing is wrong and
     /// other nodes serve.
-    fn is_unexpectedly_down(&self, node: &Node) -> bool {
+    pub(super) fn is_unexpectedly_down(&self, node: &Node) -> bool {
         match node.state() {
             NodeState::Ready | NodeState::Stopped | NodeState::Unknown => false,
             NodeState::Lost | NodeState::Unreachable | NodeState::Maintenance => true,

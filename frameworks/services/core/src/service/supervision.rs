@@ -7,6 +7,7 @@ use mezzo_instances::deliberate_bug::{Bug, is_on};
 use mezzo_instances::{Standing, Stop};
 use mezzo_proto::v1::task_status::{Reason, Source};
 use mezzo_proto::v1::{self, TaskState};
+use mezzo_text::OutOfMemory;
 use mezzo_toolkit::{BackoffPolicy, Transition};
 
 use super::Service;
@@ -121,6 +122,12 @@ impl Service {
         let output = status.data.as_ref().map(|data| self.line(data, cx));
         let cause = match &output {
             Some(line) if !line.is_empty() && status.reason.is_none() => line.clone(),
+            _ if let Some(end) = OutOfMemory::of(status) => format!(
+                "{end}; run `mezzo service update {} --set PARAMETER=SIZE` with a parameter from \
+                 `mezzo service packages {}`",
+                self.name(),
+                self.definition.package.spec.name
+            ),
             _ if has_vanished(status) => {
                 "the task ended while its agent or the master was down".to_owned()
             }

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use mezzo_proto::v1::TaskState;
+use mezzo_proto::v1::task_status::Reason;
 use mezzo_services_core::api::{NodeAction, PlanAction};
 use mezzo_services_core::{Command, Values};
 
@@ -117,4 +119,17 @@ fn task_that_ends_before_its_victim_is_not_repeated() {
     world.crash(&node);
     world.checker.deadly.insert("backup".to_owned());
     world.wait(60);
+}
+
+#[test]
+fn lack_of_memory_names_the_command_of_the_service() {
+    let mut world = World::new(0, MANIFEST);
+    world.finish();
+    let server = world.cluster.find("server", "data-1").unwrap();
+    let status = &mut world.cluster.tasks.get_mut(&server).unwrap().status;
+    status.set_reason(Reason::ContainerLimitationMemory);
+    world.cluster.report(&server, TaskState::TaskFailed);
+
+    let line = "out of memory; run `mezzo service update";
+    world.run_until(|world| format!("{:?}", world.status()).contains(line));
 }

@@ -5,6 +5,7 @@ mod checker;
 mod cluster;
 mod demands;
 mod faults;
+mod journal;
 mod machines;
 mod packages;
 mod passwords;

@@ -28,9 +28,11 @@ fn restore(sample: &Sample) -> Scheduler {
         .unwrap()
 }
 
+/// Omits the journal, whose crate has its own sample.
 fn sample_of(store: &Store) -> Sample {
     let parse = |bytes: &[u8]| serde_json::from_slice(bytes).unwrap();
-    store.iter().map(|(key, bytes)| (key.clone(), parse(bytes))).collect()
+    let records = store.iter().filter(|(key, _)| !key.starts_with(mezzo_journal::KEY_PREFIX));
+    records.map(|(key, bytes)| (key.clone(), parse(bytes))).collect()
 }
 
 /// Returns whether `new` has every field of `old`, with the same value.
@@ -176,5 +178,5 @@ fn undecryptable_service_is_left_alone_until_it_is_given_up() {
 
     world.scheduler.forget_undecryptable("db");
     world.tick();
-    assert_eq!(Vec::from_iter(world.store.keys()), ["framework"]);
+    assert_eq!(world.keys(), ["framework"]);
 }

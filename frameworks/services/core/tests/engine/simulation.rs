@@ -77,6 +77,7 @@ fn simulate(world: &mut World, seed: u64) {
     }
 
     converge(world);
+    crate::journal::check_at_rest(world);
     delete(world);
 }
 

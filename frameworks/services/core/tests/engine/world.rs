@@ -135,6 +135,11 @@ impl World {
         self.scheduler.status(self.scheduler.service("db").unwrap())
     }
 
+    /// Returns the stored keys, except those of the journal.
+    pub fn keys(&self) -> Vec<&String> {
+        self.store.keys().filter(|key| !key.starts_with(mezzo_journal::KEY_PREFIX)).collect()
+    }
+
     pub fn agent_of(&self, name: &str) -> usize {
         self.status()
             .nodes

@@ -13,6 +13,9 @@ use crate::invariants::Failure;
 /// Checks a plan, and the answers about all apps at the time of that plan.
 pub(crate) fn check_values(core: &Scheduler, plan: &Plan, now: Now) -> Result<(), Failure> {
     check(&core.effects(plan, true))?;
+    for entry in core.journal().after(0) {
+        check(&entry.summary)?;
+    }
     for transition in plan.apps.values() {
         if let Some(new) = &transition.new {
             check(&AppChange::between(transition.old.as_deref(), new, Values::Hidden))?;

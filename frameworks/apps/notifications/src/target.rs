@@ -1,0 +1,216 @@
+//! One receiver of notifications.
+
+use std::num::NonZeroU64;
+use std::time::Duration;
+
+use mezzo_journal::{Entry, Journal, time_of};
+use mezzo_limits::{Rate, TokenBucket};
+use mezzo_types::Now;
+use serde::{Deserialize, Serialize};
+
+use crate::api::{DeliveryStatus, NewTarget, Selection, TargetStatus};
+use crate::outbox::Outbox;
+use crate::records::progress_key;
+use crate::request::Purpose;
+use crate::{Message, Records, Request, TargetError, TargetId, Ticket, template};
+
+/// Interval of the heartbeats, and of the checks whether a suspended target may send again.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_mins(1);
+/// Maximum size of a URL or a template. The URLs of webhooks have a few hundred bytes.
+const TEXT_BYTES_MAX: usize = 4096;
+/// The rate of tests. With the timeout of a request, it bounds a target's connections.
+const TEST_RATE: Rate = Rate { per_second: NonZeroU64::MIN, burst: 5 };
+
+/// The current permissions of the authors of targets.
+pub trait Rights: Sync {
+    fn may_manage(&self, author: Option<&str>, target: &TargetId) -> bool;
+    fn may_view(&self, author: Option<&str>, entry: &Entry) -> bool;
+}
+
+/// The scheduler's state at the end of a round.
+pub struct Round<'a> {
+    pub now: Now,
+    pub journal: &'a Journal,
+    pub rights: &'a dyn Rights,
+    /// True if nothing is stored, because the masters' disks are full. That is an outage too, so
+    /// messages continue.
+    pub is_read_only: bool,
+}
+
+/// The encrypted record of a target.
+#[derive(Serialize, Deserialize)]
+pub struct Settings {
+    url: String,
+    on: Selection,
+    heartbeat: Option<String>,
+    template: Option<String>,
+    author: Option<String>,
+}
+
+impl Settings {
+    /// Checks a new target. The shell must check the addresses of its [URLs](Self::urls).
+    ///
+    /// # Errors
+    /// A text is too long, or the template fails for a sample.
+    pub fn new(id: &TargetId, new: NewTarget, author: Option<String>) -> Result<Self, TargetError> {
+        let NewTarget { url, on, heartbeat, template } = new;
+        let settings = Self { url, on, heartbeat, template, author };
+
+        let source = settings.template.as_deref();
+        for (field, text) in settings.urls().chain(source.map(|text| ("template", text))) {
+            if text.len() > TEXT_BYTES_MAX {
+                return Err(TargetError::TooLong { field, max: TEXT_BYTES_MAX });
+            }
+        }
+        if let Some(source) = source {
+            template::render(source, &Message::sample(id, Now::default()))?;
+        }
+        Ok(settings)
+    }
+
+    /// Returns the URLs, each after its name in error messages.
+    pub fn urls(&self) -> impl Iterator<Item = (&'static str, &str)> {
+        let heartbeat = self.heartbeat.as_deref().map(|url| ("heartbeat's URL", url));
+        [("webhook's URL", self.url.as_str())].into_iter().chain(heartbeat)
+    }
+
+    fn selects(&self, id: &TargetId, entry: &Entry, rights: &dyn Rights) -> bool {
+        (id.role().is_none() || id.role() == entry.role.as_deref())
+            && (self.on == Selection::All || entry.problem.is_some())
+            && rights.may_view(self.author.as_deref(), entry)
+    }
+}
+
+pub(crate) struct Target {
+    id: TargetId,
+    generation: u64,
+    /// `None` while the record is unreadable.
+    settings: Option<Settings>,
+    outbox: Outbox,
+    /// Not stored, so that an idle cluster writes nothing.
+    heartbeats: DeliveryStatus,
+    next_heartbeat_ns: u64,
+    tests: TokenBucket,
+}
+
+impl Target {
+    pub fn new(id: TargetId, generation: u64, settings: Option<Settings>, outbox: Outbox) -> Self {
+        Self {
+            id,
+            generation,
+            settings,
+            outbox,
+            heartbeats: DeliveryStatus::default(),
+            next_heartbeat_ns: 0,
+            tests: TokenBucket::default(),
+        }
+    }
+
+    pub fn outbox(&self) -> &Outbox {
+        &self.outbox
+    }
+
+    pub fn is_unreadable(&self) -> bool {
+        self.settings.is_none()
+    }
+
+    /// Takes the settings from `record`, unless the target has settings.
+    pub fn read_settings(&mut self, record: &[u8]) {
+        if self.is_unreadable() {
+            self.settings = serde_json::from_slice(record).ok();
+        }
+    }
+
+    pub fn store_progress(&mut self, records: &mut Records) {
+        if let Some(progress) = self.outbox.take_change() {
+            records.put(progress_key(&self.id), progress);
+        }
+    }
+
+    /// Adds the requests that are due, and returns the time at which to call again.
+    pub fn advance(&mut self, round: &Round<'_>, requests: &mut Vec<Request>) -> Option<u64> {
+        if self.usable_settings(round.rights).is_err() {
+            // The cursor stays, so a target that is repaired gets the news that it has missed.
+            return Some(round.now.plus(HEARTBEAT_INTERVAL));
+        }
+        let settings = self.settings.as_ref()?;
+
+        let is_wanted = |entry: &Entry| settings.selects(&self.id, entry, round.rights);
+        if let Some(news) = self.outbox.start(round.now, round.journal, is_wanted) {
+            let mut message = Message::new(&self.id, news);
+            if round.is_read_only {
+                message.mark_unstored();
+            }
+            requests.push(self.request(Purpose::News, &settings.url, Some(message)));
+        }
+
+        // The monitor must not vouch for a cluster whose messages do not arrive.
+        let monitor = if self.outbox.is_stuck() { None } else { settings.heartbeat.as_ref() };
+        if let Some(url) = monitor
+            && round.now.reached(self.next_heartbeat_ns)
+        {
+            self.next_heartbeat_ns = round.now.plus(HEARTBEAT_INTERVAL);
+            requests.push(self.request(Purpose::Heartbeat, url, None));
+        }
+
+        let next_heartbeat = monitor.map(|_| self.next_heartbeat_ns);
+        self.outbox.deadline(round.journal).into_iter().chain(next_heartbeat).min()
+    }
+
+    pub fn test(&mut self, now: Now, rights: &dyn Rights) -> Result<Request, TargetError> {
+        if !self.tests.try_take(now.mono_ns, TEST_RATE, 1) {
+            return Err(TargetError::TooManyTests);
+        }
+        let url = &self.usable_settings(rights)?.url;
+        Ok(self.request(Purpose::Test, url, Some(Message::sample(&self.id, now))))
+    }
+
+    pub fn finish(&mut self, now: Now, ticket: &Ticket, outcome: Result<(), String>) {
+        if ticket.generation != self.generation {
+            return;
+        }
+        match ticket.purpose {
+            Purpose::News => self.outbox.finish(now, outcome),
+            Purpose::Test => self.outbox.record(now, outcome),
+            Purpose::Heartbeat => self.heartbeats.record(time_of(now), outcome),
+        }
+    }
+
+    pub fn status(&self, rights: &dyn Rights, records: &Records) -> TargetStatus {
+        let suspension = self.usable_settings(rights).err().map(|error| error.to_string());
+        let problem = suspension
+            .or_else(|| records.problem(&self.id))
+            .or_else(|| self.outbox.status().problem("messages"))
+            .or_else(|| self.heartbeats.problem("heartbeats"));
+
+        let settings = self.settings.as_ref();
+        let has_heartbeat = settings.is_some_and(|settings| settings.heartbeat.is_some());
+        TargetStatus {
+            name: self.id.name().to_owned(),
+            role: self.id.role().map(str::to_owned),
+            on: settings.map(|settings| settings.on).unwrap_or_default(),
+            author: settings.and_then(|settings| settings.author.clone()),
+            has_template: settings.is_some_and(|settings| settings.template.is_some()),
+            messages: self.outbox.status().clone(),
+            heartbeat: has_heartbeat.then(|| self.heartbeats.clone()),
+            problem,
+        }
+    }
+
+    fn usable_settings(&self, rights: &dyn Rights) -> Result<&Settings, TargetError> {
+        let settings = self.settings.as_ref().ok_or(TargetError::Unreadable)?;
+        if !rights.may_manage(settings.author.as_deref(), &self.id) {
+            return Err(TargetError::AuthorDenied);
+        }
+        Ok(settings)
+    }
+
+    fn request(&self, purpose: Purpose, url: &str, message: Option<Message>) -> Request {
+        Request {
+            ticket: Ticket { target: self.id.clone(), generation: self.generation, purpose },
+            url: url.to_owned(),
+            message,
+            template: self.settings.as_ref().and_then(|settings| settings.template.clone()),
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! `/mezzo/v1/notifications` and `/mezzo/v1/notification-networks`.
+//!
+//! A role's targets count as a part of the group with the role's name. The cluster's targets need
+//! the permission for all apps.
+
+use axum::body::Body;
+use axum::response::IntoResponse;
+use http::{HeaderMap, StatusCode};
+use mezzo_access::{Caller, Principal};
+use mezzo_apps_notifications::api::NewTarget;
+use mezzo_apps_notifications::{Rights, Settings, TargetError, TargetId};
+use mezzo_authorization::{AccessDenied, Action};
+use mezzo_journal::Entry;
+
+use super::{ApiError, Call, Permissions, Reply, response};
+use crate::leader::{Handle, State};
+use crate::notifications::{Webhook, send};
+use crate::server::Node;
+
+impl Rights for Node {
+    fn may_manage(&self, author: Option<&str>, target: &TargetId) -> bool {
+        check(&caller_named(self, author), Action::ManageApps, target).is_ok()
+    }
+
+    fn may_view(&self, author: Option<&str>, entry: &Entry) -> bool {
+        caller_named(self, author).may_view_entry(entry)
+    }
+}
+
+fn caller_named(node: &Node, name: Option<&str>) -> Caller {
+    Caller::new(name.map(Principal::new), node.replica.acls.snapshot())
+}
+
+fn check(caller: &Caller, action: Action, target: &TargetId) -> Result<(), AccessDenied> {
+    match target.role() {
+        Some(role) => caller.check(action, Some(&format!("/{role}/"))),
+        None => caller.check_all(action),
+    }
+}
+
+/// Returns the target in the request, if the caller may change it.
+fn managed_target(call: &Call) -> Result<TargetId, ApiError> {
+    let role = call.parameter("role");
+    if role.is_some() == call.flag("cluster") {
+        return Err(ApiError::TargetOwner);
+    }
+
+    let id = TargetId::new(role.as_deref(), call.item())?;
+    check(&call.caller, Action::ManageApps, &id)?;
+    Ok(id)
+}
+
+pub(super) fn list(state: &State, call: &Call) -> Reply {
+    let is_visible = |id: &TargetId| check(&call.caller, Action::ViewApps, id).is_ok();
+    Ok(response::json(&state.notifier.statuses(&*state.node, is_visible)))
+}
+
+/// Resolves the URLs and tries the template before it enters the leader's loop.
+pub(super) async fn add(
+    node: &Node,
+    leader: &Handle,
+    mut call: Call,
+    headers: &HeaderMap,
+    body: Body,
+) -> Reply {
+    let id = managed_target(&call)?;
+    call.read_body(node, headers, body).await?;
+    // Serde's message would quote a misplaced URL.
+    let new: NewTarget =
+        serde_json::from_value(call.take_body()?).map_err(|_| ApiError::TargetFields)?;
+    let settings = Settings::new(&id, new, call.caller.principal())?;
+
+    let networks = leader.read(|state| state.notifier.networks().clone()).await?;
+    for (field, url) in settings.urls() {
+        let resolved = Webhook::resolve(url, id.role(), &networks).await;
+        resolved.map_err(|cause| ApiError::TargetUrl { field, cause })?;
+    }
+
+    let adding = leader.write(move |state| -> Result<TargetId, ApiError> {
+        check(&call.caller.refreshed(), Action::ManageApps, &id)?;
+        if state.notifier.contains(&id) && !call.flag("force") {
+            return Err(TargetError::Exists(id).into());
+        }
+        state.notifier.put(state.now(), id.clone(), settings, state.core.journal())?;
+        Ok(id)
+    });
+    let id = adding.await??;
+
+    // Only the status after the round shows whether the masters could encrypt the record.
+    let reading = leader.read(move |state| {
+        let status = state.notifier.statuses(&*state.node, |other| *other == id).pop();
+        status.ok_or(TargetError::Unknown(id))
+    });
+    Ok(response::json(&reading.await??))
+}
+
+pub(super) fn remove(state: &mut State, call: &mut Call) -> Reply {
+    state.notifier.remove(&managed_target(call)?)?;
+    Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+/// Sends a sample, and waits for the receiver's answer.
+pub(super) async fn test(leader: &Handle, call: Call) -> Reply {
+    let id = managed_target(&call)?;
+    let preparing = leader.in_round(move |state| {
+        let request = state.notifier.test(state.now(), &id, &*state.node);
+        request.map(|request| (request, state.notifier.networks().clone()))
+    });
+    let (request, networks) = preparing.await??;
+
+    let sent = send(&request, &networks).await;
+    let outcome = sent.as_ref().copied().map_err(ToString::to_string);
+    leader
+        .in_round(move |state| state.notifier.finish(state.now(), &request.ticket, outcome))
+        .await?;
+
+    sent.map_err(ApiError::TargetTest)?;
+    Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+pub(super) fn networks(state: &State, call: &Call) -> Reply {
+    call.caller.check_all(Action::ManageApps)?;
+    Ok(response::json(state.notifier.networks()))
+}
+
+pub(super) fn allow(state: &mut State, call: &mut Call) -> Reply {
+    call.caller.check_all(Action::ManageApps)?;
+    state.notifier.allow(&call.parameter("network").unwrap_or_default())?;
+    Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+pub(super) fn disallow(state: &mut State, call: &mut Call) -> Reply {
+    call.caller.check_all(Action::ManageApps)?;
+    state.notifier.disallow(&call.parameter("network").unwrap_or_default())?;
+    Ok(StatusCode::NO_CONTENT.into_response())
+}

@@ -1,0 +1,159 @@
+//! Reports the key with which the masters encrypt secrets and the passwords of services, and
+//! missing secrets.
+
+use std::collections::BTreeMap;
+
+use mezzo_apps_model::{App, referenced_service, subject_of};
+use mezzo_journal::{Subject, SubjectKind};
+use mezzo_sdk::v1::secrets::{KeyState, Status};
+use mezzo_sdk::{Master, OperatorError};
+use mezzo_services_core::api::ServiceSecrets;
+
+use crate::{Check, Finding, Survey};
+
+pub const CHECK: Check = Check("secrets");
+
+/// Returns the state of the key, and the number of visible secrets whose latest version is
+/// unreadable.
+pub async fn fetch(master: &Master) -> Result<(Status, usize), OperatorError> {
+    let status = master.secrets_status().await?;
+    if status.key() != KeyState::Ready {
+        return Ok((status, 0));
+    }
+    let secrets = master.list_secrets(None).await?;
+    let latest = secrets.iter().filter_map(|secret| secret.versions.last());
+    Ok((status, latest.filter(|version| version.unreadable).count()))
+}
+
+pub fn finding(status: Status, unreadable: usize, has_services: bool) -> Finding {
+    match status.key() {
+        KeyState::Ready if unreadable > 0 => CHECK.warning(
+            format!("new tasks cannot get {unreadable} of the secrets, whose key was lost"),
+            "set or remove the secrets that `mezzo secret ls` shows as unreadable",
+        ),
+        KeyState::Ready => CHECK.ok("the leader has the key"),
+        KeyState::Wrong => CHECK.error(
+            "new tasks with stored secrets or passwords cannot start; running tasks continue",
+            status.problem,
+        ),
+        KeyState::NotConfigured | KeyState::Unsupported if has_services => {
+            CHECK.warning("the passwords of services are stored unencrypted", status.problem)
+        }
+        KeyState::NotConfigured | KeyState::Unsupported => CHECK.skipped(status.problem),
+    }
+}
+
+/// Records a wrong or lost key.
+pub fn survey(survey: &mut Survey, status: Status, unreadable: usize) {
+    survey.pass("secrets", "all secrets are readable again");
+    let finding = finding(status, unreadable, false);
+    survey.add("secrets/key", Subject::cluster("secrets"), finding, "mezzo secret ls");
+}
+
+/// The versions of secrets that apps or services need, and that are gone.
+pub struct MissingVersions {
+    /// The first part of the keys in a survey.
+    root: &'static str,
+    warnings: Vec<(Subject, Finding)>,
+    /// The names of the apps or services whose secrets could not be looked up.
+    unchecked: Vec<String>,
+}
+
+impl MissingVersions {
+    pub async fn of_apps(master: &Master, apps: &[&App]) -> Self {
+        let mut roles: BTreeMap<&str, BTreeMap<String, Vec<&App>>> = BTreeMap::new();
+        for app in apps {
+            for name in app.secret_versions.keys() {
+                let users = roles.entry(&app.role).or_default();
+                users.entry(app.secret_reference(name)).or_default().push(app);
+            }
+        }
+
+        let mut missing = Self { root: "app-secret", warnings: Vec::new(), unchecked: Vec::new() };
+        for (role, users) in roles {
+            let references = Vec::from_iter(users.keys().cloned());
+            let Ok(found) = master.find_secrets(role, &references).await else {
+                missing.unchecked.extend(users.values().flatten().map(|app| app.id.to_string()));
+                continue;
+            };
+
+            let gone = users.iter().zip(found.versions).filter(|(_, version)| *version == 0);
+            for ((reference, apps), _) in gone {
+                let remedy = match referenced_service(reference) {
+                    Some(_) => "create the service again, or remove the reference from the app",
+                    None => "store a value with `mezzo secret set NAME --deploy`",
+                };
+                for app in apps.iter().rev() {
+                    missing.push(subject_of(app), reference, remedy);
+                }
+            }
+        }
+        missing
+    }
+
+    pub async fn of_services(master: &Master, mut services: Vec<ServiceSecrets>) -> Self {
+        services.retain(|service| !service.pinned.is_empty());
+
+        let mut missing =
+            Self { root: "service-secret", warnings: Vec::new(), unchecked: Vec::new() };
+        for ServiceSecrets { service, role, pinned, .. } in services {
+            let names = Vec::from_iter(pinned.values().cloned());
+            let Ok(found) = master.find_secrets(&role, &names).await else {
+                missing.unchecked.push(service);
+                continue;
+            };
+
+            let gone = pinned.iter().zip(found.versions).filter(|(_, version)| *version == 0);
+            for ((parameter, secret), _) in gone {
+                let remedy = format!(
+                    "run `mezzo secret set NAME --role {role}` and \
+                     `mezzo service update {service} --set {parameter}=NAME`"
+                );
+                missing.push(Subject::new(SubjectKind::Service, &service, &role), secret, &remedy);
+            }
+        }
+        missing
+    }
+
+    fn push(&mut self, subject: Subject, secret: &str, remedy: &str) {
+        let name = &subject.name;
+        let message = format!("{name} cannot start new tasks, because the secret {secret} is gone");
+        self.warnings.push((subject, CHECK.warning(message, remedy)));
+    }
+
+    pub fn first_finding(self) -> Option<Finding> {
+        self.warnings.into_iter().next().map(|(_, finding)| finding)
+    }
+
+    /// Records one problem for each app or service.
+    pub fn survey(self, survey: &mut Survey) {
+        let key_of = |name: &str| format!("{}/{}", self.root, name.trim_start_matches('/'));
+        survey.pass(self.root, "no secret is missing any more");
+        for name in &self.unchecked {
+            survey.skip(key_of(name));
+        }
+        for (subject, finding) in self.warnings {
+            survey.add(&key_of(&subject.name), subject, finding, "mezzo secret ls");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Level;
+
+    #[test]
+    fn missing_key_is_a_fault_only_if_something_needs_it() {
+        for (key, unreadable, has_services, level) in [
+            (KeyState::Ready, 0, true, Level::Ok),
+            (KeyState::Ready, 1, false, Level::Warning),
+            (KeyState::Wrong, 0, false, Level::Error),
+            (KeyState::NotConfigured, 0, true, Level::Warning),
+            (KeyState::NotConfigured, 0, false, Level::Skipped),
+        ] {
+            let status = Status { key: key as i32, ..Status::default() };
+            assert_eq!(finding(status, unreadable, has_services).level, level, "{key:?}");
+        }
+    }
+}

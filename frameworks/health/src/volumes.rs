@@ -1,0 +1,377 @@
+//! Finds the persistent volumes that are almost full.
+//!
+//! Only the agents know the usage, and they report it also without project quotas. The master's
+//! list of agents shows which agents have a volume that the caller may see, so only those agents
+//! are called.
+
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::time::Duration;
+
+use futures::{StreamExt, stream};
+use mezzo_apps_model::PathId;
+use mezzo_journal::{Journal, Kind, Note, Subject};
+use mezzo_sdk::Master;
+use mezzo_sdk::v1::Resource;
+use mezzo_sdk::v1::agent::StoredVolume;
+use mezzo_sdk::v1::master::response::GetAgents;
+use mezzo_sdk::v1::master::response::get_agents::Agent;
+use mezzo_sdk::v1::resource::disk_info::source;
+use mezzo_text::bytes;
+use tokio::time::{sleep, timeout};
+
+use crate::machines::missing_agents;
+use crate::{Check, Conditions, Finding, Owner, Survey, Tally};
+
+const CHECK: Check = Check("volumes");
+const WARNING_PERCENT: f64 = 85.0;
+/// Usage at which a problem ends. The gap keeps a database that grows and compacts from flapping.
+const RELIEF_PERCENT: f64 = 80.0;
+/// Maximum number of volumes that get their own warning, which keeps the report on one screen.
+const WARNINGS_MAX: usize = 3;
+/// Time for one agent, which may just have lost power.
+pub const AGENT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Number of agents that are called concurrently.
+const AGENTS_AT_ONCE: usize = 64;
+
+/// A persistent volume that its agent has measured.
+#[derive(Debug, Default)]
+pub struct Volume {
+    /// The persistence id.
+    pub(crate) id: String,
+    pub(crate) role: String,
+    pub(crate) size_mb: u64,
+    pub(crate) host: String,
+    pub(crate) used_bytes: u64,
+    pub(crate) is_mount_disk: bool,
+}
+
+impl Volume {
+    /// Skips named volumes, which have no size, and volumes that the agent has not measured yet.
+    fn new(stored: StoredVolume, host: &str) -> Option<Self> {
+        let resource = stored.resource?;
+        let source = resource.disk.as_ref().and_then(|disk| disk.source.as_ref());
+        Some(Volume {
+            id: stored.name,
+            role: stored.role,
+            size_mb: resource.scalar?.value.ceil() as u64,
+            host: host.to_owned(),
+            used_bytes: stored.used_bytes?,
+            is_mount_disk: source.is_some_and(|source| source.r#type() == source::Type::Mount),
+        })
+    }
+
+    /// Returns the app that the persistence id names.
+    pub fn app_id(&self) -> Option<PathId> {
+        let (instance, _) = self.id.split_once('#')?;
+        PathId::from_safe_name(instance.rsplit_once(".instance-")?.0).ok()
+    }
+
+    fn size_bytes(&self) -> u64 {
+        self.size_mb.saturating_mul(1 << 20)
+    }
+
+    fn used_percent(&self) -> f64 {
+        self.used_bytes as f64 * 100.0 / self.size_bytes().max(1) as f64
+    }
+
+    fn warning(&self, owner: &Owner) -> Finding {
+        let message = format!(
+            "{} on {} is {:.0}% full: {} of {}",
+            owner.describe(self),
+            self.host,
+            self.used_percent(),
+            bytes(self.used_bytes),
+            bytes(self.size_bytes())
+        );
+        if self.is_mount_disk {
+            return CHECK.warning(message, "delete files; a volume on a MOUNT disk cannot grow");
+        }
+
+        CHECK.warning(message, owner.growth_advice(self.advised_size_mb()))
+    }
+
+    fn note(&self, owner: &Owner, subject: Subject) -> Note {
+        let Finding { message, remedy, .. } = self.warning(owner);
+        let (summary, command) = match owner.growth_command(self.advised_size_mb()) {
+            Some(command) if !self.is_mount_disk => (message, command),
+            _ => (format!("{message}; {}", remedy.unwrap_or_default()), "mezzo volumes".to_owned()),
+        };
+        Note::new(subject, Kind::Finding, summary).hint(command)
+    }
+
+    /// Returns whether a problem of the owner already names this volume, as it does when the agent
+    /// has stopped a task for overfilling the volume.
+    fn is_named_in(&self, journal: &Journal, owner: &Subject) -> bool {
+        let mut problems = journal.open_problems();
+        problems.any(|entry| entry.subject == *owner && entry.summary.contains(&self.id))
+    }
+
+    fn advised_size_mb(&self) -> u64 {
+        // Without project quotas, a volume can hold much more than its size.
+        self.size_mb.max(self.used_bytes >> 20).saturating_mul(2)
+    }
+}
+
+/// The answers of the agents that have persistent volumes.
+#[derive(Debug, Default)]
+pub struct Usage {
+    volumes: Vec<Volume>,
+    /// Host names of the agents that are disconnected or suspect, have refused the call, or were
+    /// too slow.
+    silent_hosts: Vec<String>,
+    /// The keys of the unmeasured volumes, and of the agents whose volumes are unknown.
+    unknown_keys: Vec<String>,
+    called_agents: usize,
+}
+
+impl Usage {
+    /// Asks the agents, for at most `time_limit` in total.
+    pub async fn fetch(
+        master: &Master,
+        list: &GetAgents,
+        conditions: &Conditions<'_>,
+        time_limit: Duration,
+    ) -> Self {
+        let mut pending = BTreeMap::new();
+        for (index, agent) in list.agents.iter().enumerate() {
+            if agent.total_resources.iter().any(is_persistent_volume) {
+                pending.insert(index, agent);
+            }
+        }
+
+        let mut calls = Vec::new();
+        for (&index, &agent) in &pending {
+            if agent.disconnected_time.is_none() && !conditions.is_suspect(&agent.agent_info) {
+                calls.push(async move { (index, volumes_of(master, agent).await) });
+            }
+        }
+
+        let mut usage = Usage { called_agents: calls.len(), ..Usage::default() };
+        let answers = stream::iter(calls).buffer_unordered(AGENTS_AT_ONCE);
+        let mut answers = pin!(answers.take_until(sleep(time_limit)));
+
+        while let Some((index, answer)) = answers.next().await {
+            if let Some(volumes) = answer
+                && let Some(agent) = pending.remove(&index)
+            {
+                usage.add(&agent.agent_info.hostname, volumes);
+            }
+        }
+
+        usage.silent_hosts.extend(pending.values().map(|agent| agent.agent_info.hostname.clone()));
+        let missing = missing_agents(list, conditions).into_iter().map(|(info, _)| &info.hostname);
+        let unknown_hosts = missing.chain(&usage.silent_hosts);
+        usage.unknown_keys.extend(unknown_hosts.map(|host| format!("volume/{host}")));
+        usage
+    }
+
+    fn add(&mut self, host: &str, volumes: Vec<StoredVolume>) {
+        for stored in volumes {
+            if stored.used_bytes.is_none() {
+                self.unknown_keys.push(key(host, &stored.role, &stored.name));
+            }
+            self.volumes.extend(Volume::new(stored, host));
+        }
+    }
+
+    pub fn called_agents(&self) -> usize {
+        self.called_agents
+    }
+
+    /// Returns the volumes that deserve a warning.
+    pub fn full(&self) -> impl Iterator<Item = &Volume> {
+        self.volumes.iter().filter(|volume| volume.used_percent() > WARNING_PERCENT)
+    }
+
+    /// Returns a problem for each full volume of an app or a service. `find_owner` returns `None`
+    /// if a scheduler has not answered.
+    pub fn survey(
+        &self,
+        find_owner: impl Fn(&Volume) -> Option<Owner>,
+        journal: &Journal,
+    ) -> Survey {
+        let mut survey = Survey::default();
+        survey.pass("volume", "the volume has room again, or is no longer used");
+        for key in &self.unknown_keys {
+            survey.skip(key);
+        }
+
+        for volume in self.volumes.iter().filter(|volume| volume.used_percent() > RELIEF_PERCENT) {
+            let key = key(&volume.host, &volume.role, &volume.id);
+            let Some(owner) = find_owner(volume) else {
+                survey.skip(key);
+                continue;
+            };
+            let Some(subject) = owner.subject(volume) else { continue };
+
+            if volume.used_percent() > WARNING_PERCENT && !volume.is_named_in(journal, &subject) {
+                survey.fail(key, volume.note(&owner, subject));
+            } else {
+                survey.skip(key);
+            }
+        }
+        survey
+    }
+
+    /// Returns the warnings, the fullest volume first. Calls `find_owner` only for the volumes that
+    /// the report names.
+    pub fn findings(&self, find_owner: impl Fn(&Volume) -> Owner) -> Vec<Finding> {
+        let mut full = Vec::from_iter(self.full());
+        full.sort_by(|a, b| b.used_percent().total_cmp(&a.used_percent()));
+
+        let mut findings = Vec::new();
+        for volume in full.iter().take(WARNINGS_MAX) {
+            findings.push(volume.warning(&find_owner(volume)));
+        }
+        if full.len() > WARNINGS_MAX {
+            let message = format!("{} more above {WARNING_PERCENT}%", full.len() - WARNINGS_MAX);
+            findings.push(CHECK.warning(message, "`mezzo volumes` shows the usage of all volumes"));
+        }
+        if full.is_empty() && !self.volumes.is_empty() {
+            let count = self.volumes.len();
+            findings.push(CHECK.ok(format!("{count} persistent, none above {WARNING_PERCENT}%")));
+        }
+
+        if !self.silent_hosts.is_empty() {
+            let mut tally = Tally::new(&["silent"]);
+            for host in &self.silent_hosts {
+                tally.add("silent", host);
+            }
+            findings.push(CHECK.skipped(format!("the usage on some agents is unknown: {tally}")));
+        }
+
+        if findings.is_empty() {
+            findings.push(CHECK.ok("none"));
+        }
+        findings
+    }
+}
+
+fn is_persistent_volume(resource: &Resource) -> bool {
+    resource.disk.as_ref().is_some_and(|disk| disk.persistence.is_some())
+}
+
+fn key(host: &str, role: &str, id: &str) -> String {
+    format!("volume/{host}/{role}/{id}")
+}
+
+/// Returns the volumes of an agent, if the agent answers.
+async fn volumes_of(master: &Master, agent: &Agent) -> Option<Vec<StoredVolume>> {
+    let call = async { master.agent(agent).await?.volumes().await };
+    timeout(AGENT_TIMEOUT, call).await.ok()?.ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use mezzo_sdk::v1::value::Scalar;
+    use serde_json::json;
+
+    use super::*;
+    use crate::survey::Verdict;
+
+    /// Returns a volume of 100 MiB.
+    fn volume(id: &str, used_mb: u64) -> Volume {
+        let id = id.to_owned();
+        let host = "a1".to_owned();
+        Volume { id, host, size_mb: 100, used_bytes: used_mb << 20, ..Volume::default() }
+    }
+
+    /// Returns each finding as `LEVEL: MESSAGE`.
+    fn report(volumes: Vec<Volume>, silent_hosts: &[&str]) -> Vec<String> {
+        let silent_hosts = silent_hosts.iter().map(ToString::to_string).collect();
+        let findings =
+            Usage { volumes, silent_hosts, ..Usage::default() }.findings(|_| Owner::Unknown);
+        let line = |finding| {
+            let finding = json!(finding);
+            format!("{}: {}", finding["level"], finding["message"]).replace('"', "")
+        };
+        findings.iter().map(line).collect()
+    }
+
+    #[test]
+    fn warns_only_above_85_percent() {
+        assert_eq!(report(vec![], &[]), ["ok: none"]);
+        assert_eq!(report(vec![volume("v", 85)], &[]), ["ok: 1 persistent, none above 85%"]);
+        assert_eq!(
+            report(vec![volume("v", 85), volume("w", 86)], &[]),
+            ["warning: the volume 'w' on a1 is 86% full: 86.0 MiB of 100 MiB"]
+        );
+    }
+
+    #[test]
+    fn names_the_fullest_volumes_and_counts_the_rest() {
+        let volumes = [90, 130, 86, 99, 87].map(|used_mb| volume("v", used_mb));
+        assert_eq!(
+            report(volumes.into(), &[]),
+            [
+                "warning: the volume 'v' on a1 is 130% full: 130 MiB of 100 MiB",
+                "warning: the volume 'v' on a1 is 99% full: 99.0 MiB of 100 MiB",
+                "warning: the volume 'v' on a1 is 90% full: 90.0 MiB of 100 MiB",
+                "warning: 2 more above 85%",
+            ]
+        );
+    }
+
+    fn pod(_: &Volume) -> Option<Owner> {
+        Some(Owner::Pod { id: "/db".parse().unwrap(), volume: "data".to_owned() })
+    }
+
+    #[test]
+    fn outage_covers_only_the_volume_that_it_names() {
+        let volumes = vec![volume("db#named", 120), volume("db#other", 120)];
+        let subject = pod(&volumes[0]).unwrap().subject(&volumes[0]).unwrap();
+        let note = Note::new(subject, Kind::CrashLoop, "the volume 'db#named' is too full");
+        let mut journal = Journal::new("apps");
+        journal.begin(mezzo_types::Now::default(), "outage", note);
+
+        let survey = Usage { volumes, ..Usage::default() }.survey(pod, &journal);
+        assert_eq!(survey.faulty_keys(), [key("a1", "", "db#other")]);
+        assert_eq!(survey.verdict(&key("a1", "", "db#named")), &Verdict::Unknown);
+    }
+
+    #[test]
+    fn problem_lasts_down_to_80_percent() {
+        let volumes = vec![volume("v", 81), volume("w", 80)];
+        let survey = Usage { volumes, ..Usage::default() }.survey(pod, &Journal::new("apps"));
+        assert_eq!(survey.verdict(&key("a1", "", "v")), &Verdict::Unknown);
+        assert!(matches!(survey.verdict(&key("a1", "", "w")), Verdict::Healthy(_)));
+    }
+
+    #[test]
+    fn problem_ends_with_its_owner_but_not_with_the_scheduler() {
+        let usage = Usage { volumes: vec![volume("v", 90)], ..Usage::default() };
+        let key = key("a1", "", "v");
+        assert_eq!(usage.survey(|_| None, &Journal::new("apps")).verdict(&key), &Verdict::Unknown);
+
+        let ownerless = usage.survey(|_| Some(Owner::Unknown), &Journal::new("apps"));
+        assert!(matches!(ownerless.verdict(&key), Verdict::Healthy(_)));
+    }
+
+    #[test]
+    fn silent_agent_is_not_reported_as_ok() {
+        assert_eq!(
+            report(vec![], &["a2"]),
+            ["skipped: the usage on some agents is unknown: 1 silent (a2)"]
+        );
+    }
+
+    #[test]
+    fn does_not_advise_growing_a_mount_disk() {
+        let volume = Volume { is_mount_disk: true, ..volume("v", 90) };
+        let finding = json!(volume.warning(&Owner::Unknown));
+        assert_eq!(finding["remedy"], "delete files; a volume on a MOUNT disk cannot grow");
+    }
+
+    #[test]
+    fn ignores_named_and_unmeasured_volumes() {
+        let disk = Resource { scalar: Some(Scalar { value: 64.0 }), ..Resource::default() };
+        let size_mb = |resource, used_bytes| {
+            let stored = StoredVolume { resource, used_bytes, ..StoredVolume::default() };
+            Volume::new(stored, "a1").map(|volume| volume.size_mb)
+        };
+        assert_eq!(size_mb(Some(disk.clone()), Some(1)), Some(64));
+        assert_eq!(size_mb(Some(disk), None), None);
+        assert_eq!(size_mb(None, Some(1)), None);
+    }
+}

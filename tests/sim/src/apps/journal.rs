@@ -1,0 +1,70 @@
+//! `journal-is-true`: in a cluster at rest, the journal's open problems are the real problems.
+
+use mezzo_apps_core::Scheduler;
+use mezzo_apps_model::PathId;
+use mezzo_apps_model::api::{DeploymentState, Progress, RunState};
+use mezzo_journal::{Entry, Kind};
+use mezzo_types::Now;
+
+use super::scheduler::now;
+use super::{CHECK_INTERVAL_NS, wait};
+use crate::world::{MS, World};
+
+/// Time that exceeds the longest grace and the longest recovery of an outage.
+const TIMEOUT_NS: u64 = 320_000 * MS;
+
+/// Runs until the journal agrees with the apps.
+pub(super) fn check(world: &mut World) {
+    let deadline_ns = world.now_ns + TIMEOUT_NS;
+    while world.monitor.failure().is_none()
+        && let Some(core) = world.app_scheduler()
+        && let Some(detail) = find_mismatch(core, now(world.now_ns))
+    {
+        if world.now_ns >= deadline_ns {
+            world.monitor.fail("journal-is-true", detail);
+        }
+        wait(world, CHECK_INTERVAL_NS);
+    }
+}
+
+fn find_mismatch(core: &Scheduler, now: Now) -> Option<String> {
+    let open = Vec::from_iter(core.journal().open_problems());
+    if let Some(entry) = open.iter().find(|entry| !is_real(entry, core, now)) {
+        return Some(format!("a problem has not ended: {entry:?}"));
+    }
+
+    let is_reported = |id: &PathId| open.iter().any(|entry| entry.subject.name == id.as_str());
+    let is_waiting = |id: &PathId| {
+        core.deployment_of(id).is_some() || state_of(id, core, now) == DeploymentState::Paused
+    };
+    let mut down = core.catalog().apps(&PathId::root()).filter(|app| core.is_down(now, app));
+    let app = down.find(|app| !is_reported(&app.id) && !is_waiting(&app.id))?;
+    Some(format!(
+        "{} is down without a problem: {:?}",
+        app.id,
+        core.explain(now, &app.id, |_| true)
+    ))
+}
+
+fn is_real(entry: &Entry, core: &Scheduler, now: Now) -> bool {
+    let id: PathId = entry.subject.name.parse().expect("the subject should be an app or a job");
+    if core.is_held(&id) {
+        return true;
+    }
+    let Some(app) = core.catalog().app(&id) else { return false };
+
+    match entry.kind {
+        Kind::Down => core.is_down(now, app),
+        Kind::CrashLoop => core.needs_attention(&id),
+        Kind::ReleaseFailed => state_of(&id, core, now) != DeploymentState::Succeeded,
+        _ => core.runs(&id).iter().filter(|run| run.state == RunState::Succeeded).all(|run| {
+            run.ended_at.is_some_and(|end| end.unix_ms() <= entry.last_time.as_millisecond())
+        }),
+    }
+}
+
+fn state_of(id: &PathId, core: &Scheduler, now: Now) -> DeploymentState {
+    let release = core.catalog().app(id).map(|app| app.config_version());
+    let query = Progress { releases: [(id.clone(), release)].into(), ..Progress::default() };
+    core.progress(now, &query, &|_| true).state
+}
