@@ -175,6 +175,9 @@ fn inspect_cluster(laptop: &mut Laptop, agent: &Machine) {
         ("can-i marathon run_tasks nobody", "yes"),
         ("domain assign shop.example shop", ""),
         ("domain ls", "shop.example"),
+        ("events --since 1h", "/shop/web"),
+        ("notify allow 10.0.3.7", ""),
+        ("notify allow", "10.0.3.7"),
         ("completion powershell", "port-forward"),
         ("version", "mezzo"),
     ] {
