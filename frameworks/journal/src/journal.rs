@@ -7,8 +7,8 @@ use jiff::{SignedDuration, Timestamp};
 use mezzo_types::{Now, top_level_role};
 
 use crate::note::safe_line;
-use crate::retention::Retention;
-use crate::{Entry, Note, Problem};
+use crate::retention::{Retention, Role};
+use crate::{Entry, Kind, Note, Problem};
 
 /// Prefix of the keys of a journal's records. The id of an entry follows.
 pub const KEY_PREFIX: &str = "journal:";
@@ -146,15 +146,32 @@ impl Journal {
 
         let mut entry = self.new_entry(now, note);
         if self.retention.has_room_for_problem(&entry.role) {
-            entry.problem = Some(Problem {
-                key: key.to_owned(),
-                begin_sequence: entry.sequence,
-                is_partial,
-                end_time: None,
-                resolution: None,
-            });
-            self.publish(merge(self.latest_problem(key), entry));
+            return self.open(key, entry, is_partial);
         }
+
+        let key = self.overflow_key(entry.role.as_deref());
+        if self.open_problem(&key).is_none() {
+            entry.kind = Kind::Finding;
+            entry.summary = "too many problems are open to list this and further problems".into();
+            entry.hint = Some("mezzo status".into());
+            self.open(&key, entry, false);
+        }
+    }
+
+    fn open(&mut self, key: &str, mut entry: Entry, is_partial: bool) {
+        entry.problem = Some(Problem {
+            key: key.to_owned(),
+            begin_sequence: entry.sequence,
+            is_partial,
+            end_time: None,
+            resolution: None,
+        });
+        self.publish(merge(self.latest_problem(key), entry));
+    }
+
+    /// Returns the key of the problem that stands for a role's problems beyond its limit.
+    fn overflow_key(&self, role: Option<&str>) -> String {
+        format!("overflow:{}:{}", self.name, role.unwrap_or_default())
     }
 
     /// Lets an open problem begin again, because its subject no longer serves at all.
@@ -189,7 +206,17 @@ impl Journal {
             problem.end_time = Some(time_of(now));
             problem.resolution = Some(safe_line(resolution));
         }
+
+        let role = entry.role.clone();
         self.publish(entry);
+        self.review_overflow(now, &role);
+    }
+
+    fn review_overflow(&mut self, now: Now, role: &Role) {
+        if self.retention.has_room_for_problem(role) {
+            let resolution = "problems are listed again; `mezzo status` shows any missed problems";
+            self.end(now, &self.overflow_key(role.as_deref()), resolution);
+        }
     }
 
     /// Adds or replaces an entry of another journal. Pass the entries in the order of their
@@ -217,7 +244,10 @@ impl Journal {
 
         self.import_cursor = entry.sequence;
         self.changed.insert(IMPORT_CURSOR.to_owned());
+
+        let role = entry.role.clone();
         self.publish(Entry { sequence, ..entry });
+        self.review_overflow(now, &role);
     }
 
     pub fn apply(&mut self, now: Now, report: Report) {

@@ -22,6 +22,9 @@ const RECOVERY_MIN: Duration = Duration::from_secs(30);
 /// Time after which a failure says nothing about the next failure.
 const MEMORY: Duration = Duration::from_secs(300);
 
+/// Time after which a problem is reported again if the journal had no room for it.
+const REPORT_RETRY: Duration = Duration::from_secs(60);
+
 /// Number of crashes of one instance or node that form a crash loop.
 const LOOP_CRASHES: u32 = 3;
 
@@ -225,6 +228,10 @@ impl Outage {
             Some(entry) if is_partial(entry) && review.problem.is_some() => review.problem,
             Some(entry) => crash_loop.filter(|kind| *kind != entry.kind),
         };
+
+        if review.problem.is_some() && !is_open {
+            review.wait.get_or_insert(REPORT_RETRY);
+        }
         Some(review)
     }
 

@@ -24,7 +24,7 @@ const BYTES_MAX: usize = 8 << 20;
 const ENTRY_BYTES: usize = 700;
 
 /// A top-level role, or `None` for the cluster.
-type Role = Option<String>;
+pub(crate) type Role = Option<String>;
 
 /// Counts the entries of each role, and chooses the entries to drop.
 pub(crate) struct Retention {

@@ -63,7 +63,7 @@ fn flood_displaces_neither_problems_nor_other_roles() {
     let mut journal = Journal::new("apps");
     let mut records = Records::new();
     journal.record(at(0), note("blog", Kind::Change, "scaled"));
-    for number in 0..2 * ROLE_PROBLEMS_MAX {
+    for number in 0..ROLE_PROBLEMS_MAX {
         journal.begin(at(0), &number.to_string(), note("shop", Kind::Down, number));
     }
     journal.end(at(1), "0", "removed");
@@ -82,6 +82,37 @@ fn flood_displaces_neither_problems_nor_other_roles() {
     }
     assert!(journal.after(0).count() < 13_000);
     assert_eq!(entries(&journal)[0].summary, "scaled");
+}
+
+#[test]
+fn outage_beyond_the_limit_is_announced_and_listed_when_there_is_room() {
+    let mut journal = Journal::new("apps");
+    for number in 0..ROLE_PROBLEMS_MAX {
+        journal.begin(at(0), &number.to_string(), note("shop", Kind::Down, number));
+    }
+
+    let mut outages = Outages::restore(&journal);
+    let mut due = Some(at(0));
+    let mut review_when_due = |journal: &mut Journal| {
+        let now = due.expect("the outage needs another review");
+        let review = outages.review(now, "/web", Health::Down, journal);
+        if let Some(kind) = review.problem {
+            outages.report(now, note("shop", kind, "down"), journal);
+        }
+        due = review.wait.map(|wait| now.advanced(wait));
+    };
+
+    for _ in 0..3 {
+        review_when_due(&mut journal);
+    }
+    assert_eq!(journal.open_problems().count(), ROLE_PROBLEMS_MAX + 1);
+    assert!(journal.open_problem("overflow:apps:shop").is_some());
+
+    for number in 0..ROLE_PROBLEMS_MAX {
+        journal.end(at(100), &number.to_string(), "removed");
+    }
+    review_when_due(&mut journal);
+    assert_eq!(Vec::from_iter(journal.open_problems().filter_map(Entry::key)), ["outage:/web"]);
 }
 
 #[test]
