@@ -85,7 +85,7 @@ pub fn survey(
     let silent = routers.iter().filter(|status| !status.connected);
     let mut missing = BTreeSet::from_iter(silent.map(|status| &status.router.name));
     if let Some(expected) = expected {
-        survey.pass("router", "the router was removed, or no app has a route");
+        survey.pass("router", "the router is no longer listed, or no app has a route");
         missing.clear();
         if !has_all(routers, expected.len()) {
             missing.extend(expected);

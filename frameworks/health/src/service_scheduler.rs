@@ -1,8 +1,6 @@
 //! Finds a service scheduler that is gone, and so cannot report the problems of services.
 
-use mezzo_access::SchedulerKind;
 use mezzo_journal::{Kind, Note, Subject};
-use mezzo_sdk::v1::master::response::GetFrameworks;
 
 use crate::Survey;
 
@@ -20,11 +18,8 @@ pub fn survey(survey: &mut Survey, has_answered: bool) {
     survey.fail(KEY, Note::new(Subject::cluster(KEY), Kind::Finding, summary).hint("mezzo status"));
 }
 
-/// Judges a scheduler that is not registered. Only its removal is a verdict, because a new leading
-/// master may not have heard of the scheduler.
-pub fn survey_unlisted(survey: &mut Survey, list: &GetFrameworks) {
-    let name = SchedulerKind::SERVICES.name;
-    if list.completed_frameworks.iter().any(|ended| ended.framework_info.name == name) {
-        survey.pass(KEY, "the service scheduler was removed");
-    }
+/// Records that the cluster has no such scheduler. A lost scheduler stays listed after an election,
+/// because the masters store their frameworks.
+pub fn survey_unlisted(survey: &mut Survey) {
+    survey.pass(KEY, "the service scheduler was removed");
 }

@@ -91,6 +91,23 @@ fn hung_service_scheduler_is_one_problem() -> Result<()> {
     expect_only_end(&webhook, "service scheduler")
 }
 
+#[test]
+fn service_scheduler_that_is_lost_with_both_leaders_is_one_problem() -> Result<()> {
+    let cluster = JoinedCluster::init(&[])?;
+    let admin = &cluster.first;
+    retry("the service scheduler", || run(admin, "service ls"))?;
+    let webhook = Webhook::subscribe(admin, admin, &["ops", "--cluster"])?;
+
+    let scheduler = admin.pid("service-scheduler").context("no service scheduler runs")?;
+    kill(scheduler, Signal::SIGSTOP)?;
+    admin.restart_daemon("master", Signal::SIGKILL)?;
+    admin.restart_daemon("app-scheduler", Signal::SIGKILL)?;
+    webhook.wait_for(&["PROBLEM", "service scheduler"])?;
+
+    kill(scheduler, Signal::SIGCONT)?;
+    expect_only_end(&webhook, "service scheduler")
+}
+
 /// A developer's app with a volume of 20 MiB, and the target of the developer's role.
 struct Database {
     laptop: Machine,

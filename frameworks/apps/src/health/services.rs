@@ -20,7 +20,7 @@ impl Checks for ServiceChecks {
         let scheduler = match ServiceScheduler::find(&node.replica, master).await {
             Ok(Some(scheduler)) => scheduler,
             Ok(None) => {
-                service_scheduler::survey_unlisted(&mut survey, &fetch(master.frameworks()).await?);
+                service_scheduler::survey_unlisted(&mut survey);
                 return Some(survey);
             }
             Err(ServiceSchedulerError::Search(_)) => {
