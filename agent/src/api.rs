@@ -2,6 +2,7 @@
 
 mod browse;
 mod containers;
+mod delivered_files;
 mod encoding;
 mod executor;
 mod executor_grpc;

@@ -301,6 +301,12 @@ impl PreparedAgent {
         let info = v1::AgentInfo {
             hostname: hostname(flags, advertised_ip, &checkpoint),
             machine_name: advertised::machine_name(),
+            allowed_host_paths: flags
+                .images
+                .allowed_host_paths
+                .clone()
+                .unwrap_or_default()
+                .to_proto(),
             port: Some(i32::from(address.port())),
             resources: resources.to_proto(),
             attributes: attributes.to_proto(),

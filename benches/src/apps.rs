@@ -5,6 +5,7 @@
 //! - `scale`: many apps on simulated agents, running or sleeping; a replacement among many agents.
 //! - `wake`: the first request to a sleeping app, compared with Podman.
 //! - `notify`: the message about a failed job, compared with Prometheus and Alertmanager.
+//! - `volume`: writes into a project's volume, compared with a plain directory.
 //! - `deployer`: the client of the scheduler.
 
 mod deployer;
@@ -12,6 +13,7 @@ pub mod notify;
 pub mod scale;
 pub mod start;
 pub mod updates;
+pub mod volume;
 pub mod wake;
 
 use crate::conditions::Conditions;

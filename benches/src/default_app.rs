@@ -2,9 +2,7 @@
 //! line.
 //!
 //! - `service`: the interface that `mezzo`, `nomad` and `swarm` implement.
-//! - `docker`: the daemon that runs the containers of both rivals.
 
-mod docker;
 mod mezzo;
 mod nomad;
 mod service;
@@ -13,9 +11,8 @@ mod swarm;
 use std::path::Path;
 
 use anyhow::Result;
-use mezzo_tests_harness::{Registry, binary};
+use mezzo_tests_harness::{Docker, Registry, binary};
 
-use self::docker::Docker;
 use self::mezzo::Mezzo;
 use self::nomad::Nomad;
 use self::service::{Service, first_answer_ms};

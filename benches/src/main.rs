@@ -81,7 +81,7 @@ use self::scheduling::lending;
 type Bench = fn(&Sizes, &mut dyn FnMut(Measurement)) -> Result<()>;
 
 /// All benchmarks. The argument `api` selects every name that starts with `api/`.
-const BENCHES: [(&str, Bench); 58] = [
+const BENCHES: [(&str, Bench); 59] = [
     ("allocator", allocator::run),
     ("api/state", api::state),
     ("api/watchers", api::watchers),
@@ -96,6 +96,7 @@ const BENCHES: [(&str, Bench); 58] = [
     ("apps/sleeping", apps::scale::run_sleeping),
     ("apps/wake", apps::wake::run),
     ("apps/notify", apps::notify::run),
+    ("apps/volume", apps::volume::run),
     ("control-plane", control_plane::run),
     ("default-app", default_app::run),
     ("disks", disks::run),

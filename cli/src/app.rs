@@ -109,7 +109,7 @@ enum AppCommand {
         deploy: DeployFlags,
     },
     /// Start one instance with new, empty volumes, for example after the loss of its machine. The
-    /// old volumes are kept.
+    /// old volumes are kept. Apps that share the volumes move with the instance.
     #[command(mut_arg("force", |flag| flag.help("Confirm that the instance loses its data")))]
     Replace(replace::ReplaceArguments),
     /// Spread the instances evenly again, for example after a machine has returned.
@@ -140,7 +140,7 @@ enum AppCommand {
     Exec(ExecArguments),
     /// Run a command once in a new task, with the definition of an app.
     Run(run::RunArguments),
-    /// List persistent volumes, or delete kept volumes.
+    /// List, import, export or delete volumes.
     #[command(subcommand)]
     Volumes(volumes::VolumesCommand),
     #[command(flatten)]
@@ -185,10 +185,10 @@ enum CommonCommand {
         #[command(flatten)]
         deploy: DeployFlags,
     },
-    /// Stop all instances of an app, a job or a project, and delete the definitions and the
-    /// persistent volumes.
+    /// Stop all instances of an app, a job or a project, and delete the definitions. A project's
+    /// volumes are kept, unless you remove the whole project with --force.
     #[command(alias = "remove", alias = "delete")]
-    #[command(mut_arg("force", |flag| flag.help("Confirm the loss of persistent volumes, or of a certificate that other apps use")))]
+    #[command(mut_arg("force", |flag| flag.help("Confirm the loss of volumes, or of a certificate that other apps use")))]
     Rm {
         #[command(flatten)]
         app: Name,

@@ -16,6 +16,8 @@ x-client: &client
   init: true
   stop_signal: SIGTERM
   mem_limit: 128m
+  # The image declares a volume, which would tie each client to an agent.
+  x-mezzo: {temporary: [/var/lib/postgresql/data]}
 
 services:
   web:
@@ -72,7 +74,8 @@ services:
 volumes:
   data:
     x-mezzo:
-      size: ${DB_SIZE:-1G}
+      # A hard limit. Without it, the volume grows with its use.
+      size: ${DB_SIZE:-}
 
 secrets:
   db_password:

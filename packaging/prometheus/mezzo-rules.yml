@@ -24,8 +24,15 @@ groups:
         expr: >-
           max without (instance, job) (mezzo_services_problem)
           or (mezzo:service_problem unless on () mezzo_services_elected == 1)
+      - record: mezzo:volume_capacity_bytes
+        expr: >-
+          max without (instance, job) (mezzo_marathon_volume_capacity_bytes)
+          or (mezzo:volume_capacity_bytes unless on () mezzo_marathon_elected == 1)
       - record: mezzo:volume_used:ratio
-        expr: mezzo_volume_used_bytes / mezzo_volume_size_bytes
+        # A project's volume is full at the size that it can reach, not at its current size.
+        expr: >-
+          mezzo_volume_used_bytes / on (role, volume) group_left (project) mezzo:volume_capacity_bytes
+          or on (role, volume) mezzo_volume_used_bytes / mezzo_volume_size_bytes
 
       - alert: MezzoAppDown
         expr: mezzo:app_down == 1
@@ -70,6 +77,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The job {{ $labels.app }} did not run on time. Run: mezzo events {{ $labels.app }}"
+      - alert: MezzoVolumeCannotGrow
+        # The window bridges the time in which a new leader has not read the disks yet.
+        expr: max without (instance, job) (last_over_time(mezzo_marathon_volume_growth_refused[2m])) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "A volume of {{ $labels.project }} has little room left to grow. Run: mezzo status"
       - alert: MezzoVolumeFull
         # The threshold is that of `mezzo status`. The role of a service's volume contains the service's name.
         expr: >-
@@ -79,7 +93,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: >-
-            A volume of {{ or $labels.app $labels.role }} is {{ $value | humanizePercentage }} full.
+            A volume of {{ or $labels.app $labels.project $labels.role }} is {{ $value | humanizePercentage }} full.
             Run: mezzo status
       - alert: MezzoServiceDown
         expr: max without (kind) (mezzo:service_problem{kind=~"down|crash_loop"}) == 1

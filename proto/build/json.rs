@@ -15,8 +15,8 @@ const WITH_EXTENSIONS: [&str; 2] = ["mezzo.v1.scheduler.Call", "mezzo.v1.schedul
 
 /// Messages whose `type` is omitted from JSON if its value is an extension. Mesos clients receive
 /// these messages from the operator API, and strict clients reject unknown names.
-const WITH_HIDDEN_TYPES: [&str; 2] =
-    ["mezzo.v1.FrameworkInfo.Capability", "mezzo.v1.Offer.Operation"];
+const WITH_HIDDEN_TYPES: [&str; 3] =
+    ["mezzo.v1.FrameworkInfo.Capability", "mezzo.v1.Offer.Operation", "mezzo.v1.Volume.Source"];
 
 /// Messages whose lists are written to JSON even if they are empty. This matches the Mesos agent,
 /// which has handwritten JSON code for these three messages, and omits empty lists in all other

@@ -3,7 +3,7 @@
 use crate::secret::Secret;
 use crate::v1;
 use crate::v1::container_info::DockerInfo;
-use crate::v1::volume::source::{DockerVolume, SandboxPath, sandbox_path};
+use crate::v1::volume::source::{DockerVolume, SandboxPath, View, sandbox_path};
 
 /// The image that a task runs in, with the options of `docker run`.
 ///
@@ -81,6 +81,18 @@ impl Volume {
         Volume(v1::Volume { source: Some(source), ..writable(target) })
     }
 
+    /// Mounts a persistent volume that the framework's principal has created in the task's role.
+    /// The task does not hold the volume, so several tasks can mount it, and it can grow meanwhile.
+    /// Launch the task on the volume's agent.
+    pub fn view(view: View, target: impl Into<String>) -> Self {
+        let source = v1::volume::Source {
+            r#type: Some(v1::volume::source::Type::View as i32),
+            view: Some(view),
+            ..Default::default()
+        };
+        Volume(v1::Volume { source: Some(source), ..writable(target) })
+    }
+
     /// Mounts a directory that the agent keeps under `name` for the task's role. It is created at
     /// its first use.
     pub fn named(name: impl Into<String>, target: impl Into<String>) -> Self {
@@ -131,7 +143,7 @@ impl Volume {
     }
 
     /// Like [`file`](Self::file), but the agent replaces each `{{ NAME }}` by the task's
-    /// environment variable.
+    /// environment variable. [`Transport::HttpJson`](crate::Transport::HttpJson) cannot send it.
     pub fn template(content: Secret, target: impl Into<String>) -> Self {
         Volume::in_memory(v1::volume::source::Type::Template, content, target.into())
     }

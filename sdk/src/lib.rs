@@ -122,7 +122,7 @@ pub use crate::network::Port;
 pub use crate::offer_capacity::OfferCapacity;
 pub use crate::operator::{
     Agent, BackupReader, ClusterEvent, ClusterEvents, FileReader, FileRequest, ImageError,
-    LogPages, Master, SessionInput, SessionOutput, agent_addresses,
+    InspectedImage, LogPages, Master, SessionInput, SessionOutput, agent_addresses,
 };
 pub use crate::pod::Pod;
 pub use crate::scheduler::{Acknowledgement, Calls, Event, Events, Scheduler};

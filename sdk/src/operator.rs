@@ -13,7 +13,7 @@ use crate::v1;
 pub use crate::operator::agent::{Agent, LogPages, SessionInput, SessionOutput};
 pub use crate::operator::file_reader::{FileReader, FileRequest};
 pub use crate::operator::location::agent_addresses;
-pub use crate::operator::master::{BackupReader, ImageError, Master};
+pub use crate::operator::master::{BackupReader, ImageError, InspectedImage, Master};
 pub use crate::operator::watch::{ClusterEvent, ClusterEvents};
 
 /// HTTP path of the operator API.

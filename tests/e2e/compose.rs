@@ -1,4 +1,6 @@
 //! Compose files. `reference` belongs to the suite `compose`.
 
+pub(crate) mod checkout;
 mod dev;
+mod mounts;
 mod reference;

@@ -3,10 +3,12 @@
 mod damaged;
 pub mod faults;
 mod fixture;
+mod growth;
 mod io_limits;
 mod limits;
 mod project_quotas;
 mod reserve;
 mod resized;
 mod slow;
+pub mod teams;
 mod volumes;

@@ -67,7 +67,10 @@ impl Probe {
         Framework::new("probe", "root").failover_timeout(Duration::from_secs(600))
     }
 
-    async fn connect_as(cluster: &Cluster, framework: Framework) -> Self {
+    pub(crate) async fn connect_as(
+        cluster: &Cluster,
+        framework: impl Into<v1::FrameworkInfo>,
+    ) -> Self {
         let (calls, events) = Scheduler::connect(cluster.address(), framework)
             .await
             .expect("the framework should subscribe");

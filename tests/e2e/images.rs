@@ -13,6 +13,7 @@ mod no_init;
 mod pulls;
 mod runtime;
 mod stopping;
+mod views;
 mod volumes;
 
 use std::path::PathBuf;

@@ -37,5 +37,6 @@ mod shop;
 mod tasks;
 mod upgrade;
 mod v0;
+mod volumes;
 mod web;
 mod zookeeper;

@@ -5,8 +5,10 @@
 //! - `fixture`: six machines, and the checks that they still work
 //! - `workloads`: the apps, the jobs and the service that must keep running
 //! - `rolling`: the upgrade, one machine at a time
+//! - `compose`: the volumes of a Compose project
 //! - `way_back`: the return to the previous release
 
+mod compose;
 mod fixture;
 mod release;
 mod rolling;

@@ -219,8 +219,9 @@ pub const ALERTING: &[Package] = &[
     program("prometheus-alertmanager", "prometheus-alertmanager", "sends the alerts of Prometheus"),
 ];
 
-pub const DOCKER: &[Package] =
-    &[program("docker.io", "dockerd", "runs the containers of Swarm and Nomad")];
+pub const DOCKER: &[Package] = &[program("docker.io", "dockerd", "runs containers for comparison")];
+
+pub const SQLITE: &[Package] = &[program("sqlite3", "sqlite3", "writes databases into volumes")];
 
 pub const LIBMESOS: &[Package] = &[
     custom("libsvn1", || library("libsvn_delta-1.so.1").exists(), "is linked to Mesos"),

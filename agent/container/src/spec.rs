@@ -32,6 +32,8 @@ pub struct ContainerSpec {
     /// Name of the user to run as.
     pub user: String,
     pub resources: Resources,
+    /// The persistent volumes that the container may mount as views. It does not hold them.
+    pub viewed_volumes: Resources,
 }
 
 /// Purpose of a container.
@@ -145,6 +147,7 @@ mod tests {
             workload: Workload::Executor(Arc::default()),
             user: "nobody".to_owned(),
             resources: Resources::default(),
+            viewed_volumes: Resources::new(),
         };
         assert_eq!(spec(&["ann"]).role(), "ann");
         assert_eq!(spec(&[]).role(), UNRESERVED_ROLE);

@@ -2,6 +2,7 @@
 //! point.
 //!
 //! - `account`, `volume`: the usage and the limit of one container, and of one volume;
+//! - `overdraft`: the space that growing volumes may use beyond their sizes;
 //! - `tree`: a directory that either has a project quota or is walked;
 //! - `logs`, `deleted`: the files that do not count, and the files that a walk cannot see;
 //! - `marker`: the data about a container that survives a restart of the agent;
@@ -25,6 +26,7 @@ mod logs;
 mod marker;
 mod monitor;
 mod options;
+mod overdraft;
 mod overfill;
 mod pace;
 mod tree;

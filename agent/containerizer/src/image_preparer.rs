@@ -6,8 +6,8 @@ use mezzo_agent_container::{Tenant, short_principal};
 use mezzo_agent_images::{Images, PullError, PullRequest, ReferenceError};
 use mezzo_proto::internal::v1::PrepareImage;
 use mezzo_proto::v1;
-use mezzo_proto::v1::master::PrepareImageResponse;
 use mezzo_proto::v1::master::prepare_image_response::Outcome;
+use mezzo_proto::v1::master::{ImageDetails, PrepareImageResponse};
 use mezzo_telemetry::chain;
 use mezzo_types::{ContainerError, FrameworkId, ImageRequest};
 use tokio::task::JoinError;
@@ -72,26 +72,31 @@ impl ImagePreparer {
         let result = timeout(limit, self.execute(request)).await;
 
         match result.unwrap_or(Err(PrepareError::TimedOut(limit))) {
-            Ok(digest) => PrepareImageResponse {
+            Ok((digest, details)) => PrepareImageResponse {
                 outcome: Outcome::Done.into(),
                 digest: digest.unwrap_or_default(),
+                details,
                 message: String::new(),
             },
             Err(error) => PrepareImageResponse {
                 outcome: error.outcome().into(),
-                digest: String::new(),
                 message: chain(&error).to_string(),
+                ..PrepareImageResponse::default()
             },
         }
     }
 
-    /// Returns the digest if the request is for resolving, and the image is in a registry.
-    async fn execute(&self, request: PrepareImage) -> Result<Option<String>, PrepareError> {
+    /// Returns the digest unless the request is for a download or the image is in no registry, and
+    /// the details if the request asks for them.
+    async fn execute(
+        &self,
+        request: PrepareImage,
+    ) -> Result<(Option<String>, Option<ImageDetails>), PrepareError> {
         if mezzo_agent_sys::is_rootless() {
             return Err(PrepareError::Rootless);
         }
 
-        let PrepareImage { principal, role, image, download, .. } = request;
+        let PrepareImage { principal, role, image, download, inspect, .. } = request;
         let image = ImageRequest::parse(&image.unwrap_or_default())?;
         let credentials = match image.credentials {
             Some(secret) => Some(self.read_secret(secret, &principal, &role).await?),
@@ -108,9 +113,13 @@ impl ImagePreparer {
 
         if download {
             self.images.pull(pull).await?;
-            return Ok(None);
+            return Ok((None, None));
         }
-        Ok(self.images.resolve(&pull).await?)
+        if inspect {
+            let (digest, config) = self.images.inspect(pull).await?;
+            return Ok((digest, Some(ImageDetails { volumes: config.volumes })));
+        }
+        Ok((self.images.resolve(&pull).await?, None))
     }
 
     async fn read_secret(

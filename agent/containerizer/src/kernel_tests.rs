@@ -281,6 +281,7 @@ fn spec(id: &str, shell_command: &str) -> ContainerSpec {
         user: "root".to_owned(),
         resources: Resources::from_proto(&[scalar("cpus", 1.0), scalar("mem", 32.0)])
             .expect("resources"),
+        viewed_volumes: Resources::new(),
     }
 }
 

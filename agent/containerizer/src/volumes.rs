@@ -17,6 +17,7 @@
 //!
 //! - `disks`: the checks that these paths exist, and that other users cannot redirect them;
 //! - `link`: a task's volumes in its sandbox;
+//! - `views`: the volumes that tasks mount without holding them;
 //! - `parent`, `posix_acl`: the directories that the tasks of a pod share;
 //! - `named`, `host_paths`, `external`: volumes that are not resources;
 //! - `visible`: the volumes that a container sees; `live_mount`: mounts a volume into a running
@@ -32,6 +33,7 @@ mod parent;
 mod posix_acl;
 mod remover;
 mod subdirectory;
+mod views;
 mod visible;
 
 use std::collections::BTreeSet;
@@ -60,6 +62,7 @@ pub(crate) use self::named::{NAMED, fill_named, list_named, named_path, open_nam
 pub(crate) use self::parent::{share_directory, share_volume};
 use self::remover::Remover;
 pub(crate) use self::subdirectory::create_subdirectory;
+pub(crate) use self::views::{FileKind, View, ViewedVolume};
 pub(crate) use self::visible::Visibility;
 pub use self::visible::VolumeRoot;
 use crate::sandbox::remove_tree;
@@ -221,6 +224,19 @@ impl Volumes {
     pub fn finish_removals(&self) {
         let removals = std::mem::take(&mut *self.removals.lock());
         self.finish(removals);
+    }
+
+    /// Returns whether a task has changed the files that views have delivered to a volume. A task
+    /// can make this call block for hours.
+    pub fn has_changed_files(&self, volume: &Resource) -> bool {
+        let Ok(location) = locate(&self.work_dir, volume) else { return false };
+        let changed =
+            ViewedVolume::open(&location.path).and_then(|viewed| viewed.has_changed_files());
+        changed.unwrap_or_else(|error| {
+            // The next delivery repeats the check, and reports its error.
+            tracing::debug!(%volume, error = %chain(&error), "could not check the delivered files");
+            false
+        })
     }
 
     /// Removes the named volume at `path`, and schedules the deletion of its data. A task can make

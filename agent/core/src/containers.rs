@@ -41,6 +41,7 @@ impl Core {
         workload: Workload,
         user: String,
         resources: Resources,
+        viewed_volumes: Resources,
     ) {
         let Some((framework_id, executor_id)) = self.containers.executor_key(&id) else { return };
         let Some(framework) = self.frameworks.info(&framework_id).cloned() else { return };
@@ -55,6 +56,7 @@ impl Core {
             workload,
             user,
             resources: resources.clone(),
+            viewed_volumes,
         };
 
         let launch = Effect::Launch { spec: Box::new(spec), after: self.output.position() };

@@ -1,7 +1,7 @@
 //! [`Core`]: the agent's state, and the dispatch of inputs and timers to its components.
 
 use mezzo_proto::v1;
-use mezzo_types::{FrameworkId, IdSource, Now, Resources};
+use mezzo_types::{ContainerId, FrameworkId, IdSource, Now, Resources};
 
 use crate::config::Config;
 use crate::containers::{Containers, Orphans};
@@ -23,6 +23,7 @@ use crate::shutdown::ShutdownStage;
 use crate::statistics::Statistics;
 use crate::tasks::Tasks;
 use crate::updates::Updates;
+use crate::views::has_view;
 
 /// The agent's state machine. [`Core::recover`] creates it, also at the first start.
 ///
@@ -213,6 +214,15 @@ impl Core {
     /// Returns the agent's resources, including reservations and volumes.
     pub fn total(&self) -> &Resources {
         self.operations.total()
+    }
+
+    /// Returns the containers that have views, each with its settings and the viewed volumes.
+    pub fn viewers(&self) -> impl Iterator<Item = (&ContainerId, &v1::ContainerInfo, Resources)> {
+        self.tasks.iter().filter(|(_, task)| task.is_command()).filter_map(|(_, task)| {
+            let info = task.info().container.as_ref()?;
+            let volumes = self.total().filter(|volume| has_view(task.info(), volume));
+            (!volumes.is_empty()).then_some((task.container()?, info, volumes))
+        })
     }
 }
 

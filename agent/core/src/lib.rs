@@ -79,6 +79,7 @@ mod tasks;
 mod time;
 mod timers;
 mod updates;
+mod views;
 
 #[cfg(test)]
 mod tests;

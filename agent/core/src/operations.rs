@@ -34,6 +34,7 @@ use crate::core::Core;
 use crate::effect::{Change, Effect};
 use crate::identity::Startup;
 use crate::input::LinkId;
+use crate::views::has_view;
 
 impl Core {
     /// Applies an operation, unless it is a duplicate.
@@ -104,19 +105,33 @@ impl Core {
             return Err(OperationError::VolumeExists { id: id.to_owned(), role: role.to_owned() });
         }
 
-        if let ResourceOperation::Destroy { volumes } = &operation {
-            let used = volumes.iter().find_map(|volume| Some((volume, self.volume_user(volume)?)));
-            if let Some((volume, task)) = used {
-                let volume = Box::new(volume.clone());
-                return Err(OperationError::VolumeInUse { task: task.to_owned(), volume });
+        let used = match &operation {
+            ResourceOperation::Destroy { volumes } => volumes.iter().find_map(|volume| {
+                Some((volume, self.volume_holder(volume).or_else(|| self.volume_viewer(volume))?))
+            }),
+            ResourceOperation::Shrink { volume, .. } => {
+                Some(volume).zip(self.volume_viewer(volume))
             }
+            _ => None,
+        };
+        if let Some((volume, task)) = used {
+            let volume = Box::new(volume.clone());
+            return Err(OperationError::VolumeInUse { task: task.to_owned(), volume });
         }
 
         Ok(ValidatedOperation { operation, total })
     }
 
-    /// Returns the id of a live task or an executor that uses the volume.
-    fn volume_user(&self, volume: &Resource) -> Option<&str> {
+    /// Returns the id of a live task that has a view of the volume. The master does not know about
+    /// this use.
+    fn volume_viewer(&self, volume: &Resource) -> Option<&str> {
+        let mut tasks =
+            self.tasks.iter().filter(|(_, task)| task.is_command() && !task.has_ended());
+        tasks.find(|(_, task)| has_view(task.info(), volume)).map(|(key, _)| key.1.as_str())
+    }
+
+    /// Returns the id of a live task or an executor that has the volume among its resources.
+    fn volume_holder(&self, volume: &Resource) -> Option<&str> {
         let tasks = self.tasks.iter().filter(|(_, task)| !task.has_ended());
         let tasks = tasks.map(|(key, task)| (key.1.as_str(), &task.info().resources));
         let executors = self

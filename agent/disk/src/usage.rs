@@ -25,6 +25,12 @@ impl Usage {
         (bytes > 0).then(|| Usage { bytes, inodes: (bytes / BYTES_PER_INODE).max(INODES_MIN) })
     }
 
+    /// Returns the smallest allocation whose [limit](Self::limit) allows this usage.
+    pub fn needed_bytes(self) -> u64 {
+        let inodes = if self.inodes > INODES_MIN { self.inodes } else { 0 };
+        self.bytes.max(inodes.saturating_mul(BYTES_PER_INODE))
+    }
+
     /// Returns the usage of one file with this `st_blocks`.
     pub fn of_file(blocks: u64) -> Usage {
         Usage { bytes: blocks.saturating_mul(BLOCK_BYTES), inodes: 1 }

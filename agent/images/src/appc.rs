@@ -80,10 +80,15 @@ impl AppcImage {
 
         let manifest = manifest.ok_or(ManifestError::Invalid("it has no file named 'manifest'"))?;
         let config = blocking(move || manifest::parse(&manifest)).await?;
+        Ok(AppcImage::new(archive, diff_id, config))
+    }
+
+    /// `diff_id` is the digest of the uncompressed archive.
+    pub(crate) fn new(archive: LocalFile, diff_id: Digest, config: ImageConfig) -> AppcImage {
         // As an OCI layer, the same archive unpacks to different files, so it must not get the same
         // ChainID.
         let ids = LayerIds { diff_id, chain_id: Digest::of(format!("aci {diff_id}")) };
-        Ok(AppcImage { archive, ids, config })
+        AppcImage { archive, ids, config }
     }
 }
 

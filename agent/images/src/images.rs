@@ -14,8 +14,9 @@ use tokio::time::timeout;
 use crate::budget::Budgets;
 use crate::config::ImagesConfig;
 use crate::image::Image;
+use crate::image_config::ImageConfig;
 use crate::pull::{Flights, Pull, PullError, PullRequest};
-use crate::reference::Reference;
+use crate::reference::{Location, Reference};
 use crate::registry::{RESOLVE_WAIT, resolve};
 use crate::store::{
     Access, CacheError, CachedFile, ImageStore, ImageSummary, LAYERS_DIR, PruneSummary, Reader,
@@ -30,7 +31,7 @@ const RESOLUTIONS_PER_ROLE: usize = 12;
 
 /// The images and cached files of an agent. Clones share the store and the running pulls.
 ///
-/// [`Images::pull`] and [`Images::resolve`] need a tokio runtime. All other methods block.
+/// The asynchronous methods need a tokio runtime. All other methods block.
 #[derive(Clone)]
 pub struct Images(Arc<Shared>);
 
@@ -71,14 +72,7 @@ impl Images {
     /// image is invalid, if the disk is still full after garbage collection, or if the tenant uses
     /// too many images.
     pub async fn pull(&self, request: PullRequest) -> Result<Image, PullError> {
-        let store = match self.0.store.get() {
-            Some(store) => store.clone(),
-            None => {
-                let images = self.clone();
-                blocking(move || images.store().cloned()).await?
-            }
-        };
-
+        let store = self.open_store().await?;
         let image = self.obtain(&store, &request).await?;
         let reader = Reader::of(&request.owner, &request.role);
         if store.is_new_reader(&image.content.key, reader) {
@@ -102,6 +96,32 @@ impl Images {
         // Boxed, because every launch would otherwise carry the state of this rare request.
         let digest = with_permit(permit, Box::pin(lookup)).await?;
         Ok(digest.map(|digest| digest.to_string()))
+    }
+
+    /// Returns the configuration of the image that [`Images::pull`] would return, and its digest if
+    /// it comes from a registry. Downloads no layers from a registry, and stores nothing.
+    ///
+    /// # Errors
+    /// Fails if the source refuses the request or is unavailable, or if the image is invalid.
+    pub async fn inspect(
+        &self,
+        request: PullRequest,
+    ) -> Result<(Option<String>, ImageConfig), PullError> {
+        let role = top_level_role(&request.role).to_owned();
+        let permit = self.0.resolutions.acquire(request.owner, role).await;
+
+        let reference = Arc::new(self.qualify(request.reference));
+        let is_in_registry = matches!(reference.location, Location::Registry { .. });
+        let pull = Pull {
+            config: self.0.config.clone(),
+            store: self.open_store().await?,
+            reference,
+            always_pull: request.always_pull,
+            access: Access::of(&request.role, request.credentials.as_deref()),
+            credentials: request.credentials,
+        };
+        let (digest, config) = with_permit(permit, Box::pin(pull.inspect())).await?;
+        Ok((is_in_registry.then_some(digest), config))
     }
 
     /// Protects `images` from garbage collection with a persistent lease. `holder` names the
@@ -276,6 +296,14 @@ impl Images {
             Ok(Err(error)) if error.is_registry_failure() => Some(image),
             Ok(_) => None,
         }
+    }
+
+    async fn open_store(&self) -> Result<Arc<ImageStore>, StoreError> {
+        if let Some(store) = self.0.store.get() {
+            return Ok(store.clone());
+        }
+        let images = self.clone();
+        blocking(move || images.store().cloned()).await
     }
 
     fn qualify(&self, reference: Reference) -> Reference {

@@ -36,11 +36,12 @@
 //!
 //! # Modules
 //! - Names and documents: `reference`, `digest`, `manifest`, `image_config`, `users`.
-//! - Sources: `registry`, `local`, `appc`, `lookups` (of host names).
+//! - Sources: `registry`, `local`, `appc`, `builtin`, `lookups` (of host names).
 //! - Work: `pull`, `unpack`, `store`.
 
 mod appc;
 mod budget;
+mod builtin;
 mod config;
 mod digest;
 mod image;
@@ -58,6 +59,7 @@ mod unpack;
 mod users;
 
 pub use appc::AppcError;
+pub use builtin::BuiltinError;
 pub use config::ImagesConfig;
 pub use image::Image;
 pub use image_config::ImageConfig;

@@ -22,7 +22,7 @@ pub use request::PullRequest;
 
 use crate::config::ImagesConfig;
 use crate::image::{Content, Image, ImageKey};
-use crate::image_config::CONFIG_VERSION;
+use crate::image_config::{CONFIG_VERSION, ImageConfig};
 use crate::reference::Reference;
 use crate::registry::{RESOLVE_WAIT, resolve};
 use crate::store::{Access, ImageStore, Layer, Recent};
@@ -97,6 +97,19 @@ impl Pull {
             Err(_) => {}
         }
         result
+    }
+
+    /// Returns the digest and the configuration that the pull would give, without obtaining layers.
+    pub(crate) async fn inspect(self) -> Result<(String, ImageConfig), PullError> {
+        if !self.always_pull
+            && let Some(image) = self.store.cached_image(&self.reference, self.access)
+            && !image.content.is_outdated()
+        {
+            return Ok((image.digest().to_owned(), image.config().clone()));
+        }
+
+        let source = Source::open(&self, &Reporter::default()).await?;
+        Ok((source.digest().to_string(), source.plan(&self.config).await?.config))
     }
 
     /// Tries to replace the outdated configuration of a cached image, which stays usable without

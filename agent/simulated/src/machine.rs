@@ -395,6 +395,7 @@ mod tests {
             workload: Workload::Task(Default::default()),
             user: String::new(),
             resources: Default::default(),
+            viewed_volumes: mezzo_types::Resources::new(),
         };
 
         let mut requests = Vec::new();

@@ -14,6 +14,7 @@ use mezzo_proto::v1::agent::{
 use tokio::sync::Mutex;
 use tonic::{Request, Response, Status};
 
+use super::delivered_files::DeliveredFiles;
 use super::encoding::HttpError;
 use super::operator_grpc::http_error_status;
 
@@ -23,11 +24,13 @@ pub(crate) struct VolumeApi {
     /// Locked during a removal. A task can block removals, which must not use up the blocking
     /// threads.
     storage: Arc<Mutex<Arc<Volumes>>>,
+    delivered_files: DeliveredFiles,
 }
 
 impl VolumeApi {
     pub(crate) fn new(disks: Arc<Disks>, storage: Arc<Volumes>) -> Self {
-        VolumeApi { disks, storage: Arc::new(Mutex::new(storage)) }
+        let delivered_files = DeliveredFiles::new(Arc::clone(&storage));
+        VolumeApi { disks, delivered_files, storage: Arc::new(Mutex::new(storage)) }
     }
 
     async fn remove_named(
@@ -65,12 +68,20 @@ impl volumes_server::Volumes for VolumeApi {
         let caller = Caller::of(request.extensions());
         let mut volumes = self.disks.volumes();
         volumes.retain(|volume| caller.may(Action::ViewRoles, Some(&volume.role)));
-        let to_proto = |VolumeUsage { role, name, resource, used_bytes, in_use, .. }| {
-            let resource = resource.map(|resource| resource.to_proto());
-            StoredVolume { role, name, resource, used_bytes, in_use }
+        let changed = self.delivered_files.changed(&volumes).await;
+
+        let to_proto = |(index, volume): (usize, VolumeUsage)| StoredVolume {
+            role: volume.role,
+            name: volume.name,
+            disk_free_bytes: volume.resource.as_ref().and_then(|disk| self.disks.free_bytes(disk)),
+            resource: volume.resource.map(|resource| resource.to_proto()),
+            used_bytes: volume.used_bytes,
+            needed_bytes: volume.needed_bytes,
+            in_use: volume.in_use,
+            delivered_files_changed: changed.contains(&index),
         };
         Ok(Response::new(ListVolumesResponse {
-            volumes: volumes.into_iter().map(to_proto).collect(),
+            volumes: volumes.into_iter().enumerate().map(to_proto).collect(),
         }))
     }
 

@@ -177,6 +177,7 @@ mod tests {
             workload: Workload::Task(Arc::default()),
             user: "nobody".to_owned(),
             resources: Resources::default(),
+            viewed_volumes: Resources::new(),
         });
         let mut full_disk = FullDisk::default();
         let after = Position(1);

@@ -147,6 +147,9 @@ impl RecoveredAgent {
 
     fn start_volumes(&self) -> VolumeQueue {
         let volumes = VolumeQueue::new(Volumes::start(&self.prepared.work_dir, self.core.total()));
+        for (container, info, viewed) in self.core.viewers() {
+            self.containers.disks().recover_views(container, info, &viewed);
+        }
         self.containers.disks().set_volumes(self.core.total());
         metrics::register_disks(&self.metrics, Arc::clone(self.containers.disks()));
         volumes

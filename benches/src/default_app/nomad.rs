@@ -4,10 +4,9 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use mezzo_tests_harness::Machine;
+use mezzo_tests_harness::{Docker, Machine};
 use serde_json::{Value, json};
 
-use super::docker::Docker;
 use super::service::Service;
 use crate::rivals::daemon::Daemon;
 use crate::rivals::nomad::start_agent;

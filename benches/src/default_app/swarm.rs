@@ -3,9 +3,8 @@
 use std::net::SocketAddr;
 
 use anyhow::Result;
-use mezzo_tests_harness::Machine;
+use mezzo_tests_harness::{Docker, Machine};
 
-use super::docker::Docker;
 use super::service::Service;
 
 pub const SETUP: &str = "Docker Swarm, with an overlay network and a host port";

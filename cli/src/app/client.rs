@@ -2,9 +2,9 @@
 
 use hyper::{Method, StatusCode, Uri};
 use mezzo_access::SchedulerKind;
-use mezzo_apps_model::PathId;
 use mezzo_apps_model::api::{AppStatus, NetworkStatus, PREFIX, Plan};
 use mezzo_apps_model::project::Project;
+use mezzo_apps_model::{Detail, PathId};
 use serde::Serialize;
 use serde_json::json;
 
@@ -46,7 +46,16 @@ impl Client {
         path: &str,
         request: impl Serialize,
     ) -> Result<Plan, RequestError> {
-        self.call(Method::POST, path, Some(json!(request))).await
+        let mut answer = self.call(Method::POST, path, Some(json!(request))).await;
+        if let Err(RequestError::Refused(_, refusal)) = &mut answer
+            && refusal.details.iter().any(shows_missing_volumes)
+        {
+            refusal.details.clear();
+            refusal.message = "the app scheduler is older than Mezzo 0.3, and has no volumes of \
+                projects; upgrade all masters, or use the command line of 0.2"
+                .to_owned();
+        }
+        answer
     }
 
     pub(super) async fn status(&self, id: &PathId) -> Result<AppStatus, RequestError> {
@@ -86,4 +95,10 @@ impl Client {
         statuses.retain(|status| status.app.id.is_within(group));
         Ok(statuses)
     }
+}
+
+/// Returns whether a scheduler of Mezzo 0.2 has refused a field for the volumes of projects.
+fn shows_missing_volumes(Detail { path, errors }: &Detail) -> bool {
+    (path.ends_with("/mezzo/volumes") || path.ends_with("/mezzo/imageVolumes"))
+        && errors.iter().any(|error| error.contains("unknown field"))
 }

@@ -1,19 +1,24 @@
-//! Applies a Compose file: a dry run finds the remaining errors, then the secrets are stored, and
-//! then the apps change.
+//! Applies a Compose file: a dry run finds the remaining errors, then the secrets are stored and
+//! large directories imported, and then the apps change.
+
+mod archive;
 
 use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 
-use mezzo_apps_compose::{Message, Options, Translation, translate};
+use mezzo_apps_compose::{Message, Options, ServiceDefinition, Translation, translate};
 use mezzo_apps_model::api::{self, Apply, PREFIX, Plan};
 use mezzo_apps_model::routing::RouterSettings;
-use mezzo_apps_model::{App, PathId};
+use mezzo_apps_model::{App, PathId, Timestamp};
+use mezzo_sdk::v1::master::response::GetAgents;
 use serde_json::Value;
 
 use super::client::{Client, RequestError};
 use super::defaults::Defaults;
 use super::deploy::{self, DeployFlags};
+use super::volumes;
 use crate::output::failure::{Failure, note, warn};
 
 #[derive(Debug, Default, PartialEq, clap::Args)]
@@ -36,6 +41,21 @@ pub(super) struct ComposeFlags {
     /// Their volumes are kept.
     #[arg(long)]
     prune: bool,
+
+    /// Define the new services without starting them, for example to import their data first.
+    /// Running services and jobs stay as they are until the next apply.
+    #[arg(long, conflicts_with = "prune")]
+    no_start: bool,
+
+    /// Write the local files of a mounted path, such as ./data, into its volume, even if they are
+    /// large or a task has changed them; may be repeated.
+    #[arg(long, value_name = "PATH")]
+    send: Vec<String>,
+
+    /// Send no local files to the volume of a mounted path, now or later; may be repeated. An
+    /// existing volume keeps its data.
+    #[arg(long, value_name = "PATH")]
+    empty: Vec<String>,
 }
 
 pub(super) async fn apply(
@@ -46,45 +66,127 @@ pub(super) async fn apply(
     flags: &ComposeFlags,
     deploy: &DeployFlags,
 ) -> Result<(), Failure> {
-    let statuses = client.statuses(&PathId::root()).await?;
-    let stored = Vec::from_iter(statuses.into_iter().map(|status| status.app));
-
-    let mut translation = translate(document, &options(client, path, flags, &stored).await?);
+    let mut options = options(client, path, flags).await?;
+    let mut translation = translate(document.clone(), &options);
+    // The list of agents can be long, and few files need it.
+    if translation.has_host_paths {
+        add_host_paths(client, &mut options).await?;
+        translation = translate(document, &options);
+    }
     for warning in &translation.messages.warnings {
         warn(&warning.to_string());
     }
 
-    if !deploy.force && translation.is_unrelated_to(&stored) {
+    let stored = &options.apps;
+    if !deploy.force {
+        check_unconfirmed(&translation, stored)?;
+    }
+    translation.check_volumes(stored);
+    let remove = pruned_apps(stored, &translation, flags.prune);
+
+    let pending_secrets = translation.secrets.keys().cloned().collect();
+    let template =
+        Apply { dry_run: deploy.dry_run, force: deploy.force, pending_secrets, ..template };
+    let request = |definitions: &[ServiceDefinition]| {
+        let services = definitions.iter().map(|service| service.json().clone());
+        let definition = Defaults::of(&client.global).complete(services.collect());
+        Apply { definition, ..template.clone() }
+    };
+
+    // A dry run comes first, so that an invalid file stores no secret and no data.
+    let trial =
+        Apply { dry_run: true, remove: remove.clone(), ..request(&translation.definitions) };
+    let plan = check(client, trial, &mut translation).await?;
+    print_notes(&translation, deploy.dry_run);
+    if !translation.secrets.is_empty() {
+        pin_secrets(client, &mut translation, &plan, deploy.dry_run).await?;
+    }
+
+    let unstarted = translation.unstarted(stored);
+    if !deploy.dry_run && !translation.imports.is_empty() {
+        // The scheduler needs the definitions to choose an agent that suits the services.
+        if !unstarted.is_empty() {
+            client.submit(&format!("{PREFIX}/apply"), request(&unstarted)).await?;
+        }
+        for import in &translation.imports {
+            archive::send(client, &translation.group, plan.roles.values().next(), import).await?;
+        }
+    }
+
+    if !flags.no_start {
+        let whole = Apply { remove, ..request(&translation.definitions) };
+        deploy::apply(client, whole, deploy).await?;
+        if deploy.waits()
+            && let Err(failure) = check_deliveries(client, &translation).await
+        {
+            warn(&format!("could not check that the local changes have arrived: {failure}"));
+        }
+        return Ok(());
+    }
+    if !unstarted.is_empty() {
+        deploy::apply(client, request(&unstarted), deploy).await?;
+    }
+    note("no service or job was started or updated; apply the file without --no-start for that");
+    Ok(())
+}
+
+/// Warns of the volumes that have refused their files. The scheduler learns of that only later.
+async fn check_deliveries(client: &Client, translation: &Translation) -> Result<(), Failure> {
+    if translation.updated_volumes.is_empty() {
+        return Ok(());
+    }
+    let mut updated = volumes::of_project(client, &translation.group).await?;
+    updated.retain(|volume| {
+        volume.state.is_current() && translation.updated_volumes.contains(&volume.name)
+    });
+
+    let master = client.global.connect().await?;
+    let mut changed = BTreeSet::new();
+    for agent in master.agents().await?.agents {
+        if updated.iter().any(|volume| volume.host == agent.agent_info.hostname) {
+            let stored = master.agent(&agent).await?.volumes().await?.into_iter();
+            changed.extend(
+                stored.filter(|volume| volume.delivered_files_changed).map(|volume| volume.name),
+            );
+        }
+    }
+
+    // The task's change may also have followed the delivery.
+    for api::Volume { name, .. } in updated.iter().filter(|volume| changed.contains(&volume.id)) {
+        warn(&format!(
+            "{name} is data, because a task has changed its files, so the local changes may not \
+             have arrived; `--send {name}` sends the local files"
+        ));
+    }
+    Ok(())
+}
+
+/// Refuses the changes that need `--force`.
+fn check_unconfirmed(translation: &Translation, stored: &[App]) -> Result<(), Failure> {
+    if translation.is_unrelated_to(stored) {
         return Err(Failure::new(format!(
             "the file has none of the services of {}, so it may belong to another project",
             translation.group
         ))
         .hint("choose another name with --group, or confirm with --force"));
     }
-    translation.check_volumes(&stored);
-    let remove = pruned_apps(stored, &translation, flags.prune);
 
-    let request = |translation: &Translation, dry_run: bool| {
-        let services = translation.definitions.iter().map(|service| service.json().clone());
-        let definition = Defaults::of(&client.global).complete(services.collect());
-        let pending_secrets = translation.secrets.keys().cloned().collect();
-        Apply {
-            definition,
-            dry_run,
-            force: deploy.force,
-            remove: remove.clone(),
-            pending_secrets,
-            ..template.clone()
-        }
-    };
+    if let Some(import) = translation.imports.iter().find(|import| import.replaces_data) {
+        return Err(Failure::new(format!(
+            "{} does not fit into a release, so --send would replace its whole volume",
+            import.volume
+        ))
+        .hint("remove --send, or confirm with --force; the replaced volume is kept"));
+    }
+    Ok(())
+}
 
-    // A dry run comes first, so that an invalid file stores no secret.
-    let plan = check(client, request(&translation, true), &mut translation).await?;
+fn print_notes(translation: &Translation, dry_run: bool) {
     for message in &translation.messages.notes {
         note(&format!("note: {message}"));
     }
 
-    if deploy.dry_run {
+    if dry_run {
         for file in &translation.uploads {
             note(&format!("would upload {}", file.display()));
         }
@@ -94,34 +196,19 @@ pub(super) async fn apply(
             ));
         }
     }
-
-    if !translation.secrets.is_empty() {
-        pin_secrets(client, &mut translation, &plan, deploy.dry_run).await?;
-    }
-
-    deploy::request(
-        client,
-        &format!("{PREFIX}/apply"),
-        request(&translation, deploy.dry_run),
-        deploy,
-    )
-    .await
 }
 
-async fn options(
-    client: &Client,
-    path: &Path,
-    flags: &ComposeFlags,
-    stored: &[App],
-) -> Result<Options, Failure> {
+async fn options(client: &Client, path: &Path, flags: &ComposeFlags) -> Result<Options, Failure> {
     let directory = directory_of(path).map_err(|error| {
         Failure::from_error(format!("could not find the directory of {}", path.display()), &error)
     })?;
     let environment = std::env::vars_os()
         .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
 
+    let statuses = client.statuses(&PathId::root()).await?;
+    let apps = Vec::from_iter(statuses.into_iter().map(|status| status.app));
     let routers: RouterSettings = client.get(&format!("{PREFIX}/router/settings")).await?;
-    let routes = stored.iter().flat_map(|app| &app.mezzo.routes);
+    let routes = apps.iter().flat_map(|app| &app.mezzo.routes);
 
     Ok(Options {
         is_dev: client.get::<api::Defaults>(&format!("{PREFIX}/defaults")).await?.dev,
@@ -133,7 +220,29 @@ async fn options(
         profiles: flags.profile.clone(),
         base: Defaults::of(&client.global).group(),
         group: flags.group.clone(),
+        apps,
+        volumes: volumes::list(client, &PathId::root()).await?,
+        allowed_host_paths: None,
+        lacks_agents: false,
+        send: flags.send.clone(),
+        empty: flags.empty.clone(),
+        now: Timestamp::default().plus(UNIX_EPOCH.elapsed().unwrap_or_default()),
     })
+}
+
+async fn add_host_paths(client: &Client, options: &mut Options) -> Result<(), Failure> {
+    let GetAgents { agents, recovered_agents, unreachable_agents, .. } =
+        client.global.connect().await?.agents().await?;
+    options.lacks_agents =
+        agents.is_empty() || !recovered_agents.is_empty() || !unreachable_agents.is_empty();
+
+    // Agents of Mezzo 0.2 do not report their paths.
+    let mut releases = agents.iter().filter_map(|agent| agent.release.as_ref());
+    if !releases.any(|release| release.starts_with("0.2.")) {
+        let paths = agents.into_iter().map(|agent| agent.agent_info.allowed_host_paths);
+        options.allowed_host_paths = Some(paths.collect());
+    }
+    Ok(())
 }
 
 /// Returns the current directory for stdin and for other pipes.
@@ -148,11 +257,11 @@ fn directory_of(file: &Path) -> io::Result<PathBuf> {
 }
 
 /// Returns the apps to remove. Without `prune`, only warns about them.
-fn pruned_apps(stored: Vec<App>, translation: &Translation, prune: bool) -> BTreeSet<PathId> {
+fn pruned_apps(stored: &[App], translation: &Translation, prune: bool) -> BTreeSet<PathId> {
     let mut ids = BTreeSet::new();
-    for app in stored.into_iter().filter(|app| translation.is_orphan(app)) {
+    for app in stored.iter().filter(|app| translation.is_orphan(app)) {
         if prune {
-            ids.insert(app.id);
+            ids.insert(app.id.clone());
         } else {
             warn(&format!("{} is no longer in the file; --prune removes it", app.id));
         }

@@ -53,6 +53,14 @@ impl RelativeId {
         Ok(id)
     }
 
+    /// Like [`find`](Self::find), for a project that may not exist yet.
+    pub(super) async fn find_project(&self, client: &Client) -> Result<PathId, Failure> {
+        let id = self.find(client).await?;
+        let group = Defaults::of(&client.global).group();
+        let is_role = self.0.parse::<PathId>().is_ok_and(|absolute| absolute == group);
+        Ok(if is_role && client.project(&id).await?.is_none() { group } else { id })
+    }
+
     pub(super) fn resolve(&self, global: &Global) -> Result<PathId, Failure> {
         Defaults::of(global).group().join(&self.0).map_err(|error| Failure::of(&error))
     }
@@ -91,6 +99,11 @@ impl<'a> Defaults<'a> {
     /// `*`.
     pub(super) fn group(&self) -> PathId {
         self.role.and_then(|role| role.parse().ok()).unwrap_or_default()
+    }
+
+    /// Returns the context's role if the project is that role's group, or lies in it.
+    pub(super) fn role_in(&self, project: &PathId) -> Option<&str> {
+        self.role.filter(|role| project.segments().next() == Some(role))
     }
 
     /// Returns the context's role if the app lies in that role's group.

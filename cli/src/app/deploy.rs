@@ -8,7 +8,7 @@ use mezzo_apps_model::{AppChange, AppDefinition, ChangeKind, FieldChange, PathId
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::client::Client;
+use super::client::{Client, RequestError};
 use super::{holds, progress, show, volumes};
 use crate::arguments::values::positive_duration;
 use crate::output::failure::{Failure, note};
@@ -47,6 +47,12 @@ pub(super) struct ValueFlags {
     /// Print the values of changed variables, commands and files, which may contain passwords.
     #[arg(long)]
     pub(super) show_values: bool,
+}
+
+impl DeployFlags {
+    pub(super) fn waits(&self) -> bool {
+        self.wait.wait && !self.dry_run
+    }
 }
 
 impl WaitFlags {
@@ -145,9 +151,22 @@ pub(super) async fn wait_for_apps(
     if flags.dry_run { Ok(()) } else { flags.wait.run(waiting).await }
 }
 
+/// Removes an app or a job, and names the volumes that its project keeps.
 pub(super) async fn remove(
     client: &Client,
     id: &PathId,
+    flags: &DeployFlags,
+) -> Result<(), Failure> {
+    let mounted = volumes::list(client, id).await?.into_iter().filter(|volume| volume.of_project);
+    let remarks = mounted.map(|volume| volumes::retention(&volume));
+    remove_with(client, id, remarks.collect(), flags).await
+}
+
+/// Removes an app or a job, and prints `remarks` after the effects.
+pub(super) async fn remove_with(
+    client: &Client,
+    id: &PathId,
+    remarks: Vec<String>,
     flags: &DeployFlags,
 ) -> Result<(), Failure> {
     let status = match client.status(id).await {
@@ -172,6 +191,7 @@ pub(super) async fn remove(
     let volumes = volumes::of_app(client, id).await?;
     let deleted = volumes.iter().filter(|volume| volume.state != VolumeState::Kept);
     lines.extend(deleted.map(volumes::deletion));
+    lines.extend(remarks);
 
     // With `force=false`, a running deployment would prevent the removal.
     let query = if flags.force { "?force=true" } else { "" };
@@ -192,10 +212,37 @@ pub(super) async fn promote(
 /// The answer of `/v2` to a request that starts a deployment. A dry run has neither value.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Started {
+pub(super) struct Started {
     #[serde(skip_serializing_if = "Option::is_none")]
     version: Option<Timestamp>,
     deployment_id: Option<String>,
+}
+
+impl Started {
+    /// Sends the request, unless this is a dry run.
+    pub(super) async fn request(
+        client: &Client,
+        method: Method,
+        path: &str,
+        flags: &DeployFlags,
+    ) -> Result<Started, RequestError> {
+        Ok(if flags.dry_run { Started::default() } else { client.call(method, path, None).await? })
+    }
+
+    /// Prints `action`, and waits for the deployment if the flags ask for that.
+    pub(super) async fn report(
+        self,
+        client: &Client,
+        action: &str,
+        flags: &DeployFlags,
+    ) -> Result<(), Failure> {
+        show::print(client, &self, &format!("{action}\n"))?;
+        let waiting = async {
+            let Some(id) = &self.deployment_id else { return Ok(()) };
+            progress::deployment(client, id).await
+        };
+        finish(flags, waiting).await
+    }
 }
 
 /// Starts a deployment through `/v2`, and prints `action`.
@@ -206,12 +253,7 @@ pub(super) async fn start(
     action: &str,
     flags: &DeployFlags,
 ) -> Result<(), Failure> {
-    let started =
-        if flags.dry_run { Started::default() } else { client.call(method, path, None).await? };
-    show::print(client, &started, &format!("{action}\n"))?;
-
-    let id = started.deployment_id.unwrap_or_default();
-    finish(flags, progress::deployment(client, &id)).await
+    Started::request(client, method, path, flags).await?.report(client, action, flags).await
 }
 
 /// Ends a dry run, or runs `waiting` if the flags ask for that.

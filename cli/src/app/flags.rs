@@ -8,6 +8,7 @@ mod files;
 #[cfg(test)]
 mod fixture;
 mod job;
+mod mounts;
 mod network;
 mod ports;
 mod removals;

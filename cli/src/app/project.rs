@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use hyper::Method;
+use hyper::{Method, StatusCode};
 use mezzo_apps_model::PathId;
 use mezzo_apps_model::api::{AppStatus, VolumeState};
 use mezzo_apps_model::project::{Project, Release};
 use serde::Serialize;
 
-use super::client::Client;
-use super::deploy::{self, DeployFlags};
+use super::client::{Client, RequestError};
+use super::deploy::{self, DeployFlags, Started};
 use super::list::{self, or_dash, relative, word};
 use super::{show, volumes};
 use crate::output::failure::Failure;
@@ -127,7 +127,7 @@ impl Row for Release {
     }
 }
 
-/// Removes a group with its apps, jobs and releases.
+/// Removes a group with its apps, jobs and releases. Only `--force` deletes its volumes.
 pub(super) async fn remove(
     client: &Client,
     project: &Project,
@@ -135,16 +135,50 @@ pub(super) async fn remove(
 ) -> Result<(), Failure> {
     let id = &project.id;
     let apps = client.members(project).await?;
+    let mut owned = volumes::list(client, id).await?;
+    owned.retain(|volume| {
+        let is_inner = project.inner.iter().any(|inner| volume.app.is_within(inner));
+        // The scheduler discards the volume of an import together with its job.
+        volume.of_project && volume.state != VolumeState::Incoming && !is_inner
+    });
+    let keeps_volumes = !flags.force && !owned.is_empty();
+    let warn_of_force = |failure: Failure| {
+        if !keeps_volumes {
+            return failure;
+        }
+        failure.hint(
+            "--force also deletes the project's volumes; to keep them, remove each app by its name",
+        )
+    };
     if !flags.force {
-        check_removal(project, &apps)?;
+        check_removal(project, &apps).map_err(warn_of_force)?;
     }
+    let describe = if flags.force { volumes::deletion } else { volumes::retention };
+    let remarks = Vec::from_iter(owned.iter().map(describe));
+
+    // Only volumes that no definition mounts can be deleted.
+    let delete_volumes = async {
+        if owned.is_empty() || keeps_volumes || flags.dry_run {
+            return Ok(());
+        }
+        volumes::delete(client, id, &owned).await.map_err(|error| {
+            Failure::from(error).hint(format!(
+                "the apps are removed; delete the volumes with `mezzo app volumes rm {id} VOLUME`"
+            ))
+        })
+    };
 
     // The group stays for the projects inside it.
     if !project.inner.is_empty() {
         for AppStatus { app, .. } in &apps {
-            deploy::remove(client, &app.id, flags).await?;
+            deploy::remove_with(client, &app.id, Vec::new(), flags).await.map_err(warn_of_force)?;
         }
-        return Ok(());
+        delete_volumes.await?;
+        return show::print(
+            client,
+            &owned,
+            &String::from_iter(remarks.into_iter().map(|line| line + "\n")),
+        );
     }
 
     let mut lines = Vec::new();
@@ -156,10 +190,17 @@ pub(super) async fn remove(
             lines.extend(deleted.map(volumes::deletion));
         }
     }
+    lines.extend(remarks);
     lines.push(format!("{id}: remove, with the list of its releases"));
 
     let path = format!("/v2/groups{id}?force={}", flags.force);
-    deploy::start(client, Method::DELETE, &path, &lines.join("\n"), flags).await
+    let started = match Started::request(client, Method::DELETE, &path, flags).await {
+        // An earlier removal has left only the volumes.
+        Err(RequestError::Refused(StatusCode::NOT_FOUND, _)) => Started::default(),
+        answer => answer.map_err(|error| warn_of_force(error.into()))?,
+    };
+    delete_volumes.await?;
+    started.report(client, &lines.join("\n"), flags).await
 }
 
 /// Refuses to delete data, or anything but one project.
@@ -167,6 +208,11 @@ fn check_removal(
     Project { id, releases, .. }: &Project,
     apps: &[AppStatus],
 ) -> Result<(), Failure> {
+    let refusal = |harm| {
+        Failure::new(format!("removing {id} would {harm}"))
+            .hint("confirm with --force, or list the effects with --force --dry-run")
+    };
+
     for AppStatus { app, .. } in apps {
         let harm = if app.is_resident() {
             format!("delete the data in the persistent volumes of {}", app.id)
@@ -177,8 +223,7 @@ fn check_removal(
         } else {
             continue;
         };
-        return Err(Failure::new(format!("removing {id} would {harm}"))
-            .hint("confirm with --force; with --dry-run, that only lists the effects"));
+        return Err(refusal(harm));
     }
     Ok(())
 }

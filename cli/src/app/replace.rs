@@ -28,7 +28,7 @@ fn instance_name(text: &str) -> Result<(RelativeId, u32), String> {
 
 pub(super) async fn run(client: &Client, arguments: ReplaceArguments) -> Result<(), Failure> {
     let ReplaceArguments { instance: (app, index), flags } = arguments;
-    let id = app.resolve(&client.global)?;
+    let id = app.find(client).await?;
 
     let request = Replace { index, dry_run: flags.dry_run || !flags.force };
     let plan = client.submit(&format!("{PREFIX}/replace{id}"), request).await?;

@@ -2,14 +2,14 @@
 
 use std::convert::Infallible;
 
-use hyper::Method;
+use hyper::{Method, StatusCode};
 use mezzo_apps_model::PathId;
 use mezzo_apps_model::api::{AppStatus, PREFIX, RunCommand, RunState};
 use mezzo_sdk::v1::Task;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use super::client::Client;
+use super::client::{Client, RequestError};
 use super::{Name, logs, progress, show};
 use crate::client::find::last_status_time;
 use crate::output::failure::{Failure, note, warn};
@@ -76,29 +76,45 @@ pub(super) async fn run(client: &Client, arguments: RunArguments) -> Result<u8, 
         never = keep_alive(client, &job) => match never {},
     };
 
-    if client.call::<Value>(Method::DELETE, &format!("/v2/apps{job}"), None).await.is_err() {
-        warn(&format!("could not remove {job}; the scheduler does that within a minute"));
-    }
+    remove(client, &job).await;
     outcome
 }
 
-async fn keep_alive(client: &Client, job: &PathId) -> Infallible {
+pub(super) async fn remove(client: &Client, job: &PathId) {
+    let answer = client.call::<Value>(Method::DELETE, &format!("/v2/apps{job}"), None).await;
+    if !matches!(answer, Ok(_) | Err(RequestError::Refused(StatusCode::NOT_FOUND, _))) {
+        warn(&format!("could not remove {job}; the scheduler does that within a minute"));
+    }
+}
+
+pub(super) async fn keep_alive(client: &Client, job: &PathId) -> Infallible {
+    let path = format!("{PREFIX}/keep-alive{job}");
     loop {
         sleep(RunCommand::CLIENT_TIMEOUT / KEEP_ALIVES).await;
         // A new leader starts the timeout again.
-        _ = client.call::<()>(Method::POST, &format!("{PREFIX}/keep-alive{job}"), None).await;
+        if client.call::<()>(Method::POST, &path, None).await.is_err() {
+            client.relocate().await;
+        }
     }
+}
+
+/// Waits until the job's task has started or ended.
+pub(super) async fn wait_for_start(client: &Client, job: &PathId) -> Result<AppStatus, Failure> {
+    wait_until(client, job, |status| has_started(status) || has_ended(status)).await
+}
+
+fn has_started(job: &AppStatus) -> bool {
+    job.instances.iter().any(|task| task.started_at.is_some())
+}
+
+fn has_ended(job: &AppStatus) -> bool {
+    job.last_run.as_ref().is_some_and(|run| run.state != RunState::Active)
+        && job.instances.is_empty()
 }
 
 /// Connects the job's task to the standard streams until the task ends.
 async fn attend(client: &Client, job: &PathId, interactive: bool) -> Result<u8, Failure> {
-    let has_ended = |status: &AppStatus| {
-        status.last_run.as_ref().is_some_and(|run| run.state != RunState::Active)
-            && status.instances.is_empty()
-    };
-    let has_started =
-        |status: &AppStatus| status.instances.iter().any(|task| task.started_at.is_some());
-    let status = wait_until(client, job, |status| has_started(status) || has_ended(status)).await?;
+    let status = wait_for_start(client, job).await?;
 
     let Task { agent_id, framework_id, task_id, .. } = last_task(client, &status).await?;
     let global = &client.global;
@@ -152,7 +168,7 @@ async fn wait_until(
     .await
 }
 
-async fn last_task(client: &Client, job: &AppStatus) -> Result<Task, Failure> {
+pub(super) async fn last_task(client: &Client, job: &AppStatus) -> Result<Task, Failure> {
     let last = logs::tasks_of(client, &job.app.id)
         .await?
         .into_iter()

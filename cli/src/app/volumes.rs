@@ -1,107 +1,313 @@
 //! `mezzo app volumes`.
 
+mod archive;
+mod transfer;
+
+use std::future::pending;
+use std::io::{self, IsTerminal, Read};
+
 use hyper::Method;
 use mezzo_apps_model::PathId;
-use mezzo_apps_model::api::{PREFIX, Volume, VolumeState};
+use mezzo_apps_model::api::{PREFIX, StartTransfer, Volume, VolumeState};
+use serde_json::json;
 
 use super::client::{Client, RequestError};
-use super::defaults::RelativeId;
-use super::list::word;
-use super::{Name, holds, show};
-use crate::output::failure::{Failure, note};
+use super::defaults::{Defaults, RelativeId};
+use super::list::{or_dash, word};
+use super::{holds, show};
+use crate::output::failure::{Failure, note, warn};
 use crate::output::{self, Row};
+use crate::platform::interrupt::Interrupts;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum VolumesCommand {
-    /// List the persistent volumes of apps, including the kept volumes of replaced instances and
-    /// of apps that a rollback has removed.
+    /// List the volumes of projects and apps, with their use and their users.
     #[command(alias = "list")]
     Ls {
-        /// App or group whose volumes to list.
+        /// Project, group or app whose volumes to list.
         #[arg(default_value = "/")]
         name: RelativeId,
     },
-    /// Delete the kept volumes of an app, with their data.
-    #[command(alias = "remove", alias = "delete")]
-    Rm {
-        #[command(flatten)]
-        app: Name,
-        /// Confirm the deletion.
-        #[arg(long)]
-        force: bool,
-        /// List the volumes without deleting them.
-        #[arg(long)]
-        dry_run: bool,
+    /// Replace or create a volume from an uncompressed tar archive on standard input. The former
+    /// data is kept.
+    Import(TransferArguments),
+    /// Write a volume to standard output, as a tar archive.
+    #[command(mut_arg("stop", |flag| flag.help("Stop the tasks that write to the volume meanwhile")))]
+    Export(TransferArguments),
+    /// Return to a replaced volume, or choose between two volumes of one name. The volume's users
+    /// restart, and no data is deleted.
+    Keep {
+        /// Project that owns the volume.
+        project: RelativeId,
+        /// IDs of the volumes, as `ls` shows them.
+        #[arg(required = true, value_name = "ID")]
+        ids: Vec<String>,
     },
+    /// Delete volumes that no app mounts, with their data.
+    #[command(alias = "remove", alias = "delete")]
+    Rm(RemoveArguments),
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct TransferArguments {
+    /// Project that owns the volume.
+    project: RelativeId,
+    /// Name of the volume, as `ls` shows it.
+    volume: String,
+    /// Index of the replica, if each replica has its own volume.
+    #[arg(long)]
+    index: Option<u32>,
+    /// Stop the tasks that use the volume meanwhile.
+    #[arg(long)]
+    stop: bool,
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct RemoveArguments {
+    /// Project or app that owns the volumes.
+    owner: RelativeId,
+    /// Name or ID of a project's volume [default: the replaced volumes of a project, or the kept
+    /// volumes of an app]
+    #[arg(value_name = "VOLUME")]
+    volumes: Vec<String>,
+    /// Confirm the deletion.
+    #[arg(long)]
+    force: bool,
+    /// List the volumes without deleting them.
+    #[arg(long)]
+    dry_run: bool,
 }
 
 pub(super) async fn run(client: &Client, command: VolumesCommand) -> Result<(), Failure> {
     match command {
-        VolumesCommand::Ls { name } => output::print(
-            client.global.output,
-            &list(client, &name.resolve(&client.global)?).await?,
-        ),
-        VolumesCommand::Rm { app, force, dry_run } => {
-            remove(client, &app.id(client)?, force, dry_run).await
+        VolumesCommand::Ls { name } => print_list(client, &name.find(client).await?).await,
+        VolumesCommand::Import(arguments) => arguments.import(client).await,
+        VolumesCommand::Export(arguments) => arguments.export(client).await,
+        VolumesCommand::Keep { project, ids } => {
+            keep(client, &project.find(client).await?, &ids).await
         }
+        VolumesCommand::Rm(arguments) => remove(client, arguments).await,
     }
 }
 
-async fn list(client: &Client, id: &PathId) -> Result<Vec<Volume>, RequestError> {
+/// Returns the volumes in a group, or those that an app owns or mounts.
+pub(super) async fn list(client: &Client, id: &PathId) -> Result<Vec<Volume>, RequestError> {
     client.get(&format!("{PREFIX}/volumes{id}")).await
 }
 
+/// Returns the persistent volumes of an app's instances.
 pub(super) async fn of_app(client: &Client, id: &PathId) -> Result<Vec<Volume>, RequestError> {
     let mut volumes = list(client, id).await?;
-    volumes.retain(|volume| volume.app == *id);
+    volumes.retain(|volume| volume.app == *id && !volume.of_project);
     Ok(volumes)
 }
 
-async fn remove(client: &Client, id: &PathId, force: bool, dry_run: bool) -> Result<(), Failure> {
-    if let Some(held) = holds::find(client, id).await {
+/// Returns the volumes of a project, without those of its subgroups.
+pub(super) async fn of_project(client: &Client, id: &PathId) -> Result<Vec<Volume>, RequestError> {
+    let mut volumes = list(client, id).await?;
+    volumes.retain(|volume| volume.app == *id && volume.of_project);
+    Ok(volumes)
+}
+
+async fn print_list(client: &Client, id: &PathId) -> Result<(), Failure> {
+    let volumes = list(client, id).await?;
+    output::print(client.global.output, &volumes)?;
+
+    for Volume { app, name, growth_refusal, .. } in &volumes {
+        if let Some(reason) = growth_refusal {
+            warn(&format!("the growth of the volume {name} of {app} ends: {reason}"));
+        }
+    }
+    Ok(())
+}
+
+/// Imports an archive as one step of a longer command. Installs no signal handlers, because they
+/// would outlast this step.
+pub(super) async fn import(
+    client: &Client,
+    project: &PathId,
+    request: StartTransfer,
+    archive: impl Read + Send + 'static,
+) -> Result<(), Failure> {
+    transfer::import(client, project, request, archive, pending()).await
+}
+
+impl TransferArguments {
+    async fn import(&self, client: &Client) -> Result<(), Failure> {
+        if io::stdin().is_terminal() {
+            return Err(Failure::new("standard input is a terminal, and not an archive")
+                .hint("add `< FILE.tar` to the command"));
+        }
+
+        let (project, request) = self.request(client).await?;
+        let name = request.name.clone();
+        let is_target =
+            |volume: &Volume| volume.name == name && volume.index == self.index.unwrap_or(0);
+        let mut former = of_project(client, &project).await?;
+        former.retain(|volume| is_target(volume) && volume.state.is_current());
+        transfer::import(client, &project, request, io::stdin(), Interrupts::listen()?.next())
+            .await?;
+
+        let mut volumes = of_project(client, &project).await?;
+        volumes.retain(is_target);
+        show::print(client, &volumes, &format!("{project}: imported the volume {name}\n"))?;
+        let replaced = volumes.iter().filter(|volume| volume.state == VolumeState::Replaced);
+        for Volume { short_id, .. } in
+            replaced.filter(|volume| former.iter().any(|old| old.id == volume.id))
+        {
+            note(&format!(
+                "the former data is kept until `mezzo app volumes rm {project} {short_id} --force`"
+            ));
+        }
+        if volumes.iter().all(|volume| volume.users.is_empty()) {
+            note(&format!("no service of {project} mounts this volume yet"));
+        }
+        Ok(())
+    }
+
+    async fn export(&self, client: &Client) -> Result<(), Failure> {
+        if io::stdout().is_terminal() {
+            return Err(Failure::new(
+                "standard output is a terminal, which cannot take an archive",
+            )
+            .hint("add `> FILE.tar` to the command"));
+        }
+
+        let (project, request) = self.request(client).await?;
+        transfer::export(client, &project, request, Interrupts::listen()?.next()).await
+    }
+
+    async fn request(&self, client: &Client) -> Result<(PathId, StartTransfer), Failure> {
+        let project = self.project.find_project(client).await?;
+        let role = Defaults::of(&client.global).role_in(&project).map(str::to_owned);
+        let name = self.volume.clone();
+        Ok((project, StartTransfer { name, index: self.index, role, stop: self.stop }))
+    }
+}
+
+async fn keep(client: &Client, project: &PathId, short_ids: &[String]) -> Result<(), Failure> {
+    let volumes = select_all(of_project(client, project).await?, project, short_ids)?;
+    let ids = Vec::from_iter(volumes.iter().map(|volume| &volume.id));
+    let path = format!("{PREFIX}/project-volumes{project}");
+    client.call::<()>(Method::POST, &path, Some(json!(ids))).await?;
+
+    let lines = volumes.iter().map(|volume| format!("{project}: use {}\n", describe(volume)));
+    show::print(client, &volumes, &String::from_iter(lines))
+}
+
+async fn remove(client: &Client, arguments: RemoveArguments) -> Result<(), Failure> {
+    let RemoveArguments { owner, volumes: names, force, dry_run } = arguments;
+    let mut id = owner.resolve(&client.global)?;
+    // The app of kept volumes may no longer exist.
+    let mut volumes = if names.is_empty() { of_app(client, &id).await? } else { Vec::new() };
+    if let Some(held) = holds::find(client, &id).await {
         return Err(Failure::new(format!("{id} is {}", held.reason)));
     }
 
-    let mut volumes = of_app(client, id).await?;
-    volumes.retain(|volume| volume.state == VolumeState::Kept);
     if volumes.is_empty() {
-        return Err(Failure::new(format!("{id} has no kept volumes")).hint(format!(
-            "`mezzo app rm {id} --force` deletes an app with the volumes that it uses"
-        )));
+        id = owner.find_project(client).await?;
+        volumes = select_all(of_project(client, &id).await?, &id, &names)?;
+    } else {
+        volumes.retain(|volume| volume.state == VolumeState::Kept);
     }
+    let Some(first) = volumes.first() else {
+        return Err(Failure::new(format!(
+            "{id} has no kept volumes of instances, and no replaced volumes"
+        ))
+        .hint("name a project and its volume; `mezzo app volumes ls` lists both"));
+    };
 
     if dry_run {
         note("dry run: nothing was changed");
-    } else if force {
-        volumes = client.call(Method::DELETE, &format!("{PREFIX}/volumes{id}"), None).await?;
+    } else if !force {
+        return Err(Failure::new(format!("this would delete the data in volumes of {id}"))
+            .hint("confirm with --force, or list the volumes with --dry-run"));
+    } else if first.of_project {
+        delete(client, &id, &volumes).await?;
     } else {
-        return Err(Failure::new(format!(
-            "this would delete the data in the kept volumes of {id}"
-        ))
-        .hint("confirm with --force, or list the volumes with --dry-run"));
+        volumes = client.call(Method::DELETE, &format!("{PREFIX}/volumes{id}"), None).await?;
     }
 
     let lines = volumes.iter().map(|volume| deletion(volume) + "\n");
     show::print(client, &volumes, &String::from_iter(lines))
 }
 
-pub(super) fn deletion(Volume { name, size_mb, host, index, app, .. }: &Volume) -> String {
-    format!("{app}: delete the volume {name} of instance {index} on {host} ({size_mb} MiB)")
+/// Returns the named volumes, or the replaced volumes if there are no names.
+fn select_all(
+    mut volumes: Vec<Volume>,
+    project: &PathId,
+    names: &[String],
+) -> Result<Vec<Volume>, Failure> {
+    if names.is_empty() {
+        volumes.retain(|volume| volume.state == VolumeState::Replaced);
+        return Ok(volumes);
+    }
+    names.iter().map(|name| select(&volumes, project, name)).collect()
+}
+
+/// Finds a volume by its name or its short id. Refuses to guess.
+fn select(volumes: &[Volume], project: &PathId, name: &str) -> Result<Volume, Failure> {
+    let matches = volumes.iter().filter(|volume| volume.name == name || volume.short_id == name);
+    match Vec::from_iter(matches)[..] {
+        [only] => Ok(only.clone()),
+        [] => Err(Failure::new(format!("{project} has no volume {name:?}"))
+            .hint(format!("`mezzo app volumes ls {project}` lists the volumes"))),
+        _ => Err(Failure::new(format!("{project} has several volumes named {name:?}"))
+            .hint(format!("give an ID from `mezzo app volumes ls {project}`"))),
+    }
+}
+
+/// Deletes volumes of the projects in a group, with their data.
+pub(super) async fn delete(
+    client: &Client,
+    group: &PathId,
+    volumes: &[Volume],
+) -> Result<(), RequestError> {
+    let ids = Vec::from_iter(volumes.iter().map(|volume| &volume.id));
+    client.call(Method::DELETE, &format!("{PREFIX}/project-volumes{group}"), Some(json!(ids))).await
+}
+
+pub(super) fn deletion(volume: &Volume) -> String {
+    format!("{}: delete {}", volume.app, describe(volume))
+}
+
+pub(super) fn retention(volume: &Volume) -> String {
+    format!("{} keeps {}", volume.app, describe(volume))
+}
+
+fn describe(volume: &Volume) -> String {
+    let Volume { name, size_mb, host, short_id, .. } = volume;
+    let instance =
+        index_of(volume).map(|index| format!(" of instance {index}")).unwrap_or_default();
+    let detail =
+        if volume.of_project { format!("ID {short_id}") } else { format!("{size_mb} MiB") };
+    format!("the volume {name}{instance} on {host} ({detail})")
+}
+
+/// A scheduler of Mezzo 0.2 does not send `per_replica`.
+fn index_of(volume: &Volume) -> Option<u32> {
+    (volume.per_replica || !volume.of_project).then_some(volume.index)
 }
 
 impl Row for Volume {
     const HEADINGS: &'static [&'static str] =
-        &["APP", "INDEX", "VOLUME", "SIZE", "STATE", "HOST", "ROLE"];
+        &["OWNER", "VOLUME", "INDEX", "ID", "USED", "LIMIT", "STATE", "HOST", "USERS"];
 
     fn cells(&self) -> Vec<String> {
+        let amount = |mb: f64| mezzo_text::bytes((mb * f64::from(1 << 20)) as u64);
+        let users = self.users.iter().filter_map(|user| user.segments().next_back());
+        let users = Vec::from_iter(users).join(",");
+
         vec![
             self.app.to_string(),
-            self.index.to_string(),
             self.name.clone(),
-            format!("{} MiB", self.size_mb),
+            or_dash(index_of(self).map(|index| index.to_string())),
+            or_dash(self.of_project.then(|| self.short_id.clone())),
+            or_dash(self.used_mb.map(amount)),
+            or_dash((!self.grows).then(|| amount(self.size_mb))),
             word(self.state),
             self.host.clone(),
-            self.role.clone(),
+            or_dash((!users.is_empty()).then_some(users)),
         ]
     }
 }

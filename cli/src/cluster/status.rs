@@ -4,7 +4,7 @@
 //! schedulers, and count tasks, apps and services by the states that other commands show.
 
 mod cluster;
-mod schedulers;
+pub(super) mod schedulers;
 
 use mezzo_health::secrets::{self, MissingVersions};
 use mezzo_health::{Conditions, Level, Owner, agents, masters, releases, tunnel, volumes};
@@ -21,14 +21,15 @@ pub(crate) async fn status(global: &Global) -> Result<u8, Failure> {
         tokio::try_join!(master.masters(), master.agents(), master.frameworks(), master.tasks())?;
     let conditions = Conditions::new(&agents);
 
-    let (metrics, key, apps, https, targets, services, volumes) = tokio::join!(
+    let (metrics, key, apps, https, targets, services, listed, mut volumes) = tokio::join!(
         master.metrics(),
         secrets::fetch(&master),
         schedulers::apps(global, &frameworks),
         schedulers::certificates(global, &frameworks),
         schedulers::targets(global, &frameworks),
         schedulers::services(global, &frameworks),
-        volumes::Usage::fetch(&master, &agents, &conditions, volumes::AGENT_TIMEOUT),
+        schedulers::volumes(global, &frameworks),
+        volumes::Usage::fetch(&master, &agents, &conditions, volumes::AGENT_TIMEOUT, |_, _| ()),
     );
     let metrics = match metrics {
         // A user who may not read the metrics still gets the rest of the report.
@@ -61,6 +62,7 @@ pub(crate) async fn status(global: &Global) -> Result<u8, Failure> {
         key,
     ]);
     findings.extend(schedulers::stayed_apps(&apps.items));
+    findings.extend(schedulers::tasks_before_mounts(&apps.items));
     findings.extend(schedulers::routing(global, &frameworks, &apps.items).await);
     findings.extend(https);
     findings.extend(targets);
@@ -68,6 +70,7 @@ pub(crate) async fn status(global: &Global) -> Result<u8, Failure> {
     if !services.items.is_empty() {
         findings.extend(schedulers::service_secrets(global, &master).await);
     }
+    volumes.set_projects(listed);
     findings.extend(volumes.findings(|volume| {
         Owner::find(
             volume,

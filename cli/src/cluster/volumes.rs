@@ -1,10 +1,14 @@
 //! `mezzo volumes`: lists and removes persistent and named volumes.
 
+use std::collections::BTreeMap;
+
+use mezzo_apps_model::PathId;
 use mezzo_sdk::Agent;
 use mezzo_sdk::v1::agent::StoredVolume;
 use mezzo_sdk::v1::{AgentId, AgentInfo, Resource};
 use serde::Serialize;
 
+use super::status::schedulers;
 use crate::arguments::Global;
 use crate::client::agent_calls::Agents;
 use crate::client::find;
@@ -57,6 +61,7 @@ pub(crate) async fn volumes(global: &Global, arguments: VolumesArguments) -> Res
     rows.retain(|row| role.as_ref().is_none_or(|role| row.role == *role));
     rows.retain(|row| kind.as_ref().is_none_or(|kind| row.kind == kind));
     rows.sort_by(|a, b| (&a.name, &a.role, &a.agent).cmp(&(&b.name, &b.role, &b.agent)));
+    add_projects(global, &mut rows).await?;
 
     match command.unwrap_or(VolumesCommand::Ls) {
         VolumesCommand::Ls => output::print(global.output, &rows).and(outcomes.check()),
@@ -68,6 +73,19 @@ pub(crate) async fn volumes(global: &Global, arguments: VolumesArguments) -> Res
             remove(global, only_volume(&rows, &volume)?).await
         }
     }
+}
+
+/// An agent cannot tell an abandoned volume from that of a stopped service or a nightly job.
+async fn add_projects(global: &Global, rows: &mut [VolumeRow]) -> Result<(), Failure> {
+    let frameworks = global.connect().await?.frameworks().await?;
+    let listed = schedulers::volumes(global, &frameworks).await;
+    let of_projects = listed.into_iter().filter(|volume| volume.of_project);
+    let projects = BTreeMap::from_iter(of_projects.map(|volume| (volume.id, volume.app)));
+
+    for row in rows {
+        row.project = projects.get(&row.name).cloned();
+    }
+    Ok(())
 }
 
 /// Finds a volume by name. Refuses to guess, because a removal cannot be undone.
@@ -83,6 +101,11 @@ fn only_volume<'a>(rows: &'a [VolumeRow], name: &str) -> Result<&'a VolumeRow, F
 
 async fn remove(global: &Global, volume: &VolumeRow) -> Result<(), Failure> {
     let VolumeRow { name, role, agent: host, .. } = volume;
+    if let Some(project) = &volume.project {
+        return Err(Failure::new(format!("{name} belongs to the project {project}"))
+            .hint(format!("delete it with `mezzo app volumes rm {project} NAME`")));
+    }
+
     let master = global.connect().await?;
     let agent_id = AgentId { value: volume.agent_id.clone() };
     if let Some(resource) = volume.resource.clone() {
@@ -111,13 +134,15 @@ struct VolumeRow {
     size_bytes: Option<u64>,
     used_bytes: Option<u64>,
     in_use: bool,
+    /// The owner, if the app scheduler lists the volume as that of a project.
+    project: Option<PathId>,
     #[serde(skip)]
     resource: Option<Resource>,
 }
 
 impl VolumeRow {
     fn new(volume: StoredVolume, agent: &AgentInfo) -> Self {
-        let StoredVolume { role, name, resource, used_bytes, in_use } = volume;
+        let StoredVolume { role, name, resource, used_bytes, in_use, .. } = volume;
         let persistence =
             resource.as_ref().and_then(|resource| resource.disk.as_ref()?.persistence.as_ref());
         let size_mb = resource.as_ref().and_then(|resource| resource.scalar);
@@ -131,6 +156,7 @@ impl VolumeRow {
             size_bytes: size_mb.map(|size| (size.value * f64::from(1 << 20)) as u64),
             used_bytes,
             in_use,
+            project: None,
             resource,
         }
     }
@@ -149,7 +175,11 @@ impl Row for VolumeRow {
             self.agent.clone(),
             self.size_bytes.map_or_else(absent, bytes),
             self.used_bytes.map_or_else(absent, bytes),
-            if self.in_use { "in use" } else { "unused" }.to_owned(),
+            match (self.in_use, &self.project) {
+                (true, _) => "in use".to_owned(),
+                (false, Some(project)) => format!("belongs to {project}"),
+                (false, None) => "unused".to_owned(),
+            },
         ]
     }
 }

@@ -13,6 +13,7 @@ mod docker;
 mod docker_mounts;
 mod docker_values;
 mod external_volume;
+mod host_paths;
 mod io_limits;
 mod logs;
 mod nesting;
@@ -20,6 +21,7 @@ mod network;
 mod port_mapping;
 mod rlimits;
 mod stop_signal;
+mod view;
 mod volumes;
 
 #[cfg(test)]
@@ -34,6 +36,7 @@ pub use allow_from::AllowFrom;
 pub use capabilities::{CapabilityRequest, capability_bit};
 pub use dns::DnsRequest;
 pub use external_volume::{ExternalVolumeRequest, VOLUME_DRIVERS_MAX, validate_volume_name};
+pub use host_paths::{ALLOWED_HOST_PATHS_MAX, allows_host_path};
 pub use io_limits::IoLimits;
 pub use logs::LogRequest;
 pub use network::{
@@ -43,6 +46,9 @@ pub use network::{
 pub use port_mapping::{PortMapping, PortProtocol};
 pub use rlimits::Rlimit;
 pub use stop_signal::parse_stop_signal;
+pub use view::{
+    DELIVERED_FILES_MAX, DeliveredFile, DeliveryRequest, ViewRequest, viewed_volume_ids,
+};
 pub use volumes::{FileRequest, TmpfsRequest, VolumeRequest, VolumeSource};
 
 /// Maximum length of a value in an error, in bytes.
@@ -203,6 +209,7 @@ impl ContainerRequest {
 
         request.check_volume_paths()?;
         request.check_external_volumes()?;
+        request.check_deliveries()?;
         let is_invalid = |name: &&String| {
             name.len() > HOSTNAME_BYTES_MAX || name.contains(|c: char| !c.is_ascii_graphic())
         };

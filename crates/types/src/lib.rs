@@ -72,11 +72,13 @@ pub use cluster_range::{
     route_conflicts,
 };
 pub use container::{
-    AllowFrom, BRIDGE_NETWORK, CLUSTER_NETWORK, CapabilityRequest, CommandOverrides,
-    ContainerError, ContainerRequest, DnsRequest, ExternalVolumeRequest, FileRequest, HOST_NETWORK,
-    ImageRequest, IoLimits, LogRequest, NO_NETWORK, NetworkMode, NetworkRequest, PortMapping,
-    PortProtocol, Rlimit, SeccompRequest, TmpfsRequest, VOLUME_DRIVERS_MAX, VolumeRequest,
-    VolumeSource, capability_bit, is_cluster_network, parse_stop_signal, validate_volume_name,
+    ALLOWED_HOST_PATHS_MAX, AllowFrom, BRIDGE_NETWORK, CLUSTER_NETWORK, CapabilityRequest,
+    CommandOverrides, ContainerError, ContainerRequest, DELIVERED_FILES_MAX, DeliveredFile,
+    DeliveryRequest, DnsRequest, ExternalVolumeRequest, FileRequest, HOST_NETWORK, ImageRequest,
+    IoLimits, LogRequest, NO_NETWORK, NetworkMode, NetworkRequest, PortMapping, PortProtocol,
+    Rlimit, SeccompRequest, TmpfsRequest, VOLUME_DRIVERS_MAX, ViewRequest, VolumeRequest,
+    VolumeSource, allows_host_path, capability_bit, is_cluster_network, parse_stop_signal,
+    validate_volume_name, viewed_volume_ids,
 };
 pub use dns_label::dns_label;
 pub use duration::{

@@ -96,6 +96,10 @@ impl HasSecrets for v1::ContainerInfo {
             if let Some(secret) = &mut source.secret {
                 visit(secret);
             }
+            let delivery = source.view.as_mut().and_then(|view| view.delivery.as_mut());
+            for file in delivery.into_iter().flat_map(|delivery| &mut delivery.files) {
+                visit(&mut file.content);
+            }
             let csi = source.csi_volume.as_mut().and_then(|csi| csi.static_provisioning.as_mut());
             if let Some(csi) = csi {
                 for secret in csi.node_stage_secrets.values_mut() {

@@ -33,6 +33,7 @@ pub(crate) mod selector;
 mod streams;
 mod table;
 mod tasks;
+mod volumes;
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -56,7 +57,7 @@ use crate::metrics::series;
 use crate::server::Node;
 
 /// Maximum number of times that one request asks for digests, versions of secrets or certificates.
-const LOOKUPS_MAX: usize = 5;
+const LOOKUPS_MAX: usize = 6;
 
 pub(crate) type Reply = Result<Response, ApiError>;
 

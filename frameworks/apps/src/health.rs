@@ -1,7 +1,8 @@
 //! Runs the checks of `mezzo-health` beside the leader's loop, and reports their lasting faults to
-//! the journal. A survey without news starts no round.
+//! the journal. A survey without news starts no round, unless projects have volumes.
 
 mod cluster;
+mod disks;
 mod drained_agents;
 mod pace;
 mod services;

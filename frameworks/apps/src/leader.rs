@@ -1,7 +1,7 @@
 //! Connects the core to the masters, the routers and the subscribers.
 
 mod pulls;
-mod quotas;
+pub(crate) mod quotas;
 mod state;
 mod subscribers;
 mod usage;

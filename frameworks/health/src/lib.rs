@@ -15,6 +15,7 @@ pub mod machines;
 pub mod masters;
 pub mod notifications;
 mod problems;
+mod project_volume;
 pub mod releases;
 pub mod routers;
 pub mod secrets;

@@ -1,4 +1,5 @@
-//! Finds the persistent volumes that are almost full.
+//! Finds the persistent volumes that are almost full. A volume that grows is judged by the size
+//! that it can reach.
 //!
 //! Only the agents know the usage, and they report it also without project quotas. The master's
 //! list of agents shows which agents have a volume that the caller may see, so only those agents
@@ -9,7 +10,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
-use mezzo_apps_model::PathId;
+use mezzo_apps_model::{PathId, api};
 use mezzo_journal::{Journal, Kind, Note, Subject};
 use mezzo_sdk::Master;
 use mezzo_sdk::v1::Resource;
@@ -21,6 +22,7 @@ use mezzo_text::bytes;
 use tokio::time::{sleep, timeout};
 
 use crate::machines::missing_agents;
+use crate::project_volume::ProjectVolume;
 use crate::{Check, Conditions, Finding, Owner, Survey, Tally};
 
 const CHECK: Check = Check("volumes");
@@ -44,6 +46,7 @@ pub struct Volume {
     pub(crate) host: String,
     pub(crate) used_bytes: u64,
     pub(crate) is_mount_disk: bool,
+    pub(crate) project: Option<ProjectVolume>,
 }
 
 impl Volume {
@@ -58,6 +61,7 @@ impl Volume {
             host: host.to_owned(),
             used_bytes: stored.used_bytes?,
             is_mount_disk: source.is_some_and(|source| source.r#type() == source::Type::Mount),
+            project: None,
         })
     }
 
@@ -67,8 +71,35 @@ impl Volume {
         PathId::from_safe_name(instance.rsplit_once(".instance-")?.0).ok()
     }
 
+    /// Returns whether the volume is known to belong to an app or a project.
+    pub fn is_of_app_scheduler(&self) -> bool {
+        self.project.is_some() || self.app_id().is_some()
+    }
+
     fn size_bytes(&self) -> u64 {
-        self.size_mb.saturating_mul(1 << 20)
+        let size_mb = self.project.as_ref().map_or(Some(self.size_mb), ProjectVolume::capacity_mb);
+        size_mb.unwrap_or(u64::MAX).saturating_mul(1 << 20)
+    }
+
+    fn deserves_warning(&self) -> bool {
+        self.used_percent() > WARNING_PERCENT
+            || self.project.as_ref().is_some_and(ProjectVolume::is_refused)
+    }
+
+    /// A refused growth is one problem, and a volume that then fills up is a second problem.
+    fn survey_project(&self, project: &ProjectVolume, survey: &mut Survey) {
+        let key = key(&self.host, &self.role, &self.id);
+        if self.used_percent() > RELIEF_PERCENT {
+            survey.skip(&key);
+        }
+        if !self.deserves_warning() {
+            return;
+        }
+
+        let key = if self.used_percent() > WARNING_PERCENT { key } else { format!("{key}/growth") };
+        let summary = format!("{}; {}", project.message(self.used_bytes), project.remedy());
+        let note = Note::new(project.subject(), Kind::Finding, summary);
+        survey.fail(key, note.hint(project.list_command()));
     }
 
     fn used_percent(&self) -> f64 {
@@ -76,6 +107,10 @@ impl Volume {
     }
 
     fn warning(&self, owner: &Owner) -> Finding {
+        if let Some(project) = &self.project {
+            return CHECK.warning(project.message(self.used_bytes), project.remedy());
+        }
+
         let message = format!(
             "{} on {} is {:.0}% full: {} of {}",
             owner.describe(self),
@@ -126,12 +161,13 @@ pub struct Usage {
 }
 
 impl Usage {
-    /// Asks the agents, for at most `time_limit` in total.
+    /// Asks the agents, for at most `time_limit` in total. Shows each answer to `inspect`.
     pub async fn fetch(
         master: &Master,
         list: &GetAgents,
         conditions: &Conditions<'_>,
         time_limit: Duration,
+        mut inspect: impl FnMut(&Agent, &[StoredVolume]),
     ) -> Self {
         let mut pending = BTreeMap::new();
         for (index, agent) in list.agents.iter().enumerate() {
@@ -155,6 +191,7 @@ impl Usage {
             if let Some(volumes) = answer
                 && let Some(agent) = pending.remove(&index)
             {
+                inspect(agent, &volumes);
                 usage.add(&agent.agent_info.hostname, volumes);
             }
         }
@@ -175,17 +212,29 @@ impl Usage {
         }
     }
 
+    /// Marks the volumes that the app scheduler lists as those of projects.
+    pub fn set_projects(&mut self, listed: Vec<api::Volume>) {
+        let listed = listed.into_iter().filter(|volume| volume.of_project);
+        let mut by_key = BTreeMap::from_iter(
+            listed.map(|volume| (key(&volume.host, &volume.role, &volume.id), volume)),
+        );
+        for volume in &mut self.volumes {
+            let listed = by_key.remove(&key(&volume.host, &volume.role, &volume.id));
+            volume.project = listed.map(ProjectVolume);
+        }
+    }
+
     pub fn called_agents(&self) -> usize {
         self.called_agents
     }
 
     /// Returns the volumes that deserve a warning.
     pub fn full(&self) -> impl Iterator<Item = &Volume> {
-        self.volumes.iter().filter(|volume| volume.used_percent() > WARNING_PERCENT)
+        self.volumes.iter().filter(|volume| volume.deserves_warning())
     }
 
-    /// Returns a problem for each full volume of an app or a service. `find_owner` returns `None`
-    /// if a scheduler has not answered.
+    /// Returns a problem for each full volume of a project, an app or a service. `find_owner`
+    /// returns `None` if a scheduler has not answered.
     pub fn survey(
         &self,
         find_owner: impl Fn(&Volume) -> Option<Owner>,
@@ -197,7 +246,15 @@ impl Usage {
             survey.skip(key);
         }
 
-        for volume in self.volumes.iter().filter(|volume| volume.used_percent() > RELIEF_PERCENT) {
+        for volume in &self.volumes {
+            if let Some(project) = &volume.project {
+                volume.survey_project(project, &mut survey);
+                continue;
+            }
+            if volume.used_percent() <= RELIEF_PERCENT {
+                continue;
+            }
+
             let key = key(&volume.host, &volume.role, &volume.id);
             let Some(owner) = find_owner(volume) else {
                 survey.skip(key);
@@ -225,7 +282,7 @@ impl Usage {
             findings.push(volume.warning(&find_owner(volume)));
         }
         if full.len() > WARNINGS_MAX {
-            let message = format!("{} more above {WARNING_PERCENT}%", full.len() - WARNINGS_MAX);
+            let message = format!("{} more are short of room", full.len() - WARNINGS_MAX);
             findings.push(CHECK.warning(message, "`mezzo volumes` shows the usage of all volumes"));
         }
         if full.is_empty() && !self.volumes.is_empty() {
@@ -308,7 +365,7 @@ mod tests {
                 "warning: the volume 'v' on a1 is 130% full: 130 MiB of 100 MiB",
                 "warning: the volume 'v' on a1 is 99% full: 99.0 MiB of 100 MiB",
                 "warning: the volume 'v' on a1 is 90% full: 90.0 MiB of 100 MiB",
-                "warning: 2 more above 85%",
+                "warning: 2 more are short of room",
             ]
         );
     }
@@ -346,6 +403,39 @@ mod tests {
 
         let ownerless = usage.survey(|_| Some(Owner::Unknown), &Journal::new("apps"));
         assert!(matches!(ownerless.verdict(&key), Verdict::Healthy(_)));
+    }
+
+    /// Returns a growing volume of 100 MiB that the project `/shop` mounts.
+    fn growing(used_mb: u64, max_size_mb: Option<f64>, refusal: Option<&str>) -> Usage {
+        let mut usage = Usage { volumes: vec![volume("v", used_mb)], ..Usage::default() };
+        let listed = json!([{
+            "app": "/shop", "ofProject": true, "name": "data", "id": "v", "host": "a1",
+            "grows": true, "users": ["/shop/db"],
+            "sizeMb": 100, "maxSizeMb": max_size_mb, "growthRefusal": refusal,
+        }]);
+        usage.set_projects(serde_json::from_value(listed).unwrap());
+        usage
+    }
+
+    #[test]
+    fn volume_that_can_grow_is_not_full() {
+        for max_size_mb in [Some(1000.0), None] {
+            assert_eq!(growing(300, max_size_mb, None).full().count(), 0);
+        }
+    }
+
+    #[test]
+    fn refused_growth_is_reported_before_the_volume_is_full() {
+        for (used_mb, key) in [(140, "volume/a1//v/growth"), (180, "volume/a1//v")] {
+            let usage = growing(used_mb, Some(200.0), Some("no quota"));
+            assert_eq!(usage.survey(|_| None, &Journal::new("apps")).faulty_keys(), [key]);
+
+            let warning = format!(
+                "warning: the volume 'data' of /shop on a1 uses {used_mb} MiB, and cannot grow \
+                 beyond 200 MiB: no quota"
+            );
+            assert_eq!(report(usage.volumes, &[]), [warning]);
+        }
     }
 
     #[test]

@@ -55,6 +55,10 @@ impl<O, R: Ord + Clone> Deletions<O, R> {
         self.by_reservation.get(id).map(|entry| &entry.deletion)
     }
 
+    pub fn on_agent(&self, agent: &AgentId) -> impl Iterator<Item = &R> + use<'_, O, R> {
+        self.by_agent.get(agent).into_iter().flatten()
+    }
+
     /// Returns the request that must make room for a new request, if the table is full.
     pub fn next_to_evict(&self) -> Option<&R> {
         if self.by_reservation.len() < DELETIONS_MAX {

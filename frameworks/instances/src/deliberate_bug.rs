@@ -1,13 +1,19 @@
 //! Bugs of the schedulers that the simulation's tests enable, in the way of
 //! [`mezzo_types::deliberate_bug`]. Without the feature `deliberate-bugs`, they are compiled out.
 
-/// A bug that tests can inject into both schedulers.
+/// A bug that tests can inject into the schedulers. Only the app scheduler has projects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bug {
     /// Deletes the volumes of an instance or a node when its task ends.
     DeletesIdleVolumes,
     /// Kills the tasks that the records lack, although they hold their owner.
     KillsStrays,
+    /// Creates a further volume of a project's set on any agent.
+    SplitsSets,
+    /// Forgets the volumes of projects when the master removes their agent.
+    ForgetsVolumesOfLostAgents,
+    /// Deletes a project's volume when no definition mounts it any more.
+    DeletesUnmountedVolumes,
 }
 
 #[cfg(feature = "deliberate-bugs")]

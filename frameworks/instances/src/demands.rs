@@ -20,6 +20,8 @@ pub(crate) struct Probe {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Origin<O> {
     Owner(O),
+    /// The reservations that the owners in a group share in one role.
+    Shared(O, String),
     Probe(Probe),
 }
 
@@ -101,6 +103,24 @@ impl<O: Ord + Clone> Demands<O> {
     /// Withdraws the demands of an owner.
     pub fn withdraw(&mut self, owner: &O) {
         self.stated.remove(&Origin::Owner(owner.clone()));
+    }
+
+    /// Like [`state`](Self::state), for the reservations that the owners in a group share.
+    pub fn state_shared(
+        &mut self,
+        now: Now,
+        group: &O,
+        role: &str,
+        demands: Vec<Demand>,
+        needs_all_offers: bool,
+    ) {
+        let origin = Origin::Shared(group.clone(), role.to_owned());
+        self.stated.set(now, &origin, role, demands, needs_all_offers);
+    }
+
+    /// Withdraws the demands of a group in one role.
+    pub fn withdraw_shared(&mut self, group: &O, role: &str) {
+        self.stated.remove(&Origin::Shared(group.clone(), role.to_owned()));
     }
 
     /// Returns whether an owner has demands.

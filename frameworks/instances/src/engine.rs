@@ -8,7 +8,7 @@ use std::time::Duration;
 use mezzo_proto::v1::scheduler::{Call, event};
 use mezzo_proto::v1::{TaskState, TaskStatus};
 use mezzo_toolkit::{AgentConditions, Condition, OfferPool, OwnedVolume, Owner};
-use mezzo_types::{AgentId, FrameworkId, Now, Resources, TaskId};
+use mezzo_types::{AgentId, FrameworkId, Now, Resource, Resources, TaskId};
 
 use crate::deletions::Deletions;
 use crate::deliberate_bug::{Bug, is_on};
@@ -36,7 +36,8 @@ pub enum Effect {
 }
 
 /// One framework's dealings with the master. `O` is the id of an owner. `R` is the id of a
-/// reservation, whose text is stored in labels.
+/// reservation, whose text is stored in labels. If its text is a persistence id, `LABEL#NAME`, it
+/// stands for the reservation without its other volumes.
 pub struct Engine<O, R> {
     /// The offers that the framework asks for.
     pub demands: Demands<O>,
@@ -322,24 +323,42 @@ impl<O: Ord + Clone, R: Ord + Clone + Display + FromStr> Engine<O, R> {
         volumes.map(|(_, volume)| volume).collect()
     }
 
-    /// Returns the framework's reservations among the remaining resources of an offer.
+    /// Describes a volume that the framework has created. Any framework can copy the labels, but
+    /// the master checks the principal.
+    pub fn own_volume(&self, resource: &Resource) -> Option<OwnedVolume> {
+        let (_, volume) = OwnedVolume::of(resource, self.first_framework_id()?)?;
+        let creator = &resource.disk.as_ref()?.persistence.as_ref()?.principal;
+        (creator.as_deref() == self.principal.as_deref()).then_some(volume)
+    }
+
+    /// Returns the framework's reservations and volumes among the remaining resources of an offer.
     pub fn reservations_in(&self, offer: &OfferPool) -> Vec<R> {
         let Some(framework) = self.first_framework_id() else { return Vec::new() };
-        offer.owners(framework).iter().filter_map(|label| label.parse().ok()).collect()
+        let labels = offer.owners(framework);
+        let volumes = offer
+            .remaining()
+            .iter()
+            .filter(|resource| OwnedVolume::of(resource, framework).is_some());
+        let ids =
+            labels.iter().map(String::as_str).chain(volumes.filter_map(Resource::persistence_id));
+        ids.filter_map(|id| id.parse().ok()).collect()
     }
 
     /// Returns the labels of a reservation. Before the first subscription, they match no resource.
     pub fn labels(&self, id: &R) -> Owner {
+        let mut label = id.to_string();
+        label.truncate(label.find('#').unwrap_or(label.len()));
         Owner {
             framework: self.first_framework_id().cloned().unwrap_or_else(|| "".into()),
-            instance: id.to_string(),
+            instance: label,
             principal: self.principal.clone(),
         }
     }
 
     /// Returns a reservation of `owner`, which need not exist yet.
     pub fn reservation(&self, owner: &O, id: &R) -> Reservation {
-        Reservation::new(self.labels(id), self.holds.contains(owner))
+        let volume = Some(id.to_string()).filter(|id| id.contains('#'));
+        Reservation::new(self.labels(id), volume, self.holds.contains(owner))
     }
 
     /// Requests the destruction of a reservation's volumes, and asks for the offers that have them.
@@ -386,17 +405,20 @@ impl<O: Ord + Clone, R: Ord + Clone + Display + FromStr> Engine<O, R> {
     }
 
     /// Destroys the offered volumes whose deletion was requested, unless their owner is held. No
-    /// other function deletes data. Returns the number of destroyed reservations.
+    /// other function deletes data. Returns the number of destroyed reservations. Call
+    /// [`observe_deletions`](Self::observe_deletions) first.
     pub fn destroy_volumes(&mut self, now: Now, offer: &mut OfferPool) -> usize {
         let mut count = 0;
-        for id in self.reservations_in(offer) {
+        for id in Vec::from_iter(self.deletions.on_agent(&offer.agent().id).cloned()) {
             let Some(Deletion { owner, role, .. }) = self.deletions.get(&id) else { continue };
             let reservation = self.reservation(owner, &id);
+            let offered = reservation.unused(offer);
 
             // An offer also has the reservations of its role's ancestors.
             if role == offer.role()
                 && count < DESTROYED_MAX
-                && self.deletions.begin_attempt(now, &id, reservation.unused(offer))
+                && !offered.is_empty()
+                && self.deletions.begin_attempt(now, &id, offered)
             {
                 count += usize::from(reservation.destroy(offer));
             }

@@ -14,12 +14,14 @@ use mezzo_types::{Resource, ResourceOperation, Resources};
 /// offer as it was.
 pub struct Reservation {
     labels: Owner,
+    /// The persistence id of the only volume that counts as part of the reservation.
+    volume: Option<String>,
     is_held: bool,
 }
 
 impl Reservation {
-    pub(crate) fn new(labels: Owner, is_held: bool) -> Reservation {
-        Reservation { labels, is_held }
+    pub(crate) fn new(labels: Owner, volume: Option<String>, is_held: bool) -> Reservation {
+        Reservation { labels, volume, is_held }
     }
 
     /// Reserves and takes all of `demand`, and creates its volumes. Uses what the offer already
@@ -53,6 +55,32 @@ impl Reservation {
         let before = self.unused(offer);
         self.reserve(offer, extra)?;
         Ok(self.unused(offer) == before)
+    }
+
+    /// Enlarges the offered part of the reservation to `reserved`, and takes `demand` from that
+    /// part and from the free resources.
+    ///
+    /// # Errors
+    /// As [`create`](Self::create).
+    pub fn take_enlarged(
+        &self,
+        offer: &mut OfferPool,
+        reserved: &Demand,
+        demand: &Demand,
+    ) -> Result<Allocation, Vec<Mismatch>> {
+        let mut enlarged = offer.clone();
+        self.reserve(&mut enlarged, reserved)?;
+        let allocation = enlarged.take_reserved(demand, &self.labels)?;
+        *offer = enlarged;
+        Ok(allocation)
+    }
+
+    /// Gives up the offered part of the reservation, except for `kept` and the volumes.
+    pub fn shrink(&self, offer: &mut OfferPool, kept: &Demand) {
+        if let Ok(kept) = offer.take_reserved(kept, &self.labels) {
+            self.free(offer);
+            offer.put_back(kept.resources);
+        }
     }
 
     /// Enlarges the reservation and the volumes to `demand`, and takes them. Returns `None` if a
@@ -154,7 +182,10 @@ impl Reservation {
     }
 
     /// Returns the offered part of the reservation that no task has taken.
-    pub(crate) fn unused(&self, offer: &OfferPool) -> Resources {
-        offer.remaining().filter(|resource| self.labels.owns(resource))
+    pub fn unused(&self, offer: &OfferPool) -> Resources {
+        offer.remaining().filter(|resource| {
+            let ids = self.volume.as_deref().zip(resource.persistence_id());
+            self.labels.owns(resource) && ids.is_none_or(|(own, id)| own == id)
+        })
     }
 }

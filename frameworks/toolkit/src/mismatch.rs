@@ -26,10 +26,14 @@ pub enum Mismatch {
     Port(u16),
     /// No disk can hold a new volume. `offered_mb` is the size of the largest suitable disk.
     Volume { container_path: String, needed_mb: Scalar, offered_mb: Scalar },
+    /// New volumes would exceed the share of the agent's disk that their top-level role may hold.
+    DiskShare { needed_mb: u64, room_mb: u64 },
     /// The offer lacks the instance's existing volumes.
     Reservation,
     /// The agent lacks this driver of external volumes, or does not grant it to the role.
     VolumeDriver(String),
+    /// The agent does not allow this host path, or allows it only for reading.
+    HostPath(String),
     /// The agent is, or will soon be, under maintenance.
     Maintenance,
     /// The agent reports a fault of its machine. `message` gives the cause and the remedy.
@@ -46,11 +50,14 @@ impl Mismatch {
             Self::Constraint { .. }
             | Self::Problem { .. }
             | Self::VolumeDriver(_)
+            | Self::HostPath(_)
             | Self::Policy(_) => "UnfulfilledConstraint",
             Self::Scalar { name, .. } if *name == ResourceName::CPUS => "InsufficientCpus",
             Self::Scalar { name, .. } if *name == ResourceName::MEM => "InsufficientMemory",
             Self::Scalar { name, .. } if *name == ResourceName::GPUS => "InsufficientGpus",
-            Self::Scalar { .. } | Self::Volume { .. } => "InsufficientDisk",
+            Self::Scalar { .. } | Self::Volume { .. } | Self::DiskShare { .. } => {
+                "InsufficientDisk"
+            }
             Self::Ports { .. } | Self::Port(_) => "InsufficientPorts",
             Self::Reservation => "NoCorrespondingReservationFound",
             Self::Maintenance => "AgentMaintenance",
@@ -68,8 +75,10 @@ impl Mismatch {
             Self::Volume { container_path, .. } => {
                 format!("no disk for the volume {container_path}")
             }
+            Self::DiskShare { .. } => "not enough room in the team's share of the disk".to_owned(),
             Self::Reservation => "the instance's volumes are not offered".to_owned(),
             Self::VolumeDriver(name) => format!("the volume driver {name} is not offered"),
+            Self::HostPath(path) => format!("the host path {path} is not allowed"),
             Self::Maintenance => "maintenance is scheduled".to_owned(),
             Self::Problem { kind, .. } => kind.to_string(),
             Self::Policy(phrase) => (*phrase).to_owned(),
@@ -86,10 +95,14 @@ impl Mismatch {
             }
             Self::Port(_) => "Let Mezzo choose the host port, or stop the task that holds it.",
             Self::Volume { .. } => "Ask for a smaller volume, or add an agent with such a disk.",
+            Self::DiskShare { .. } => {
+                "Ask for smaller volumes, remove unused volumes, or add an agent."
+            }
             Self::Reservation => "Bring back the agent that has the volumes.",
             Self::VolumeDriver(_) => {
                 "Grant the driver to the role in the agent's --volume-drivers."
             }
+            Self::HostPath(_) => "Add the path to an agent's --allowed-host-paths.",
             Self::Maintenance => "Wait until the maintenance has ended, or cancel it.",
             Self::Problem { .. } | Self::Policy(_) => return None,
         })
@@ -103,6 +116,9 @@ impl Mismatch {
                 Some((needed.to_f64(), offered.to_f64(), if is_size { " MiB" } else { "" }))
             }
             Self::Ports { needed, offered } => Some((*needed as f64, *offered as f64, "")),
+            Self::DiskShare { needed_mb, room_mb } => {
+                Some((*needed_mb as f64, *room_mb as f64, " MiB"))
+            }
             Self::Volume { needed_mb, offered_mb, .. } => {
                 Some((needed_mb.to_f64(), offered_mb.to_f64(), " MiB"))
             }

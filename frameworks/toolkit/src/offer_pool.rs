@@ -9,6 +9,7 @@ use mezzo_proto::v1::offer::{Operation, operation};
 use mezzo_proto::v1::volume::Mode;
 use mezzo_types::{
     FrameworkId, Now, OfferId, Resource, ResourceOperation, Resources, UNRESERVED_ROLE,
+    allows_host_path,
 };
 
 use crate::owner::owner_of;
@@ -24,6 +25,8 @@ pub struct OfferPool {
     role: String,
     unavailability: Option<v1::Unavailability>,
     volume_drivers: Vec<String>,
+    lacks_volume_views: bool,
+    allowed_host_paths: Vec<v1::AllowedHostPath>,
     remaining: Resources,
     operations: Vec<Operation>,
     tasks: Vec<v1::TaskInfo>,
@@ -41,6 +44,8 @@ impl OfferPool {
             role: role.unwrap_or(UNRESERVED_ROLE).to_owned(),
             unavailability: offer.unavailability,
             volume_drivers: offer.volume_drivers.clone(),
+            lacks_volume_views: offer.lacks_volume_views(),
+            allowed_host_paths: offer.allowed_host_paths.clone(),
             remaining: offer.resources.iter().flat_map(Resource::from_proto).collect(),
             operations: Vec::new(),
             tasks: Vec::new(),
@@ -61,6 +66,20 @@ impl OfferPool {
     pub fn check_volume_driver(&self, driver: &str) -> Option<Mismatch> {
         let is_offered = self.volume_drivers.iter().any(|offered| offered == driver);
         (!is_offered).then(|| Mismatch::VolumeDriver(driver.to_owned()))
+    }
+
+    /// Returns a mismatch if the agent is too old to mount views.
+    pub fn check_volume_views(&self) -> Option<Mismatch> {
+        self.lacks_volume_views
+            .then_some(Mismatch::Policy("the volumes need an upgrade to Mezzo 0.3"))
+    }
+
+    /// Returns a mismatch if the agent does not allow this mount. An agent of 0.2 passes, because
+    /// it does not report its paths.
+    pub fn check_host_path(&self, path: &str, read_only: bool) -> Option<Mismatch> {
+        let is_allowed =
+            self.lacks_volume_views || allows_host_path(&self.allowed_host_paths, path, read_only);
+        (!is_allowed).then(|| Mismatch::HostPath(path.to_owned()))
     }
 
     /// Returns the role that the offer was made to.
@@ -159,6 +178,11 @@ impl OfferPool {
             launch_group: Some(Box::new(group)),
             ..Operation::default()
         });
+    }
+
+    /// Returns the number of queued operations, without the launch of the tasks.
+    pub fn operation_count(&self) -> usize {
+        self.operations.len()
     }
 
     /// Returns the operations for the ACCEPT call. Decline the offer if the list is empty.

@@ -52,10 +52,13 @@ impl Rejections {
         self.by_agent.iter()
     }
 
-    /// Returns the agents whose last offer lacked a driver of external volumes.
+    /// Returns the agents whose last offer lacked a driver of external volumes, or a host path.
     pub fn agents_without_driver(&self) -> impl Iterator<Item = &AgentId> {
         let lacking = self.iter().filter(|(_, rejection)| {
-            matches!(rejection.mismatches[..], [Mismatch::VolumeDriver(_), ..])
+            matches!(
+                rejection.mismatches[..],
+                [Mismatch::VolumeDriver(_) | Mismatch::HostPath(_), ..]
+            )
         });
         lacking.map(|(agent, _)| agent)
     }

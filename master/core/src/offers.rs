@@ -116,6 +116,8 @@ fn offer_message(
         unavailability,
         lacks_cluster_network: None,
         volume_drivers: agent.volume_drivers(&allocation.role),
+        lacks_volume_views: (!agent.supports_volume_views()).then_some(true),
+        allowed_host_paths: agent.info().allowed_host_paths.clone(),
     }
 }
 

@@ -18,7 +18,6 @@ use mezzo_master_core::Refusal;
 use mezzo_proto::internal::v1::PrepareImage;
 use mezzo_proto::memory_of;
 use mezzo_proto::v1::master::images_server::Images;
-use mezzo_proto::v1::master::prepare_image_response::Outcome;
 use mezzo_proto::v1::master::{PrepareImageRequest, PrepareImageResponse};
 use mezzo_types::{SECRET_BYTES_MAX, validate_role};
 use tonic::{Request, Response, Status};
@@ -60,7 +59,7 @@ impl Images for Api {
         check(&caller, &request).map_err(to_grpc)?;
 
         let memory = self.budget.charge(memory_of(&request))?;
-        let PrepareImageRequest { role, image, download, agent_ids } = request;
+        let PrepareImageRequest { role, image, download, agent_ids, inspect } = request;
         let principal = caller.principal().unwrap_or_default();
         let slot = match self.slots.take(&principal, &role) {
             Ok(slot) => slot,
@@ -69,7 +68,8 @@ impl Images for Api {
 
         // The agent goes on if the caller leaves, so a separate task holds the slot until the end.
         let agents = self.agents.clone();
-        let request = PrepareImage { principal, role, image, download, ..PrepareImage::default() };
+        let request =
+            PrepareImage { principal, role, image, download, inspect, ..PrepareImage::default() };
         let call = tokio::spawn(async move {
             let _held = (slot, memory);
             match &agent_ids[..] {
@@ -78,15 +78,8 @@ impl Images for Api {
             }
         });
 
-        let response = match call.await.map_err(|error| Status::internal(error.to_string()))? {
-            Ok(digest) => PrepareImageResponse {
-                outcome: Outcome::Done.into(),
-                digest,
-                message: String::new(),
-            },
-            Err(error) => error.into(),
-        };
-        Ok(Response::new(response))
+        let answer = call.await.map_err(|error| Status::internal(error.to_string()))?;
+        Ok(Response::new(answer.unwrap_or_else(PrepareImageResponse::from)))
     }
 }
 

@@ -499,4 +499,10 @@ fn reads_but_does_not_write_types_that_mesos_lacks() {
     let operation: v1::offer::Operation = read(r#"{"type":"RESIZE"}"#);
     assert!(capability.r#type.is_some() && operation.r#type.is_some());
     assert_eq!([to_string(&capability), to_string(&operation)], ["{}", "{}"]);
+
+    for text in [r#"{"type":"TEMPLATE"}"#, r#"{"type":"VIEW","view":{"persistence_id":"a"}}"#] {
+        let source: v1::volume::Source = read(text);
+        assert!(source.r#type.is_some());
+        assert_eq!(to_string(&source), "{}");
+    }
 }

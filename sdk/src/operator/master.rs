@@ -18,7 +18,7 @@ mod state;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use self::images::ImageError;
+pub use self::images::{ImageError, InspectedImage};
 pub use self::masters::BackupReader;
 
 use crate::detection::Detector;

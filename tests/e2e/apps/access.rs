@@ -147,7 +147,11 @@ fn anns_app() -> Value {
 
 #[test]
 fn caller_sees_and_changes_only_own_group() {
-    let secured = Secured::start();
+    let mut acls = acls();
+    for action in ["reserve_resources", "create_volumes", "resize_volumes"] {
+        acls[action] = acls["register_frameworks"].clone();
+    }
+    let secured = Secured::with_acls(&acls);
     assert_both_copies_check_callers(&secured);
     assert_eq!(secured.expect(200, "ann", "GET", "/v2/info", &Null)["marathon_config"], json!({}));
 
@@ -184,6 +188,8 @@ fn caller_sees_and_changes_only_own_group() {
 
     assert_ann_cannot_see_bank(&secured);
     assert_ann_is_forbidden(&secured, &vault, &task, &created["deployments"][0]);
+    assert_ann_cannot_use_volume(&secured, "/bank", "shop");
+    assert_ann_cannot_use_volume(&secured, "/shop/audit", "marathon");
 
     let flags = tls_flags(&secured.cluster.directory().display().to_string(), "ann");
     let arguments = Vec::from_iter(flags.iter().map(String::as_str).chain(["app", "ls"]));
@@ -251,6 +257,7 @@ fn assert_ann_is_forbidden(secured: &Secured, vault: &Value, task: &Value, deplo
         ("DELETE", "/v2/leader", Null),
         ("POST", "/mezzo/v1/rebalance/bank/missing", json!({})),
         ("POST", "/mezzo/v1/replace/bank/vault", json!({ "index": 0, "dryRun": true })),
+        ("POST", "/mezzo/v1/transfers/bank/vault", Null),
         ("POST", "/mezzo/v1/restart", json!({ "apps": ["/bank/missing"] })),
         ("PUT", "/mezzo/v1/domains/bank.test?role=shop", Null),
         ("DELETE", "/mezzo/v1/domains/bank.test", Null),
@@ -268,6 +275,43 @@ fn assert_ann_is_forbidden(secured: &Secured, vault: &Value, task: &Value, deplo
         ("DELETE", "/mezzo/v1/notification-networks?network=10.0.0.1", Null),
     ] {
         secured.expect(403, "ann", method, path, &body);
+    }
+}
+
+/// Creates a volume of which ann has either the project or the role.
+fn assert_ann_cannot_use_volume(secured: &Secured, project: &str, role: &str) {
+    let has_project = project.starts_with("/shop/");
+    let path = |endpoint: &str| format!("/mezzo/v1/{endpoint}{project}");
+    let apps = |id: &str, role: &str, size: u32| {
+        let mezzo = json!({ "volumes": [{ "name": "data", "path": "data", "size": size }] });
+        let fields = json!({ "id": format!("{project}/{id}"), "role": role, "mezzo": mezzo });
+        json!([with(anns_app(), fields)])
+    };
+    let list = |caller| secured.expect(200, caller, "GET", &path("volumes"), &Null);
+
+    secured.expect(200, "ops", "PUT", "/v2/apps", &apps("db", role, 8));
+    let id = wait("the volume", || {
+        let volume = &list("ops")[0];
+        (volume["state"] == "used").then(|| volume["id"].clone())
+    });
+    assert_eq!(items(&list("ann")).len(), usize::from(has_project));
+
+    let forbid = |method, path: &str, body| secured.expect(403, "ann", method, path, &body);
+    forbid("PUT", "/v2/apps?force=true", apps("spy", role, 8));
+    forbid("PUT", "/v2/apps?force=true", apps("db", role, 16));
+    let status = if has_project { 422 } else { 403 };
+    secured.expect(status, "ann", "PUT", "/v2/apps", &apps("spy", "shop", 8));
+
+    // The volume of an app without an image allows no transfer at all.
+    secured.expect(200, "ops", "DELETE", &format!("/v2/apps{project}/db?force=true"), &Null);
+    wait("the end of the app", || (list("ops")[0]["state"] == "kept").then_some(()));
+    for endpoint in ["export", "import"] {
+        forbid("POST", &path(endpoint), json!({ "name": "data", "role": "shop", "stop": true }));
+    }
+    for method in ["POST", "DELETE"] {
+        let body = json!([id]);
+        secured.expect(409, "ann", method, "/mezzo/v1/project-volumes/shop/other", &body);
+        forbid(method, &path("project-volumes"), body);
     }
 }
 

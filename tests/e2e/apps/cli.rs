@@ -10,6 +10,7 @@ mod projects;
 mod restore;
 mod routes;
 mod sleep;
+mod transfers;
 mod volumes;
 
 use std::io::{BufRead, BufReader};

@@ -28,6 +28,7 @@ fn every_command_works_under_wine() {
     serve_web_interface(laptop);
     laptop.use_console();
     deploy_apps(laptop);
+    transfer_volume(laptop);
 
     laptop.run("context use admin");
     operate_service(laptop);
@@ -148,6 +149,18 @@ fn operate_service(laptop: &mut Laptop) {
     laptop.assert_prints("service ls", "notes");
     laptop.assert_prints("volumes ls", "data/notes");
     laptop.run("service delete notes --data --wait");
+}
+
+fn transfer_volume(laptop: &mut Laptop) {
+    let bytes = Vec::from_iter(0..=u8::MAX);
+    succeeded(&laptop.pipe(&bytes, "exec -i box -- dd of=bytes"));
+    let archive = laptop.pipe(b"", "exec box -- tar -c bytes").stdout;
+
+    succeeded(&laptop.pipe(&archive, "app volumes import notes data"));
+    let exported = laptop.pipe(b"", "app volumes export notes data").stdout;
+    assert!(exported.windows(bytes.len()).any(|window| window == bytes));
+    laptop.assert_prints("app volumes ls", "/shop/notes");
+    laptop.run("app volumes rm notes data --force");
 }
 
 fn use_images(laptop: &mut Laptop, agent: &Machine) {

@@ -1,7 +1,7 @@
 //! The life of a Compose project on `mezzo dev`.
 
 use std::fs;
-use std::os::unix::fs::{PermissionsExt, symlink};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 
 use anyhow::Result;
 use mezzo_tests_harness::{Registry, http_get, output};
@@ -19,10 +19,10 @@ services:
     <<: *base
     command: /site/start.sh
     ports: ["9000:80"]
-    volumes: ["./site:/site", /site/cache]
+    volumes: ["./site:/site:ro", /site/cache]
     secrets: [token]
     depends_on: {migrate: {condition: service_completed_successfully}}
-    x-mezzo: {minHealthyTime: 0, preStop: {wait: 0}}
+    x-mezzo: {temporary: [/site/cache], minHealthyTime: 0, preStop: {wait: 0}}
   migrate:
     <<: *base
     command: wget -qO- http://the_store/$PAGE
@@ -34,7 +34,8 @@ services:
     ports: ["127.0.0.1:9001:80"]
     healthcheck: {test: [CMD, wget, -qO-, "http://the_store/old"], interval: 1s}
 "#;
-const ARCHIVE: &str = "  archive: {<<: *base, command: sleep 1000, volumes: ['data:/data']}\n";
+const ARCHIVE: &str =
+    "  archive: {<<: *base, command: sleep 1000, volumes: ['data:/data', './out:/out']}\n";
 const START: &str = r#"#!/bin/sh
 cd /site
 touch new
@@ -84,6 +85,8 @@ fn project_is_deployed_updated_and_pruned() -> Result<()> {
     assert_eq!(http_get("127.0.0.1:9000", "/")?, page("first"));
     http_get("127.0.0.1:9001", "/old")?;
     assert_eq!(run(&["exec", "archive.demo", "--", "stat", "-c%u:%a", "/data"])?, "33:750");
+    run(&["exec", "archive.demo", "--", "touch", "/out/report"])?;
+    assert_eq!(path("out/report").metadata()?.uid(), 0);
 
     let plan = succeeded(&apply(WEB, &["--prune"], &[("TOKEN", "second")])?);
     assert!(

@@ -7,9 +7,10 @@ use std::path::Path;
 use anyhow::Result;
 use mezzo_agent_sys::{next_project_quota, project_id, project_quota};
 use mezzo_sdk::{Image, Task};
-use mezzo_tests_harness::{Daemon, Disk, Registry};
+use mezzo_tests_harness::{Daemon, Disk, Registry, retry};
 
 use super::fixture::{Fixture, WAIT, data_volume, path_disk, writer};
+use super::teams::Teams;
 use crate::diagnostics::check_agent;
 
 /// Size of the disk. XFS needs 300 MB.
@@ -23,6 +24,35 @@ async fn ext4_enforces_limits() -> Result<()> {
 #[tokio::test]
 async fn xfs_enforces_limits() -> Result<()> {
     enforces_limits(("mkfs.xfs", &[])).await
+}
+
+/// The overdraft is a tenth of the disk: almost 400 MiB.
+#[test]
+fn quota_of_a_view_follows_overdraft_and_growth() -> Result<()> {
+    let mkfs = ("mkfs.ext4", &["-O", "quota,project", "-I", "256"][..]);
+    let mount = |work_dir: &Path| Disk::with_project_quotas(work_dir, 4096, mkfs).map(Some);
+    let mut teams = Teams::start(2400, &["--disk-reserve=64MB"], mount)?;
+    let fits = |mb: u64| format!("fallocate -l {mb}M data/large");
+    let exceeds = |mb: u64| format!("{} 2>&1 | grep 'uota exceeded'", fits(mb));
+
+    let fixed = teams.deploy("fixed", Some(20))?;
+    teams.exec(&fixed, &exceeds(21))?;
+
+    // Each growth lifts the quota of the running task, until the team has its share.
+    let hog = teams.deploy("hog", None)?;
+    teams.exec(&hog, &format!("{}; {}", fits(600), exceeds(3000)))?;
+    retry("the growth", || teams.exec(&hog, &fits(2000)))?;
+    assert_eq!(teams.until_volume("hog", "sizeMb", 1785)?, (2400 - 20) * 3 / 4);
+
+    teams.restart_agent()?;
+    teams.until_printed(&["status"], "the team 'hog' gets at most three quarters")?;
+    teams.exec(&hog, &format!("{}; {}", fits(2100), exceeds(2300)))?;
+
+    let shop = teams.deploy("shop", None)?;
+    teams.exec(&shop, "dd if=/dev/zero of=data/large bs=1M count=300")?;
+    teams.until_volume("shop", "sizeMb", 300)?;
+    assert_eq!([teams.task("fixed")?, teams.task("hog")?, teams.task("shop")?], [fixed, hog, shop]);
+    Ok(())
 }
 
 /// Runs all cases on one cluster, because an emulated machine starts clusters slowly.

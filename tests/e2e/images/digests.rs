@@ -24,7 +24,7 @@ async fn prepared_digest_runs_after_its_tag_has_moved_and_its_registry_is_down()
     let cluster =
         Cluster::start(Options { master_flags: vec![key], ..Options::default() }).unwrap();
     let mut registry = Registry::start_private().unwrap();
-    let name = registry.push_busybox("app", "touch first", &[]).unwrap();
+    let name = registry.push_busybox("app", "touch first", &["--config.volume=/data"]).unwrap();
     let master = Master::connect(cluster.address()).await.unwrap();
     let login = format!("registries/{}", registry.address());
     master.set_secret("shop", &login, registry.docker_config()).await.unwrap();
@@ -40,13 +40,21 @@ async fn prepared_digest_runs_after_its_tag_has_moved_and_its_registry_is_down()
     assert_eq!(master.resolve_image("shop", &image("oci:/srv/app", None), &[]).await, Ok(None));
     assert_eq!(registry.downloads(), (0, 0));
 
+    let inspected = master.inspect_image("shop", &tagged, &[]).await.unwrap();
+    assert_eq!(inspected.digest.as_ref(), Some(&digest));
+    assert_eq!(inspected.volumes, ["/data"]);
+
     registry.push_busybox("app", "touch second", &[]).unwrap();
     let agent = master.agents().await.unwrap().agents.remove(0).agent_info.id.unwrap();
     let agent = AgentId::from(agent.value.as_str());
     let pinned = format!("{name}@{digest}");
+    let inspect = async |role| master.inspect_image(role, &image(&pinned, None), &[]).await;
+    assert_eq!(inspect("shop").await.as_ref(), Ok(&inspected));
     master.pull_image("shop", &image(&pinned, None), &agent).await.unwrap();
 
+    assert!(matches!(inspect("bank").await, Err(ImageError::Refused(_))));
     registry.stop().unwrap();
+    assert_eq!(inspect("shop").await, Ok(inspected));
     let down = master.resolve_image("shop", &tagged, &[]).await;
     assert!(matches!(down, Err(ImageError::Unavailable(_))), "{down:?}");
     master.pull_image("shop", &image(&pinned, None), &agent).await.unwrap();

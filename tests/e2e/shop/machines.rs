@@ -1,5 +1,5 @@
-//! The machines of the suites `shop` and `upgrade`, set up by `mezzo cluster` with default
-//! settings.
+//! The machines of the suites `shop`, `upgrade` and `volumes`, set up by `mezzo cluster` with
+//! default settings.
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -25,6 +25,13 @@ impl Machines {
         // The schedulers learn of a new user only after the login.
         retry("the developer's access", || laptop.run(&["app", "ls"]))?;
         Ok(Self { laptop, agents, joined_masters, cluster })
+    }
+
+    /// Adds the laptop of a further developer.
+    pub(crate) fn add_developer(&mut self, name: &str, role: &str) -> Result<Machine> {
+        let laptop = self.cluster.add_user(name, &["--role", role])?;
+        retry("the developer's access", || laptop.run(&["app", "ls"]))?;
+        Ok(laptop)
     }
 
     /// Adds a machine that has nothing but a CI login of the developer.

@@ -1,4 +1,4 @@
-//! The upgrade in the documented order: followers, leader, command lines, agents.
+//! The upgrade in the documented order: followers, leader, agents.
 
 use std::net::Ipv4Addr;
 

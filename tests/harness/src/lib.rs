@@ -3,6 +3,7 @@
 mod cluster;
 mod directory;
 mod disk;
+mod docker;
 mod https;
 mod java;
 mod joined;
@@ -31,6 +32,7 @@ pub mod zookeeper;
 
 pub use cluster::{Cluster, Options, binary, http_get};
 pub use disk::Disk;
+pub use docker::Docker;
 pub use https::HttpsSite;
 pub use java::{JavaProgram, MESOS_JARS_INSTALLER};
 pub use joined::{JoinedCluster, Machine};

@@ -306,7 +306,8 @@ impl Testbed {
 
 /// Returns the fault points that the load can reach. The load has no revocable tasks, because an
 /// eviction would look like a lost task; the end-to-end tests in `lending` kill the agent at those
-/// points.
+/// points. `images::views` does the same for views.
 pub(crate) fn fault_points() -> impl Iterator<Item = &'static str> {
-    POINTS.iter().map(|point| point.name).filter(|name| !name.starts_with("agent.revocable."))
+    let names = POINTS.iter().map(|point| point.name);
+    names.filter(|name| !name.starts_with("agent.revocable.") && !name.starts_with("agent.view."))
 }

@@ -15,6 +15,9 @@ pub struct Agent {
     pub region: Option<&'static str>,
     /// True if the agent lacks the volume driver `ebs`.
     pub lacks_driver: bool,
+    /// True for an agent of 0.2, on which a task with a view fails.
+    pub lacks_views: bool,
+    pub allowed_host_path: Option<&'static str>,
     pub free: Resources,
     pub is_draining: bool,
     pub is_deactivated: bool,
@@ -51,6 +54,7 @@ impl Agent {
         self.offer = Some((id.clone(), self.free.clone()));
 
         let address = v1::Address { ip: self.ip.clone(), ..Default::default() };
+        let writable = |path: &str| v1::AllowedHostPath { path: path.to_owned(), read_only: None };
         v1::Offer {
             id,
             agent_id: self.id.clone(),
@@ -60,6 +64,8 @@ impl Agent {
             resources: resources.to_proto(),
             domain: self.region.map(domain),
             volume_drivers: Vec::from_iter((!self.lacks_driver).then(|| "ebs".to_owned())),
+            lacks_volume_views: self.lacks_views.then_some(true),
+            allowed_host_paths: Vec::from_iter(self.allowed_host_path.map(writable)),
             allocation_info: Some(v1::resource::AllocationInfo { role: Some(role.to_owned()) }),
             ..Default::default()
         }

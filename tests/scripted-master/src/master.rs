@@ -6,8 +6,8 @@ use mezzo_proto::v1::OperationState::{
     OperationFinished, OperationGoneByOperator, OperationUnknown,
 };
 use mezzo_proto::v1::TaskState::{
-    TaskDropped, TaskGone, TaskGoneByOperator, TaskKilling, TaskLost, TaskRunning, TaskUnknown,
-    TaskUnreachable,
+    TaskDropped, TaskFailed, TaskGone, TaskGoneByOperator, TaskKilling, TaskLost, TaskRunning,
+    TaskUnknown, TaskUnreachable,
 };
 use mezzo_proto::v1::master::response::get_executors::Executor;
 use mezzo_proto::v1::master::response::{GetState, get_agents};
@@ -21,7 +21,7 @@ use mezzo_types::{
 };
 
 use crate::task::status;
-use crate::{Agent, Task};
+use crate::{Agent, Task, View};
 
 /// Time from a launch or a kill until the task's next step.
 const STEP_MS: u64 = 100;
@@ -111,6 +111,25 @@ impl<I> Master<I> {
         self.agents.iter().map(|agent| agent.free.without(&agent.free.unreserved())).sum()
     }
 
+    /// Returns the resources of an agent, free or used.
+    pub fn total(&self, agent: usize) -> Resources {
+        let tasks = self.live_tasks().filter(|task| task.agent == agent);
+        tasks.fold(self.agents[agent].free.clone(), |total, task| &total + &task.resources)
+    }
+
+    /// Returns the agent and the size in MiB of each persistent volume, by persistence id.
+    pub fn volumes(&self) -> BTreeMap<String, (usize, u64)> {
+        let mut volumes = BTreeMap::new();
+        for agent in 0..self.agents.len() {
+            for resource in self.total(agent).iter() {
+                let Some(id) = resource.persistence_id() else { continue };
+                let size_mb = Resources::from_iter([resource.clone()]).disk_mb().to_f64() as u64;
+                volumes.insert(id.to_owned(), (agent, size_mb));
+            }
+        }
+        volumes
+    }
+
     pub fn used_cpus(&self) -> f64 {
         self.live_tasks().map(|task| task.resources.cpus().to_f64()).sum()
     }
@@ -122,18 +141,18 @@ impl<I> Master<I> {
         state.get_agents.get_or_insert_default().recovered_agents =
             vec![Default::default(); missing.count()];
 
-        for (index, agent) in
-            self.agents.iter().enumerate().filter(|(_, agent)| !agent.is_unreachable)
-        {
+        for (index, agent) in self.agents.iter().enumerate() {
+            if agent.is_unreachable || agent.is_gone {
+                continue;
+            }
+
             let tasks = Vec::from_iter(self.live_tasks().filter(|task| task.agent == index));
-            let total =
-                tasks.iter().fold(agent.free.clone(), |total, task| &total + &task.resources);
             let id = Some(agent.id.clone());
             let hostname = agent.hostname.clone();
             let attributes = agent.attributes();
             state.get_agents.get_or_insert_default().agents.push(get_agents::Agent {
                 agent_info: v1::AgentInfo { id, hostname, attributes, ..Default::default() },
-                total_resources: total.unallocated().to_proto(),
+                total_resources: self.total(index).unallocated().to_proto(),
                 ..Default::default()
             });
 
@@ -217,6 +236,16 @@ impl<I> Master<I> {
         self.agents[agent].unconfirmed_since = None;
         self.agents[agent].is_shutting_down = false;
         self.announce(agent);
+    }
+
+    /// Gives an agent up, as `mezzo mark-agent-gone` does. Only [`rejoin`](Self::rejoin) brings its
+    /// volumes back.
+    pub fn mark_gone(&mut self, agent: usize) {
+        self.set_draining(agent, false);
+        self.agents[agent].free = self.total(agent);
+        self.agents[agent].is_gone = true;
+        self.set_unreachable(agent, false);
+        self.send(Event::AgentRemoved((&self.agents[agent].id).into()));
     }
 
     pub fn suspect(&mut self, agent: usize, spares_allowed: bool) {
@@ -406,6 +435,11 @@ impl<I> Master<I> {
         }
     }
 
+    /// Returns the agent of an offer that is still valid.
+    pub fn agent_of_offer(&self, offer: &v1::OfferId) -> Option<usize> {
+        self.agents.iter().position(|agent| agent.offer.as_ref().is_some_and(|(id, _)| id == offer))
+    }
+
     /// Carries out a call of the scheduler.
     pub fn call(&mut self, call: Call) {
         if let Some(accept) = call.accept {
@@ -451,23 +485,15 @@ impl<I> Master<I> {
         operations: &[Operation],
         filters: Option<v1::Filters>,
     ) {
-        let mut agents = self.agents.iter_mut().enumerate();
-        let found = agents
-            .find_map(|(index, agent)| Some((index, agent.offer.take_if(|(id, _)| id == offer)?)));
-        let Some((agent, (_, offered))) = found else {
-            // Pods and other operations get no answer, so that the scheduler has to ask.
-            let launches = operations.iter().flat_map(|operation| &operation.launch);
-            for task in launches.flat_map(|launch| &launch.task_infos) {
-                self.send(Event::Update(status(
-                    &task.task_id.value,
-                    Some(task.agent_id.clone()),
-                    TaskDropped,
-                )));
-            }
-            return;
-        };
+        let Some(agent) = self.agent_of_offer(offer) else { return self.drop_launches(operations) };
+        let (_, offered) = self.agents[agent].offer.take().unwrap();
 
-        for operation in operations {
+        for (position, operation) in operations.iter().enumerate() {
+            if self.destroys_mounted_volume(operation) || self.repeats_volume(agent, operation) {
+                // The later operations may depend on the refused operation.
+                self.drop_launches(&operations[position..]);
+                break;
+            }
             self.apply(agent, operation);
         }
 
@@ -476,6 +502,34 @@ impl<I> Master<I> {
             let refusal_ms = (filters.unwrap().refuse_seconds() * 1000.0) as u64;
             self.agents[agent].refused_until_ms = self.now_ms + refusal_ms;
         }
+    }
+
+    /// Answers the launches. Pods and other operations get no answer, so that the scheduler has to
+    /// ask.
+    fn drop_launches(&mut self, operations: &[Operation]) {
+        let launches = operations.iter().flat_map(|operation| &operation.launch);
+        for task in launches.flat_map(|launch| &launch.task_infos) {
+            let agent = Some(task.agent_id.clone());
+            self.send(Event::Update(status(&task.task_id.value, agent, TaskDropped)));
+        }
+    }
+
+    fn destroys_mounted_volume(&self, operation: &Operation) -> bool {
+        let Some(destroy) = &operation.destroy else { return false };
+        volume_ids(&destroy.volumes).any(|id| self.live_tasks().any(|task| task.has_view(id)))
+    }
+
+    fn repeats_volume(&self, agent: usize, operation: &Operation) -> bool {
+        let Some(create) = &operation.create else { return false };
+        volume_ids(&create.volumes).any(|id| self.has_volume(agent, id))
+    }
+
+    fn has_volume(&self, agent: usize, id: &str) -> bool {
+        self.total(agent).iter().any(|resource| resource.persistence_id() == Some(id))
+    }
+
+    fn can_mount(&self, agent: usize, view: &View) -> bool {
+        !self.agents[agent].lacks_views && self.has_volume(agent, &view.volume)
     }
 
     fn apply(&mut self, agent: usize, operation: &Operation) {
@@ -511,11 +565,16 @@ impl<I> Master<I> {
         for info in tasks {
             let next_step_ms = Some(self.now_ms + STEP_MS);
             let task = Task { pod: pod.cloned(), next_step_ms, ..Task::new(info, agent) };
+            let can_start = task.views.iter().all(|view| self.can_mount(agent, view));
             self.agents[agent].take(&task.resources);
             assert!(
                 self.tasks.insert(task.id.clone(), task).is_none(),
                 "the id of a task is in use"
             );
+
+            if !can_start {
+                self.report(&info.task_id.value, TaskFailed);
+            }
         }
     }
 
@@ -596,4 +655,11 @@ impl<I> Master<I> {
         self.serial += 1;
         self.serial.to_string()
     }
+}
+
+/// Returns the persistence ids of the volumes among the resources.
+pub fn volume_ids(volumes: &[v1::Resource]) -> impl Iterator<Item = &str> {
+    volumes
+        .iter()
+        .filter_map(|volume| Some(volume.disk.as_ref()?.persistence.as_ref()?.id.as_str()))
 }

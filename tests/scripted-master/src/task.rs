@@ -24,6 +24,7 @@ pub struct Task {
     /// The id of the executor, for a task of a pod.
     pub pod: Option<String>,
     pub resources: Resources,
+    pub views: Vec<View>,
     pub discovery: Option<v1::DiscoveryInfo>,
     /// The answer to RECONCILE, and the basis of the next update.
     pub status: TaskStatus,
@@ -41,6 +42,7 @@ impl Task {
         );
         let secrets =
             variables.iter().filter_map(|variable| variable.secret.as_ref()?.reference.as_ref());
+        let volumes = info.container.iter().flat_map(|container| &container.volumes);
 
         Task {
             id: info.task_id.value.clone(),
@@ -53,6 +55,7 @@ impl Task {
             agent,
             pod: None,
             resources: Resources::from_proto(&info.resources).unwrap(),
+            views: volumes.filter_map(View::of).collect(),
             discovery: info.discovery.clone(),
             status: status(
                 &info.task_id.value,
@@ -66,6 +69,37 @@ impl Task {
     /// Returns the id of the task's first persistent volume.
     pub fn volume(&self) -> Option<&str> {
         self.resources.iter().find_map(|resource| resource.persistence_id())
+    }
+
+    /// Returns whether the task has a view of the volume with this persistence id.
+    pub fn has_view(&self, volume: &str) -> bool {
+        self.views.iter().any(|view| view.volume == volume)
+    }
+
+    /// Returns whether the task holds that volume, or has a writable view of it.
+    pub fn writes_to(&self, volume: &str) -> bool {
+        self.volume() == Some(volume)
+            || self.views.iter().any(|view| view.is_writable && view.volume == volume)
+    }
+}
+
+/// A persistent volume that a task mounts without holding it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct View {
+    /// The persistence id.
+    pub volume: String,
+    /// The path in the container.
+    pub path: String,
+    pub is_writable: bool,
+}
+
+impl View {
+    fn of(volume: &v1::Volume) -> Option<View> {
+        Some(View {
+            volume: volume.source.as_ref()?.view.as_ref()?.persistence_id.clone(),
+            path: volume.container_path.clone(),
+            is_writable: volume.mode() == v1::volume::Mode::Rw,
+        })
     }
 }
 

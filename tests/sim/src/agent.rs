@@ -506,6 +506,7 @@ impl World {
         let container = Container {
             key: key_of(spec),
             resources: spec.resources.clone(),
+            viewed_volumes: spec.viewed_volumes.clone(),
             behaviour: spec.task().map_or(Behaviour::POD, Behaviour::from_task),
             is_pod: spec.is_pod(),
             command: Command::Requested,
@@ -613,11 +614,13 @@ impl World {
         });
 
         let task = container.key.1.clone();
+        let viewed_volumes = container.viewed_volumes.clone();
         let behaviour = container.behaviour;
         let terminated_early = container.got_early_sigterm && behaviour.exits_on_sigterm;
         let boot = agent.boots;
         self.observe_load(number);
         self.write_to_volumes(number, &resources);
+        self.write_to_volumes(number, &viewed_volumes);
 
         if terminated_early {
             let end_event =

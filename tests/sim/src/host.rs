@@ -74,6 +74,7 @@ pub(crate) enum Command {
 pub(crate) struct Container {
     pub(crate) key: (String, String),
     pub(crate) resources: Resources,
+    pub(crate) viewed_volumes: Resources,
     pub(crate) behaviour: Behaviour,
     pub(crate) is_pod: bool,
     pub(crate) command: Command,

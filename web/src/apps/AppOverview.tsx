@@ -3,6 +3,7 @@ import { Stat, Stats } from "../components/Stats";
 import { Time } from "../components/Time";
 import { AppExplanation } from "../explain/AppExplanation";
 import { capitalize, formatMebibytes, formatNumber } from "../format";
+import { ProjectVolumes } from "../volumes/ProjectVolumes";
 import type { AppProps } from "./api";
 import { Configuration } from "./Configuration";
 import { DeploymentProgress } from "./DeploymentProgress";
@@ -42,6 +43,7 @@ export function AppOverview(props: AppProps) {
       <div className="split">
         <div className="stack">
           <Instances {...props} usage={usage.byInstance} />
+          {app.mezzo.volumes && <ProjectVolumes id={app.id} />}
           <Scaling status={status} />
         </div>
         <Configuration {...props} />

@@ -6,6 +6,7 @@ import { useQueryParameter } from "../hooks/useQueryParameter";
 import { useShortcuts } from "../hooks/useShortcuts";
 import { Journal } from "../journal/Journal";
 import { OpenProblems } from "../journal/OpenProblems";
+import { ProjectVolumes } from "../volumes/ProjectVolumes";
 import { GroupActions } from "./actions/GroupActions";
 import { NewApp, NoApps } from "./AppList";
 import { ProjectLogs } from "./AppLogs";
@@ -72,6 +73,7 @@ function Overview({ group, kind }: { group: string; kind: Kind }) {
             {apps.length === 0 && <NoApps kind={kind} text={text} />}
             <Members group={group} kind="app" apps={apps} />
             <Members group={group} kind="job" apps={apps} />
+            <ProjectVolumes id={group} />
             <ReleaseList group={group} />
           </>
         )}

@@ -83,6 +83,7 @@ export type AppStatus = {
   drainWarning: string | null;
   cleanupWarning: string | null;
   imageWarning?: string;
+  predatesMounts?: boolean;
   stayed?: Stay;
   sleeping?: boolean;
   autoscale: AutoscaleStatus | null;
@@ -175,6 +176,16 @@ export type Container = {
 
 export type CurrentAction = { readinessCheckResults: Array<ReadinessResult> } & ({ action: string, app: PathId } | { action: string, pod: PathId });
 
+export type DeclaredVolumes = {
+  image: string;
+  paths: Array<string>;
+};
+
+export type Delivery = {
+  files: Array<ConfigFile>;
+  sentAt?: Timestamp;
+};
+
 export type Deployment = {
   id: string;
   version: Timestamp;
@@ -207,6 +218,8 @@ export type Detail = {
   path: string;
   errors: Array<string>;
 };
+
+export type Direction = "import" | "export";
 
 export type DiskType = "root" | "path" | "mount";
 
@@ -259,6 +272,8 @@ export type Extensions = {
   allowFrom?: Array<string> | "all";
   aliases?: Array<string>;
   files?: Array<ConfigFile>;
+  volumes?: Array<ProjectMount>;
+  imageVolumes?: ImageVolumes;
   secretFileModes?: { [key in string]: string };
   progressDeadline?: Seconds;
   maxFailures?: number;
@@ -322,6 +337,11 @@ export type HttpCheck = {
 
 export type ImageKind = "DOCKER";
 
+export type ImageVolumes = {
+  temporary?: Array<string>;
+  declared?: DeclaredVolumes;
+};
+
 export type Instance = {
   index: number;
   taskId: string;
@@ -339,11 +359,21 @@ export type InstanceState = "starting" | "ready" | "unhealthy" | "stopping" | "u
 
 export type InstanceVolume = {
   app: PathId;
+  ofProject: boolean;
   index: number;
+  perReplica: boolean;
   name: string;
+  id: string;
+  shortId: string;
   sizeMb: number;
+  grows: boolean;
+  maxSizeMb: number | null;
+  usedMb: number | null;
+  growthRefusal: string | null;
+  deliveredFilesChanged: boolean;
   role: string;
   host: string;
+  users: Array<PathId>;
   state: VolumeState;
 };
 
@@ -406,6 +436,7 @@ export type OnFailure = "rollback" | "rollback-with-data" | "pause";
 export type OneOff = {
   detach: boolean;
   stdin: boolean;
+  transfer?: Transfer;
 };
 
 export type Outcome = "running" | "succeeded" | "returned" | "partly returned" | "failed" | "replaced";
@@ -529,6 +560,19 @@ export type Project = {
   id: PathId;
   releases: Array<Release>;
   inner?: Array<PathId>;
+};
+
+export type ProjectMount = {
+  name: string;
+  path: string;
+  readOnly?: boolean;
+  subpath?: string;
+  perReplica?: boolean;
+  size?: number;
+  external?: boolean;
+  noCopy?: boolean;
+  delivery?: Delivery;
+  fromImage?: boolean;
 };
 
 export type Promote = "manual" | "auto";
@@ -727,6 +771,11 @@ export type TrafficSample = {
   p95Ms: number | null;
 };
 
+export type Transfer = {
+  direction: Direction;
+  index: number | null;
+};
+
 export type UnreachableStrategy = "disabled" | { inactiveAfterSeconds: number, expungeAfterSeconds: number };
 
 export type UpgradeStrategy = {
@@ -756,4 +805,4 @@ export type VolumeMount = {
   readOnly?: boolean;
 };
 
-export type VolumeState = "used" | "idle" | "kept";
+export type VolumeState = "used" | "idle" | "kept" | "incoming" | "replaced" | "contested";

@@ -7,14 +7,22 @@ import { Empty } from "../components/Placeholder";
 import { type Column, Table } from "../components/Table";
 import { formatBytes } from "../format";
 import { DestroyVolume } from "./DestroyVolume";
+import { ProjectVolumeState, useProjectVolumes } from "./ProjectVolumes";
 import { VolumeState } from "./VolumeState";
 
 /** The persistent and named volumes on an agent's disks. */
 export function AgentVolumes({ agentId }: { agentId: string }) {
   const remote = useCall("agentVolumes", { agentId });
+  const projectStates = new Map(useProjectVolumes("/").map(({ id, state }) => [id, state]));
+
+  function stateOf({ name, in_use }: StoredVolume) {
+    const state = projectStates.get(name);
+    return state ? <ProjectVolumeState state={state} /> : <VolumeState isInUse={in_use} />;
+  }
+
   const columns: Column<StoredVolume>[] = [
     { title: "Volume", cell: (volume) => volume.name },
-    { title: "State", width: 96, cell: (volume) => <VolumeState isInUse={volume.in_use} /> },
+    { title: "State", width: 110, cell: stateOf },
     { title: "Kind", width: 110, from: "wide", cell: kindOf },
     { title: "Role", width: 130, from: "medium", cell: (volume) => volume.role },
     {
@@ -29,7 +37,8 @@ export function AgentVolumes({ agentId }: { agentId: string }) {
       width: 120,
       align: "right",
       cell: (volume) =>
-        !volume.in_use && (
+        !volume.in_use &&
+        !projectStates.has(volume.name) && (
           <DestroyVolume volume={{ ...volume, agentId }} onDestroyed={remote.reload} />
         ),
     },

@@ -1,5 +1,7 @@
 import { HardDrive } from "lucide-react";
 import type { VolumeRow } from "../api/protocol";
+import type { InstanceVolume } from "../apps/model";
+import { groupPath } from "../apps/paths";
 import { LinkButton } from "../components/Button";
 import { ListFilter } from "../components/ListFilter";
 import { Page } from "../components/Page";
@@ -9,41 +11,64 @@ import { type WindowColumn, WindowTable } from "../components/WindowTable";
 import { formatMebibytes } from "../format";
 import { agentPath } from "../paths";
 import { DestroyVolume } from "./DestroyVolume";
+import { nameOf, ProjectVolumeState, useProjectVolumes } from "./ProjectVolumes";
 import { VolumeState } from "./VolumeState";
 
-const COLUMNS: WindowColumn<VolumeRow>[] = [
-  { title: "Volume", sortBy: "name", cell: (volume) => volume.name },
-  {
-    title: "State",
-    sortBy: "state",
-    width: 96,
-    cell: ({ state }) => <VolumeState isInUse={state === "used"} />,
-  },
-  { title: "Role", width: 130, cell: (volume) => volume.role },
-  { title: "Creator", width: 120, from: "wide", cell: (volume) => volume.principal },
-  { title: "Agent", width: 160, cell: (volume) => volume.hostname },
-  {
-    title: "Size",
-    sortBy: "disk",
-    width: 90,
-    align: "right",
-    cell: (volume) => formatMebibytes(volume.sizeMib),
-  },
-  { title: "Last use", width: 120, cell: lastUse },
-  {
-    title: "Action",
-    width: 120,
-    align: "right",
-    cell: (volume) => volume.state === "unused" && <DestroyVolume volume={volume} />,
-  },
-];
+/** Finds a row's volume among those of the projects. The master sees only running users. */
+type Lookup = (row: VolumeRow) => InstanceVolume | undefined;
 
-function lastUse({ state, lastUsedAt }: VolumeRow) {
-  if (state === "used") return "Now";
+function columnsOf(inProject: Lookup): WindowColumn<VolumeRow>[] {
+  function name(row: VolumeRow) {
+    const volume = inProject(row);
+    return volume ? `${nameOf(volume)} of ${volume.app}` : row.name;
+  }
+
+  function state(row: VolumeRow) {
+    const volume = inProject(row);
+    if (volume) return <ProjectVolumeState state={volume.state} />;
+    return <VolumeState isInUse={row.state === "used"} />;
+  }
+
+  return [
+    { title: "Volume", sortBy: "name", cell: name },
+    { title: "State", sortBy: "state", width: 110, cell: state },
+    { title: "Role", width: 130, cell: (row) => row.role },
+    { title: "Creator", width: 120, from: "wide", cell: (row) => row.principal },
+    { title: "Agent", width: 160, cell: (row) => row.hostname },
+    {
+      title: "Size",
+      sortBy: "disk",
+      width: 90,
+      align: "right",
+      cell: (row) => formatMebibytes(row.sizeMib),
+    },
+    {
+      title: "Last use",
+      width: 120,
+      cell: (row) => ((inProject(row) ?? row).state === "used" ? "Now" : lastUse(row)),
+    },
+    {
+      title: "Action",
+      width: 120,
+      align: "right",
+      cell: (row) => row.state === "unused" && !inProject(row) && <DestroyVolume volume={row} />,
+    },
+  ];
+}
+
+function lastUse({ lastUsedAt }: VolumeRow) {
   return lastUsedAt ? <Time at={lastUsedAt} /> : <span className="muted">Unknown</span>;
 }
 
 export function VolumesPage() {
+  const byId = new Map(useProjectVolumes("/").map((volume) => [volume.id, volume]));
+  const inProject: Lookup = (row) => byId.get(row.name);
+
+  function pathOf(row: VolumeRow) {
+    const volume = inProject(row);
+    return volume ? groupPath(volume.app, "app") : `${agentPath(row.agentId)}/storage`;
+  }
+
   return (
     <Page
       title="Volumes"
@@ -57,8 +82,8 @@ export function VolumesPage() {
             label="Volumes"
             table="volumes"
             filter={filter}
-            columns={COLUMNS}
-            href={({ agentId }) => `${agentPath(agentId)}/storage`}
+            columns={columnsOf(inProject)}
+            href={pathOf}
             empty={
               <Empty icon={HardDrive} title="No persistent volumes in this view">
                 A persistent volume keeps an app's data when its task ends. Named volumes are listed

@@ -137,6 +137,31 @@ tests:
           - exp_labels: {role: services/kafka, volume: v, severity: page}
             exp_annotations: {summary: "A volume of services/kafka is 90% full. Run: mezzo status"}
 
+  - name: A growing volume is quiet, then MezzoVolumeCannotGrow fires, and then MezzoVolumeFull
+    interval: 1m
+    input_series:
+      - series: mezzo_marathon_volume_capacity_bytes{project="/shop",role="shop",volume="v"}
+        values: 1000+0x5
+      - series: mezzo_marathon_volume_growth_refused{project="/shop",role="shop",volume="v"}
+        values: 0 0 1 1 1 1
+      - series: mezzo_volume_size_bytes{role="shop",volume="v"}
+        values: 100 300 600 1000 1000 1000
+      - series: mezzo_volume_used_bytes{role="shop",volume="v"}
+        values: 200 400 700 700 900 900
+    alert_rule_test:
+      - {alertname: MezzoVolumeFull, eval_time: 2m, exp_alerts: []}
+      - {alertname: MezzoVolumeCannotGrow, eval_time: 2m, exp_alerts: []}
+      - alertname: MezzoVolumeCannotGrow
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {project: /shop, role: shop, volume: v, severity: warning}
+            exp_annotations: {summary: "A volume of /shop has little room left to grow. Run: mezzo status"}
+      - alertname: MezzoVolumeFull
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {project: /shop, role: shop, volume: v, severity: page}
+            exp_annotations: {summary: "A volume of /shop is 90% full. Run: mezzo status"}
+
   - name: MezzoNoScheduler fires only for a scheduler without a leader
     interval: 1m
     input_series:

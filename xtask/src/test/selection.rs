@@ -54,7 +54,7 @@ const PRIVILEGED: &[Group] = &[
             | package(mezzo-tests-harness) & test(syncs_of_this_process)
             | package(mezzo-agent-containerizer) & (
                 test(/^(kernel_tests|accounts::pin_directory|host::user_namespace)::/)
-                | test(/^volumes::(link|host_paths)::|in_any_bpffs/)
+                | test(/^volumes::(link|host_paths|views)::|in_any_bpffs/)
                 | test(/^cgroups::tests::(a_tree|destroy_|enforces_|oom_kill|total_pids|limits_the|v1_|root_is)/))",
     },
     Group {
@@ -95,7 +95,7 @@ const KERNEL_FEATURES: &[Group] = &[
         filterset: "binary_id(mezzo-tests-outages::short_run)
             | package(mezzo-store) & test(/^(writes_wait|exceeded_quota|kill_9_on_full)/)
             | binary(images) & test(/^(collection::(full_disk_|sizes_that)|crashes::power_loss)/)
-            | test(/^(apps::full_disks|attacks::disk_attacks|disks::(reserve|slow))::/)
+            | test(/^(apps::full_disks|attacks::disk_attacks|disks::(growth|reserve|slow))::/)
             | test(/^disks::(damaged::(task_survives|full_|agent_recovers)|limits::space_that_xfs)/)
             | test(/^disks::faults::(full_|agent_without|copy_to|unmounted|read_only)/)
             | test(/^diagnostics::(host::finds_disk|status::shows_full)/)

@@ -8,8 +8,8 @@ use clap::ValueEnum;
 use super::selection::ECOSYSTEM;
 use crate::nextest::{Report, Run};
 use crate::packages::{
-    BROWSER, CLIENTS, DEBOOTSTRAP, GO, LIBMESOS, MUSL, NETWORK, PACKAGING, PODMAN, ROUTER, SAMPLES,
-    SYSTEMD, VALGRIND, WINE,
+    BROWSER, CLIENTS, DEBOOTSTRAP, DOCKER, GO, LIBMESOS, MUSL, NETWORK, PACKAGING, PODMAN, ROUTER,
+    SAMPLES, SQLITE, SYSTEMD, VALGRIND, WINE,
 };
 use crate::preflight::Requirement;
 use crate::scope::Scope;
@@ -40,6 +40,8 @@ pub enum Suite {
     DeliberateBugs,
     /// Operate a web shop with PostgreSQL on six machines, under load
     Shop,
+    /// Keep the data of projects through faults, and move PostgreSQL from Docker and back
+    Volumes,
     /// Upgrade a running cluster from the previous release, and return with a backup
     Upgrade,
     /// Test the cluster network with real programs, faults and attacks
@@ -161,6 +163,7 @@ impl Suite {
                 host::prepare_to_test(&[])
             }
             Suite::Package => host::prepare_to_test(&[PACKAGING, SYSTEMD, MUSL]),
+            Suite::Volumes => host::prepare_to_test(&[DOCKER, SQLITE]),
             Suite::Costs => host::prepare_to_test(&[VALGRIND]),
             Suite::Network => host::prepare_to_test(&[NETWORK]),
             Suite::Compose | Suite::Alerts => {
@@ -220,6 +223,7 @@ impl Suite {
             | Suite::Costs
             | Suite::DeliberateBugs
             | Suite::Shop
+            | Suite::Volumes
             | Suite::Network
             | Suite::Router
             | Suite::Compose

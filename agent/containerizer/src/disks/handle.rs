@@ -1,15 +1,18 @@
 //! [`Disks`]: the disk usage and the limits of all containers and volumes.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_agent_container::{ContainerSpec, Limitation, limit_owner};
-use mezzo_agent_disk::{Ending, FileSystem, Project};
+use mezzo_agent_disk::{Ending, FileSystem, Project, Space};
+use mezzo_proto::v1::ContainerInfo;
+use mezzo_proto::v1::volume::Mode;
+use mezzo_proto::v1::volume::source::Type;
 use mezzo_telemetry::Counter;
-use mezzo_types::{ContainerId, ContainerRequest, Resources, VolumeSource};
+use mezzo_types::{ContainerId, ContainerRequest, Resource, Resources, VolumeSource};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -114,6 +117,23 @@ impl Disks {
         self.volumes.all().iter().map(|volume| volume.usage()).collect()
     }
 
+    /// Returns the bytes that tasks can still write to the file system of a persistent volume,
+    /// before they reach the reserve.
+    pub fn free_bytes(&self, volume: &Resource) -> Option<u64> {
+        let space = Space::of(&self.volumes.file_system_of(volume)?.path).ok()?;
+        Some(space.free.beyond(self.options.reserve.amount(space)).bytes)
+    }
+
+    /// Restores the views that a recovered container has of `volumes`. Call it before
+    /// [`set_volumes`](Self::set_volumes). Blocks briefly.
+    pub fn recover_views(&self, id: &ContainerId, info: &ContainerInfo, volumes: &Resources) {
+        let Some(account) = self.account(id) else { return };
+        self.add_views(&account, info, volumes);
+        for volume in account.snapshot().volumes {
+            volume.resume_use(id);
+        }
+    }
+
     /// Makes the quotas follow the persistent volumes in the agent's `total` resources. Needs a
     /// tokio runtime.
     pub fn set_volumes(&self, total: &Resources) {
@@ -162,7 +182,36 @@ impl Disks {
                 account.add_volume(self.volumes.use_named(&spec.role(), name, id, breach)?);
             }
         }
+        if let Some(info) = spec.container() {
+            self.add_views(&account, info, &spec.viewed_volumes);
+        }
         Ok(())
+    }
+
+    /// Returns the other containers that can write to a volume of the container `id`.
+    pub(crate) fn other_writers(&self, id: &ContainerId, persistence_id: &str) -> BTreeSet<String> {
+        let volumes = self.account(id).into_iter().flat_map(|account| account.snapshot().volumes);
+        let writers = volumes
+            .filter(|volume| volume.has_persistence_id(persistence_id))
+            .flat_map(|volume| volume.writers());
+        writers.filter(|writer| writer != id).map(|writer| writer.to_string()).collect()
+    }
+
+    fn add_views(&self, account: &Account, info: &ContainerInfo, volumes: &Resources) {
+        for mount in &info.volumes {
+            let source = mount.source.as_ref().filter(|source| source.r#type() == Type::View);
+            let Some(view) = source.and_then(|source| source.view.as_ref()) else { continue };
+            let is_viewed =
+                |volume: &&Resource| volume.persistence_id() == Some(&view.persistence_id);
+            let breach = (mount.mode() != Mode::Ro).then(|| account.breach.clone());
+
+            if let Some(resource) = volumes.iter().find(is_viewed)
+                && let Some(volume) =
+                    self.volumes.use_view(resource, &account.id, breach, view.overdraft())
+            {
+                account.add_volume(volume);
+            }
+        }
     }
 
     /// Returns whether a container with images needs [`add_layer_quota`](Self::add_layer_quota).
@@ -195,6 +244,11 @@ impl Disks {
         };
         account.state.lock().sandbox = Some((tree, marker));
         account.snapshot().apply_limit();
+
+        // The launch fills these volumes next, and only an empty volume can get a project.
+        for volume in state.volumes.iter().filter(|volume| volume.is_viewed_by(id)) {
+            volume.apply_limit();
+        }
         Ok(())
     }
 

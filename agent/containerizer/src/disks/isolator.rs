@@ -87,10 +87,10 @@ impl Isolator for Disks {
 
 impl Disks {
     /// Makes the container a user of the persistent volumes in its resources, and of no other
-    /// persistent volumes.
+    /// persistent volumes except those of its views.
     fn set_persistent_volumes(&self, account: &Account, container: &Container) {
         let State { is_exempt, volumes: mut unused, .. } = account.snapshot();
-        unused.retain(|volume| volume.is_persistent());
+        unused.retain(|volume| volume.is_persistent() && !volume.is_viewed_by(&account.id));
 
         for resource in container.demand.resources.iter() {
             let Some(volume) = self.volumes.persistent(resource) else { continue };

@@ -53,6 +53,10 @@ async fn monitor_volumes(disks: &Disks) {
         let mut volumes = disks.volumes.all();
         volumes.retain(|volume| !volume.is_current());
         measure_each(&volumes, &disks.pace).await;
+        if disks.volumes.overdrafts.take_change() {
+            follow_overdrafts(disks).await;
+        }
+
         // A volume that was still being measured needs another attempt.
         let needs_retry = volumes.into_iter().any(|volume| !volume.is_current());
         tokio::select! {
@@ -60,6 +64,18 @@ async fn monitor_volumes(disks: &Disks) {
             () = sleep(disks.options.interval), if needs_retry => {}
         }
     }
+}
+
+/// Updates the quotas of idle volumes too, which no measurement visits.
+async fn follow_overdrafts(disks: &Disks) {
+    let volumes = disks.volumes.all();
+    let update = spawn_blocking(|| {
+        for volume in volumes {
+            volume.follow_overdraft();
+        }
+    });
+    // The task fails only while the runtime shuts down.
+    let _ = update.await;
 }
 
 /// Measures all containers and their volumes at full speed. Includes idle containers, into which

@@ -6,23 +6,24 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
-use mezzo_agent_disk::{FileSystem, Shortage, Usage};
+use mezzo_agent_disk::{FileSystem, Shortage, Space, Usage};
 use mezzo_types::{ContainerId, Resource, Value};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::breach::BreachSignal;
 use super::monitor::{Measurable, Turn};
+use super::overdraft::{Overdraft, Overdrafts};
 use super::overfill::{CLEANUP_ROOM, CommandHash, Overfills, VolumeFull};
 use super::pace::Pace;
 use super::tree::Tree;
 use crate::isolators::memory_bytes;
 
-/// Usage of a volume, in percent of its size, above which the agent warns. `mezzo status` warns at
+/// Usage of a volume, in percent of its limit, above which the agent warns. `mezzo status` warns at
 /// the same level.
 const WARNING_PERCENT: u64 = 85;
 /// Maximum number of files that a launch visits in a volume. A larger volume is measured after the
@@ -40,6 +41,8 @@ pub struct VolumeUsage {
     pub size_bytes: Option<u64>,
     /// `None` before the first measurement.
     pub used_bytes: Option<u64>,
+    /// Smallest size that allows both the used bytes and the number of files.
+    pub needed_bytes: Option<u64>,
     pub in_use: bool,
 }
 
@@ -51,6 +54,7 @@ pub(super) struct Volume {
     /// Set at the first use, because that needs system calls.
     tree: OnceLock<Tree>,
     state: Mutex<State>,
+    overdraft: Mutex<Overdraft>,
     /// Keeps an older size from overwriting a newer size in the kernel.
     setting_quota: Mutex<()>,
     turn: Turn,
@@ -72,6 +76,10 @@ struct State {
 struct User {
     /// `None` if the container cannot write to the volume, or is exempt.
     breach: Option<BreachSignal>,
+    /// True if the container mounts the volume without holding its resource.
+    has_view: bool,
+    /// True if the container's framework grows the volume with its use.
+    may_overdraw: bool,
     /// Time from which the container may have written.
     since: Option<Instant>,
     /// Usage that the container found.
@@ -87,6 +95,15 @@ impl State {
         let Value::Scalar(megabytes) = self.resource.as_ref()?.value else { return None };
         Some(memory_bytes(megabytes))
     }
+
+    fn may_overdraw(&self) -> bool {
+        self.users.values().any(|user| user.may_overdraw)
+    }
+}
+
+/// Returns the role in the path of a volume.
+fn role_of(path: &Path) -> String {
+    path.iter().nth_back(1).unwrap_or_default().to_string_lossy().replace(' ', "/")
 }
 
 impl Volume {
@@ -94,10 +111,12 @@ impl Volume {
         path: PathBuf,
         file_system: Arc<FileSystem>,
         is_enforced: bool,
+        overdrafts: Arc<Overdrafts>,
         changed: Arc<Notify>,
     ) -> Arc<Self> {
         let (tree, state, setting_quota, turn) = Default::default();
         Arc::new(Volume {
+            overdraft: Mutex::new(Overdraft::new(overdrafts, &role_of(&path))),
             path,
             file_system,
             is_enforced,
@@ -110,20 +129,30 @@ impl Volume {
     }
 
     pub(super) fn usage(&self) -> VolumeUsage {
-        let mut names = self.path.iter().rev().map(|name| name.to_string_lossy().into_owned());
         let state = self.state.lock();
         VolumeUsage {
-            name: names.next().unwrap_or_default(),
-            role: names.next().unwrap_or_default().replace(' ', "/"),
+            name: self.path.file_name().unwrap_or_default().to_string_lossy().into_owned(),
+            role: role_of(&self.path),
             resource: state.resource.clone(),
             size_bytes: state.size_bytes(),
             used_bytes: state.used.map(|used| used.bytes),
+            needed_bytes: state.used.map(Usage::needed_bytes),
             in_use: !state.users.is_empty(),
         }
     }
 
     pub(super) fn is_persistent(&self) -> bool {
         self.state.lock().resource.is_some()
+    }
+
+    pub(super) fn has_persistence_id(&self, id: &str) -> bool {
+        self.state.lock().resource.as_ref().and_then(Resource::persistence_id) == Some(id)
+    }
+
+    pub(super) fn writers(&self) -> Vec<ContainerId> {
+        let state = self.state.lock();
+        let writers = state.users.iter().filter(|(_, user)| user.breach.is_some());
+        writers.map(|(id, _)| id.clone()).collect()
     }
 
     pub(super) fn is_current(&self) -> bool {
@@ -142,6 +171,32 @@ impl Volume {
         let mut state = self.state.lock();
         let user = state.users.entry(id.clone()).or_default();
         user.breach = user.breach.take().or(breach);
+    }
+
+    /// Like [`add_user`](Self::add_user), for a container that has a view of the volume.
+    pub(super) fn add_viewer(
+        &self,
+        id: &ContainerId,
+        breach: Option<BreachSignal>,
+        may_overdraw: bool,
+    ) {
+        self.add_user(id, breach);
+        self.change_user(id, |user| {
+            user.has_view = true;
+            user.may_overdraw |= may_overdraw;
+        });
+    }
+
+    pub(super) fn is_viewed_by(&self, id: &ContainerId) -> bool {
+        self.state.lock().users.get(id).is_some_and(|user| user.has_view)
+    }
+
+    /// Adapts the quota to the overdraft that the team's other volumes leave. Blocks briefly.
+    pub(super) fn follow_overdraft(&self) {
+        let has_quota = self.tree.get().is_some_and(|tree| tree.project.is_some());
+        if has_quota && self.state.lock().may_overdraw() {
+            self.apply_limit();
+        }
     }
 
     /// Sets the quota, and notes the usage that a new user finds. Blocks. Fails if the user may not
@@ -201,6 +256,7 @@ impl Volume {
     /// Removes the quota of a destroyed volume. Blocks.
     pub(super) fn remove_quota(&self) {
         self.state.lock().resource = None;
+        self.draw_overdraft();
         if self.tree.get().is_some() {
             self.apply_limit();
         }
@@ -238,10 +294,33 @@ impl Volume {
         if !self.is_enforced {
             return None;
         }
-        Usage::limit(self.state.lock().size_bytes()?)
+
+        let state = self.state.lock();
+        let mut bytes = state.size_bytes()?;
+        if state.may_overdraw() {
+            bytes = bytes.saturating_add(self.overdraft.lock().allowance(self.disk_bytes()));
+        }
+        Usage::limit(bytes)
     }
 
-    fn apply_limit(&self) -> &Tree {
+    /// Returns the size of the file system, which can change while the agent runs.
+    fn disk_bytes(&self) -> u64 {
+        Space::of(&self.file_system.path).map_or(u64::MAX, |space| space.total.bytes)
+    }
+
+    /// Charges the usage beyond the size to the team. A volume without users counts too, because a
+    /// team could otherwise overdraw one volume after another.
+    fn draw_overdraft(&self) {
+        let state = self.state.lock();
+        let amounts = state.used.zip(state.size_bytes());
+        let excess = amounts.map_or(0, |(used, size)| used.needed_bytes().saturating_sub(size));
+        if self.overdraft.lock().draw(excess, self.disk_bytes()) {
+            self.changed.notify_one();
+        }
+    }
+
+    /// Sets the quota, if the volume can have a project. Blocks.
+    pub(super) fn apply_limit(&self) -> &Tree {
         let tree = self.tree.get_or_init(|| self.open_tree());
         let _guard = self.setting_quota.lock();
         tree.set_limit(self.limit());
@@ -275,11 +354,15 @@ impl Volume {
         let is_almost_full = |used: Usage| {
             limit.is_some_and(|limit| used.bytes > limit.bytes / 100 * WARNING_PERCENT)
         };
-        if is_almost_full(used) && !state.used.is_some_and(is_almost_full) {
+        if is_almost_full(used) && !state.used.is_some_and(is_almost_full) && !state.may_overdraw()
+        {
             tracing::warn!(path = ?self.path, "a volume is more than {WARNING_PERCENT}% full; see `mezzo status`");
         }
         state.used = Some(used);
 
+        // A quota falls below the usage if two volumes have drawn the same overdraft at once. The
+        // kernel then refuses further writes, so no container needs to end.
+        let limit = if tree.project.is_some() && state.may_overdraw() { None } else { limit };
         for user in
             state.users.values_mut().filter(|user| user.since.is_some_and(|since| since <= started))
         {
@@ -320,5 +403,6 @@ impl Measurable for Volume {
             Ok(used) => self.record(tree, used, started),
             Err(error) => tracing::warn!(path = ?self.path, %error, "could not measure a volume"),
         }
+        self.draw_overdraft();
     }
 }

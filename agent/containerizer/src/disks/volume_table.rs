@@ -4,11 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use mezzo_agent_disk::FileSystem;
 use mezzo_types::{ContainerId, Resource, Resources};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::breach::BreachSignal;
+use super::overdraft::Overdrafts;
 use super::tree::FileSystems;
 use super::volume::Volume;
 use crate::volumes::{VolumeError, Volumes, list_named, locate, named_path};
@@ -32,7 +34,8 @@ pub(super) struct VolumeTable {
     file_systems: Arc<FileSystems>,
     is_enforced: bool,
     entries: Mutex<Entries>,
-    /// Notified when a volume needs a measurement.
+    pub(super) overdrafts: Arc<Overdrafts>,
+    /// Notified when a volume needs a measurement, or an overdraft has changed.
     pub(super) changed: Arc<Notify>,
 }
 
@@ -51,6 +54,7 @@ impl VolumeTable {
             file_systems,
             is_enforced,
             entries: Mutex::default(),
+            overdrafts: Arc::default(),
             changed: Arc::default(),
         };
 
@@ -75,6 +79,26 @@ impl VolumeTable {
             volume.set_resource(resource);
         }
         Some(volume)
+    }
+
+    /// Gives a container a view of the persistent volume `resource`.
+    pub(super) fn use_view(
+        &self,
+        resource: &Resource,
+        user: &ContainerId,
+        breach: Option<BreachSignal>,
+        may_overdraw: bool,
+    ) -> Option<Arc<Volume>> {
+        // The user precedes the size. Otherwise a restarted agent could set a quota without the
+        // overdraft for a moment, and fail a write.
+        let path = locate(&self.work_dir, resource).ok()?.path;
+        self.entry(&mut self.entries.lock(), path).add_viewer(user, breach, may_overdraw);
+        self.persistent(resource)
+    }
+
+    /// Returns the file system of the persistent volume `resource`.
+    pub(super) fn file_system_of(&self, resource: &Resource) -> Option<&FileSystem> {
+        Some(self.file_systems.of(&locate(&self.work_dir, resource).ok()?.path))
     }
 
     /// Replaces the persistent volumes with those in `total`, and returns the destroyed volumes.
@@ -158,7 +182,9 @@ impl VolumeTable {
     fn entry(&self, entries: &mut Entries, path: PathBuf) -> Arc<Volume> {
         Arc::clone(entries.volumes.entry(path).or_insert_with_key(|path| {
             let file_system = Arc::clone(self.file_systems.of(path));
-            Volume::new(path.clone(), file_system, self.is_enforced, Arc::clone(&self.changed))
+            let overdrafts = Arc::clone(&self.overdrafts);
+            let changed = Arc::clone(&self.changed);
+            Volume::new(path.clone(), file_system, self.is_enforced, overdrafts, changed)
         }))
     }
 }

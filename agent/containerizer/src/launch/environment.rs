@@ -304,6 +304,7 @@ mod tests {
             })),
             user: "root".to_owned(),
             resources: Resources::from_proto(&[ports]).expect("ports").allocate("web"),
+            viewed_volumes: Resources::new(),
         };
 
         let user = User {

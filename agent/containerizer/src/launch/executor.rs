@@ -133,6 +133,7 @@ mod tests {
             workload: Workload::Executor(Arc::new(executor.clone())),
             user: "root".to_owned(),
             resources: Resources::default(),
+            viewed_volumes: Resources::new(),
         };
         settings.environment_for(&executor, &spec, "10.0.0.2:5051").into_iter().collect()
     }

@@ -1,5 +1,7 @@
 //! Translates the volumes of a container into mounts for the launcher.
 
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
@@ -10,17 +12,21 @@ use mezzo_agent_container::{
 use mezzo_agent_images::{DirectoryCopy, Image};
 use mezzo_agent_launcher::SECRETS;
 use mezzo_agent_sys::FileAccess;
-use mezzo_types::{ContainerRequest, TmpfsRequest, VolumeRequest, VolumeSource};
+use mezzo_types::{ContainerRequest, TmpfsRequest, ViewRequest, VolumeRequest, VolumeSource};
 use tokio_util::sync::CancellationToken;
 
+use super::logs;
+use crate::disks::Disks;
 use crate::host::device_node::{device_at, is_in_device_directory};
 use crate::host::proc_mounts::ProcMounts;
 use crate::host::real_path::real_path;
 use crate::isolators::BoxError;
 use crate::provisioner::Provisioner;
-use crate::sandbox::FileOwner;
+use crate::sandbox::{FileOwner, Sandbox};
 use crate::visibility::private_paths;
-use crate::volumes::{self, HostPath, HostPathError, PersistentVolume};
+use crate::volumes::{
+    self, FileKind, HostPath, HostPathError, PersistentVolume, View, ViewedVolume,
+};
 use crate::{Container, ContainerizerConfig};
 
 /// Host id of the user `nobody` of a container.
@@ -50,6 +56,8 @@ enum SourceError {
     NoImage,
     #[error("the volume's plugin has not mounted it")]
     NotAttached,
+    #[error("only a command task outside a pod can have a view")]
+    ViewNotGranted,
     #[error("only a privileged container can mount the host path /; mount a more specific path")]
     HostRoot,
     #[error(
@@ -63,7 +71,9 @@ pub(super) struct Sources<'a> {
     pub(super) config: &'a ContainerizerConfig,
     pub(super) provisioner: &'a Provisioner,
     pub(super) proc_mounts: &'a ProcMounts,
+    pub(super) disks: &'a Disks,
     pub(super) spec: &'a ContainerSpec,
+    pub(super) sandbox: &'a Sandbox,
     pub(super) parent: Option<&'a Container>,
     pub(super) request: &'a ContainerRequest,
     pub(super) cancellation: &'a CancellationToken,
@@ -85,6 +95,8 @@ pub(super) struct Sources<'a> {
 impl Sources<'_> {
     /// Returns the container's mounts, parents first: `/a` comes before `/a/b`. Blocks.
     pub(super) fn mounts(&self) -> Result<Vec<Mount>, MountError> {
+        self.prepare_views()?;
+
         let mut mounts = Vec::new();
         // Mount persistent volumes only in a container with an image. Other containers reach their
         // volumes through symbolic links in the sandbox.
@@ -128,6 +140,11 @@ impl Sources<'_> {
                 VolumeSource::Named { name, copy } => {
                     self.named_volume(name, target, *copy, read_only)
                 }
+                VolumeSource::View(view) => self.viewed_volume(view).and_then(|volume| {
+                    let (path, inode) = volume.source(&view.subpath)?;
+                    source_inode = inode;
+                    Ok(MountSource::Path(path_bytes(path)))
+                }),
                 // With id mapping, files have the same owners as under Docker, and need no chown.
                 VolumeSource::External(_) => match external_paths.next() {
                     Some(path) => Ok(MountSource::IdMappedPath(path_bytes(path))),
@@ -154,7 +171,84 @@ impl Sources<'_> {
         }
 
         mounts.sort_by_key(|mount| mount.target.len());
+        for (volume, view) in self.request.views() {
+            self.create_mount_points(&volume.target, view, &mounts)
+                .map_err(|source| MountError { target: volume.target.clone(), source })?;
+        }
         Ok(mounts)
+    }
+
+    /// Prepares each viewed volume once, for all its views.
+    fn prepare_views(&self) -> Result<(), MountError> {
+        let map_id = |id| self.host_id(id);
+        let is_cancelled = || self.cancellation.is_cancelled();
+        let root = FileOwner { uid: map_id(0), gid: map_id(0) };
+
+        let mut all = Vec::from_iter(self.request.views());
+        all.sort_by_key(|(_, view)| &view.persistence_id);
+        for of_volume in all.chunk_by(|(_, a), (_, b)| a.persistence_id == b.persistence_id) {
+            let views = of_volume.iter().map(|(volume, request)| View {
+                request,
+                writer: (!volume.read_only).then_some(self.owner),
+                covered: match self.image {
+                    Some(image) if volume.target.starts_with('/') => Some(DirectoryCopy {
+                        layers: self.layers(image),
+                        source: Path::new(&volume.target),
+                        map_id: &map_id,
+                        is_cancelled: &is_cancelled,
+                    }),
+                    _ => None,
+                },
+            });
+
+            let (VolumeRequest { target, .. }, first) = of_volume[0];
+            let writers =
+                || self.disks.other_writers(&self.spec.container_id, &first.persistence_id);
+            let outcome = self
+                .viewed_volume(first)
+                .and_then(|volume| Ok(volume.prepare(views.collect(), root, writers)?))
+                .map_err(|source| MountError { target: target.clone(), source })?;
+            if let Some(warning) = outcome.warning(target) {
+                logs::warn(self.sandbox, &warning);
+            }
+        }
+        Ok(())
+    }
+
+    fn viewed_volume(&self, view: &ViewRequest) -> Result<ViewedVolume, BoxError> {
+        let mut granted = self.spec.viewed_volumes.iter();
+        let volume = granted.find(|volume| volume.persistence_id() == Some(&view.persistence_id));
+        let volume = volume.ok_or(SourceError::ViewNotGranted)?;
+        Ok(ViewedVolume::open(&volumes::locate(&self.config.work_dir, volume)?.path)?)
+    }
+
+    /// Creates the mount points that lie directly in the view at `target`. `mounts` lists parents
+    /// first.
+    fn create_mount_points(
+        &self,
+        target: &str,
+        view: &ViewRequest,
+        mounts: &[Mount],
+    ) -> Result<(), BoxError> {
+        let mut created = Vec::new();
+        for mount in mounts {
+            let Ok(rest) = as_path(&mount.target).strip_prefix(target) else { continue };
+            if rest.as_os_str().is_empty() || created.iter().any(|outer| rest.starts_with(outer)) {
+                continue;
+            }
+
+            if let Some(kind) = mount_point_kind(mount) {
+                let path = Path::new(&view.subpath).join(rest);
+                self.viewed_volume(view)?.create_mount_point(&path, kind)?;
+            }
+            created.push(rest);
+        }
+        Ok(())
+    }
+
+    fn layers(&self, image: &Image) -> Vec<PathBuf> {
+        let store = self.provisioner.images().layers_dir();
+        image.layers().iter().map(|layer| store.join(layer.to_string())).collect()
     }
 
     /// Returns the target of a volume that a mount of the sandbox's `path` would replace with an
@@ -243,9 +337,8 @@ impl Sources<'_> {
             return Ok(());
         }
 
-        let store = self.provisioner.images().layers_dir();
         let covered = DirectoryCopy {
-            layers: image.layers().iter().map(|layer| store.join(layer.to_string())).collect(),
+            layers: self.layers(image),
             source: Path::new(target),
             map_id: &|id| self.host_id(id),
             is_cancelled: &|| false,
@@ -313,9 +406,8 @@ impl Sources<'_> {
             && copy
             && target.starts_with('/')
         {
-            let store = self.provisioner.images().layers_dir();
             let directory = DirectoryCopy {
-                layers: image.layers().iter().map(|layer| store.join(layer.to_string())).collect(),
+                layers: self.layers(image),
                 source: Path::new(target),
                 map_id: &|id| self.host_id(id),
                 is_cancelled: &|| self.cancellation.is_cancelled(),
@@ -353,6 +445,24 @@ impl Sources<'_> {
         let id = &self.spec.container_id;
         Ok(MountSource::Overlay(self.provisioner.volume_overlay(id, number, image, self.owner)?))
     }
+}
+
+/// Returns `None` for a source in the sandbox, which may not have been fetched yet.
+fn mount_point_kind(mount: &Mount) -> Option<FileKind> {
+    let is_directory = match mount.source.as_ref()? {
+        MountSource::Path(path) | MountSource::IdMappedPath(path) => match as_path(path) {
+            path if path.starts_with(SECRETS) => false,
+            path if path.is_relative() => return None,
+            path => real_path(path).ok()?.is_dir(),
+        },
+        MountSource::Device(_) => false,
+        MountSource::Tmpfs(_) | MountSource::Overlay(_) | MountSource::RootfsPath(_) => true,
+    };
+    Some(if is_directory { FileKind::Directory } else { FileKind::File })
+}
+
+fn as_path(bytes: &[u8]) -> &Path {
+    Path::new(OsStr::from_bytes(bytes))
 }
 
 /// Resolves the path of a device node. Returns `None` unless both `path` and the resolved path are

@@ -369,12 +369,14 @@ fn add_file_systems(
     }
 
     let sources = Sources {
+        disks: services.disks,
         external_paths: &launch.external_paths,
         parent: launch.parent.as_ref().map(|parent| &*parent.container),
         config,
         provisioner,
         proc_mounts,
         spec,
+        sandbox,
         request,
         cancellation,
         image,

@@ -10,6 +10,8 @@ use std::str::FromStr;
 
 use mezzo_agent_container::{MountSource, id_in_container, path_bytes};
 use mezzo_agent_sys::{FileAccess, with_file_access};
+use mezzo_proto::v1;
+use mezzo_types::ALLOWED_HOST_PATHS_MAX;
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, open};
 use nix::sys::stat::{Mode, fstat, mkdirat};
@@ -107,6 +109,15 @@ impl HostPathError {
 }
 
 impl AllowedHostPaths {
+    /// Returns the entries for the agent's `AgentInfo`.
+    pub fn to_proto(&self) -> Vec<v1::AllowedHostPath> {
+        let to_proto = |entry: &Entry| v1::AllowedHostPath {
+            path: entry.path.to_string_lossy().into_owned(),
+            read_only: entry.read_only.then_some(true),
+        };
+        self.0.iter().map(to_proto).collect()
+    }
+
     /// Creates the missing directory `path` and its parents with the permissions of `user`. Does
     /// nothing unless the task may write below the closest existing directory. The arguments are
     /// those of [`resolve`](Self::resolve).
@@ -241,6 +252,8 @@ pub enum AllowedHostPathsError {
     UnknownOption { option: String, entry: String },
     #[error("'{0}' must be an absolute path without '..', such as /srv/data:ro")]
     Path(String),
+    #[error("at most {ALLOWED_HOST_PATHS_MAX} paths are allowed; list a common parent directory")]
+    TooMany,
 }
 
 /// Parses `PATH[:ro][:idmap],…`.
@@ -271,6 +284,9 @@ impl FromStr for AllowedHostPaths {
         };
 
         let entries = text.split(',').map(str::trim).filter(|text| !text.is_empty());
+        if entries.clone().count() > ALLOWED_HOST_PATHS_MAX {
+            return Err(AllowedHostPathsError::TooMany);
+        }
         entries.map(entry).collect::<Result<_, _>>().map(AllowedHostPaths)
     }
 }

@@ -63,9 +63,18 @@ pub(crate) fn fill_named(
     volume: &Path,
     write: impl FnOnce(&Path) -> io::Result<bool>,
 ) -> io::Result<()> {
-    let staging = staging_path(volume);
-    fs::create_dir_all(&staging)?;
-    let lock = File::open(&staging)?;
+    fill(volume, &staging_path(volume), write)
+}
+
+/// Like [`fill_named`] for any directory. No task may be able to redirect the two paths, or to
+/// enter `staging`.
+pub(super) fn fill(
+    volume: &Path,
+    staging: &Path,
+    write: impl FnOnce(&Path) -> io::Result<bool>,
+) -> io::Result<()> {
+    fs::create_dir_all(staging)?;
+    let lock = File::open(staging)?;
     lock.lock()?;
 
     let partial = staging.join("partial");

@@ -216,7 +216,13 @@ impl Core {
 
         self.statistics.executors_launched += 1;
         let resources = self.executor_resources(key);
-        self.launch_container(container, Workload::Executor(original), user, resources);
+        self.launch_container(
+            container,
+            Workload::Executor(original),
+            user,
+            resources,
+            Resources::new(),
+        );
         self.publish_executor(key);
     }
 

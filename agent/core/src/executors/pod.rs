@@ -76,7 +76,13 @@ impl Core {
             let user = command_user(info.command.as_ref(), &framework).unwrap_or_default();
             let resources = Resources::from_proto(&info.resources).unwrap_or_default();
             self.publish_task(&task);
-            self.launch_container(container, Workload::Task(info), user, resources);
+            self.launch_container(
+                container,
+                Workload::Task(info),
+                user,
+                resources,
+                Resources::new(),
+            );
         }
     }
 

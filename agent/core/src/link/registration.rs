@@ -72,6 +72,7 @@ impl Core {
             reports_ended_frameworks: true,
             lists_completed_tasks: true,
             supports_preemption: true,
+            supports_volume_views: true,
             answers_heartbeats: true,
             // The shell prepares images, and sets this field.
             prepares_images: false,

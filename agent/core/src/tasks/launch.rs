@@ -19,6 +19,14 @@ use crate::executors::ExecutorLaunch;
 use crate::input::LinkId;
 use crate::role_shares::TopLevelRole;
 use crate::updates::UpdateOwner;
+use crate::views;
+
+/// The settings of a valid command task.
+struct ValidCommand {
+    user: String,
+    resources: Resources,
+    viewed_volumes: Resources,
+}
 
 impl Core {
     /// Launches a task, unless the launch is a duplicate.
@@ -73,7 +81,7 @@ impl Core {
 
         let validated = self
             .validate_command(&key.1, &received.info, &framework, secrets_error)
-            .and_then(|valid| self.lending.admit(now, &valid.1).map(|()| valid));
+            .and_then(|valid| self.lending.admit(now, &valid.resources).map(|()| valid));
         // Only an executor can read `TaskInfo.data`, so a command task does not need it.
         received.drop_data();
         let mut task = Task::new(received, None);
@@ -81,7 +89,7 @@ impl Core {
 
         let admitted =
             self.check_admission(&key.0, &framework, task.top_level_role(), 1, task.bytes());
-        let (user, resources) = match (validated, admitted) {
+        let ValidCommand { user, resources, viewed_volumes } = match (validated, admitted) {
             (Ok(valid), Ok(())) => valid,
             (Err(failure), _) | (_, Err(failure)) => {
                 self.reject_task(now, &key, task, framework, &failure, changes);
@@ -100,22 +108,26 @@ impl Core {
         // are being fetched. So no status update is sent yet.
         self.persist_task(&key, changes);
         self.publish_task(&key);
-        self.launch_container(container, workload, user, resources);
+        self.launch_container(container, workload, user, resources, viewed_volumes);
     }
 
-    /// Validates a command task. Returns the user to run it as, and its resources.
     fn validate_command(
         &self,
         id: &TaskId,
         info: &v1::TaskInfo,
         framework: &v1::FrameworkInfo,
         secrets_error: Option<&str>,
-    ) -> Result<(String, Resources), Failure> {
+    ) -> Result<ValidCommand, Failure> {
         self.check_accepting_tasks(framework)?;
         if let Some(error) = secrets_error {
             return Err(Failure::failed(Reason::ContainerLaunchFailed, error));
         }
-        self.problems.check_disk(&info.resources)?;
+
+        // A task with a view cannot go to another agent, so it starts on a nearly full disk too.
+        let viewed_volumes = views::authorize(info, framework, self.operations.total())?;
+        if viewed_volumes.is_empty() {
+            self.problems.check_disk(&info.resources)?;
+        }
 
         let invalid = |rule: InvalidLaunch| {
             Failure::error(Reason::TaskInvalid, format!("task '{id}': {rule}"))
@@ -136,7 +148,8 @@ impl Core {
             return Err(Failure::dropped(Reason::ResourcesUnknown, message));
         }
 
-        Ok((command_user(Some(command), framework).map_err(invalid)?, resources))
+        let user = command_user(Some(command), framework).map_err(invalid)?;
+        Ok(ValidCommand { user, resources, viewed_volumes })
     }
 
     pub(crate) fn check_accepting_tasks(

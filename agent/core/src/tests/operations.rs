@@ -2,6 +2,7 @@
 //! acknowledged.
 
 mod overtaking;
+mod views;
 
 use mezzo_proto::internal::v1::{AcknowledgeOperation, ApplyOperation};
 use mezzo_proto::v1::OperationState;

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use crate::appc::AppcError;
+use crate::builtin::BuiltinError;
 use crate::local::LocalError;
 use crate::manifest::ManifestError;
 use crate::registry::{HostsError, RegistryError, RegistryFault};
@@ -28,6 +29,9 @@ pub enum PullError {
 
     #[error(transparent)]
     Appc(#[from] AppcError),
+
+    #[error(transparent)]
+    Builtin(#[from] BuiltinError),
 
     #[error(transparent)]
     Manifest(#[from] ManifestError),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::{Pull, PullError, Reporter};
 use crate::appc::AppcImage;
+use crate::builtin;
 use crate::config::ImagesConfig;
 use crate::digest::Digest;
 use crate::image_config::{ImageConfig, LayerIds};
@@ -69,6 +70,7 @@ impl Source {
                 Ok(Source::Local(blocking(open).await?))
             }
             Location::Appc(name) => Ok(Source::Appc(AppcImage::open(pull, &name).await?)),
+            Location::Builtin => Ok(Source::Appc(blocking(builtin::assemble).await?)),
             Location::Local { format, path } => {
                 let open = move || LocalImage::open(&config, format, Path::new(&path), &reference);
                 Ok(Source::Local(blocking(open).await?))

@@ -96,6 +96,8 @@ impl Launch {
     /// Refuses the data that only the framework may hand out. Access to one task must not open the
     /// data of all its tasks.
     fn check_framework_data(&self) -> Result<(), HttpError> {
+        self.request.check_no_views().map_err(|error| HttpError::bad_request(error.to_string()))?;
+
         // An executor may pass on a stored secret of its task, which has both a value and its
         // reference.
         let is_reference = |secret: &v1::Secret| secret.r#type() == v1::secret::Type::Reference;
@@ -236,6 +238,7 @@ impl ContainerApi {
             executor_id: executor.into(),
             user: launch.user().map_or(user, str::to_owned),
             resources: launch.resources()?,
+            viewed_volumes: Resources::new(),
             workload: Workload::Task(Arc::new(launch.task)),
         };
         Ok(self.nested.launch(record, spec, output)?)

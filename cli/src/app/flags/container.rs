@@ -84,7 +84,7 @@ enum VolumeError {
     #[error("use SOURCE:TARGET or SOURCE:TARGET:ro, for example /srv/data:/data")]
     Syntax,
     #[error(
-        "a named volume would be empty on the next agent; add :driver=DRIVER for an external volume, use a path, or give an app a --persistent-volume"
+        "a named volume would be empty on the next agent; use --mount for a volume of the project, add :driver=DRIVER for an external volume, or use a path"
     )]
     NoDriver,
     #[error(transparent)]

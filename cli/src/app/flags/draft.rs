@@ -2,7 +2,7 @@
 
 use mezzo_apps_model::{
     App, AppDefinition, ConfigFile, ContainerFields, DockerFields, Engine, Limit, Network,
-    NetworkMode, Parameter, PortMapping, Protocol, Route, Volume,
+    NetworkMode, Parameter, PortMapping, ProjectMount, Protocol, Route, Volume,
 };
 use mezzo_types::is_cluster_network;
 use serde_json::Value;
@@ -139,6 +139,10 @@ impl Draft {
     pub(super) fn files(&self) -> &[ConfigFile] {
         let stored = self.unless_unset("mezzo.files").map(|app| app.mezzo.files.as_slice());
         self.changes.mezzo.files.as_deref().or(stored).unwrap_or_default()
+    }
+
+    pub(super) fn mounts(&self) -> &[ProjectMount] {
+        self.unless_unset("mezzo.volumes").map(App::mounts).unwrap_or_default()
     }
 
     pub(super) fn port_mappings(&self) -> Option<&[PortMapping]> {

@@ -23,7 +23,7 @@ pub(super) fn define(old: Option<App>, line: &str) -> Option<App> {
     let (mut draft, mode) = match &old {
         Some(old) => (Draft::update(old.clone()), ApplyMode::Update),
         None => {
-            let mut definition = AppDefinition::new("/a".parse().unwrap());
+            let mut definition = AppDefinition::new("/a/b".parse().unwrap());
             definition.port_definitions = Patch::Set(Vec::new());
             (Draft::new(definition), ApplyMode::Create)
         }

@@ -8,6 +8,7 @@ use mezzo_apps_model::{
 
 use super::container::ContainerFlags;
 use super::files::FileFlags;
+use super::mounts::MountFlags;
 use super::{Draft, whole_seconds};
 use crate::arguments::Global;
 use crate::arguments::secret_file::{SecretFile, parse_secret_variable};
@@ -58,6 +59,9 @@ pub(crate) struct TaskFlags {
 
     #[command(flatten)]
     files: FileFlags,
+
+    #[command(flatten)]
+    mounts: MountFlags,
 
     /// Set a label; may be repeated.
     #[arg(long, value_name = "NAME=VALUE", value_parser = parse_variable)]
@@ -121,6 +125,7 @@ impl TaskFlags {
         self.files.write(draft)?;
         self.write_secret_files(draft);
 
+        self.mounts.write(draft)?;
         self.container.check_volumes(draft)?;
         self.container.write(draft);
         Ok(())

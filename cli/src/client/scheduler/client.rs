@@ -70,7 +70,7 @@ enum ExchangeError {
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct Refusal {
-    message: String,
+    pub(crate) message: String,
     pub(crate) details: Vec<Detail>,
     deployments: Vec<IgnoredAny>,
 }

@@ -2,7 +2,8 @@
 
 use hyper::StatusCode;
 use mezzo_access::SchedulerKind;
-use mezzo_apps_model::api::{AppStatus, Held, PREFIX};
+use mezzo_apps_model::SAVE_ANONYMOUS_VOLUMES;
+use mezzo_apps_model::api::{AppStatus, Held, PREFIX, Volume};
 use mezzo_apps_model::routing::RouterStatus;
 use mezzo_apps_notifications::api::TARGETS_PATH;
 use mezzo_health::secrets::MissingVersions;
@@ -98,6 +99,36 @@ pub(super) fn stayed_apps(statuses: &[AppStatus]) -> Vec<Finding> {
         }
     });
     findings.collect()
+}
+
+/// Lists the volumes of apps and projects. The check `apps` reports a scheduler that fails.
+pub(in crate::cluster) async fn volumes(
+    global: &Global,
+    frameworks: &GetFrameworks,
+) -> Vec<Volume> {
+    let check = Check("volumes");
+    let path = format!("{PREFIX}/volumes/");
+    ask(global, frameworks, check, SchedulerKind::APPS, &path, |_| check.ok("listed")).await.items
+}
+
+/// Lists the Compose services whose tasks have outlasted the first file after an upgrade.
+pub(super) fn tasks_before_mounts(statuses: &[AppStatus]) -> Option<Finding> {
+    let apps = statuses.iter().filter(|status| status.predates_mounts).map(|status| &status.app);
+    let anonymous = apps
+        .clone()
+        .flat_map(|app| app.mounts().iter().filter(|mount| mount.is_anonymous_in(&app.id)));
+    let hint = match join_problems(anonymous.map(|mount| mount.name.clone()).collect()) {
+        Some(names) => format!(
+            "`mezzo app restart APP` loses the files of {names}. First {SAVE_ANONYMOUS_VOLUMES}"
+        ),
+        None => "run `mezzo app restart APP` when it suits you".to_owned(),
+    };
+
+    let apps = join_problems(apps.map(|app| app.id.to_string()).collect())?;
+    Some(Check("projects").warning(
+        format!("tasks from Mezzo 0.2 get growing and lasting volumes at their next start: {apps}"),
+        hint,
+    ))
 }
 
 pub(super) async fn services(

@@ -96,7 +96,7 @@ fn print_first_entry(archive: &mut Pipe) -> io::Result<()> {
 
 /// Connects a session to `work`, which may block. Returns the results of the task's side and of
 /// this side.
-async fn exchange<T: Send + 'static, E: Send + 'static>(
+pub(crate) async fn exchange<T: Send + 'static, E: Send + 'static>(
     agent: &Agent,
     task: &Task,
     kind: Kind,
@@ -182,7 +182,14 @@ fn merge(from: &Path, to: &Path) -> io::Result<()> {
 }
 
 /// The end of an in-memory stream for one of Tokio's blocking threads.
-struct Pipe(DuplexStream);
+pub(crate) struct Pipe(DuplexStream);
+
+impl Pipe {
+    /// Ends the input of the session's command.
+    pub(crate) fn close(&mut self) -> io::Result<()> {
+        Handle::current().block_on(self.0.shutdown())
+    }
+}
 
 impl Read for Pipe {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {

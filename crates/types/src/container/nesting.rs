@@ -31,7 +31,7 @@ impl ContainerRequest {
             let rule = "a nested container has its own IPC namespace; share a volume instead";
             return Err(ContainerError::new("container.linux_info.ipc_mode", rule));
         }
-        Ok(())
+        self.check_no_views()
     }
 
     /// Validates the request for a task of a pod.

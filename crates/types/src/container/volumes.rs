@@ -6,7 +6,7 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::volume::source::{Type, sandbox_path};
 
 use super::external_volume::is_local_driver;
-use super::{ContainerError, ContainerRequest, ExternalVolumeRequest, ImageRequest};
+use super::{ContainerError, ContainerRequest, ExternalVolumeRequest, ImageRequest, ViewRequest};
 use crate::validate_container_path;
 
 /// Maximum number of volumes of a container. Each volume takes a file descriptor while the
@@ -42,6 +42,8 @@ pub enum VolumeSource {
     /// Docker's `local` driver. With `copy`, an empty volume first receives the image's files at
     /// the target.
     Named { name: String, copy: bool },
+    /// A persistent volume that the task does not hold.
+    View(ViewRequest),
     /// A volume of a Docker volume plugin.
     External(ExternalVolumeRequest),
     /// A writable directory that starts with the image's files at the target, and ends with the
@@ -203,8 +205,12 @@ impl VolumeSource {
                     copy,
                 )
             }
+            Type::View => {
+                let view = source.view.as_ref().ok_or_else(|| missing("view"))?;
+                Ok(Self::View(ViewRequest::parse(view)?))
+            }
             Type::CsiVolume | Type::Unknown => Err(invalid(
-                "source.type must be HOST_PATH, SANDBOX_PATH, SECRET, TEMPLATE or DOCKER_VOLUME",
+                "source.type must be HOST_PATH, SANDBOX_PATH, SECRET, TEMPLATE, VIEW or DOCKER_VOLUME",
             )),
         }
     }

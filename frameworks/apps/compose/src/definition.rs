@@ -1,10 +1,12 @@
 //! The finished definition of a service.
 
-use mezzo_apps_model::{AppDefinition, PathId, Route};
+use mezzo_apps_model::{AppDefinition, COMPOSE_SERVICE_LABEL, PathId, Route};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::translation::SERVICE_LABEL;
+/// The label of the services of `--no-start`. Its removal makes their start a new release, which
+/// waits for its dependencies as mere scaling would not.
+const UNSTARTED_LABEL: &str = "MEZZO_NOT_STARTED";
 
 /// The definition of a service, merged with its `x-mezzo`.
 ///
@@ -63,7 +65,7 @@ impl ServiceDefinition {
     }
 
     pub(crate) fn service_name(&self) -> Option<&str> {
-        self.json["labels"][SERVICE_LABEL].as_str()
+        self.json["labels"][COMPOSE_SERVICE_LABEL].as_str()
     }
 
     pub(crate) fn dependencies(&self) -> impl Iterator<Item = &str> {
@@ -84,8 +86,16 @@ impl ServiceDefinition {
         }
     }
 
-    pub(crate) fn has_volume_at(&self, path: &str) -> bool {
-        self.volumes().any(|volume| volume["containerPath"] == path)
+    /// Returns the definition without instances, or `None` for a job, which would run.
+    pub(crate) fn unstarted(&self) -> Option<ServiceDefinition> {
+        if !self.json["mezzo"]["job"].is_null() {
+            return None;
+        }
+
+        let mut definition = ServiceDefinition { id: self.id.clone(), json: self.json.clone() };
+        let labels = Value::from_iter([(UNSTARTED_LABEL, "true")]);
+        definition.merge(Value::from_iter([("instances", 0.into()), ("labels", labels)]));
+        Some(definition)
     }
 
     /// Returns whether the service writes to the external volume `name`.

@@ -14,16 +14,25 @@
 //! | `service` | One definition for each service |
 //! | `definition` | A definition together with the unchecked settings of `x-mezzo` |
 //! | `local` | Files and directories of the user's machine |
+//! | `mount`, `path_name` | An item of `volumes`, and the name of its path |
+//! | `data_paths`, `path_volume`, `host_path` | The paths that become volumes, and the files that are sent to them |
+//! | `deployed` | The project's apps and volumes, because a path keeps its volume |
 //! | `translation`, `stored` | The result, and its comparison with the apps that exist |
 //!
 //! A key that no module reads is reported as unknown, so no setting can be ignored by accident.
 //! `docs/decisions/0004-compose-reader.md` explains why no existing crate reads the format.
 
 mod content;
+mod data_paths;
 mod definition;
+mod deployed;
 mod env_file;
+mod host_path;
 mod local;
+mod mount;
 mod node;
+mod path_name;
+mod path_volume;
 mod project;
 mod report;
 mod service;
@@ -36,6 +45,7 @@ mod volume;
 mod yaml;
 
 pub use definition::ServiceDefinition;
+pub use path_volume::Import;
 pub use project::{Options, is_compose, translate};
 pub use report::{Message, Messages};
 pub use translation::Translation;

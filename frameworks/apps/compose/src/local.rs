@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use mezzo_apps_model::{ConfigFile, FILES_MAX};
+use mezzo_apps_model::{ConfigFile, FILES_BYTES_MAX, FILES_MAX};
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LocalError {
@@ -14,18 +14,14 @@ pub(crate) enum LocalError {
     NotAFile(PathBuf),
     #[error("{0} is not text in UTF-8")]
     NotText(PathBuf),
-    #[error("{path} is larger than {} KiB; keep it in the image, and remove the mount", ConfigFile::BYTES_MAX >> 10)]
-    TooLarge { path: PathBuf },
-    #[error(
-        "{0} has more than {FILES_MAX} entries; put code into the image, and data into a named volume"
-    )]
+    #[error("{path} is larger than {} KiB", bytes_max >> 10)]
+    TooLarge { path: PathBuf, bytes_max: usize },
+    #[error("{0} has more than {FILES_MAX} entries")]
     TooManyEntries(PathBuf),
-    #[error(
-        "{0} is missing or empty; local paths become read-only copies, so use a named volume for data"
-    )]
-    Empty(PathBuf),
-    #[error("the link {0} leads out of the mounted directory; mount its target separately")]
+    #[error("the link {0} leads out of the mounted directory")]
     ForeignLink(PathBuf),
+    #[error("{0} has changed between file and directory since it got its volume; use another path")]
+    ChangedType(PathBuf),
 }
 
 /// The copy of a local file or directory.
@@ -40,7 +36,7 @@ pub(crate) struct Tree {
 
 impl Tree {
     /// Reads the file or directory `source`, which the container gets at `target`. Skips the
-    /// targets that other mounts cover.
+    /// targets that other mounts cover. A missing path is an empty directory.
     pub fn read(
         source: &Path,
         target: &str,
@@ -48,7 +44,7 @@ impl Tree {
     ) -> Result<Tree, LocalError> {
         let root = match source.canonicalize() {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return Err(LocalError::Empty(source.to_owned()));
+                return Ok(Tree { files: Vec::new(), directories: vec![target.to_owned()] });
             }
             root => root.map_err(unreadable(source))?,
         };
@@ -86,12 +82,11 @@ impl Tree {
             }
         }
 
-        // Git cannot store an empty directory, so a directory for data often has a placeholder.
-        let is_placeholder = |path: &Path| {
-            [".gitkeep", ".gitignore", ".keep"].iter().any(|name| path.ends_with(name))
-        };
-        if source.is_dir() && tree.files.iter().all(|(path, _)| is_placeholder(path)) {
-            return Err(LocalError::Empty(source.to_owned()));
+        if tree.files.iter().map(|(_, file)| file.content.len()).sum::<usize>() > FILES_BYTES_MAX {
+            return Err(LocalError::TooLarge {
+                path: source.to_owned(),
+                bytes_max: FILES_BYTES_MAX,
+            });
         }
         Ok(tree)
     }
@@ -137,7 +132,10 @@ pub(crate) fn read(path: &Path) -> Result<Vec<u8>, LocalError> {
         .map_err(unreadable(path))?;
 
     if content.len() > ConfigFile::BYTES_MAX {
-        return Err(LocalError::TooLarge { path: path.to_owned() });
+        return Err(LocalError::TooLarge {
+            path: path.to_owned(),
+            bytes_max: ConfigFile::BYTES_MAX,
+        });
     }
     Ok(content)
 }

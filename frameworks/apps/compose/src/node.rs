@@ -61,6 +61,11 @@ impl<'a> Node<'a> {
         self.child(key, &self.value[key])
     }
 
+    /// Like [`get`](Self::get), but the mapping's other keys are not reported as unknown.
+    pub fn peek(&self, key: &str) -> Node<'a> {
+        self.child(key, &self.value[key])
+    }
+
     /// Returns `other` if this value is missing. Both are notations of one setting.
     pub fn or(self, other: Node<'a>) -> Node<'a> {
         if self.value.is_null() {

@@ -3,13 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use mezzo_apps_model::PathId;
 use mezzo_apps_model::routing::PortRanges;
+use mezzo_apps_model::{App, PathId, Timestamp, api};
+use mezzo_proto::v1::AllowedHostPath;
 use serde_json::Value;
 
 use crate::content::Content;
+use crate::data_paths::DataPaths;
+use crate::deployed::Deployed;
 use crate::env_file::{self, Format};
+use crate::local::Tree;
 use crate::node::Node;
+use crate::path_name::PathName;
 use crate::report::Report;
 use crate::variables::{Scope, Variables};
 use crate::volume::NamedVolume;
@@ -38,8 +43,21 @@ pub struct Options {
     pub allowed_ports: Option<PortRanges>,
     /// The ports of the existing TCP routes, which stay valid even if they are no longer allowed.
     pub routed_ports: BTreeSet<u16>,
-    /// True for `mezzo dev`, where an agent's loopback address is that of the user's machine.
+    /// True for `mezzo dev`, whose agents run on the user's machine.
     pub is_dev: bool,
+    /// The stored apps that the user can see.
+    pub apps: Vec<App>,
+    /// The volumes that the user can see.
+    pub volumes: Vec<api::Volume>,
+    /// The `--allowed-host-paths` of each agent; `None` if they are unknown.
+    pub allowed_host_paths: Option<Vec<Vec<AllowedHostPath>>>,
+    /// True if agents are down, so that `allowed_host_paths` may lack a path.
+    pub lacks_agents: bool,
+    /// The mounted paths whose local files are written into their volumes in any case.
+    pub send: Vec<String>,
+    /// The mounted paths whose local files are not sent.
+    pub empty: Vec<String>,
+    pub now: Timestamp,
 }
 
 /// The parts of a file that services refer to.
@@ -48,6 +66,7 @@ pub(crate) struct Project<'a> {
     pub name: String,
     pub group: PathId,
     pub options: &'a Options,
+    pub deployed: Deployed<'a>,
     pub variables: Variables,
     /// The services of all profiles.
     pub all_services: &'a Value,
@@ -82,8 +101,10 @@ pub fn translate(mut document: Value, options: &Options) -> Translation {
     root.get("version");
 
     let services = root.get("services");
+    let group = group(&name, options, &root.get("name"));
     let project = Project {
-        group: group(&name, options, &root.get("name")),
+        deployed: Deployed::of(&group, options),
+        group,
         services: active_services(&services, options, &variables),
         all_services: services.value,
         networks: section(&root.get("networks"), network),
@@ -101,6 +122,8 @@ pub fn translate(mut document: Value, options: &Options) -> Translation {
 
 fn translate_services(project: &Project<'_>, services: &Node<'_>) -> Translation {
     let mut translation = Translation { group: project.group.clone(), ..Translation::default() };
+    let data = DataPaths::find(project, services, &mut translation);
+
     for (name, node) in services.entries() {
         let mut output = &mut Translation::default();
         let id = project.id_of(&name).unwrap_or_default();
@@ -114,7 +137,7 @@ fn translate_services(project: &Project<'_>, services: &Node<'_>) -> Translation
 
         // A service without a usable id is read only for its errors.
         if project.services.contains_key(&name) {
-            service::translate(project, &name, &id, &node, output);
+            service::translate(project, &data, &name, &id, &node, output);
         }
     }
 
@@ -137,6 +160,57 @@ impl Project<'_> {
             _ => self.options.directory.join(text),
         };
         path.components().collect()
+    }
+
+    /// Returns the name of a mounted path. `docker compose config` and `$PWD` make local paths
+    /// absolute, so a path within the project or within a volume's path is made relative again.
+    pub fn path_name(&self, text: &str) -> PathName {
+        let path = PathName::new(text);
+        let with_volumes = self.deployed.volume_paths();
+        let is_host_path =
+            !self.options.is_dev && self.deployed.host_paths().any(|used| used == path);
+        if is_host_path || with_volumes.iter().any(|top| top.contains(&path)) {
+            return path;
+        }
+
+        let own = self.options.directory.parent().map(|_| PathName::new("."));
+        let relative = |base: &PathName| Some(base.join(path.below(&self.absolute_path(base))?));
+        with_volumes.iter().chain(&own).find_map(relative).unwrap_or(path)
+    }
+
+    pub fn absolute_path(&self, path: &PathName) -> PathName {
+        PathName::new(&self.local_path(path.as_str()).to_string_lossy())
+    }
+
+    pub fn is_sent(&self, path: &PathName) -> bool {
+        self.options.send.iter().any(|text| self.path_name(text) == *path)
+    }
+
+    pub fn is_emptied(&self, path: &PathName) -> bool {
+        self.options.empty.iter().any(|text| self.path_name(text) == *path)
+    }
+
+    pub fn refuse_missing_file(&self, path: &PathName, origin: &Node<'_>) {
+        if path.looks_like_file() && !self.local_path(path.as_str()).exists() {
+            origin.error(format!(
+                "{path} is missing, and looks like a file; create the file or the directory"
+            ));
+        }
+    }
+
+    /// Lists the files of `tree` in `output`, and warns about those that look like secrets.
+    pub fn record_uploads(&self, tree: &Tree, origin: &Node<'_>, output: &mut Translation) {
+        for (source, file) in &tree.files {
+            let mut secrets = self.secrets.values().filter_map(|secret| secret.file.as_ref());
+            if file.content.contains("PRIVATE KEY-----")
+                || source.ends_with(".env")
+                || secrets.any(|secret| self.local_path(secret) == *source)
+            {
+                origin
+                    .warn(format!("{} looks confidential; pass it in `secrets`", source.display()));
+            }
+            output.uploads.insert(source.clone());
+        }
     }
 }
 
@@ -205,13 +279,7 @@ fn active_services<'a>(
     let mut unused = wanted.clone();
     let mut active = BTreeMap::new();
     for (name, node) in services.entries() {
-        // `get` would report the other keys of an inactive service as unknown.
-        let profiles = Node {
-            value: &node.value["profiles"],
-            path: format!("{}.profiles", node.path),
-            ..node
-        }
-        .texts();
+        let profiles = node.peek("profiles").texts();
 
         let selects = |name: &&str| *name == "*" || profiles.iter().any(|profile| profile == name);
         unused.retain(|name| !selects(name));

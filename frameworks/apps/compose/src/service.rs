@@ -8,7 +8,7 @@
 //! | `resources`, `placement`, `updates` | The rest of `deploy` |
 //! | `network`, `ports` | Networks, names, `ports` and `expose` |
 //! | `health` | `healthcheck` |
-//! | `mount`, `volumes` | `volumes` |
+//! | `volumes`, `paths`, `volumes_from` | `volumes` and `volumes_from` |
 //! | `secrets` | `secrets` and `configs` |
 //! | `extension` | `x-mezzo` |
 //! | `unsupported` | The keys that have no equivalent |
@@ -16,9 +16,9 @@
 mod extension;
 mod health;
 mod lifecycle;
-mod mount;
 mod network;
 mod parameters;
+mod paths;
 mod placement;
 mod ports;
 mod process;
@@ -27,18 +27,21 @@ mod secrets;
 mod unsupported;
 mod updates;
 mod volumes;
+mod volumes_from;
 
 use std::collections::BTreeSet;
 
 use mezzo_apps_model::{AppDefinition, ConfigFile, Network, Patch, PathId, Volume};
 
 use crate::Translation;
+use crate::data_paths::DataPaths;
 use crate::node::Node;
 use crate::project::Project;
 
 /// A service, and its definition so far.
 struct Service<'a> {
     project: &'a Project<'a>,
+    data: &'a DataPaths,
     name: &'a str,
     node: &'a Node<'a>,
     definition: AppDefinition,
@@ -50,6 +53,7 @@ struct Service<'a> {
 /// Adds the definition of a service, its secrets and its local files to `output`.
 pub(crate) fn translate<'a>(
     project: &'a Project<'a>,
+    data: &'a DataPaths,
     name: &'a str,
     id: &PathId,
     node: &'a Node<'a>,
@@ -61,7 +65,8 @@ pub(crate) fn translate<'a>(
     definition.mezzo.aliases = Some(BTreeSet::new());
     definition.port_definitions = Patch::Set(Vec::new());
     definition.container.port_mappings = Some(Vec::new());
-    let mut service = Service { project, name, node, definition, output, is_exclusive: false };
+    let mut service =
+        Service { project, data, name, node, definition, output, is_exclusive: false };
 
     // The project has already selected the service.
     node.get("profiles");

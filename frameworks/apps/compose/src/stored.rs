@@ -2,16 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use mezzo_apps_model::App;
+use mezzo_apps_model::{App, COMPOSE_SERVICE_LABEL, PathId};
 
-use crate::translation::SERVICE_LABEL;
 use crate::{Message, ServiceDefinition, Translation};
 
 impl Translation {
     /// Returns whether a stored app comes from a service that the file no longer has.
     pub fn is_orphan(&self, app: &App) -> bool {
         app.id.parent().as_ref() == Some(&self.group)
-            && app.labels.contains_key(SERVICE_LABEL)
+            && app.labels.contains_key(COMPOSE_SERVICE_LABEL)
             && !self.ids.contains(&app.id)
     }
 
@@ -25,30 +24,20 @@ impl Translation {
     /// Adds errors for the changes of volumes that work with Docker, but not here.
     pub fn check_volumes(&mut self, stored: &[App]) {
         for definition in &self.definitions {
-            let problem = match stored.iter().find(|app| app.id == definition.id) {
-                Some(old) => self.blocked_writer(definition, old),
-                None => self.moved_volume(definition, stored),
-            };
+            let old = stored.iter().find(|app| app.id == definition.id);
+            let problem = old.and_then(|old| self.blocked_writer(definition, old));
             let service = definition.service_name().unwrap_or_default();
             let path = format!("services.{service}.volumes");
             self.messages.errors.extend(problem.map(|text| Message { path, text }));
         }
     }
 
-    /// A persistent volume belongs to its app, so a renamed service would start without its data.
-    fn moved_volume(&self, new: &ServiceDefinition, stored: &[App]) -> Option<String> {
-        for orphan in stored.iter().filter(|app| self.is_orphan(app)) {
-            for (name, _) in orphan.persistent_volumes() {
-                if new.has_volume_at(name) {
-                    return Some(format!(
-                        "the data of '{name}' stays with {}; keep that service's name, or rename \
-                         the volume to start empty",
-                        orphan.id
-                    ));
-                }
-            }
-        }
-        None
+    /// Returns the definitions that start and stop nothing: those of the new and the stopped
+    /// services, without instances.
+    pub fn unstarted(&self, stored: &[App]) -> Vec<ServiceDefinition> {
+        let runs = |id: &PathId| stored.iter().any(|app| app.id == *id && app.instances > 0);
+        let stopped = self.definitions.iter().filter(|definition| !runs(&definition.id));
+        stopped.filter_map(ServiceDefinition::unstarted).collect()
     }
 
     /// The running instance would keep a new writer out, while its own update waits for that

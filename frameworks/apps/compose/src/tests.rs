@@ -1,6 +1,8 @@
 //! The meaning of translations, and their messages. The suite `compose` compares the notations with
 //! Docker Compose.
 
+mod volumes;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
@@ -52,7 +54,7 @@ fn reports_all_errors_with_their_paths() {
             command: one && two
             depends_on: [c]
             deploy: {resources: {limits: {memory: much, cpu: 1}}}
-            volumes: ["data:/a", "/run/docker.sock:/b", "./missing:/c", "other:/d"]
+            volumes: ["data:/a", "/run/docker.sock:/b", "./missing.pem:/c", "other:/d"]
             x-mezzo: {route: [a.example]}
         "#,
     );
@@ -61,7 +63,7 @@ fn reports_all_errors_with_their_paths() {
         paths(&translation.messages.errors),
         "a.build a.cap_add[0] a.enviroment a.ports[1] b.command b.depends_on[0] \
          b.deploy.resources.limits.cpu b.deploy.resources.limits.memory b.image b.volumes[1] \
-         b.volumes[2] b.volumes[3] b.x-mezzo.route volume volumes.data"
+         b.volumes[2] b.volumes[3] b.x-mezzo.route volume"
     );
     assert!(translation.messages.errors.iter().any(|error| error.text.ends_with("'environment'?")));
 }
@@ -70,13 +72,13 @@ fn reports_all_errors_with_their_paths() {
 fn warns_about_settings_that_do_less_than_in_docker() {
     let translation = read(
         "networks: {back: }\n\
-         services: {a: {image: a$TAG, sysctls: [a=1], dns: 192.0.2.1, volumes: [/cache], logging: {driver: gelf}}, \
+         services: {a: {image: a$TAG, sysctls: [a=1], dns: 192.0.2.1, logging: {driver: gelf}}, \
          b: {image: b, networks: [back]}}",
     );
     assert_eq!(apps(&translation).len(), 2);
     assert_eq!(
         paths(&translation.messages.warnings),
-        "networks a.dns a.image a.logging.driver a.sysctls a.volumes[0]"
+        "networks a.dns a.image a.logging.driver a.sysctls"
     );
 }
 
@@ -196,18 +198,15 @@ fn orphans_exclude_inactive_services_and_other_apps() {
 fn refuses_directories_that_cannot_be_copied() {
     let project = tempfile::tempdir().unwrap();
     let path = |name: &str| project.path().join(name);
-    for name in ["data", "leak", "loop", "large"] {
+    for name in ["leak", "loop", "large"] {
         fs::create_dir(path(name)).unwrap();
     }
-    fs::write(path("data/.gitkeep"), "").unwrap();
     fs::write(path("large/file"), vec![0; 1 << 20]).unwrap();
     std::os::unix::fs::symlink("/etc/passwd", path("leak/link")).unwrap();
     std::os::unix::fs::symlink(".", path("loop/link")).unwrap();
 
-    for (name, reason) in
-        [("data", "empty"), ("leak", "leads out"), ("loop", "links"), ("large", "larger")]
-    {
-        let text = format!("services: {{a: {{image: a, volumes: ['./{name}:/a']}}}}");
+    for (name, reason) in [("leak", "leads out"), ("loop", "links"), ("large", "into the image")] {
+        let text = format!("services: {{a: {{image: a, volumes: ['./{name}:/a:ro']}}}}");
         let errors = read_in(project.path(), &text).messages.errors;
         assert!(errors.first().unwrap().text.contains(reason), "{errors:?}");
     }
@@ -223,20 +222,15 @@ fn service_reaches_itself_by_name_before_it_is_ready() {
 }
 
 #[test]
-fn refuses_changes_that_would_leave_data_behind_or_never_end() {
-    let renamed = "b: {image: a, volumes: ['up:/a']}";
-    let second_writer = format!("{renamed}, a: {{image: a, volumes: ['up:/a'], depends_on: [b]}}");
-    for (driver, services, path) in
-        [("local", renamed, "b.volumes"), ("rclone", &second_writer, "a.volumes")]
-    {
-        let file = |services| {
-            read(&format!("volumes: {{up: {{driver: {driver}}}}}\nservices: {{{services}}}"))
-        };
+fn refuses_second_writer_of_a_plugins_volume_that_would_wait_for_ever() {
+    let file =
+        |services| read(&format!("volumes: {{up: {{driver: rclone}}}}\nservices: {{{services}}}"));
+    let mut changed = file(
+        "a: {image: a, volumes: ['up:/a'], depends_on: [b]}, b: {image: a, volumes: ['up:/a']}",
+    );
 
-        let mut changed = file(services);
-        changed.check_volumes(&apps(&file("a: {image: a, volumes: ['up:/a']}")));
-        assert_eq!(paths(&changed.messages.errors), path);
-    }
+    changed.check_volumes(&apps(&file("a: {image: a, volumes: ['up:/a']}")));
+    assert_eq!(paths(&changed.messages.errors), "a.volumes");
 }
 
 #[test]

@@ -5,10 +5,7 @@ use std::path::PathBuf;
 
 use mezzo_apps_model::{Detail, PathId};
 
-use crate::{Message, Messages, ServiceDefinition};
-
-/// The label that marks the apps of Compose files. Its value is the service's name.
-pub(crate) const SERVICE_LABEL: &str = "com.docker.compose.service";
+use crate::{Import, Message, Messages, ServiceDefinition};
 
 /// The apps and jobs of a Compose file. If it has errors, they lack the invalid settings, and serve
 /// only to find more errors.
@@ -21,6 +18,12 @@ pub struct Translation {
     pub secrets: BTreeMap<String, Vec<u8>>,
     /// The local files whose content leaves the machine.
     pub uploads: BTreeSet<PathBuf>,
+    /// The local paths to import before the services start.
+    pub imports: Vec<Import>,
+    /// The volumes that get changed files, unless their agent finds a task's data in the way.
+    pub updated_volumes: BTreeSet<String>,
+    /// True if the result depends on [`Options::allowed_host_paths`](crate::Options).
+    pub has_host_paths: bool,
     pub messages: Messages,
     /// The ids of the services of all profiles.
     pub(crate) ids: BTreeSet<PathId>,

@@ -1,24 +1,23 @@
 //! The entries of the top-level key `volumes`.
 
-use mezzo_apps_model::ExternalVolume;
+use mezzo_apps_model::{ExternalVolume, ProjectMount};
 use mezzo_types::parse_size;
 
 use crate::content::external_and_name;
+use crate::mount::Mount;
 use crate::node::Node;
+use crate::project::Project;
 use crate::report::EXTENSION;
-
-/// Size of a persistent volume without `x-mezzo.size`. A volume can grow but not shrink, so the
-/// default is modest.
-const DEFAULT_SIZE_MB: u64 = 2048;
 
 pub(crate) struct NamedVolume<'a> {
     pub node: Node<'a>,
-    /// `None` for a persistent volume.
+    /// `None` for a volume of the project.
     driver: Option<String>,
     options: Vec<(String, String)>,
     is_external: bool,
     name: Option<String>,
     size_mb: Option<u64>,
+    is_per_replica: bool,
 }
 
 impl<'a> NamedVolume<'a> {
@@ -26,28 +25,26 @@ impl<'a> NamedVolume<'a> {
         node.ignore(&["labels"], "volumes have no labels");
         let extension = node.get(EXTENSION);
 
+        let options = node.get("driver_opts").pairs().into_iter();
+        let options = Vec::from_iter(options.map(|(key, value)| (key, value.unwrap_or_default())));
+
         // Docker does not allow the key `driver` in an external volume.
         let driver =
             extension.get("driver").or(node.get("driver")).text().filter(|name| name != "local");
         if driver.is_some() {
             extension.ignore(&["size"], "the driver decides the size");
-        } else {
+            extension.refuse(&["perReplica"], "remove it or the driver");
+        } else if options.iter().any(|(_, value)| !value.is_empty()) {
             node.refuse(
                 &["driver_opts"],
                 "name a volume plugin as the driver, or mount an absolute path of the agents",
             );
-            node.refuse(
-                &["external"],
-                "name the volume's plugin in x-mezzo.driver, or remove the key to get a \
-                 new, empty volume",
-            );
         }
 
-        let size = extension
-            .get("size")
-            .parse("a size with a unit, such as 10G", |text| parse_size(text).ok());
-        let options = node.get("driver_opts").pairs().into_iter();
-        let options = options.map(|(key, value)| (key, value.unwrap_or_default())).collect();
+        // A variable cannot remove a key, so an empty value stands for the default.
+        let size = Some(extension.get("size")).filter(|size| size.value != "").and_then(|size| {
+            size.parse("a size with a unit, such as 10G", |text| parse_size(text).ok())
+        });
         let (is_external, name) = external_and_name(&node);
 
         NamedVolume {
@@ -57,6 +54,7 @@ impl<'a> NamedVolume<'a> {
             is_external,
             name,
             size_mb: size.map(|bytes| bytes.div_ceil(1 << 20)),
+            is_per_replica: extension.get("perReplica").is_true(),
         }
     }
 
@@ -64,12 +62,7 @@ impl<'a> NamedVolume<'a> {
     pub fn of_plugin(&self, key: &str, project: &str) -> Option<ExternalVolume> {
         let default = if self.is_external { key.to_owned() } else { format!("{project}_{key}") };
         let name = self.name.as_ref().unwrap_or(&default);
-        let Some(driver) = &self.driver else {
-            if *name != default {
-                self.node.ignore(&["name"], "a persistent volume belongs to its service");
-            }
-            return None;
-        };
+        let driver = self.driver.as_ref()?;
 
         let text = format!(
             "has the data of Docker's volume '{name}' only if an administrator lists that name in \
@@ -84,13 +77,30 @@ impl<'a> NamedVolume<'a> {
         Some(ExternalVolume::new(name, driver.trim_end_matches(":latest"), self.options.clone()))
     }
 
-    pub fn size_mb(&self) -> u64 {
-        self.size_mb.unwrap_or_else(|| {
-            self.node.note(format!(
-                "starts without the image's files, and holds at most {DEFAULT_SIZE_MB} \
-                 MiB; `x-mezzo: {{size: 10G}}` enlarges it"
-            ));
-            DEFAULT_SIZE_MB
-        })
+    /// Returns the entry for a mount of a volume without a driver.
+    pub fn of_project(&self, key: &str, project: &Project<'_>, mount: &Mount<'_>) -> ProjectMount {
+        ProjectMount {
+            size: self.size_mb,
+            per_replica: self.is_per_replica,
+            external: self.is_external,
+            ..mount.of_volume(self.name_in(project, key))
+        }
+    }
+
+    /// Returns the volume's name within the project. An existing volume wins, whether it was
+    /// created under Docker's name or under the key.
+    fn name_in<'b>(&'b self, project: &Project<'_>, key: &'b str) -> &'b str {
+        // In Docker, the volume of another key has a prefix, and is thus a different volume.
+        let name = self.name.as_deref().filter(|name| !project.volumes.contains_key(*name));
+        let Some(name) = name else { return key };
+
+        // `docker compose config` writes Docker's default name, which is PROJECT_KEY.
+        let short = match name.strip_prefix(&format!("{}_", project.name)) {
+            Some(rest) => rest,
+            None if name.ends_with(&format!("_{key}")) => key,
+            None => name,
+        };
+        let mut candidates = [name, short, key].into_iter();
+        candidates.find(|name| project.deployed.has_volume(name)).unwrap_or(short)
     }
 }

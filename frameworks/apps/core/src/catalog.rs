@@ -139,6 +139,27 @@ impl Catalog {
         }
     }
 
+    /// Gives all versions of an app another notation, with the same names, ports and role.
+    pub(crate) fn rewrite(
+        &mut self,
+        id: &PathId,
+        convert: impl Fn(&App) -> App,
+        store: &mut Store,
+    ) {
+        if let Some(current) = self.apps.get_mut(id) {
+            *current = Arc::new(convert(current));
+        }
+
+        let Some(history) = self.histories.get_mut(id) else { return };
+        for old in Vec::from_iter(history.times().filter_map(|time| history.at(time))) {
+            let app = convert(&old);
+            if app != *old {
+                history.insert(app.version, Some(&app));
+                store.put(Table::Versions, version_name(id, app.version), &(id, app.version, &app));
+            }
+        }
+    }
+
     pub(crate) fn claims(&self) -> &Claims {
         &self.claims
     }

@@ -13,20 +13,25 @@ use mezzo_toolkit::PortRotation;
 use mezzo_types::{AgentId, IdSource, Now};
 
 use crate::agents::Agents;
+use crate::census::Census;
 use crate::kept_volumes::KeptVolumes;
 use crate::last_restore::LastRestore;
 use crate::missing_agents::MissingAgents;
+use crate::project_volumes::ProjectVolumes;
 use crate::quota::QuotaReading;
+use crate::reservation_id::ReservationId;
+use crate::rooms::Rooms;
 use crate::store::Store;
 use crate::timers::{Timer, Timers};
+use crate::volume_growth::VolumeGrowth;
 use crate::volume_writers::VolumeWriters;
-use crate::{Config, Effect, Event, InstanceId};
+use crate::{Config, Effect, Event, InstanceId, VolumeId};
 
 /// Size of one role's launches in a round, which stay in memory until the round ends. It suffices
 /// for 10,000 usual tasks.
 const ROUND_LAUNCH_BYTES_MAX: usize = 16 << 20;
 
-pub(crate) type Engine = mezzo_instances::Engine<PathId, InstanceId>;
+pub(crate) type Engine = mezzo_instances::Engine<PathId, ReservationId>;
 
 pub(crate) struct Context {
     pub config: Config,
@@ -45,6 +50,10 @@ pub(crate) struct Context {
     pub has_all_agents: bool,
     pub last_restore: LastRestore,
     pub kept: KeptVolumes,
+    pub volumes: ProjectVolumes,
+    pub growth: VolumeGrowth,
+    pub rooms: Rooms,
+    pub census: Census,
     pub ports: PortRotation,
     pub missing_agents: MissingAgents,
     pub writers: VolumeWriters,
@@ -86,6 +95,10 @@ impl Context {
             has_all_agents: false,
             last_restore: LastRestore::default(),
             kept: KeptVolumes::default(),
+            volumes: ProjectVolumes::default(),
+            growth: VolumeGrowth::default(),
+            rooms: Rooms::default(),
+            census: Census::default(),
             network: None,
             ports: PortRotation::default(),
             missing_agents: MissingAgents::default(),
@@ -107,7 +120,11 @@ impl Context {
     }
 
     pub fn reservation(&self, id: &InstanceId) -> Reservation {
-        self.engine.reservation(&id.app, id)
+        self.engine.reservation(&id.app, &id.into())
+    }
+
+    pub fn volume_reservation(&self, id: &VolumeId) -> Reservation {
+        self.engine.reservation(id.project(), &id.into())
     }
 
     pub fn is_subscribed(&self) -> bool {

@@ -1,12 +1,12 @@
 //! Errors of the scheduler.
 
 use mezzo_apps_model::project::{ReleaseId, Stay};
-use mezzo_apps_model::{Invalid, PathId, Timestamp};
+use mezzo_apps_model::{Invalid, PathId, Timestamp, VolumeKey};
 use mezzo_limits::Excess;
 use mezzo_toolkit::master_limits::{ROLE_LIST_BYTES_MAX, ROLES_MAX, SizeError};
 use mezzo_types::TaskId;
 
-use crate::{DeploymentId, DomainError, InstanceId};
+use crate::{DeploymentId, DomainError, InstanceId, TransferError, VolumeId};
 
 /// The reason why a request was refused. The request changed nothing.
 #[derive(Debug, thiserror::Error)]
@@ -59,6 +59,10 @@ pub enum Error {
     ReleaseIsGone(ReleaseId, PathId),
     #[error(transparent)]
     Domain(#[from] DomainError),
+    #[error(transparent)]
+    Volume(#[from] VolumeError),
+    #[error(transparent)]
+    Transfer(#[from] TransferError),
     #[error("App '{0}' has no kept volumes")]
     NoKeptVolumes(PathId),
     #[error("'{0}' is held; `mezzo app explain {0}` shows why, and how to end the hold")]
@@ -103,6 +107,30 @@ pub enum Error {
         "The role '{0}' does not fit: all apps together may have {ROLES_MAX} roles, whose names have {ROLE_LIST_BYTES_MAX} bytes; use the role of an existing app"
     )]
     TooManyRoles(String),
+}
+
+/// The reason why a project's volume cannot be deleted or chosen.
+#[derive(Debug, thiserror::Error)]
+pub enum VolumeError {
+    #[error("the volume {} does not exist; `mezzo app volumes ls` lists the volumes", .0.short())]
+    Unknown(VolumeId),
+    #[error(
+        "the volume {key} cannot be deleted while {user} mounts it; remove the mount or the app first"
+    )]
+    Mounted { key: VolumeKey, user: PathId },
+    #[error(
+        "that volume of {0} is neither replaced nor contested; `mezzo app volumes ls` lists the states"
+    )]
+    NoCandidate(VolumeKey),
+    #[error("the current volume {0} belongs to another role; only that role can give it up")]
+    OtherRole(VolumeKey),
+    #[error("the name {0} can have only one volume; give only one of its IDs")]
+    ChosenTwice(VolumeKey),
+    #[error(
+        "the users of {key} could not start, because they also need {others} on {host}; add the \
+         IDs of the volumes there, which `mezzo app volumes ls` shows"
+    )]
+    Split { key: VolumeKey, host: String, others: String },
 }
 
 /// The reason why an app's instances cannot be spread again.

@@ -21,6 +21,7 @@ pub(crate) use task::{condition_of, message_of, state_name};
 
 use crate::RestoreError;
 use crate::catalog::VersionCache;
+use crate::rooms::without_room;
 
 /// Number of failed health checks in a row that take a working instance out of routing.
 const FAILED_PROBES_MAX: u32 = 2;
@@ -51,7 +52,7 @@ pub struct Instance {
     pub(crate) follows_failure: bool,
     /// True if the task was found running, so that its configuration is unknown, and `app` is only
     /// a guess.
-    pub(crate) is_foreign: bool,
+    pub is_foreign: bool,
     /// The resources with which a foreign task was found, without its volumes.
     pub(crate) found_size: Option<PodResources>,
     /// True if the instance's reservation may hold more than its task uses.
@@ -290,9 +291,34 @@ impl Instance {
         }
     }
 
-    /// Returns the part of `demand` that the instance's task does not have.
+    /// Passes the volumes to the project, which has them under `index`.
+    pub(crate) fn give_up_volumes(&mut self, index: u32) {
+        self.index = index;
+        self.volumes.clear();
+        self.has_surplus = false;
+        if self.goal != Goal::Running {
+            self.goal = Goal::Decommissioned;
+        }
+    }
+
+    /// Returns whether the task still holds volumes that have passed to its project.
+    pub fn holds_project_volumes(&self) -> bool {
+        !self.is_resident() && !self.disks.is_empty() && !self.is_idle()
+    }
+
+    /// Returns whether the instance has a task whose CPUs and memory return to its project's room.
+    pub(crate) fn has_task_in_room(&self) -> bool {
+        (self.app.has_mounts() && !self.is_idle()) || self.holds_project_volumes()
+    }
+
+    /// Returns the resources that the end of the task frees for any launch.
+    pub(crate) fn demand_outside_room(&self) -> Demand {
+        if self.has_task_in_room() { without_room(self.demand()) } else { self.demand() }
+    }
+
+    /// Returns the part of `demand` that the instance's task does not have outside a room.
     pub(crate) fn lacks(&self, demand: &Demand) -> Demand {
-        demand.beyond(&self.demand(), &self.task.ports, &self.disks)
+        demand.beyond(&self.demand_outside_room(), &self.task.ports, &self.disks)
     }
 
     /// Returns whether the instance should get requests only if no other instance can take them.
@@ -336,6 +362,11 @@ impl Instance {
     /// Returns whether the instance is unreachable, and may be replaced although its task could
     /// still run.
     pub(crate) fn may_be_given_up(&self) -> bool {
+        // No other agent has the volumes, unless a user has replaced them.
+        if self.has_task_in_room() {
+            return self.is_unreachable() && self.goal == Goal::Replaced;
+        }
+
         let always_waits = self.app.unreachable_strategy == UnreachableStrategy::Disabled;
         self.is_unreachable()
             && !self.app.never_runs_twice()

@@ -3,14 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use mezzo_apps_model::api::RunCommand;
+use mezzo_apps_model::api::{RunCommand, StartTransfer};
 use mezzo_apps_model::routing::RouterSettings;
-use mezzo_apps_model::{App, Definitions, PathId, Timestamp};
+use mezzo_apps_model::{App, Definitions, Direction, PathId, Timestamp};
 use mezzo_journal::Report;
 use mezzo_proto::v1;
 use mezzo_types::{AgentId, FrameworkId, OfferId};
 
-use crate::{Claim, DeploymentId, Event, InstanceId, Quotas, RequestLoad, Usage};
+use crate::{
+    Claim, DeploymentId, DiskReading, Event, InstanceId, Quotas, RequestLoad, Usage, VolumeId,
+};
 
 /// An event of the subscription. The framework needs the capabilities `PARTITION_AWARE`,
 /// `MULTI_ROLE`, `TASK_KILLING_STATE`, `RESERVATION_REFINEMENT` and `AGENT_CONDITIONS`.
@@ -38,6 +40,9 @@ pub enum Input {
     Requests(PathId, RequestLoad),
     /// The answer to [`Effect::ReadUsage`], without the agents that did not answer.
     Usage(Usage),
+    /// The periodic reading of the agents' disks, while the scheduler
+    /// [needs](crate::Scheduler::needs_disks) it.
+    Disks(DiskReading),
     /// The answer to [`Effect::Pull`], with the reason why the agent cannot get an image. An agent
     /// that is too old for the call counts as a success.
     Pulled(Pull, Result<(), String>),
@@ -86,6 +91,8 @@ pub enum Change {
     RollBackProject { id: PathId, release: Option<u64>, with_data: bool },
     /// Adds a job that runs a command with the app's stable release, or else with its newest.
     Run(PathId, RunCommand),
+    /// Adds a job that locks and mounts a volume of this project.
+    Transfer(PathId, Direction, StartTransfer),
     /// Stops instances, and scales their apps down accordingly.
     KillAndScale(Vec<InstanceId>),
     /// Removes the entries for a host or TCP port from `mezzo.routes` of all apps.
@@ -101,9 +108,15 @@ pub enum Command {
     /// Stops instances, which are then replaced. `wipe` also destroys their persistent volumes.
     Kill { instances: Vec<InstanceId>, wipe: bool },
     /// Stops an instance, keeps its persistent volumes, and starts its index with new volumes.
+    /// For an instance with volumes of its project, this applies to its whole set.
     Replace { app: PathId, index: u32 },
     /// Destroys the kept volumes of an app.
     DeleteKeptVolumes(PathId),
+    /// Destroys volumes of projects that no app mounts. No other request deletes such a volume.
+    DeleteVolumes(Vec<VolumeId>),
+    /// Makes rival or replaced volumes current, keeps the other volumes of their names, and
+    /// restarts the tasks that mount the names.
+    KeepVolumes(Vec<VolumeId>),
     /// Ends the hold of an app. A deployment then replaces the instances that the records lacked.
     Adopt(PathId),
     /// Ends the hold of an app that has no definition: kills its tasks, and keeps its volumes.
@@ -116,8 +129,10 @@ pub enum Command {
     Rebalance(PathId),
     /// Starts a run of a job.
     StartRun(PathId),
-    /// Reports that the client of a [`Change::Run`] is still there.
+    /// Reports that the client of a [`Change::Run`] or a [`Change::Transfer`] is still there.
     KeepAlive(PathId),
+    /// Removes the job of a successful transfer. An imported volume becomes current.
+    FinishTransfer(PathId),
     /// Stops the active runs of a job.
     StopRuns(PathId),
     /// Lets only a role and its sub-roles add routes for a TCP port, or in a domain and its

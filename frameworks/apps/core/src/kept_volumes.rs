@@ -16,7 +16,7 @@ use crate::{Goal, Instance, InstanceId, Task};
 
 /// The reservation of a former instance. It refers to no definition, so it outlasts the history of
 /// its app.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct KeptReservation {
     pub instance: InstanceId,
     pub index: u32,

@@ -17,6 +17,9 @@ const MARKER_BYTES: usize = 4;
 struct Record {
     marker: [u8; MARKER_BYTES],
     started_at: Timestamp,
+    /// True until each agent has returned, or was marked as gone.
+    #[serde(default)]
+    lacks_agents: bool,
 }
 
 /// The last restore of the masters from a backup.
@@ -37,7 +40,11 @@ impl LastRestore {
     }
 
     pub fn begin(&mut self, started_at: Timestamp, ids: &mut IdSource, store: &mut Store) {
-        let record = Record { marker: (ids.next_u64() as u32).to_be_bytes(), started_at };
+        let record = Record {
+            marker: (ids.next_u64() as u32).to_be_bytes(),
+            started_at,
+            lacks_agents: true,
+        };
         store.put(Table::Recovery, "last", &record);
         self.record = Some(record);
         for id in std::mem::take(&mut self.abandoned).into_keys() {
@@ -47,6 +54,20 @@ impl LastRestore {
 
     pub fn time(&self) -> Option<Timestamp> {
         self.record.as_ref().map(|record| record.started_at)
+    }
+
+    /// Returns whether an agent is still missing, and may have volumes that the records lack.
+    pub fn lacks_agents(&self) -> bool {
+        self.record.as_ref().is_some_and(|record| record.lacks_agents)
+    }
+
+    /// Notes that the volumes of all agents have been seen.
+    pub fn note_all_agents(&mut self, store: &mut Store) {
+        if let Some(record) = &mut self.record
+            && std::mem::take(&mut record.lacks_agents)
+        {
+            store.put(Table::Recovery, "last", record);
+        }
     }
 
     /// Remembers the last task of an instance that is given up. Only a later task is a stray.

@@ -18,6 +18,12 @@
 //! | `quota` | None; finds the limit that blocks a launch |
 //! | `agents` | Instances by agent, and drains |
 //! | `missing_agents` | Agents whose return ends an outage |
+//! | `volume_growth` | The use of the projects' volumes; chooses their sizes |
+//! | `project_volumes` | The volumes of each project, with their agents |
+//! | `sets` | The apps that mount those volumes; places, creates and deletes the volumes |
+//! | `rooms` | The CPUs and the memory that each project reserves beside its volumes |
+//! | `transfers` | None; locks a volume during an import or an export |
+//! | `census` | The unknown tasks that may use those volumes after a restore |
 //! | `volume_writers` | Instances by the external volumes to which they write |
 //! | `volume_deletions` | None; stores the engine's requests to delete volumes |
 //! | `kept_volumes` | Volumes that wait for their app to return |
@@ -27,6 +33,7 @@
 mod agents;
 mod autoscaler;
 mod catalog;
+mod census;
 mod chronicle;
 mod config;
 mod context;
@@ -40,16 +47,22 @@ mod last_restore;
 mod missing_agents;
 mod offer;
 mod plan;
+mod project_volumes;
 mod projects;
 mod queue;
 mod quota;
 mod request;
+mod reservation_id;
+mod rooms;
 mod scheduler;
+mod sets;
 mod store;
 mod stray_instance;
 mod tenant;
 mod timers;
+mod transfers;
 mod volume_deletions;
+mod volume_growth;
 mod volume_writers;
 mod workload;
 mod workloads;
@@ -62,6 +75,7 @@ pub use config::Config;
 pub use deployments::Deployment;
 pub use error::{
     Error, Immovable, InvalidInstanceId, Irreplaceable, Misfit, RestoreError, Violation,
+    VolumeError,
 };
 pub use event::Event;
 pub use instance::{ContainerTask, Goal, Health, Instance, InstanceId, Task};
@@ -69,10 +83,13 @@ pub use io::{Batch, Change, Command, Effect, Input, Pull};
 pub use mezzo_toolkit::AgentProfile;
 pub use plan::{
     Action, ActionKind, DeploymentId, FoundImage, FoundImages, FoundSecrets, GroupTransition,
-    ImageQuery, Plan, SecretQuery, Transition,
+    ImageQuery, ImageQuestion, Plan, SecretQuery, Transition,
 };
+pub use project_volumes::{InvalidVolumeId, ProjectVolume, VolumeId, VolumeStanding};
 pub use queue::{OfferStatistics, QueueEntry, UnusedOffer};
 pub use quota::{QuotaUsage, Quotas};
 pub use request::{Request, Source};
 pub use scheduler::Scheduler;
+pub use transfers::TransferError;
+pub use volume_growth::{AgentDisk, Bound, DiskReading, MeasuredVolume, VolumeUse};
 pub use workload::Failure;

@@ -1,15 +1,18 @@
 //! An offer from its arrival to its answer, which follows within the same input.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mezzo_apps_model::{App, PathId};
+use mezzo_apps_model::{App, COMPOSE_SERVICE_LABEL, PathId, VolumeMode};
 use mezzo_proto::v1;
 use mezzo_toolkit::{AgentProfile, Allocation, Demand, Mismatch, OfferPool};
 use mezzo_types::{Resources, Scalar};
 
 use crate::context::Context;
-use crate::{InstanceId, calls, volume_deletions};
+use crate::reservation_id::ReservationId;
+use crate::rooms::RoomId;
+use crate::{InstanceId, ProjectVolume, VolumeId, calls, volume_deletions};
 
 /// Limits that keep an ACCEPT within the master's limits. The rest of a full offer is offered again
 /// at once.
@@ -28,6 +31,8 @@ pub(crate) struct Offer {
     message: Arc<v1::Offer>,
     pool: OfferPool,
     owners: Vec<InstanceId>,
+    /// The volumes of projects with which the offer has arrived.
+    volumes: BTreeSet<VolumeId>,
     /// The resources that only the replacements of these apps may use.
     kept: Vec<(PathId, Resources)>,
     launches: usize,
@@ -38,7 +43,7 @@ pub(crate) struct Offer {
 }
 
 impl Offer {
-    /// Reads an offer, and destroys the deleted volumes in it.
+    /// Reads an offer, destroys the deleted volumes in it, and records the volumes of projects.
     pub fn receive(message: v1::Offer, cx: &mut Context) -> Offer {
         let mut pool = OfferPool::new(&message);
         cx.ports.resume(&mut pool, cx.now);
@@ -47,10 +52,18 @@ impl Offer {
             volume_deletions::save(&id, cx);
         }
         let reservations = cx.engine.destroy_volumes(cx.now, &mut pool);
+        let volumes =
+            cx.volumes.observe(pool.agent(), pool.remaining().iter(), &cx.engine, &mut cx.store);
+
+        let owners = cx.engine.reservations_in(&pool).into_iter().filter_map(|id| match id {
+            ReservationId::Instance(id) => Some(id),
+            ReservationId::Volume(_) | ReservationId::Room(_) => None,
+        });
 
         Offer {
             message: Arc::new(message),
-            owners: cx.engine.reservations_in(&pool),
+            owners: owners.collect(),
+            volumes,
             pool,
             kept: Vec::new(),
             launches: 0,
@@ -75,6 +88,14 @@ impl Offer {
     /// Returns the instances that have reservations in the offer.
     pub fn owners(&self) -> &[InstanceId] {
         &self.owners
+    }
+
+    pub fn has_volume(&self, id: &VolumeId) -> bool {
+        self.volumes.contains(id)
+    }
+
+    pub fn pool(&self) -> &OfferPool {
+        &self.pool
     }
 
     pub fn launches(&self) -> usize {
@@ -114,8 +135,20 @@ impl Offer {
             || self.reservations >= RESERVATIONS_MAX
     }
 
+    /// Returns a volume driver or a host path that the agent lacks.
     pub fn check_volume_drivers(&self, app: &App) -> Option<Mismatch> {
-        app.plugin_volumes().iter().find_map(|volume| self.pool.check_volume_driver(&volume.driver))
+        let volumes = app.plugin_volumes();
+        let driver =
+            volumes.iter().find_map(|volume| self.pool.check_volume_driver(&volume.driver));
+        // Marathon's definitions are placed without regard to their host paths.
+        if driver.is_some() || !app.labels.contains_key(COMPOSE_SERVICE_LABEL) {
+            return driver;
+        }
+
+        app.volumes().iter().find_map(|volume| {
+            let path = volume.host_path.as_ref().filter(|path| path.starts_with('/'))?;
+            self.pool.check_host_path(path, volume.mode == Some(VolumeMode::Ro))
+        })
     }
 
     pub fn check_maintenance(&self, cx: &Context) -> Option<Mismatch> {
@@ -181,6 +214,52 @@ impl Offer {
             self.reservations += 1;
             self.awaits_next_offer = true;
         }
+    }
+
+    /// Asks for the agent's next offer soon.
+    pub fn await_next(&mut self) {
+        self.awaits_next_offer = true;
+    }
+
+    /// Calls a method of a reservation. If that adds operations, the next offer confirms them.
+    pub fn change_reservation<T>(&mut self, change: impl FnOnce(&mut OfferPool) -> T) -> T {
+        let former_count = self.pool.operation_count();
+        let result = change(&mut self.pool);
+        if self.pool.operation_count() > former_count {
+            self.reservations += 1;
+            self.await_next();
+        }
+        result
+    }
+
+    pub fn create_volume(
+        &mut self,
+        volume: &ProjectVolume,
+        cx: &Context,
+    ) -> Result<(), Vec<Mismatch>> {
+        let reservation = cx.volume_reservation(&volume.id);
+        self.change_reservation(|pool| reservation.create(pool, &volume.demand(volume.size_mb)))?;
+        Ok(())
+    }
+
+    /// Enlarges or shrinks a room. Returns the apps whose shares have grown.
+    pub fn adjust_room(&mut self, id: &RoomId, cx: &mut Context) -> Vec<PathId> {
+        let reservation = cx.engine.reservation(&id.project, &id.into());
+        let room = cx.rooms.get_or_create(id, &self.agent().id);
+        self.change_reservation(|pool| room.adjust(cx.now, &reservation, pool))
+    }
+
+    /// Takes the resources for a task that mounts volumes of its project.
+    pub fn take_from_room(
+        &mut self,
+        app: &App,
+        demand: &Demand,
+        cx: &mut Context,
+    ) -> Result<Allocation, Vec<Mismatch>> {
+        let id = RoomId::of(app);
+        let reservation = cx.engine.reservation(&app.id, &(&id).into());
+        let room = cx.rooms.get_or_create(&id, &self.agent().id);
+        self.change_reservation(|pool| room.take(&app.id, demand, &reservation, pool))
     }
 
     /// Returns the size of the launches so far.

@@ -1,14 +1,18 @@
 //! Plans: the new definitions of a change, and the order in which the apps adopt them.
 
 mod aliases;
+mod carry_over;
 mod draft;
 mod images;
+mod mount_error;
+mod mounts;
 mod order;
 mod ownership;
 mod project_return;
 mod release;
 mod secrets;
 mod validation;
+mod volume_effects;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -18,13 +22,17 @@ use mezzo_apps_model::{App, PathId, Timestamp};
 use mezzo_types::Uuid16;
 use serde::{Deserialize, Serialize};
 
+pub(crate) use carry_over::{CarriedService, CarryOver};
 pub(crate) use draft::Draft;
 pub(crate) use images::ImageChoice;
-pub use images::{FoundImage, FoundImages, ImageQuery};
+pub use images::{FoundImage, FoundImages, ImageQuery, ImageQuestion};
+use mount_error::MountError;
+pub(crate) use mounts::ProjectMounts;
 pub(crate) use project_return::ProjectReturn;
 pub(crate) use release::ReleasePlan;
 use secrets::SecretRule;
 pub use secrets::{FoundSecrets, SecretQuery};
+pub(crate) use volume_effects::VolumeEffects;
 
 use crate::catalog::{NewApps, VersionCache};
 use crate::workload::Awaited;
@@ -78,6 +86,7 @@ pub struct Plan {
     pub(crate) destroys_volumes: bool,
     /// The instances that the user has chosen for scaling down.
     pub(crate) victims: Vec<InstanceId>,
+    pub(crate) carry_over: CarryOver,
 }
 
 /// The definitions of an app before and after a change; `None` if the app does not exist.

@@ -37,6 +37,21 @@ pub struct Quotas {
 }
 
 impl Quotas {
+    /// Returns the whole units of a resource that the limits leave to `role`, and the role with the
+    /// tightest limit.
+    pub(crate) fn room<'a>(
+        &self,
+        role: &'a str,
+        resource: &ResourceName,
+    ) -> Option<(u64, &'a str)> {
+        let rooms = role_and_ancestors(role).filter_map(|role| {
+            let usage = self.roles.get(role)?;
+            let consumed = amount(&usage.consumed, resource).unwrap_or_default();
+            Some((amount(&usage.limits, resource)?.saturating_sub(consumed).to_f64() as u64, role))
+        });
+        rooms.min()
+    }
+
     /// Returns a resource of `needed` that the master would keep for the guarantees of other roles,
     /// after `role` has released `freed`.
     pub(crate) fn withheld(
@@ -75,6 +90,12 @@ impl QuotaReading {
     pub fn recent(&self, now: Now) -> Option<&Quotas> {
         let (read_at_ns, quotas) = self.last.as_ref()?;
         (now.since(*read_at_ns) < READING_AGE_MAX).then_some(quotas)
+    }
+
+    /// Returns the last reading, unless the regular checks have ended since.
+    pub fn current(&self, now: Now) -> Option<&Quotas> {
+        let (read_at_ns, quotas) = self.last.as_ref()?;
+        (now.since(*read_at_ns) < CHECK_INTERVAL + READING_AGE_MAX).then_some(quotas)
     }
 
     /// Stores a reading, and returns the apps that have waited for it.

@@ -35,14 +35,17 @@ use crate::deployments::Deployments;
 use crate::instance::condition_of;
 use crate::last_restore::LastRestore;
 use crate::offer::Offer;
+use crate::plan::CarryOver;
+use crate::project_volumes::ProjectVolumes;
 use crate::projects::Projects;
 use crate::queue::Queue;
+use crate::sets::{self, Sets};
 use crate::store::{Store, Table};
 use crate::timers::Timer;
 use crate::workload::{Progress, Workload};
 use crate::workloads::Workloads;
 use crate::{
-    Catalog, Config, Effect, Event, Input, InstanceId, RestoreError, Violation, calls,
+    Catalog, Config, Effect, Event, Input, InstanceId, RestoreError, Violation, calls, transfers,
     volume_deletions,
 };
 
@@ -53,6 +56,7 @@ pub struct Scheduler {
     projects: Projects,
     workloads: Workloads,
     queue: Queue,
+    sets: Sets,
     measured: Measured,
     /// Apps whose demands are computed at the end of the round, so that several changes cost one
     /// computation.
@@ -82,10 +86,13 @@ impl Scheduler {
         let mut cx = Context::new(config, now, seed, store, snapshot.journal(), engine);
         volume_deletions::restore(&mut snapshot, &mut cx);
         cx.kept.restore(&mut snapshot);
+        cx.volumes = ProjectVolumes::restore(&mut snapshot, &mut cx.store);
         cx.last_restore = LastRestore::read(&mut snapshot);
         for app in snapshot.read::<PathId>(Table::Holds) {
             cx.engine.hold(now, &app, Doubt::Backup);
         }
+
+        CarryOver::forget_kept_duplicates(&mut cx);
 
         let mut catalog = Catalog::restore(&mut snapshot, &cx.config, now.into());
         catalog.restore_routes(&mut snapshot, &mut cx);
@@ -98,6 +105,7 @@ impl Scheduler {
             projects: Projects::restore(&mut snapshot, &catalog, &mut cx.store),
             catalog,
             queue: Queue::default(),
+            sets: Sets::restore(&mut cx),
             measured: Measured::default(),
             stale_demands: BTreeSet::new(),
             unreadable: Vec::new(),
@@ -154,6 +162,7 @@ impl Scheduler {
             Input::Quotas(quotas) => self.check_quotas(quotas),
             Input::Requests(id, load) => self.apply_requests(&id, load),
             Input::Usage(usage) => self.apply_usage(&usage),
+            Input::Disks(reading) => self.cx.growth.observe(now, reading, &mut self.cx.volumes),
             Input::Pulled(pull, result) => {
                 self.workloads
                     .change(&pull.app.id, |workload| workload.pulled(&pull, result, &mut self.cx));
@@ -238,7 +247,12 @@ impl Scheduler {
                 self.remove_apps(pruned);
             }
 
-            let Some(id) = self.workloads.pop_changed(&mut self.cx) else { return };
+            let Some(id) = self.workloads.pop_changed(&mut self.cx) else {
+                if self.sets.review(&mut self.workloads, &mut self.cx) {
+                    continue;
+                }
+                return;
+            };
             let is_held = self.review_hold(&id);
             self.review_measurements(&id);
 
@@ -257,6 +271,8 @@ impl Scheduler {
 
             cx.writers.set_awaited(&id, self.workloads.get(&id).and_then(Workload::awaited_writer));
             self.queue.set(&id, need, cx);
+            transfers::review(&id, &self.catalog, &mut self.workloads, cx);
+            self.sets.update(&id, self.workloads.get(&id), is_held);
             self.stale_demands.insert(id.clone());
 
             match progress {
@@ -333,6 +349,7 @@ impl Scheduler {
             }
             Timer::Outage(id) => self.review_outage(&id),
             Timer::Claim(claim, role) => self.catalog.routes.ledger.remove(&claim, &role, cx),
+            Timer::NewVolume(id) => sets::end_creation(&id, cx),
             Timer::Quotas => self.ask_for_quotas(),
             Timer::Requests => self.ask_for_requests(),
             Timer::Usage => self.ask_for_usage(),
@@ -342,10 +359,14 @@ impl Scheduler {
     /// Does the work that accompanies the engine's search for unknown tasks.
     fn search_started(&mut self) {
         let has_holds = !self.cx.engine.holds.is_empty();
-        self.cx.needs_inventory = has_holds || self.is_recovering(self.cx.now);
+        self.cx.needs_inventory = has_holds
+            || self.is_recovering(self.cx.now)
+            || self.cx.last_restore.lacks_agents()
+            || self.cx.census.has_strays();
 
         // Demands also depend on the free storage, a recovery and the age of failed starts.
         self.review_demands();
+        self.sets.retry();
     }
 
     fn subscription_changed(&mut self) {
@@ -365,7 +386,7 @@ impl Scheduler {
         }
         self.settle();
 
-        let Scheduler { catalog, workloads, queue, cx, .. } = self;
+        let Scheduler { catalog, workloads, queue, sets, cx, .. } = self;
         let mut by_role: BTreeMap<String, Vec<Offer>> = BTreeMap::new();
         for message in messages {
             let mut offer = Offer::receive(message, cx);
@@ -381,7 +402,10 @@ impl Scheduler {
             by_role.entry(offer.role().to_owned()).or_default().push(offer);
         }
 
+        // The rooms follow their volumes if an agent has a new id.
+        sets.review(workloads, cx);
         for (role, mut offers) in by_role {
+            sets.use_offers(&role, &mut offers, workloads, cx);
             queue.for_each_due(&role, |need, statistics| {
                 let group = need.app.id.top_level_group().and_then(|id| catalog.group(&id));
                 let enforce_role = group.is_some_and(|group| group.settings.enforce_role);
@@ -469,6 +493,11 @@ impl Scheduler {
             self.workloads.change(&id.app, |workload| workload.update(id, status, cx));
         if is_recorded == Some(true) {
             return Standing::Recorded;
+        }
+        if is_terminal(state)
+            && let Some(agent) = &status.agent_id
+        {
+            self.sets.unknown_task_ended(&id.app, &agent.into(), cx);
         }
 
         // A task in these states cannot be adopted. If it began a hold, it would undo each

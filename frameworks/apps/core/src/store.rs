@@ -49,6 +49,7 @@ pub(crate) enum Table {
     Switches,
     Handovers,
     Projects,
+    Volumes,
 }
 
 impl Table {
@@ -74,6 +75,7 @@ impl Table {
             Table::Switches => "switch",
             Table::Handovers => "handover",
             Table::Projects => "project",
+            Table::Volumes => "volume",
         };
         format!("{table}:{name}")
     }
@@ -312,6 +314,9 @@ impl Store {
 fn tenant_in_key(key: &str) -> Option<PathId> {
     if let Some(group) = key.strip_prefix(&Table::Groups.key("")) {
         return Some(tenant::of_group(&group.parse().ok()?));
+    }
+    if let Some(volume) = key.strip_prefix(&Table::Volumes.key("")) {
+        return Some(tenant::of_group(&volume.split_once('@')?.0.parse().ok()?));
     }
     let (_, name) = key.split_once(':')?;
     let app = if name.starts_with('/') {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use mezzo_apps_model::PathId;
 use mezzo_types::{AgentId, Now};
 
-use crate::{Claim, InstanceId};
+use crate::{Claim, InstanceId, VolumeId};
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Timer {
@@ -23,6 +23,8 @@ pub(crate) enum Timer {
     Shutdown(AgentId, ShutdownStep),
     /// The end of the time for which a role keeps a claim without a route.
     Claim(Claim, String),
+    /// The end of the wait for an offer that shows a new volume.
+    NewVolume(VolumeId),
     /// The next check of the quota limits.
     Quotas,
     /// The next measurement of autoscaled apps by the routers.

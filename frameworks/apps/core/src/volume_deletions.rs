@@ -1,53 +1,81 @@
 //! The stored form of the engine's requests to delete volumes.
 
 use mezzo_instances::Deletion;
+use mezzo_types::AgentId;
 use serde::{Deserialize, Serialize};
 
-use crate::InstanceId;
 use crate::context::Context;
 use crate::kept_volumes::KeptReservation;
+use crate::reservation_id::ReservationId;
 use crate::store::{Snapshot, Table};
+use crate::{InstanceId, VolumeId, tenant};
 
 #[derive(Serialize, Deserialize)]
 struct Record {
-    instance: InstanceId,
+    #[serde(rename = "instance")]
+    id: ReservationId,
     role: String,
     agent: String,
 }
 
 pub(crate) fn restore(snapshot: &mut Snapshot, cx: &mut Context) {
-    for Record { instance, role, agent } in snapshot.read(Table::VolumeDeletions) {
-        let owner = instance.app.clone();
-        cx.engine.delete(instance, Deletion { owner, role, agent: agent.into() });
+    for Record { id, role, agent } in snapshot.read(Table::VolumeDeletions) {
+        charge(&id, cx);
+        let owner = id.owner().clone();
+        cx.engine.delete(id, Deletion { owner, role, agent: agent.into() });
     }
 }
 
 /// Deletes the volumes of a former instance, with their data.
 pub(crate) fn request(kept: KeptReservation, cx: &mut Context) {
-    let KeptReservation { instance, role, agent, .. } = kept;
-    let deletion = Deletion { owner: instance.app.clone(), role, agent: agent.id };
-    if let Some(evicted) = cx.engine.delete(instance.clone(), deletion) {
+    add(&ReservationId::Instance(kept.instance), kept.role, kept.agent.id, cx);
+}
+
+/// Deletes the volume of a project, with its record and its data.
+pub(crate) fn request_for_volume(id: &VolumeId, cx: &mut Context) {
+    if let Some(volume) = cx.volumes.remove(id, &mut cx.store) {
+        add(&id.into(), volume.role, volume.agent.id, cx);
+    }
+}
+
+fn add(id: &ReservationId, role: String, agent: AgentId, cx: &mut Context) {
+    let deletion = Deletion { owner: id.owner().clone(), role, agent };
+    if let Some(evicted) = cx.engine.delete(id.clone(), deletion) {
         save(&evicted, cx);
     }
-    save(&instance, cx);
+    save(id, cx);
+    charge(id, cx);
 }
 
 /// Withdraws the request for an instance whose volumes have turned out to be in use.
 pub(crate) fn withdraw(id: &InstanceId, cx: &mut Context) {
-    if cx.engine.deletion(id).is_some() {
-        cx.engine.end_deletion(id);
-        save(id, cx);
+    let id = id.into();
+    if cx.engine.deletion(&id).is_some() {
+        cx.engine.end_deletion(&id);
+        save(&id, cx);
     }
 }
 
-/// Stores the engine's request for an instance, or the end of that request.
-pub(crate) fn save(id: &InstanceId, cx: &mut Context) {
+/// Stores the engine's request for a reservation, or the end of that request.
+pub(crate) fn save(id: &ReservationId, cx: &mut Context) {
     match cx.engine.deletion(id) {
         Some(Deletion { role, agent, .. }) => {
-            let record =
-                Record { instance: id.clone(), role: role.clone(), agent: agent.to_string() };
-            cx.store.put(Table::VolumeDeletions, id, &record);
+            let record = Record { id: id.clone(), role: role.clone(), agent: agent.to_string() };
+            cx.store.put(Table::VolumeDeletions, record_name(id), &record);
         }
-        None => cx.store.delete(Table::VolumeDeletions, id),
+        None => cx.store.delete(Table::VolumeDeletions, record_name(id)),
     }
+}
+
+/// Counts the request for a project's volume against the project's tenant.
+fn charge(id: &ReservationId, cx: &mut Context) {
+    if let ReservationId::Volume(volume) = id {
+        let tenant = tenant::of_group(volume.project());
+        cx.store.assign(Table::VolumeDeletions, record_name(id), tenant);
+    }
+}
+
+/// The store reserves '#' for the parts of large values.
+fn record_name(id: &ReservationId) -> String {
+    id.to_string().replace('#', "/")
 }

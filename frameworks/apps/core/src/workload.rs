@@ -47,6 +47,7 @@ use failed_starts::FailedStarts;
 pub use failures::Failure;
 use failures::Failures;
 use instances::Instances;
+pub(crate) use launch::check_machine;
 use places::PlaceSearch;
 use pulls::Pulls;
 use quota::QuotaState;
@@ -538,6 +539,7 @@ impl Workload {
                     || !self.releases.conditions.after.is_empty()
                     || !cx.is_subscribed()
                     || self.awaits_silent_agents()
+                    || cx.volumes.locks_out(self.app())
                     || self.resize.as_ref().is_some_and(resize::Attempt::awaits_agents)
                     || self.instances.counts().unconfirmed > 0
                     || self.instances.count(Mark::Done)

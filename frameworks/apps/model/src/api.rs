@@ -21,8 +21,13 @@
 //! | `POST /restart` with [`Restart`] | [`Plan`] |
 //! | `GET /secrets?role=ROLE` | List of [`SecretUse`] |
 //! | `GET /defaults` | [`Defaults`] |
-//! | `GET /volumes/GROUP` | List of [`Volume`], of the apps in a group or of one app |
+//! | `GET /volumes/GROUP` | List of [`Volume`] in a group, or of one app |
 //! | `DELETE /volumes/ID` | List of the kept [`Volume`]s that are now deleted |
+//! | `DELETE /project-volumes/GROUP` with a list of ids | 204; deletes these volumes with their data |
+//! | `POST /project-volumes/GROUP` with a list of ids | 204; these replaced or contested volumes get their names back |
+//! | `POST /import/GROUP`, `POST /export/GROUP` with [`StartTransfer`] | The id of the [job](crate::Transfer), which needs `keep-alive` |
+//! | `GET /transfers/ID` | List of the apps whose tasks must end before the copying begins |
+//! | `POST /transfers/ID` | 204; confirms that the archive was complete, and removes the job |
 //! | `GET /pinned/AGENT_ID` | List of [`PinnedInstance`] on an agent |
 //! | `GET /held` | List of [`Held`] |
 //! | `POST /adopt/ID` with [`Adopt`] | [`Plan`] |
@@ -383,31 +388,82 @@ pub struct Progress {
     pub waited: Seconds,
 }
 
-/// A persistent volume of an app's instance.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+/// A volume of a project, or a persistent volume of an app's instance.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS), ts(rename = "InstanceVolume"))]
-#[serde(rename_all = "camelCase")]
+#[serde(default, rename_all = "camelCase")]
 pub struct Volume {
+    /// The owner: the app, or the project if `of_project` is set.
     pub app: PathId,
+    /// True if the volume belongs to a project, and outlives the apps that mount it.
+    pub of_project: bool,
+    /// The index of the instance; 0 without `per_replica`.
     pub index: u32,
+    /// True if each index has its own volume of this name.
+    pub per_replica: bool,
     pub name: String,
+    /// The persistence id, which tells volumes of one name apart.
+    pub id: String,
+    /// The short form of the id, with which users name a project's volume.
+    pub short_id: String,
     pub size_mb: f64,
+    /// True if the size follows the use.
+    pub grows: bool,
+    /// The size that the volume can reach now.
+    pub max_size_mb: Option<f64>,
+    /// The use that the agent has last reported, for a project's volume.
+    pub used_mb: Option<f64>,
+    /// The reason why the volume cannot grow as far as its use requires.
+    pub growth_refusal: Option<String>,
+    /// True if a task has changed a file that a release delivered.
+    pub delivered_files_changed: bool,
     pub role: String,
     pub host: String,
+    /// The apps and jobs that mount the volume.
+    pub users: Vec<PathId>,
     pub state: VolumeState,
 }
 
 /// The state of a [`Volume`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub enum VolumeState {
+    /// A task has mounted the volume.
     Used,
-    /// The instance has no task.
+    /// The volume's users have no task.
+    #[default]
     Idle,
-    /// The instance no longer exists. The volume returns to an app with the same id, role and names
-    /// of volumes, unless a user has [replaced](Replace) the instance.
+    /// No definition mounts the project's volume, or the instance no longer exists. An instance's
+    /// volume returns to an app with the same id, role and names of volumes, unless a user has
+    /// [replaced](Replace) the instance.
     Kept,
+    /// An import fills the volume.
+    Incoming,
+    /// Another volume has taken the name, after an import or a [replacement](Replace).
+    Replaced,
+    /// Several volumes claim the name, and a user must choose between them.
+    Contested,
+}
+
+impl VolumeState {
+    /// Returns whether the apps that mount the volume's name get this volume.
+    pub fn is_current(self) -> bool {
+        matches!(self, VolumeState::Used | VolumeState::Idle | VolumeState::Kept)
+    }
+}
+
+/// A request to import or export a volume of a project.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct StartTransfer {
+    pub name: String,
+    /// Needed if several replicas have a volume of this name.
+    pub index: Option<u32>,
+    /// The role of a new volume that no definition mounts.
+    pub role: Option<String>,
+    /// True to stop the tasks that are in the way, instead of refusing.
+    pub stop: bool,
 }
 
 /// An app or job with its current state.
@@ -448,6 +504,10 @@ pub struct AppStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, ts(optional))]
     pub image_warning: Option<String>,
+    /// True if a task from Mezzo 0.2 runs, which gets the project's volumes at its next start.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub predates_mounts: bool,
     /// Set if the app has not returned with its project.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, ts(optional))]

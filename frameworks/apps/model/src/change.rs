@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::Index;
 
-use crate::{App, ConfigFile, PathId};
+use crate::{App, ConfigFile, PathId, ProjectMount};
 
 /// Maximum number of characters that a change quotes from each version of a file.
 const EXCERPT_CHARS_MAX: usize = 120;
@@ -66,6 +66,11 @@ impl FieldChange {
 impl AppChange {
     /// Compares the definitions, ignoring their versions. Hidden values count as changes too.
     pub fn between(old: Option<&App>, new: &App, values: Values) -> AppChange {
+        let old = old.map(|old| {
+            if new.predates_mounts() { old.clone() } else { old.carried_over(new.mounts()) }
+        });
+        let old = old.as_ref();
+
         let mut fields = Vec::new();
         if let Some(old) = old {
             let old = App { version: new.version, version_info: new.version_info, ..old.clone() };
@@ -81,9 +86,12 @@ impl AppChange {
                 },
                 &mut fields,
             );
-            for file in &new.mezzo.files {
-                let previous = old.mezzo.files.iter().find(|other| other.has_same_target(file));
-                fields.extend(previous.and_then(|previous| changed_lines(previous, file, values)));
+            fields.extend(changed_files("mezzo.files", &old.mezzo.files, &new.mezzo.files, values));
+            for (position, mount) in new.mounts().iter().enumerate() {
+                let previous = old.mounts().iter().find(|other| other.path == mount.path);
+                let previous = previous.map_or(&[][..], ProjectMount::files);
+                let list = format!("mezzo.volumes[{position}].delivery.files");
+                fields.extend(changed_files(&list, previous, mount.files(), values));
             }
         }
 
@@ -107,17 +115,43 @@ impl AppChange {
 /// changes.
 fn without_contents(app: &App) -> Value {
     let mut json = Value::from(app.to_json(true));
-    if let Some(Value::Array(files)) = json.pointer_mut("/mezzo/files") {
-        for file in files.iter_mut().filter_map(Value::as_object_mut) {
+    let deliveries =
+        (0..app.mounts().len()).map(|position| format!("/mezzo/volumes/{position}/delivery/files"));
+    for list in deliveries.chain(["/mezzo/files".to_owned()]) {
+        let files = json.pointer_mut(&list).and_then(Value::as_array_mut).into_iter().flatten();
+        for file in files.filter_map(Value::as_object_mut) {
             file.retain(|key, _| key != "content");
         }
+    }
+
+    // The image and the mounts already show each change of this field.
+    if let Some(Value::Object(settings)) = json.pointer_mut("/mezzo/imageVolumes") {
+        settings.shift_remove("declared");
     }
     json
 }
 
+/// Compares the files that both versions of a `list` have.
+fn changed_files(
+    list: &str,
+    old: &[ConfigFile],
+    new: &[ConfigFile],
+    values: Values,
+) -> Vec<FieldChange> {
+    let changes = new.iter().filter_map(|file| {
+        changed_lines(list, old.iter().find(|other| other.has_same_target(file))?, file, values)
+    });
+    changes.collect()
+}
+
 /// Returns the lines from the first difference to the last, with a path such as
 /// `mezzo.files[/etc/app.conf]:12`.
-fn changed_lines(old: &ConfigFile, new: &ConfigFile, values: Values) -> Option<FieldChange> {
+fn changed_lines(
+    list: &str,
+    old: &ConfigFile,
+    new: &ConfigFile,
+    values: Values,
+) -> Option<FieldChange> {
     if old.content == new.content {
         return None;
     }
@@ -131,7 +165,7 @@ fn changed_lines(old: &ConfigFile, new: &ConfigFile, values: Values) -> Option<F
 
     let first = removed.iter().zip(&added).take_while(|(old, new)| old == new).count();
     Some(FieldChange {
-        path: format!("mezzo.files[{}]:{}", new.path, first + 1),
+        path: format!("{list}[{}]:{}", new.path, first + 1),
         old: excerpt(&removed[first..], values),
         new: excerpt(&added[first..], values),
     })

@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{AllowFrom, Autoscale, ConfigFile, FileMode, Job, Route, Seconds};
+use crate::{
+    AllowFrom, Autoscale, ConfigFile, FileMode, ImageVolumes, Job, ProjectMount, Route, Seconds,
+};
 
 /// The key `mezzo` of an app. With the default value, the app behaves as in Marathon.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -27,6 +29,11 @@ pub struct Extensions {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub files: Vec<ConfigFile>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub volumes: Vec<ProjectMount>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub image_volumes: Option<ImageVolumes>,
     /// Permissions of secret volumes by their paths in the container. Marathon's volumes have no
     /// field for them.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -74,6 +81,16 @@ impl Extensions {
     /// Returns `job.runOnDeploy`.
     pub fn runs_on_deploy(&self) -> bool {
         self.job.as_ref().is_some_and(|job| job.run_on_deploy)
+    }
+
+    /// Returns the configuration files, and the files that are delivered into volumes.
+    pub(crate) fn all_files(&self) -> impl Iterator<Item = &ConfigFile> {
+        self.files.iter().chain(self.volumes.iter().flat_map(ProjectMount::files))
+    }
+
+    pub(crate) fn all_files_mut(&mut self) -> impl Iterator<Item = &mut ConfigFile> {
+        let deliveries = self.volumes.iter_mut().flat_map(|mount| &mut mount.delivery);
+        self.files.iter_mut().chain(deliveries.flat_map(|delivery| &mut delivery.files))
     }
 
     /// Returns `preStop.command`.

@@ -62,7 +62,7 @@ impl FreeText for Container {
 
 impl FreeText for Extensions {
     fn hide(&mut self) {
-        for file in &mut self.files {
+        for file in self.all_files_mut() {
             file.content.hide();
         }
         if let Some(pre_stop) = &mut self.pre_stop {

@@ -16,6 +16,7 @@
 pub mod api;
 mod app;
 mod autoscale;
+mod carry_over;
 pub mod certificates;
 mod change;
 mod check;
@@ -29,6 +30,7 @@ mod file;
 mod free_text;
 mod haproxy;
 mod host_name;
+mod image_volumes;
 mod images;
 mod invalid;
 mod job;
@@ -40,6 +42,7 @@ mod path_id;
 mod pod;
 mod process;
 pub mod project;
+mod project_volume;
 mod release;
 mod route;
 pub mod routing;
@@ -48,6 +51,7 @@ mod spare;
 mod strategy;
 mod task;
 mod time;
+mod transfer;
 #[cfg(test)]
 mod typescript;
 mod validation;
@@ -55,6 +59,7 @@ mod vip;
 
 pub use app::{App, Labels, VersionInfo, subject_of};
 pub use autoscale::{Autoscale, AutoscaleTarget, LoadMetric};
+pub use carry_over::{COMPOSE_SERVICE_LABEL, SAVE_ANONYMOUS_VOLUMES};
 pub use change::{AppChange, ChangeKind, FieldChange};
 pub use check::{
     Check, CommandLine, ExecCheck, HealthCheck, HealthCommand, HealthProtocol, HttpCheck,
@@ -76,6 +81,7 @@ pub use external_volume::{PluginVolume, VolumeAccess};
 pub use file::{ConfigFile, FileMode, FileModeError};
 pub use haproxy::{IgnoredLabel, LabelRoutes};
 pub use host_name::is_host_name;
+pub use image_volumes::{DeclaredVolumes, ImageVolumes};
 pub use images::ImageDigests;
 pub use invalid::{Detail, Invalid};
 pub use job::{Job, Overlap, Schedule};
@@ -95,6 +101,7 @@ pub use pod::{
 pub use process::{
     Artifact, EnvValue, ExecutorResources, Limit, ResourceLimits, Secret, SecretRef,
 };
+pub use project_volume::{Delivery, ProjectMount, VolumeKey, VolumeNameError, check_volume_name};
 pub use route::{Route, RouteUrlError, canonical_reference};
 pub use secrets::{MissingSecret, referenced_service, role_flag};
 pub use spare::NoSpares;
@@ -103,5 +110,6 @@ pub use strategy::{
 };
 pub use task::{Launch, RUN_LABEL};
 pub use time::{Seconds, Timestamp, TimestampError};
-pub use validation::FILES_MAX;
+pub use transfer::{Direction, Transfer};
+pub use validation::{FILES_BYTES_MAX, FILES_MAX};
 pub use vip::{Vip, VipError, VipHost, VipLabel};

@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::api::RunCommand;
 use crate::{
-    App, Container, EnvValue, Extensions, Invalid, Job, Labels, PathId, UnreachableStrategy,
-    Volume, VolumeMode, task,
+    App, Container, EnvValue, Extensions, Invalid, Job, Labels, PathId, Transfer,
+    UnreachableStrategy, Volume, VolumeMode, task,
 };
 
 /// The key `mezzo.job.oneOff`. Such a job starts at most one process, and is then removed.
@@ -17,6 +17,9 @@ pub struct OneOff {
     pub detach: bool,
     /// True to keep standard input open until a client closes it.
     pub stdin: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
+    pub transfer: Option<Transfer>,
 }
 
 impl App {
@@ -25,8 +28,9 @@ impl App {
         self.mezzo.job.as_ref()?.one_off
     }
 
-    /// Returns a job that runs a command with this app's image, variables, secrets, files and
-    /// network. It lacks the ports, checks, labels and the volumes that have a sole writer.
+    /// Returns a job that runs a command with this app's image, variables, secrets, files, network
+    /// and the project's volumes of its index 0. It lacks the ports, checks, labels and the other
+    /// volumes that have a sole writer.
     ///
     /// # Errors
     /// The app is a pod, or the command or a variable is invalid.
@@ -40,7 +44,7 @@ impl App {
             return Err(Invalid::at("/command", "must not be empty"));
         }
 
-        let job = Job { one_off: Some(OneOff { detach, stdin }), ..Job::default() };
+        let job = Job { one_off: Some(OneOff { detach, stdin, transfer: None }), ..Job::default() };
         let settings = App {
             instances: 0,
             unreachable_strategy: UnreachableStrategy::Disabled,

@@ -8,10 +8,11 @@ use crate::{App, Extensions, PodContainer, PreStop, VolumeAccess, VolumeMode};
 
 /// Copies each setting that only some releases allow. Autoscaling can need a route, so it comes
 /// after the routes.
-const DEPENDENT_SETTINGS: [fn(&mut App, &App); 7] = [
+const DEPENDENT_SETTINGS: [fn(&mut App, &App); 8] = [
     |app, from| app.instances = from.instances,
     |app, from| app.upgrade_strategy = from.upgrade_strategy,
     |app, from| app.mezzo.canary = from.mezzo.canary,
+    |app, from| app.mezzo.resize_in_place = from.mezzo.resize_in_place,
     |app, from| app.mezzo.spare = from.mezzo.spare,
     |app, from| app.mezzo.aliases.clone_from(&from.mezzo.aliases),
     |app, from| app.mezzo.routes.clone_from(&from.mezzo.routes),
@@ -113,7 +114,8 @@ impl App {
         self.pinned_images() == other.pinned_images()
             && (&self.cmd, &self.args, &self.executor) == (&other.cmd, &other.args, &other.executor)
             && (&self.env, &self.secrets) == (&other.env, &other.secrets)
-            && (&self.fetch, &self.mezzo.files) == (&other.fetch, &other.mezzo.files)
+            && self.fetch == other.fetch
+            && self.mezzo.all_files().eq(other.mezzo.all_files())
             && self.containers.len() == other.containers.len()
             && containers.all(|(left, right)| same_container_code(left, right))
     }
@@ -136,12 +138,14 @@ impl App {
     /// Names a port, a volume or a label because of which the two apps cannot run side by side.
     pub fn conflict_with(&self, other: &App) -> Option<String> {
         let theirs = exclusive_resources(other);
-        exclusive_resources(self).into_iter().find(|resource| theirs.contains(resource))
+        let common = exclusive_resources(self).into_iter().find(|own| theirs.contains(own));
+        common.or_else(|| Some(format!("the volume {}", self.volume_written_with(other)?)))
     }
 
     /// Returns whether the tasks write to a volume that outlasts them.
     pub fn has_data(&self) -> bool {
         self.is_resident()
+            || self.writes_mounts()
             || self.writes_outside_sandbox()
             || self.plugin_volumes().iter().any(|volume| volume.access != VolumeAccess::Reader)
     }
@@ -189,6 +193,7 @@ fn join_extensions(release: &Extensions, settings: &Extensions) -> Extensions {
 
     Extensions {
         files: release.files.clone(),
+        volumes: release.volumes.clone(),
         secret_file_modes: release.secret_file_modes.clone(),
         allow_from: release.allow_from.clone(),
         pre_stop: (pre_stop != PreStop::default()).then_some(pre_stop),
@@ -206,6 +211,7 @@ fn join_extensions(release: &Extensions, settings: &Extensions) -> Extensions {
         resize_in_place: settings.resize_in_place,
         spare: settings.spare,
         restart: settings.restart,
+        image_volumes: settings.image_volumes.clone(),
         job: settings.job.clone(),
     }
 }

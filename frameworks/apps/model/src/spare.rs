@@ -14,6 +14,8 @@ pub enum NoSpares {
     Job,
     #[error("the app has persistent volumes")]
     Resident,
+    #[error("the app runs on the agent of its project's volumes")]
+    ProjectVolume,
     #[error("the app has one instance per agent")]
     PerAgent,
     #[error("the app has the label MARATHON_SINGLE_INSTANCE_APP")]
@@ -37,6 +39,7 @@ impl NoSpares {
             self,
             Self::Job
                 | Self::Resident
+                | Self::ProjectVolume
                 | Self::PerAgent
                 | Self::SingleInstanceLabel
                 | Self::SoleWriter
@@ -54,6 +57,7 @@ impl App {
         let reasons = [
             (self.mezzo.job.is_some(), NoSpares::Job),
             (self.is_resident(), NoSpares::Resident),
+            (self.has_mounts(), NoSpares::ProjectVolume),
             (self.mezzo.instances.is_some(), NoSpares::PerAgent),
             (self.is_single_instance(), NoSpares::SingleInstanceLabel),
             (self.is_sole_writer(), NoSpares::SoleWriter),
@@ -87,6 +91,7 @@ impl App {
         self.is_single_instance()
             || self.unreachable_strategy == UnreachableStrategy::Disabled
             || self.is_sole_writer()
+            || self.writes_mounts()
             || (self.instances == 1 && self.writes_outside_sandbox())
     }
 
@@ -96,7 +101,7 @@ impl App {
         let always_waits = self.unreachable_strategy == UnreachableStrategy::Disabled
             && self.upgrade_strategy.maximum_over_capacity == 0.0
             && self.mezzo.spare != Some(true);
-        !self.is_resident() && (self.is_single_instance() || always_waits)
+        !self.is_resident() && (self.is_single_instance() || self.writes_mounts() || always_waits)
     }
 
     /// Returns whether the app has a writable host volume or external volume.

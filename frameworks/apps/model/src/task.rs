@@ -6,7 +6,9 @@ mod environment;
 mod files;
 mod pod;
 mod size;
+mod views;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use mezzo_proto::v1;
@@ -41,6 +43,17 @@ pub struct Launch {
     pub enforce_role: bool,
     /// The domain of short names on the cluster network.
     pub search_domain: Option<String>,
+    /// The persistence id of each volume of [`App::mounts`], by the volume's name.
+    pub volumes: BTreeMap<String, String>,
+}
+
+impl Launch {
+    /// Returns a launch with which a definition can be checked before its volumes exist.
+    fn placeholder(app: &App) -> Launch {
+        let mounts = app.mounts().iter().enumerate();
+        let volumes = mounts.map(|(position, mount)| (mount.name.clone(), position.to_string()));
+        Launch { volumes: volumes.collect(), ..Launch::default() }
+    }
 }
 
 impl App {

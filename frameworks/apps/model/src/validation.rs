@@ -6,6 +6,7 @@ mod checks;
 mod container;
 mod extensions;
 mod files;
+mod mounts;
 mod network;
 mod pod;
 mod routes;
@@ -15,7 +16,7 @@ use std::ops::RangeInclusive;
 
 use mezzo_types::{SecretName, SecretNameError, UNRESERVED_ROLE};
 
-pub use self::files::FILES_MAX;
+pub use self::files::{FILES_BYTES_MAX, FILES_MAX};
 use crate::demand::parse_constraint;
 use crate::{App, DiskType, EnvValue, Invalid, PersistentVolume, UnreachableStrategy};
 
@@ -48,6 +49,7 @@ impl App {
             routes::validate,
             extensions::validate,
             autoscale::validate,
+            mounts::validate,
             files::contents,
             files::secret_modes,
             expansion,
@@ -71,8 +73,13 @@ impl App {
         errors.require(self.mezzo.instances == old.mezzo.instances, "/mezzo/instances", rule);
         errors.require(self.is_pod() == old.is_pod(), "/containers", rule);
 
+        if self.predates_mounts() && self.is_resident() && old.has_mounts() {
+            let rule = "the volumes now belong to the project; apply the file with the command line of Mezzo 0.3 or later";
+            return Err(Invalid::at(self.volumes_path(), rule));
+        }
+        let carries_over = old.predates_mounts() && !self.predates_mounts() && !self.is_resident();
         errors.require(
-            fixed_volume_settings(self) == fixed_volume_settings(old),
+            carries_over || fixed_volume_settings(self) == fixed_volume_settings(old),
             self.volumes_path(),
             "persistent volumes cannot be added or removed, and only the size of a volume of the type 'root' or 'path' can change; \
              create a new app, or remove this app first",
@@ -247,23 +254,32 @@ fn residency(app: &App, errors: &mut Invalid) {
         return;
     }
 
-    let can_reserve =
-        app.accepted_resource_roles.as_ref().is_none_or(|roles| roles.contains(UNRESERVED_ROLE));
+    let reason = "in an app with persistent volumes";
     let waits = app.unreachable_strategy == UnreachableStrategy::Disabled;
     let stops_first = app.upgrade_strategy.maximum_over_capacity == 0.0;
+    errors.require(waits, "/unreachableStrategy", format_args!("must be \"disabled\" {reason}"));
+    errors.require(
+        stops_first,
+        "/upgradeStrategy/maximumOverCapacity",
+        format_args!("must be 0 {reason}"),
+    );
+    reservations(app, errors, reason);
+}
 
-    for (holds, path, rule) in [
-        (waits, "/unreachableStrategy", "must be \"disabled\""),
-        (stops_first, "/upgradeStrategy/maximumOverCapacity", "must be 0"),
-        (can_reserve, "/acceptedResourceRoles", "must contain '*'"),
-        (
-            app.role != UNRESERVED_ROLE,
-            "/role",
-            "must not be '*' (see the scheduler's --mesos-role)",
-        ),
-    ] {
-        errors.require(holds, path, format_args!("{rule} in an app with persistent volumes"));
-    }
+/// Checks that the scheduler can reserve resources for the app.
+fn reservations(app: &App, errors: &mut Invalid, reason: &str) {
+    let can_reserve =
+        app.accepted_resource_roles.as_ref().is_none_or(|roles| roles.contains(UNRESERVED_ROLE));
+    errors.require(
+        can_reserve,
+        "/acceptedResourceRoles",
+        format_args!("must contain '*' {reason}"),
+    );
+    errors.require(
+        app.role != UNRESERVED_ROLE,
+        "/role",
+        format_args!("must not be '*' (see the scheduler's --mesos-role) {reason}"),
+    );
 }
 
 /// Returns whether the containers can be translated into tasks in spite of `errors`, to find their

@@ -105,9 +105,7 @@ pub(super) fn plan_with_secrets(
         caller.check_manage(id)?;
         if let Some(app) = &transition.new {
             check_run(state, call, app)?;
-            if transition.old.as_ref().is_some_and(|old| grows_volume(old, app)) {
-                check_resize(state, call, &app.role)?;
-            }
+            check_volumes(state, call, transition.old.as_deref(), app)?;
         }
     }
 
@@ -117,6 +115,23 @@ pub(super) fn plan_with_secrets(
     secrets::pin(call, &mut plan, pending)?;
     certificates::check_plan(state, call, &mut plan, restores)?;
     Ok(plan)
+}
+
+/// A project's volumes have the data of all its apps, so the permission for one app does not allow
+/// new access to them.
+fn check_volumes(state: &State, call: &Call, old: Option<&App>, new: &App) -> Result<(), ApiError> {
+    let known = old.map_or(&[][..], App::mounts);
+    let added = Vec::from_iter(
+        new.mounts().iter().filter(|mount| !known.iter().any(|old| old.has_access_of(mount))),
+    );
+
+    if added.iter().any(|mount| !mount.is_anonymous_in(&new.id)) {
+        call.caller.check_manage_group(&new.volume_project())?;
+    }
+    if !added.is_empty() || old.is_some_and(|old| grows_volume(old, new)) {
+        check_resize(state, call, &new.role)?;
+    }
+    Ok(())
 }
 
 fn grows_volume(old: &App, new: &App) -> bool {

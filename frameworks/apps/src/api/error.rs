@@ -188,6 +188,8 @@ fn core_status(error: &Error) -> StatusCode {
         | Error::Undefined(_)
         | Error::NotAdoptable(..)
         | Error::NotReplaceable { .. }
+        | Error::Volume(_)
+        | Error::Transfer(_)
         | Error::NotRebalanceable(..)
         | Error::NothingToPromote(_)
         | Error::NothingToRollBack(_)

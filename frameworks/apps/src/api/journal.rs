@@ -1,7 +1,7 @@
 //! `/mezzo/v1/journal`.
 
 use mezzo_apps_model::{Invalid, PathId};
-use mezzo_journal::{Entry, SubjectKind};
+use mezzo_journal::{Entry, Kind, SubjectKind};
 use mezzo_scheduler_shell::JournalQuery;
 
 use super::{Call, Permissions, Reply, response};
@@ -10,6 +10,8 @@ use crate::leader::Handle;
 /// The parameters that select subjects. An entry must match only one of them.
 struct Selection {
     app: Option<PathId>,
+    /// The project whose volumes `app` mounts; `None` for a group.
+    volume_project: Option<PathId>,
     service: Option<String>,
 }
 
@@ -25,6 +27,10 @@ impl Selection {
             // A top-level group stands for its role.
             (SubjectKind::Service, _) => entry.role.as_deref() == app.as_str().strip_prefix('/'),
             (SubjectKind::App | SubjectKind::Job, Ok(id)) => id.is_within(app),
+            // The findings of a project concern its volumes, which its subgroups cannot mount.
+            (SubjectKind::Project, Ok(id)) if entry.kind == Kind::Finding => {
+                id.is_within(app) || self.volume_project == Some(id)
+            }
             (SubjectKind::Project, Ok(id)) => id.is_within(app) || app.is_within(&id),
             _ => false,
         }
@@ -33,10 +39,14 @@ impl Selection {
 
 pub(super) async fn list(leader: &Handle, call: Call) -> Reply {
     let app = call.parameter("app").map(|id| id.parse::<PathId>()).transpose();
-    let selection = Selection {
-        app: app.map_err(|error| Invalid::at("/app", error))?,
-        service: call.parameter("service"),
-    };
+    let app = app.map_err(|error| Invalid::at("/app", error))?;
+    let id = app.clone();
+    let reading = leader.read(move |state| {
+        let app = state.core.catalog().app(&id?)?;
+        app.has_mounts().then(|| app.volume_project())
+    });
+    let volume_project = reading.await?;
+    let selection = Selection { app, volume_project, service: call.parameter("service") };
 
     let reading = JournalQuery::parse(&call.uri)?.answer(
         leader,
@@ -45,4 +55,27 @@ pub(super) async fn list(leader: &Handle, call: Call) -> Reply {
         move |caller, entry| selection.includes(entry) && caller.may_view_entry(entry),
     );
     Ok(response::json(&reading.await?))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn problem_of_a_volume_concerns_no_subgroup() {
+        let time = "2026-01-01T00:00:00.000Z";
+        let entry = json!({
+            "id": "a", "sequence": 1, "firstTime": time, "lastTime": time, "count": 1,
+            "subject": { "kind": "project", "name": "/" }, "kind": "finding", "summary": "full",
+        });
+        let entry = serde_json::from_value(entry).unwrap();
+        let is_shown = |app: &str, volume_project| {
+            Selection { app: app.parse().ok(), volume_project, service: None }.includes(&entry)
+        };
+
+        assert!(is_shown("/", None) && is_shown("/db", Some(PathId::root())));
+        assert!(!is_shown("/shop", None) && !is_shown("/shop/db", "/shop".parse().ok()));
+    }
 }

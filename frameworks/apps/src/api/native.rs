@@ -7,7 +7,7 @@ use axum::response::IntoResponse;
 use http::StatusCode;
 use mezzo_apps_core::{Change, Command, DeploymentId, Error, Plan, Source, Transition};
 use mezzo_apps_model::api::{
-    self, AppPage, AppStatus, Apply, ApplyMode, Replace, Restart, Rollback, VolumeState,
+    self, AppPage, AppStatus, Apply, ApplyMode, Replace, Restart, Rollback,
 };
 use mezzo_apps_model::{AppChange, ChangeKind, Invalid, PathId};
 use mezzo_free_text::Values;
@@ -174,7 +174,10 @@ fn describe(plan: &Plan, id: PathId, values: Values) -> AppChange {
     let config = new.config_version();
     if config < new.version && old.as_ref().is_some_and(|old| old.config_version() != config) {
         change.kind = ChangeKind::Revert;
-    } else if change.kind == ChangeKind::Unchanged && new.mezzo.job.is_none() {
+    } else if change.kind == ChangeKind::Unchanged
+        && config == new.version
+        && new.mezzo.job.is_none()
+    {
         // The plan contains an equal definition only for a restart.
         change.kind = ChangeKind::Restart;
     }
@@ -289,6 +292,10 @@ pub(super) fn replace(state: &mut State, call: &mut Call) -> Reply {
     let app = call.managed_app(state)?;
     // The new instance reserves resources and creates volumes.
     changes::check_run(state, call, &app)?;
+    // Other apps of the project may lose their data too.
+    if app.mounts().iter().any(|mount| !mount.is_anonymous_in(&app.id)) {
+        call.caller.check_manage_group(&app.volume_project())?;
+    }
 
     let effects = state.core.effects_of_replacing(&app.id, index)?;
     if !dry_run {
@@ -297,23 +304,9 @@ pub(super) fn replace(state: &mut State, call: &mut Call) -> Reply {
     Ok(response::json(&api::Plan { effects, ..api::Plan::default() }))
 }
 
-pub(super) fn volumes(state: &State, call: &Call) -> Reply {
-    let volumes = state.core.volumes(&call.id()?);
-    Ok(response::array(volumes.into_iter().filter(|volume| call.caller.may_view(&volume.app))))
-}
-
 pub(super) fn pinned(state: &State, call: &Call) -> Reply {
     let pinned = state.core.pinned(&call.item().into());
     Ok(response::array(pinned.into_iter().filter(|instance| call.caller.may_view(&instance.app))))
-}
-
-pub(super) fn delete_kept_volumes(state: &mut State, call: &mut Call) -> Reply {
-    let id = call.id()?;
-    call.caller.check_manage(&id)?;
-    let mut volumes = state.core.volumes(&id);
-    volumes.retain(|volume| volume.app == id && volume.state == VolumeState::Kept);
-    call.execute(state, Command::DeleteKeptVolumes(id))?;
-    Ok(response::json(&volumes))
 }
 
 pub(super) fn runs(state: &State, call: &Call) -> Reply {

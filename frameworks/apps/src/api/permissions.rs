@@ -96,7 +96,7 @@ impl Permissions for Caller {
             None => self.check_on(Action::RunTasks, Object::new("root", &app.role))?,
         }
 
-        for &action in SchedulerKind::role_actions(app.is_resident()) {
+        for &action in SchedulerKind::role_actions(app.is_resident() || app.has_mounts()) {
             self.check(action, Some(&app.role))?;
         }
         Ok(())

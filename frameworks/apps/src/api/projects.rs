@@ -7,7 +7,11 @@ use crate::leader::State;
 
 pub(super) fn show(state: &State, call: &Call) -> Reply {
     let id = call.id()?;
-    if state.core.catalog().group(&id).is_none() || call.visible_apps(state).is_err() {
+    // A project's volumes outlive its group.
+    let has_volumes = call.caller.may_view_group(&id)
+        && state.core.catalog().app(&id).is_none()
+        && state.core.project_volumes(&id).next().is_some();
+    if !has_volumes && call.visible_apps(state).is_err() {
         call.visible_app(state)?;
     }
 

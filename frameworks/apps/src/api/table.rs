@@ -9,7 +9,7 @@ use mezzo_router_protocol::{ENDPOINTS_PATH, REPORTS_PATH};
 use self::Handler::{Explain, Read, Stream, Write};
 use super::{
     ApiError, Call, Reply, acme, apps, certificates, deployments, difference, domains, groups,
-    holds, info, native, notifications, pods, projects, routes, secrets, streams, tasks,
+    holds, info, native, notifications, pods, projects, routes, secrets, streams, tasks, volumes,
 };
 use crate::leader::State;
 
@@ -108,8 +108,14 @@ const ENDPOINTS: &[(&str, &str, Handler)] = &[
     ("POST", "/mezzo/v1/restart", Write(native::restart)),
     ("GET", "/mezzo/v1/secrets", Read(secrets::uses)),
     ("GET", "/mezzo/v1/defaults", Read(native::defaults)),
-    ("GET", "/mezzo/v1/volumes/GROUP", Read(native::volumes)),
-    ("DELETE", "/mezzo/v1/volumes/APP", Write(native::delete_kept_volumes)),
+    ("GET", "/mezzo/v1/volumes/GROUP", Read(volumes::list)),
+    ("DELETE", "/mezzo/v1/volumes/APP", Write(volumes::delete_kept)),
+    ("POST", "/mezzo/v1/project-volumes/GROUP", Write(volumes::keep)),
+    ("DELETE", "/mezzo/v1/project-volumes/GROUP", Write(volumes::delete)),
+    ("POST", "/mezzo/v1/import/GROUP", Write(volumes::import)),
+    ("POST", "/mezzo/v1/export/GROUP", Write(volumes::export)),
+    ("GET", "/mezzo/v1/transfers/APP", Read(volumes::awaited_apps)),
+    ("POST", "/mezzo/v1/transfers/APP", Write(volumes::finish_transfer)),
     ("GET", "/mezzo/v1/pinned/ITEM", Read(native::pinned)),
     ("GET", "/mezzo/v1/held", Read(holds::list)),
     ("DELETE", "/mezzo/v1/held/APP", Write(holds::discard)),

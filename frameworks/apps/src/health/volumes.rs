@@ -1,13 +1,17 @@
-//! Surveys the persistent volumes of apps and services.
+//! Reads the use of all persistent volumes. The same reading grows the volumes of projects, and
+//! finds the volumes that are short of room.
 
 use std::time::Duration;
 
+use mezzo_apps_core::{DiskReading, Input};
+use mezzo_apps_model::{PathId, api};
 use mezzo_health::volumes::{Usage, Volume};
 use mezzo_health::{Conditions, Owner, Survey};
 use mezzo_services_core::api::ServiceStatus;
 
+use super::disks::Disks;
 use super::{Checks, Pace, fetch};
-use crate::leader::{Handle, State};
+use crate::leader::{Handle, State, quotas};
 use crate::server::Node;
 use crate::service_scheduler::ServiceScheduler;
 
@@ -20,11 +24,20 @@ impl Checks for VolumeChecks {
     async fn survey(&mut self, node: &Node, leader: &Handle, pace: &mut Pace) -> Option<Survey> {
         let master = &leader.master;
         let agents = fetch(master.agents()).await?;
-        let usage = Usage::fetch(master, &agents, &Conditions::new(&agents), TIME_LIMIT).await;
+        let conditions = Conditions::new(&agents);
+        let mut disks = Disks::new(&agents);
+        let reading = Usage::fetch(master, &agents, &conditions, TIME_LIMIT, |agent, volumes| {
+            disks.add_volumes(agent, volumes);
+        });
+        let mut usage = reading.await;
         *pace = Pace { listed_agents: agents.agents.len(), called_agents: usage.called_agents() };
 
+        if fetch(leader.read(|state| state.core.needs_disks())).await? {
+            usage.set_projects(grow(leader, disks).await?);
+        }
+
         let mut services: Option<Vec<ServiceStatus>> = None;
-        if usage.full().any(|volume| volume.app_id().is_none())
+        if usage.full().any(|volume| !volume.is_of_app_scheduler())
             && let Some(Some(scheduler)) =
                 fetch(ServiceScheduler::find(&node.replica, master)).await
         {
@@ -32,6 +45,17 @@ impl Checks for VolumeChecks {
         }
         fetch(leader.read(move |state| judge(state, &usage, services.as_deref()))).await
     }
+}
+
+/// Passes the reading to the core, and returns the volumes as the core then lists them.
+async fn grow(leader: &Handle, Disks(agents): Disks) -> Option<Vec<api::Volume>> {
+    // Without the quotas, the offers still keep to the limits. Only the warning comes later.
+    let quotas = fetch(quotas::read(&leader.master)).await.unwrap_or_default();
+    let round = leader.in_round(|state| {
+        state.core.handle(state.now(), Input::Disks(DiskReading { agents, quotas }));
+        state.core.volumes(&PathId::root())
+    });
+    fetch(round).await
 }
 
 /// `services` is `None` if their scheduler has not listed them.

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, thiserror::Error)]
-pub(super) enum QuotaError {
+pub(crate) enum QuotaError {
     #[error("the master did not answer within {} s", READ_TIMEOUT.as_secs())]
     Timeout,
     #[error(transparent)]
@@ -42,7 +42,7 @@ struct Quota {
 }
 
 /// Returns the usage of the roles that the scheduler may view.
-pub(super) async fn read(master: &Master) -> Result<Quotas, QuotaError> {
+pub(crate) async fn read(master: &Master) -> Result<Quotas, QuotaError> {
     let body =
         timeout(READ_TIMEOUT, master.roles_json()).await.map_err(|_| QuotaError::Timeout)??;
     let answer: Answer = serde_json::from_slice(&body)?;

@@ -18,6 +18,7 @@ use crate::routers::{Routers, Totals};
 
 /// The label with the id of an app or job. Prometheus uses the label `job` itself.
 const APP: &str = "app";
+const PROJECT: &str = "project";
 
 /// Time for which a failed release is exported after its end. An automatic rollback often ends the
 /// problem between two scrapes.
@@ -32,14 +33,18 @@ pub(crate) fn collect(core: &Scheduler, now: Now, routers: &Routers) -> Families
         }
     }
 
+    add_volumes(&mut families, core);
     add_problems(&mut families, core.journal(), now);
     add_routers(&mut families, &routers.read(|fleet| fleet.routers(Instant::now())));
     families
 }
 
-/// Returns whether `caller` may view the app that `labels` name, if any.
+/// Returns whether `caller` may view the app or the project that `labels` name, if any.
 pub(crate) fn may_view(caller: &Caller, labels: &Labels) -> bool {
     labels.get(APP).is_none_or(|app| app.parse().is_ok_and(|id| caller.may_view(&id)))
+        && labels
+            .get(PROJECT)
+            .is_none_or(|id| id.parse().is_ok_and(|id| caller.may_view_group(&id)))
 }
 
 fn labels_of(app: &App, extra: Option<(&'static str, &str)>) -> Labels {
@@ -61,6 +66,24 @@ fn add_app(families: &mut Families, core: &Scheduler, now: Now, app: &App) {
     let instances = core.instances(id).chain(core.reservations(id));
     for volume in instances.flat_map(|instance| &instance.volumes) {
         families.gauge("marathon_app_volume", &labels_of(app, Some(("volume", volume))), 1.0);
+    }
+}
+
+fn add_volumes(families: &mut Families, core: &Scheduler) {
+    for volume in core.volumes(&PathId::root()) {
+        let Some(max_size_mb) = volume.max_size_mb else { continue };
+        let labels = &Labels::new([
+            (PROJECT, volume.app.as_str()),
+            ("role", &volume.role),
+            ("volume", &volume.id),
+        ]);
+
+        // A volume without users cannot fill up.
+        let is_mounted = !volume.users.is_empty();
+        let capacity = if is_mounted { max_size_mb * f64::from(1 << 20) } else { f64::INFINITY };
+        let is_refused = is_mounted && volume.growth_refusal.is_some();
+        families.gauge("marathon_volume_capacity_bytes", labels, capacity);
+        families.gauge("marathon_volume_growth_refused", labels, is_refused.into());
     }
 }
 

@@ -2,7 +2,7 @@
 
 use mezzo_proto::internal::v1::{AgentTask, Register};
 use mezzo_proto::{decoded_size, v1};
-use mezzo_types::check_attribute_sizes;
+use mezzo_types::{ALLOWED_HOST_PATHS_MAX, check_attribute_sizes};
 use prost::Message;
 
 use super::resources::check_agent_resources;
@@ -133,6 +133,13 @@ pub(crate) fn registration(
     let attributes = info.map_or(&[][..], |info| &info.attributes);
     check_attribute_sizes(attributes)
         .map_err(|error| too_large!("{error}; shorten the agent's --attributes"))?;
+
+    let paths = info.map_or(0, |info| info.allowed_host_paths.len());
+    if paths > ALLOWED_HOST_PATHS_MAX {
+        return Err(too_large!(
+            "the agent has {paths} --allowed-host-paths: it may have at most {ALLOWED_HOST_PATHS_MAX}"
+        ));
+    }
 
     let info = info.map_or(0, Message::encoded_len);
     let texts = [&register.version, &register.release, &register.boot_id, &register.ip];

@@ -11,6 +11,8 @@ use crate::refusal::{Refusal, invalid};
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Nesting {
     TopLevel,
+    /// The container of a custom executor.
+    Executor,
     InPod,
 }
 
@@ -27,6 +29,7 @@ pub(super) fn check(
         ContainerRequest::parse(container).map_err(|error| invalid!("{subject}: {error}"))?;
     let allowed = match nesting {
         Nesting::TopLevel => request.check_top_level(),
+        Nesting::Executor => request.check_top_level().and_then(|()| request.check_no_views()),
         Nesting::InPod => request.check_in_pod(),
     };
     allowed.map_err(|error| invalid!("{subject}: {error}"))?;
@@ -36,6 +39,10 @@ pub(super) fn check(
         if let VolumeSource::Secret(file) = &volume.source {
             check_secret(&format!("{subject}: the volume '{}'", volume.target), &file.secret)?;
         }
+    }
+    let deliveries = request.views().filter_map(|(_, view)| view.delivery.as_ref());
+    for (path, file) in deliveries.flat_map(|delivery| &delivery.files) {
+        check_secret(&format!("{subject}: the delivered file '{path}'"), &file.content)?;
     }
     for secret in request.images().filter_map(|image| image.credentials.as_ref()) {
         check_secret(&format!("{subject}: the image's pull secret"), secret)?;

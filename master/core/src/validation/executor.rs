@@ -185,7 +185,7 @@ fn check_process(
         &format!("executor '{id}'"),
         command,
         executor.container.as_ref(),
-        Nesting::TopLevel,
+        Nesting::Executor,
         context,
     )?;
     if let Some(environment) = &command.environment {

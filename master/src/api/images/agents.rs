@@ -69,6 +69,13 @@ impl ImageAgents {
 
     /// Returns the first digest or refusal, or else the last failure that an agent has reported.
     pub(super) async fn resolve(&self, request: PrepareImage, preferred: &[String]) -> Answer {
+        // Another agent may have stored a different image under the same tag.
+        if request.inspect
+            && let Some(old) = preferred.iter().find(|id| self.0.lock().too_old.contains_key(*id))
+        {
+            return Err(PrepareError::TooOld(old.clone()));
+        }
+
         let candidates = self.choose(preferred);
         if candidates.is_empty() {
             return Err(PrepareError::NoAgent);

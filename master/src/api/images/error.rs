@@ -4,6 +4,8 @@ use mezzo_master_core::Refusal;
 use mezzo_proto::v1::master::PrepareImageResponse;
 use mezzo_proto::v1::master::prepare_image_response::Outcome;
 
+use super::link::{VOLUMES_BYTES_MAX, VOLUMES_MAX};
+
 #[derive(Debug, thiserror::Error)]
 pub(super) enum PrepareError {
     #[error(
@@ -24,6 +26,11 @@ pub(super) enum PrepareError {
     Interrupted(String),
     #[error("an agent answered with a malformed digest; check the agents' logs")]
     MalformedDigest,
+    #[error(
+        "the image declares more than {VOLUMES_MAX} volumes, or their paths have more than \
+         {VOLUMES_BYTES_MAX} bytes; use an image with fewer VOLUME lines"
+    )]
+    TooManyVolumes,
     /// A failure that an agent has reported.
     #[error("{message}")]
     Reported { outcome: Outcome, message: String },
@@ -38,6 +45,7 @@ impl PrepareError {
             Self::Busy { .. } | Self::Login(_) | Self::NotConnected(_) | Self::Interrupted(_) => {
                 Outcome::Unavailable
             }
+            Self::TooManyVolumes => Outcome::Refused,
             Self::Reported { outcome, .. } => *outcome,
         }
     }
@@ -45,6 +53,6 @@ impl PrepareError {
 
 impl From<PrepareError> for PrepareImageResponse {
     fn from(error: PrepareError) -> Self {
-        Self { outcome: error.outcome().into(), digest: String::new(), message: error.to_string() }
+        Self { outcome: error.outcome().into(), message: error.to_string(), ..Self::default() }
     }
 }

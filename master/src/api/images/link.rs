@@ -21,9 +21,13 @@ const QUEUED_MAX: usize = 4;
 const ANSWER_GRACE: Duration = Duration::from_secs(1);
 /// Maximum length of an agent's message, which schedulers store and show.
 const MESSAGE_BYTES_MAX: usize = 2048;
+/// Maximum number and total length of an image's `VOLUME` paths, which schedulers store. A
+/// container cannot have more volumes.
+pub(super) const VOLUMES_MAX: usize = 128;
+pub(super) const VOLUMES_BYTES_MAX: usize = 16 << 10;
 
-/// The result of a request. The text is the digest, which may be empty.
-pub(super) type Answer = Result<String, PrepareError>;
+/// The result of a request. A response has the outcome DONE.
+pub(super) type Answer = Result<PrepareImageResponse, PrepareError>;
 
 type Call = (Box<PrepareImage>, oneshot::Sender<Answer>);
 
@@ -145,9 +149,21 @@ impl ImageAnswers {
 
 /// A scheduler appends the digest to an image's name, so an agent must not return any other text.
 fn validate(response: &PrepareImageResponse) -> Answer {
-    let PrepareImageResponse { digest, message, .. } = response;
+    let PrepareImageResponse { digest, message, details, .. } = response;
+    let volumes = details.as_ref().map_or(&[][..], |details| &details.volumes);
+    if volumes.len() > VOLUMES_MAX
+        || volumes.iter().map(String::len).sum::<usize>() > VOLUMES_BYTES_MAX
+    {
+        return Err(PrepareError::TooManyVolumes);
+    }
+
     match response.outcome() {
-        Outcome::Done if digest.is_empty() || is_image_digest(digest) => Ok(digest.clone()),
+        Outcome::Done if digest.is_empty() || is_image_digest(digest) => Ok(PrepareImageResponse {
+            outcome: Outcome::Done.into(),
+            digest: digest.clone(),
+            details: details.clone(),
+            message: String::new(),
+        }),
         Outcome::Done => Err(PrepareError::MalformedDigest),
         outcome => {
             let message = message[..message.floor_char_boundary(MESSAGE_BYTES_MAX)].to_owned();

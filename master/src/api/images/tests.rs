@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use mezzo_proto::internal::v1::ImagePrepared;
+use mezzo_proto::v1::master::prepare_image_response::Outcome;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -39,7 +40,7 @@ impl Cluster {
         let response = outcome.map(|outcome| PrepareImageResponse {
             outcome: outcome.into(),
             digest,
-            message: String::new(),
+            ..PrepareImageResponse::default()
         });
 
         tokio::spawn(async move {
@@ -97,6 +98,15 @@ async fn old_agent_is_not_asked() {
     assert_eq!(cluster.resolve("a").await, "NoAnswer after 0 s from []");
     assert_eq!(cluster.failed_download("a").await, Outcome::NoAnswer);
     assert_eq!(cluster.failed_download("disconnected").await, Outcome::Unavailable);
+}
+
+#[tokio::test(start_paused = true)]
+async fn other_agent_does_not_inspect_for_an_old_agent() {
+    let cluster = Cluster::answering(&[Some(Outcome::Done)]);
+    let _link = cluster.link('b', false);
+    let request = PrepareImage { inspect: true, ..PrepareImage::default() };
+    let error = cluster.agents.resolve(request, &["b".to_owned()]).await.unwrap_err();
+    assert_eq!(error.outcome(), Outcome::NoAnswer);
 }
 
 #[tokio::test(start_paused = true)]

@@ -69,6 +69,24 @@ fn agent_with_volume(id: &str, role: &str) -> ViewChange {
 }
 
 #[test]
+fn volume_is_used_while_a_task_has_a_view_of_it() {
+    let view = view_with_tasks(0);
+    view.apply(agent_with_volume("a", "role-f"));
+    view.apply(agent_with_volume("b", "role-f"));
+    let container = br#"{"type": "MESOS", "volumes": [{"mode": "RW", "container_path": "in",
+        "source": {"type": "VIEW", "view": {"persistence_id": "data"}}}]}"#;
+    let unused = json!({"table": "volumes", "filter": {"state": "unused"}, "first": 0, "count": 9});
+
+    for (state, agents) in
+        [(TaskState::TaskRunning, json!(["b"])), (TaskState::TaskFailed, json!(["a", "b"]))]
+    {
+        let container = Some(mezzo_proto::json::from_slice(container).expect("a container"));
+        view.apply(ViewChange::Task(v1::Task { container, ..task("f", "t", "a", state) }));
+        assert_eq!(column(&ask(&source(&view), "window", &unused)["rows"], "agentId"), agents);
+    }
+}
+
+#[test]
 fn results_and_counts_omit_hidden_objects() {
     let view = visibility::view();
     view.apply(agent_with_volume("b", "role-bob"));

@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use mezzo_types::{Resource, Resources};
+use mezzo_types::{Resource, Resources, viewed_volume_ids};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -50,8 +50,10 @@ enum VolumeState {
 pub(super) fn select(reader: &Reader<'_>, window: &Window) -> Selection<VolumeRow> {
     let mut agents = reader.cluster.agents();
     agents.retain(|agent| window.filter.agent_id.accepts(agent.id()));
-    let volumes =
+    let mut volumes =
         Vec::from_iter(agents.iter().flat_map(|agent| volumes_on(reader, agent.as_ref())));
+    mark_viewed(reader, &mut volumes);
+
     let mut selection = Selection::new(
         window,
         volumes.iter().filter(|volume| volume.matches(&window.filter)),
@@ -64,6 +66,35 @@ pub(super) fn select(reader: &Reader<'_>, window: &Window) -> Selection<VolumeRo
         row.last_used_at = times.get(&row.key).copied();
     }
     selection
+}
+
+/// Marks the volumes that tasks mount without holding them. Decodes only the tasks that have the
+/// agent and the role of an unused volume.
+fn mark_viewed(reader: &Reader<'_>, volumes: &mut [Volume<'_>]) {
+    let mut roles = HashMap::<&str, HashSet<&str>>::new();
+    for volume in volumes.iter().filter(|volume| volume.state == VolumeState::Unused) {
+        roles.entry(volume.agent.id()).or_default().insert(volume.role_and_name().0);
+    }
+    if roles.is_empty() {
+        return;
+    }
+
+    let active = Filter { state: Exact("active".to_owned()), ..Filter::default() };
+    let mut viewed = HashSet::new();
+    for (_, task) in TaskList::new(reader, &active).iter() {
+        if roles.get(task.agent_id()).is_some_and(|roles| roles.contains(task.role())) {
+            let container = task.decode().container;
+            let names = viewed_volume_ids(container.as_ref());
+            viewed.extend(names.map(|name| row_key(task.agent_id(), task.role(), name)));
+        }
+    }
+
+    for volume in volumes {
+        let (role, name) = volume.role_and_name();
+        if viewed.contains(&row_key(volume.agent.id(), role, name)) {
+            volume.state = VolumeState::Used;
+        }
+    }
 }
 
 /// Returns the end of each volume's last remembered task, by row key. Decodes only the tasks of the

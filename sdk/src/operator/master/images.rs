@@ -11,9 +11,9 @@ use super::Master;
 use super::leader::OnFailover;
 use crate::error::OperatorError;
 use crate::v1;
-use crate::v1::master::PrepareImageRequest;
 use crate::v1::master::images_client::ImagesClient;
 use crate::v1::master::prepare_image_response::Outcome;
+use crate::v1::master::{PrepareImageRequest, PrepareImageResponse};
 
 const CALL: &str = "PrepareImage";
 
@@ -40,6 +40,15 @@ pub enum ImageError {
     NoAnswer(String),
 }
 
+/// The answer of [`Master::inspect_image`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct InspectedImage {
+    /// `None` if the image has another source than a registry.
+    pub digest: Option<String>,
+    /// The paths of the image's `VOLUME` lines. They need not be absolute or normalized.
+    pub volumes: Vec<String>,
+}
+
 impl Master {
     /// Returns the digest (`sha256:…`) that a task of `role` would get from the registry now. For a
     /// multi-platform image, it is the digest of the index. Returns `None` if the agent takes the
@@ -55,14 +64,35 @@ impl Master {
         image: &v1::Image,
         preferred: &[AgentId],
     ) -> Result<Option<String>, ImageError> {
-        let request = PrepareImageRequest {
-            role: role.to_owned(),
-            image: Some(image.clone()),
-            download: false,
-            agent_ids: preferred.iter().take(PREFERRED_MAX).map(AgentId::to_string).collect(),
-        };
-        let digest = self.prepare_image(request, RESOLVE_TIMEOUT).await?;
+        let request = request(role, image, preferred);
+        let digest = self.prepare_image(request, RESOLVE_TIMEOUT).await?.digest;
         Ok((!digest.is_empty()).then_some(digest))
+    }
+
+    /// Describes the image that a task of `role` would run. The agents are asked as by
+    /// [`resolve_image`](Self::resolve_image), but answer from their stored image unless
+    /// `image.cached` is false.
+    ///
+    /// # Errors
+    /// See [`ImageError`]. A `preferred` agent that is too old fails the call.
+    pub async fn inspect_image(
+        &self,
+        role: &str,
+        image: &v1::Image,
+        preferred: &[AgentId],
+    ) -> Result<InspectedImage, ImageError> {
+        let request = PrepareImageRequest { inspect: true, ..request(role, image, preferred) };
+        let PrepareImageResponse { digest, details, .. } =
+            self.prepare_image(request, RESOLVE_TIMEOUT).await?;
+
+        let Some(details) = details else {
+            let message = "the master or the agent cannot inspect images; finish the upgrade";
+            return Err(ImageError::NoAnswer(message.to_owned()));
+        };
+        Ok(InspectedImage {
+            digest: (!digest.is_empty()).then_some(digest),
+            volumes: details.volumes,
+        })
     }
 
     /// Has `agent` obtain the image as for a task of `role`, so that the launch needs no registry.
@@ -79,21 +109,19 @@ impl Master {
         agent: &AgentId,
     ) -> Result<(), ImageError> {
         let request = PrepareImageRequest {
-            role: role.to_owned(),
-            image: Some(image.clone()),
             download: true,
-            agent_ids: vec![agent.to_string()],
+            ..request(role, image, std::slice::from_ref(agent))
         };
         self.prepare_image(request, PULL_TIMEOUT).await?;
         Ok(())
     }
 
-    /// Returns the digest in the response, which may be empty.
+    /// Returns the response if its outcome is DONE.
     async fn prepare_image(
         &self,
         request: PrepareImageRequest,
         limit: Duration,
-    ) -> Result<String, ImageError> {
+    ) -> Result<PrepareImageResponse, ImageError> {
         let no_answer = |error: OperatorError| ImageError::NoAnswer(error.to_string());
         let send = |channel: AuthChannel| {
             let request = request.clone();
@@ -122,10 +150,19 @@ impl Master {
         };
 
         match response.outcome() {
-            Outcome::Done => Ok(response.digest),
+            Outcome::Done => Ok(response),
             Outcome::Refused => Err(ImageError::Refused(response.message)),
             Outcome::Unavailable => Err(ImageError::Unavailable(response.message)),
             Outcome::NoAnswer => Err(ImageError::NoAnswer(response.message)),
         }
+    }
+}
+
+fn request(role: &str, image: &v1::Image, agents: &[AgentId]) -> PrepareImageRequest {
+    PrepareImageRequest {
+        role: role.to_owned(),
+        image: Some(image.clone()),
+        agent_ids: agents.iter().take(PREFERRED_MAX).map(AgentId::to_string).collect(),
+        ..PrepareImageRequest::default()
     }
 }

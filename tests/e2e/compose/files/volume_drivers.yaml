@@ -4,4 +4,4 @@ services:
 volumes:
   uploads: {driver: rclone, driver_opts: {remote: "s3:uploads", retries: 3}}
   named: {driver: rclone, name: other-name}
-  plain: {driver: local}
+  plain: {driver: local, driver_opts: {type: "$EMPTY"}}

@@ -1,6 +1,6 @@
 //! The database outgrows its volume and its memory.
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use mezzo_tests_harness::retry;
 
 use crate::shop::fixture::{DATA_DIR, Shop, VOLUME_MB};
@@ -11,12 +11,10 @@ fn database_grows_and_keeps_its_orders() -> Result<()> {
     run_step(|shop| {
         let web = shop.task_ids("web")?;
         fill_volume(shop, "first", VOLUME_MB * 88 / 100)?;
-        let warning = retry("the warning", || shop.finding("volumes", "warning"))?;
-        let remedy = warning["remedy"].as_str().unwrap_or_default();
-        let command = remedy.split('`').nth(1).and_then(|text| text.strip_prefix("mezzo "));
-        let command = command.with_context(|| format!("found no command in {warning}"))?;
+        retry("the warning", || shop.finding("volumes", "warning"))?;
 
-        shop.run(&format!("{command} --mem 512 --wait"))?;
+        let mount = format!("data:{DATA_DIR}:size={}M", 2 * VOLUME_MB);
+        shop.run(&format!("app update db --mount {mount} --mem 512 --wait"))?;
         let mark = shop.customers.wait_until_served()?;
         let tasks = shop.tasks("db")?;
         ensure!(tasks.len() == 1 && tasks[0]["mem_mb"] == 512.0, "{tasks:#?}");

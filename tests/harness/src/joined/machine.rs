@@ -169,6 +169,16 @@ impl Machine {
         stdout_of(arguments, output_of(child)?)
     }
 
+    /// Runs a Bash script in the home directory, and returns its stdout. The script can call
+    /// `mezzo`. All its commands must succeed; an error contains the stderr.
+    pub fn script(&self, script: &str) -> Result<String> {
+        let mut command = Command::new("bash");
+        command.args(["-eo", "pipefail", "-c", &format!(r#"hash -p "$0" mezzo; {script}"#)]);
+        command.arg(&self.program).current_dir(self.directory());
+        command.env_remove("MEZZO_MASTER").envs(self.environment.clone());
+        stdout_of(&[script], self.host().run(|| output(&mut command))?)
+    }
+
     /// Runs a `mezzo` command that must fail, and returns its stderr.
     pub fn error_of(&self, arguments: &[&str]) -> Result<String> {
         let output = self.mezzo(arguments)?;

@@ -26,6 +26,8 @@ pub enum Feature {
     Plain,
     Constraint,
     Volume,
+    /// The app shares a volume with the other such apps of its role, or has a volume per replica.
+    ProjectVolume,
     PerAgent,
     ExternalVolume,
     Singleton,
@@ -38,10 +40,11 @@ pub enum Feature {
 
 impl Feature {
     /// Each run begins with one app of each feature.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::Plain,
         Self::Constraint,
         Self::Volume,
+        Self::ProjectVolume,
         Self::PerAgent,
         Self::ExternalVolume,
         Self::Singleton,
@@ -64,7 +67,7 @@ impl Feature {
         };
         let instances = match self {
             Self::Plain | Self::Constraint => rng.between(1, 3),
-            Self::Volume | Self::Canary => rng.between(1, 2),
+            Self::Volume | Self::ProjectVolume | Self::Canary => rng.between(1, 2),
             _ => 1,
         };
         let id = format!("/{role}/a{}{}", rng.below(1_000_000), self.suffix());
@@ -106,6 +109,11 @@ impl Feature {
                 app["constraints"] = json!([["hostname", "CLUSTER", host]]);
             }
             Self::Volume => app["container"] = persistent_volume(16),
+            Self::ProjectVolume => {
+                let (name, per_replica) = rng.choose(&[("files", false), ("data", true)]);
+                let mount = json!({"name": name, "path": name, "perReplica": per_replica});
+                app["mezzo"]["volumes"] = json!([mount]);
+            }
             Self::PerAgent => {
                 app["cpus"] = json!(0.1);
                 app["mezzo"]["instances"] = json!("every");

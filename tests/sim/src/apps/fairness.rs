@@ -8,10 +8,11 @@
 
 use std::collections::BTreeMap;
 
-use mezzo_apps_core::{Goal, Scheduler};
+use mezzo_apps_core::{Goal, Scheduler, VolumeStanding};
 use mezzo_apps_model::{App, PathId};
 use mezzo_proto::internal::v1::master_to_agent::Message as ToAgent;
 use mezzo_proto::storage::v1::agent_record::State;
+use mezzo_proto::v1::TaskState;
 
 use super::capacity::{Capacity, Machine, thousandths};
 use super::definitions::{BATCH, GUARANTEED, OVERSIZED_MB, is_crashing};
@@ -82,6 +83,10 @@ fn wants_new_instance(
         return !is_present && app.instances > 0;
     }
 
+    if app.has_mounts() {
+        return machine.task_count(&app.id) < instances_at_home(scheduler, app, machine);
+    }
+
     let is_allowed = app.constraints.iter().all(|constraint| match constraint.get(2) {
         Some(hostname) => hostname == machine.hostname,
         None => !is_present,
@@ -92,6 +97,22 @@ fn wants_new_instance(
         None => capacity.task_count(&app.id),
     };
     is_allowed && count < app.instances as usize
+}
+
+/// Returns the number of the app's instances that can mount their volumes on the machine.
+fn instances_at_home(scheduler: &Scheduler, app: &App, machine: &Machine) -> usize {
+    let exists = |id| machine.total.iter().any(|resource| resource.persistence_id() == Some(id));
+    let volumes = scheduler.project_volumes(&app.volume_project());
+    let present = volumes
+        .filter(|volume| volume.standing == VolumeStanding::Current && exists(volume.id.as_str()));
+    let keys = present.map(|volume| volume.key.clone()).collect();
+    let at_home = (0..app.instances).filter(|index| app.volume_keys(*index).is_subset(&keys));
+
+    // A task under the machine's former agent id keeps its volumes until an operator gives it up.
+    let unreachable = scheduler
+        .instances(&app.id)
+        .filter(|instance| instance.task.state == TaskState::TaskUnreachable);
+    at_home.count().saturating_sub(unreachable.count())
 }
 
 /// Returns whether the quotas give the app's role room for one more instance on the machine.

@@ -35,7 +35,9 @@ fn find_mismatch(core: &Scheduler, now: Now) -> Option<String> {
 
     let is_reported = |id: &PathId| open.iter().any(|entry| entry.subject.name == id.as_str());
     let is_waiting = |id: &PathId| {
-        core.deployment_of(id).is_some() || state_of(id, core, now) == DeploymentState::Paused
+        core.deployment_of(id).is_some()
+            || state_of(id, core, now) == DeploymentState::Paused
+            || awaits_first_start(id, core, now)
     };
     let mut down = core.catalog().apps(&PathId::root()).filter(|app| core.is_down(now, app));
     let app = down.find(|app| !is_reported(&app.id) && !is_waiting(&app.id))?;
@@ -44,6 +46,13 @@ fn find_mismatch(core: &Scheduler, now: Now) -> Option<String> {
         app.id,
         core.explain(now, &app.id, |_| true)
     ))
+}
+
+/// Returns whether a new app waits for its dependency, which outlasts a cancelled deployment.
+fn awaits_first_start(id: &PathId, core: &Scheduler, now: Now) -> bool {
+    let explanation = core.explain(now, id, |_| true);
+    core.catalog().versions(id).count() == 1
+        && explanation.is_some_and(|found| found.summary.starts_with("the deployment waits for"))
 }
 
 fn is_real(entry: &Entry, core: &Scheduler, now: Now) -> bool {

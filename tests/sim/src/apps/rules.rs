@@ -10,6 +10,7 @@ mod waits;
 use mezzo_apps_core::InstanceId;
 use mezzo_proto::v1;
 use mezzo_proto::v1::scheduler::Call;
+use mezzo_types::viewed_volume_ids;
 
 use self::deletions::Deletions;
 pub(super) use self::gate::Gate;
@@ -24,7 +25,7 @@ use crate::world::World;
 /// A part of a call that starts or ends a task, or deletes data.
 #[derive(Debug)]
 enum Decision<'a> {
-    Launch { task: &'a str, volumes: Vec<&'a str> },
+    Launch { task: &'a str, volumes: Vec<&'a str>, views: Vec<&'a str> },
     Kill { task: &'a str },
     Destroy { volume: &'a str },
 }
@@ -87,12 +88,14 @@ fn decisions(call: &Call) -> Vec<Decision<'_>> {
     for operation in call.accept.iter().flat_map(|accept| &accept.operations) {
         for task in operation.launch.iter().flat_map(|launch| &launch.task_infos) {
             let volumes = volume_ids(&task.resources);
-            decisions.push(Decision::Launch { task: &task.task_id.value, volumes });
+            let views = viewed_volume_ids(task.container.as_ref()).collect();
+            decisions.push(Decision::Launch { task: &task.task_id.value, volumes, views });
         }
         if let Some(group) = &operation.launch_group {
             for task in &group.task_group.tasks {
                 let volumes = volume_ids(&group.executor.resources);
-                decisions.push(Decision::Launch { task: &task.task_id.value, volumes });
+                let task = &task.task_id.value;
+                decisions.push(Decision::Launch { task, volumes, views: Vec::new() });
             }
         }
         for volume in operation.destroy.iter().flat_map(|destroy| volume_ids(&destroy.volumes)) {

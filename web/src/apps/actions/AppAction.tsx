@@ -68,6 +68,7 @@ export function Remove({ status }: { status: AppStatus }) {
       <p>
         Stops all tasks of the {kind} and deletes its versions.{" "}
         {app.residency && <strong>The data in its persistent volumes is deleted too.</strong>}
+        {app.mezzo.volumes && "Its project keeps the data in its volumes."}
       </p>
     </AppAction>
   );

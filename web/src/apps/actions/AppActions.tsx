@@ -61,7 +61,7 @@ export function AppActions({ status }: { status: AppStatus }) {
           >
             <p>Stops all instances. The app keeps its definition and its volumes.</p>
           </AppAction>
-          {residency && <ReplaceInstance status={status} />}
+          {(residency || status.app.mezzo.volumes) && <ReplaceInstance status={status} />}
         </>
       )}
       <Remove status={status} />

@@ -4,7 +4,7 @@ import { usePermission } from "../../api/hooks";
 import { ActionButton } from "../../components/ActionButton";
 import { Field } from "../../components/Field";
 import { request, restart } from "../api";
-import type { Kind } from "../model";
+import type { InstanceVolume, Kind } from "../model";
 import { lastSegment } from "../paths";
 import { ForceField } from "./AppAction";
 
@@ -17,6 +17,10 @@ export function GroupActions({ group, kind }: { group: string; kind: Kind }) {
 
   async function remove(form: FormData) {
     await request("DELETE", path(form));
+    // Only volumes that no definition mounts can be deleted.
+    const volumes = await request<InstanceVolume[]>("GET", `/mezzo/v1/volumes${group}`);
+    const ids = volumes.filter(({ ofProject }) => ofProject).map(({ id }) => id);
+    if (ids.length > 0) await request("DELETE", `/mezzo/v1/project-volumes${group}`, ids);
     navigate(`/${kind}s`);
   }
 
@@ -64,7 +68,7 @@ export function GroupActions({ group, kind }: { group: string; kind: Kind }) {
         denied={denied}
         run={remove}
       >
-        <p>Removes all apps and jobs in the group, with the data in their persistent volumes.</p>
+        <p>Removes all apps and jobs in the group, and deletes the data in all its volumes.</p>
         <ForceField />
       </ActionButton>
     </>

@@ -29,7 +29,7 @@ export function ReplaceInstance({ status }: { status: AppStatus }) {
 function InstanceChoice({ id }: { id: string }) {
   const { data = [], error } = useSchedulerOnce<InstanceVolume[]>(`/mezzo/v1/volumes${id}`);
   const [chosen, setChosen] = useState("");
-  const current = data.filter(({ state }) => state !== "kept");
+  const current = data.filter(({ state }) => state === "used" || state === "idle");
   const hosts = new Map(current.map(({ index, host }) => [index, host]));
   return (
     <>

@@ -4,6 +4,7 @@ use mezzo_apps_model::{ignored_settings, similar_key};
 use serde_json::Value;
 
 use super::Service;
+use super::volumes::TEMPORARY;
 use crate::ServiceDefinition;
 use crate::report::EXTENSION;
 
@@ -33,13 +34,13 @@ pub(super) fn merge(service: &Service<'_>) -> ServiceDefinition {
     let mut definition = ServiceDefinition::new(&service.definition);
     let extension = service.node.get(EXTENSION);
 
-    for (key, entry) in extension.entries() {
+    for (key, entry) in extension.entries().into_iter().filter(|(key, _)| key != TEMPORARY) {
         let field = Value::from_iter([(key.as_str(), entry.value.clone())]);
         if SETTINGS.contains(&key.as_str()) {
             definition.merge_settings(field);
         } else if key == "id" {
             entry.error("cannot be set; rename the service, or pass --group");
-        } else if let Some(similar) = similar_key(&key, SETTINGS)
+        } else if let Some(similar) = similar_key(&key, SETTINGS.into_iter().chain([TEMPORARY]))
             && !ignored_settings(&field).is_empty()
         {
             entry.error(format!("is unknown; did you mean '{similar}'?"));

@@ -140,7 +140,8 @@ fn condition<'a>(depends_on: &'a Value, name: &str) -> Option<&'a str> {
 fn dependencies(service: &mut Service<'_>) {
     let project = service.project;
     let mut entries = service.node.get("depends_on").names();
-    for (link, origin) in service.node.get("links").names() {
+    let links = ["links", "volumes_from"].into_iter().flat_map(|key| service.node.get(key).names());
+    for (link, origin) in links {
         entries.push((link.split(':').next().unwrap_or_default().to_owned(), origin));
     }
 

@@ -1,12 +1,11 @@
 //! The image, the command, the variables and the labels.
 
-use mezzo_apps_model::{EnvValue, Labels};
+use mezzo_apps_model::{COMPOSE_SERVICE_LABEL, EnvValue, Labels};
 use mezzo_types::ADDRESS_VARIABLES_SWITCH;
 
 use super::Service;
 use crate::env_file::{self, Format};
 use crate::node::Node;
-use crate::translation::SERVICE_LABEL;
 use crate::variables::Variables;
 
 /// Docker's default time between the stop signal and SIGKILL.
@@ -149,6 +148,6 @@ fn labels(service: &mut Service<'_>) {
             labels.insert(name, value.unwrap_or_default());
         }
     }
-    labels.insert(SERVICE_LABEL.to_owned(), service.name.to_owned());
+    labels.insert(COMPOSE_SERVICE_LABEL.to_owned(), service.name.to_owned());
     service.definition.labels = labels;
 }

@@ -7,7 +7,6 @@ use crate::project::PIPE_REMEDY;
 /// Keys with their remedies.
 const REFUSED: &[(&[&str], &str)] = &[
     (&["extends", "label_file"], PIPE_REMEDY),
-    (&["volumes_from"], "use a volume with a driver, or run both containers as a pod"),
     (&["external_links"], "connect to APP.GROUP.mezzo.internal"),
     (
         &["post_start", "pre_start"],

@@ -62,6 +62,7 @@ fn only_holds_host_port(service: &Service<'_>) -> bool {
     let container = &service.definition.container;
     container.port_mappings.iter().flatten().any(|port| port.host_port > Some(0))
         && container.volumes.iter().flatten().next().is_none()
+        && service.definition.mezzo.volumes.is_none()
 }
 
 fn on_failure(action: &str) -> Option<OnFailure> {

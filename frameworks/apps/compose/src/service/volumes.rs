@@ -1,104 +1,110 @@
 //! Translates the mounts of a service.
 
-use std::path::Path;
+use std::collections::BTreeSet;
 
-use mezzo_apps_model::{ExternalVolume, UnreachableStrategy, Volume};
+use mezzo_apps_model::{
+    ExternalVolume, ImageVolumes, PathId, ProjectMount, UnreachableStrategy, Volume,
+};
 use serde_json::Value;
 
-use super::Service;
-use super::mount::{Mount, Source};
-use crate::local::Tree;
+use super::{Service, paths, volumes_from};
+use crate::mount::{Mount, Source};
 use crate::node::Node;
-use crate::report::Report;
-use crate::volume::NamedVolume;
+use crate::report::{EXTENSION, Report};
+
+/// The key of `x-mezzo` with the paths whose files end with their instance.
+pub(super) const TEMPORARY: &str = "temporary";
 
 pub(super) fn write(service: &mut Service<'_>) {
-    let mounts = Mount::all(service.node);
+    let mut mounts = Mount::all(service.node);
+    volumes_from::add(service, &mut mounts);
+    paths::add_nested(service, &mut mounts);
+    let temporary = temporary_paths(service.node, &mounts);
+
     for (index, mount) in mounts.iter().enumerate() {
-        let Mount { origin, target, .. } = mount;
-        if mounts[..index].iter().any(|earlier| earlier.target == *target) {
-            origin.error(format!("the target {target} is used twice"));
+        let Mount { origin, target, is_read_only, .. } = mount;
+        if mounts[index + 1..].iter().any(|later| later.target == *target) {
+            origin.warn(format!("has no effect, because a later item also mounts {target}"));
             continue;
         }
 
         match &mount.source {
-            Source::Anonymous => anonymous_volume(service, mount),
+            Source::Anonymous if temporary.contains(target) => {
+                let options = format!("target={target},readonly={is_read_only}");
+                service.parameter("mount", options, origin);
+            }
+            Source::Anonymous => anonymous_volume(service, mount, &service.definition.id.clone()),
+            Source::AnonymousOf(owner) if can_share(service, mount, owner) => {
+                anonymous_volume(service, mount, owner);
+            }
+            Source::AnonymousOf(_) => origin.error(format!(
+                "an anonymous volume cannot be shared with replicas, or if it is temporary; give \
+                 the volume at {target} a name"
+            )),
             Source::Named(key) => named_volume(service, mount, key),
+            Source::Path(text) => paths::write(service, mount, text, &mounts),
             Source::Tmpfs(options) => {
-                let mode = if mount.is_read_only { "ro" } else { "rw" };
+                let mode = if *is_read_only { "ro" } else { "rw" };
                 service.parameter("tmpfs", format!("{target}:{mode}{options}"), origin);
             }
-            Source::Path(path) if path.ends_with("docker.sock") => origin.error(
+            Source::DockerSocket => origin.error(
                 "agents have no Docker daemon; remove the mount, and use x-mezzo.routes instead \
                  of a proxy that watches Docker",
             ),
-            Source::Path(path) if is_on_agent(path, &service.project.options.directory) => {
-                host_path(service, mount, path);
+            Source::TimeZone => {
+                origin.warn("is skipped, because agents may differ; set the variable TZ");
             }
-            Source::Path(path) => local_copy(service, mount, path, &mounts),
         }
     }
+
+    service.definition.mezzo.image_volumes =
+        Some(ImageVolumes { temporary, ..ImageVolumes::default() });
 }
 
-fn anonymous_volume(service: &mut Service<'_>, mount: &Mount<'_>) {
-    let Mount { origin, target, is_read_only, .. } = mount;
-    origin.warn("an anonymous volume ends with its instance; name the volume to keep its data");
-    service.parameter("mount", format!("target={target},readonly={is_read_only}"), origin);
-}
-
-/// An absolute path in the project is local, because `docker compose config` and `$PWD` produce
-/// such paths.
-fn is_on_agent(path: &str, project: &Path) -> bool {
-    path.starts_with('/') && !(Path::new(path).starts_with(project) && project.parent().is_some())
-}
-
-fn host_path(service: &mut Service<'_>, mount: &Mount<'_>, path: &str) {
-    if matches!(path, "/etc/localtime" | "/etc/timezone") {
-        mount.origin.warn("is skipped, because agents may differ; set the variable TZ");
+/// Mounts a volume of the project.
+pub(super) fn add_mount(service: &mut Service<'_>, mount: &Mount<'_>, entry: ProjectMount) {
+    if service.is_global() {
+        let remedy = match mount.source {
+            Source::Anonymous => "list the path in x-mezzo.temporary",
+            Source::Path(_) => "add :ro to configuration, or mount a path that the agents allow",
+            _ => "give the volume a driver, or mount a path that the agents allow",
+        };
+        mount.origin.error(format!("a global service cannot have a volume; {remedy}"));
         return;
     }
-    mount.origin.warn(format!(
-        "{path} is a path on whichever agent runs the instance, and must be in that agent's \
-         --allowed-host-paths"
-    ));
+
     service.is_exclusive |= !mount.is_read_only;
-    service.add_volume(Volume::host(&mount.target, path, mount.mode()));
+    service.definition.mezzo.volumes.get_or_insert_default().push(entry);
 }
 
-fn local_copy(service: &mut Service<'_>, mount: &Mount<'_>, path: &str, all: &[Mount<'_>]) {
+fn temporary_paths(service: &Node<'_>, mounts: &[Mount<'_>]) -> BTreeSet<String> {
+    let mut paths = BTreeSet::new();
+    for item in service.get(EXTENSION).peek(TEMPORARY).items() {
+        let Some(text) = item.text() else { continue };
+        let path = text.trim_end_matches('/');
+
+        let mut sources = mounts.iter().filter(|mount| mount.target == path);
+        if sources.any(|mount| !matches!(mount.source, Source::Anonymous)) {
+            item.error(format!("{path} must be an anonymous volume, or a VOLUME of the image"));
+        }
+        paths.insert(path.to_owned());
+    }
+    paths
+}
+
+/// An anonymous volume belongs to an index, so only the first instances are sure to meet in it.
+fn can_share(service: &Service<'_>, mount: &Mount<'_>, owner: &PathId) -> bool {
     let project = service.project;
-    let origin = &mount.origin;
-    let is_covered = |target: &str| {
-        all.iter().any(|other| {
-            other.target.len() > mount.target.len() && Path::new(target).starts_with(&other.target)
-        })
-    };
-    let tree = match Tree::read(&project.local_path(path), &mount.target, is_covered) {
-        Ok(tree) => tree,
-        Err(error) => {
-            origin.error(error);
-            return;
-        }
-    };
+    let is_temporary = project.services.iter().any(|(name, node)| {
+        project.id_of(name).as_ref() == Some(owner)
+            && temporary_paths(node, &[]).contains(&mount.target)
+    });
+    service.replicas() <= 1 && !is_temporary
+}
 
-    origin.note(format!("{path} becomes a read-only copy"));
-    // Like a bind mount, a directory hides the image's files.
-    for directory in tree.directories {
-        service.parameter("tmpfs", format!("{directory}:ro,mode=755"), origin);
-    }
-
-    for (source, file) in tree.files {
-        let mut secrets = project.secrets.values().filter_map(|secret| secret.file.as_ref());
-        if file.content.contains("PRIVATE KEY-----")
-            || source.ends_with(".env")
-            || secrets.any(|secret| project.local_path(secret) == source)
-        {
-            origin.warn(format!("{} looks confidential; pass it in `secrets`", source.display()));
-        }
-
-        service.output.uploads.insert(source);
-        service.add_file(file);
-    }
+fn anonymous_volume(service: &mut Service<'_>, mount: &Mount<'_>, owner: &PathId) {
+    let ProjectMount { name, per_replica, .. } = ProjectMount::anonymous(owner, &mount.target);
+    add_mount(service, mount, ProjectMount { per_replica, ..mount.of_volume(&name) });
 }
 
 fn named_volume(service: &mut Service<'_>, mount: &Mount<'_>, key: &str) {
@@ -109,46 +115,14 @@ fn named_volume(service: &mut Service<'_>, mount: &Mount<'_>, key: &str) {
         ));
         return;
     };
+
     match volume.of_plugin(key, &project.name) {
+        None => add_mount(service, mount, volume.of_project(key, project, mount)),
+        Some(_) if mount.subpath.is_some() => {
+            mount.origin.error("a volume with a driver has no subpath; mount the whole volume");
+        }
         Some(external) => plugin_volume(service, mount, key, external),
-        None => persistent_volume(service, mount, key, volume),
     }
-}
-
-fn persistent_volume(
-    service: &mut Service<'_>,
-    mount: &Mount<'_>,
-    key: &str,
-    volume: &NamedVolume<'_>,
-) {
-    let services = service.project.services.iter();
-    let users = services.filter(|(_, node)| Mount::all(node).iter().any(|mount| mount.is_of(key)));
-    let users = Vec::from_iter(users.map(|(name, _)| name.as_str()));
-    if users.len() > 1 {
-        volume.node.error(format!(
-            "is shared by {}, which may run on different machines; give it the driver of a volume \
-             plugin, or give each service its own volume",
-            users.join(" and ")
-        ));
-        return;
-    }
-
-    if service.is_job() || service.is_global() {
-        mount.origin.error(
-            "a one-off or global service cannot have a persistent volume; give the volume a \
-             driver, or mount an absolute path of the agents",
-        );
-        return;
-    }
-    if service.replicas() > 1 {
-        mount.origin.warn("each replica gets a separate volume");
-    }
-
-    service.is_exclusive = true;
-    service.add_volume(Volume::persistent(key, volume.size_mb()));
-    // Only one user may enter the volume itself. A subdirectory gets the permissions that the image
-    // expects.
-    service.add_volume(Volume::host(&mount.target, &format!("{key}/_data"), mount.mode()));
 }
 
 fn plugin_volume(

@@ -8,17 +8,23 @@ use mezzo_journal::{Kind, Note, Subject, SubjectKind};
 use super::subject_of;
 use crate::context::Context;
 use crate::deployments::Deployments;
+use crate::project_volumes::{Lock, ProjectVolumes};
 use crate::workload::counted;
-use crate::{Catalog, Command, InstanceId};
+use crate::{Catalog, Command, InstanceId, ProjectVolume, VolumeId};
 
 /// The description of a command that has not been carried out yet.
 pub(crate) enum Description {
     Apps(BTreeMap<PathId, String>),
     Routing(String),
+    Projects(Vec<(Subject, String)>),
 }
 
 impl Description {
-    pub fn of(command: &Command, deployments: &Deployments) -> Description {
+    pub fn of(
+        command: &Command,
+        deployments: &Deployments,
+        volumes: &ProjectVolumes,
+    ) -> Description {
         let one = |id: &PathId, text: &str| Description::Apps([(id.clone(), text.into())].into());
         match command {
             Command::Cancel(id) => {
@@ -31,6 +37,11 @@ impl Description {
                 one(app, &format!("instance {index} replaced, with empty volumes"))
             }
             Command::DeleteKeptVolumes(id) => one(id, "kept volumes deleted"),
+            Command::DeleteVolumes(ids) => Description::of_volumes(ids, "deleted", volumes),
+            Command::KeepVolumes(ids) => Description::of_volumes(ids, "made current", volumes),
+            Command::FinishTransfer(job) => {
+                Description::of_transfer(volumes.locks(job), "completed")
+            }
             Command::Adopt(id) => one(id, "adopted"),
             Command::Discard(id) => one(id, "held tasks killed"),
             Command::ResetDelay(id) => one(id, "launch delay reset"),
@@ -46,6 +57,27 @@ impl Description {
             Command::Free { claim, .. } => Description::Routing(format!("{claim} freed")),
             Command::ConfigureRouters(_) => Description::Routing("settings changed".to_owned()),
         }
+    }
+
+    fn of_volumes<'a>(
+        ids: impl IntoIterator<Item = &'a VolumeId>,
+        verb: &str,
+        volumes: &ProjectVolumes,
+    ) -> Description {
+        let notes = ids.into_iter().filter_map(|id| {
+            let ProjectVolume { key, role, agent, .. } = volumes.get(id)?;
+            let subject = Subject::new(SubjectKind::Project, key.project.as_str(), role);
+            Some((subject, format!("volume {key} ({} on {}) {verb}", id.short(), agent.hostname)))
+        });
+        Description::Projects(notes.collect())
+    }
+
+    /// Describes the end of the transfer that holds a lock.
+    pub fn of_transfer<'a>(locks: impl IntoIterator<Item = &'a Lock>, verb: &str) -> Description {
+        let texts = locks.into_iter().map(|Lock { job, direction, key }| {
+            (job.clone(), format!("{direction} of the volume {key} {verb}"))
+        });
+        Description::Apps(texts.collect())
     }
 
     fn of_kill(instances: &[InstanceId], wipe: bool) -> Description {
@@ -65,6 +97,12 @@ impl Description {
         match self {
             Description::Routing(text) => {
                 cx.journal.record(cx.now, note(Subject::cluster("routing"), &text));
+                Vec::new()
+            }
+            Description::Projects(notes) => {
+                for (subject, text) in notes {
+                    cx.journal.record(cx.now, note(subject, &text));
+                }
                 Vec::new()
             }
             Description::Apps(texts) => {

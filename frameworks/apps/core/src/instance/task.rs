@@ -35,6 +35,9 @@ pub struct Task {
     /// True if a user has asked for the stop, so that a hold does not delay the kill.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_stop_requested: bool,
+    /// True if the task was launched before its definition got the volumes of the project.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) predates_mounts: bool,
     pub health: Health,
     /// Latest result of the app's `check`. After a failover, reconciliation brings it back.
     #[serde(skip)]

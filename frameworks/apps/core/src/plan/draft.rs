@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_apps_model::api::RunCommand;
-use mezzo_apps_model::{App, Definitions, Extensions, Invalid, PathId, Timestamp, VersionInfo};
+use mezzo_apps_model::{
+    App, Definitions, Extensions, Invalid, PathId, ProjectMount, Timestamp, VersionInfo,
+};
 
 use super::{GroupTransition, Plan, SecretRule, Transition, aliases, order, ownership, validation};
 use crate::catalog::within;
@@ -15,7 +17,7 @@ use crate::{Catalog, Claim, Config, Error, Group, GroupSettings};
 /// New definitions on top of the catalog, which stays unchanged. `None` removes an app or group.
 pub(crate) struct Draft<'a> {
     pub(super) catalog: &'a Catalog,
-    pub(super) apps: BTreeMap<PathId, Option<App>>,
+    pub apps: BTreeMap<PathId, Option<App>>,
     pub(super) groups: BTreeMap<PathId, Option<GroupSettings>>,
     config: &'a Config,
     version: Timestamp,
@@ -58,6 +60,27 @@ impl<'a> Draft<'a> {
     pub(super) fn apps_within(&self, group: &PathId) -> impl Iterator<Item = &App> {
         let unchanged = self.catalog.apps(group).filter(|app| !self.apps.contains_key(&app.id));
         unchanged.map(Arc::as_ref).chain(within(&self.apps, group).flatten())
+    }
+
+    /// Returns the projects of the new definitions that mount volumes.
+    pub(super) fn projects_with_mounts(&self) -> BTreeSet<PathId> {
+        self.apps
+            .values()
+            .flatten()
+            .filter(|app| app.has_mounts())
+            .map(App::volume_project)
+            .collect()
+    }
+
+    /// Returns the mounts of one volume in the new definitions.
+    pub(super) fn mounts_of(
+        &mut self,
+        project: &PathId,
+        name: &str,
+    ) -> impl Iterator<Item = &mut ProjectMount> {
+        let apps =
+            self.apps.values_mut().flatten().filter(move |app| app.volume_project() == *project);
+        apps.flat_map(|app| &mut app.mezzo.volumes).filter(move |mount| mount.name == name)
     }
 
     /// Returns a copy of an app's definition to change.
@@ -118,14 +141,20 @@ impl<'a> Draft<'a> {
 
     /// Adds the job that runs a command with the definition of `app`.
     pub fn add_one_off(&mut self, app: &App, command: RunCommand) -> Result<(), Error> {
+        let id = self.unused_id(&format!("{}-run", app.id))?;
+        self.put(app.to_one_off(id, command)?);
+        Ok(())
+    }
+
+    /// Returns an id that begins with `stem`, and that no app has had.
+    pub fn unused_id(&self, stem: &str) -> Result<PathId, Invalid> {
         // A short suffix leaves room in the DNS name.
         let mut number = self.version.unix_ms() & 0xffff;
         loop {
-            let id = format!("{}-run-{number:04x}", app.id).parse();
+            let id = format!("{stem}-{number:04x}").parse();
             let id = id.map_err(|error| Invalid::at("/id", error))?;
             if self.catalog.last_definition(&id).is_none() {
-                self.put(app.to_one_off(id, command)?);
-                return Ok(());
+                return Ok(id);
             }
             number += 1;
         }
@@ -231,7 +260,10 @@ impl<'a> Draft<'a> {
     pub fn revert_group(&mut self, id: &PathId, version: Timestamp) -> Result<(), Error> {
         self.apps.extend(self.catalog.apps(id).map(|app| (app.id.clone(), None)));
         for app in self.catalog.apps_at(id, version)? {
-            self.put(Arc::unwrap_or_clone(app));
+            // A transfer would stop the users of its volume again.
+            if app.transfer().is_none() {
+                self.put(Arc::unwrap_or_clone(app));
+            }
         }
         Ok(())
     }
@@ -242,7 +274,12 @@ impl<'a> Draft<'a> {
         for (id, transition) in &plan.apps {
             match &transition.old {
                 Some(old) => {
-                    self.put_back(transition.stable.as_ref().unwrap_or(old), old);
+                    // The catalog's versions may have been carried over since the plan was made.
+                    let [earlier, old] =
+                        [transition.stable.as_ref().unwrap_or(old), old].map(|app| {
+                            self.catalog.app_version(id, app.version).unwrap_or_else(|| app.clone())
+                        });
+                    self.put_back(&earlier, &old);
                 }
                 None => _ = self.apps.insert(id.clone(), None),
             }
@@ -384,7 +421,7 @@ impl<'a> Draft<'a> {
         // The rollback of a restart returns to the stable instances, although `old` has the same
         // configuration.
         let order = if self.restores.contains_key(&app.id) { [stable, old] } else { [old, stable] };
-        let known = order.into_iter().flatten().find(|known| app.same_release(known));
+        let known = order.into_iter().flatten().find(|known| app.keeps_tasks_of(known));
         let kept = if self.restarts.contains(&app.id) { None } else { known };
         let version_info = Some(VersionInfo {
             last_scaling_at: self.version,

@@ -1,15 +1,16 @@
 //! Chooses the digests of images for the definitions of a plan.
 //!
 //! A new digest is a new release, so a plan depends on the registries' answers. The shell
-//! authorizes a first plan, answers its query, and plans again.
+//! authorizes a first plan, answers its query, and plans again. The `VOLUME`s of the chosen images
+//! take a further round.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mezzo_apps_model::{App, ImageDigests, PathId};
+use mezzo_apps_model::{App, DeclaredVolumes, ImageDigests, PathId};
 use mezzo_proto::v1;
 use mezzo_types::AgentId;
 
-use super::Draft;
+use super::{Draft, MountError};
 use crate::workload::Workload;
 use crate::workloads::Workloads;
 use crate::{Error, Request, Source};
@@ -17,15 +18,26 @@ use crate::{Error, Request, Source};
 /// Maximum number of an app's agents that a query names.
 const PREFERRED_AGENTS_MAX: usize = 3;
 
-/// The tags to resolve, by role and name, each with the agents to ask first.
-pub type ImageQuery = BTreeMap<(String, String), (v1::Image, Vec<AgentId>)>;
+/// Questions about images, each with the agents to ask first.
+pub type ImageQuery = BTreeMap<ImageQuestion, (v1::Image, Vec<AgentId>)>;
 /// The answers to an [`ImageQuery`].
-pub type FoundImages = BTreeMap<(String, String), FoundImage>;
+pub type FoundImages = BTreeMap<ImageQuestion, FoundImage>;
 
-/// An agent's answer about a tag.
+/// A question about an image, which an agent answers with the logins of a role.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ImageQuestion {
+    pub role: String,
+    pub name: String,
+    /// True to ask for the `VOLUME`s instead of the digest.
+    pub inspects: bool,
+}
+
+/// An agent's answer about an image.
 #[derive(Clone, Debug, PartialEq)]
 pub enum FoundImage {
     Digest(String),
+    /// The answer to a question that [inspects](ImageQuestion::inspects).
+    Volumes(Vec<String>),
     /// The image does not come from a registry.
     Local,
     /// The registry denies the login, or lacks the tag.
@@ -79,6 +91,7 @@ impl<'a> ImageChoice<'a> {
             project_digests.extend(stored.image_digests.clone());
         }
 
+        let mut chosen = Vec::new();
         for app in draft.apps.values_mut().flatten() {
             let restarts = draft.restarts.contains(&app.id);
             let is_parsed = app.version_info.is_none();
@@ -93,6 +106,12 @@ impl<'a> ImageChoice<'a> {
                 share_digests(app, workload, &project_digests);
             }
             choice.pin(app, workload, is_new_release);
+            chosen.push((app, workload));
+        }
+        if choice.query.is_empty() && choice.refusal.is_none() {
+            for (app, workload) in chosen {
+                choice.add_volumes(app, workload)?;
+            }
         }
 
         match choice.refusal.take() {
@@ -110,7 +129,7 @@ impl<'a> ImageChoice<'a> {
             ..app.clone()
         };
         for (name, image) in unpinned.task_images() {
-            let key = (app.role.clone(), name.clone());
+            let key = ImageQuestion { role: app.role.clone(), name: name.clone(), inspects: false };
             match (self.rule(app, &name, old, is_new_release), self.request.images.get(&key)) {
                 (Rule::Keep, _) => {}
                 (Rule::Await, _) => _ = app.image_digests.entry(name).or_default(),
@@ -130,6 +149,76 @@ impl<'a> ImageChoice<'a> {
                 (Rule::Pull | Rule::Resolve, Some(found)) => self.take(app, name, found),
             }
         }
+    }
+
+    /// Mounts a volume at each `VOLUME` of the chosen image, if the definition asks for that.
+    fn add_volumes(&mut self, app: &mut App, workload: Option<&Workload>) -> Result<(), Error> {
+        let Some(mut settings) = app.mezzo.image_volumes.clone() else { return Ok(()) };
+        let Some(name) = app.image().map(|name| app.pinned_image(name)) else { return Ok(()) };
+        let is_file = self.request.source == Source::File;
+        let is_unchanged = workload.map(Workload::app).is_some_and(|old| {
+            app.same_release(old) && app.mezzo.image_volumes == old.mezzo.image_volumes
+        });
+        // Scaling and restarts must not depend on a registry.
+        if is_unchanged && !is_file {
+            return Ok(());
+        }
+
+        // A name without a digest may stand for another image by now.
+        let is_known = settings.declared.as_ref().is_some_and(|known| known.image == name)
+            && (is_unchanged || name.contains('@'));
+        if !is_known {
+            let Some(paths) = self.inspect(app, &name, workload) else { return Ok(()) };
+            settings.declared = Some(DeclaredVolumes::new(name, paths));
+            app.mezzo.image_volumes = Some(settings);
+        }
+        app.mount_image_volumes();
+
+        let unmounted = app.unmounted_image_volumes().join(", ");
+        if !unmounted.is_empty() {
+            self.warnings.push(format!(
+                "{} runs on every agent, so each task loses its files in {unmounted}; mount a path of the agents there, or list the path in x-mezzo.temporary",
+                app.id
+            ));
+        }
+
+        let added = app.mounts().iter().filter(|mount| mount.from_image);
+        let paths = Vec::from_iter(added.map(|mount| mount.path.as_str())).join(", ");
+        if !paths.is_empty()
+            && let Err(cause) = app.validate()
+        {
+            return Err(MountError::ImageVolume { app: app.id.clone(), paths, cause }.into());
+        }
+        Ok(())
+    }
+
+    /// Returns the `VOLUME`s of an app's image, or else notes the question or the refusal.
+    fn inspect(
+        &mut self,
+        app: &App,
+        name: &str,
+        workload: Option<&Workload>,
+    ) -> Option<&'a [String]> {
+        let key = ImageQuestion { role: app.role.clone(), name: name.to_owned(), inspects: true };
+        match self.request.images.get(&key) {
+            Some(FoundImage::Volumes(paths)) => return Some(paths),
+            Some(FoundImage::Refused(cause) | FoundImage::NoAnswer(cause)) => {
+                let cause =
+                    format!("its VOLUMEs are unknown, so their data could be lost: {cause}");
+                self.refuse(app, name, &cause);
+            }
+            Some(FoundImage::Digest(_) | FoundImage::Local) | None => {
+                let with_latest_login = App { secret_versions: BTreeMap::new(), ..app.clone() };
+                let (_, image) = with_latest_login.task_images().pop_first()?;
+                // The master refuses if one of these agents is too old for views.
+                let (_, agents) = self.query.entry(key).or_insert((image, Vec::new()));
+                let instances = workload.into_iter().flat_map(Workload::instances);
+                agents.extend(BTreeSet::from_iter(
+                    instances.map(|instance| instance.agent.id.clone()),
+                ));
+            }
+        }
+        None
     }
 
     fn rule(&self, app: &App, name: &str, old: Option<&App>, is_new_release: bool) -> Rule {
@@ -178,7 +267,7 @@ impl<'a> ImageChoice<'a> {
             FoundImage::Refused(cause) | FoundImage::NoAnswer(cause) => {
                 format!("could not check the tag {name}, so {id} keeps its image: {cause}")
             }
-            FoundImage::Digest(_) | FoundImage::Local => return,
+            FoundImage::Digest(_) | FoundImage::Volumes(_) | FoundImage::Local => return,
         });
     }
 
@@ -187,7 +276,7 @@ impl<'a> ImageChoice<'a> {
             (FoundImage::Digest(digest), _) => {
                 app.image_digests.insert(name, Some(digest.clone()));
             }
-            (FoundImage::Local, _) => _ = app.image_digests.remove(&name),
+            (FoundImage::Local | FoundImage::Volumes(_), _) => _ = app.image_digests.remove(&name),
             (FoundImage::Refused(cause), _) => self.refuse(app, &name, cause),
             (FoundImage::NoAnswer(_), Some(digest)) => self.compare(app, &name, digest, found),
             (FoundImage::NoAnswer(cause), None) => {
@@ -227,7 +316,7 @@ fn has_name(id: &PathId, name: &str) -> bool {
 /// It then gets the digests of that release.
 fn keep_known_release(app: &mut App, workload: Option<&Workload>) -> bool {
     let Some(releases) = workload.map(Workload::releases) else { return false };
-    if app.same_release(releases.newest()) || app.can_resize(releases.newest()) {
+    if app.keeps_tasks_of(releases.newest()) || app.can_resize(releases.newest()) {
         return true;
     }
     let Some(stable) = releases.stable() else { return false };

@@ -74,9 +74,15 @@ impl ReleasePlan {
     }
 
     /// Lets the pruned apps hand their addresses over, and checks that they can keep running.
-    pub fn prepare_pruning(&self, draft: &mut Draft) -> Result<(), Error> {
-        for id in &self.pruned {
+    pub fn prepare_pruning(&mut self, draft: &mut Draft) -> Result<(), Error> {
+        for id in &self.pruned.clone() {
             let mut pruned = draft.existing_app(id)?;
+            // A renamed database must end before its successor starts on the same data.
+            if has_new_cowriter(&pruned, draft) {
+                self.pruned.remove(id);
+                draft.remove_app(id)?;
+                continue;
+            }
             if let Some((rival, resource)) = draft.new_rival_of(&pruned) {
                 let rule = format!(
                     "'{rival}' needs {resource} of '{id}', which runs until the release has succeeded; first prune '{id}' with a file that lacks '{rival}'"
@@ -96,4 +102,12 @@ impl ReleasePlan {
         }
         Ok(())
     }
+}
+
+/// Returns whether the draft lets a further app write to a volume to which `app` writes.
+fn has_new_cowriter(app: &App, draft: &Draft) -> bool {
+    let app = app.carried_over(&[]);
+    let writes_too = |other: &App| other.id != app.id && app.volume_written_with(other).is_some();
+    let mut writers = draft.apps.values().flatten().filter(|other| writes_too(other));
+    writers.any(|other| !draft.catalog.app(&other.id).is_some_and(|old| writes_too(old)))
 }

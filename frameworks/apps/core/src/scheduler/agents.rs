@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use mezzo_instances::deliberate_bug::{Bug, is_on};
 use mezzo_proto::v1;
 use mezzo_toolkit::Condition;
 use mezzo_types::{AgentId, OfferId};
@@ -53,6 +54,7 @@ impl Scheduler {
             }
             // An explanation must not blame the last offer of an agent that makes no offers.
             self.queue.forget_agent(agent);
+            self.sets.forget_agent(agent);
         }
 
         // This visit also resumes the updates that have waited for the end of a problem.
@@ -68,7 +70,14 @@ impl Scheduler {
     }
 
     pub(super) fn agent_removed(&mut self, agent: &AgentId) {
+        if is_on(Bug::ForgetsVolumesOfLostAgents) {
+            for volume in Vec::from_iter(self.cx.volumes.on_agent(agent).cloned()) {
+                self.cx.volumes.remove(&volume.id, &mut self.cx.store);
+            }
+        }
+
         self.cx.missing_agents.agent_lost(agent);
+        self.sets.forget_agent(agent);
         self.queue.forget_agent(agent);
         self.review_demands();
         self.for_instances_on(agent, Workload::agent_lost);

@@ -4,6 +4,7 @@ use mezzo_apps_model::project::{Release, ReleaseKind};
 use mezzo_apps_model::{App, PathId, PluginVolume};
 
 use super::Scheduler;
+use crate::plan::VolumeEffects;
 use crate::workload::{Workload, counted, volumes_to_reclaim};
 use crate::{Instance, Plan};
 
@@ -18,6 +19,7 @@ impl Scheduler {
         }
 
         for (id, transition) in &plan.apps {
+            let is_carried = plan.carry_over.services.contains_key(id);
             if let Some(running) = self.deployments.of(id)
                 && plan.displaces(id)
             {
@@ -39,7 +41,7 @@ impl Scheduler {
 
             if let (Some(old), None) = (&transition.old, &transition.new) {
                 effects.push(format!("{id}: remove"));
-                if old.is_resident() && !plan.destroys_volumes {
+                if old.is_resident() && !plan.destroys_volumes && !is_carried {
                     effects.push(kept_volumes(id));
                 }
             }
@@ -70,7 +72,10 @@ impl Scheduler {
                 }
 
                 effects.extend(self.effect_on_autoscaling(transition.old.as_deref(), app));
-                effects.extend(self.effects_on_volumes(transition.old.as_deref(), app));
+                effects.extend(self.effects_on_plugin_volumes(transition.old.as_deref(), app));
+                if !is_carried {
+                    effects.extend(self.effects_on_volumes(transition.old.as_deref(), app));
+                }
                 if app.config_version() == plan.version {
                     effects.extend(app.template_warning().map(|text| format!("warning: {text}")));
                 }
@@ -78,6 +83,7 @@ impl Scheduler {
             }
         }
 
+        effects.extend(VolumeEffects::of(plan, &self.catalog, &self.cx.volumes));
         effects.extend(self.effects_on_project(plan, force));
         for warning in self.route_warnings(plan).iter().chain(&plan.warnings) {
             effects.push(format!("warning: {warning}"));
@@ -95,7 +101,9 @@ impl Scheduler {
 
         for id in &release.pruned {
             effects.push(format!("{id}: remove, once the other apps have been deployed"));
-            if self.catalog.app(id).is_some_and(|app| app.is_resident()) {
+            if self.catalog.app(id).is_some_and(|app| app.is_resident())
+                && !plan.carry_over.services.contains_key(id)
+            {
                 effects.push(kept_volumes(id));
             }
         }
@@ -133,7 +141,7 @@ impl Scheduler {
         Some(format!("the file overwrites the update of {id}{author} in release {number}"))
     }
 
-    fn effects_on_volumes(&self, old: Option<&App>, app: &App) -> Vec<String> {
+    fn effects_on_plugin_volumes(&self, old: Option<&App>, app: &App) -> Vec<String> {
         let id = &app.id;
         let mut effects = Vec::new();
         let known = old.map(App::plugin_volumes).unwrap_or_default();
@@ -145,8 +153,12 @@ impl Scheduler {
                 ));
             }
         }
+        effects
+    }
 
-        effects.extend(self.effects_of_scaling(old, app));
+    fn effects_on_volumes(&self, old: Option<&App>, app: &App) -> Vec<String> {
+        let id = &app.id;
+        let mut effects = self.effects_of_scaling(old, app);
         if old.is_none() && self.cx.kept.of_app(id).any(|kept| !kept.fits(app)) {
             effects.push(format!(
                 "{id} does not get its kept volumes, because they have another role or other names"

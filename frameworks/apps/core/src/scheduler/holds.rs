@@ -121,6 +121,7 @@ impl Scheduler {
     pub(super) fn hold_all(&mut self) {
         let cx = &mut self.cx;
         cx.last_restore.begin(cx.time(), &mut cx.ids, &mut cx.store);
+        cx.volumes.distrust(&mut cx.store);
         for app in self.catalog.apps(&PathId::root()) {
             hold_for_backup(&app.id, cx);
         }

@@ -3,16 +3,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use mezzo_instances::{Location, has_ended};
+use mezzo_instances::{Location, Recovery, has_ended};
 use mezzo_proto::v1::master::response::GetState;
 use mezzo_proto::v1::{self, TaskStatus};
 use mezzo_toolkit::{AgentProfile, OwnedVolume};
 use mezzo_types::{AgentId, Resource, Resources, TaskId};
 
 use super::Scheduler;
-use crate::InstanceId;
+use crate::census::Census;
 use crate::instance::VolumeState;
 use crate::kept_volumes::KeptReservation;
+use crate::{InstanceId, VolumeId};
 
 /// The master's records of the tasks and the executor of one stray.
 #[derive(Default)]
@@ -38,7 +39,7 @@ impl Scheduler {
         let stored = stored.or(self.cx.kept.get(id).map(|kept| kept.incarnation));
         let stored = stored.or(self.cx.last_restore.abandoned(id));
         let incarnation = InstanceId::split_task(task).map(|(_, incarnation)| incarnation);
-        let is_removed = stored.is_none() && self.cx.engine.deletion(id).is_some();
+        let is_removed = stored.is_none() && self.cx.engine.deletion(&id.into()).is_some();
         self.cx.may_lack(id) && incarnation > stored && !is_removed
     }
 
@@ -55,7 +56,16 @@ impl Scheduler {
                 agents.insert(profile.id.clone(), profile);
             }
         }
+        let cx = &mut self.cx;
+        if cx.last_restore.lacks_agents()
+            && cx.has_all_agents
+            && cx.engine.search.recovery(cx.now) != Recovery::JustBegun
+        {
+            cx.last_restore.note_all_agents(&mut cx.store);
+            self.sets.retry();
+        }
 
+        let mut census = Census::new(agents.keys().cloned());
         let mut strays: BTreeMap<InstanceId, Listing> = BTreeMap::new();
         for task in state.get_tasks.unwrap_or_default().tasks {
             if framework != *task.framework_id.value {
@@ -69,12 +79,14 @@ impl Scheduler {
                 self.update(latest_status(&task));
             }
             if is_stray && !has_ended(task.state()) {
+                census.add_stray(AgentId::from(&task.agent_id), TaskId::from(&task.task_id));
                 let listing = strays.entry(id).or_default();
                 listing.tasks.push(TaskId::from(&task.task_id));
                 listing.agent = agents.get(&AgentId::from(&task.agent_id)).cloned();
                 listing.add(&task.resources, task.discovery.as_ref());
             }
         }
+        self.replace_census(census);
 
         // The ports and volumes of a pod belong to its executor.
         for executor in state.get_executors.unwrap_or_default().executors {
@@ -102,6 +114,16 @@ impl Scheduler {
         self.cx.engine.reconcile_strays(self.cx.now, |stray| stray.location.is_none());
     }
 
+    /// Asks again for the offers that the former census may have made useless.
+    fn replace_census(&mut self, census: Census) {
+        if self.cx.census != census {
+            self.cx.census = census;
+            for (need, _) in self.queue.iter().filter(|(need, _)| need.app.has_mounts()) {
+                self.cx.engine.demands.revive(&need.app.role);
+            }
+        }
+    }
+
     /// Describes an agent. Only offers have its IP address, so that comes from a stored instance if
     /// possible.
     fn profile_of(&self, info: v1::AgentInfo) -> Option<AgentProfile> {
@@ -115,15 +137,21 @@ impl Scheduler {
     /// Keeps the volumes of unknown instances, so that their apps do not start on empty volumes.
     fn keep_unknown_volumes(&mut self, agent: &AgentProfile, resources: &[v1::Resource]) {
         let cx = &mut self.cx;
+        let resources = Vec::from_iter(resources.iter().flat_map(Resource::from_proto));
+        cx.volumes.observe(agent, resources.iter(), &cx.engine, &mut cx.store);
+
         let Some(framework) = cx.engine.first_framework_id() else { return };
 
         let mut found: BTreeMap<InstanceId, KeptReservation> = BTreeMap::new();
-        for resource in resources.iter().flat_map(Resource::from_proto) {
+        for resource in resources {
             let Some((owner, disk)) = OwnedVolume::of(&resource, framework) else { continue };
             let Some(id) = InstanceId::parse(owner) else { continue };
+            let carried = VolumeId::of_instance(&id, &disk.name);
             let is_known = self.workloads.instance(&id).is_some()
                 || cx.kept.get(&id).is_some()
-                || cx.engine.deletion(&id).is_some();
+                || cx.engine.deletion(&(&id).into()).is_some()
+                || cx.volumes.get(&carried).is_some()
+                || cx.engine.deletion(&(&carried).into()).is_some();
             if cx.may_lack(&id) && !is_known {
                 let kept = found.entry(id.clone()).or_insert_with(|| KeptReservation {
                     index: id.first_index().unwrap_or(0),

@@ -11,13 +11,14 @@ use super::Scheduler;
 use crate::chronicle::changes;
 use crate::chronicle::commands::Description;
 use crate::context::Context;
-use crate::plan::{Draft, ImageChoice, ReleasePlan};
+use crate::plan::{CarryOver, Draft, ImageChoice, ProjectMounts, ReleasePlan};
 use crate::projects::Record;
 use crate::workload::Workload;
 use crate::{
     Change, Command, Deployment, DeploymentId, Error, Event, Goal, Immovable, Instance, InstanceId,
     Plan, Request, Source, Transition,
 };
+use crate::{sets, transfers};
 
 impl Scheduler {
     /// Validates a change and returns its effects, without changing anything. [`Plan::pin_secrets`]
@@ -72,12 +73,30 @@ impl Scheduler {
             Change::Run(id, command) => {
                 let newest = draft.existing_app(&id)?;
                 let stable = self.workloads.get(&id).and_then(|known| known.releases().stable());
-                draft.add_one_off(stable.map_or(&newest, Arc::as_ref), command)?;
+                let mut app = stable.map_or(&newest, Arc::as_ref).clone();
+                // The run must not take back the files that the newest release has delivered.
+                if app.config_version() != newest.config_version() {
+                    for mount in &mut app.mezzo.volumes {
+                        mount.delivery = None;
+                    }
+                }
+                draft.add_one_off(&app, command)?;
+            }
+            Change::Transfer(project, direction, transfer) => {
+                let id = draft.unused_id(&format!(
+                    "{}/{direction}",
+                    project.as_str().trim_end_matches('/')
+                ))?;
+                draft.put(transfers::plan_job(id, direction, transfer, &self.workloads, &self.cx)?);
             }
             Change::KillAndScale(ids) => victims = self.scale_down(&mut draft, ids)?,
             Change::RemoveRoutes(claim) => draft.remove_routes(&claim)?,
         }
 
+        for app in draft.apps.values().flatten() {
+            self.check_remaining_replicas(app)?;
+        }
+        CarryOver::keep_per_replica(&mut draft, &self.cx.volumes);
         let images = ImageChoice::make(&mut draft, request, &release.pruned, &self.workloads)?;
         let stays = Vec::from_iter(release.stayed.values().cloned());
         let plan = self.finish(draft, release)?;
@@ -173,7 +192,8 @@ impl Scheduler {
         author: Option<&str>,
     ) -> Result<DeploymentId, Error> {
         self.cx.now = now;
-        let description = Description::of(&Command::Promote(id.clone()), &self.deployments);
+        let description =
+            Description::of(&Command::Promote(id.clone()), &self.deployments, &self.cx.volumes);
         let deployment = self.end_wait(id)?;
 
         description.record(author, &self.catalog, &mut self.cx);
@@ -249,13 +269,17 @@ impl Scheduler {
         author: Option<&str>,
     ) -> Result<Vec<PathId>, Error> {
         self.cx.now = now;
-        let description = Description::of(&command, &self.deployments);
+        let description = Description::of(&command, &self.deployments, &self.cx.volumes);
 
         match command {
             Command::Cancel(id) => self.cancel(id)?,
             Command::Adopt(id) => self.adopt(&id)?,
             Command::Discard(id) => self.discard(&id)?,
             Command::DeleteKeptVolumes(id) => self.delete_kept_volumes(&id)?,
+            Command::DeleteVolumes(ids) => sets::requests::delete(&ids, &self.sets, &mut self.cx)?,
+            Command::KeepVolumes(ids) => {
+                sets::requests::keep(&ids, &self.sets, &mut self.workloads, &mut self.cx)?
+            }
             Command::Replace { app, index } => self.replace(&app, index)?,
             Command::Kill { instances, wipe } => {
                 for id in &instances {
@@ -295,6 +319,10 @@ impl Scheduler {
                 self.command(&id, Workload::start_run)?.ok_or(Error::NotAJob(id))??;
             }
             Command::KeepAlive(id) => _ = self.command(&id, |job, cx| job.keep_alive(cx))?,
+            Command::FinishTransfer(id) => {
+                transfers::finish(&id, &mut self.workloads, &mut self.cx)?;
+                self.remove_apps([id].into());
+            }
             Command::StopRuns(id) => {
                 self.command(&id, Workload::stop_runs)?.ok_or(Error::NotAJob(id.clone()))??;
                 self.cx.engine.kill_strays(&id);
@@ -324,6 +352,14 @@ impl Scheduler {
                     format!("'{}' has no fixed number of instances; kill without scale", app.id);
                 return Err(Invalid::at("/instances", message).into());
             }
+            if app.has_volume_per_replica() {
+                let message = format!(
+                    "'{}' has a volume per replica, and gives up only its highest index; use \
+                     `mezzo app scale`",
+                    app.id
+                );
+                return Err(Invalid::at("/instances", message).into());
+            }
 
             if instance.goal == Goal::Running && slots.insert((id.app.clone(), instance.index)) {
                 draft.put(App { instances: app.instances.saturating_sub(1), ..app });
@@ -333,13 +369,17 @@ impl Scheduler {
         Ok(victims)
     }
 
-    pub(super) fn finish(&self, draft: Draft, mut release: ReleasePlan) -> Result<Plan, Error> {
+    pub(super) fn finish(&self, mut draft: Draft, mut release: ReleasePlan) -> Result<Plan, Error> {
         let is_pruned = |id| self.projects.is_pruned(id);
         let changes_pruning =
             release.named.iter().any(is_pruned) || !release.pruned.iter().all(is_pruned);
         release.changes_pruning = changes_pruning;
 
-        let plan = Plan { release: Some(Arc::new(release)), ..draft.finish(&self.workloads)? };
+        let carry_over = CarryOver::plan(&mut draft, &self.workloads, &self.cx)?;
+        ProjectMounts::check(&draft, &release.pruned, &self.cx.volumes, &carry_over.volumes)?;
+
+        let plan =
+            Plan { release: Some(Arc::new(release)), carry_over, ..draft.finish(&self.workloads)? };
         self.check_definitions(&plan)?;
         Ok(plan)
     }
@@ -359,6 +399,7 @@ impl Scheduler {
         }
 
         let Scheduler { catalog, deployments, projects, workloads, cx, .. } = self;
+        plan.carry_over.apply(catalog, workloads, cx);
         projects.begin(&plan, workloads, &mut cx.store);
         catalog.commit(&plan, cx, |id| {
             let running = workloads.get(id).into_iter().flat_map(Workload::versions);

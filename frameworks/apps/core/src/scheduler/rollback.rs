@@ -94,7 +94,7 @@ impl Scheduler {
             return;
         }
 
-        let cause = match workload.cause(self.queue.rejections(id)) {
+        let cause = match workload.cause(self.queue.rejections(id), self.volume_obstacle(id)) {
             Some(cause) => format!("{limit}; {cause}"),
             None => limit.to_owned(),
         };

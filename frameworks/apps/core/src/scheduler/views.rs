@@ -10,6 +10,7 @@ use mezzo_types::{AgentId, FrameworkId, Now};
 
 use super::Scheduler;
 use crate::projects::Record;
+use crate::sets::Report;
 use crate::volume_writers::Writer;
 use crate::workload::Workload;
 use crate::{
@@ -82,7 +83,8 @@ impl Scheduler {
     /// Returns whether an app is held, or has fewer ready instances than it should.
     pub fn needs_attention(&self, app: &PathId) -> bool {
         let expected = self.workloads.get(app).map_or(0, Workload::expected);
-        self.is_held(app) || self.ready_count(app) < expected as usize
+        let has_doubt = self.volume_report(app).is_some_and(|report| report.doubt().is_some());
+        self.is_held(app) || has_doubt || self.ready_count(app) < expected as usize
     }
 
     /// Returns the number of instances that an app should have now.
@@ -216,6 +218,7 @@ impl Scheduler {
             drain_warning: workload.and_then(Workload::drain_warning),
             cleanup_warning: workload.and_then(Workload::cleanup_warning),
             image_warning: workload.and_then(Workload::image_warning),
+            predates_mounts: self.instances(id).any(|instance| instance.task.predates_mounts),
             stayed: stay.cloned().map(|mut stay| {
                 // A migration that was running may have failed since.
                 stay.needs_attention |= workload.and_then(Workload::failed_deploy_run).is_some();
@@ -263,7 +266,9 @@ impl Scheduler {
                 &format!("; `mezzo app rollback {}` undoes the whole release", record.project);
         }
 
-        let rejections = self.queue.rejections(id).into_iter().flat_map(Rejections::iter);
+        let of_set = self.volume_report(id).and_then(|report| report.rejections());
+        let rejections =
+            of_set.or(self.queue.rejections(id)).into_iter().flat_map(Rejections::iter);
         let cause = |mismatch: &Mismatch| api::Cause {
             phrase: mismatch.cause(),
             remedy: mismatch.remedy().map(str::to_owned),
@@ -333,7 +338,16 @@ impl Scheduler {
         {
             return self.describe_writer(writer, may_view);
         }
-        workload?.obstacle(now, rejections)
+        self.volume_obstacle(&app.id).or_else(|| workload?.obstacle(now, rejections))
+    }
+
+    /// Describes an app's wait for the volumes of its project, or for room beside them.
+    pub(super) fn volume_obstacle(&self, id: &PathId) -> Option<String> {
+        self.volume_report(id)?.obstacle(self.queue.rejections(id))
+    }
+
+    fn volume_report(&self, id: &PathId) -> Option<Report<'_>> {
+        self.sets.report(self.workloads.get(id)?, &self.cx)
     }
 
     fn describe_writer(

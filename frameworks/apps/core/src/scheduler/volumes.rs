@@ -1,15 +1,27 @@
 //! The persistent volumes of apps, as users see them.
 
+use std::collections::BTreeSet;
+
 use mezzo_apps_model::api::{Volume, VolumeState};
 use mezzo_apps_model::{App, Invalid, PathId, Timestamp};
 use mezzo_toolkit::{Operator, OwnedVolume, Placement};
 
 use super::Scheduler;
 use crate::kept_volumes::KeptReservation;
+use crate::sets::requests::SetReplacement;
 use crate::workload::Workload;
-use crate::{Error, Goal, Instance, Irreplaceable, volume_deletions};
+use crate::{
+    Error, Goal, Instance, Irreplaceable, ProjectVolume, VolumeStanding, transfers,
+    volume_deletions,
+};
 
 impl Scheduler {
+    /// Returns whether a project has a volume, or waits to create a volume.
+    pub fn needs_disks(&self) -> bool {
+        self.cx.volumes.within(&PathId::root()).next().is_some()
+            || self.catalog.apps(&PathId::root()).any(|app| app.has_mounts())
+    }
+
     /// Returns the volumes of the app `id`, or of the apps in the group `id`, ordered by app and
     /// index.
     pub fn volumes(&self, id: &PathId) -> Vec<Volume> {
@@ -21,8 +33,76 @@ impl Scheduler {
             }
         }
         volumes.extend(self.cx.kept.within(id).flat_map(|kept| describe(kept, VolumeState::Kept)));
+        volumes.extend(self.listed_project_volumes(id));
         volumes.sort_by(|left, right| (&left.app, left.index).cmp(&(&right.app, right.index)));
         volumes
+    }
+
+    /// Describes the projects' volumes in the group `id`, or those that the app `id` mounts.
+    fn listed_project_volumes(&self, id: &PathId) -> Vec<Volume> {
+        let group = self.catalog.app(id).map_or_else(|| id.clone(), |app| app.volume_project());
+        let tasks = transfers::mounting(&group, &self.workloads);
+        let in_use = BTreeSet::from_iter(tasks.flat_map(|task| task.app.volume_keys(task.index)));
+
+        let records = self.cx.volumes.within(&group);
+        let mut volumes = Vec::from_iter(
+            records.filter_map(|record| self.describe_record(record, in_use.contains(&record.key))),
+        );
+        volumes.retain(|volume| volume.app.is_within(id) || volume.users.contains(id));
+        volumes.sort_by_cached_key(|volume| (volume.name.clone(), !volume.state.is_current()));
+        volumes
+    }
+
+    /// Returns `None` for a volume that is being deleted.
+    fn describe_record(&self, record: &ProjectVolume, is_in_use: bool) -> Option<Volume> {
+        let ProjectVolume { id, key, role, agent, size_mb, fixed_mb, standing, .. } = record;
+        let users = self.sets.users(record);
+        let state = match standing {
+            VolumeStanding::Current if users.is_empty() => VolumeState::Kept,
+            VolumeStanding::Current if is_in_use => VolumeState::Used,
+            VolumeStanding::Current => VolumeState::Idle,
+            VolumeStanding::Incoming(_) if !users.is_empty() => VolumeState::Incoming,
+            VolumeStanding::Replaced => VolumeState::Replaced,
+            VolumeStanding::Rival => VolumeState::Contested,
+            VolumeStanding::Incoming(_) | VolumeStanding::Deleted => return None,
+        };
+
+        let usage = self.cx.growth.use_of(id);
+        Some(Volume {
+            app: key.project.clone(),
+            of_project: true,
+            index: key.index.unwrap_or(0),
+            per_replica: key.index.is_some(),
+            name: key.name.clone(),
+            id: id.to_string(),
+            short_id: id.short(),
+            size_mb: *size_mb as f64,
+            grows: fixed_mb.is_none(),
+            max_size_mb: usage.map(|usage| usage.max_size_mb as f64),
+            used_mb: usage.map(|usage| usage.used_bytes as f64 / f64::from(1 << 20)),
+            growth_refusal: usage.and_then(|usage| usage.refusal.as_ref()).map(ToString::to_string),
+            delivered_files_changed: usage.is_some_and(|usage| usage.has_changed_files),
+            role: role.clone(),
+            host: agent.hostname.clone(),
+            users,
+            state,
+        })
+    }
+
+    /// Returns the apps whose tasks must end before the client of a transfer may copy.
+    ///
+    /// # Errors
+    /// Fails unless the task of `job` is running.
+    pub fn awaited_by_transfer(&self, job: &PathId) -> Result<BTreeSet<PathId>, Error> {
+        transfers::awaited_apps(job, &self.workloads)
+    }
+
+    /// Returns the records of the volumes of a project, and of the projects in it.
+    pub fn project_volumes(
+        &self,
+        group: &PathId,
+    ) -> impl Iterator<Item = &ProjectVolume> + use<'_> {
+        self.cx.volumes.within(group)
     }
 
     pub(super) fn delete_kept_volumes(&mut self, app: &PathId) -> Result<(), Error> {
@@ -52,6 +132,14 @@ impl Scheduler {
     /// # Errors
     /// Fails if the command would be refused.
     pub fn effects_of_replacing(&self, app: &PathId, index: u32) -> Result<Vec<String>, Error> {
+        if let Some(mut replacement) = SetReplacement::of(app, index, &self.sets, &self.cx)? {
+            let neighbours = self.catalog.apps(&app.parent().unwrap_or_default());
+            for neighbour in neighbours.filter(|other| other.id.parent() == app.parent()) {
+                replacement.note_migration(neighbour);
+            }
+            return Ok(replacement.effects);
+        }
+
         let instance = self.replaceable(app, index)?;
         let host = &instance.agent.hostname;
 
@@ -73,6 +161,11 @@ impl Scheduler {
     }
 
     pub(super) fn replace(&mut self, app: &PathId, index: u32) -> Result<(), Error> {
+        if let Some(replacement) = SetReplacement::of(app, index, &self.sets, &self.cx)? {
+            replacement.carry_out(&self.sets, &mut self.workloads, &mut self.cx);
+            return Ok(());
+        }
+
         let instance = self.replaceable(app, index)?.clone();
         self.workloads.change(app, |workload| workload.replace(&instance, &mut self.cx));
         Ok(())
@@ -143,6 +236,28 @@ impl Scheduler {
         Ok(())
     }
 
+    /// Refuses to scale down to replicas that are all down. An app with a volume per replica cannot
+    /// choose the instances that stay.
+    pub(super) fn check_remaining_replicas(&self, app: &App) -> Result<(), Invalid> {
+        let Some(workload) = self.workloads.get(&app.id) else { return Ok(()) };
+        let old = workload.app();
+        if !old.has_volume_per_replica() || !(1..old.instances).contains(&app.instances) {
+            return Ok(());
+        }
+
+        let ready = workload.instances().filter(|instance| instance.is_ready());
+        if ready.map(|instance| instance.index).min().is_none_or(|index| index < app.instances) {
+            return Ok(());
+        }
+
+        let id = &app.id;
+        let rule = format!(
+            "{id} would lose all its ready instances, because the lowest indexes stay with their \
+             volumes; first repair instance 0, as `mezzo app explain {id}` describes"
+        );
+        Err(Invalid::at("/instances", rule))
+    }
+
     /// Returns the names and sizes of the existing volumes that are larger than `app` defines.
     pub(super) fn larger_volumes<'a>(&self, app: &'a App) -> Vec<(&'a String, f64)> {
         let larger = app.persistent_volumes().filter_map(|(name, volume)| {
@@ -165,6 +280,9 @@ fn describe(reservation: &KeptReservation, state: VolumeState) -> Vec<Volume> {
         role: reservation.role.clone(),
         host: reservation.agent.hostname.clone(),
         state,
+        per_replica: true,
+        id: format!("{}#{}", reservation.instance, disk.name),
+        ..Volume::default()
     });
     volumes.collect()
 }

@@ -72,7 +72,15 @@ impl Workload {
             }
         };
         let mut names = stray.statuses.keys().copied().filter_map(InstanceId::split_task);
+        let holds_volumes = |found: &Location| !cx.engine.volumes_in(&found.resources).is_empty();
         let has_defined_volumes = match (self.instance(id), cx.kept.get(id)) {
+            // The volumes have passed to the project since the backup.
+            _ if app.predates_mounts()
+                && app.is_resident()
+                && !stray.location.is_some_and(holds_volumes) =>
+            {
+                false
+            }
             (Some(instance), _) => instance.is_resident() == app.is_resident(),
             (None, Some(kept)) => kept.fits(app),
             (None, None) => !app.is_resident(),
@@ -114,6 +122,9 @@ impl Workload {
             return;
         };
         let Location { agent, ports, resources } = location;
+        for task in task_ids {
+            cx.census.remove_stray(&agent.id, task);
+        }
 
         let tasks = Vec::from_iter(task_ids.iter().filter_map(InstanceId::split_task));
         let incarnation = tasks.iter().map(|(_, number)| *number).max().unwrap_or_default();

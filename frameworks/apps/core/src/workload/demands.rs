@@ -15,6 +15,7 @@ use crate::Instance;
 use crate::context::Context;
 use crate::instance::VolumeState;
 use crate::queue::Need;
+use crate::rooms::RoomId;
 
 /// Maximum number of places for which an app asks at once. A role with many demands gets all
 /// offers.
@@ -28,6 +29,10 @@ impl Workload {
         rejections: &Rejections,
         cx: &Context,
     ) -> Vec<scheduler::Demand> {
+        if need.app.has_mounts() {
+            return self.demands_at_home(&need.app, cx);
+        }
+
         let mut demands = Vec::new();
         if self.wants_any_agent(need, rejections, cx) {
             demands.extend(self.demands_on_any_agent(need, false, rejections, cx));
@@ -61,12 +66,26 @@ impl Workload {
 
         for instance in self.misfits() {
             let Some(extra) = self.instances.target().missing_room(instance) else { continue };
-            let owner = cx.engine.labels(&instance.id);
+            let owner = cx.engine.labels(&(&instance.id).into());
             if let Some(statement) = Statement::of_owner(&extra, &owner, &instance.agent.id) {
                 demands.extend(statement.into_message(cx.config.preempt));
             }
         }
         demands
+    }
+
+    /// Asks for the agents that have the volumes of the next launches and replacements.
+    fn demands_at_home(&self, app: &App, cx: &Context) -> Vec<scheduler::Demand> {
+        let room = cx.engine.labels(&(&RoomId::of(app)).into());
+        // The room asks for all its instances at once, which may not fit although the next does.
+        let may_preempt = cx.config.preempt && self.unplaced().next().is_none();
+
+        let slots = self.due_slots(app).chain(self.unplaced().map(Instance::slot));
+        let homes = slots.filter_map(|(_, index)| cx.volumes.home(app, index).ok()?);
+        let demands = homes.take(PLACE_DEMANDS_MAX).filter_map(|home| {
+            Statement::of_owner(&app.demand(), &room, &home.id)?.into_message(may_preempt)
+        });
+        demands.collect()
     }
 
     /// Returns whether the workload may have a use for an offer that fits none of its `demands`.
@@ -194,7 +213,8 @@ impl Workload {
             return Some(statement);
         }
         let demand = self.release_of_volumes(instance, app).map_or(app, |later| later).demand();
-        Statement::of_owner(&demand, &cx.engine.labels(&instance.id), &instance.agent.id)
+        let owner = cx.engine.labels(&(&instance.id).into());
+        Statement::of_owner(&demand, &owner, &instance.agent.id)
     }
 }
 

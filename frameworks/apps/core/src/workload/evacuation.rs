@@ -16,8 +16,11 @@ impl Workload {
     pub fn evacuate(&mut self, id: &InstanceId, cx: &mut Context) -> bool {
         self.agent_lost(id, cx);
         let has_task = self.instances.get(id).is_some_and(|instance| !instance.is_idle());
-        let may_launch =
-            self.instances.target().replacement().is_some_and(|app| !self.has_given_up(app));
+        let may_launch = self
+            .instances
+            .target()
+            .replacement()
+            .is_some_and(|app| !self.has_given_up(app) && !app.has_mounts());
         let can_move = has_task && self.kind() == Kind::Movable && may_launch;
         if can_move {
             self.instances.edit(id, cx, |instance| instance.evacuating = true);
@@ -58,6 +61,7 @@ impl Workload {
         let reason = match self.kind() {
             _ if instance.is_idle() || instance.goal != Goal::Running => return None,
             Kind::Resident => "its persistent volumes are on this agent",
+            _ if instance.has_task_in_room() => "the volumes of its project are on this agent",
             Kind::PerAgent => "the app has one instance per agent",
             Kind::Job => "the job's task must start again from the beginning",
             Kind::Movable if cx.engine.holds.contains(self.id()) => "the app is held",

@@ -254,7 +254,9 @@ impl Instances {
         }
 
         let stopped = self.edit(id, cx, |instance| {
-            let has_nothing_to_keep = goal != Goal::Running && !instance.is_resident();
+            let has_nothing_to_keep =
+                !matches!(goal.max(instance.goal), Goal::Running | Goal::Replaced)
+                    && !instance.is_resident();
             instance.goal =
                 if has_nothing_to_keep { Goal::Decommissioned } else { goal.max(instance.goal) };
             instance.task.stopping = true;
@@ -305,7 +307,7 @@ impl Instances {
                 cx.kept.keep(KeptReservation::of(instance), &mut cx.store);
                 self.forget(&instance.id, cx);
             }
-        } else if is_decommissioned
+        } else if instance.goal >= Goal::Decommissioned
             || is_replaced
             || (is_agent_lost && self.target().kind == Kind::PerAgent)
         {

@@ -17,6 +17,7 @@ use super::target::{Kind, Mark, Stage, active};
 use crate::context::Context;
 use crate::instance::VolumeState;
 use crate::offer::Offer;
+use crate::project_volumes::PROJECT_VOLUMES_MAX;
 use crate::queue::Need;
 use crate::{Goal, Instance, InstanceId, OfferStatistics, Task, tenant};
 
@@ -189,7 +190,9 @@ impl Workload {
             let is_covered = is_per_agent
                 && (self.instances.occupancy().instances_on(&agent.id) > 0 || !takes_new_agents)
                 && !attempt.idle_by_agent.contains_key(&agent.id);
+            let is_away = app.has_mounts() && self.slot_at_home(app, &agent.id, cx).is_none();
             if is_covered
+                || is_away
                 || self.is_vacating(&agent.id)
                 || offer.is_full()
                 || !cx.has_room_for_launch(&app.role)
@@ -245,7 +248,9 @@ impl Workload {
             return Err(vec![mismatch]);
         }
 
-        if let Some(outcome) = self.relaunch_any(attempt, offer, cx) {
+        if attempt.app.has_mounts() {
+            self.launch_at_home(attempt, offer, cx)?;
+        } else if let Some(outcome) = self.relaunch_any(attempt, offer, cx) {
             outcome?;
         } else {
             self.check_agent(attempt, offer, cx)?;
@@ -269,6 +274,84 @@ impl Workload {
         Ok(())
     }
 
+    /// Launches an instance whose project's volumes are on the offer's agent. It has no other
+    /// agent, so neither its constraints nor the agent's problems apply.
+    fn launch_at_home(
+        &mut self,
+        attempt: &Attempt,
+        offer: &mut Offer,
+        cx: &mut Context,
+    ) -> Result<(), Vec<Mismatch>> {
+        let app = attempt.app;
+        let Some(key @ (_, index)) = self.slot_at_home(app, &offer.agent().id, cx) else {
+            return Err(vec![Mismatch::Reservation]);
+        };
+        let mut mismatches = self.bans(cx);
+        mismatches.extend(offer.pool().check_volume_views());
+        if may_have_stray(app, &offer.agent().id, cx) {
+            cx.engine.search.intensify(cx.now);
+            mismatches.push(Mismatch::Policy("a task that the backup lacks may use the volumes"));
+        }
+        if !mismatches.is_empty() {
+            return Err(mismatches);
+        }
+
+        let allocation = offer.take_from_room(app, &attempt.demand, cx)?;
+        if let Some(job) = &self.instances.target().app.mezzo.job
+            && self.record.runs.next_slot(job) == Some(key)
+        {
+            self.record.runs.take_slot(job);
+        }
+
+        let id = match self.idle_instance(key) {
+            Some(idle) => idle.id.clone(),
+            None => {
+                InstanceId::new(app.id.clone(), cx.last_restore.mark(cx.ids.next_uuid()), index)
+            }
+        };
+        self.start_task(attempt, (id, key), allocation, offer, cx);
+        Ok(())
+    }
+
+    /// Returns the first slot that is due for `app`, and whose volumes are on `agent`.
+    fn slot_at_home(&self, app: &App, agent: &AgentId, cx: &Context) -> Option<SlotKey> {
+        if !cx.volumes.has_project_on(&app.volume_project(), agent) {
+            return None;
+        }
+        self.due_slots(app).find(|(_, index)| cx.volumes.is_home(app, *index, agent))
+    }
+
+    /// Returns all slots in which `app` may start with the volumes of its project, the most urgent
+    /// slot first.
+    pub fn due_slots(&self, app: &App) -> impl Iterator<Item = SlotKey> + use<'_> {
+        let slots = &self.instances;
+        let target = slots.target();
+        let is_writer = |old: &Instance| old.has_task_in_room() && old.app.writes_mounts();
+
+        let mut due = Vec::new();
+        if let Some(job) = &target.app.mezzo.job {
+            due.extend(slots.marked(Mark::Vacant).chain(self.record.runs.next_slot(job)));
+            // The task of a stopped run has another slot, but may have the same volumes.
+            for old in slots.iter().filter(|old| old.task.stopping && is_writer(old)) {
+                due.retain(|(_, index)| *index != old.index);
+            }
+        } else if !matches!(target.stage, Stage::Canaries(_)) || !target.matches(app) {
+            due.extend(Mark::EMPTY.into_iter().flat_map(|mark| slots.marked(mark)));
+            let missing = self.capacity().missing_slots(slots) as usize;
+            due.extend(slots.free_slots().take(missing.min(PROJECT_VOLUMES_MAX)));
+        }
+        if target.matches(app) {
+            due.extend(slots.marked(Mark::Outdated));
+        }
+
+        // An index never has two writers, even if its last task was scaled down or removed.
+        let writes = app.writes_mounts();
+        due.into_iter().filter(move |key| {
+            let has_writer = slots.slot(*key).iter().any(is_writer);
+            !(slots.delays().contains(*key) || (writes && has_writer))
+        })
+    }
+
     /// Launches one of the waiting instances that are bound to the offer's agent, if there are any.
     fn relaunch_any(
         &mut self,
@@ -276,7 +359,14 @@ impl Workload {
         offer: &mut Offer,
         cx: &mut Context,
     ) -> Option<Result<(), Vec<Mismatch>>> {
-        let bound = offer.owners().iter().chain(attempt.idle_by_agent.get(&offer.agent().id));
+        // A volume that has passed to the project keeps the label of its instance.
+        let is_resident =
+            |id: &&InstanceId| self.instances.get(id).is_some_and(Instance::is_resident);
+        let bound = offer
+            .owners()
+            .iter()
+            .filter(is_resident)
+            .chain(attempt.idle_by_agent.get(&offer.agent().id));
         let waiting = bound.filter_map(|id| self.instances.get(id)).filter(|instance| {
             is_waiting(instance) && !self.instances.delays().contains(instance.slot())
         });
@@ -360,7 +450,8 @@ impl Workload {
     ) -> Result<(), Vec<Mismatch>> {
         let app = attempt.app;
         let capacity = self.capacity();
-        if self.kind() == Kind::Resident && !self.needs_new_volumes() {
+        // A release from before the volumes passed to the project must not get empty volumes.
+        if app.is_resident() && !(self.kind() == Kind::Resident && self.needs_new_volumes()) {
             return Err(vec![Mismatch::Reservation]);
         }
         let mut mismatches = self.instances.placement(app).check(offer.agent(), capacity.desired);
@@ -383,12 +474,8 @@ impl Workload {
         cx: &Context,
     ) -> Vec<Mismatch> {
         let mut mismatches = attempt.patterns.check(agent, self.capacity().desired);
-        mismatches.extend(cx.engine.conditions().check(&agent.id, &attempt.network));
+        mismatches.extend(check_machine(attempt.app, &attempt.network, agent, cx));
         mismatches.extend(self.bans(cx));
-        let is_remote = agent.region.is_some() && agent.region != cx.region;
-        if is_remote && !attempt.app.may_leave_region() {
-            mismatches.push(Mismatch::Policy("a remote region needs a constraint for @region"));
-        }
         mismatches
     }
 
@@ -495,7 +582,11 @@ impl Workload {
         let incarnation = previous.map_or(1, |previous| cx.last_restore.next_incarnation(previous));
         let agent = offer.agent().clone();
         let task_id = |container: Option<&str>| id.task_id(container, incarnation).to_string();
+        let volumes = cx.volumes.mounted(attempt.app, index);
         let launch = Launch {
+            volumes: volumes
+                .map(|volume| (volume.key.name.clone(), volume.id.to_string()))
+                .collect(),
             search_domain: search_domain(attempt.app, cx),
             task_id: task_id(attempt.app.is_pod().then_some("_pod")),
             agent_id: agent.id.to_string(),
@@ -546,6 +637,27 @@ impl Workload {
         };
         self.instances.launch(instance, cx);
     }
+}
+
+/// Returns whether a task of `app` that is newer than the masters' backup may run on an agent.
+fn may_have_stray(app: &App, agent: &AgentId, cx: &Context) -> bool {
+    let Some(strays) = cx.census.strays_on(agent) else { return cx.last_restore.lacks_agents() };
+    strays.iter().filter_map(|task| InstanceId::parse(task.as_str())).any(|id| id.app == app.id)
+}
+
+/// Checks the problems and the region of an agent that is to get a new instance of `app`.
+pub(crate) fn check_machine(
+    app: &App,
+    network: &NetworkMode,
+    agent: &AgentProfile,
+    cx: &Context,
+) -> Vec<Mismatch> {
+    let mut mismatches = Vec::from_iter(cx.engine.conditions().check(&agent.id, network));
+    let is_remote = agent.region.is_some() && agent.region != cx.region;
+    if is_remote && !app.may_leave_region() {
+        mismatches.push(Mismatch::Policy("a remote region needs a constraint for @region"));
+    }
+    mismatches
 }
 
 pub(super) fn is_waiting(instance: &Instance) -> bool {

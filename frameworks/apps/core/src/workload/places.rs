@@ -9,10 +9,12 @@
 //! The agent of the place must also have the replacement's images.
 //!
 //! The instance stores its place, and the scheduler keeps that room from all other apps. An
-//! instance with persistent volumes has its reservation instead; see `growth`.
+//! instance with persistent volumes has its reservation instead; see `growth`. A replacement that
+//! mounts volumes of its project has a place only on their agent, and in the project's room.
 
 use std::sync::Arc;
 
+use mezzo_apps_model::App;
 use mezzo_instances::{Replacement, Stop, Wait};
 use mezzo_toolkit::{AcceptedResources, AgentProfile, Demand, Mismatch, Rejections};
 use mezzo_types::{NetworkMode, ResourceName};
@@ -24,7 +26,9 @@ use super::slots::{SlotKey, Slots};
 use super::target::{Kind, Mark, active};
 use crate::context::Context;
 use crate::offer::Offer;
+use crate::project_volumes::VolumeWait;
 use crate::quota::{CHECK_INTERVAL, Shortage};
+use crate::rooms::{Size, demand_outside_room};
 use crate::timers::Timer;
 use crate::{Goal, Instance, InstanceId, OfferStatistics};
 
@@ -65,6 +69,10 @@ pub(super) enum NoPlace {
     UnknownQuota,
     #[error(transparent)]
     Image(#[from] MissingImage),
+    #[error(transparent)]
+    Volumes(#[from] VolumeWait),
+    #[error("its CPUs and memory are not reserved yet")]
+    Room,
     /// No other agent could help either.
     #[error("{0}")]
     NoLaunch(&'static str),
@@ -74,7 +82,14 @@ impl PlaceSearch {
     /// Returns the instances for which an offer could show a place.
     fn seeking(&self) -> impl Iterator<Item = &InstanceId> {
         let seeking = self.unplaced.iter().filter(|(_, reason)| {
-            !matches!(reason, NoPlace::UnknownQuota | NoPlace::Image(_) | NoPlace::NoLaunch(_))
+            !matches!(
+                reason,
+                NoPlace::UnknownQuota
+                    | NoPlace::Image(_)
+                    | NoPlace::NoLaunch(_)
+                    | NoPlace::Volumes(_)
+                    | NoPlace::Room
+            )
         });
         seeking.map(|(id, _)| id)
     }
@@ -173,7 +188,14 @@ impl Workload {
             return;
         };
 
-        if matches!(reason, NoPlace::Quota(_) | NoPlace::Withheld(_) | NoPlace::UnknownQuota) {
+        if matches!(
+            reason,
+            NoPlace::Quota(_)
+                | NoPlace::Volumes(_)
+                | NoPlace::Room
+                | NoPlace::Withheld(_)
+                | NoPlace::UnknownQuota
+        ) {
             cx.needs_quotas |= cx.quotas.recent(cx.now).is_none();
             cx.quotas.readers.insert(id.app.clone());
             cx.ensure_timer(Timer::Quotas, CHECK_INTERVAL);
@@ -195,6 +217,7 @@ impl Workload {
 
     fn check_own_room(&self, instance: &Instance, cx: &Context) -> Result<(), NoPlace> {
         let attempt = self.replacement_attempt(instance, cx)?;
+        check_home(attempt.app, instance, cx)?;
         self.check_own_agent(&attempt, instance, cx)?;
         if instance.is_resident() {
             return Ok(());
@@ -210,7 +233,8 @@ impl Workload {
 
         // The quotas decide whether the role gets the freed resources back.
         let quotas = cx.quotas.recent(cx.now).ok_or(NoPlace::UnknownQuota)?;
-        let [needed, freed] = [&attempt.demand, &instance.demand()].map(Demand::quantities);
+        let [needed, freed] =
+            [&attempt.demand, &instance.demand_outside_room()].map(Demand::quantities);
         if attempt.demand.accepted != AcceptedResources::Reserved
             && let Some(resource) = quotas.withheld(&attempt.app.role, &needed, &freed)
         {
@@ -221,6 +245,7 @@ impl Workload {
     }
 
     /// Returns the launch that would replace an instance, unless no agent could get that launch.
+    /// Its demand omits the part that the project's room holds.
     fn replacement_attempt(
         &self,
         instance: &Instance,
@@ -241,7 +266,9 @@ impl Workload {
         } else if cx.awaits_agents() && app.is_sole_writer() {
             "external volumes wait for the agents to return after the restore"
         } else {
-            return Ok(Attempt::new(app, false));
+            let mut attempt = Attempt::new(app, false);
+            attempt.demand = demand_outside_room(app);
+            return Ok(attempt);
         };
         Err(NoPlace::NoLaunch(reason))
     }
@@ -264,6 +291,9 @@ impl Workload {
             return Err(NoPlace::Silent);
         }
 
+        if attempt.app.has_mounts() {
+            return Ok(());
+        }
         let mismatch = if self.instances.target().is_pinned() {
             relaunch_obstacle(instance, cx)
         } else {
@@ -318,10 +348,18 @@ impl Workload {
         let attempt = self.replacement_attempt(instance, cx).ok()?;
         let mut fitting = Vec::new();
         for offer in offers {
+            if attempt.app.has_mounts()
+                && !cx.volumes.is_home(attempt.app, instance.index, &offer.agent().id)
+            {
+                continue;
+            }
+
             let is_own = offer.agent().id == instance.agent.id;
             let mut mismatches = Vec::from_iter(offer.check_volume_drivers(attempt.app));
             if is_own && matches!(self.check_own_room(instance, cx), Err(NoPlace::NeedsOffer)) {
                 mismatches.extend(offer.check_room(&additional_room(&attempt.demand, instance)));
+            } else if !is_own && attempt.app.has_mounts() {
+                mismatches.extend(offer.check_room(&attempt.demand));
             } else if !is_own && self.kind() == Kind::Movable {
                 mismatches.extend(self.check_place(&attempt, offer.agent(), cx));
                 mismatches.extend(offer.check_maintenance(cx));
@@ -352,12 +390,19 @@ impl Workload {
         let Some(app) = self.instances.target().replacement() else { return };
 
         // An offer of the old task's room can precede the report of that task's end.
-        let demand = Demand { role: offer.role().to_owned(), ..app.demand() };
+        let demand = Demand { role: offer.role().to_owned(), ..demand_outside_room(app) };
         if instance.agent.id == offer.agent().id && !instance.is_idle() && !offer.fits(&demand) {
             offer.keep_place(&id.app, &instance.lacks(&demand));
         } else {
             offer.keep_place(&id.app, &demand);
         }
+    }
+
+    /// Returns an index whose replacement waits for its project's room to grow.
+    pub fn index_without_room(&self) -> Option<u32> {
+        let mut unplaced = self.search.unplaced.iter();
+        let (id, _) = unplaced.find(|(_, reason)| matches!(reason, NoPlace::Room))?;
+        Some(self.instances.get(id)?.index)
     }
 
     pub fn lacks_place(&self) -> bool {
@@ -391,6 +436,23 @@ impl Workload {
         }
         Some(phrase)
     }
+}
+
+/// Checks that the volumes and the room for `app` exist, and are on the agent of `instance`.
+fn check_home(app: &App, instance: &Instance, cx: &Context) -> Result<(), NoPlace> {
+    let Some(home) = cx.volumes.home(app, instance.index)? else { return Ok(()) };
+    let is_at_home = home.id == instance.agent.id;
+
+    let mut needed = Size::of(&app.demand());
+    if is_at_home && instance.has_task_in_room() && instance.app.role == app.role {
+        needed = needed - Size::of(&instance.demand());
+    }
+    if !cx.rooms.idle(app, &home.id).covers(needed) {
+        return Err(NoPlace::Room);
+    }
+
+    // Only an offer shows that another agent can start a task.
+    if is_at_home { Ok(()) } else { Err(NoPlace::Leaving) }
 }
 
 /// Returns the instances that keep a place, each with the agent of that place.

@@ -85,6 +85,11 @@ impl Workload {
         rejections: &Rejections,
         cx: &Context,
     ) -> Option<Demand> {
+        // The project reserves the resources, and reports its own limits.
+        if need.app.has_mounts() {
+            return None;
+        }
+
         let has_reservations = need.app.is_resident();
         let demand = if self.wants_any_agent(need, rejections, cx)
             || (need.count > 0 && !has_reservations)

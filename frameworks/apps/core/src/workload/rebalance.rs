@@ -61,7 +61,9 @@ impl Workload {
             Kind::Job => return Err(Immovable::Job),
             Kind::PerAgent => return Err(Immovable::PerAgent),
             Kind::Resident => return Err(Immovable::Volumes),
-            Kind::Movable if self.app().writes_outside_sandbox() => return Err(Immovable::Volumes),
+            Kind::Movable if self.app().writes_outside_sandbox() || self.app().has_mounts() => {
+                return Err(Immovable::Volumes);
+            }
             Kind::Movable if self.is_frozen(cx) || self.gave_up() || !self.is_settled() => {
                 return Err(Immovable::Unsettled);
             }

@@ -146,6 +146,11 @@ impl Releases {
         [&self.newest].into_iter().chain(&self.stable).chain(on_data)
     }
 
+    pub(super) fn launchable_mut(&mut self) -> impl Iterator<Item = &mut Arc<App>> {
+        let on_data = self.on_data.as_mut().map(|(app, _)| app);
+        [&mut self.newest].into_iter().chain(&mut self.stable).chain(on_data)
+    }
+
     /// Returns whether the newest release is the stable release.
     pub fn is_proven(&self) -> bool {
         self.has_proven(&self.newest)
@@ -178,8 +183,7 @@ impl Releases {
 
     /// Takes the digests of a definition that has the newest release.
     pub(super) fn set_digests(&mut self, pinned: &App) {
-        let on_data = self.on_data.as_mut().map(|(app, _)| app);
-        for app in [&mut self.newest].into_iter().chain(&mut self.stable).chain(on_data) {
+        for app in self.launchable_mut() {
             if app.config_version() == pinned.config_version() {
                 Arc::make_mut(app).image_digests.clone_from(&pinned.image_digests);
             }

@@ -12,6 +12,7 @@ use super::launch::is_waiting;
 use super::target::{Kind, Mark, active};
 use super::{Failure, Workload};
 use crate::instance::Phase;
+use crate::project_volumes::PROJECT_VOLUMES_MAX;
 use crate::{Instance, InstanceId, Violation};
 
 impl Workload {
@@ -94,6 +95,24 @@ impl Workload {
         }
     }
 
+    /// Returns the indexes for which the project must have volumes and room: at least one index,
+    /// and no more than a project can have volumes.
+    pub fn wanted_indexes(&self) -> Vec<u32> {
+        let count =
+            if self.kind() == Kind::Job { self.app().index_count() } else { self.desired() };
+
+        let members = self.instances.marked(Mark::Member).filter(|(run, _)| run.is_none());
+        let slots = members.chain(self.instances.free_slots());
+        let slots = slots.take((count as usize).clamp(1, PROJECT_VOLUMES_MAX));
+        let mut indexes = Vec::from_iter(slots.map(|(_, index)| index));
+        indexes.sort_unstable();
+        indexes
+    }
+
+    pub fn has_tasks_in_rooms(&self) -> bool {
+        self.instances.counts().in_rooms > 0
+    }
+
     /// Returns the number of instances that users expect. An app with one instance per agent still
     /// misses its lost agents.
     pub fn expected(&self) -> u32 {
@@ -165,12 +184,17 @@ impl Workload {
     }
 
     /// Returns the likely cause of a failed deployment.
-    pub fn cause(&self, rejections: Option<&Rejections>) -> Option<String> {
+    pub fn cause(
+        &self,
+        rejections: Option<&Rejections>,
+        volume_obstacle: Option<String>,
+    ) -> Option<String> {
         let writer = self
             .awaited_writer()
             .map(|writer| format!("another task writes to the external volume {}", writer.volume));
         (self.failure_phrase())
             .or_else(|| self.cleanup_warning())
+            .or(volume_obstacle)
             .or_else(|| self.place_phrase(rejections))
             .or(writer)
             .or_else(|| self.quota_phrase())
@@ -441,7 +465,7 @@ impl Workload {
 }
 
 /// Names the command that ends the wait for the machine of an instance with volumes.
-fn replacement_suffix(Instance { id, index, agent, .. }: &Instance) -> String {
+pub(super) fn replacement_suffix(Instance { id, index, agent, .. }: &Instance) -> String {
     format!(
         "; if {} is lost, `mezzo app replace {}.{index}` starts the instance without its data",
         agent.hostname, id.app

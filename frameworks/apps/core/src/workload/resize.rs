@@ -104,7 +104,10 @@ pub(super) fn observe(
 }
 
 fn is_resizable(instance: &Instance, app: &App) -> bool {
-    instance.phase() >= Phase::NotReady && !instance.is_foreign && app.can_resize(&instance.app)
+    instance.phase() >= Phase::NotReady
+        && !instance.is_foreign
+        && !app.has_mounts()
+        && app.can_resize(&instance.app)
 }
 
 fn differs(old: &App, new: &App) -> bool {

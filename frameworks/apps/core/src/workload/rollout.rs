@@ -11,8 +11,8 @@ use super::replacements::Replacements;
 use super::scale_order::{StopOrder, instances_to_resume, put_first, volumes_to_reclaim};
 use super::slots::{SlotKey, Slots};
 use super::target::{Kind, Mark, Stage};
-use crate::Goal;
 use crate::context::Context;
+use crate::{Goal, Instance};
 
 /// The numbers of instances that an app's upgrade strategy allows.
 #[derive(Clone, Copy)]
@@ -39,7 +39,7 @@ impl Capacity {
         if target.is_pinned() {
             min_healthy = min_healthy.min(desired.saturating_sub(1));
             max_tasks = u32::MAX;
-        } else if target.app.frees_host_port_first() {
+        } else if target.app.frees_host_port_first() || target.app.writes_mounts() {
             min_healthy = min_healthy.min(desired.saturating_sub(1));
         } else {
             max_tasks = max_tasks.max(min_healthy.saturating_add(1));
@@ -133,6 +133,10 @@ pub(super) fn scale(
         reclaim_kept_volumes(instances, open_slots(instances), cx);
     }
 
+    if instances.target().app.has_volume_per_replica() {
+        close_gaps(instances, capacity.desired, cx);
+    }
+
     // An instance that is stored as healthy may have failed since.
     if instances.counts().unconfirmed > 0 && capacity.desired > 0 {
         return;
@@ -149,6 +153,21 @@ pub(super) fn scale(
     if instances.target().count == 0 {
         for id in instances.lost() {
             instances.stop(&id, Goal::Stopped, Stop::Retire, cx);
+        }
+    }
+}
+
+/// Gives the lowest free indexes to the instances that are about to get their first volumes per
+/// replica. Their tasks keep running.
+fn close_gaps(instances: &mut Instances, desired: u32, cx: &mut Context) {
+    let beyond = instances.marked(Mark::Member).filter(|(_, index)| *index >= desired);
+    for key in Vec::from_iter(beyond) {
+        let (_, index) = instances.free_slot();
+        let slot = instances.slot(key).to_vec();
+        if index < desired && slot.iter().all(|old| !old.app.has_volume_per_replica()) {
+            for old in slot {
+                instances.launch(Instance { index, ..old }, cx);
+            }
         }
     }
 }

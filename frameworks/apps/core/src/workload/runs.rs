@@ -169,11 +169,16 @@ impl Runs {
         self.runs.iter().map(|run| self.room(job, run)).fold(0, u32::saturating_add)
     }
 
-    pub fn take_slot(&mut self, job: &Job) -> Option<SlotKey> {
+    /// Returns the slot that [`take_slot`](Self::take_slot) would take.
+    pub fn next_slot(&self, job: &Job) -> Option<SlotKey> {
         let number = self.runs.iter().find(|run| self.room(job, run) > 0)?.number;
-        let launched = self.launched.get_mut(&number)?;
-        *launched += 1;
-        Some((Some(number), *launched - 1))
+        Some((Some(number), *self.launched.get(&number)?))
+    }
+
+    pub fn take_slot(&mut self, job: &Job) -> Option<SlotKey> {
+        let (run, index) = self.next_slot(job)?;
+        self.launched.insert(run?, index + 1);
+        Some((run, index))
     }
 
     fn room(&self, job: &Job, run: &Run) -> u32 {

@@ -61,12 +61,17 @@ impl StopOrder {
     /// Unhealthy instances come first. The balance of `GROUP_BY` and of an autoscaled app's agents
     /// decides next, and then the [`rank`](Self::rank).
     pub fn surplus_slots(self, slots: &Slots, desired: u32) -> Vec<SlotKey> {
+        // An app that starts again takes the lowest indexes, and must find its volumes there.
+        let app = &slots.target().app;
+        if app.has_volume_per_replica() {
+            return slots.marked(Mark::Member).filter(|(_, index)| *index >= desired).collect();
+        }
+
         let surplus = slots.count(Mark::Member).saturating_sub(desired) as usize;
         if surplus == 0 {
             return Vec::new();
         }
 
-        let app = &slots.target().app;
         let best = |key| slots.slot(key).iter().max_by_key(|instance| instance.phase());
         let mut candidates = Vec::from_iter(slots.marked(Mark::Member).filter_map(best));
         candidates.sort_by_key(|instance| self.rank(app, instance));

@@ -6,6 +6,7 @@ use mezzo_toolkit::mark_gone_advice;
 use mezzo_types::{Now, format_silence};
 
 use super::Workload;
+use super::report::replacement_suffix;
 use crate::Instance;
 use crate::instance::Phase;
 
@@ -42,8 +43,16 @@ impl Workload {
     pub(super) fn unreachable_singleton_phrase(&self) -> Option<String> {
         let is_awaited =
             |instance: &&Instance| instance.is_unreachable() && !instance.may_be_given_up();
-        let Instance { app, agent, .. } = self.instances().find(is_awaited)?;
+        let instance @ Instance { app, agent, .. } = self.instances().find(is_awaited)?;
         let host = &agent.hostname;
+        if instance.has_task_in_room() {
+            let index = instance.index;
+            let advice = replacement_suffix(instance);
+            return Some(format!(
+                "instance {index} waits for {host}, which has its volumes{advice}"
+            ));
+        }
+
         let risk =
             if app.plugin_volumes().is_empty() { "run" } else { "write to its external volume" };
         Some(format!(

@@ -32,6 +32,8 @@ pub(super) struct Counts {
     /// Instances whose state may be out of date. Suspect instances are left out, because no
     /// decision relies on them.
     pub unconfirmed: u32,
+    /// Instances whose tasks use the room of their project.
+    pub in_rooms: u32,
 }
 
 pub(super) struct Slots {
@@ -177,6 +179,11 @@ impl Slots {
         (None, self.free_from)
     }
 
+    /// Returns the slots that are no members, lowest index first. The sequence does not end.
+    pub fn free_slots(&self) -> impl Iterator<Item = SlotKey> {
+        (self.free_from..).map(|index| (None, index)).filter(|key| !self.has(*key, Mark::Member))
+    }
+
     /// Adds an instance, or replaces the instance with the same id.
     pub fn insert(&mut self, instance: Instance) {
         let key = instance.slot();
@@ -237,6 +244,7 @@ impl Slots {
         for (count, applies) in [
             (&mut self.counts.tasks, counts_as_task),
             (&mut self.counts.stopping_later, counts_as_task && instance.may_stop_later()),
+            (&mut self.counts.in_rooms, instance.has_task_in_room()),
             (&mut self.counts.ready, instance.is_ready()),
             (&mut self.counts.healthy, self.target.counts_as_healthy(instance)),
             (&mut self.counts.recovering, self.target.counts_as_recovering(instance)),

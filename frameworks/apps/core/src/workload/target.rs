@@ -15,8 +15,8 @@ use crate::{Goal, Instance};
 /// The way in which an app gets its instances.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// The instances can run anywhere. Only this kind starts a replacement before the old task has
-    /// ended.
+    /// The instances can run anywhere, or wherever the volumes of their project are. Only this kind
+    /// starts a replacement before the old task has ended.
     Movable,
     /// Each instance stays with its volumes.
     Resident,
@@ -298,6 +298,8 @@ impl Target {
             None if is_movable && slot.iter().any(is_stopping) && self.app.is_singleton() => {}
             None if is_movable || slot.iter().any(Instance::is_idle) => marks.push(Mark::Vacant),
             Some(Tier::Evacuating) if !needs_spare => marks.push(Mark::Leaving),
+            // A writer stops before its replacement starts.
+            Some(Tier::Outdated) if self.app.writes_mounts() => {}
             Some(Tier::Outdated) if is_movable && !needs_spare && !has_current => {
                 marks.push(Mark::Outdated);
             }

@@ -1,8 +1,13 @@
 //! A workload's reactions to its tasks and their agents, and to requests to start and stop tasks.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use mezzo_apps_model::VolumeKey;
 use mezzo_instances::Stop;
 use mezzo_proto::v1::task_status::Reason;
 use mezzo_proto::v1::{TaskState, TaskStatus};
+use mezzo_toolkit::AgentProfile;
 
 use super::delays::DelayChange;
 use super::failures::is_failed_start;
@@ -11,7 +16,8 @@ use super::target::{Kind, Stage};
 use super::{RunNews, Workload, resize, rollout, scale_order};
 use crate::chronicle::failures::report_crash;
 use crate::context::Context;
-use crate::instance::{Phase, message_of};
+use crate::instance::{Phase, VolumeState, message_of};
+use crate::plan::CarriedService;
 use crate::{Error, Event, Goal, Instance, InstanceId, Irreplaceable};
 
 impl Workload {
@@ -40,6 +46,13 @@ impl Workload {
                 self.agent_lost(id, cx);
             }
             return false;
+        }
+
+        if VolumeState::implied_by(status.state()) == VolumeState::Used
+            && !instance.task.stopping
+            && !instance.task.predates_mounts
+        {
+            cx.volumes.note_use(&instance.app, instance.index, &mut cx.store);
         }
 
         let has_other_image = instance.has_other_image(status);
@@ -244,6 +257,54 @@ impl Workload {
         // The old data may have caused the failures, and has ruled out the offers of other agents.
         self.reset_failures(cx);
         cx.engine.demands.revive(&self.app().role);
+    }
+
+    /// Stops the tasks that mount `keys`, because a user has given these names to other volumes,
+    /// which are on `home` or do not exist yet. A job's runs end.
+    pub fn leave_volumes(
+        &mut self,
+        keys: &BTreeSet<VolumeKey>,
+        home: Option<&AgentProfile>,
+        cx: &mut Context,
+    ) {
+        let mounts_any =
+            |old: &&Instance| !old.is_idle() && !old.app.volume_keys(old.index).is_disjoint(keys);
+        let leaving = Vec::from_iter(self.instances().filter(mounts_any).cloned());
+        if !leaving.is_empty() && self.kind() == Kind::Job {
+            self.record.runs.stop(&mut self.instances, Stop::Requested, cx);
+        }
+
+        for old in leaving {
+            // A task that may write to the chosen volume must never be given up.
+            let is_at_home = home.is_some_and(|home| home.id == old.agent.id);
+            let goal = if is_at_home { Goal::Running } else { Goal::Replaced };
+            self.instances.stop(&old.id, goal, Stop::Requested, cx);
+        }
+        self.reset_failures(cx);
+    }
+
+    /// Lets the releases and instances of a service from Mezzo 0.2 mount the volumes of the
+    /// project. The tasks keep running.
+    pub fn carry_over(&mut self, service: &CarriedService, cx: &mut Context) {
+        for app in self.releases.launchable_mut() {
+            *app = Arc::new(app.carried_over(&service.successors));
+        }
+
+        let mut instances = Vec::from_iter(self.instances().cloned());
+        for instance in &mut instances {
+            self.instances.forget(&instance.id, cx);
+            instance.app = Arc::new(instance.app.carried_over(&service.successors));
+            instance.task.predates_mounts = instance.app.has_mounts();
+            if let Some(index) = service.indexes.get(&instance.id) {
+                instance.give_up_volumes(*index);
+            }
+        }
+
+        self.update_target(cx);
+        instances.retain(|instance| instance.goal == Goal::Running || !instance.is_idle());
+        for instance in instances {
+            self.instances.launch(instance, cx);
+        }
     }
 
     pub(super) fn end_replacements(&mut self, cx: &mut Context) {

@@ -58,11 +58,19 @@ impl Checker {
             let instances = app.autoscale().map_or(app.instances, |settings| settings.min);
             let share =
                 (f64::from(instances) * app.upgrade_strategy.minimum_health_capacity).ceil();
-            let must_stop_first = app.is_resident() || app.frees_host_port_first();
+            let must_stop_first =
+                app.is_resident() || app.writes_mounts() || app.frees_host_port_first();
             (share as usize).min((instances as usize).saturating_sub(must_stop_first.into()))
         });
         let known = self.minimums.entry(id.to_owned()).or_insert(minimum);
         *known = if is_deploying { minimum.min(*known) } else { minimum };
+
+        // Such an app gives up its highest indexes, whatever their health.
+        if let Some(app) = app.filter(|app| app.has_volume_per_replica()) {
+            let routed = self.published.get(id).into_iter().flatten();
+            let surplus = routed.filter(|task| self.launched[*task].index >= app.instances);
+            self.killed.extend(surplus.cloned());
+        }
     }
 
     pub fn input(&mut self, input: &Input) {

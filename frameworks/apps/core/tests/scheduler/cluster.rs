@@ -40,6 +40,8 @@ pub trait ClusterExt {
     fn add_agent(&mut self);
     /// Gives each agent host ports.
     fn add_ports(&mut self);
+    /// Enlarges the disk of each agent.
+    fn add_disk(&mut self, size_mb: u64);
     fn quotas(&self) -> Quotas;
     fn subscribe(&mut self, framework: &str);
     fn advance_to(&mut self, now_ms: u64);
@@ -53,6 +55,12 @@ impl ClusterExt for Cluster {
     fn add_ports(&mut self) {
         for agent in &mut self.agents {
             agent.free += "ports:[31000-31999]".parse::<Resources>().unwrap().allocate(ROLE);
+        }
+    }
+
+    fn add_disk(&mut self, size_mb: u64) {
+        for agent in &mut self.agents {
+            agent.free += format!("disk:{size_mb}").parse::<Resources>().unwrap().allocate(ROLE);
         }
     }
 

@@ -104,7 +104,11 @@ fn scenario() -> Records {
 
     let special =
         records_of_silent_agents().into_iter().chain(records_of_scaling()).chain(records_of_hold());
-    let special = special.chain(records_of_releases()).chain(records_of_project());
+    let special = special
+        .chain(records_of_releases())
+        .chain(records_of_project())
+        .chain(crate::carry_over::records())
+        .chain(crate::sets::records());
     special.chain(records_of_replacement()).chain(world.records).chain(backup).collect()
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use mezzo_apps_core::{FoundImage, Pull};
+use mezzo_apps_core::{FoundImage, ImageQuestion, Pull};
 use mezzo_proto::v1::container_status::ResolvedImage;
 use mezzo_proto::v1::task_status::Reason;
 use mezzo_proto::v1::{Image, TaskState};
@@ -14,6 +14,8 @@ use crate::cluster::Cluster;
 #[derive(Default)]
 pub struct Registry {
     pub is_down: bool,
+    /// The `VOLUME`s of all images.
+    pub volumes: Vec<String>,
     pushes: BTreeMap<String, u32>,
     /// Digests by agent, and by the names under which they can be launched.
     stores: BTreeMap<(String, String), String>,
@@ -22,6 +24,13 @@ pub struct Registry {
 impl Registry {
     pub fn push(&mut self, tag: &str) {
         *self.pushes.entry(tag.to_owned()).or_default() += 1;
+    }
+
+    pub fn answer(&self, question: &ImageQuestion) -> FoundImage {
+        match self.resolve(&question.name) {
+            FoundImage::Digest(_) if question.inspects => FoundImage::Volumes(self.volumes.clone()),
+            found => found,
+        }
     }
 
     pub fn resolve(&self, tag: &str) -> FoundImage {

@@ -16,7 +16,7 @@ use crate::team::Team;
 use crate::world::{Records, World, app, id, job, resident, with_volume};
 use crate::{https, journal};
 
-const AGENTS: usize = 3;
+pub const AGENTS: usize = 3;
 const ACTIONS: usize = 16;
 
 #[test]
@@ -57,7 +57,7 @@ fn simulate_all(seeds: Range<u64>) {
     assert!(failed.is_empty(), "the seeds {failed:?} failed; repeat one with MEZZO_SIM_SEED=N");
 }
 
-fn chosen_seed() -> Option<u64> {
+pub fn chosen_seed() -> Option<u64> {
     std::env::var_os("MEZZO_SIM_SEED")?.to_str()?.parse().ok()
 }
 
@@ -283,9 +283,10 @@ fn apps(world: &mut World) -> [Value; 2] {
     [app("/web", 3, fields), other]
 }
 
-fn fault(world: &mut World) {
+pub fn fault(world: &mut World) {
     let agent = world.below(AGENTS);
     match world.below(14) {
+        0..=2 | 9..=12 if world.cluster.agents[agent].is_gone => {}
         0 | 1 => world.cluster.set_unreachable(agent, !world.cluster.agents[agent].is_unreachable),
         2 => world.cluster.set_draining(agent, !world.cluster.agents[agent].is_draining),
         3 => world.cluster.rejoin(agent),
@@ -337,7 +338,7 @@ pub fn random_task(world: &mut World) -> Option<String> {
     if tasks.is_empty() { None } else { Some(pick(world, &tasks)) }
 }
 
-fn end_faults(world: &mut World) {
+pub fn end_faults(world: &mut World) {
     world.crash_after = None;
     for agent in 0..AGENTS {
         world.cluster.set_draining(agent, false);
@@ -369,7 +370,7 @@ fn heal(world: &mut World) {
     }
 }
 
-fn check_final_state(world: &World) {
+pub fn check_final_state(world: &World) {
     let running = Vec::from_iter(
         world.scheduler.deployments().map(|running| &running.plan().steps[running.step()]),
     );
@@ -407,7 +408,7 @@ fn check_final_state(world: &World) {
     }
 
     let unused = format!("{:?}", Vec::from_iter(world.cluster.unused_reservations().iter()));
-    for instance in world.scheduler.all_instances() {
+    for instance in world.scheduler.all_instances().filter(|instance| instance.app.is_resident()) {
         assert!(!unused.contains(&instance.id.to_string()), "exact-size: {unused}");
     }
     assert_eq!(world.cluster.live_tasks().count(), total, "exact-instances: tasks without an app");

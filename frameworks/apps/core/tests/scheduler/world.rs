@@ -21,6 +21,7 @@ use serde_json::{Value, json};
 use crate::autoscaling::Load;
 use crate::checker::Checker;
 use crate::cluster::{Cluster, ClusterExt, ROLE, empty_cluster};
+use crate::data_ledger::Ledger;
 use crate::https::Site;
 use crate::registry::Registry;
 
@@ -67,6 +68,8 @@ pub struct World {
     pub scheduler: Scheduler,
     pub cluster: Cluster,
     pub checker: Checker,
+    /// Set in the simulation of a project's volumes.
+    pub ledger: Option<Ledger>,
     pub load: Load,
     pub registry: Registry,
     pub site: Site,
@@ -100,6 +103,7 @@ impl World {
             scheduler: Scheduler::restore(config.clone(), START, [seed, 1], [], false).unwrap(),
             cluster: empty_cluster(),
             checker: Checker::default(),
+            ledger: None,
             load: Load::default(),
             registry: Registry::default(),
             site: Site::default(),
@@ -139,6 +143,10 @@ impl World {
         now
     }
 
+    pub fn ledger(&mut self) -> &mut Ledger {
+        self.ledger.as_mut().unwrap()
+    }
+
     pub fn below(&mut self, bound: usize) -> usize {
         (self.random.next_u64() % bound as u64) as usize
     }
@@ -173,13 +181,17 @@ impl World {
 
     /// Plans a change as the API does, with the answers of the registry and the masters.
     pub fn plan(&self, change: Change, mut request: Request) -> Result<Plan, Error> {
-        let first = self.scheduler.plan_for(self.now(), change.clone(), &request, &|_| false)?;
-        for key in first.image_query.into_keys() {
-            request.images.insert(key.clone(), self.registry.resolve(&key.1));
-        }
+        let mut plan = loop {
+            let plan = self.scheduler.plan_for(self.now(), change.clone(), &request, &|_| false)?;
+            if plan.image_query.is_empty() {
+                break plan;
+            }
+            for question in plan.image_query.into_keys() {
+                let answer = self.registry.answer(&question);
+                assert!(request.images.insert(question, answer).is_none());
+            }
+        };
 
-        let mut plan = self.scheduler.plan_for(self.now(), change, &request, &|_| false)?;
-        assert!(plan.image_query.is_empty());
         let query = plan.secret_query();
         let mut found = self.secrets.clone();
         found
@@ -196,8 +208,9 @@ impl World {
         force: bool,
     ) -> Result<Arc<Plan>, Error> {
         self.trace(&change);
-        let plan = self.plan(change, request)?;
+        let plan = self.plan(change, request).inspect_err(|error| self.trace(error))?;
         let result = self.scheduler.deploy(self.now(), plan, force);
+        self.trace(&result.as_ref().map(|plan| plan.id));
         self.finish_round();
         result
     }
@@ -249,6 +262,7 @@ impl World {
     pub fn execute(&mut self, command: Command) -> Result<(), Error> {
         self.trace(&command);
         let result = self.scheduler.execute(self.now(), command, Some("ann")).map(drop);
+        self.trace(&result);
         self.finish_round();
         result
     }
@@ -309,6 +323,13 @@ impl World {
     /// Returns the agent and the volume of each of the app's live tasks.
     pub fn volumes(&self, app: &str) -> Vec<(usize, String)> {
         self.tasks(app, |task| (task.agent, task.volume().unwrap().to_owned()))
+    }
+
+    /// Returns the agent and the volumes of the views of each of the app's live tasks.
+    pub fn views(&self, app: &str) -> Vec<(usize, Vec<String>)> {
+        self.tasks(app, |task| {
+            (task.agent, task.views.into_iter().map(|view| view.volume).collect())
+        })
     }
 
     pub fn held(&self) -> Vec<String> {
@@ -386,6 +407,9 @@ impl World {
             let next =
                 timeout.into_iter().chain(self.cluster.next_deadline_ms()).fold(end_ms, u64::min);
             self.cluster.advance_to(next);
+            if let Some(ledger) = &mut self.ledger {
+                ledger.observe(&self.cluster);
+            }
             if timeout == Some(next) {
                 self.scheduler.handle_timeout(self.now());
                 self.finish_round();
@@ -461,6 +485,9 @@ impl World {
             }
             Effect::Call(call) => {
                 self.trace(&call);
+                if let Some(ledger) = &self.ledger {
+                    ledger.check(&call, self.scheduler.catalog(), &self.cluster);
+                }
                 self.checker.call(&call, &self.cluster);
                 self.calls.push_back(call);
             }

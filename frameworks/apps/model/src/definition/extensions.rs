@@ -6,8 +6,8 @@ use serde::Serialize;
 
 use super::{Patch, is_default};
 use crate::{
-    AllowFrom, ConfigFile, FileMode, Instances, OnFailure, Overlap, PreStop, Promote,
-    RestartPolicy, Route, Seconds,
+    AllowFrom, ConfigFile, FileMode, ImageVolumes, Instances, OnFailure, Overlap, PreStop,
+    ProjectMount, Promote, RestartPolicy, Route, Seconds,
 };
 
 /// The fields of the [`Extensions`](crate::Extensions) that a request sets.
@@ -26,6 +26,10 @@ pub struct ExtensionFields {
     pub aliases: Option<BTreeSet<String>>,
     #[serde(skip_serializing_if = "is_default")]
     pub files: Option<Vec<ConfigFile>>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub volumes: Option<Vec<ProjectMount>>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub image_volumes: Option<ImageVolumes>,
     /// `None` removes the stored mode of a path.
     #[serde(skip_serializing_if = "is_default")]
     pub secret_file_modes: BTreeMap<String, Option<FileMode>>,

@@ -50,6 +50,26 @@ pub(super) fn fill_in(app: &mut App, request: &Value, old: Option<&App>, setting
     for volume in app.container.iter_mut().flat_map(|container| &mut container.volumes) {
         volume.mode = volume.secret.is_none().then(|| volume.mode.unwrap_or_default());
     }
+    image_volumes(app, old);
+}
+
+/// Takes the parts that only the scheduler sets from `old`, so that repeating a request changes
+/// nothing.
+fn image_volumes(app: &mut App, old: Option<&App>) {
+    app.mezzo.volumes.retain(|mount| !mount.from_image);
+    let Some(settings) = &mut app.mezzo.image_volumes else { return };
+    settings.declared = old.and_then(|old| old.mezzo.image_volumes.as_ref()?.declared.clone());
+    let Some(old) = old else { return };
+
+    app.mezzo.volumes.extend(old.mounts().iter().filter(|mount| mount.from_image).cloned());
+    // Other mounts may now have these paths. The scheduler then chooses the mounts again.
+    let paths = |app: &App| Vec::from_iter(app.mounts().iter().map(|mount| mount.path.clone()));
+    let has_same_places = paths(app) == paths(old)
+        && app.container == old.container
+        && app.mezzo.image_volumes == old.mezzo.image_volumes;
+    if !has_same_places {
+        app.mezzo.volumes.retain(|mount| !mount.from_image);
+    }
 }
 
 fn networks(app: &mut App, settings: &Settings) {

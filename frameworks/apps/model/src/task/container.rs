@@ -6,7 +6,7 @@ use v1::container_info::{DockerInfo, MesosInfo, Type, docker_info};
 use v1::network_info::PortMapping;
 use v1::volume::{Mode, Source, source};
 
-use super::{labels, secret};
+use super::{labels, secret, views};
 use crate::names::host_name;
 use crate::{
     AllowFrom, App, Container, Docker, Engine, ExternalVolume, IpcMode, Launch, LinuxInfo, Network,
@@ -17,7 +17,8 @@ impl App {
     /// Returns the container as the master will read it, with placeholders for the ports. Never
     /// fails for an app from the [`Parser`](crate::Parser).
     pub fn container_request(&self) -> Result<ContainerRequest, ContainerError> {
-        ContainerRequest::parse(build(self, &Launch::default(), &self.placeholder_ports()).as_ref())
+        let container = build(self, &Launch::placeholder(self), &self.placeholder_ports());
+        ContainerRequest::parse(container.as_ref())
     }
 
     /// Returns the networks of an instance as its agent will read them, which includes Docker's
@@ -47,18 +48,21 @@ pub(super) fn build(app: &App, launch: &Launch, ports: &[Port<'_>]) -> Option<v1
     let has_input = app.one_off().is_some_and(|job| job.stdin);
     let container = match &app.container {
         Some(container) => container,
-        None if has_terminal || has_input || app.is_pod() => &Container::default(),
+        None if has_terminal || has_input || app.is_pod() || app.has_mounts() => {
+            &Container::default()
+        }
         None => return None,
     };
 
     let networks = app.networks.iter().filter(|network| network.mode != NetworkMode::Host);
     // A persistent volume is one of the task's resources.
     let volumes = container.volumes.iter().filter(|volume| volume.persistent.is_none());
+    let views = app.mounts().iter().map(|mount| views::volume(mount, launch));
     let mut info = v1::ContainerInfo {
         r#type: Type::Mesos as i32,
         // On the host's network, programs expect a name that other machines can resolve.
         hostname: (!app.uses_host_network()).then(|| host_name(&app.id, launch.index)),
-        volumes: volumes.map(|entry| volume(app, entry)).collect(),
+        volumes: volumes.map(|entry| volume(app, entry)).chain(views).collect(),
         network_infos: networks.map(|entry| network(app, entry, launch, ports)).collect(),
         linux_info: container.linux_info.as_ref().map(linux_info),
         open_stdin: (has_input && !has_terminal).then_some(true),

@@ -47,7 +47,8 @@ impl App {
     /// Checks the paths of the files against each other, the volumes and the image, as the master
     /// will.
     pub(crate) fn check_file_paths(&self) -> Result<(), ContainerError> {
-        let mut container = container::build(self, &Launch::default(), &self.placeholder_ports());
+        let mut container =
+            container::build(self, &Launch::placeholder(self), &self.placeholder_ports());
         add(self, &mut container);
         ContainerRequest::parse(container.as_ref())?;
         Ok(())
@@ -65,16 +66,19 @@ pub(super) fn add(app: &App, container: &mut Option<v1::ContainerInfo>) {
     container.volumes.extend(app.mezzo.files.iter().map(volume));
 }
 
-fn volume(file: &ConfigFile) -> v1::Volume {
-    let content = v1::Secret {
+pub(super) fn content(file: &ConfigFile) -> v1::Secret {
+    v1::Secret {
         r#type: Some(v1::secret::Type::Value as i32),
         value: Some(v1::secret::Value { data: file.bytes().unwrap_or_default().into() }),
         reference: None,
-    };
+    }
+}
+
+fn volume(file: &ConfigFile) -> v1::Volume {
     let kind = if file.template { source::Type::Template } else { source::Type::Secret };
     let source = Source {
         r#type: Some(kind as i32),
-        secret: Some(content),
+        secret: Some(content(file)),
         file_mode: file.mode.map(FileMode::bits),
         ..Source::default()
     };

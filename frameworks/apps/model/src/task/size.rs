@@ -36,7 +36,7 @@ impl App {
         self.check_expansion()?;
 
         let host_ports = vec![u16::MAX; self.ports().count()];
-        let launch = Launch { host_ports, ..Launch::default() };
+        let launch = Launch { host_ports, ..Launch::placeholder(self) };
         if !self.is_pod() {
             return check_task(&self.task_info(&launch));
         }

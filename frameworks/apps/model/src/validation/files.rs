@@ -8,23 +8,20 @@ use crate::{App, ConfigFile, Invalid};
 pub const FILES_MAX: usize = 64;
 /// Maximum size of an app's files together. It leaves room for the other fields in a definition and
 /// in a task.
-const TOTAL_BYTES_MAX: usize = 192 << 10;
+pub const FILES_BYTES_MAX: usize = 192 << 10;
 
 pub(super) fn contents(app: &App, errors: &mut Invalid) {
     let files = &app.mezzo.files;
-    if files.len() > FILES_MAX {
+    if app.mezzo.all_files().count() > FILES_MAX {
         errors.add("/mezzo/files", format!("may have at most {FILES_MAX} entries"));
         return;
     }
 
-    let total = files.iter().map(|file| file.content.len()).sum();
-    size(errors, "/mezzo/files", total, TOTAL_BYTES_MAX);
+    let total = app.mezzo.all_files().map(|file| file.content.len()).sum();
+    size(errors, "/mezzo/files", total, FILES_BYTES_MAX);
 
     errors.each("/mezzo/files", files, |file, errors| {
-        match file.bytes() {
-            Some(bytes) => size(errors, "/content", bytes.len(), ConfigFile::BYTES_MAX),
-            None => errors.add("/content", "must be Base64 without line breaks"),
-        }
+        content(file, errors);
 
         errors.require(
             !file.base64 || !file.template,
@@ -45,6 +42,13 @@ pub(super) fn contents(app: &App, errors: &mut Invalid) {
             );
         }
     });
+}
+
+pub(super) fn content(file: &ConfigFile, errors: &mut Invalid) {
+    match file.bytes() {
+        Some(bytes) => size(errors, "/content", bytes.len(), ConfigFile::BYTES_MAX),
+        None => errors.add("/content", "must be Base64 without line breaks"),
+    }
 }
 
 pub(super) fn secret_modes(app: &App, errors: &mut Invalid) {

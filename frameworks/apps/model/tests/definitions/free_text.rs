@@ -20,7 +20,10 @@ fn planted(text: &str) -> App {
             "exec": { "command": { "shell": text } }, "environment": { "A": text },
             "artifacts": [{ "uri": text }], "healthCheck": { "exec": exec }, "check": { "exec": exec },
         }],
-        "mezzo": { "files": [{ "path": "a", "content": text }], "preStop": { "command": text } },
+        "mezzo": {
+            "files": [{ "path": "a", "content": text }], "preStop": { "command": text },
+            "volumes": [{ "name": "v", "path": "v", "delivery": { "files": [{ "path": "a", "content": text }] } }],
+        },
     });
     serde_json::from_value(definition).unwrap()
 }

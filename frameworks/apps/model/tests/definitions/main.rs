@@ -8,6 +8,7 @@ mod files;
 mod free_text;
 mod groups;
 mod imports;
+mod mounts;
 mod pods;
 mod sizes;
 mod tasks;

@@ -22,6 +22,8 @@ struct Volume {
 #[derive(Default)]
 pub(crate) struct Deletions {
     volumes: BTreeMap<String, Volume>,
+    /// The volumes of projects that tasks have mounted. No user of this tier deletes them.
+    viewed: BTreeSet<String>,
     /// The volume of each node's latest server.
     current: BTreeMap<NodeId, String>,
     removed_nodes: BTreeSet<NodeId>,
@@ -52,7 +54,8 @@ impl Deletions {
 
     pub(super) fn check(&mut self, decision: &Decision, world: &World) -> Result<(), Failure> {
         match decision {
-            Decision::Launch { task, volumes } => {
+            Decision::Launch { task, volumes, views } => {
+                self.viewed.extend(views.iter().map(ToString::to_string));
                 for volume in volumes {
                     self.note_use(task, volume);
                 }
@@ -82,7 +85,7 @@ impl Deletions {
     }
 
     fn may_delete(&self, id: &str) -> bool {
-        let Some(volume) = self.volumes.get(id) else { return true };
+        let Some(volume) = self.volumes.get(id) else { return !self.viewed.contains(id) };
         let has_left = |node| {
             self.removed_nodes.contains(node)
                 || (self.replaced_nodes.contains(node) && self.current[node] != id)

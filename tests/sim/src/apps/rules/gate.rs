@@ -17,7 +17,7 @@ use mezzo_types::AgentId;
 use super::Decision;
 use super::holds::Holds;
 use crate::apps::capacity::{Capacity, has_maintenance, thousandths};
-use crate::apps::definitions::is_crashing;
+use crate::apps::definitions::{BATCH, is_crashing};
 use crate::invariants::Failure;
 use crate::world::{MS, World};
 
@@ -48,6 +48,7 @@ impl Vacancy {
         let role = instance.app.role.clone();
         let cpus = thousandths(instance.app.cpus);
         let may_be_taken = !instance.app.is_resident()
+            && !instance.app.has_mounts()
             && Capacity::new(world).may_replace(&role, cpus, &instance.agent.id);
         Vacancy { killed_ns: world.now_ns, role, cpus, may_be_taken }
     }
@@ -155,13 +156,13 @@ fn needs_place(instance: &Instance, core: &Scheduler, world: &World) -> bool {
         core.instances(&app.id).any(|other| other.index == instance.index && !other.task.stopping);
 
     // An operator who empties a machine accepts the end of the instances that cannot move.
-    let is_pinned = app.is_resident() || app.mezzo.instances.is_some();
+    let is_pinned = app.is_resident() || app.has_mounts() || app.mezzo.instances.is_some();
     let record = world.log.registry.agents.get(&instance.agent.id);
     let must_leave = record.is_some_and(|record| record.drain_info.is_some())
         || has_maintenance(world, &instance.agent.hostname);
 
-    // After the deadline of a drain, the agent has begun the stop.
-    if must_leave && instance.task.state == TaskState::TaskKilling {
+    // After the deadline of a drain, and in an eviction, the agent has begun the stop.
+    if (must_leave || app.role == BATCH) && instance.task.state == TaskState::TaskKilling {
         return false;
     }
 

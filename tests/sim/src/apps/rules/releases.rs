@@ -130,7 +130,7 @@ impl History {
         }
         for instance in core.instances(&app.id).filter(|found| found.task.started_at.is_some()) {
             if self.launched.remove(instance.task_id().as_str()) {
-                self.on_data.insert(instance.volumes.clone(), instance.app.clone());
+                self.on_data.insert(data_of(instance), instance.app.clone());
             }
         }
     }
@@ -174,7 +174,9 @@ impl History {
 
         // A canary that leaves its agent runs beside its replacement.
         let active = core.instances(id).filter(|other| !other.task.stopping && !other.is_suspect());
-        let canaries = active.filter(|other| other.app.config_version() == release);
+        // An adopted task was launched before the restore, with any release.
+        let canaries =
+            active.filter(|other| !other.is_foreign && other.app.config_version() == release);
         let count = BTreeSet::from_iter(canaries.map(|canary| canary.index)).len();
         if Some(count as u32) > launched.app.mezzo.canary {
             let detail = format!("{id} gets {count} new instances without a promotion");
@@ -188,7 +190,7 @@ impl History {
         if self.has_migrated {
             return Err(Failure::new("data-forward", format!("{task} repeats a migration")));
         }
-        if let Some(last) = self.on_data.get(&launched.volumes)
+        if let Some(last) = self.on_data.get(&data_of(launched))
             && last.config_version() > app.config_version()
             && (&last.cmd, &last.env) != (&app.cmd, &app.env)
         {
@@ -201,4 +203,10 @@ impl History {
         }
         Ok(())
     }
+}
+
+/// Returns the ids of an instance's own volumes, or the names of its project's volumes.
+fn data_of(instance: &Instance) -> Vec<String> {
+    let names = instance.app.volume_keys(instance.index).into_iter().map(|key| key.to_string());
+    names.chain(instance.volumes.clone()).collect()
 }

@@ -1,0 +1,47 @@
+//! The rules for absolute paths, which mean paths of the agents.
+
+use mezzo_types::allows_host_path;
+
+use crate::mount::Mount;
+use crate::path_name::PathName;
+use crate::project::Project;
+
+/// Returns whether a volume must stand in for a writable path.
+pub(crate) fn needs_volume(project: &Project<'_>, path: &PathName) -> bool {
+    !path.is_of_system()
+        && !is_in_use(project, path)
+        && agents_allowing(project, path, false) == Some(0)
+}
+
+/// Reports a mount that no agent allows, or whose data could stay behind on an agent.
+pub(crate) fn check(project: &Project<'_>, path: &PathName, mount: &Mount<'_>) {
+    let origin = &mount.origin;
+    match agents_allowing(project, path, mount.is_read_only) {
+        Some(0) if !is_in_use(project, path) => origin.error(format!(
+            "no agent allows {path}; remove the mount, mount a local path that begins with ./, or \
+             ask an administrator to extend an agent's --allowed-host-paths"
+        )),
+        None | Some(0) => origin.warn(format!(
+            "instances start only on an agent that has {path} in its --allowed-host-paths"
+        )),
+        Some(count @ 2..) if !mount.is_read_only => origin.warn(format!(
+            "{path} is a path of any of {count} agents, and its data does not follow an instance; \
+             use a named volume, unless the agents share the path or a constraint chooses the agent"
+        )),
+        Some(_) => {}
+    }
+}
+
+/// A host path stays a host path while its agent is missing, because a volume would start empty.
+fn is_in_use(project: &Project<'_>, path: &PathName) -> bool {
+    project.deployed.host_paths().any(|used| {
+        let overlaps = used.contains(path) || path.contains(&used);
+        // A monitor that mounts / says nothing about the data of other services.
+        used == *path || (overlaps && !used.is_of_system() && !path.is_of_system())
+    })
+}
+
+fn agents_allowing(project: &Project<'_>, path: &PathName, is_read_only: bool) -> Option<usize> {
+    let agents = project.options.allowed_host_paths.as_ref()?;
+    Some(agents.iter().filter(|paths| allows_host_path(paths, path.as_str(), is_read_only)).count())
+}

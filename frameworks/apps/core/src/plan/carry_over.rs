@@ -1,0 +1,219 @@
+//! Passes the volumes of Compose services from Mezzo 0.2 to their projects.
+//!
+//! The plan that first redefines such a service, or mounts one of its volumes, turns the volumes
+//! into records, and rewrites the service's stored versions in the same batch. Restarts and
+//! rollbacks therefore need no rules of their own. A scheduler of 0.2 cannot read these versions,
+//! so it holds the service.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use mezzo_apps_model::{App, PathId, ProjectMount, VolumeKey};
+
+use super::{Draft, MountError};
+use crate::context::Context;
+use crate::instance::VolumeState;
+use crate::kept_volumes::KeptReservation;
+use crate::project_volumes::ProjectVolumes;
+use crate::workload::Workload;
+use crate::workloads::Workloads;
+use crate::{Catalog, Error, Goal, InstanceId, ProjectVolume, VolumeId};
+
+/// The services that one plan carries over.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct CarryOver {
+    pub services: BTreeMap<PathId, CarriedService>,
+    pub volumes: Vec<ProjectVolume>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct CarriedService {
+    /// The argument of [`App::carried_over`].
+    pub successors: Vec<ProjectMount>,
+    /// The new index of each instance whose volumes pass to the project.
+    pub indexes: BTreeMap<InstanceId, u32>,
+}
+
+impl CarryOver {
+    /// Finds the services, and gives `perReplica` to the draft's mounts that need it.
+    pub fn plan(draft: &mut Draft, workloads: &Workloads, cx: &Context) -> Result<Self, Error> {
+        let mut carry_over = CarryOver::default();
+        for id in candidates(draft, workloads, cx) {
+            let reservations = reservations_of(&id, draft, workloads, cx);
+            let project = id.parent().unwrap_or_default();
+            let names = BTreeSet::from_iter(reservations.iter().flat_map(disk_names));
+            let is_mounted = names.iter().any(|name| draft.mounts_of(&project, name).count() > 0);
+            if !is_mounted && !is_redefined(&id, draft) {
+                continue;
+            }
+
+            let is_taken =
+                cx.volumes.of_project(&project).chain(&carry_over.volumes).any(|volume| {
+                    volume.claims_name()
+                        && volume.key.project == project
+                        && names.contains(&volume.key.name)
+                });
+            // After a restore of the masters, a service may find later volumes under its own
+            // names. The volumes of any other service stay with that service.
+            let has_claim = is_redefined(&id, draft) && draft.catalog.app(&id).is_some();
+            if is_taken && !has_claim {
+                continue;
+            }
+
+            if reservations.iter().any(|old| old.volume_state == VolumeState::Requested) {
+                return Err(MountError::Starting(id).into());
+            }
+            carry_over.add(&id, &reservations, draft);
+        }
+        Ok(carry_over)
+    }
+
+    /// Adds a service. The position of a reservation becomes its index.
+    fn add(&mut self, id: &PathId, reservations: &[KeptReservation], draft: &mut Draft) {
+        let project = id.parent().unwrap_or_default();
+        let old = draft.catalog.app(id);
+        let has_replicas = reservations.len() > 1 || old.is_some_and(|old| old.instances > 1);
+
+        let mut service = CarriedService::default();
+        for name in BTreeSet::from_iter(reservations.iter().flat_map(disk_names)) {
+            let per_replica =
+                has_replicas || draft.mounts_of(&project, name).any(|mount| mount.per_replica);
+            for mount in draft.mounts_of(&project, name) {
+                mount.per_replica = per_replica;
+            }
+            // The new definition may lack the volume, but a rollback mounts it again.
+            service.successors.push(ProjectMount { per_replica, ..ProjectMount::new(name, "") });
+
+            for (index, KeptReservation { instance, role, agent, disks, .. }) in
+                (0..).zip(reservations)
+            {
+                let Some(disk) = disks.iter().find(|disk| disk.name == *name) else { continue };
+                let key = VolumeKey {
+                    project: project.clone(),
+                    name: name.clone(),
+                    index: per_replica.then_some(index),
+                };
+                let id = VolumeId::of_instance(instance, name);
+                self.volumes.push(ProjectVolume::new(id, key, role, agent, disk.size_mb as u64));
+                service.indexes.insert(instance.clone(), index);
+            }
+        }
+
+        if let Some(Some(new)) = draft.apps.get_mut(id) {
+            service.successors.splice(..0, new.mounts().to_vec());
+            *new = new.carried_over(&service.successors);
+        }
+        if !service.successors.is_empty() || old.is_some_and(|old| old.is_resident()) {
+            self.services.insert(id.clone(), service);
+        }
+    }
+
+    /// Must precede the plan's new definitions.
+    pub fn apply(&self, catalog: &mut Catalog, workloads: &mut Workloads, cx: &mut Context) {
+        for volume in &self.volumes {
+            cx.volumes.adopt(volume.clone(), &mut cx.store);
+        }
+
+        for (id, service) in &self.services {
+            for instance in service.indexes.keys() {
+                cx.kept.remove(instance, &mut cx.store);
+            }
+            catalog.rewrite(id, |app| app.carried_over(&service.successors), &mut cx.store);
+            workloads.change(id, |workload| workload.carry_over(service, cx));
+        }
+    }
+
+    /// Keeps the volumes of replicas apart, although a file that was written for 0.2 lacks
+    /// `perReplica`.
+    pub fn keep_per_replica(draft: &mut Draft, volumes: &ProjectVolumes) {
+        for project in draft.projects_with_mounts() {
+            let carried = volumes.of_project(&project).filter(|volume| {
+                volume.claims_name() && volume.key.index.is_some() && volume.id.instance().is_some()
+            });
+            for name in BTreeSet::from_iter(carried.map(|volume| &volume.key.name)) {
+                for mount in draft.mounts_of(&project, name) {
+                    mount.per_replica = true;
+                }
+            }
+        }
+    }
+
+    /// Drops the records that a scheduler of 0.2 has made for volumes that were carried over. They
+    /// would let a user delete those volumes while the project mounts them.
+    pub fn forget_kept_duplicates(cx: &mut Context) {
+        let volumes = cx.volumes.within(&PathId::root());
+        for instance in volumes.filter_map(|volume| volume.id.instance()) {
+            cx.kept.remove(&instance, &mut cx.store);
+        }
+    }
+}
+
+/// Returns the services of 0.2 that the draft may concern. If two services have a volume of the
+/// same name, the first service has the better claim.
+fn candidates(draft: &Draft, workloads: &Workloads, cx: &Context) -> Vec<PathId> {
+    let stored = draft.apps.keys().filter_map(|id| draft.catalog.app(id));
+    let mut ids =
+        BTreeSet::from_iter(stored.filter(|old| old.predates_mounts()).map(|old| &old.id));
+    for project in draft.projects_with_mounts() {
+        let residents = workloads.within(&project).filter(|workload| workload.app().is_resident());
+        ids.extend(residents.map(Workload::id));
+        ids.extend(cx.kept.within(&project).map(|kept| &kept.instance.app));
+    }
+
+    let mut ranked = Vec::new();
+    for id in ids {
+        let last = draft.catalog.last_definition(id);
+        // A backup of the masters may lack the definition.
+        let is_service = match &last {
+            Some(last) => last.predates_mounts(),
+            None => draft.app(id).is_some_and(|new| new.mezzo.image_volumes.is_some()),
+        };
+        if is_service {
+            let is_defined = draft.catalog.app(id).is_some();
+            let claim = (is_defined, is_redefined(id, draft), last.map(|last| last.version));
+            ranked.push((Reverse(claim), id.clone()));
+        }
+    }
+    ranked.sort();
+    ranked.into_iter().map(|(_, id)| id).collect()
+}
+
+fn is_redefined(id: &PathId, draft: &Draft) -> bool {
+    let new = draft.apps.get(id).and_then(Option::as_ref);
+    new.is_some_and(|new| !new.predates_mounts() && !new.is_resident())
+}
+
+/// Returns the reservations that a service uses or would resume, in the order of their new indexes.
+///
+/// A project's volumes are used from index 0 upwards, whereas 0.2 could scale down any index.
+fn reservations_of(
+    id: &PathId,
+    draft: &Draft,
+    workloads: &Workloads,
+    cx: &Context,
+) -> Vec<KeptReservation> {
+    let last = draft.catalog.last_definition(id);
+    let mut found = Vec::new();
+    for instance in workloads.get(id).into_iter().flat_map(Workload::instances) {
+        if instance.is_resident() && instance.goal <= Goal::Kept {
+            found.push((instance.goal, KeptReservation::of(instance)));
+        }
+    }
+    for kept in cx.kept.of_app(id) {
+        if !kept.is_replaced && last.as_ref().is_none_or(|last| kept.fits(last)) {
+            found.push((Goal::Kept, kept.clone()));
+        }
+    }
+    found.sort_by_key(|(goal, old)| (*goal, Reverse(old.precedence), old.index));
+
+    let running = found.iter().filter(|(goal, _)| *goal == Goal::Running).count();
+    let wanted = draft.app(id).map_or(0, App::max_instances).max(1) as usize;
+    let used_count = running.max(wanted).min(found.len());
+    found[..used_count].sort_by_key(|(_, old)| old.index);
+    found[used_count..].sort_by_key(|(_, old)| old.index);
+    found.into_iter().map(|(_, reservation)| reservation).collect()
+}
+
+fn disk_names(reservation: &KeptReservation) -> impl Iterator<Item = &String> {
+    reservation.disks.iter().map(|disk| &disk.name)
+}

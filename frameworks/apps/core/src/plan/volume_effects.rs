@@ -1,0 +1,182 @@
+//! The sentences with which a plan describes the volumes of a project.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
+
+use mezzo_apps_model::{App, PathId, SAVE_ANONYMOUS_VOLUMES, VolumeKey};
+
+use super::Plan;
+use super::mounts::distinct_indexes;
+use crate::project_volumes::ProjectVolumes;
+use crate::{Catalog, ProjectVolume};
+
+pub(crate) struct VolumeEffects<'a> {
+    project: PathId,
+    plan: &'a Plan,
+    catalog: &'a Catalog,
+    /// The definitions before and after the plan, for the apps that the plan names.
+    apps: Vec<(Option<&'a App>, Option<&'a App>)>,
+    volumes: BTreeMap<&'a VolumeKey, &'a ProjectVolume>,
+}
+
+impl<'a> VolumeEffects<'a> {
+    /// Returns each kind of sentence once for each project.
+    pub fn of(plan: &'a Plan, catalog: &'a Catalog, stored: &'a ProjectVolumes) -> Vec<String> {
+        let pruned = BTreeSet::from_iter(plan.pruned());
+        let mut by_project: BTreeMap<PathId, Vec<_>> = BTreeMap::new();
+        for id in BTreeSet::from_iter(plan.apps.keys().chain(plan.named())) {
+            let old = catalog.app(id).map(AsRef::<App>::as_ref);
+            let new = plan.apps.get(id).map_or(old, |transition| transition.new.as_deref());
+            let new = new.filter(|new| !pruned.contains(&new.id));
+
+            let mounts = |app: &App| app.has_mounts() && app.one_off().is_none();
+            if old.into_iter().chain(new).any(mounts) || plan.carry_over.services.contains_key(id) {
+                by_project.entry(id.parent().unwrap_or_default()).or_default().push((old, new));
+            }
+        }
+
+        let mut sentences = Vec::new();
+        for (project, apps) in by_project {
+            let volumes = (stored.of_project(&project).chain(&plan.carry_over.volumes))
+                .filter(|volume| volume.key.project == project && volume.claims_name());
+            let volumes = volumes.map(|volume| (&volume.key, volume)).collect();
+            let effects = VolumeEffects { project, plan, catalog, apps, volumes };
+
+            sentences.extend(effects.volume_lists());
+            sentences.extend(effects.larger_volumes());
+            sentences.extend(effects.ties());
+            sentences.extend(effects.carried_tasks());
+            sentences.extend(effects.warnings());
+        }
+        sentences
+    }
+
+    fn new_apps(&self) -> impl Iterator<Item = &'a App> {
+        self.apps.iter().filter_map(|(_, new)| *new)
+    }
+
+    /// Returns the apps of the project that the plan does not name.
+    fn other_apps(&self) -> impl Iterator<Item = &'a App> {
+        let named = BTreeSet::from_iter(self.apps.iter().filter_map(|(old, _)| Some(&(*old)?.id)));
+        let all = self.catalog.apps(&self.project).map(AsRef::<App>::as_ref);
+        all.filter(move |app| app.one_off().is_none() && !named.contains(&app.id))
+    }
+
+    fn volume_lists(&self) -> Vec<String> {
+        let mounted = keys_of(self.new_apps());
+        let (kept, new): (BTreeSet<_>, _) =
+            mounted.iter().cloned().partition(|key| self.volumes.contains_key(key));
+
+        let mut left = keys_of(self.apps.iter().filter_map(|(old, _)| *old));
+        left.extend(self.plan.carry_over.volumes.iter().map(|volume| volume.key.clone()));
+        let elsewhere = keys_of(self.other_apps());
+        left.retain(|key| {
+            self.volumes.contains_key(key) && !mounted.contains(key) && !elsewhere.contains(key)
+        });
+
+        let project = &self.project;
+        let lists = [
+            list(new).map(|names| format!("new volumes of {project}: {names}")),
+            list(kept).map(|names| format!("kept volumes of {project}: {names}")),
+            list(left).map(|names| {
+                format!("no longer mounted: {names}; the data stays until `mezzo app volumes rm {project} ID`")
+            }),
+        ];
+        lists.into_iter().flatten().collect()
+    }
+
+    fn larger_volumes(&self) -> Vec<String> {
+        let mounts = self.new_apps().flat_map(App::mounts);
+        let sizes =
+            BTreeMap::from_iter(mounts.filter_map(|mount| Some((&mount.name, mount.size?))));
+
+        let mut sentences = Vec::new();
+        for ProjectVolume { key, size_mb, fixed_mb, .. } in self.volumes.values() {
+            if sizes.get(&key.name).is_some_and(|size| size < size_mb && Some(*size) != *fixed_mb) {
+                sentences.push(format!("the volume {key} keeps its size of {size_mb} MiB"));
+            }
+        }
+        sentences
+    }
+
+    /// Names the apps that lose a freedom with this plan, and the ways to keep it.
+    fn ties(&self) -> Vec<String> {
+        let newly = |holds: fn(&App) -> bool| {
+            let gaining = self.apps.iter().filter(move |(old, _)| !old.is_some_and(holds));
+            gaining.filter_map(move |(_, new)| new.filter(|new| holds(new)))
+        };
+        let names = |holds| list(newly(holds).map(|app| &app.id));
+        let is_tied: fn(&App) -> bool = |app| app.has_mounts() || app.is_resident();
+        let mounts = Vec::from_iter(newly(is_tied).flat_map(|app| {
+            app.mounts().iter().map(move |mount| (mount, mount.is_anonymous_in(&app.id)))
+        }));
+        let local = mounts.iter().filter(|(mount, _)| !mount.files().is_empty());
+        let anonymous = mounts.iter().filter(|(_, is_anonymous)| *is_anonymous);
+
+        let sentences = [
+            names(is_tied).map(|apps| format!("tied to one agent by volumes, without spares: {apps}")),
+            names(|app| app.mezzo.job.is_none() && (app.writes_mounts() || app.is_resident())).map(|apps| {
+                format!("stopped before an update, and not rolled back automatically once new code has used the data: {apps}")
+            }),
+            list(BTreeSet::from_iter(local.map(|(mount, _)| &mount.name))).map(|paths| {
+                format!("to avoid a volume for files that no service changes, mount them with `:ro`, under a new local name once this plan is applied: {paths}")
+            }),
+            list(anonymous.map(|(mount, _)| &mount.name)).map(|paths| {
+                format!("to avoid a volume for data that may be lost, list its path in x-mezzo.temporary: {paths}")
+            }),
+            names(|app| app.replicas_share_volume() && app.index_count() > 1).map(|apps| {
+                format!("all replicas share a volume, and thus one agent: {apps}; a volume with perReplica lets them spread")
+            }),
+        ];
+        sentences.into_iter().flatten().collect()
+    }
+
+    /// Describes the anonymous volumes of services from 0.2, which never kept that data.
+    fn carried_tasks(&self) -> Option<String> {
+        let carried =
+            self.new_apps().filter(|app| self.plan.carry_over.services.contains_key(&app.id));
+        let anonymous = carried
+            .flat_map(|app| app.mounts().iter().filter(|mount| mount.is_anonymous_in(&app.id)));
+        let names = list(anonymous.map(|mount| &mount.name))?;
+        Some(format!(
+            "warning: a task of Mezzo 0.2 loses the files at these paths when it ends, and only the next task gets the volume: {names}; {SAVE_ANONYMOUS_VOLUMES}"
+        ))
+    }
+
+    fn warnings(&self) -> Vec<String> {
+        let is_file = self.plan.named().next().is_some();
+        let others = self.other_apps().filter(|other| is_file && other.instances > 0);
+        let others = Vec::from_iter(others.map(|other| other.carried_over(&[])));
+
+        let mut warnings = Vec::new();
+        for &(old, new) in &self.apps {
+            let Some(app @ App { id, .. }) = new else { continue };
+            let changes_owners = |old: &App| {
+                old.has_mounts() && old.has_user_namespace() != app.has_user_namespace()
+            };
+            if old.is_some_and(changes_owners) && app.has_mounts() {
+                warnings.push(format!(
+                    "warning: {id} may be unable to open its data, because privileged and ordinary containers see different owners"
+                ));
+            }
+            if old.is_none()
+                && let Some(name) = others.iter().find_map(|other| app.volume_written_with(other))
+            {
+                warnings.push(format!(
+                    "warning: {id} writes to the volume {name} beside an app that the file lacks; --prune removes such a service first"
+                ));
+            }
+        }
+        warnings
+    }
+}
+
+fn keys_of<'a>(apps: impl Iterator<Item = &'a App>) -> BTreeSet<VolumeKey> {
+    apps.flat_map(|app| distinct_indexes(app).flat_map(|index| app.volume_keys(index))).collect()
+}
+
+/// Returns `None` for an empty list.
+fn list(items: impl IntoIterator<Item = impl Display>) -> Option<String> {
+    let items = Vec::from_iter(items.into_iter().map(|item| item.to_string()));
+    (!items.is_empty()).then(|| items.join(", "))
+}

@@ -1,0 +1,109 @@
+//! The record of a project's volume.
+
+use mezzo_apps_model::{PathId, VolumeKey};
+use mezzo_toolkit::{AgentProfile, Demand, VolumeDemand};
+use mezzo_types::Scalar;
+use serde::{Deserialize, Serialize};
+
+use super::VolumeId;
+
+/// A persistent volume that belongs to a project. Tasks mount it without holding it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ProjectVolume {
+    pub id: VolumeId,
+    pub key: VolumeKey,
+    pub role: String,
+    /// The agent on which the volume was last seen.
+    pub agent: AgentProfile,
+    pub size_mb: u64,
+    /// The hard limit in the volume's latest mounts; `None` if its size follows its use.
+    pub fixed_mb: Option<u64>,
+    pub standing: VolumeStanding,
+    pub(crate) stage: Stage,
+    /// The size towards which the volume grows.
+    #[serde(skip)]
+    pub wanted_mb: u64,
+    /// For a volume that no task has used, the time since which its agent's offers have lacked it.
+    #[serde(skip)]
+    pub(crate) missing_since_ns: Option<u64>,
+}
+
+/// The relation of a volume to its name.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum VolumeStanding {
+    /// Tasks that mount the name get this volume.
+    Current,
+    /// This job fills the volume with an import.
+    Incoming(PathId),
+    /// The volume has lost its name, and stays until a user deletes it.
+    Replaced,
+    /// The volume may be the current volume, but only a user can tell.
+    Rival,
+    /// The volume is destroyed when its last tasks have ended.
+    Deleted,
+}
+
+/// The knowledge about a volume's existence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Stage {
+    /// The ACCEPT may have been lost. No task starts on the volume, so it has no data.
+    Requested,
+    /// An offer has shown the volume, but the master offers a volume before its agent has made it.
+    Created,
+    /// The volume may have data, so it is never created again.
+    Used,
+}
+
+impl ProjectVolume {
+    /// Describes a current volume that may have data.
+    pub(crate) fn new(
+        id: VolumeId,
+        key: VolumeKey,
+        role: &str,
+        agent: &AgentProfile,
+        size_mb: u64,
+    ) -> ProjectVolume {
+        ProjectVolume {
+            id,
+            key,
+            role: role.to_owned(),
+            agent: agent.clone(),
+            size_mb,
+            fixed_mb: None,
+            standing: VolumeStanding::Current,
+            stage: Stage::Used,
+            wanted_mb: 0,
+            missing_since_ns: None,
+        }
+    }
+
+    /// Returns whether new tasks can get the volume.
+    pub(crate) fn is_mountable(&self) -> bool {
+        matches!(self.standing, VolumeStanding::Current | VolumeStanding::Incoming(_))
+    }
+
+    /// Returns whether running apps may have the volume under its name.
+    pub(crate) fn claims_name(&self) -> bool {
+        matches!(self.standing, VolumeStanding::Current | VolumeStanding::Rival)
+    }
+
+    /// Returns whether an offer has yet to show that the volume exists.
+    pub(crate) fn is_unconfirmed(&self) -> bool {
+        self.stage == Stage::Requested || self.missing_since_ns.is_some()
+    }
+
+    /// Returns the demand for this volume with the given size.
+    pub(crate) fn demand(&self, size_mb: u64) -> Demand {
+        let volumes = vec![disk_demand(self.id.disk_name(), size_mb)];
+        Demand { role: self.role.clone(), volumes, ..Demand::default() }
+    }
+}
+
+/// Returns the demand for a volume on an agent's default disk.
+pub(crate) fn disk_demand(name: &str, size_mb: u64) -> VolumeDemand {
+    VolumeDemand {
+        container_path: name.to_owned(),
+        size_mb: Scalar::from_f64(size_mb as f64).unwrap_or(Scalar::MAX),
+        ..VolumeDemand::default()
+    }
+}

@@ -1,0 +1,42 @@
+//! The reasons why an instance cannot get its volumes.
+
+use mezzo_apps_model::VolumeKey;
+
+use super::Lock;
+
+/// The reason why a task cannot mount a volume now, with the command that ends the wait.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum VolumeWait {
+    #[error("the volume {0} does not exist yet")]
+    Missing(VolumeKey),
+    #[error(
+        "an {} has locked the volume {}; wait until it ends, or cancel it with `mezzo job rm {}`",
+        .0.direction, .0.key, .0.job
+    )]
+    Locked(Lock),
+    #[error("the volume {key} is being created on {host}")]
+    Unconfirmed { key: VolumeKey, host: String },
+    #[error(
+        "the external volume {key} does not exist; create it with `mezzo app volumes import {} {}`",
+        .key.project, .key.name
+    )]
+    External { key: VolumeKey },
+    #[error(
+        "the records do not show which volume has the data of {key}: {candidates}; choose with \
+         `mezzo app volumes keep {} ID`, which deletes nothing",
+        .key.project
+    )]
+    Rivals { key: VolumeKey, candidates: String },
+    #[error(
+        "the record of the volume {0} is unreadable; run the version of Mezzo that wrote it, or \
+         start without its data with `mezzo app replace`"
+    )]
+    Unreadable(VolumeKey),
+    #[error("the volume {0} belongs to another role; use that role, or another name")]
+    Role(VolumeKey),
+    #[error(
+        "the volumes {0} and {1} are on different agents; mount only one of them, or return to \
+         an earlier volume with `mezzo app volumes keep`"
+    )]
+    Split(VolumeKey, VolumeKey),
+}

@@ -1,0 +1,90 @@
+//! The ids in the labels of the scheduler's reservations.
+
+use std::fmt;
+use std::str::FromStr;
+
+use mezzo_apps_model::PathId;
+use serde::{Deserialize, Serialize};
+
+use crate::rooms::RoomId;
+use crate::{InstanceId, VolumeId};
+
+/// A reservation, or one volume of a reservation.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub(crate) enum ReservationId {
+    Instance(InstanceId),
+    Volume(VolumeId),
+    Room(RoomId),
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("invalid reservation id")]
+pub(crate) struct InvalidReservationId;
+
+impl ReservationId {
+    /// Returns the app or the project that the reservation belongs to.
+    pub fn owner(&self) -> &PathId {
+        match self {
+            ReservationId::Instance(id) => &id.app,
+            ReservationId::Volume(id) => id.project(),
+            ReservationId::Room(id) => &id.project,
+        }
+    }
+}
+
+impl From<&InstanceId> for ReservationId {
+    fn from(id: &InstanceId) -> ReservationId {
+        ReservationId::Instance(id.clone())
+    }
+}
+
+impl From<&VolumeId> for ReservationId {
+    fn from(id: &VolumeId) -> ReservationId {
+        ReservationId::Volume(id.clone())
+    }
+}
+
+impl From<&RoomId> for ReservationId {
+    fn from(id: &RoomId) -> ReservationId {
+        ReservationId::Room(id.clone())
+    }
+}
+
+impl fmt::Display for ReservationId {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            ReservationId::Instance(id) => id.fmt(formatter),
+            ReservationId::Volume(id) => id.fmt(formatter),
+            ReservationId::Room(id) => id.fmt(formatter),
+        }
+    }
+}
+
+impl FromStr for ReservationId {
+    type Err = InvalidReservationId;
+
+    fn from_str(text: &str) -> Result<ReservationId, Self::Err> {
+        if let Ok(id) = text.parse() {
+            return Ok(ReservationId::Volume(id));
+        }
+        if let Some(id) = RoomId::parse(text) {
+            return Ok(ReservationId::Room(id));
+        }
+        InstanceId::parse(text).map(ReservationId::Instance).ok_or(InvalidReservationId)
+    }
+}
+
+impl From<ReservationId> for String {
+    fn from(id: ReservationId) -> String {
+        id.to_string()
+    }
+}
+
+impl TryFrom<String> for ReservationId {
+    type Error = InvalidReservationId;
+
+    fn try_from(text: String) -> Result<ReservationId, Self::Error> {
+        text.parse()
+    }
+}

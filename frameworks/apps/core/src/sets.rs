@@ -1,0 +1,222 @@
+//! Gives the apps that mount volumes of their projects those volumes, and room beside them.
+//!
+//! Volumes and the instances that mount them form connected *sets*, and each set has one agent.
+//! Sets are computed from the workloads and never stored. A workload knows nothing of them: it
+//! launches an instance on the agent that has all the instance's volumes.
+
+mod creation;
+mod project;
+mod report;
+pub(crate) mod requests;
+mod set;
+mod upkeep;
+mod user;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use mezzo_apps_model::{App, PathId, VolumeKey};
+use mezzo_types::AgentId;
+
+use creation::CREATION_TIMEOUT;
+use project::Project;
+pub(crate) use report::Report;
+pub(crate) use set::VolumeSet;
+use user::User;
+
+use crate::context::Context;
+use crate::offer::Offer;
+use crate::project_volumes::Stage;
+use crate::reservation_id::ReservationId;
+use crate::rooms::{RoomId, Size};
+use crate::timers::Timer;
+use crate::workload::Workload;
+use crate::workloads::Workloads;
+use crate::{ProjectVolume, VolumeId, VolumeStanding, volume_deletions};
+
+#[derive(Default)]
+pub(crate) struct Sets {
+    projects: BTreeMap<PathId, Project>,
+    /// The project of each app that mounts volumes.
+    project_of: BTreeMap<PathId, PathId>,
+    /// The projects that must be reviewed.
+    changed: BTreeSet<PathId>,
+    /// The projects that lack volumes.
+    incomplete: BTreeSet<PathId>,
+}
+
+impl Sets {
+    /// Starts without apps, and continues the wait for the volumes that were being created.
+    pub fn restore(cx: &mut Context) -> Sets {
+        let all = cx.volumes.within(&PathId::root());
+        let requested = all.filter(|volume| volume.stage == Stage::Requested);
+        for id in Vec::from_iter(requested.map(|volume| volume.id.clone())) {
+            cx.set_timer(Timer::NewVolume(id), Some(CREATION_TIMEOUT));
+        }
+        Sets::default()
+    }
+
+    /// Takes note of an app that has been examined.
+    pub fn update(&mut self, app: &PathId, workload: Option<&Workload>, is_held: bool) {
+        let user = workload.and_then(|workload| User::of(workload, is_held));
+        if self.project_of.remove(app).is_none() && user.is_none() {
+            return;
+        }
+
+        let project = app.parent().unwrap_or_default();
+        if user.is_some() {
+            self.project_of.insert(app.clone(), project.clone());
+        }
+        if self.project_mut(&project).set_user(app, user) {
+            self.changed.insert(project);
+        }
+    }
+
+    /// Reviews the changed projects, whose apps must all have been [updated](Self::update).
+    /// Returns false if no project had changed.
+    pub fn review(&mut self, workloads: &mut Workloads, cx: &mut Context) -> bool {
+        while let Some(id) = cx.volumes.pop_changed() {
+            let project = self.project_mut(&id);
+            project.revive();
+            for app in project.users().keys() {
+                workloads.change(app, |workload| cx.engine.demands.revive(&workload.app().role));
+            }
+            self.changed.insert(id);
+        }
+
+        let has_changed = !self.changed.is_empty();
+        while let Some(id) = self.changed.pop_first() {
+            let project = self.project_mut(&id);
+            project.review(cx);
+
+            let lacks_volumes = project.lacks_volumes();
+            if project.is_idle() {
+                self.projects.remove(&id);
+            }
+            if lacks_volumes {
+                self.incomplete.insert(id);
+            } else {
+                self.incomplete.remove(&id);
+            }
+        }
+        has_changed
+    }
+
+    /// Lets the projects that lack volumes check whether they may now create them.
+    pub fn retry(&mut self) {
+        for id in self.incomplete.clone() {
+            self.project_mut(&id).revive();
+            self.changed.insert(id);
+        }
+    }
+
+    /// Checks a project's rooms again after the end of a task that the records lack, because its
+    /// resources may have returned to a room.
+    pub fn unknown_task_ended(&mut self, app: &PathId, agent: &AgentId, cx: &mut Context) {
+        let project = app.parent().unwrap_or_default();
+        if cx.rooms.unsettle(&project, agent) {
+            self.changed.insert(project);
+        }
+    }
+
+    /// Forgets the offers of an agent that makes no more offers.
+    pub fn forget_agent(&mut self, agent: &AgentId) {
+        for id in &self.incomplete {
+            if let Some(project) = self.projects.get_mut(id) {
+                project.forget_agent(agent);
+            }
+        }
+    }
+
+    /// Uses the offers to a role for volumes and rooms, before any task gets them.
+    pub fn use_offers(
+        &mut self,
+        role: &str,
+        offers: &mut [Offer],
+        workloads: &mut Workloads,
+        cx: &mut Context,
+    ) {
+        for offer in &mut *offers {
+            self.tend_agent(offer, workloads, cx);
+        }
+        for id in &self.incomplete {
+            if let Some(project) = self.projects.get_mut(id) {
+                project.create_volumes(role, offers, cx);
+            }
+        }
+    }
+
+    fn tend_agent(&mut self, offer: &mut Offer, workloads: &mut Workloads, cx: &mut Context) {
+        let agent = offer.agent().clone();
+        let mut rooms = BTreeSet::new();
+        let volumes = cx.volumes.on_agent(&agent.id).filter(|volume| volume.role == offer.role());
+        for volume in Vec::from_iter(volumes.cloned()) {
+            rooms.insert(RoomId { project: volume.key.project.clone(), role: volume.role.clone() });
+            if offer.is_full() {
+                continue;
+            }
+            if offer.has_volume(&volume.id) {
+                upkeep::tend_offered(&volume, offer, workloads, cx);
+            } else {
+                upkeep::tend_absent(&volume, offer, cx);
+            }
+        }
+
+        for id in cx.engine.reservations_in(offer.pool()) {
+            if let ReservationId::Room(id) = id
+                && id.role == offer.role()
+            {
+                rooms.insert(id);
+            }
+        }
+        for id in rooms {
+            if !offer.is_full() && !self.projects.get(&id.project).is_some_and(Project::is_held) {
+                for app in offer.adjust_room(&id, cx) {
+                    workloads.change(&app, |_| ());
+                }
+            }
+            self.changed.insert(id.project);
+        }
+    }
+
+    /// Returns the apps that mount a volume, or would mount it at their next start.
+    pub fn users(&self, volume: &ProjectVolume) -> Vec<PathId> {
+        let mut users = self.users_of_key(&volume.key);
+        users.retain(|user| match &volume.standing {
+            VolumeStanding::Incoming(job) => user == job,
+            _ => volume.claims_name(),
+        });
+        users
+    }
+
+    /// Returns `None` unless the workload mounts volumes.
+    pub fn report<'a>(&'a self, workload: &'a Workload, cx: &'a Context) -> Option<Report<'a>> {
+        let (project, user) = self.user(workload.id())?;
+        Some(Report { project, user, workload, cx })
+    }
+
+    fn users_of_key(&self, key: &VolumeKey) -> Vec<PathId> {
+        let users = self.projects.get(&key.project).into_iter().flat_map(Project::users);
+        users.filter(|(_, user)| user.mounts(key)).map(|(app, _)| app.clone()).collect()
+    }
+
+    fn user(&self, app: &PathId) -> Option<(&Project, &User)> {
+        let project = self.projects.get(self.project_of.get(app)?)?;
+        Some((project, project.users().get(app)?))
+    }
+
+    fn project_mut(&mut self, id: &PathId) -> &mut Project {
+        self.projects.entry(id.clone()).or_insert_with(|| Project::new(id.clone()))
+    }
+}
+
+/// Gives up a new volume that no offer has shown in time. No task has started on it.
+pub(crate) fn end_creation(id: &VolumeId, cx: &mut Context) {
+    if cx.volumes.get(id).is_some_and(|volume| volume.stage == Stage::Requested) {
+        volume_deletions::request_for_volume(id, cx);
+    }
+}
+
+/// Returns the room that an instance keeps while it has no task. A one-off job never starts again.
+fn room_for(app: &App) -> Size {
+    if app.one_off().is_some() { Size::default() } else { Size::of(&app.demand()) }
+}

@@ -1,0 +1,266 @@
+//! The creation of the volumes that a set lacks, and the choice of a new set's agent.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use mezzo_apps_model::{App, PathId, VolumeKey};
+use mezzo_instances::deliberate_bug::{Bug, is_on};
+use mezzo_proto::v1::scheduler;
+use mezzo_toolkit::{AgentProfile, Demand, Mismatch, Placement, Rejections, Statement};
+
+use super::VolumeSet;
+use super::user::User;
+use crate::context::Context;
+use crate::offer::Offer;
+use crate::project_volumes::{PROJECT_VOLUMES_MAX, Stage, VolumeWait, disk_demand, standing_for};
+use crate::rooms::{Room, RoomId, Size, demand_outside_room};
+use crate::timers::Timer;
+use crate::workload::check_machine;
+use crate::{ProjectVolume, VolumeId, VolumeStanding, tenant};
+
+/// Size of a new volume without a hard limit.
+const INITIAL_SIZE_MB: u64 = 256;
+/// Time after which a new volume that no offer has shown is given up, and placed again.
+pub(super) const CREATION_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The constraints of each app, and the agents of its sets.
+pub(super) type Placements = BTreeMap<PathId, Placement>;
+
+/// A reason why no agent can get new volumes.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Ban {
+    #[error(transparent)]
+    Doubt(VolumeWait),
+    #[error(
+        "an agent that has not returned since the restore of the masters may have that volume; \
+         `mezzo agents` lists the agents, and `mezzo mark-agent-gone` gives up a lost agent"
+    )]
+    Restore,
+    #[error(
+        "a project may have {PROJECT_VOLUMES_MAX} volumes; delete unused volumes with \
+         `mezzo app volumes rm`"
+    )]
+    TooMany,
+    #[error("the names of the project and the volume are too long together; shorten a name")]
+    LongName,
+    #[error("the scheduler's storage is full; remove apps or volumes")]
+    Storage,
+}
+
+struct NewVolume {
+    standing: VolumeStanding,
+    fixed_mb: Option<u64>,
+}
+
+impl NewVolume {
+    fn size_mb(&self) -> u64 {
+        self.fixed_mb.unwrap_or(INITIAL_SIZE_MB)
+    }
+}
+
+/// The missing volumes of those members of a set that should run.
+pub(super) struct Creation<'a> {
+    set: &'a VolumeSet,
+    /// The first app that lacks a volume.
+    pub app: &'a Arc<App>,
+    /// The agent of the set's other volumes.
+    pub home: Option<AgentProfile>,
+    volumes: BTreeMap<VolumeKey, NewVolume>,
+}
+
+impl<'a> Creation<'a> {
+    /// Returns `None` if no volume is missing.
+    pub fn of(
+        set: &'a VolumeSet,
+        users: &BTreeMap<PathId, User>,
+        cx: &Context,
+    ) -> Option<Creation<'a>> {
+        let mut first: Option<&Arc<App>> = None;
+        let mut volumes = BTreeMap::new();
+        for (app, index) in &set.members {
+            let activity = &users.get(&app.id)?.activity;
+            if !activity.should_run || activity.is_held || cx.config.no_launches {
+                continue;
+            }
+
+            for mount in app.mounts() {
+                if let Err(VolumeWait::Missing(key)) = cx.volumes.resolve(app, mount, *index)
+                    && first.get_or_insert(app).role == app.role
+                {
+                    let volume = NewVolume { standing: standing_for(app), fixed_mb: mount.size };
+                    volumes.entry(key).or_insert(volume);
+                }
+            }
+        }
+
+        let app = first?;
+        let home = if is_on(Bug::SplitsSets) { None } else { set.home(&cx.volumes).cloned() };
+        Some(Creation { set, app, home, volumes })
+    }
+
+    pub fn ban(&self, cx: &Context) -> Option<Ban> {
+        let starts_empty = self.volumes.values().any(|new| new.standing == VolumeStanding::Current);
+        if let Some(doubt) = self.set.doubt(&cx.volumes) {
+            Some(Ban::Doubt(doubt))
+        } else if starts_empty && cx.last_restore.lacks_agents() {
+            Some(Ban::Restore)
+        } else if !cx.volumes.has_room_for(&self.app.volume_project(), self.volumes.len()) {
+            Some(Ban::TooMany)
+        } else if !self.volumes.keys().all(VolumeId::fits) {
+            Some(Ban::LongName)
+        } else if cx.check_ceilings(&tenant::of_app(&self.app.id), 0, 0).is_err() {
+            Some(Ban::Storage)
+        } else {
+            None
+        }
+    }
+
+    /// Returns the volumes and, for a new set, the room of all its instances.
+    pub fn demand(&self) -> Demand {
+        let mut room = Size::default();
+        if self.home.is_none() {
+            room = self.set.instances().map(|(app, _)| Size::of(&app.demand())).sum();
+        }
+        let disks = self.volumes.iter().map(|(key, new)| disk_demand(&key.name, new.size_mb()));
+        Demand { volumes: disks.collect(), ..room.demand(&self.app.role) }
+    }
+
+    /// Returns the demand for the master. It never preempts, because only offers show whether an
+    /// agent has the views, drivers and host paths that the set needs.
+    pub fn statement(&self, placements: &Placements) -> Option<scheduler::Demand> {
+        let mut statement = Statement::new(&self.demand())?;
+        if let Some(home) = &self.home {
+            statement.require_agent(&home.id);
+        } else {
+            for app in self.set.apps() {
+                statement.constrain(placements.get(&app.id)?, app.instances);
+            }
+        }
+        statement.into_message(false)
+    }
+
+    /// Returns the best offer that fits. An app's sets spread as its instances would. Among equally
+    /// crowded agents, an agent of the project's other sets wins, and then the most free memory.
+    pub fn choose<'o>(
+        &self,
+        offers: &'o mut [Offer],
+        placements: &Placements,
+        rejections: &mut Rejections,
+        cx: &Context,
+    ) -> Option<&'o mut Offer> {
+        let project = self.app.volume_project();
+        let mut candidates = Vec::from_iter(offers.iter_mut().filter(|offer| {
+            !offer.is_full() && self.home.as_ref().is_none_or(|home| home.id == offer.agent().id)
+        }));
+        candidates.sort_by_cached_key(|offer| {
+            let agent = offer.agent();
+            let crowding = placements.get(&self.app.id).map(|placement| placement.crowding(agent));
+            let (_, mem_mb) = offer.room();
+            (crowding, !cx.volumes.has_project_on(&project, &agent.id), Reverse(mem_mb))
+        });
+
+        for offer in candidates {
+            let mismatches = self.check(offer, placements, cx);
+            if mismatches.is_empty() {
+                return Some(offer);
+            }
+            rejections.record(offer.agent(), mismatches);
+        }
+        None
+    }
+
+    fn check(&self, offer: &Offer, placements: &Placements, cx: &Context) -> Vec<Mismatch> {
+        let agent = offer.agent();
+        let room = RoomId::of(self.app);
+        let mut demand = self.demand();
+        let mut mismatches = Vec::from_iter(offer.pool().check_volume_views());
+
+        if self.home.is_none() {
+            mismatches.extend(offer.check_maintenance(cx));
+            for app in self.set.apps() {
+                for mismatch in check_member(app, offer, placements, cx) {
+                    if !mismatches.contains(&mismatch) {
+                        mismatches.push(mismatch);
+                    }
+                }
+            }
+
+            // The project's other sets keep their part of the offered room.
+            let others = cx.rooms.get(&room, &agent.id).map(Room::wanted_idle).unwrap_or_default();
+            let total = Size::of(&demand) + others;
+            demand = Demand { volumes: demand.volumes, ..total.demand(&room.role) };
+        }
+
+        let labels = cx.engine.labels(&(&room).into());
+        match offer.pool().select_reservable(&demand, &labels) {
+            Ok(_) => mismatches.extend(self.check_share(offer, cx)),
+            Err(shortage) => mismatches.extend(shortage),
+        }
+        mismatches
+    }
+
+    /// Checks that the volumes stay within their team's share of the agent's disk.
+    fn check_share(&self, offer: &Offer, cx: &Context) -> Option<Mismatch> {
+        let agent = &offer.agent().id;
+        let role = &self.app.role;
+        let is_of_team = |other: &str| other.split('/').next() == role.split('/').next();
+        let held = cx.volumes.on_agent(agent).filter(|volume| is_of_team(&volume.role));
+        let held_mb = held.map(|volume| volume.size_mb).sum();
+
+        let new_mb = self.volumes.values().map(NewVolume::size_mb).sum();
+        let free = offer.pool().remaining().filter(|resource| resource.reservations.is_empty());
+        cx.growth.check_share(agent, role, held_mb, new_mb, free.disk_mb().to_f64() as u64)
+    }
+
+    /// Creates the volumes in an offer that fits, and reserves the room of a new set. The volumes
+    /// that exceed one ACCEPT follow with the agent's next offer.
+    pub fn carry_out(self, offer: &mut Offer, placements: &mut Placements, cx: &mut Context) {
+        let agent = offer.agent().clone();
+        for (key, new) in self.volumes {
+            let id = match new.standing {
+                VolumeStanding::Incoming(_) => VolumeId::for_import(&key, cx.ids.next_uuid()),
+                _ => VolumeId::new(&key, cx.ids.next_uuid()),
+            };
+            let mut volume = ProjectVolume::new(id, key, &self.app.role, &agent, new.size_mb());
+            volume.standing = new.standing;
+            volume.fixed_mb = new.fixed_mb;
+            volume.stage = Stage::Requested;
+            volume.missing_since_ns = Some(cx.now.mono_ns);
+
+            if !offer.is_full() && offer.create_volume(&volume, cx).is_ok() {
+                cx.set_timer(Timer::NewVolume(volume.id.clone()), Some(CREATION_TIMEOUT));
+                cx.volumes.insert(volume, &mut cx.store);
+            }
+        }
+        if self.home.is_some() {
+            return;
+        }
+
+        let id = RoomId::of(self.app);
+        for (app, _) in self.set.instances() {
+            cx.rooms.get_or_create(&id, &agent.id).add_wanted(&app.id, super::room_for(app));
+            if let Some(placement) = placements.get_mut(&app.id) {
+                placement.add(&agent);
+            }
+        }
+        offer.adjust_room(&id, cx);
+    }
+}
+
+/// Checks that an instance of `app` could start on the offer's agent, given its room.
+fn check_member(app: &App, offer: &Offer, placements: &Placements, cx: &Context) -> Vec<Mismatch> {
+    let agent = offer.agent();
+    let mut mismatches = check_machine(app, &app.task_network(), agent, cx);
+    mismatches.extend(offer.check_volume_drivers(app));
+    if let Some(placement) = placements.get(&app.id) {
+        mismatches.extend(placement.check(agent, app.instances));
+    }
+
+    // No offer has the ports that an earlier release of the app holds.
+    if cx.agents.instances(&agent.id).iter().all(|instance| instance.app != app.id) {
+        mismatches.extend(offer.check_room(&demand_outside_room(app)));
+    }
+    mismatches
+}

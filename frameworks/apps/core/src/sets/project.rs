@@ -1,0 +1,316 @@
+//! The sets of one project, and the volumes and rooms that they need.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use mezzo_apps_model::{App, PathId, VolumeKey};
+use mezzo_instances::deliberate_bug::{Bug, is_on};
+use mezzo_proto::v1::scheduler;
+use mezzo_toolkit::{Placement, Rejections, Statement};
+use mezzo_types::AgentId;
+
+use super::creation::{Ban, Creation, Placements};
+use super::user::User;
+use super::{VolumeSet, room_for};
+use crate::context::Context;
+use crate::offer::Offer;
+use crate::rooms::{RoomId, Share, Site, Size};
+use crate::{ProjectVolume, VolumeStanding, volume_deletions};
+
+/// The offers that a project waits for in one role.
+#[derive(Default)]
+struct Wish {
+    demands: Vec<scheduler::Demand>,
+    has_new_set: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Project {
+    id: PathId,
+    users: BTreeMap<PathId, User>,
+    sets: Vec<VolumeSet>,
+    /// True if the members have changed since `sets` was computed.
+    has_stale_sets: bool,
+    /// True if a declined offer may now be of use.
+    needs_revive: bool,
+    /// The offers that did not fit, by the first app of each [`Creation`].
+    rejections: BTreeMap<PathId, Rejections>,
+    /// The roles for whose offers the project waits.
+    awaited_roles: BTreeSet<String>,
+}
+
+impl Project {
+    pub fn new(id: PathId) -> Project {
+        Project { id, ..Project::default() }
+    }
+
+    pub fn users(&self) -> &BTreeMap<PathId, User> {
+        &self.users
+    }
+
+    /// Returns the set of a volume, if a definition mounts that volume.
+    pub fn set_of(&self, key: &VolumeKey) -> Option<&VolumeSet> {
+        self.sets.iter().find(|set| set.volumes.contains(key))
+    }
+
+    pub fn rejections(&self, creation: &Creation) -> Option<&Rejections> {
+        self.rejections.get(&creation.app.id)
+    }
+
+    pub fn forget_agent(&mut self, agent: &AgentId) {
+        for rejections in self.rejections.values_mut() {
+            rejections.forget(agent);
+        }
+    }
+
+    pub fn lacks_volumes(&self) -> bool {
+        !self.rejections.is_empty()
+    }
+
+    /// Returns whether the records may lack tasks that use the project's rooms.
+    pub fn is_held(&self) -> bool {
+        self.users.values().any(|user| user.activity.is_held)
+    }
+
+    /// Returns whether the project has no users, and waits for nothing.
+    pub fn is_idle(&self) -> bool {
+        self.users.is_empty() && self.awaited_roles.is_empty()
+    }
+
+    /// Replaces the facts about an app. Returns true if they have changed.
+    pub fn set_user(&mut self, app: &PathId, user: Option<User>) -> bool {
+        let former = self.users.remove(app);
+        let pair = former.as_ref().zip(user.as_ref());
+        let has_same_members = pair.is_some_and(|(old, new)| old.has_same_members(new));
+        let has_same_activity = pair.is_some_and(|(old, new)| old.activity == new.activity);
+
+        self.has_stale_sets |= !has_same_members;
+        self.needs_revive |= !has_same_members || !has_same_activity;
+        self.users.extend(user.map(|user| (app.clone(), user)));
+        !has_same_members || !has_same_activity
+    }
+
+    /// Lets the next review ask again for the offers that were declined.
+    pub fn revive(&mut self) {
+        self.needs_revive = true;
+    }
+
+    /// Acts on the changes of users, volumes and rooms.
+    pub fn review(&mut self, cx: &mut Context) {
+        if std::mem::take(&mut self.has_stale_sets) {
+            self.sets = self.compute_sets(cx);
+            self.rejections.clear();
+        }
+
+        self.store_fixed_sizes(cx);
+        self.destroy_abandoned_volumes(cx);
+        let shares = self.shares(cx);
+        self.needs_revive |= cx.rooms.set_shares(&self.id, shares);
+
+        let mut wishes = self.wishes_for_upkeep(cx);
+        self.add_wishes_for_creation(&mut wishes, cx);
+        self.ask_for_offers(wishes, cx);
+    }
+
+    /// Creates the missing volumes for which the offers to `role` have room.
+    pub fn create_volumes(&mut self, role: &str, offers: &mut [Offer], cx: &mut Context) {
+        if !self.awaited_roles.contains(role) {
+            return;
+        }
+
+        let mut placements = self.placements(cx);
+        // The new sets of an app are alike, so the first failure decides for the rest.
+        let mut unplaceable = BTreeSet::new();
+        for set in &self.sets {
+            let Some(creation) = Creation::of(set, &self.users, cx) else { continue };
+            let app = creation.app;
+            let is_hopeless = creation.home.is_none() && unplaceable.contains(&app.id);
+            if app.role != role || is_hopeless || creation.ban(cx).is_some() {
+                continue;
+            }
+
+            let rejections = self.rejections.entry(app.id.clone()).or_default();
+            if let Some(offer) = creation.choose(offers, &placements, rejections, cx) {
+                creation.carry_out(offer, &mut placements, cx);
+            } else if creation.home.is_none() {
+                unplaceable.insert(&app.id);
+            }
+        }
+    }
+
+    fn compute_sets(&self, cx: &Context) -> Vec<VolumeSet> {
+        let mut sets = Vec::new();
+        for mut set in VolumeSet::all(self.users.values().flat_map(User::members)) {
+            // An earlier release can connect volumes on different agents, for example through an
+            // index that it never had. It must not draw new volumes away from their users.
+            if set.is_split(&cx.volumes) {
+                set.members.retain(|(app, _)| self.is_newest(app));
+                sets.extend(VolumeSet::all(set.members));
+            } else {
+                sets.push(set);
+            }
+        }
+        sets
+    }
+
+    fn is_newest(&self, app: &App) -> bool {
+        let newest = self.users.get(&app.id).and_then(|user| user.releases.first());
+        newest.is_some_and(|newest| newest.version == app.version)
+    }
+
+    fn placements(&self, cx: &Context) -> Placements {
+        let mut placements = Placements::new();
+        for app in self.users.values().filter_map(|user| user.releases.first()) {
+            let constraints = [app.plain_constraints(), app.pattern_constraints()].concat();
+            placements.insert(app.id.clone(), Placement::new(constraints));
+        }
+
+        // The sets of an earlier release must not keep its successor from their agents.
+        for set in &self.sets {
+            let Some(home) = set.home(&cx.volumes) else { continue };
+            for (app, _) in &set.members {
+                if self.is_newest(app)
+                    && let Some(placement) = placements.get_mut(&app.id)
+                {
+                    placement.add(home);
+                }
+            }
+        }
+        placements
+    }
+
+    /// Copies the hard limits into the records, where they outlast the definitions.
+    fn store_fixed_sizes(&self, cx: &mut Context) {
+        let mut sizes: BTreeMap<VolumeKey, Option<u64>> = BTreeMap::new();
+        let instances = self.sets.iter().flat_map(VolumeSet::instances);
+        for (app, index) in instances.filter(|(app, _)| app.one_off().is_none()) {
+            for mount in app.mounts() {
+                let size = sizes.entry(app.volume_key(mount, *index)).or_default();
+                *size = mount.size.max(*size);
+            }
+        }
+
+        for (key, size) in sizes {
+            cx.volumes.set_fixed_size(&key, size, &mut cx.store);
+        }
+    }
+
+    /// Destroys the volumes that a user has deleted, and those of imports that have not finished.
+    fn destroy_abandoned_volumes(&self, cx: &mut Context) {
+        let is_abandoned = |volume: &&ProjectVolume| match &volume.standing {
+            VolumeStanding::Deleted => {
+                let mount = (volume.key.clone(), volume.agent.id.clone());
+                self.users.values().all(|user| !user.activity.stopping.contains(&mount))
+            }
+            VolumeStanding::Incoming(job) => !self.users.contains_key(job),
+            VolumeStanding::Current if is_on(Bug::DeletesUnmountedVolumes) => {
+                self.set_of(&volume.key).is_none()
+            }
+            VolumeStanding::Current | VolumeStanding::Replaced | VolumeStanding::Rival => false,
+        };
+
+        let abandoned = cx.volumes.of_project(&self.id).filter(is_abandoned);
+        for id in Vec::from_iter(abandoned.map(|volume| volume.id.clone())) {
+            volume_deletions::request_for_volume(&id, cx);
+        }
+    }
+
+    fn shares(&self, cx: &Context) -> BTreeMap<Site, BTreeMap<PathId, Share>> {
+        // An instance gets room for its largest release, so that an update and its rollback fit.
+        let mut sizes: BTreeMap<(Site, &PathId, u32), Size> = BTreeMap::new();
+        for set in &self.sets {
+            let Some(home) = set.home(&cx.volumes) else { continue };
+            for (app, index) in &set.members {
+                let site = (app.role.clone(), home.id.clone());
+                let size = sizes.entry((site, &app.id, *index)).or_default();
+                *size = size.max(room_for(app));
+            }
+        }
+
+        let mut shares: BTreeMap<Site, BTreeMap<PathId, Share>> = BTreeMap::new();
+        for ((site, app, _), size) in sizes {
+            shares.entry(site).or_default().entry(app.clone()).or_default().wanted += size;
+        }
+        for (app, user) in &self.users {
+            for (site, size) in &user.activity.used {
+                shares.entry(site.clone()).or_default().entry(app.clone()).or_default().used =
+                    *size;
+            }
+        }
+
+        // A room without shares may still have to be freed.
+        for volume in cx.volumes.of_project(&self.id) {
+            shares.entry((volume.role.clone(), volume.agent.id.clone())).or_default();
+        }
+        shares
+    }
+
+    /// Returns the wishes of the rooms and volumes that exist. A wish needs no demand, because the
+    /// master offers each agent that has unused reservations of the role.
+    fn wishes_for_upkeep(&self, cx: &Context) -> BTreeMap<String, Wish> {
+        let mut wishes: BTreeMap<String, Wish> = BTreeMap::new();
+        for ((role, agent), room) in cx.rooms.of_project(&self.id) {
+            if room.is_settled() || self.is_held() {
+                continue;
+            }
+            let id = RoomId { project: self.id.clone(), role: role.clone() };
+            let labels = cx.engine.labels(&(&id).into());
+            let statement = Statement::of_owner(&room.wanted_idle().demand(role), &labels, agent);
+            let demand = statement.and_then(|statement| statement.into_message(cx.config.preempt));
+            wishes.entry(role.clone()).or_default().demands.extend(demand);
+        }
+
+        for volume in cx.volumes.of_project(&self.id).filter(|volume| volume.is_mountable()) {
+            if !volume.is_unconfirmed() && volume.wanted_mb <= volume.size_mb {
+                continue;
+            }
+            let labels = cx.engine.labels(&(&volume.id).into());
+            let wanted = volume.demand(volume.wanted_mb.max(volume.size_mb));
+            let statement = Statement::of_owner(&wanted, &labels, &volume.agent.id);
+            let demand = statement.and_then(|statement| statement.into_message(false));
+            wishes.entry(volume.role.clone()).or_default().demands.extend(demand);
+        }
+        wishes
+    }
+
+    fn add_wishes_for_creation(&mut self, wishes: &mut BTreeMap<String, Wish>, cx: &mut Context) {
+        let mut former = std::mem::take(&mut self.rejections);
+        let mut placements = None;
+        for set in &self.sets {
+            let Some(creation) = Creation::of(set, &self.users, cx) else { continue };
+            let app = creation.app;
+            self.rejections
+                .entry(app.id.clone())
+                .or_insert_with(|| former.remove(&app.id).unwrap_or_default());
+
+            match creation.ban(cx) {
+                // Each search asks the master which agents are still missing.
+                Some(Ban::Restore) => cx.engine.search.intensify(cx.now),
+                Some(_) => {}
+                None => {
+                    let placements = placements.get_or_insert_with(|| self.placements(cx));
+                    let wish = wishes.entry(app.role.clone()).or_default();
+                    wish.demands.extend(creation.statement(placements));
+                    wish.has_new_set |= creation.home.is_none();
+                }
+            }
+        }
+    }
+
+    fn ask_for_offers(&mut self, wishes: BTreeMap<String, Wish>, cx: &mut Context) {
+        let engine = &mut cx.engine;
+        for role in self.awaited_roles.extract_if(.., |role| !wishes.contains_key(role)) {
+            engine.demands.withdraw_shared(&self.id, &role);
+            engine.demands.remove_waiter(&role);
+        }
+
+        let needs_revive = std::mem::take(&mut self.needs_revive);
+        for (role, Wish { demands, has_new_set }) in wishes {
+            engine.demands.state_shared(cx.now, &self.id, &role, demands, has_new_set);
+            if self.awaited_roles.insert(role.clone()) {
+                engine.demands.add_waiter(&role);
+            } else if needs_revive {
+                engine.demands.revive(&role);
+            }
+        }
+    }
+}

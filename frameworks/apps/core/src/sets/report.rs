@@ -1,0 +1,183 @@
+//! The reasons why an app waits for its volumes, its room or their agent.
+
+use mezzo_apps_model::App;
+use mezzo_toolkit::{AgentProfile, Demand, Mismatch, Rejections, mark_gone_advice};
+use mezzo_types::Quantities;
+
+use super::creation::Creation;
+use super::project::Project;
+use super::user::User;
+use crate::Instance;
+use crate::context::Context;
+use crate::project_volumes::VolumeWait;
+use crate::quota::Shortage;
+use crate::rooms::{RoomId, Size};
+use crate::workload::Workload;
+
+/// The state of an app that mounts volumes.
+pub(crate) struct Report<'a> {
+    pub(super) project: &'a Project,
+    pub(super) user: &'a User,
+    pub(super) workload: &'a Workload,
+    pub(super) cx: &'a Context,
+}
+
+impl<'a> Report<'a> {
+    /// Returns the reason why the app's tasks may run on the wrong volume, and cannot start again.
+    pub fn doubt(&self) -> Option<VolumeWait> {
+        let mut keys = self.user.members().flat_map(|(app, index)| app.volume_keys(index));
+        keys.find_map(|key| self.cx.volumes.doubt(&key))
+    }
+
+    /// Returns the offers that did not fit the first of the app's sets that lacks volumes.
+    pub fn rejections(&self) -> Option<&'a Rejections> {
+        let (_, wait) = self.first_wait()?;
+        self.project.rejections(&self.creation(&wait)?)
+    }
+
+    /// Describes the first wait. `rejections` are the offers that did not fit the app's launches.
+    pub fn obstacle(&self, rejections: Option<&Rejections>) -> Option<String> {
+        if let Some(doubt) = self.doubt() {
+            return Some(format!("no further instance can start, because {doubt}"));
+        }
+        if !self.user.activity.should_run {
+            return None;
+        }
+
+        match self.first_wait() {
+            Some((index, wait)) => Some(match self.creation(&wait) {
+                Some(creation) if self.workload.app().transfer().is_some() => {
+                    format!(
+                        "the import needs a new volume: {}",
+                        self.creation_phrase(&creation, index)
+                    )
+                }
+                Some(creation) => format!("{wait}: {}", self.creation_phrase(&creation, index)),
+                None => wait.to_string(),
+            }),
+            None => self
+                .former_agent_phrase()
+                .or_else(|| self.launch_phrase(rejections))
+                .or_else(|| self.update_phrase()),
+        }
+    }
+
+    fn first_wait(&self) -> Option<(u32, VolumeWait)> {
+        let app = self.workload.app();
+        let mut indexes = self.user.indexes.iter();
+        indexes.find_map(|index| Some((*index, self.cx.volumes.home(app, *index).err()?)))
+    }
+
+    fn creation(&self, wait: &VolumeWait) -> Option<Creation<'a>> {
+        let VolumeWait::Missing(key) = wait else { return None };
+        Creation::of(self.project.set_of(key)?, self.project.users(), self.cx)
+    }
+
+    fn creation_phrase(&self, creation: &Creation, index: u32) -> String {
+        let demand = creation.demand();
+        if let Some(ban) = creation.ban(self.cx) {
+            return ban.to_string();
+        }
+        if let Some(limit) = self.quota_phrase(&demand) {
+            return limit;
+        }
+
+        let summary = self.project.rejections(creation).and_then(Rejections::summary);
+        match (&creation.home, summary) {
+            (Some(home), Some(summary)) => {
+                format!("it must be on {}, beside the other volumes: {summary}", home.hostname)
+            }
+            (Some(home), None) => self.absence_phrase(home, index),
+            (None, Some(summary)) => {
+                format!("no agent suits all apps that share volumes with this app: {summary}")
+            }
+            (None, None) => format!("no agent has offered resources to the role {}", demand.role),
+        }
+    }
+
+    /// Describes an unreachable task whose volumes have returned under another agent id.
+    fn former_agent_phrase(&self) -> Option<String> {
+        let mut unreachable =
+            self.workload.instances().filter(|instance| instance.is_unreachable());
+        unreachable.find_map(|Instance { app, index, agent, .. }| {
+            let home = self.cx.volumes.home(app, *index).ok()??;
+            (home.id != agent.id).then(|| {
+                format!(
+                    "the volumes of instance {index} are back on {}, but its task on the former \
+                     agent may still run; {}",
+                    home.hostname,
+                    mark_gone_advice(agent.id.as_str())
+                )
+            })
+        })
+    }
+
+    /// Describes the first instance that is due, and has its volumes.
+    fn launch_phrase(&self, rejections: Option<&Rejections>) -> Option<String> {
+        let app = self.workload.need().filter(|need| need.count > 0 && !need.is_delayed)?.app;
+        let (_, index) = self.workload.due_slots(&app).next()?;
+        let home = self.cx.volumes.home(&app, index).ok()??;
+
+        let mut rejections = rejections.into_iter().flat_map(Rejections::iter);
+        let Some((_, rejection)) = rejections.find(|(agent, _)| **agent == home.id) else {
+            return Some(self.absence_phrase(home, index));
+        };
+        let lacking = Size::of(&app.demand()) - self.cx.rooms.idle(&app, &home.id);
+        Some(format!(
+            "instance {index} cannot start on {}, which has its volumes: {}",
+            home.hostname,
+            self.shortage_phrase(&app, lacking, &rejection.mismatches)
+        ))
+    }
+
+    /// Describes the first instance whose update waits for a larger room.
+    fn update_phrase(&self) -> Option<String> {
+        let app = self.workload.app();
+        let index = self.workload.index_without_room()?;
+        let home = self.cx.volumes.home(app, index).ok()??;
+        let room = self.cx.rooms.get(&RoomId::of(app), &home.id)?;
+        Some(format!(
+            "instance {index} keeps running until {} has room for its replacement: {}",
+            home.hostname,
+            self.shortage_phrase(app, room.lacking(&app.id), room.shortage())
+        ))
+    }
+
+    fn shortage_phrase(&self, app: &App, lacking: Size, mismatches: &[Mismatch]) -> String {
+        if let Some(limit) = self.quota_phrase(&lacking.demand(&app.role)) {
+            return limit;
+        }
+        if mismatches.is_empty() {
+            return "that room has not been offered yet".to_owned();
+        }
+
+        let causes = Vec::from_iter(mismatches.iter().map(Mismatch::to_string)).join("; ");
+        format!("{causes}; ask for less, or stop other tasks on that agent")
+    }
+
+    fn quota_phrase(&self, demand: &Demand) -> Option<String> {
+        let quotas = self.cx.quotas.current(self.cx.now)?;
+        let shortage =
+            Shortage::find(quotas, &demand.role, &demand.quantities(), &Quantities::new())?;
+        Some(format!("{shortage}; raise the limit with `mezzo quota set`"))
+    }
+
+    fn absence_phrase(&self, home: &AgentProfile, index: u32) -> String {
+        let app = self.workload.id();
+        let host = &home.hostname;
+        let wait = format!("instance {index} waits for an offer of {host}, which has its volumes");
+        let condition = self.cx.engine.conditions().get(&home.id);
+        if condition.deactivated {
+            return format!("{wait}, and is drained; `mezzo reactivate {host}` ends that");
+        }
+
+        let is_up = self.cx.growth.has_agent(&home.id) && condition.suspicion.is_none();
+        if is_up || self.workload.app().one_off().is_some() {
+            return wait;
+        }
+        format!(
+            "{wait}; if that machine is lost, `mezzo app replace {app}.{index}` starts the \
+             instance without its data"
+        )
+    }
+}

@@ -1,0 +1,68 @@
+//! The operations that an offer allows on the existing volumes of its agent.
+
+use std::time::Duration;
+
+use mezzo_toolkit::Mismatch;
+
+use crate::ProjectVolume;
+use crate::context::Context;
+use crate::offer::Offer;
+use crate::project_volumes::Stage;
+use crate::workloads::Workloads;
+
+/// Time for which an unused volume must be missing before it is created again. A single offer
+/// proves nothing, because another offer may have the volume.
+const ABSENCE: Duration = Duration::from_secs(1);
+
+/// Grows an offered volume, and frees the rest of its reservation.
+pub(super) fn tend_offered(
+    volume: &ProjectVolume,
+    offer: &mut Offer,
+    workloads: &Workloads,
+    cx: &mut Context,
+) {
+    // The reservation of a volume that was carried over also has the resources of its last task.
+    // They pass to the room, which asks for them once that task is known to have ended.
+    let holder = volume.id.instance().and_then(|id| workloads.instance(&id));
+    if holder.is_some_and(|holder| holder.holds_project_volumes()) {
+        return;
+    }
+
+    if volume.is_mountable() && volume.wanted_mb > volume.size_mb {
+        grow(volume, offer, cx);
+    }
+    let reservation = cx.volume_reservation(&volume.id);
+    offer.change_reservation(|pool| reservation.free(pool));
+}
+
+/// Repeats the creation of an unused volume that the offer lacks. The master refuses a second
+/// volume with the same id, so this cannot replace data.
+pub(super) fn tend_absent(volume: &ProjectVolume, offer: &mut Offer, cx: &mut Context) {
+    if volume.stage == Stage::Used || !volume.is_mountable() {
+        return;
+    }
+
+    offer.await_next();
+    match volume.missing_since_ns {
+        Some(since_ns) if cx.now.since(since_ns) < ABSENCE => return,
+        // If the disk has filled meanwhile, the next offer brings another attempt.
+        Some(_) => _ = offer.create_volume(volume, cx),
+        None => {}
+    }
+    cx.volumes.note_absence(&volume.id, cx.now.mono_ns);
+}
+
+/// Grows a volume as far as the offer allows.
+fn grow(volume: &ProjectVolume, offer: &mut Offer, cx: &Context) {
+    let reservation = cx.volume_reservation(&volume.id);
+    let mut grow_to = |size_mb| {
+        let demand = volume.demand(size_mb);
+        offer.change_reservation(|pool| reservation.take_grown(pool, &demand)).err()?.pop()
+    };
+
+    if let Some(Mismatch::Volume { offered_mb, .. }) = grow_to(volume.wanted_mb)
+        && let free_mb @ 1.. = offered_mb.to_f64() as u64
+    {
+        grow_to(volume.size_mb + free_mb);
+    }
+}

@@ -1,0 +1,311 @@
+//! A project with volumes under random requests and faults, watched by the [`Ledger`].
+//! `MEZZO_SIM_SEED=N` runs only the seed N, and prints its messages.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::panic::catch_unwind;
+use std::sync::Arc;
+
+use mezzo_apps_core::{
+    AgentDisk, Change, Command, Config, DiskReading, Input, MeasuredVolume, VolumeStanding,
+};
+use mezzo_apps_model::App;
+use mezzo_instances::deliberate_bug::{Bug, switch};
+use serde_json::json;
+
+use crate::cluster::{ClusterExt, ROLE};
+use crate::data_ledger::{Ledger, PROJECT};
+use crate::data_owner::{ACTIONS, Action, INSTANCES_MAX, Owner, delete, keep, replace, volumes};
+use crate::simulation::{AGENTS, check_final_state, chosen_seed, end_faults, fault, pick};
+use crate::world::{Records, World, id};
+
+const STEPS: usize = 24;
+/// Number of seeds within which each action must succeed, and each deliberate bug must be found.
+const SEEDS: u64 = 40;
+/// The disks never fill.
+const DISK_MB: u64 = 1_000_000;
+
+#[test]
+fn data_is_safe_through_every_action() {
+    let completed = simulate_all(0..SEEDS);
+    if chosen_seed().is_none() {
+        assert_eq!(completed, ACTIONS.map(|(action, _)| action).into());
+    }
+}
+
+/// Part of the suite `seeds`.
+mod thousand_seeds {
+    #[test]
+    fn data_is_safe_for_seeds_0_to_999() {
+        super::simulate_all(0..1000);
+    }
+}
+
+#[test]
+fn each_deliberate_bug_breaks_its_invariant() {
+    for (bug, invariant) in [
+        (Bug::SplitsSets, "one-agent"),
+        (Bug::ForgetsVolumesOfLostAgents, "one-volume: a task gets"),
+        (Bug::DeletesUnmountedVolumes, "only-requested"),
+    ] {
+        switch(Some(bug));
+        let mut panics = (0..SEEDS).filter_map(|seed| catch_unwind(|| simulate(seed)).err());
+        let is_found = panics.any(|panic| {
+            panic.downcast_ref::<String>().is_some_and(|message| message.contains(invariant))
+        });
+        assert!(is_found, "no seed finds {bug:?}");
+    }
+}
+
+/// Returns the actions that have succeeded in any seed.
+fn simulate_all(seeds: Range<u64>) -> BTreeSet<Action> {
+    let mut completed = BTreeSet::new();
+    let mut failed = Vec::new();
+    for seed in chosen_seed().map_or(seeds, |seed| seed..seed + 1) {
+        match catch_unwind(|| simulate(seed)) {
+            Ok(actions) => completed.extend(actions),
+            Err(_) => {
+                eprintln!("repeat this failure with MEZZO_SIM_SEED={seed}");
+                failed.push(seed);
+            }
+        }
+    }
+    assert!(failed.is_empty(), "the seeds {failed:?} failed");
+    completed
+}
+
+fn simulate(seed: u64) -> BTreeSet<Action> {
+    let config = Config { batch_bytes_max: 3000, versions_max: 2, ..Config::default() };
+    let mut world = World::with(AGENTS, seed, config);
+    world.is_traced = chosen_seed().is_some();
+    world.ledger = Some(Ledger::default());
+    world.cluster.add_disk(DISK_MB);
+    world.cluster.add_ports();
+
+    let owner = Owner::begin(&mut world, seed % 4 == 3);
+    let mut run = Run { world, owner, backup: None, is_restored: false };
+    let backup_at = run.world.below(2 * STEPS);
+    for step in 0..STEPS {
+        run.pause();
+        if step == backup_at {
+            run.backup = Some(run.world.records.clone());
+        }
+        run.step();
+    }
+
+    run.heal();
+    check_final_state(&run.world);
+    check_indexes(&run.world);
+    check_growth(&mut run.world);
+    check_removal(&mut run.world);
+    run.owner.completed
+}
+
+struct Run {
+    world: World,
+    owner: Owner,
+    backup: Option<Records>,
+    is_restored: bool,
+}
+
+impl Run {
+    /// Lets time pass, or delivers only a few of the messages that are on their way.
+    fn pause(&mut self) {
+        let world = &mut self.world;
+        let end_ms = world.cluster.now_ms + pick(world, &[500, 3000, 8000, 30_000]);
+        for _ in 0..pick(world, &[2, 5, 15, 60, 200, 200]) {
+            world.step(end_ms);
+        }
+        world.scheduler.check_invariants().unwrap();
+        self.owner.continue_transfer(world);
+    }
+
+    fn step(&mut self) {
+        let world = &mut self.world;
+        match world.below(32) {
+            0..=8 => fault(world),
+            9 => end_faults(world),
+            10 if world.cluster.agents.iter().all(|agent| !agent.is_gone) => {
+                let agent = world.below(AGENTS);
+                world.cluster.mark_gone(agent);
+                self.forget_lost_volumes();
+            }
+            11 | 12 => fill_volumes(world),
+            13..=16 if self.backup.is_some() => self.restore(),
+            13..=16 if self.is_restored => self.recover(),
+            _ => self.owner.act(world),
+        }
+    }
+
+    fn restore(&mut self) {
+        let world = &mut self.world;
+        world.crash_after = None;
+        world.ledger.as_mut().unwrap().restore(&world.cluster);
+        world.restore(&self.backup.take().unwrap());
+        self.is_restored = true;
+        self.forget_lost_volumes();
+        self.world.run(0.0);
+    }
+
+    /// Excuses the volumes that are newer than the backup, and whose agent an operator has given
+    /// up. Nothing shows that they have existed.
+    fn forget_lost_volumes(&mut self) {
+        let world = &mut self.world;
+        for (volume, (agent, _)) in world.cluster.volumes() {
+            let is_listed = volumes(world).iter().any(|listed| listed.id.as_str() == volume);
+            if self.is_restored && world.cluster.agents[agent].is_gone && !is_listed {
+                world.ledger().forget(&volume);
+            }
+        }
+    }
+
+    /// Follows the guide after a restore: applies the file, ends the holds, and chooses between
+    /// the volumes of a name.
+    fn recover(&mut self) {
+        let world = &mut self.world;
+        self.owner.apply_again(world);
+        for app in world.held() {
+            if world.execute(Command::Adopt(id(&app))).is_err() {
+                _ = world.execute(Command::StopRuns(id(&app)));
+                _ = world.execute(Command::Discard(id(&app)));
+            }
+        }
+
+        for rival in volumes(world).iter().filter(|found| found.standing == VolumeStanding::Rival) {
+            if world.ledger().volume_of(&rival.key).is_none_or(|data| data == rival.id.as_str()) {
+                keep(world, rival);
+            }
+        }
+    }
+
+    /// Ends the faults, repairs the commands, and replaces only the sets that cannot run any more.
+    fn heal(&mut self) {
+        end_faults(&mut self.world);
+        self.world.run(70.0);
+        for _ in 0..if self.is_restored { 3 } else { 1 } {
+            self.recover();
+            self.world.run(30.0);
+        }
+
+        for _ in 0..2 {
+            for app in apps(&self.world) {
+                self.repair(&app);
+            }
+            self.world.run(70.0);
+        }
+    }
+
+    fn repair(&mut self, app: &App) {
+        if self.world.scheduler.catalog().app(&app.id).is_none() {
+            return;
+        }
+        // Such apps keep idle room.
+        if app.instances == 0 {
+            self.world.change(Change::RemoveApp(app.id.clone()));
+            return;
+        }
+
+        self.world.put(&[json!({"id": app.id, "cmd": "repaired"})]);
+        // Scaling can leave an app without its lowest indexes.
+        for index in 0..INSTANCES_MAX {
+            if self.is_lost(app, index) {
+                replace(&mut self.world, &app.id, index);
+            }
+        }
+    }
+
+    /// Returns whether the agent of an instance's volumes is gone. A backup can also name volumes
+    /// that were deleted since, or whose successors are on different agents.
+    fn is_lost(&self, app: &App, index: u32) -> bool {
+        let cluster = &self.world.cluster;
+        let mut homes = BTreeSet::new();
+        for volume in volumes(&self.world) {
+            if volume.standing == VolumeStanding::Current
+                && app.volume_keys(index).contains(&volume.key)
+            {
+                homes.insert(cluster.volumes().get(volume.id.as_str()).map(|(agent, _)| *agent));
+            }
+        }
+
+        homes.iter().flatten().any(|agent| cluster.agents[*agent].is_gone)
+            || (self.is_restored && (homes.len() > 1 || homes.contains(&None)))
+    }
+}
+
+fn apps(world: &World) -> Vec<Arc<App>> {
+    world.scheduler.catalog().apps(&id(PROJECT)).cloned().collect()
+}
+
+/// Lets the agents that answer report all their volumes as full.
+fn fill_volumes(world: &mut World) {
+    let mut reading = DiskReading::default();
+    for (id, (agent, size_mb)) in world.cluster.volumes() {
+        let agent = &world.cluster.agents[agent];
+        if agent.is_silent() {
+            continue;
+        }
+
+        let empty = AgentDisk { unreserved_mb: DISK_MB, ..AgentDisk::default() };
+        reading.agents.entry((&agent.id).into()).or_insert(empty).volumes.push(MeasuredVolume {
+            id,
+            role: ROLE.to_owned(),
+            size_mb,
+            used_bytes: size_mb << 20,
+            needed_bytes: size_mb << 20,
+            has_changed_files: false,
+        });
+    }
+    world.deliver(Input::Disks(reading));
+}
+
+/// Checks `same-volumes`: an app that is stopped and started gets the lowest indexes, so it must
+/// run on their volumes now.
+fn check_indexes(world: &World) {
+    for app in apps(world).iter().filter(|app| app.has_volume_per_replica()) {
+        let indexes = world.tasks(app.id.as_str(), |task| task.index);
+        assert_eq!(indexes, Vec::from_iter(0..app.instances), "same-volumes: {}", app.id);
+    }
+}
+
+/// Checks `size-follows`: each mounted volume without a fixed size grows, and no task restarts.
+fn check_growth(world: &mut World) {
+    let before = world.cluster.volumes();
+    let launches = world.checker.launches();
+    fill_volumes(world);
+    world.run(30.0);
+
+    let after = world.cluster.volumes();
+    for view in world.cluster.live_tasks().flat_map(|task| &task.views) {
+        let has_grown = after[&view.volume] > before[&view.volume];
+        assert_eq!(has_grown, view.path != "/fixed", "size-follows: {view:?}");
+    }
+    assert_eq!(world.checker.launches(), launches, "size-follows: a task has restarted");
+}
+
+/// Checks `no-leak`: the cluster reserves only the tasks and the listed volumes, while the project
+/// runs, after its removal, and after the deletion of its volumes.
+fn check_removal(world: &mut World) {
+    check_reservations(world);
+    for app in apps(world) {
+        world.change(Change::RemoveApp(app.id.clone()));
+    }
+    world.run(30.0);
+    check_reservations(world);
+
+    for volume in volumes(world) {
+        assert!(delete(world, &volume), "no-leak: {volume:?} stays");
+    }
+    world.run(30.0);
+    check_reservations(world);
+    assert_eq!(world.cluster.live_tasks().count(), 0);
+}
+
+fn check_reservations(world: &World) {
+    let listed = Vec::from_iter(volumes(world).into_iter().map(|volume| volume.id));
+    for agent in world.cluster.agents.iter().filter(|agent| !agent.is_gone) {
+        for resource in agent.free.without(&agent.free.unreserved()).iter() {
+            let is_listed = listed.iter().any(|id| resource.persistence_id() == Some(id.as_str()));
+            assert!(is_listed, "no-leak: {} has {resource}", agent.hostname);
+        }
+    }
+}

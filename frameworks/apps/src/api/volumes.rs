@@ -1,0 +1,137 @@
+//! The volumes of projects and instances.
+
+use std::collections::BTreeSet;
+
+use axum::response::IntoResponse;
+use http::StatusCode;
+use mezzo_apps_core::{Change, Command, ProjectVolume, VolumeError, VolumeId};
+use mezzo_apps_model::api::{StartTransfer, VolumeState};
+use mezzo_apps_model::{Direction, Invalid, PathId};
+use mezzo_authorization::Action;
+
+use super::changes::{self, Force};
+use super::{ApiError, Call, Permissions, Reply, response};
+use crate::leader::State;
+
+pub(super) fn list(state: &State, call: &Call) -> Reply {
+    let caller = &call.caller;
+    let mut volumes = state.core.volumes(&call.id()?);
+    volumes.retain_mut(|volume| {
+        volume.users.retain(|user| caller.may_view(user));
+        if volume.of_project {
+            caller.may_view_group(&volume.app) || !volume.users.is_empty()
+        } else {
+            caller.may_view(&volume.app)
+        }
+    });
+    Ok(response::array(volumes.into_iter()))
+}
+
+pub(super) fn delete_kept(state: &mut State, call: &mut Call) -> Reply {
+    let id = call.id()?;
+    call.caller.check_manage(&id)?;
+    let mut volumes = state.core.volumes(&id);
+    volumes.retain(|volume| {
+        volume.app == id && !volume.of_project && volume.state == VolumeState::Kept
+    });
+    call.execute(state, Command::DeleteKeptVolumes(id))?;
+    Ok(response::json(&volumes))
+}
+
+pub(super) fn delete(state: &mut State, call: &mut Call) -> Reply {
+    let ids = requested_volumes(state, call)?.iter().map(|volume| volume.id.clone()).collect();
+    call.execute(state, Command::DeleteVolumes(ids))?;
+    Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+pub(super) fn keep(state: &mut State, call: &mut Call) -> Reply {
+    let mut ids = Vec::new();
+    for volume in requested_volumes(state, call)? {
+        check_users(state, call, &volume.key.project, &volume.key.name)?;
+        ids.push(volume.id.clone());
+    }
+
+    call.execute(state, Command::KeepVolumes(ids))?;
+    Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+/// Returns the volumes whose ids are in the body, if the caller owns them all.
+fn requested_volumes<'a>(
+    state: &'a State,
+    call: &mut Call,
+) -> Result<Vec<&'a ProjectVolume>, ApiError> {
+    let group = managed_group(call)?;
+    let mut unknown: BTreeSet<VolumeId> = serde_json::from_value(call.take_body()?)?;
+
+    let mut volumes = Vec::new();
+    for volume in state.core.project_volumes(&group) {
+        if unknown.remove(&volume.id) {
+            check_owner(call, volume)?;
+            volumes.push(volume);
+        }
+    }
+
+    match unknown.pop_first() {
+        Some(id) => Err(ApiError::Core(VolumeError::Unknown(id).into())),
+        None => Ok(volumes),
+    }
+}
+
+pub(super) fn import(state: &mut State, call: &mut Call) -> Reply {
+    start_transfer(state, call, Direction::Import)
+}
+
+pub(super) fn export(state: &mut State, call: &mut Call) -> Reply {
+    start_transfer(state, call, Direction::Export)
+}
+
+fn start_transfer(state: &mut State, call: &mut Call, direction: Direction) -> Reply {
+    let project = managed_group(call)?;
+    let mut request: StartTransfer = serde_json::from_value(call.take_body()?)?;
+    check_users(state, call, &project, &request.name)?;
+
+    // A new volume gets the role that a new app of the project would get.
+    let member = project.join("app").map_err(|error| Invalid::at("/id", error))?;
+    let role = request.role.as_deref();
+    request.role = Some(changes::parse(state, call, |parser| parser.role(&member, role, None))?);
+
+    // The job needs the permission to run tasks in the volume's role.
+    let plan = changes::plan(state, call, Change::Transfer(project, direction, request))?;
+    let plan = changes::start(state, call, plan, Force::requested(false))?;
+    Ok(response::json(&plan.apps.keys().next()))
+}
+
+pub(super) fn awaited_apps(state: &State, call: &Call) -> Reply {
+    let job = call.id()?;
+    call.caller.check_manage(&job)?;
+    Ok(response::json(&state.core.awaited_by_transfer(&job)?))
+}
+
+pub(super) fn finish_transfer(state: &mut State, call: &mut Call) -> Reply {
+    let job = call.managed_app(state)?;
+    changes::check_run(state, call, &job)?;
+    call.execute(state, Command::FinishTransfer(job.id.clone()))?;
+    Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+fn managed_group(call: &Call) -> Result<PathId, ApiError> {
+    let group = call.id()?;
+    call.caller.check_manage_group(&group)?;
+    Ok(group)
+}
+
+/// Checks that the caller manages the volume's project, and may have volumes in its role.
+fn check_owner(call: &Call, volume: &ProjectVolume) -> Result<(), ApiError> {
+    call.caller.check_manage_group(&volume.key.project)?;
+    Ok(call.caller.check(Action::CreateVolumes, Some(&volume.role))?)
+}
+
+/// Checks that the caller manages the apps that mount a name.
+fn check_users(state: &State, call: &Call, project: &PathId, name: &str) -> Result<(), ApiError> {
+    for app in state.core.catalog().apps(project) {
+        if app.volume_project() == *project && app.mounts().iter().any(|mount| mount.name == name) {
+            call.caller.check_manage(&app.id)?;
+        }
+    }
+    Ok(())
+}

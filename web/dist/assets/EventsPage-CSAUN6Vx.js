@@ -1,1 +1,0 @@
-import{gt as e,zt as n}from"./index-BomLOR_y.js";import{t}from"./Journal-DPhgztCR.js";var r=n();function i(){return r.jsx(e,{title:`Events`,command:`mezzo events`,children:r.jsx(t,{})})}export{i as default};
