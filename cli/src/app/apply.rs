@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use mezzo_apps_compose::is_compose;
 use mezzo_apps_model::api::Apply;
 use mezzo_apps_model::ignored_settings;
+use serde_json::Value;
 
 use super::client::Client;
 use super::compose::{self, ComposeFlags};
@@ -17,8 +18,9 @@ use crate::output::failure::{Failure, warn};
 #[derive(Debug, clap::Args)]
 pub(super) struct ApplyArguments {
     /// Compose file, or definitions in JSON or YAML, such as an export of Marathon's /v2/groups; -
-    /// for stdin. May be repeated for definitions.
-    #[arg(short, long, required = true)]
+    /// for stdin. May be repeated; Compose files are merged [default: $COMPOSE_FILE, or
+    /// compose.yaml and compose.override.yaml]
+    #[arg(short, long)]
     file: Vec<PathBuf>,
     #[command(flatten)]
     message: MessageFlag,
@@ -48,29 +50,24 @@ pub(super) async fn run(client: &Client, arguments: ApplyArguments) -> Result<()
         pull,
         on_failure,
         deploy,
-        compose,
+        mut compose,
     } = arguments;
     let pause_on_failure = on_failure == OnFailure::Pause;
     let request = Apply { message, pull: pull.names(), pause_on_failure, ..Apply::default() };
 
-    let document = file::read(&file)?;
-    if let [path] = &file[..]
-        && is_compose(&document)
-    {
-        return compose::apply(client, path, document, request, &compose, &deploy).await;
+    let is_default = file.is_empty();
+    let paths = if is_default { compose::default_files(&mut compose)? } else { file };
+    let mut documents = file::read(&paths)?;
+
+    // An override file can lack `services`.
+    if is_default || documents.iter().any(is_compose) {
+        if documents.iter().any(|document| document.get("id").is_some()) {
+            return Err(Failure::new("a Compose file cannot be combined with definitions of apps")
+                .hint("apply the definitions with a separate command"));
+        }
+        return compose::apply(client, &paths, documents, request, &compose, &deploy).await;
     }
 
-    if is_compose(&document)
-        || document.as_array().is_some_and(|documents| documents.iter().any(is_compose))
-    {
-        return Err(Failure::new(
-            "a Compose file cannot be combined with other files or documents",
-        )
-        .hint(
-            "let Docker merge Compose files: `docker compose -f A -f B config | \
-                 mezzo app apply -f -`",
-        ));
-    }
     if compose != ComposeFlags::default() {
         return Err(Failure::new(
             "--group, --profile, --env-file, --prune, --no-start, --send and --empty need a \
@@ -78,6 +75,7 @@ pub(super) async fn run(client: &Client, arguments: ApplyArguments) -> Result<()
         ));
     }
 
+    let document = if documents.len() == 1 { documents.remove(0) } else { Value::Array(documents) };
     for detail in ignored_settings(&document) {
         warn(&detail.to_string());
     }

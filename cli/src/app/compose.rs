@@ -3,12 +3,14 @@
 
 mod archive;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
-use mezzo_apps_compose::{Message, Options, ServiceDefinition, Translation, translate};
+use mezzo_apps_compose::{
+    DefaultFiles, Message, Options, ServiceDefinition, Translation, translate,
+};
 use mezzo_apps_model::api::{self, Apply, PREFIX, Plan};
 use mezzo_apps_model::routing::RouterSettings;
 use mezzo_apps_model::{App, PathId, Timestamp};
@@ -33,7 +35,8 @@ pub(super) struct ComposeFlags {
     #[arg(long, value_name = "NAME")]
     profile: Vec<String>,
 
-    /// File with the values of variables; may be repeated [default: .env beside the Compose file]
+    /// File with the values of variables; may be repeated [default: .env beside the first Compose
+    /// file]
     #[arg(long, value_name = "FILE")]
     env_file: Vec<PathBuf>,
 
@@ -58,23 +61,44 @@ pub(super) struct ComposeFlags {
     empty: Vec<String>,
 }
 
+/// Returns the Compose files to apply without `--file`, and adds their files of variables to
+/// `flags`.
+pub(super) fn default_files(flags: &mut ComposeFlags) -> Result<Vec<PathBuf>, Failure> {
+    let current = std::env::current_dir()
+        .map_err(|error| Failure::from_error("could not find the current directory", &error))?;
+    let Some(found) = DefaultFiles::find(&current, &shell_variables(), &flags.env_file) else {
+        return Err(Failure::new("could not find compose.yaml in this directory or its parents")
+            .hint("name a file with --file"));
+    };
+
+    flags.env_file = found.env_files;
+    Ok(found.compose_files)
+}
+
+/// Applies the `documents` of the files at `paths`. Neither list may be empty.
 pub(super) async fn apply(
     client: &Client,
-    path: &Path,
-    document: Value,
+    paths: &[PathBuf],
+    documents: Vec<Value>,
     template: Apply,
     flags: &ComposeFlags,
     deploy: &DeployFlags,
 ) -> Result<(), Failure> {
-    let mut options = options(client, path, flags).await?;
-    let mut translation = translate(document.clone(), &options);
+    let mut options = options(client, &paths[0], flags).await?;
+    let mut translation = translate(documents.clone(), &options);
     // The list of agents can be long, and few files need it.
     if translation.has_host_paths {
         add_host_paths(client, &mut options).await?;
-        translation = translate(document, &options);
+        translation = translate(documents, &options);
     }
+
+    print_files(paths, &translation);
     for warning in &translation.messages.warnings {
         warn(&warning.to_string());
+    }
+    // Without definitions, all stored services would seem to have been removed.
+    if translation.definitions.is_empty() {
+        return Err(invalid_file(&translation));
     }
 
     let stored = &options.apps;
@@ -181,6 +205,22 @@ fn check_unconfirmed(translation: &Translation, stored: &[App]) -> Result<(), Fa
     Ok(())
 }
 
+/// Names the Compose files if there are several, because the user may not have named them all.
+fn print_files(paths: &[PathBuf], translation: &Translation) {
+    let current = std::env::current_dir().unwrap_or_default();
+    let mut names = Vec::new();
+    for path in paths.iter().chain(&translation.referenced_files) {
+        let name = path.strip_prefix(&current).unwrap_or(path).display().to_string();
+        if !names.contains(&name) {
+            names.push(name);
+        }
+    }
+
+    if names.len() > 1 {
+        note(&format!("read {}", names.join(", ")));
+    }
+}
+
 fn print_notes(translation: &Translation, dry_run: bool) {
     for message in &translation.messages.notes {
         note(&format!("note: {message}"));
@@ -202,8 +242,6 @@ async fn options(client: &Client, path: &Path, flags: &ComposeFlags) -> Result<O
     let directory = directory_of(path).map_err(|error| {
         Failure::from_error(format!("could not find the directory of {}", path.display()), &error)
     })?;
-    let environment = std::env::vars_os()
-        .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
 
     let statuses = client.statuses(&PathId::root()).await?;
     let apps = Vec::from_iter(statuses.into_iter().map(|status| status.app));
@@ -215,7 +253,7 @@ async fn options(client: &Client, path: &Path, flags: &ComposeFlags) -> Result<O
         allowed_ports: Some(routers.tcp_ports),
         routed_ports: routes.filter_map(|route| route.port).collect(),
         directory,
-        environment: environment.collect(),
+        environment: shell_variables(),
         env_files: flags.env_file.clone(),
         profiles: flags.profile.clone(),
         base: Defaults::of(&client.global).group(),
@@ -228,6 +266,12 @@ async fn options(client: &Client, path: &Path, flags: &ComposeFlags) -> Result<O
         empty: flags.empty.clone(),
         now: Timestamp::default().plus(UNIX_EPOCH.elapsed().unwrap_or_default()),
     })
+}
+
+fn shell_variables() -> BTreeMap<String, String> {
+    std::env::vars_os()
+        .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()))
+        .collect()
 }
 
 async fn add_host_paths(client: &Client, options: &mut Options) -> Result<(), Failure> {
@@ -282,21 +326,22 @@ async fn check(
         }
     }
 
-    let errors = Vec::from_iter(translation.messages.errors.iter().map(Message::to_string));
-    if errors.is_empty() {
+    if translation.messages.errors.is_empty() {
         return Ok(outcome?);
     }
 
-    let failure = Failure::new(format!(
-        "the file is invalid, so nothing was changed\n  {}",
-        errors.join("\n  ")
-    ));
+    let failure = invalid_file(translation);
     if client.network(&PathId::root()).await.is_ok_and(|network| !network.enabled) {
         return Err(failure.hint(
             "Compose files need images and the cluster network; `mezzo dev` has both only as root",
         ));
     }
     Err(failure)
+}
+
+fn invalid_file(translation: &Translation) -> Failure {
+    let errors = Vec::from_iter(translation.messages.errors.iter().map(Message::to_string));
+    Failure::new(format!("the file is invalid, so nothing was changed\n  {}", errors.join("\n  ")))
 }
 
 /// Stores the secrets in the roles of their apps, and writes their versions into the definitions. A

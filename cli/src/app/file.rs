@@ -3,13 +3,13 @@
 use std::error::Error;
 use std::path::{Path, PathBuf};
 
-use mezzo_apps_compose::yaml_documents;
+use mezzo_apps_compose::{is_remote, yaml_documents};
 use serde_json::Value;
 
 use crate::output::failure::Failure;
 
-/// Returns the only definition in the files, or a list of all definitions.
-pub(super) fn read(paths: &[PathBuf]) -> Result<Value, Failure> {
+/// Returns the definitions or Compose documents in the files. The list is never empty.
+pub(super) fn read(paths: &[PathBuf]) -> Result<Vec<Value>, Failure> {
     let mut definitions = Vec::new();
     for path in paths {
         let failed = |error: Box<dyn Error>| {
@@ -24,14 +24,17 @@ pub(super) fn read(paths: &[PathBuf]) -> Result<Value, Failure> {
         }
     }
 
-    match definitions.len() {
-        0 => Err(Failure::new("the file contains no definition")),
-        1 => Ok(definitions.remove(0)),
-        _ => Ok(definitions.into()),
+    if definitions.is_empty() {
+        return Err(Failure::new("the file contains no definition"));
     }
+    Ok(definitions)
 }
 
 fn documents(path: &Path) -> Result<Vec<Value>, Box<dyn Error>> {
+    if is_remote(&path.to_string_lossy()) {
+        return Err("the file is remote; download it, and name the local file".into());
+    }
+
     let text = if path == Path::new("-") {
         std::io::read_to_string(std::io::stdin())?
     } else {

@@ -77,6 +77,13 @@ fn project_is_deployed_updated_and_pruned() -> Result<()> {
     assert!(String::from_utf8(dry_run.stderr)?.contains("start.sh"));
     assert!(!run(&["secret", "ls"])?.contains("token"));
 
+    // The override file is read only without -f.
+    fs::write(path("compose.override.yaml"), "services: {extra: {image: $IMAGE}}")?;
+    let merged = output(mezzo(&["app", "apply", "--dry-run"]).current_dir(directory.path()))?;
+    assert!(succeeded(&merged).contains("/demo/extra: create"));
+    assert!(String::from_utf8(merged.stderr)?.contains("read compose.yaml, compose.override.yaml"));
+    assert!(!succeeded(&apply(&whole, &["--dry-run"], &[])?).contains("/demo/extra"));
+
     // A failed migration holds up /demo/web.
     assert_failed(&apply(&whole, &[], &[("PAGE", "missing")])?, "/demo/migrate: run 1 failed");
     assert!(run(&["app", "explain", "/demo/web"])?.contains("/demo/migrate"));

@@ -1,11 +1,14 @@
 //! The format of `.env` and of the key `env_file`. Messages name only the line, because values may
 //! be passwords.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use crate::local;
 use crate::node::Node;
 use crate::variables::{Scope, Variables};
+
+/// The file with a project's variables.
+pub(crate) const DEFAULT_NAME: &str = ".env";
 
 /// The treatment of the values in a file.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -14,6 +17,28 @@ pub(crate) enum Format {
     Default,
     /// A value is the rest of its line.
     Raw,
+}
+
+/// Returns the variables of `files`, or else of the `.env` in `directory`. The variables in `outer`
+/// override them.
+pub(crate) fn project_variables(
+    directory: &Path,
+    files: &[PathBuf],
+    outer: &Variables,
+    origin: &Node<'_>,
+) -> Variables {
+    let mut files = files.to_vec();
+    let default = directory.join(DEFAULT_NAME);
+    if files.is_empty() && default.is_file() {
+        files.push(default);
+    }
+
+    let mut variables = Variables::new();
+    for file in files {
+        read(&file, Format::Default, origin, outer, &mut variables);
+    }
+    variables.extend(outer.clone());
+    variables
 }
 
 /// Adds the variables of the file that `origin` names to `target`. Values refer to `outer`, or else

@@ -2,13 +2,16 @@
 //! about Compose.
 //!
 //! ```text
-//!  text ──yaml_documents──▶ document ──translate──▶ definitions, secrets, messages
+//!  text ──yaml_documents──▶ documents ──translate──▶ definitions, secrets, messages
 //! ```
 //!
 //! | Module | Purpose |
 //! |---|---|
 //! | `yaml` | Anchors and merge keys |
 //! | `variables`, `env_file` | `${NAME}`, and the format of `.env` |
+//! | `default_files` | The files that are read without `-f` |
+//! | `loader`, `context` | `include` and `extends`, and the directory and variables of each file |
+//! | `merge`, `document` | The rules of merging, and the tags `!reset` and `!override` |
 //! | `node`, `report` | Typed access to the document. An error is recorded with its path, and reading continues |
 //! | `project`, `volume`, `content` | The top-level keys |
 //! | `service` | One definition for each service |
@@ -23,12 +26,17 @@
 //! `docs/decisions/0004-compose-reader.md` explains why no existing crate reads the format.
 
 mod content;
+mod context;
 mod data_paths;
+mod default_files;
 mod definition;
 mod deployed;
+mod document;
 mod env_file;
 mod host_path;
+mod loader;
 mod local;
+mod merge;
 mod mount;
 mod node;
 mod path_name;
@@ -44,7 +52,9 @@ mod variables;
 mod volume;
 mod yaml;
 
+pub use default_files::DefaultFiles;
 pub use definition::ServiceDefinition;
+pub use loader::is_remote;
 pub use path_volume::Import;
 pub use project::{Options, is_compose, translate};
 pub use report::{Message, Messages};

@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 
 use mezzo_apps_model::{ConfigFile, FILES_BYTES_MAX, FILES_MAX};
 
+use crate::variables::Variables;
+
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LocalError {
     #[error("could not read {0}: {1}")]
@@ -117,6 +119,16 @@ pub(crate) fn config_file(path: &Path, target: String) -> Result<ConfigFile, Loc
         file.mode = "0555".parse().ok();
     }
     Ok(file)
+}
+
+/// Resolves a path that is absolute, begins with `~`, or is relative to `directory`.
+pub(crate) fn resolve(text: &str, directory: &Path, variables: &Variables) -> PathBuf {
+    let home = variables.get("HOME").or(variables.get("USERPROFILE"));
+    let path = match (Path::new(text).strip_prefix("~"), home) {
+        (Ok(rest), Some(home)) => Path::new(home).join(rest),
+        _ => directory.join(text),
+    };
+    path.components().collect()
 }
 
 pub(crate) fn read(path: &Path) -> Result<Vec<u8>, LocalError> {

@@ -48,10 +48,11 @@ impl Source {
 impl<'a> Mount<'a> {
     /// Returns the valid mounts of a service.
     pub fn all(service: &Node<'a>) -> Vec<Mount<'a>> {
-        let read = |item: &Node<'a>| {
-            if item.value.is_object() { Mount::long(item) } else { Mount::short(item) }
-        };
-        service.get("volumes").items().iter().filter_map(read).collect()
+        service.get("volumes").items().iter().filter_map(Mount::read).collect()
+    }
+
+    pub fn read(item: &Node<'a>) -> Option<Mount<'a>> {
+        if item.value.is_object() { Mount::long(item) } else { Mount::short(item) }
     }
 
     fn new(

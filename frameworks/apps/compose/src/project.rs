@@ -1,7 +1,7 @@
 //! The file as a whole: its variables, its name, and the services of the active profiles.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use mezzo_apps_model::routing::PortRanges;
 use mezzo_apps_model::{App, PathId, Timestamp, api};
@@ -9,25 +9,25 @@ use mezzo_proto::v1::AllowedHostPath;
 use serde_json::Value;
 
 use crate::content::Content;
+use crate::context::Context;
 use crate::data_paths::DataPaths;
 use crate::deployed::Deployed;
-use crate::env_file::{self, Format};
-use crate::local::Tree;
+use crate::document::Document;
+use crate::loader::Loader;
+use crate::local::{self, Tree};
 use crate::node::Node;
 use crate::path_name::PathName;
 use crate::report::Report;
 use crate::variables::{Scope, Variables};
 use crate::volume::NamedVolume;
-use crate::{Translation, service};
+use crate::{Translation, env_file, service};
 
-pub(crate) const PIPE_REMEDY: &str =
-    "let Docker combine the files: `docker compose config | mezzo app apply -f -`";
 const PROJECT_VARIABLE: &str = "COMPOSE_PROJECT_NAME";
 
 /// The inputs of a translation apart from the file.
 #[derive(Clone, Default)]
 pub struct Options {
-    /// The absolute path of the file's directory.
+    /// The absolute path of the first file's directory.
     pub directory: PathBuf,
     /// The variables of the user's shell.
     pub environment: BTreeMap<String, String>,
@@ -85,17 +85,23 @@ pub fn is_compose(document: &Value) -> bool {
     !has_key("id") && ["services", "service", "include"].into_iter().any(has_key)
 }
 
-/// Translates a Compose file, and reads the local files that it names. Check the result's errors.
-pub fn translate(mut document: Value, options: &Options) -> Translation {
+/// Merges and translates the documents of a project's Compose files, and reads the local files that
+/// they name. Check the result's errors.
+pub fn translate(documents: Vec<Value>, options: &Options) -> Translation {
     let report = &Report::default();
+    let documents = Vec::from_iter(documents.into_iter().map(|value| Document::new(value, None)));
     let mut variables = read_variables(options, report);
     let name =
-        project_name(&document, options, Scope { variables: &variables, path: "name", report });
+        project_name(&documents, options, Scope { variables: &variables, path: "name", report });
     variables.insert(PROJECT_VARIABLE.to_owned(), name.clone());
-    Scope { variables: &variables, path: "", report }.interpolate(&mut document);
+
+    let mut loader = Loader::new(&options.directory, report);
+    let context = Context { directory: PathName::new("."), variables: &variables };
+    let Some(document) = loader.load(documents, &context) else {
+        return Translation { messages: report.finish(), ..Translation::default() };
+    };
 
     let root = Node { value: &document, path: String::new(), report };
-    root.refuse(&["include"], PIPE_REMEDY);
     root.refuse(&["models"], "run the model as a service");
     // The specification gives the version no meaning.
     root.get("version");
@@ -117,7 +123,7 @@ pub fn translate(mut document: Value, options: &Options) -> Translation {
     };
 
     let translation = translate_services(&project, &services);
-    Translation { messages: report.finish(), ..translation }
+    Translation { messages: report.finish(), referenced_files: loader.into_files(), ..translation }
 }
 
 fn translate_services(project: &Project<'_>, services: &Node<'_>) -> Translation {
@@ -154,12 +160,7 @@ impl Project<'_> {
 
     /// Resolves a path of the user's machine.
     pub fn local_path(&self, text: &str) -> PathBuf {
-        let home = self.variables.get("HOME").or(self.variables.get("USERPROFILE"));
-        let path = match (Path::new(text).strip_prefix("~"), home) {
-            (Ok(rest), Some(home)) => Path::new(home).join(rest),
-            _ => self.options.directory.join(text),
-        };
-        path.components().collect()
+        local::resolve(text, &self.options.directory, &self.variables)
     }
 
     /// Returns the name of a mounted path. `docker compose config` and `$PWD` make local paths
@@ -219,29 +220,19 @@ pub(crate) fn label(name: &str) -> String {
     name.to_ascii_lowercase().replace(['_', '.', '/'], "-").trim_matches('-').to_owned()
 }
 
-/// The shell's variables override those of the files.
 fn read_variables(options: &Options, report: &Report) -> Variables {
-    let mut files = options.env_files.clone();
-    let default = options.directory.join(".env");
-    if files.is_empty() && default.is_file() {
-        files.push(default);
-    }
-
+    let Options { directory, env_files, environment, .. } = options;
     let origin = Node { value: &Value::Null, path: "--env-file".to_owned(), report };
-    let mut variables = Variables::new();
-    for file in files {
-        env_file::read(&file, Format::Default, &origin, &options.environment, &mut variables);
-    }
-    variables.extend(options.environment.clone());
-    variables
+    env_file::project_variables(directory, env_files, environment, &origin)
 }
 
 /// Chooses the name as Docker does. `--group` takes the place of `--project-name`.
-fn project_name(document: &Value, options: &Options, scope: Scope<'_>) -> String {
+fn project_name(documents: &[Document], options: &Options, scope: Scope<'_>) -> String {
+    let declared = documents.iter().rev().find_map(|document| document.value["name"].as_str());
     let candidates = [
         options.group.as_ref().map(|group| group.replace('/', "_")),
         scope.variables.get(PROJECT_VARIABLE).cloned(),
-        document["name"].as_str().and_then(|name| scope.expand(name)),
+        declared.and_then(|name| scope.expand(name)),
         options.directory.file_name().map(|name| name.to_string_lossy().into_owned()),
     ];
     let mut name =

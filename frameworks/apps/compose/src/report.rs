@@ -71,6 +71,20 @@ impl Report {
         self.variables.borrow_mut().entry(path.to_owned()).or_default().insert(name.to_owned());
     }
 
+    /// Records that the mapping at `target` has inherited the texts of the mapping at `source`.
+    pub fn copy_variables(&self, source: &str, target: &str) {
+        let mut variables = self.variables.borrow_mut();
+        let prefix = format!("{source}.");
+        let copies =
+            Vec::from_iter(variables.range(prefix.clone()..).map_while(|(path, names)| {
+                Some((child_path(target, path.strip_prefix(&prefix)?), names.clone()))
+            }));
+
+        for (path, names) in copies {
+            variables.entry(path).or_default().extend(names);
+        }
+    }
+
     /// Warns about each variable in the labels at `path`.
     pub fn warn_of_variables_in_labels(&self, path: &str) {
         let variables = self.variables.borrow();

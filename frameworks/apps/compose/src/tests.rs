@@ -15,7 +15,7 @@ use crate::{Message, Options, Translation, translate, yaml_documents};
 
 fn read_in(directory: &Path, text: &str) -> Translation {
     let options = Options { directory: directory.to_owned(), ..Options::default() };
-    translate(yaml_documents(text).unwrap().remove(0), &options)
+    translate(yaml_documents(text).unwrap(), &options)
 }
 
 fn read(text: &str) -> Translation {
@@ -96,7 +96,10 @@ fn group_is_below_the_role() {
             group: group.map(str::to_owned),
             ..Options::default()
         };
-        assert_eq!(translate(json!({ "name": "my_shop" }), &options).group.as_str(), expected);
+        assert_eq!(
+            translate(vec![json!({ "name": "my_shop" })], &options).group.as_str(),
+            expected
+        );
     }
 }
 
@@ -241,7 +244,8 @@ fn refuses_only_new_ports_that_are_not_allowed() {
         ..Options::default()
     };
     let service = json!({ "image": "a", "ports": ["9000:1", "9001:1", "9002:1"] });
-    let translation = translate(json!({ "name": "shop", "services": { "a": service } }), &options);
+    let document = json!({ "name": "shop", "services": { "a": service } });
+    let translation = translate(vec![document], &options);
     assert_eq!(paths(&translation.messages.errors), "a.ports[2]");
 }
 
@@ -255,6 +259,6 @@ fn warns_if_variable_reaches_label() {
     let environment = [("KEY".to_owned(), "hunter2".to_owned())].into();
     let options = Options { directory: "/nowhere/shop".into(), environment, ..Options::default() };
 
-    let warnings = translate(yaml_documents(text).unwrap().remove(0), &options).messages.warnings;
+    let warnings = translate(yaml_documents(text).unwrap(), &options).messages.warnings;
     assert_eq!(paths(&warnings), "a.labels.url b.deploy.labels[0]");
 }

@@ -18,6 +18,8 @@ pub struct Translation {
     pub secrets: BTreeMap<String, Vec<u8>>,
     /// The local files whose content leaves the machine.
     pub uploads: BTreeSet<PathBuf>,
+    /// The Compose files that `include` and `extends` name, once for each reference.
+    pub referenced_files: Vec<PathBuf>,
     /// The local paths to import before the services start.
     pub imports: Vec<Import>,
     /// The volumes that get changed files, unless their agent finds a task's data in the way.

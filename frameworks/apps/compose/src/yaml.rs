@@ -32,6 +32,7 @@ fn merge(yaml: &mut Yaml) -> Result<(), serde_norway::Error> {
     let children = match yaml {
         Yaml::Mapping(mapping) => Vec::from_iter(mapping.values_mut()),
         Yaml::Sequence(items) => Vec::from_iter(items.iter_mut()),
+        Yaml::Tagged(tagged) => vec![&mut tagged.value],
         _ => return Ok(()),
     };
     for child in children {

@@ -50,7 +50,6 @@ fn image(service: &mut Service<'_>) {
             "needs `image`, because agents pull from a registry; add it, and run `docker \
              compose build --push`",
         ),
-        (None, true) if node.get("extends").is_set() => {}
         (None, true) => node.get("image").error("is missing"),
     }
 

@@ -2,11 +2,10 @@
 //! without it.
 
 use super::Service;
-use crate::project::PIPE_REMEDY;
 
 /// Keys with their remedies.
 const REFUSED: &[(&[&str], &str)] = &[
-    (&["extends", "label_file"], PIPE_REMEDY),
+    (&["label_file"], "list the labels in `labels`"),
     (&["external_links"], "connect to APP.GROUP.mezzo.internal"),
     (
         &["post_start", "pre_start"],

@@ -50,7 +50,7 @@ impl Checkout {
     }
 
     fn read_file(&self, text: &str) -> Translation {
-        translate(yaml_documents(text).unwrap().remove(0), &self.options)
+        translate(yaml_documents(text).unwrap(), &self.options)
     }
 
     /// Translates one service. Spaces separate its mounts.

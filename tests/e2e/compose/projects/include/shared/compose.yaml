@@ -1,0 +1,2 @@
+services:
+  backup: {image: "backup:$INNER", volumes: ["./backups:/backups"]}
