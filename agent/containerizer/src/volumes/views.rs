@@ -60,6 +60,11 @@ pub(crate) enum ViewError {
          volume's directory on the agent"
     )]
     ReservedName(&'static str),
+    #[error(
+        "the volume is still empty, so it lacks the read-only subpath '{0}'; start a task that \
+         writes to the volume first"
+    )]
+    Unused(PathBuf),
     #[error("could not prepare the files of the volume")]
     Io(#[from] io::Error),
 }
@@ -157,11 +162,17 @@ impl ViewedVolume {
             .transpose()?;
         views.retain(|view| !shows_replaced(view));
         let begin = |(displaced, request)| Delivery::begin(displaced, &data, &staging, request);
-        let delivery = displaced.as_ref().zip(request).map(begin).transpose()?;
+        let mut delivery = displaced.as_ref().zip(request).map(begin).transpose()?;
 
         // Parents come first, because a subdirectory would end their first use.
         views.sort_by_key(|view| view.request.subpath.len());
+        if request.is_none() {
+            check_first_use(&data, &views)?;
+        }
         for view in views.iter().filter(|view| view.kind(request) == FileKind::Directory) {
+            if let Some(delivery) = &mut delivery {
+                delivery.record_directory(&view.request.subpath)?;
+            }
             let source = staging.open_or_create(&data, view.subpath(), FileKind::Directory)?;
             adopt_if_unused(&source, view, root)?;
             if request.is_none() {
@@ -261,6 +272,19 @@ impl ViewedVolume {
 /// Returns the volume's directory that has a subpath, and the path below that directory.
 fn locate(subpath: &Path) -> (&'static str, &Path) {
     subpath.strip_prefix(REPLACED_SUBPATH).map_or((DATA, subpath), |rest| (REPLACED, rest))
+}
+
+/// Refuses to create a subpath in an empty volume for a mere reader. The volume would then never
+/// get the owner and the files of its writer's image.
+fn check_first_use(data: &Inode, views: &[View<'_>]) -> Result<(), ViewError> {
+    let reads_part = |view: &View<'_>| view.writer.is_none() && !view.request.subpath.is_empty();
+    if let Some(view) = views.first()
+        && views.iter().all(reads_part)
+        && data.is_empty_directory()?
+    {
+        return Err(ViewError::Unused(view.subpath().to_owned()));
+    }
+    Ok(())
 }
 
 /// Gives an empty directory of root the ownership that the view needs. Another owner stays, because

@@ -11,7 +11,7 @@ use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 
 use super::displaced::Displaced;
 use super::inode::{Inode, Lookup, Ownership};
-use super::manifest::{Manifest, Version};
+use super::manifest::{LOG_SUFFIXES, Manifest, Version};
 use super::staging::{FileKind, Staging, split};
 use super::{REPLACED_SUBPATH, ViewError};
 use crate::sandbox::FileOwner;
@@ -81,6 +81,15 @@ impl<'a> Delivery<'a> {
         Ok(Delivery { displaced, data, staging, request, manifest })
     }
 
+    /// Records a subpath that is about to be created, so that a later writer gets that directory.
+    pub(super) fn record_directory(&mut self, subpath: &str) -> io::Result<()> {
+        if matches!(self.data.find(subpath)?, Lookup::Missing) {
+            self.manifest.directories.insert(subpath.to_owned());
+            self.manifest.store(self.staging)?;
+        }
+        Ok(())
+    }
+
     /// Writes the files if the rules allow that. After a crash, any later delivery continues.
     pub(super) fn run(&mut self) -> Result<DeliveryOutcome, ViewError> {
         let request = self.request;
@@ -109,6 +118,9 @@ impl<'a> Delivery<'a> {
         }
         self.manifest.store(self.staging)?;
 
+        if is_forced {
+            self.remove_databases()?;
+        }
         for path in obsolete {
             self.remove(&path)?;
         }
@@ -120,8 +132,9 @@ impl<'a> Delivery<'a> {
             mezzo_fault_points::hit!("agent.view.file_delivered");
         }
 
-        let sent_at = self.manifest.sent_at.max(request.sent_at);
-        self.manifest = Manifest { files: wanted, sent_at, is_obstructed: false };
+        self.manifest.files = wanted;
+        self.manifest.sent_at = self.manifest.sent_at.max(request.sent_at);
+        self.manifest.is_obstructed = false;
         self.manifest.store(self.staging)?;
         self.success()
     }
@@ -131,15 +144,16 @@ impl<'a> Delivery<'a> {
         Ok(if has_replaced { DeliveryOutcome::Replaced } else { DeliveryOutcome::Delivered })
     }
 
-    /// Gives `writer` the delivered files at or below `subpath`, and their directories, as far as
-    /// they belong to `root`. So it does not matter which task of a volume starts first.
+    /// Gives `writer` the files and directories that the agent has made at or below `subpath`, as
+    /// far as they belong to `root`. So it does not matter which task of a volume starts first.
     pub(super) fn hand_over(
         &self,
         subpath: &Path,
         root: FileOwner,
         writer: FileOwner,
     ) -> io::Result<()> {
-        let paths = self.manifest.files.keys().flat_map(|path| Path::new(path).ancestors());
+        let made = self.manifest.files.keys().chain(&self.manifest.directories);
+        let paths = made.flat_map(|path| Path::new(path).ancestors());
         for path in BTreeSet::from_iter(paths.filter(|path| path.starts_with(subpath))) {
             let Lookup::Found(found) = self.data.find(path)? else { continue };
             let metadata = found.metadata()?;
@@ -155,8 +169,8 @@ impl<'a> Delivery<'a> {
     fn record_obstruction(&mut self) -> io::Result<bool> {
         for (path, file) in &self.request.files {
             let lookup = self.data.find(path)?;
-            let is_free =
-                self.manifest.files.contains_key(path) || matches!(lookup, Lookup::Missing);
+            let is_own = self.manifest.files.keys().any(|own| Path::new(path).starts_with(own));
+            let is_free = is_own || matches!(lookup, Lookup::Missing);
             if !is_free && !version(file).matches(&lookup)? {
                 self.manifest.is_obstructed = true;
                 self.manifest.store(self.staging)?;
@@ -164,6 +178,23 @@ impl<'a> Delivery<'a> {
             }
         }
         Ok(false)
+    }
+
+    /// Moves each database that has a log to `_replaced`, together with that log.
+    fn remove_databases(&mut self) -> Result<(), ViewError> {
+        for path in Vec::from_iter(self.manifest.files.keys().cloned()) {
+            if !self.manifest.has_log(self.data, &path)? {
+                continue;
+            }
+
+            // The log is useless without its database, so even an unchanged database is kept.
+            self.manifest.files.remove(&path);
+            self.remove(&path)?;
+            for suffix in LOG_SUFFIXES.into_iter().chain(["-shm"]) {
+                self.remove(&format!("{path}{suffix}"))?;
+            }
+        }
+        Ok(())
     }
 
     /// Removes a link or a file that has the name of a directory above `path`.

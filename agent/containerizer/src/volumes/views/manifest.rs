@@ -14,6 +14,9 @@ use super::inode::{Inode, Lookup};
 use super::staging::Staging;
 
 const MANIFEST: &str = "delivered.json";
+/// Endings of the logs that SQLite keeps beside a database. A commit may change only the log, and a
+/// log corrupts any other database of the same name.
+pub(super) const LOG_SUFFIXES: [&str; 2] = ["-wal", "-journal"];
 
 /// A state in which a delivery leaves a path.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -68,6 +71,8 @@ pub(super) struct Manifest {
     /// The versions that each path may have. During a delivery, these are the old and the new
     /// version, so that a crash does not look like a task's change.
     pub(super) files: BTreeMap<String, BTreeSet<Version>>,
+    /// The subpaths that the agent has created for views.
+    pub(super) directories: BTreeSet<String>,
     /// The highest `sent_at` of a finished delivery, or that of the first delivery.
     pub(super) sent_at: u64,
     /// True if other data was in the way of a delivery, and no delivery has been forced since.
@@ -97,7 +102,21 @@ impl Manifest {
             return Ok(true);
         }
         for (path, versions) in &self.files {
-            if !Version::any_matches(versions, &data.find(path)?)? {
+            if !Version::any_matches(versions, &data.find(path)?)? || self.has_log(data, path)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Returns whether a task has written a [log](LOG_SUFFIXES) for the file at `path`.
+    pub(super) fn has_log(&self, data: &Inode, path: &str) -> io::Result<bool> {
+        for log in LOG_SUFFIXES.map(|suffix| format!("{path}{suffix}")) {
+            // The name may be too long to exist.
+            if !self.files.contains_key(&log)
+                && let Ok(Lookup::Found(file)) = data.find(&log)
+                && file.metadata()?.len() > 0
+            {
                 return Ok(true);
             }
         }

@@ -217,6 +217,29 @@ fn changed_deleted_or_added_file_stops_deliveries_until_one_is_forced() {
 }
 
 #[test]
+fn database_with_a_log_is_data() {
+    for log in ["db-wal", "db-journal"] {
+        let f = Fixture::new();
+        f.deliver("db=1", 0);
+        f.write(&format!("volume/_data/{log}"), "");
+        assert!(!f.has_changed());
+
+        f.write(&format!("volume/_data/{log}"), "rows");
+        assert_eq!((f.deliver("db=2", 0), f.data()), (Skipped, format!("{log}=rows db=1")));
+        assert_eq!((f.deliver("db=2", 1), f.data().as_str()), (Replaced, "db=2"));
+        assert_eq!(f.files("volume/_replaced"), format!("1/db=1 2/{log}=rows"));
+    }
+}
+
+#[test]
+fn delivered_file_can_become_a_directory() {
+    let f = Fixture::new();
+    f.deliver("site=1", 0);
+    assert_eq!(f.deliver("site/index=2", 0), Delivered);
+    assert_eq!((f.data().as_str(), f.has_changed()), ("site/index=2", false));
+}
+
+#[test]
 fn late_write_to_a_replaced_or_deleted_file_is_kept() {
     for next in ["d/db=2 other=2", "other=2"] {
         let f = Fixture::new();
@@ -288,6 +311,25 @@ fn writer_gets_its_files_although_a_reader_started_first() {
 
     let owners = ["a", "d", "d/b", "key"].map(|path| f.uid(&format!("volume/_data/{path}")));
     assert_eq!(owners, [0, IMAGE_UID, IMAGE_UID, APP.uid]);
+}
+
+#[test]
+fn writer_gets_the_directories_that_a_reader_has_created() {
+    let f = Fixture::new();
+    f.mount(&ViewRequest { subpath: "public".into(), ..delivering("", 0) }, None).unwrap();
+    f.deliver("", 0);
+    assert_eq!(["volume/_data", "volume/_data/public"].map(|path| f.uid(path)), [APP.uid; 2]);
+}
+
+#[test]
+fn reader_of_a_subpath_waits_for_the_first_use() {
+    let f = Fixture::new();
+    let reader = ViewRequest { subpath: "public".into(), ..ViewRequest::default() };
+    assert!(matches!(f.mount(&reader, None), Err(ViewError::Unused(_))));
+
+    f.mount(&copying(), Some(APP)).unwrap();
+    f.mount(&reader, None).unwrap();
+    assert_eq!((f.data().as_str(), f.uid("volume/_data")), ("seed=1", APP.uid));
 }
 
 #[test]
