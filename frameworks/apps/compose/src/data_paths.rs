@@ -49,8 +49,19 @@ impl DataPaths {
             paths.insert(top.clone(), storage);
         }
 
+        for (path, mount) in &mounts {
+            if let Some(volume) = former_volume(project, path, &mounted)
+                && !project.is_emptied(path)
+            {
+                mount.origin.error(format!(
+                    "{path} would start empty, although the project has the volume {volume}; \
+                     write {volume} in the file, or confirm with `--empty {path}`"
+                ));
+            }
+        }
+
         let paths = DataPaths(paths);
-        paths.check_flags(project, services);
+        paths.check_flags(project, services, &mounted);
         paths
     }
 
@@ -65,13 +76,14 @@ impl DataPaths {
         others.filter_map(|top| Some((top, top.below(path)?))).collect()
     }
 
-    fn check_flags(&self, project: &Project<'_>, services: &Node<'_>) {
+    fn check_flags(&self, project: &Project<'_>, services: &Node<'_>, mounted: &[&PathName]) {
         let options = project.options;
         let mut seen = BTreeSet::new();
         for (flag, texts) in [("--send", &options.send), ("--empty", &options.empty)] {
             for text in texts {
                 let path = project.path_name(text);
                 let problem = match self.containing(&path) {
+                    None if former_volume(project, &path, mounted).is_some() => continue,
                     None => "is not a volume; name a writable path as the file does".to_owned(),
                     Some((_, Storage::Directory)) => {
                         "is not a volume, because `mezzo dev` mounts the directory itself"
@@ -100,6 +112,26 @@ fn path_mounts<'a>(project: &Project<'a>) -> Vec<(PathName, Mount<'a>)> {
     }
     mounts.sort_by(|left, right| left.0.cmp(&right.0));
     mounts
+}
+
+/// Returns the volume that a new absolute path may have had, and that the file no longer mounts. A
+/// path within the project's directory is named relative to that directory, which may have changed.
+fn former_volume(
+    project: &Project<'_>,
+    path: &PathName,
+    mounted: &[&PathName],
+) -> Option<PathName> {
+    let volumes = project.deployed.volume_paths();
+    let is_known = volumes.iter().any(|volume| volume.contains(path))
+        || project.deployed.host_paths().any(|used| used == *path);
+    if is_known {
+        return None;
+    }
+
+    let is_mounted = |volume: &PathName| {
+        mounted.iter().any(|other| volume.contains(other) || other.contains(volume))
+    };
+    volumes.into_iter().find(|volume| path.may_be(volume) && !is_mounted(volume))
 }
 
 /// Judges a mount of a path that has no volume yet.

@@ -72,6 +72,12 @@ impl PathName {
         other.below(self).is_some()
     }
 
+    /// Returns whether this absolute path is `local` for a checkout in some directory.
+    pub fn may_be(&self, local: &PathName) -> bool {
+        let end = local.0.strip_prefix("./");
+        self.is_absolute() && end.is_some_and(|end| Path::new(&self.0).ends_with(end))
+    }
+
     pub fn join(&self, rest: &str) -> PathName {
         PathName::new(&format!("{self}/{rest}"))
     }

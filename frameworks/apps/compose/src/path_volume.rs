@@ -52,25 +52,25 @@ pub(crate) struct LocalSource<'a> {
 impl LocalSource<'_> {
     pub fn volume(&self, output: &mut Translation) -> PathVolume {
         let LocalSource { project, path, .. } = *self;
-        let stored = project.deployed.delivery(path.as_str());
+        let stored = project.deployed.delivery(path.as_str()).unwrap_or_default();
         if self.is_new() && !project.is_emptied(path) {
             self.refuse_missing_files();
         }
 
         let delivery = if project.is_sent(path) {
-            self.send(&stored.unwrap_or_default(), output)
+            self.send(&stored, output)
         } else if project.is_emptied(path) && self.exists() {
-            Delivery::default()
+            without_files(&stored)
         } else if project.is_emptied(path) {
-            self.refuse_unsent_files();
+            self.refuse_files_of_empty_volume();
             self.nothing()
         } else if path.is_absolute() {
             self.report_missing_host_path();
-            stored.unwrap_or_default()
+            stored
         } else if self.is_new() {
             self.read_or_ask().map(|tree| self.deliver(&tree, output)).unwrap_or_default()
         } else {
-            self.update(stored.unwrap_or_default(), output)
+            self.update(stored, output)
         };
         PathVolume { entry: self.entry(), delivery }
     }
@@ -104,12 +104,27 @@ impl LocalSource<'_> {
         }
     }
 
-    fn refuse_unsent_files(&self) {
-        for path in self.own_mounts().filter(|path| *path != self.path) {
-            if self.project.local_path(path.as_str()).is_file() {
+    fn refuse_files_of_empty_volume(&self) {
+        for file in self.mounted_files() {
+            self.origin.error(format!(
+                "the empty volume would lack the mounted file {file}; move the file out of {}",
+                self.path
+            ));
+        }
+    }
+
+    /// Refuses a new mount of a file that no release has sent. The agent would create a directory.
+    fn refuse_unsent_files(&self, stored: &Delivery) {
+        let path = self.path;
+        for file in self.mounted_files() {
+            let subpath = file.below(path);
+            let mut deployed = self.project.deployed.mounts(path.as_str());
+            let is_known = stored.files.iter().any(|sent| Some(sent.path.as_str()) == subpath)
+                || deployed.any(|mount| mount.subpath.as_deref() == subpath);
+            if !is_known {
                 self.origin.error(format!(
-                    "the empty volume would lack the mounted file {path}; move the file out of {}",
-                    self.path
+                    "{file} is not sent, because {path} is data; move the file out of {path}, or \
+                     pass `--empty {path}` if the volume has that file"
                 ));
             }
         }
@@ -128,6 +143,7 @@ impl LocalSource<'_> {
             if tree.is_none_or(has_files) {
                 origin.warn(format!("{path} keeps the data of its volume; {remedy}"));
             }
+            self.refuse_unsent_files(&stored);
             return stored;
         }
 
@@ -137,6 +153,7 @@ impl LocalSource<'_> {
                 "{path} is data, because a task has changed its files, so the local changes are \
                  not sent; {remedy}"
             ));
+            self.refuse_unsent_files(&stored);
             return stored;
         }
 
@@ -162,6 +179,10 @@ impl LocalSource<'_> {
                 self.origin.error(format!("{} has no files for --send", self.path));
             }
             Ok(tree) => {
+                if self.exists() {
+                    output.updated_volumes.insert(self.path.to_string());
+                }
+
                 // The clock of the last sender may have been ahead.
                 let next = stored.sent_at.unwrap_or_default().plus(Duration::from_millis(1));
                 let sent_at = Some(next.max(self.project.options.now));
@@ -180,7 +201,7 @@ impl LocalSource<'_> {
                 });
             }
         }
-        Delivery::default()
+        without_files(stored)
     }
 
     fn deliver(&self, tree: &Tree, output: &mut Translation) -> Delivery {
@@ -246,6 +267,12 @@ impl LocalSource<'_> {
         self.mounted.iter().copied().filter(|path| self.owns(path))
     }
 
+    /// Returns the local files below the path that services mount.
+    fn mounted_files(&self) -> impl Iterator<Item = &PathName> {
+        let below = self.own_mounts().filter(|path| *path != self.path);
+        below.filter(|path| self.project.local_path(path.as_str()).is_file())
+    }
+
     fn owns(&self, path: &PathName) -> bool {
         self.tops.iter().rfind(|top| top.contains(path)) == Some(self.path)
     }
@@ -274,6 +301,11 @@ impl LocalSource<'_> {
     fn local_path(&self) -> PathBuf {
         self.project.local_path(self.path.as_str())
     }
+}
+
+/// Keeps the time of the last `--send`, so that a rollback to that release forces nothing again.
+fn without_files(stored: &Delivery) -> Delivery {
+    Delivery { files: Vec::new(), sent_at: stored.sent_at }
 }
 
 fn writable_files(tree: &Tree) -> Vec<ConfigFile> {

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use mezzo_apps_model::{
-    ExternalVolume, ImageVolumes, PathId, ProjectMount, UnreachableStrategy, Volume,
+    ExternalVolume, FILES_BYTES_MAX, FILES_MAX, ImageVolumes, PathId, ProjectMount,
+    UnreachableStrategy, Volume,
 };
 use serde_json::Value;
 
@@ -59,6 +60,25 @@ pub(super) fn write(service: &mut Service<'_>) {
 
     service.definition.mezzo.image_volumes =
         Some(ImageVolumes { temporary, ..ImageVolumes::default() });
+    check_total_size(service);
+}
+
+/// Refuses directories that fit into a release only one at a time, and names one that can stay out.
+fn check_total_size(service: &Service<'_>) {
+    let mezzo = &service.definition.mezzo;
+    let mounts = mezzo.volumes.iter().flatten();
+    let Some(sent) = mounts.clone().find(|mount| !mount.files().is_empty()) else { return };
+
+    let files = mounts.flat_map(ProjectMount::files).chain(mezzo.files.iter().flatten());
+    let sizes = Vec::from_iter(files.map(|file| file.content.len()));
+    if sizes.len() > FILES_MAX || sizes.iter().sum::<usize>() > FILES_BYTES_MAX {
+        service.node.peek("volumes").error(format!(
+            "a release holds at most {FILES_MAX} local files with {} KiB for each service; pass \
+             `--empty {}`, and fill that volume with `mezzo app volumes import`",
+            FILES_BYTES_MAX >> 10,
+            sent.name
+        ));
+    }
 }
 
 /// Mounts a volume of the project.

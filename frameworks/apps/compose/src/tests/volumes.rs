@@ -237,6 +237,40 @@ fn names_do_not_depend_on_the_checkout() {
 }
 
 #[test]
+#[cfg(unix)]
+fn absolute_path_does_not_start_empty_from_another_checkout() {
+    for is_allowed in [false, true] {
+        let mut checkout = Checkout::with(&[]);
+        let path = format!("{}/data", checkout.options.directory.display());
+        let file = format!("{path}:/a");
+        assert_eq!(mounts(&checkout.apply(&file)), ["./data /a"]);
+
+        checkout.options.directory.set_file_name("ci/shop");
+        if is_allowed {
+            checkout.allow(&path);
+        }
+        assert!(checkout.error(&file).contains("has the volume ./data"));
+
+        checkout.options.empty = vec![path];
+        let second = checkout.apply(&file);
+        assert_eq!(checkout.apply(&file), second);
+    }
+}
+
+#[test]
+fn refuses_a_new_file_mount_that_the_volume_may_lack() {
+    let file = "./data:/a ./data/app.conf:/b:ro";
+    let mut checkout = Checkout::with(&[]);
+    checkout.apply("./data:/a");
+    checkout.write("data/app.conf", "first");
+    assert!(checkout.error(file).contains("./data/app.conf"));
+
+    checkout.options.empty = vec!["./data".to_owned()];
+    let confirmed = checkout.apply(file);
+    assert_eq!(checkout.apply(file), confirmed);
+}
+
+#[test]
 fn nested_paths_are_one_volume() {
     let app = Checkout::with(&["data/a.conf"]).apply("./data/db:/a ./data:/b ./data/a.conf:/c:ro");
     assert_eq!(mounts(&app), ["./data[db] /a", "./data /b", "./data[a.conf] /c ro"]);
@@ -326,6 +360,39 @@ fn large_directory_needs_a_decision_until_its_volume_exists() {
 
     checkout.options.send = vec!["./db".to_owned()];
     assert!(checkout.read(file).imports[0].replaces_data);
+}
+
+#[test]
+fn directories_that_fit_only_alone_need_a_decision() {
+    let file = "./a:/a ./b:/b";
+    let mut checkout = Checkout::with(&[]);
+    for number in 0..40 {
+        checkout.write(&format!("a/{number}"), "x");
+        checkout.write(&format!("b/{number}"), "x");
+    }
+    assert!(checkout.error(file).contains("`--empty ./a`"));
+
+    checkout.options.empty = vec!["./a".to_owned()];
+    assert_eq!(delivered(&checkout.apply(file)).len(), 40);
+}
+
+#[test]
+fn volume_without_files_keeps_the_time_of_the_last_send() {
+    let sent_at = |app: App| app.mounts()[0].delivery.as_ref().unwrap().sent_at;
+    let mut checkout = Checkout::with(&["db/a"]);
+    checkout.options.send = vec!["./db".to_owned()];
+    let sent = sent_at(checkout.apply("./db:/a"));
+
+    checkout.options.empty = vec!["./db".to_owned()];
+    assert_eq!(sent_at(checkout.apply("./db:/a")), sent);
+}
+
+#[test]
+fn wait_checks_a_send_to_an_existing_volume() {
+    let mut checkout = Checkout::with(&["conf/a"]);
+    checkout.apply("./conf:/a");
+    checkout.options.send = vec!["./conf".to_owned()];
+    assert!(checkout.read("./conf:/a").updated_volumes.contains("./conf"));
 }
 
 #[test]
