@@ -32,6 +32,17 @@ pub enum TransferError {
          of the agent's machine; run tar with `mezzo app exec {app}` instead"
     )]
     HostOwners { key: VolumeKey, app: PathId },
+    #[error(
+        "the volume {key} still belongs to {app}, a service of Mezzo 0.2; first apply its Compose \
+         file, which passes the volume to the project"
+    )]
+    NotCarriedOver { key: VolumeKey, app: PathId },
+    #[error(
+        "the export must stop {app}, whose task is from Mezzo 0.2 and has the only copy of the \
+         files in {path}; run tar with `mezzo app exec {app}` instead, or give up these files \
+         with `mezzo app restart {app}`"
+    )]
+    OnlyCopy { app: PathId, path: String },
     /// The volume is locked or contested.
     #[error("{0}")]
     Unavailable(String),
@@ -50,11 +61,15 @@ pub(crate) fn plan_job(
     let StartTransfer { name, index, role, stop } = request;
     let mut key = VolumeKey { project: id.parent().unwrap_or_default(), name, index };
     check_holds(&key.project, cx)?;
+    check_carried_over(&key, workloads)?;
     let mounts = mounts_of(&key, workloads);
     key.index = choose_index(&key, &mounts, cx)?;
     check_access(&key, &mounts, cx)?;
 
     let lock = Lock { job: id, direction, key: key.clone() };
+    if direction == Direction::Export {
+        excluded(&lock, workloads).try_for_each(check_stop_keeps_files)?;
+    }
     if !stop && let Some(user) = excluded(&lock, workloads).next() {
         return Err(TransferError::InUse { key, app: user.id.app.clone(), direction }.into());
     }
@@ -66,6 +81,27 @@ pub(crate) fn plan_job(
         (None, None) => (role.as_ref().unwrap_or(&cx.config.default_role), None),
     };
     Ok(Transfer { direction, index: key.index }.job(lock.job, role, &key.name, size)?)
+}
+
+/// Checks that no service of Mezzo 0.2 has its own volume with the name of `key`.
+fn check_carried_over(key: &VolumeKey, workloads: &Workloads) -> Result<(), TransferError> {
+    for app in workloads.within(&key.project).map(Workload::app) {
+        let has_volume = app.persistent_volumes().any(|(name, _)| *name == key.name);
+        if has_volume && app.predates_mounts() && app.volume_project() == key.project {
+            return Err(TransferError::NotCarriedOver { key: key.clone(), app: app.id.clone() });
+        }
+    }
+    Ok(())
+}
+
+/// Refuses to stop a task of Mezzo 0.2 whose container has the files of an anonymous volume.
+fn check_stop_keeps_files(Instance { app, task, .. }: &Instance) -> Result<(), TransferError> {
+    match app.mounts().iter().find(|mount| mount.is_anonymous_in(&app.id)) {
+        Some(mount) if task.predates_mounts => {
+            Err(TransferError::OnlyCopy { app: app.id.clone(), path: mount.path.clone() })
+        }
+        _ => Ok(()),
+    }
 }
 
 type Mount<'a> = (&'a App, &'a ProjectMount);
