@@ -306,6 +306,12 @@ impl Instance {
         !self.is_resident() && !self.disks.is_empty() && !self.is_idle()
     }
 
+    /// Returns whether the instance has used volumes that belong to its index. A task of Mezzo 0.2
+    /// has only the volumes that it was launched with.
+    pub(crate) fn has_data_of_index(&self) -> bool {
+        self.app.has_volume_per_replica() && !(self.task.predates_mounts && self.disks.is_empty())
+    }
+
     /// Returns whether the instance has a task whose CPUs and memory return to its project's room.
     pub(crate) fn has_task_in_room(&self) -> bool {
         (self.app.has_mounts() && !self.is_idle()) || self.holds_project_volumes()

@@ -164,7 +164,7 @@ fn close_gaps(instances: &mut Instances, desired: u32, cx: &mut Context) {
     for key in Vec::from_iter(beyond) {
         let (_, index) = instances.free_slot();
         let slot = instances.slot(key).to_vec();
-        if index < desired && slot.iter().all(|old| !old.app.has_volume_per_replica()) {
+        if index < desired && !slot.iter().any(Instance::has_data_of_index) {
             for old in slot {
                 instances.launch(Instance { index, ..old }, cx);
             }
