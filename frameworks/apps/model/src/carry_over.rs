@@ -1,7 +1,7 @@
 //! The services of Compose files as Mezzo 0.2 has stored them, with volumes that belong to their
 //! instances.
 
-use crate::{App, Parameter, ProjectMount, UnreachableStrategy, Volume, VolumeMode};
+use crate::{App, ImageVolumes, Parameter, ProjectMount, UnreachableStrategy, Volume, VolumeMode};
 
 /// Key of the label with the name of a Compose service.
 pub const COMPOSE_SERVICE_LABEL: &str = "com.docker.compose.service";
@@ -57,6 +57,11 @@ impl App {
             if was_anonymous || (successor.from_image && !app.mounts_anything_at(path)) {
                 app.mezzo.volumes.push(successor.clone());
             }
+        }
+
+        // Without this key, the next update would drop the mounts for the image.
+        if app.mounts().iter().any(|mount| mount.from_image) {
+            app.mezzo.image_volumes = Some(ImageVolumes::default());
         }
 
         let position = |path: &str| successors.iter().position(|mount| mount.path == path);
