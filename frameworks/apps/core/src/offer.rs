@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mezzo_apps_model::{App, COMPOSE_SERVICE_LABEL, PathId, VolumeMode};
+use mezzo_apps_model::{App, PathId};
 use mezzo_proto::v1;
 use mezzo_toolkit::{AgentProfile, Allocation, Demand, Mismatch, OfferPool};
 use mezzo_types::{Resources, Scalar};
@@ -140,14 +140,9 @@ impl Offer {
         let volumes = app.plugin_volumes();
         let driver =
             volumes.iter().find_map(|volume| self.pool.check_volume_driver(&volume.driver));
-        // Marathon's definitions are placed without regard to their host paths.
-        if driver.is_some() || !app.labels.contains_key(COMPOSE_SERVICE_LABEL) {
-            return driver;
-        }
-
-        app.volumes().iter().find_map(|volume| {
-            let path = volume.host_path.as_ref().filter(|path| path.starts_with('/'))?;
-            self.pool.check_host_path(path, volume.mode == Some(VolumeMode::Ro))
+        driver.or_else(|| {
+            let mut paths = app.required_host_paths();
+            paths.find_map(|(path, read_only)| self.pool.check_host_path(path, read_only))
         })
     }
 

@@ -9,10 +9,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::{
-    Artifact, Check, Container, EnvValue, ExecutorResources, Extensions, HealthCheck, ImageDigests,
-    KillSelection, Limit, Network, PathId, PersistentVolume, PodContainer, PodVolume,
-    PortDefinition, ReadinessCheck, Residency, ResourceLimits, Secret, Timestamp,
-    UnreachableStrategy, UpgradeStrategy, Volume,
+    Artifact, COMPOSE_SERVICE_LABEL, Check, Container, EnvValue, ExecutorResources, Extensions,
+    HealthCheck, ImageDigests, KillSelection, Limit, Network, PathId, PersistentVolume,
+    PodContainer, PodVolume, PortDefinition, ReadinessCheck, Residency, ResourceLimits, Secret,
+    Timestamp, UnreachableStrategy, UpgradeStrategy, Volume, VolumeMode,
 };
 
 /// Names and values that describe an app, a port or a network.
@@ -239,6 +239,17 @@ impl App {
     /// Returns the volumes of all kinds.
     pub fn volumes(&self) -> &[Volume] {
         self.container.as_ref().map_or(&[], |container| &container.volumes)
+    }
+
+    /// Returns the host paths that the agent must allow, each with `true` if it is read-only.
+    /// Marathon's definitions are placed without regard to their host paths.
+    pub fn required_host_paths(&self) -> impl Iterator<Item = (&str, bool)> {
+        let is_from_compose = self.labels.contains_key(COMPOSE_SERVICE_LABEL);
+        let volumes = if is_from_compose { self.volumes() } else { &[] };
+        volumes.iter().filter_map(|volume| {
+            let path = volume.host_path.as_deref().filter(|path| path.starts_with('/'))?;
+            Some((path, volume.mode == Some(VolumeMode::Ro)))
+        })
     }
 
     /// Returns the volumes that are created on reserved disk space, with their names.

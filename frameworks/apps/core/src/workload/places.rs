@@ -56,7 +56,7 @@ pub(super) enum NoPlace {
     Silent,
     #[error("{0}")]
     Mismatch(Mismatch),
-    #[error("the replacement needs resources or drivers that have not been offered")]
+    #[error("the replacement needs resources, drivers or host paths that have not been offered")]
     NeedsOffer,
     #[error("{0}")]
     Quota(Shortage),
@@ -223,11 +223,9 @@ impl Workload {
             return Ok(());
         }
 
-        let drivers =
-            Vec::from_iter(instance.app.plugin_volumes().into_iter().map(|old| old.driver));
-        let has_drivers =
-            attempt.app.plugin_volumes().iter().all(|new| drivers.contains(&new.driver));
-        if !has_drivers || !additional_room(&attempt.demand, instance).is_empty() {
+        if needs_new_access(attempt.app, &instance.app)
+            || !additional_room(&attempt.demand, instance).is_empty()
+        {
             return Err(NoPlace::NeedsOffer);
         }
 
@@ -453,6 +451,17 @@ fn check_home(app: &App, instance: &Instance, cx: &Context) -> Result<(), NoPlac
 
     // Only an offer shows that another agent can start a task.
     if is_at_home { Ok(()) } else { Err(NoPlace::Leaving) }
+}
+
+/// Returns whether `new` needs a volume driver or a host path that a task of `old` does not prove.
+fn needs_new_access(new: &App, old: &App) -> bool {
+    let drivers = Vec::from_iter(old.plugin_volumes().into_iter().map(|volume| volume.driver));
+    let has_drivers = new.plugin_volumes().iter().all(|volume| drivers.contains(&volume.driver));
+
+    let paths = Vec::from_iter(old.required_host_paths());
+    let is_allowed =
+        |(path, read_only)| paths.contains(&(path, read_only)) || paths.contains(&(path, false));
+    !has_drivers || !new.required_host_paths().all(is_allowed)
 }
 
 /// Returns the instances that keep a place, each with the agent of that place.
