@@ -20,6 +20,7 @@ pub use record::{ProjectVolume, VolumeStanding};
 pub(crate) use record::{Stage, disk_demand};
 pub(crate) use wait::VolumeWait;
 
+use crate::InstanceId;
 use crate::catalog::within;
 use crate::context::Engine;
 use crate::store::{Snapshot, Store, Table};
@@ -296,6 +297,24 @@ impl ProjectVolumes {
         }
     }
 
+    /// Returns whether a volume [awaits an inventory](ProjectVolume::awaits_inventory).
+    pub fn needs_inventory(&self) -> bool {
+        self.within(&PathId::root()).any(ProjectVolume::awaits_inventory)
+    }
+
+    /// Lets tasks start on an agent's reinstated volumes, except in the projects of `given_up`:
+    /// the replaced and unknown instances that still run there.
+    pub fn note_inventory(&mut self, agent: &AgentId, given_up: &[InstanceId], store: &mut Store) {
+        let free = self.on_agent(agent).filter(|volume| {
+            let is_of_project =
+                |id: &InstanceId| id.app.parent().as_ref() == Some(volume.id.project());
+            volume.awaits_inventory() && !given_up.iter().any(is_of_project)
+        });
+        for id in Vec::from_iter(free.map(|volume| volume.id.clone())) {
+            self.edit(&id, store, |volume| volume.stage = Stage::Used);
+        }
+    }
+
     /// Notes that an unused volume was missing in an offer of its agent.
     pub fn note_absence(&mut self, id: &VolumeId, now_ns: u64) {
         if let Some(volume) = self.get_mut(id) {
@@ -326,17 +345,17 @@ impl ProjectVolumes {
         let found = self.of_project(&project).find(|volume| volume.standing == incoming);
         let Some(id) = found.map(|volume| volume.id.clone()) else { return false };
 
-        self.make_current(&id, store);
+        self.make_current(&id, Stage::Used, store);
         true
     }
 
     /// Gives a volume its name. The volumes that had the name are kept.
-    pub fn make_current(&mut self, id: &VolumeId, store: &mut Store) {
+    pub fn make_current(&mut self, id: &VolumeId, stage: Stage, store: &mut Store) {
         let Some(key) = self.get(id).map(|volume| volume.key.clone()) else { return };
         self.set_aside(&key, store);
         self.edit(id, store, |volume| {
             volume.standing = VolumeStanding::Current;
-            volume.stage = Stage::Used;
+            volume.stage = stage;
             volume.missing_since_ns = None;
         });
     }

@@ -362,7 +362,8 @@ impl Scheduler {
         self.cx.needs_inventory = has_holds
             || self.is_recovering(self.cx.now)
             || self.cx.last_restore.lacks_agents()
-            || self.cx.census.has_strays();
+            || self.cx.census.has_strays()
+            || self.cx.volumes.needs_inventory();
 
         // Demands also depend on the free storage, a recovery and the age of failed starts.
         self.review_demands();

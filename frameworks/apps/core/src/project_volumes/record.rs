@@ -43,7 +43,7 @@ pub enum VolumeStanding {
     Deleted,
 }
 
-/// The knowledge about a volume's existence.
+/// The knowledge about a volume's existence and use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Stage {
     /// The ACCEPT may have been lost. No task starts on the volume, so it has no data.
@@ -52,6 +52,9 @@ pub(crate) enum Stage {
     Created,
     /// The volume may have data, so it is never created again.
     Used,
+    /// A user has returned to the volume, which a task that was given up may still use. No task
+    /// starts until an inventory has ruled that out.
+    Reinstated,
 }
 
 impl ProjectVolume {
@@ -85,6 +88,16 @@ impl ProjectVolume {
     /// Returns whether running apps may have the volume under its name.
     pub(crate) fn claims_name(&self) -> bool {
         matches!(self.standing, VolumeStanding::Current | VolumeStanding::Rival)
+    }
+
+    /// Returns whether the volume must never be created again.
+    pub(crate) fn may_have_data(&self) -> bool {
+        matches!(self.stage, Stage::Used | Stage::Reinstated)
+    }
+
+    /// Returns whether an inventory has yet to show that no former task uses the volume.
+    pub(crate) fn awaits_inventory(&self) -> bool {
+        self.stage == Stage::Reinstated && self.is_mountable()
     }
 
     /// Returns whether an offer has yet to show that the volume exists.

@@ -13,7 +13,7 @@ use super::Scheduler;
 use crate::census::Census;
 use crate::instance::VolumeState;
 use crate::kept_volumes::KeptReservation;
-use crate::{InstanceId, VolumeId};
+use crate::{Goal, InstanceId, VolumeId};
 
 /// The master's records of the tasks and the executor of one stray.
 #[derive(Default)]
@@ -67,6 +67,7 @@ impl Scheduler {
 
         let mut census = Census::new(agents.keys().cloned());
         let mut strays: BTreeMap<InstanceId, Listing> = BTreeMap::new();
+        let mut given_up: BTreeMap<AgentId, Vec<InstanceId>> = BTreeMap::new();
         for task in state.get_tasks.unwrap_or_default().tasks {
             if framework != *task.framework_id.value {
                 continue;
@@ -78,7 +79,15 @@ impl Scheduler {
             if is_stray || is_awaited {
                 self.update(latest_status(&task));
             }
-            if is_stray && !has_ended(task.state()) {
+            if has_ended(task.state()) {
+                continue;
+            }
+
+            // A replaced instance is forgotten as soon as it becomes unreachable.
+            if self.workloads.instance(&id).is_none_or(|stored| stored.goal == Goal::Replaced) {
+                given_up.entry(AgentId::from(&task.agent_id)).or_default().push(id.clone());
+            }
+            if is_stray {
                 census.add_stray(AgentId::from(&task.agent_id), TaskId::from(&task.task_id));
                 let listing = strays.entry(id).or_default();
                 listing.tasks.push(TaskId::from(&task.task_id));
@@ -86,7 +95,12 @@ impl Scheduler {
                 listing.add(&task.resources, task.discovery.as_ref());
             }
         }
+
         self.replace_census(census);
+        for agent in agents.keys() {
+            let given_up = given_up.remove(agent).unwrap_or_default();
+            self.cx.volumes.note_inventory(agent, &given_up, &mut self.cx.store);
+        }
 
         // The ports and volumes of a pod belong to its executor.
         for executor in state.get_executors.unwrap_or_default().executors {

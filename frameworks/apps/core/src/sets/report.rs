@@ -152,6 +152,9 @@ impl<'a> Report<'a> {
         }
 
         let causes = Vec::from_iter(mismatches.iter().map(Mismatch::to_string)).join("; ");
+        if mismatches.iter().all(|mismatch| matches!(mismatch, Mismatch::Policy(_))) {
+            return causes;
+        }
         format!("{causes}; ask for less, or stop other tasks on that agent")
     }
 

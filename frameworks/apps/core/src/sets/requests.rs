@@ -7,6 +7,7 @@ use mezzo_toolkit::AgentProfile;
 
 use super::Sets;
 use crate::context::Context;
+use crate::project_volumes::Stage;
 use crate::workloads::Workloads;
 use crate::{Error, Irreplaceable, ProjectVolume, VolumeError, VolumeId, VolumeStanding};
 
@@ -45,9 +46,11 @@ pub(crate) fn keep(
     }
 
     for ProjectVolume { id, key, agent, .. } in chosen.into_values() {
-        cx.volumes.make_current(&id, &mut cx.store);
+        cx.volumes.make_current(&id, Stage::Reinstated, &mut cx.store);
         stop_users(&[key].into(), Some(&agent), sets, workloads, cx);
     }
+    // The search takes the inventory.
+    cx.engine.search.start_soon(cx.now);
     Ok(())
 }
 

@@ -7,7 +7,6 @@ use mezzo_toolkit::Mismatch;
 use crate::ProjectVolume;
 use crate::context::Context;
 use crate::offer::Offer;
-use crate::project_volumes::Stage;
 use crate::workloads::Workloads;
 
 /// Time for which an unused volume must be missing before it is created again. A single offer
@@ -38,7 +37,7 @@ pub(super) fn tend_offered(
 /// Repeats the creation of an unused volume that the offer lacks. The master refuses a second
 /// volume with the same id, so this cannot replace data.
 pub(super) fn tend_absent(volume: &ProjectVolume, offer: &mut Offer, cx: &mut Context) {
-    if volume.stage == Stage::Used || !volume.is_mountable() {
+    if volume.may_have_data() || !volume.is_mountable() {
         return;
     }
 

@@ -19,7 +19,7 @@ use crate::instance::VolumeState;
 use crate::offer::Offer;
 use crate::project_volumes::PROJECT_VOLUMES_MAX;
 use crate::queue::Need;
-use crate::{Goal, Instance, InstanceId, OfferStatistics, Task, tenant};
+use crate::{Goal, Instance, InstanceId, OfferStatistics, ProjectVolume, Task, tenant};
 
 /// The launches of one definition on one set of offers.
 pub(super) struct Attempt<'a> {
@@ -288,9 +288,9 @@ impl Workload {
         };
         let mut mismatches = self.bans(cx);
         mismatches.extend(offer.pool().check_volume_views());
-        if may_have_stray(app, &offer.agent().id, cx) {
+        if let Some(mismatch) = check_unknown_users(app, index, &offer.agent().id, cx) {
             cx.engine.search.intensify(cx.now);
-            mismatches.push(Mismatch::Policy("a task that the backup lacks may use the volumes"));
+            mismatches.push(mismatch);
         }
         if !mismatches.is_empty() {
             return Err(mismatches);
@@ -636,6 +636,17 @@ impl Workload {
             is_spare: self.instances.has((run, index), Mark::NeedsSpare),
         };
         self.instances.launch(instance, cx);
+    }
+}
+
+/// Checks that no task that the records lack can have the volumes of an instance.
+fn check_unknown_users(app: &App, index: u32, agent: &AgentId, cx: &Context) -> Option<Mismatch> {
+    if may_have_stray(app, agent, cx) {
+        Some(Mismatch::Policy("a task that the backup lacks may use the volumes"))
+    } else if cx.volumes.mounted(app, index).any(ProjectVolume::awaits_inventory) {
+        Some(Mismatch::Policy("a replaced task may still use the volumes, and must end first"))
+    } else {
+        None
     }
 }
 

@@ -119,7 +119,7 @@ impl Owner {
             Action::Import => return self.start_transfer(world, Direction::Import),
             Action::Export => return self.start_transfer(world, Direction::Export),
             Action::DeleteVolume => random_volume(world).is_some_and(|any| delete(world, &any)),
-            Action::KeepVolume => undo_import(world),
+            Action::KeepVolume => keep_replaced_volume(world),
             Action::Replace => {
                 let index = pick(world, &[0, 0, 1]);
                 replace(world, &app, index)
@@ -263,15 +263,15 @@ pub fn replace(world: &mut World, app: &PathId, index: u32) -> bool {
     true
 }
 
-/// Returns to a replaced volume that is beside the current volume of its name.
-fn undo_import(world: &mut World) -> bool {
-    let all = volumes(world);
-    let earlier = all.iter().find(|old| {
-        let mut same = all.iter().filter(|new| (&new.key, &new.agent) == (&old.key, &old.agent));
-        old.standing == VolumeStanding::Replaced
-            && same.any(|new| new.standing == VolumeStanding::Current)
-    });
-    earlier.is_some_and(|old| keep(world, old))
+fn keep_replaced_volume(world: &mut World) -> bool {
+    let mut replaced = volumes(world);
+    replaced.retain(|volume| volume.standing == VolumeStanding::Replaced);
+    if replaced.is_empty() {
+        return false;
+    }
+
+    let chosen = pick(world, &replaced);
+    keep(world, &chosen)
 }
 
 fn command(world: &mut World, change: Change) -> bool {

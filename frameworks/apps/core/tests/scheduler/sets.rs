@@ -320,6 +320,38 @@ fn replace_starts_the_whole_set_anew_and_keep_returns_to_the_old_data() {
 }
 
 #[test]
+fn return_to_the_volume_of_a_cut_off_agent_waits_for_its_old_task() {
+    for (is_unreachable_first, fails_over) in [(true, false), (true, true), (false, false)] {
+        let mut world = World::running(2, &[user(DB, 100, &["data"])]);
+        let before = world.views(DB);
+        let old_task = world.ids(DB).remove(0);
+        let home = agent_of(&world, DB);
+        world.cluster.suspect(home, true);
+        if is_unreachable_first {
+            world.cluster.set_unreachable(home, true);
+        }
+        world.run(5.0);
+
+        replace_db(&mut world);
+        let old = volumes(&world, &VolumeStanding::Replaced);
+        force(&mut world, Command::KeepVolumes(old)).unwrap();
+        world.cluster.set_unreachable(home, true);
+        world.run(5.0);
+        if fails_over {
+            world.fail_over();
+        }
+
+        world.cluster.set_unreachable(home, false);
+        let end_ms = world.cluster.now_ms + 60_000;
+        while world.step(end_ms) {
+            assert!(world.cluster.live_tasks().filter(|task| task.agent == home).count() <= 1);
+        }
+        assert_eq!(world.views(DB), before);
+        assert_ne!(world.ids(DB), [old_task]);
+    }
+}
+
+#[test]
 fn only_a_request_for_the_volume_deletes_it() {
     let mut world = shop(1);
     let before = world.views(DB);
