@@ -642,7 +642,10 @@ impl Workload {
 /// Checks that no task that the records lack can have the volumes of an instance.
 fn check_unknown_users(app: &App, index: u32, agent: &AgentId, cx: &Context) -> Option<Mismatch> {
     if may_have_stray(app, agent, cx) {
-        Some(Mismatch::Policy("a task that the backup lacks may use the volumes"))
+        Some(Mismatch::Policy(
+            "a task that the backup lacks may use the volumes; adopt or remove the project's held \
+             apps, which `mezzo app ls` lists",
+        ))
     } else if cx.volumes.mounted(app, index).any(ProjectVolume::awaits_inventory) {
         Some(Mismatch::Policy("a replaced task may still use the volumes, and must end first"))
     } else {
@@ -650,10 +653,12 @@ fn check_unknown_users(app: &App, index: u32, agent: &AgentId, cx: &Context) -> 
     }
 }
 
-/// Returns whether a task of `app` that is newer than the masters' backup may run on an agent.
+/// Returns whether an agent may run a task that is newer than the masters' backup, and beside which
+/// `app` must not start. Any app of the project may be the same writer under a new name.
 fn may_have_stray(app: &App, agent: &AgentId, cx: &Context) -> bool {
     let Some(strays) = cx.census.strays_on(agent) else { return cx.last_restore.lacks_agents() };
-    strays.iter().filter_map(|task| InstanceId::parse(task.as_str())).any(|id| id.app == app.id)
+    let mut ids = strays.iter().filter_map(|task| InstanceId::parse(task.as_str()));
+    ids.any(|id| id.app == app.id || (app.writes_mounts() && id.app.parent() == app.id.parent()))
 }
 
 /// Checks the problems and the region of an agent that is to get a new instance of `app`.

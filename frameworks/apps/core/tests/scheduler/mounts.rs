@@ -1,6 +1,6 @@
 //! The plans of apps that mount volumes of their project.
 
-use mezzo_apps_core::{Change, Source};
+use mezzo_apps_core::{Change, Command, Source};
 use mezzo_apps_model::apply_merge_patch;
 use serde_json::{Value, json};
 
@@ -149,6 +149,27 @@ fn renamed_service_ends_before_its_successor_starts() {
 
     release(&mut world, &[service("postgres", &["data"], json!({}))]);
     assert_eq!(world.views("/shop/postgres"), views);
+    assert_eq!(world.peak_tasks, 1);
+}
+
+#[test]
+fn restored_service_does_not_start_beside_its_renamed_successor() {
+    let mut world = with_apps(&[service("db", &["data"], json!({}))]);
+    let views = world.views("/shop/db");
+    let backup = world.records.clone();
+    release(&mut world, &[service("postgres", &["data"], json!({}))]);
+
+    world.restore(&backup);
+    world.run(60.0);
+    world.execute(Command::Adopt(id("/shop/db"))).unwrap();
+    world.run(60.0);
+    assert!(world.ids("/shop/db").is_empty());
+    let explanation = world.explain("/shop/db");
+    assert!(explanation.ends_with("held apps, which `mezzo app ls` lists"), "{explanation}");
+
+    world.execute(Command::Discard(id("/shop/postgres"))).unwrap();
+    world.run(120.0);
+    assert_eq!(world.views("/shop/db"), views);
     assert_eq!(world.peak_tasks, 1);
 }
 
