@@ -292,8 +292,9 @@ pub(super) fn replace(state: &mut State, call: &mut Call) -> Reply {
     let app = call.managed_app(state)?;
     // The new instance reserves resources and creates volumes.
     changes::check_run(state, call, &app)?;
-    // Other apps of the project may lose their data too.
-    if app.mounts().iter().any(|mount| !mount.is_anonymous_in(&app.id)) {
+    // Other apps of the project may lose their data too, even if only an earlier release of this
+    // app shares their volumes.
+    if !app.is_resident() {
         call.caller.check_manage_group(&app.volume_project())?;
     }
 
