@@ -27,7 +27,7 @@ pub(crate) struct KeptReservation {
     /// See [`Instance::precedence`].
     #[serde(default)]
     pub precedence: u64,
-    /// Number of the instance's last task.
+    /// Number of the instance's last task; 0 if no record has known the instance.
     pub incarnation: u64,
     /// True if the instance had the goal [`Goal::Replaced`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -47,6 +47,11 @@ impl KeptReservation {
             incarnation: instance.task.incarnation,
             is_replaced: instance.goal == Goal::Replaced,
         }
+    }
+
+    /// Returns whether an inventory has found the volumes, which a backup had lacked.
+    pub fn was_found(&self) -> bool {
+        self.incarnation == 0
     }
 
     /// Returns whether an instance of `app` can use exactly these volumes.

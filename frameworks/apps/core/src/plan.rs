@@ -173,9 +173,12 @@ impl Plan {
         self.apps.iter().map(|(id, transition)| (id, transition.new.as_deref())).collect()
     }
 
-    /// Returns whether the plan changes no app and no group.
+    /// Returns whether the plan changes no app, no group and no volume.
     pub fn is_empty(&self) -> bool {
-        self.apps.is_empty() && self.groups.is_empty() && self.numbered_release().is_none()
+        self.apps.is_empty()
+            && self.groups.is_empty()
+            && self.carry_over.volumes.is_empty()
+            && self.numbered_release().is_none()
     }
 
     /// Returns the apps that are removed when the release has succeeded.

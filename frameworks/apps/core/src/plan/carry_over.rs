@@ -163,10 +163,17 @@ fn candidates(draft: &Draft, workloads: &Workloads, cx: &Context) -> Vec<PathId>
     let mut ranked = Vec::new();
     for id in ids {
         let last = draft.catalog.last_definition(id);
-        // A backup of the masters may lack the definition.
+        let is_from_compose = draft.app(id).is_some_and(|new| new.mezzo.image_volumes.is_some());
         let is_service = match &last {
-            Some(last) => last.predates_mounts(),
-            None => draft.app(id).is_some_and(|new| new.mezzo.image_volumes.is_some()),
+            Some(last) if last.predates_mounts() => true,
+            // A backup of the masters may lack the definition of 0.2, and the volumes' agent may
+            // return only after the file was applied again.
+            Some(_) => {
+                is_from_compose
+                    && is_redefined(id, draft)
+                    && cx.kept.of_app(id).any(KeptReservation::was_found)
+            }
+            None => is_from_compose,
         };
         if is_service {
             let is_defined = draft.catalog.app(id).is_some();
@@ -200,7 +207,12 @@ fn reservations_of(
         }
     }
     for kept in cx.kept.of_app(id) {
-        if !kept.is_replaced && last.as_ref().is_none_or(|last| kept.fits(last)) {
+        let would_resume = match &last {
+            Some(last) if last.predates_mounts() => kept.fits(last),
+            Some(_) => kept.was_found(),
+            None => true,
+        };
+        if would_resume && !kept.is_replaced {
             found.push((Goal::Kept, kept.clone()));
         }
     }

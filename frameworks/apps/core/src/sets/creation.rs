@@ -39,6 +39,11 @@ pub(super) enum Ban {
     )]
     Restore,
     #[error(
+        "an agent has returned with the volume that {0} had in Mezzo 0.2; apply the Compose file \
+         again, which passes that volume to the project"
+    )]
+    NotCarriedOver(PathId),
+    #[error(
         "a project may have {PROJECT_VOLUMES_MAX} volumes; delete unused volumes with \
          `mezzo app volumes rm`"
     )]
@@ -106,6 +111,8 @@ impl<'a> Creation<'a> {
             Some(Ban::Doubt(doubt))
         } else if starts_empty && cx.last_restore.lacks_agents() {
             Some(Ban::Restore)
+        } else if let Some(service) = self.set.apps().find(|app| self.has_old_volume(app, cx)) {
+            Some(Ban::NotCarriedOver(service.id.clone()))
         } else if !cx.volumes.has_room_for(&self.app.volume_project(), self.volumes.len()) {
             Some(Ban::TooMany)
         } else if !self.volumes.keys().all(VolumeId::fits) {
@@ -115,6 +122,14 @@ impl<'a> Creation<'a> {
         } else {
             None
         }
+    }
+
+    /// Returns whether a Compose service has the data of a missing volume in a volume of Mezzo 0.2.
+    fn has_old_volume(&self, app: &App, cx: &Context) -> bool {
+        let found = cx.kept.of_app(&app.id).filter(|kept| kept.was_found());
+        let mut disks = found.flat_map(|kept| &kept.disks);
+        app.mezzo.image_volumes.is_some()
+            && disks.any(|disk| self.volumes.keys().any(|key| key.name == disk.name))
     }
 
     /// Returns the volumes and, for a new set, the room of all its instances.

@@ -293,8 +293,10 @@ impl Workload {
         let mut instances = Vec::from_iter(self.instances().cloned());
         for instance in &mut instances {
             self.instances.forget(&instance.id, cx);
-            instance.app = Arc::new(instance.app.carried_over(&service.successors));
-            instance.task.predates_mounts = instance.app.has_mounts();
+            if instance.app.predates_mounts() {
+                instance.app = Arc::new(instance.app.carried_over(&service.successors));
+                instance.task.predates_mounts = instance.app.has_mounts();
+            }
             if let Some(index) = service.indexes.get(&instance.id) {
                 instance.give_up_volumes(*index);
             }

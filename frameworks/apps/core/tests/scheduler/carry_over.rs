@@ -6,7 +6,7 @@ use mezzo_apps_model::api::StartTransfer;
 use serde_json::{Value, json};
 
 use crate::mounts::{dry_run, service, with_apps};
-use crate::projects::release;
+use crate::projects::{file, release};
 use crate::world::{Records, World, by_ann, id};
 
 const DB: &str = "/shop/db";
@@ -169,6 +169,29 @@ fn volume_is_carried_over_again_after_the_restore_of_an_earlier_backup() {
     restart(&mut world);
     assert_eq!(world.views(DB), volumes);
     assert_eq!(world.cluster.volumes().len(), 1);
+}
+
+#[test]
+fn service_waits_for_an_old_volume_that_appears_after_its_file() {
+    let mut world = with_apps(&[]);
+    let backup = world.records.clone();
+    release(&mut world, &old_service(json!({})));
+    let volumes = held_volumes(&world);
+    release(&mut world, &new_service(json!({"instances": 0})));
+
+    world.cluster.set_unreachable(volumes[0].0, true);
+    world.restore(&backup);
+    world.run(60.0);
+    release(&mut world, &new_service(json!({})));
+    world.cluster.set_unreachable(volumes[0].0, false);
+    world.run(120.0);
+    assert_eq!(world.cluster.volumes().len(), 1);
+    assert!(world.explain(DB).contains("apply the Compose file again"), "{}", world.explain(DB));
+
+    let plan = world.plan(file(&world, &new_service(json!({}))), by_ann(Source::File)).unwrap();
+    assert!(!plan.is_empty());
+    release(&mut world, &new_service(json!({})));
+    assert_eq!(world.views(DB), volumes);
 }
 
 #[test]
