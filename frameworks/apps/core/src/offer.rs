@@ -254,7 +254,7 @@ impl Offer {
         let id = RoomId::of(app);
         let reservation = cx.engine.reservation(&app.id, &(&id).into());
         let room = cx.rooms.get_or_create(&id, &self.agent().id);
-        self.change_reservation(|pool| room.take(&app.id, demand, &reservation, pool))
+        self.change_reservation(|pool| room.take(app, demand, &reservation, pool))
     }
 
     /// Returns the size of the launches so far.

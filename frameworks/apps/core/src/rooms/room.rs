@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mezzo_apps_model::PathId;
+use mezzo_apps_model::{App, PathId};
 use mezzo_instances::Reservation;
 use mezzo_toolkit::{Allocation, Demand, Mismatch, OfferPool};
 use mezzo_types::Now;
@@ -21,6 +21,8 @@ pub(crate) struct Share {
     pub wanted: Size,
     /// The size of the app's tasks.
     pub used: Size,
+    /// True if the app is scaled to 0, so that one-off jobs may borrow its share.
+    pub is_stopped: bool,
     /// The size that is known to be reserved, including `used`.
     granted: Size,
 }
@@ -50,6 +52,7 @@ pub(crate) struct Room {
 impl Room {
     /// Replaces the wanted and used sizes. Returns true if they have changed.
     pub fn set_shares(&mut self, mut shares: BTreeMap<PathId, Share>) -> bool {
+        deduct_loans(&mut shares);
         for (app, share) in &mut shares {
             share.granted = self.share(app).granted.min(share.wanted).max(share.used);
         }
@@ -140,23 +143,27 @@ impl Room {
     }
 
     /// Takes the resources for a task of `app`. The room grows if the app's share is too small, so
-    /// that the idle shares of the other apps stay.
+    /// that the idle shares of the other apps stay. Only a one-off job uses those of stopped apps.
     pub fn take(
         &mut self,
-        app: &PathId,
+        app: &App,
         demand: &Demand,
         reservation: &Reservation,
         offer: &mut OfferPool,
     ) -> Result<Allocation, Vec<Mismatch>> {
         let size = Size::of(demand);
         let mut needed = size;
-        if !self.idle(app).covers(size) {
+        if !self.idle(&app.id).covers(size) {
+            let may_borrow = app.one_off().is_some();
+            let others =
+                self.shares.iter().filter(|(id, _)| **id != app.id).map(|(_, share)| share);
+            let staying = others.filter(|share| !(may_borrow && share.is_stopped));
             let offered = Size::of_resources(&reservation.unused(offer));
-            needed += offered.min(self.total_idle() - self.idle(app));
+            needed += offered.min(staying.map(Share::idle).sum());
         }
         let allocation = reservation.take_enlarged(offer, &needed.demand(&demand.role), demand)?;
 
-        let share = self.shares.entry(app.clone()).or_default();
+        let share = self.shares.entry(app.id.clone()).or_default();
         share.used += size;
         share.granted = share.granted.max(share.used);
         Ok(allocation)
@@ -173,5 +180,18 @@ impl Room {
 
     fn total_idle(&self) -> Size {
         self.shares.values().map(Share::idle).sum()
+    }
+}
+
+/// Lowers the shares of stopped apps by the tasks without a share, such as those of one-off jobs.
+/// The room would otherwise evict other tasks to reserve the borrowed size again.
+fn deduct_loans(shares: &mut BTreeMap<PathId, Share>) {
+    let borrowers = shares.values().filter(|share| share.wanted == Size::default());
+    let mut borrowed: Size = borrowers.map(|share| share.used).sum();
+
+    for share in shares.values_mut().filter(|share| share.is_stopped) {
+        let loan = borrowed.min(share.wanted - share.used);
+        share.wanted = share.wanted - loan;
+        borrowed = borrowed - loan;
     }
 }

@@ -228,7 +228,9 @@ impl Project {
 
         let mut shares: BTreeMap<Site, BTreeMap<PathId, Share>> = BTreeMap::new();
         for ((site, app, _), size) in sizes {
-            shares.entry(site).or_default().entry(app.clone()).or_default().wanted += size;
+            let share = shares.entry(site).or_default().entry(app.clone()).or_default();
+            share.wanted += size;
+            share.is_stopped = self.users.get(app).is_some_and(User::is_stopped);
         }
         for (app, user) in &self.users {
             for (site, size) in &user.activity.used {

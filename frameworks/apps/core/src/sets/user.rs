@@ -69,6 +69,11 @@ impl User {
         Some(user)
     }
 
+    /// Returns whether the app is scaled to 0. A job may start a run at any time.
+    pub fn is_stopped(&self) -> bool {
+        !self.activity.should_run && self.releases.iter().all(|app| app.mezzo.job.is_none())
+    }
+
     /// Returns each release with each index.
     pub fn members(&self) -> impl Iterator<Item = (Arc<App>, u32)> {
         self.releases.iter().flat_map(|app| self.indexes.iter().map(|index| (app.clone(), *index)))

@@ -5,7 +5,7 @@ use mezzo_apps_core::{
     VolumeId, VolumeStanding,
 };
 use mezzo_apps_model::Direction;
-use mezzo_apps_model::api::StartTransfer;
+use mezzo_apps_model::api::{RunCommand, StartTransfer};
 use mezzo_proto::v1::TaskState;
 use mezzo_types::Resources;
 use serde_json::{Value, json};
@@ -196,6 +196,27 @@ fn crashed_instance_keeps_its_room() {
     world.run(120.0);
     assert_eq!([DB, "/shop/api", "/other"].map(|app| world.ids(app).len()), [1, 0, 0]);
     assert_explains(&world, "/shop/api", "which has its volumes: not enough mem");
+}
+
+#[test]
+fn one_off_command_borrows_the_room_of_a_stopped_app() {
+    let mut world = World::running(1, &[user(DB, 6000, &["data"])]);
+    let command = vec!["check".to_owned()];
+    let command = RunCommand { command, detach: true, ..RunCommand::default() };
+    let plan = world.change(Change::Run(id(DB), command));
+    let job = plan.apps.keys().next().unwrap().as_str();
+    world.run(30.0);
+    assert!(world.ids(job).is_empty());
+
+    world.update(DB, json!({"instances": 0}));
+    world.put(&[app("/other", 1, json!({"mem": 6000}))]);
+    world.run(60.0);
+    assert_eq!(world.ids(job).len(), 1);
+    assert_eq!(room_mb(&world, 0), 6000.0);
+
+    world.cluster.report(&world.ids(job)[0], TaskState::TaskFinished);
+    world.run(60.0);
+    assert_eq!(room_mb(&world, 0), 6000.0);
 }
 
 #[test]
