@@ -2,6 +2,7 @@
 
 use mezzo_apps_model::{Invalid, PathId, VolumeKey};
 
+use super::mounts::PROJECT_MOUNTS_MAX;
 use crate::project_volumes::PROJECT_VOLUMES_MAX;
 
 #[derive(Debug, thiserror::Error)]
@@ -13,6 +14,11 @@ pub(crate) enum MountError {
          unused volumes with `mezzo app volumes rm`"
     )]
     TooMany(PathId),
+    #[error(
+        "the instances of {0} would have more than {PROJECT_MOUNTS_MAX} mounts together; run fewer \
+         replicas, or mount fewer volumes"
+    )]
+    TooManyMounts(PathId),
     #[error(
         "{app} cannot mount the volume {name}, which belongs to another role; use that role, or \
          another name"

@@ -12,6 +12,10 @@ use crate::project_volumes::{PROJECT_VOLUMES_MAX, ProjectVolumes};
 use crate::sets::VolumeSet;
 use crate::{ProjectVolume, VolumeId};
 
+/// Maximum number of mounts in all instances of a project. Each review of the project visits all
+/// these mounts, and no quota limits the instances that do not fit.
+pub(super) const PROJECT_MOUNTS_MAX: usize = 8192;
+
 /// A project as a draft would leave it.
 pub(crate) struct ProjectMounts<'a> {
     draft: &'a Draft<'a>,
@@ -75,6 +79,13 @@ impl ProjectMounts<'_> {
     }
 
     fn check_count(&self, id: &PathId, stored: &ProjectVolumes) -> Result<(), MountError> {
+        let mount_count = |app: &Arc<App>| {
+            (app.index_count() as usize).clamp(1, PROJECT_VOLUMES_MAX) * app.mounts().len()
+        };
+        if self.apps.iter().map(mount_count).sum::<usize>() > PROJECT_MOUNTS_MAX {
+            return Err(MountError::TooManyMounts(id.clone()));
+        }
+
         let mut missing = BTreeSet::new();
         for app in &self.apps {
             let keys = distinct_indexes(app).flat_map(|index| app.volume_keys(index));

@@ -85,6 +85,7 @@ fn plan_refuses_mounts_that_cannot_work_or_would_hide_data() {
         (&[], json!({"mezzo": {"volumes": [external]}}), "volumes import /shop dump"),
         (&[], data_with("perReplica", true), "no longer see the data"),
         (&[], data_with("size", 500), "disagree about the size"),
+        (&["a", "b", "c", "d", "e", "f", "g", "h"], json!({"instances": 1024}), "8192 mounts"),
     ] {
         let plan = dry_run(&world, &[db.clone(), web.clone(), service("x", volumes, fields)]);
         assert!(plan.starts_with("/mezzo/volumes: ") && plan.contains(error), "{error}: {plan}");
