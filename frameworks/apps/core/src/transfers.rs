@@ -147,7 +147,7 @@ fn check_access(key: &VolumeKey, mounts: &[Mount], cx: &Context) -> Result<(), T
     }
 
     for (app, _) in mounts {
-        if !app.container_request().is_ok_and(|request| request.has_user_namespace()) {
+        if !app.has_user_namespace() {
             return Err(TransferError::HostOwners { key: key.clone(), app: app.id.clone() });
         }
     }

@@ -47,12 +47,8 @@ impl CarryOver {
                 continue;
             }
 
-            let is_taken =
-                cx.volumes.of_project(&project).chain(&carry_over.volumes).any(|volume| {
-                    volume.claims_name()
-                        && volume.key.project == project
-                        && names.contains(&volume.key.name)
-                });
+            let is_taken = (carry_over.named_volumes(&project, &cx.volumes))
+                .any(|volume| names.contains(&volume.key.name));
             // After a restore of the masters, a service may find later volumes under its own
             // names. The volumes of any other service stay with that service.
             let has_claim = is_redefined(&id, draft) && draft.catalog.app(&id).is_some();
@@ -106,6 +102,16 @@ impl CarryOver {
         if !service.successors.is_empty() || old.is_some_and(|old| old.is_resident()) {
             self.services.insert(id.clone(), service);
         }
+    }
+
+    /// Returns the volumes of a project that claim their names after the carry-over.
+    pub fn named_volumes<'a>(
+        &'a self,
+        project: &PathId,
+        stored: &'a ProjectVolumes,
+    ) -> impl Iterator<Item = &'a ProjectVolume> {
+        let carried = self.volumes.iter().filter(move |volume| volume.key.project == *project);
+        stored.of_project(project).chain(carried).filter(|volume| volume.claims_name())
     }
 
     /// Must precede the plan's new definitions.

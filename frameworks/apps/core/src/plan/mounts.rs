@@ -7,7 +7,7 @@ use std::sync::Arc;
 use mezzo_apps_model::{App, PathId, ProjectMount, VolumeKey};
 use mezzo_toolkit::{AgentProfile, Operator, Placement};
 
-use super::{Draft, MountError};
+use super::{CarryOver, Draft, MountError};
 use crate::project_volumes::{PROJECT_VOLUMES_MAX, ProjectVolumes};
 use crate::sets::VolumeSet;
 use crate::{ProjectVolume, VolumeId};
@@ -30,12 +30,12 @@ pub(crate) struct ProjectMounts<'a> {
 }
 
 impl ProjectMounts<'_> {
-    /// Checks all projects of a draft. `carried` are the volumes that the same plan records.
+    /// Checks all projects of a draft.
     pub fn check(
         draft: &Draft,
         pruned: &BTreeSet<PathId>,
         stored: &ProjectVolumes,
-        carried: &[ProjectVolume],
+        carry_over: &CarryOver,
     ) -> Result<(), MountError> {
         let changed = draft.apps.values().flatten().filter(|app| {
             app.has_mounts() && draft.catalog.app(&app.id).is_none_or(|old| needs_check(old, app))
@@ -48,12 +48,10 @@ impl ProjectMounts<'_> {
                     || (app.one_off().is_some() && !draft.apps.contains_key(&app.id));
                 app.has_mounts() && app.volume_project() == id && !is_leaving
             });
-            let claiming = (stored.of_project(&id).chain(carried))
-                .filter(|volume| volume.key.project == id && volume.claims_name());
 
             let mut volumes = BTreeMap::new();
             let mut contested = BTreeSet::new();
-            for volume in claiming {
+            for volume in carry_over.named_volumes(&id, stored) {
                 if volumes.insert(&volume.key, volume).is_some() {
                     contested.insert(&volume.key);
                 }

@@ -37,8 +37,7 @@ impl<'a> VolumeEffects<'a> {
 
         let mut sentences = Vec::new();
         for (project, apps) in by_project {
-            let volumes = (stored.of_project(&project).chain(&plan.carry_over.volumes))
-                .filter(|volume| volume.key.project == project && volume.claims_name());
+            let volumes = plan.carry_over.named_volumes(&project, stored);
             let volumes = volumes.map(|volume| (&volume.key, volume)).collect();
             let effects = VolumeEffects { project, plan, catalog, apps, volumes };
 

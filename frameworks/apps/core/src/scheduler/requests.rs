@@ -376,7 +376,7 @@ impl Scheduler {
         release.changes_pruning = changes_pruning;
 
         let carry_over = CarryOver::plan(&mut draft, &self.workloads, &self.cx)?;
-        ProjectMounts::check(&draft, &release.pruned, &self.cx.volumes, &carry_over.volumes)?;
+        ProjectMounts::check(&draft, &release.pruned, &self.cx.volumes, &carry_over)?;
 
         let plan =
             Plan { release: Some(Arc::new(release)), carry_over, ..draft.finish(&self.workloads)? };

@@ -9,6 +9,7 @@ use mezzo_apps_model::{App, PathId, VolumeKey};
 use mezzo_instances::deliberate_bug::{Bug, is_on};
 use mezzo_proto::v1::scheduler;
 use mezzo_toolkit::{AgentProfile, Demand, Mismatch, Placement, Rejections, Statement};
+use mezzo_types::top_level_role;
 
 use super::VolumeSet;
 use super::user::User;
@@ -220,7 +221,7 @@ impl<'a> Creation<'a> {
     fn check_share(&self, offer: &Offer, cx: &Context) -> Option<Mismatch> {
         let agent = &offer.agent().id;
         let role = &self.app.role;
-        let is_of_team = |other: &str| other.split('/').next() == role.split('/').next();
+        let is_of_team = |other: &str| top_level_role(other) == top_level_role(role);
         let held = cx.volumes.on_agent(agent).filter(|volume| is_of_team(&volume.role));
         let held_mb = held.map(|volume| volume.size_mb).sum();
 
