@@ -20,8 +20,11 @@ use crate::simulation::{AGENTS, check_final_state, chosen_seed, end_faults, faul
 use crate::world::{Records, World, id};
 
 const STEPS: usize = 24;
-/// Number of seeds within which each action must succeed, and each deliberate bug must be found.
+/// Number of seeds within which each action must succeed.
 const SEEDS: u64 = 40;
+/// Number of seeds within which each deliberate bug must be found. In most seeds, a lost volume
+/// breaks `one-agent` before a task can break `one-volume`.
+const BUG_SEEDS: u64 = 200;
 /// The disks never fill.
 const DISK_MB: u64 = 1_000_000;
 
@@ -49,7 +52,7 @@ fn each_deliberate_bug_breaks_its_invariant() {
         (Bug::DeletesUnmountedVolumes, "only-requested"),
     ] {
         switch(Some(bug));
-        let mut panics = (0..SEEDS).filter_map(|seed| catch_unwind(|| simulate(seed)).err());
+        let mut panics = (0..BUG_SEEDS).filter_map(|seed| catch_unwind(|| simulate(seed)).err());
         let is_found = panics.any(|panic| {
             panic.downcast_ref::<String>().is_some_and(|message| message.contains(invariant))
         });
