@@ -188,7 +188,7 @@ fn caller_sees_and_changes_only_own_group() {
 
     assert_ann_cannot_see_bank(&secured);
     assert_ann_is_forbidden(&secured, &vault, &task, &created["deployments"][0]);
-    assert_ann_cannot_use_volume(&secured, "/bank", "shop");
+    assert_ann_cannot_use_volume(&secured, "/bank", "bank");
     assert_ann_cannot_use_volume(&secured, "/shop/audit", "marathon");
 
     let flags = tls_flags(&secured.cluster.directory().display().to_string(), "ann");
@@ -278,7 +278,7 @@ fn assert_ann_is_forbidden(secured: &Secured, vault: &Value, task: &Value, deplo
     }
 }
 
-/// Creates a volume of which ann has either the project or the role.
+/// Creates a volume whose role ann lacks. She may have its project.
 fn assert_ann_cannot_use_volume(secured: &Secured, project: &str, role: &str) {
     let has_project = project.starts_with("/shop/");
     let path = |endpoint: &str| format!("/mezzo/v1/{endpoint}{project}");
