@@ -1,6 +1,7 @@
 //! `mezzo app volumes`.
 
 mod archive;
+mod names;
 mod transfer;
 
 use std::future::pending;
@@ -11,6 +12,7 @@ use mezzo_apps_model::PathId;
 use mezzo_apps_model::api::{PREFIX, StartTransfer, Volume, VolumeState};
 use serde_json::json;
 
+use self::names::Names;
 use super::client::{Client, RequestError};
 use super::defaults::{Defaults, RelativeId};
 use super::list::{or_dash, word};
@@ -30,7 +32,13 @@ pub(super) enum VolumesCommand {
     },
     /// Replace or create a volume from an uncompressed tar archive on standard input. The former
     /// data is kept.
-    Import(TransferArguments),
+    Import {
+        #[command(flatten)]
+        transfer: TransferArguments,
+        /// Accept a name that the project does not have yet, such as that of an external volume.
+        #[arg(long)]
+        new: bool,
+    },
     /// Write a volume to standard output, as a tar archive.
     #[command(mut_arg("stop", |flag| flag.help("Stop the tasks that write to the volume meanwhile")))]
     Export(TransferArguments),
@@ -50,9 +58,9 @@ pub(super) enum VolumesCommand {
 
 #[derive(Debug, clap::Args)]
 pub(super) struct TransferArguments {
-    /// Project that owns the volume.
+    /// Project that owns the volume, or one of its apps.
     project: RelativeId,
-    /// Name of the volume, as `ls` shows it.
+    /// Name or ID of the volume, as `ls` or the plan of `apply` shows it.
     volume: String,
     /// Index of the replica, if each replica has its own volume.
     #[arg(long)]
@@ -81,7 +89,7 @@ pub(super) struct RemoveArguments {
 pub(super) async fn run(client: &Client, command: VolumesCommand) -> Result<(), Failure> {
     match command {
         VolumesCommand::Ls { name } => print_list(client, &name.find(client).await?).await,
-        VolumesCommand::Import(arguments) => arguments.import(client).await,
+        VolumesCommand::Import { transfer, new } => transfer.import(client, new).await,
         VolumesCommand::Export(arguments) => arguments.export(client).await,
         VolumesCommand::Keep { project, ids } => {
             keep(client, &project.find(client).await?, &ids).await
@@ -133,16 +141,16 @@ pub(super) async fn import(
 }
 
 impl TransferArguments {
-    async fn import(&self, client: &Client) -> Result<(), Failure> {
+    async fn import(&self, client: &Client, is_new: bool) -> Result<(), Failure> {
         if io::stdin().is_terminal() {
             return Err(Failure::new("standard input is a terminal, and not an archive")
                 .hint("add `< FILE.tar` to the command"));
         }
 
-        let (project, request) = self.request(client).await?;
+        let (project, request) = self.request(client, is_new).await?;
         let name = request.name.clone();
-        let is_target =
-            |volume: &Volume| volume.name == name && volume.index == self.index.unwrap_or(0);
+        let index = request.index.unwrap_or(0);
+        let is_target = |volume: &Volume| volume.name == name && volume.index == index;
         let mut former = of_project(client, &project).await?;
         former.retain(|volume| is_target(volume) && volume.state.is_current());
         transfer::import(client, &project, request, io::stdin(), Interrupts::listen()?.next())
@@ -173,15 +181,21 @@ impl TransferArguments {
             .hint("add `> FILE.tar` to the command"));
         }
 
-        let (project, request) = self.request(client).await?;
+        let (project, request) = self.request(client, false).await?;
         transfer::export(client, &project, request, Interrupts::listen()?.next()).await
     }
 
-    async fn request(&self, client: &Client) -> Result<(PathId, StartTransfer), Failure> {
-        let project = self.project.find_project(client).await?;
-        let role = Defaults::of(&client.global).role_in(&project).map(str::to_owned);
-        let name = self.volume.clone();
-        Ok((project, StartTransfer { name, index: self.index, role, stop: self.stop }))
+    async fn request(
+        &self,
+        client: &Client,
+        is_new: bool,
+    ) -> Result<(PathId, StartTransfer), Failure> {
+        let names = Names::fetch(client, &self.project.find_project(client).await?).await?;
+        let (name, index) = names.resolve(&self.volume, is_new)?;
+
+        let role = Defaults::of(&client.global).role_in(&names.project).map(str::to_owned);
+        let request = StartTransfer { name, index: self.index.or(index), role, stop: self.stop };
+        Ok((names.project, request))
     }
 }
 
@@ -214,7 +228,7 @@ async fn remove(client: &Client, arguments: RemoveArguments) -> Result<(), Failu
         return Err(Failure::new(format!(
             "{id} has no kept volumes of instances, and no replaced volumes"
         ))
-        .hint("name a project and its volume; `mezzo app volumes ls` lists both"));
+        .hint("to delete a volume of a project, add its name or ID from `mezzo app volumes ls`"));
     };
 
     if dry_run {
@@ -272,7 +286,8 @@ pub(super) fn deletion(volume: &Volume) -> String {
 }
 
 pub(super) fn retention(volume: &Volume) -> String {
-    format!("{} keeps {}", volume.app, describe(volume))
+    let remark = if volume.state == VolumeState::Replaced { ", which was replaced" } else { "" };
+    format!("{} keeps {}{remark}", volume.app, describe(volume))
 }
 
 fn describe(volume: &Volume) -> String {

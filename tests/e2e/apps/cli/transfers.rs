@@ -33,6 +33,9 @@ fn only_complete_archives_of_its_own_team_replace_a_volume() -> Result<()> {
     ann.script(CREATE_ARCHIVE)?;
     ann.script("mezzo app volumes import shop data < in.tar")?;
 
+    let misspelt = error_of(&ann, "mezzo app volumes import shop shop_data < in.tar");
+    assert_contains(&misspelt, "its volumes are data");
+
     // tar accepts this stream, which ends after its first entry.
     let broken = error_of(&ann, "head -c 512 in.tar | mezzo app volumes import shop data");
     assert_contains(&broken, "breaks off after 512 bytes");

@@ -25,8 +25,8 @@ pub(crate) enum MountError {
     )]
     Role { app: PathId, name: String },
     #[error(
-        "the external volume {key} does not exist; create it with `mezzo app volumes import {} {}`, \
-         or start empty with a name that is neither `external` nor a path",
+        "the external volume {key} does not exist; create it with `mezzo app volumes import {} {} \
+         --new`, or start empty with a name that is neither `external` nor a path",
         .key.project, .key.name
     )]
     External { key: VolumeKey },
