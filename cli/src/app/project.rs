@@ -193,7 +193,7 @@ pub(super) async fn remove(
     lines.extend(remarks);
     lines.push(format!("{id}: remove, with the list of its releases"));
 
-    let path = format!("/v2/groups{id}?force={}", flags.force);
+    let path = format!("/v2/groups{id}?force={}&cancelDeployments=true", flags.force);
     let started = match Started::request(client, Method::DELETE, &path, flags).await {
         // An earlier removal has left only the volumes.
         Err(RequestError::Refused(StatusCode::NOT_FOUND, _)) => Started::default(),

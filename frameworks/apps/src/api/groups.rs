@@ -119,5 +119,9 @@ fn update_with(state: &mut State, call: &Call, body: Value) -> Reply {
 pub(super) fn remove(state: &mut State, call: &mut Call) -> Reply {
     let id = call.id()?;
     call.caller.check_manage_group(&id)?;
-    Ok(response::deployment(&*changes::deploy(state, call, Change::RemoveGroup(id))?))
+    let plan = changes::plan(state, call, Change::RemoveGroup(id))?;
+
+    let mut force = changes::Force::requested(call.flag("force"));
+    force.replaces_deployments |= call.flag("cancelDeployments");
+    Ok(response::deployment(&*changes::start(state, call, plan, force)?))
 }
