@@ -179,8 +179,13 @@ impl Scheduler {
         })
     }
 
-    /// Returns whether an app waits for offers that no quota limit is known to withhold.
+    /// Returns whether an app waits for offers of any agent that no quota limit is known to
+    /// withhold.
     pub fn waits_for_offers(&self, id: &PathId) -> bool {
+        if self.volume_report(id).is_some_and(|report| report.has_all_volumes()) {
+            return false;
+        }
+
         let is_limited = self.workloads.get(id).and_then(Workload::quota_phrase).is_some();
         let lacks_resources =
             self.queue.get(id).is_some_and(|(need, offers)| self.lacks_resources(need, offers));

@@ -1,6 +1,6 @@
 //! The reasons why an app waits for its volumes, its room or their agent.
 
-use mezzo_apps_model::App;
+use mezzo_apps_model::{App, PathId};
 use mezzo_toolkit::{AgentProfile, Demand, Mismatch, Rejections, mark_gone_advice};
 use mezzo_types::Quantities;
 
@@ -27,6 +27,11 @@ impl<'a> Report<'a> {
     pub fn doubt(&self) -> Option<VolumeWait> {
         let mut keys = self.user.members().flat_map(|(app, index)| app.volume_keys(index));
         keys.find_map(|key| self.cx.volumes.doubt(&key))
+    }
+
+    /// Returns whether all volumes exist, so that only their agents can help.
+    pub fn has_all_volumes(&self) -> bool {
+        self.first_wait().is_none()
     }
 
     /// Returns the offers that did not fit the first of the app's sets that lacks volumes.
@@ -166,7 +171,6 @@ impl<'a> Report<'a> {
     }
 
     fn absence_phrase(&self, home: &AgentProfile, index: u32) -> String {
-        let app = self.workload.id();
         let host = &home.hostname;
         let wait = format!("instance {index} waits for an offer of {host}, which has its volumes");
         let condition = self.cx.engine.conditions().get(&home.id);
@@ -175,12 +179,25 @@ impl<'a> Report<'a> {
         }
 
         let is_up = self.cx.growth.has_agent(&home.id) && condition.suspicion.is_none();
-        if is_up || self.workload.app().one_off().is_some() {
-            return wait;
+        match self.replaceable_instance(index) {
+            Some((app, index)) if !is_up => format!(
+                "{wait}; if that machine is lost, `mezzo app replace {app}.{index}` starts the \
+                 instance without its data"
+            ),
+            _ => wait,
         }
-        format!(
-            "{wait}; if that machine is lost, `mezzo app replace {app}.{index}` starts the \
-             instance without its data"
-        )
+    }
+
+    /// Returns the app's own instance. For a one-off job, returns an instance that shares a volume.
+    fn replaceable_instance(&self, index: u32) -> Option<(&'a PathId, u32)> {
+        let app = self.workload.app();
+        if app.one_off().is_none() {
+            return Some((&app.id, index));
+        }
+
+        let key = app.volume_keys(index).into_iter().next()?;
+        let members = &self.project.set_of(&key)?.members;
+        let (sharer, index) = members.iter().find(|(other, _)| other.mezzo.job.is_none())?;
+        Some((&sharer.id, *index))
     }
 }

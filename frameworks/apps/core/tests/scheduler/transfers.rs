@@ -191,6 +191,19 @@ fn refuses_a_volume_whose_files_belong_to_users_of_the_machine() {
 }
 
 #[test]
+fn transfer_that_waits_for_a_lost_machine_names_the_remedy() {
+    for direction in [Import, Export] {
+        let mut world = shop();
+        world.cluster.set_unreachable(world.views(DB)[0].0, true);
+        world.run(5.0);
+
+        let job = start(&mut world, direction, stopping());
+        let explanation = world.explain(job.as_str());
+        assert!(explanation.contains("`mezzo app replace /shop/db.0`"), "{explanation}");
+    }
+}
+
+#[test]
 fn import_after_a_replacement_does_not_wait_for_the_lost_machine() {
     let mut world = shop();
     world.cluster.set_unreachable(world.views(DB)[0].0, true);
