@@ -370,6 +370,7 @@ export type InstanceVolume = {
   maxSizeMb: number | null;
   usedMb: number | null;
   growthRefusal: string | null;
+  receivesFiles: boolean;
   deliveredFilesChanged: boolean;
   role: string;
   host: string;

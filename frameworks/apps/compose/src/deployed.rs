@@ -41,6 +41,16 @@ impl<'a> Deployed<'a> {
         current.any(|volume| volume.name == name && volume.delivered_files_changed)
     }
 
+    /// Returns whether releases send local files to the volume. Its record decides if its services
+    /// have been removed.
+    pub fn receives_files(&self, name: &str) -> bool {
+        if let Some(delivery) = self.delivery(name) {
+            return delivery.has_content();
+        }
+        let mut current = self.volumes.iter().filter(|volume| volume.state.is_current());
+        current.any(|volume| volume.name == name && volume.receives_files)
+    }
+
     /// Returns the paths whose volumes exist or are defined.
     pub fn volume_paths(&self) -> BTreeSet<PathName> {
         let defined = self.apps.iter().flat_map(|app| app.mounts()).map(|mount| &mount.name);

@@ -1,6 +1,6 @@
 //! Reads files and small directories of the user's machine.
 
-use std::fs::{self, File};
+use std::fs::{self, File, Metadata};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
@@ -109,16 +109,30 @@ fn list(directory: &Path) -> Result<Vec<String>, LocalError> {
 /// was cloned.
 pub(crate) fn config_file(path: &Path, target: String) -> Result<ConfigFile, LocalError> {
     let mut file = ConfigFile::new(target, read(path)?);
-    #[cfg(unix)]
-    let is_executable =
-        std::os::unix::fs::MetadataExt::mode(&path.metadata().map_err(unreadable(path))?) & 0o100
-            != 0;
-    #[cfg(not(unix))]
-    let is_executable = file.content.starts_with("#!");
+    let is_executable = match mode(&path.metadata().map_err(unreadable(path))?) {
+        Some(mode) => mode & 0o100 != 0,
+        None => file.content.starts_with("#!"),
+    };
     if is_executable {
         file.mode = "0555".parse().ok();
     }
     Ok(file)
+}
+
+/// Returns whether only the file's owner has permissions. Other systems than Unix have no modes.
+pub(crate) fn is_private(path: &Path) -> bool {
+    path.metadata().is_ok_and(|metadata| mode(&metadata).is_some_and(|mode| mode & 0o077 == 0))
+}
+
+#[cfg(unix)]
+#[expect(clippy::unnecessary_wraps, reason = "other systems have no modes")]
+fn mode(metadata: &Metadata) -> Option<u32> {
+    Some(std::os::unix::fs::MetadataExt::mode(metadata))
+}
+
+#[cfg(not(unix))]
+fn mode(_: &Metadata) -> Option<u32> {
+    None
 }
 
 /// Resolves a path that is absolute, begins with `~`, or is relative to `directory`.

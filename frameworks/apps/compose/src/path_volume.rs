@@ -10,7 +10,7 @@ use std::time::Duration;
 use mezzo_apps_model::{ConfigFile, Delivery};
 
 use crate::Translation;
-use crate::local::{LocalError, Tree};
+use crate::local::{self, LocalError, Tree};
 use crate::node::Node;
 use crate::path_name::PathName;
 use crate::project::Project;
@@ -135,7 +135,7 @@ impl LocalSource<'_> {
         let LocalSource { project, path, origin, .. } = *self;
         let remedy = format!("`--send {path}` sends the local files");
 
-        if stored.files.is_empty() || stored.files == self.nothing().files {
+        if !project.deployed.receives_files(path.as_str()) {
             // After a failed import, the volume must not start empty without the user's consent.
             let tree = if self.exists() { self.read().ok() } else { self.read_or_ask() };
             let has_files =
@@ -309,7 +309,16 @@ fn without_files(stored: &Delivery) -> Delivery {
 }
 
 fn writable_files(tree: &Tree) -> Vec<ConfigFile> {
-    tree.files.iter().map(|(_, file)| writable(file)).collect()
+    let mut files = Vec::new();
+    for (source, file) in &tree.files {
+        let mut file = writable(file);
+        // Programs such as Traefik refuse to store their keys in a file that other users can read.
+        if file.content.is_empty() && local::is_private(source) {
+            file.mode = "0600".parse().ok();
+        }
+        files.push(file);
+    }
+    files
 }
 
 /// Turns a read-only copy into a file of a volume. Only an executable copy has a mode.

@@ -338,6 +338,13 @@ impl ProjectVolumes {
         }
     }
 
+    /// Stores whether releases deliver files to a key's current volume.
+    pub fn set_receives_files(&mut self, key: &VolumeKey, receives: bool, store: &mut Store) {
+        if let Some(volume) = self.current(key).filter(|volume| volume.receives_files != receives) {
+            self.edit(&volume.id.clone(), store, |volume| volume.receives_files = receives);
+        }
+    }
+
     /// Makes the volume that `job` has filled current. Returns false if the job has no volume.
     pub fn finish_import(&mut self, job: &PathId, store: &mut Store) -> bool {
         let incoming = VolumeStanding::Incoming(job.clone());

@@ -415,6 +415,8 @@ pub struct Volume {
     pub used_mb: Option<f64>,
     /// The reason why the volume cannot grow as far as its use requires.
     pub growth_refusal: Option<String>,
+    /// True if the latest release that mounted the volume has delivered files with content.
+    pub receives_files: bool,
     /// True if a task has changed a file that a release delivered.
     pub delivered_files_changed: bool,
     pub role: String,

@@ -92,6 +92,13 @@ pub struct Delivery {
     pub sent_at: Option<Timestamp>,
 }
 
+impl Delivery {
+    /// Returns false for a volume that starts empty, or with empty files.
+    pub fn has_content(&self) -> bool {
+        self.files.iter().any(|file| !file.content.is_empty())
+    }
+}
+
 /// The identity of a project's volume. The keys of a project, and of a name, are adjacent.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct VolumeKey {

@@ -79,6 +79,7 @@ impl Checkout {
                 app: translation.group.clone(),
                 of_project: true,
                 name: mount.name.clone(),
+                receives_files: mount.delivery.as_ref().is_some_and(Delivery::has_content),
                 ..api::Volume::default()
             });
         }
@@ -337,6 +338,35 @@ fn directory_is_configuration_until_a_task_changes_it() {
     assert!(sent.mounts()[0].delivery.as_ref().unwrap().sent_at.is_some());
     checkout.options.volumes[0].delivered_files_changed = false;
     assert_eq!(checkout.apply(file), sent);
+}
+
+#[test]
+fn directory_keeps_its_kind_after_the_removal_of_its_services() {
+    let file = "./conf:/a ./data:/b";
+    let mut checkout = Checkout::with(&["conf/a"]);
+    checkout.apply(file);
+
+    checkout.options.apps.clear();
+    checkout.write("conf/a", "second");
+    checkout.write("data/db", "local");
+    assert_eq!(delivered(&checkout.apply(file)), ["a=second"]);
+}
+
+#[test]
+#[cfg(unix)]
+fn empty_private_file_stays_private() {
+    use std::os::unix::fs::PermissionsExt;
+
+    let file = "./acme.json:/a";
+    let mut checkout = Checkout::with(&[]);
+    checkout.write("acme.json", "");
+    let local = checkout.options.directory.join("acme.json");
+    fs::set_permissions(local, fs::Permissions::from_mode(0o600)).unwrap();
+
+    let first = checkout.apply(file);
+    assert_eq!(first.mounts()[0].files()[0].mode, "0600".parse().ok());
+    checkout.write("acme.json", "local");
+    assert_eq!(checkout.apply(file), first);
 }
 
 #[test]

@@ -18,6 +18,9 @@ pub struct ProjectVolume {
     pub size_mb: u64,
     /// The hard limit in the volume's latest mounts; `None` if its size follows its use.
     pub fixed_mb: Option<u64>,
+    /// True if the volume's latest mounts deliver files with content.
+    #[serde(default)]
+    pub receives_files: bool,
     pub standing: VolumeStanding,
     pub(crate) stage: Stage,
     /// The size towards which the volume grows.
@@ -73,6 +76,7 @@ impl ProjectVolume {
             agent: agent.clone(),
             size_mb,
             fixed_mb: None,
+            receives_files: false,
             standing: VolumeStanding::Current,
             stage: Stage::Used,
             wanted_mb: 0,

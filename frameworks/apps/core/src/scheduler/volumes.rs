@@ -81,6 +81,7 @@ impl Scheduler {
             max_size_mb: usage.map(|usage| usage.max_size_mb as f64),
             used_mb: usage.map(|usage| usage.used_bytes as f64 / f64::from(1 << 20)),
             growth_refusal: usage.and_then(|usage| usage.refusal.as_ref()).map(ToString::to_string),
+            receives_files: record.receives_files,
             delivered_files_changed: usage.is_some_and(|usage| usage.has_changed_files),
             role: role.clone(),
             host: agent.hostname.clone(),

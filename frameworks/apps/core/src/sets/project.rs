@@ -101,7 +101,7 @@ impl Project {
             self.rejections.clear();
         }
 
-        self.store_fixed_sizes(cx);
+        self.store_mount_options(cx);
         self.destroy_abandoned_volumes(cx);
         let shares = self.shares(cx);
         self.needs_revive |= cx.rooms.set_shares(&self.id, shares);
@@ -178,19 +178,28 @@ impl Project {
         placements
     }
 
-    /// Copies the hard limits into the records, where they outlast the definitions.
-    fn store_fixed_sizes(&self, cx: &mut Context) {
+    /// Copies the hard limits and the presence of files into the records, where they outlast the
+    /// definitions.
+    fn store_mount_options(&self, cx: &mut Context) {
         let mut sizes: BTreeMap<VolumeKey, Option<u64>> = BTreeMap::new();
+        let mut deliveries: BTreeMap<VolumeKey, bool> = BTreeMap::new();
         let instances = self.sets.iter().flat_map(VolumeSet::instances);
         for (app, index) in instances.filter(|(app, _)| app.one_off().is_none()) {
             for mount in app.mounts() {
-                let size = sizes.entry(app.volume_key(mount, *index)).or_default();
+                let key = app.volume_key(mount, *index);
+                if let Some(delivery) = &mount.delivery {
+                    *deliveries.entry(key.clone()).or_default() |= delivery.has_content();
+                }
+                let size = sizes.entry(key).or_default();
                 *size = mount.size.max(*size);
             }
         }
 
         for (key, size) in sizes {
             cx.volumes.set_fixed_size(&key, size, &mut cx.store);
+        }
+        for (key, has_content) in deliveries {
+            cx.volumes.set_receives_files(&key, has_content, &mut cx.store);
         }
     }
 

@@ -93,6 +93,20 @@ pub fn records() -> Records {
 }
 
 #[test]
+fn kept_volume_remembers_that_it_receives_files() {
+    let mut db = user(DB, 100, &["conf", "data"]);
+    db["mezzo"]["volumes"][0]["delivery"] = json!({"files": [{"path": "a", "content": "1"}]});
+    db["mezzo"]["volumes"][1]["delivery"] = json!({});
+    let mut world = World::running(1, &[db]);
+
+    world.change(Change::RemoveApp(id(DB)));
+    world.run(5.0);
+    world.fail_over();
+    let kept = world.scheduler.volumes(&id("/shop"));
+    assert_eq!(Vec::from_iter(kept.iter().map(|volume| volume.receives_files)), [true, false]);
+}
+
+#[test]
 fn new_set_gets_an_agent_that_suits_all_its_members() {
     let mut world = World::new(3);
     let [full, excluded] = [0, 1].map(|agent| world.cluster.agents[agent].hostname.clone());
