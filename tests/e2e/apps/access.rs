@@ -188,7 +188,7 @@ fn caller_sees_and_changes_only_own_group() {
 
     assert_ann_cannot_see_bank(&secured);
     assert_ann_is_forbidden(&secured, &vault, &task, &created["deployments"][0]);
-    assert_ann_cannot_use_volume(&secured, "/bank", "bank");
+    assert_ann_cannot_use_volume(&secured, "/bank", "marathon");
     assert_ann_cannot_use_volume(&secured, "/shop/audit", "marathon");
 
     let flags = tls_flags(&secured.cluster.directory().display().to_string(), "ann");
