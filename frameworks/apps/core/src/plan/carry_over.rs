@@ -59,21 +59,39 @@ impl CarryOver {
             if reservations.iter().any(|old| old.volume_state == VolumeState::Requested) {
                 return Err(MountError::Starting(id).into());
             }
-            carry_over.add(&id, &reservations, draft);
+            carry_over.add(&id, &reservations, &cx.volumes, draft);
         }
         Ok(carry_over)
     }
 
-    /// Adds a service. The position of a reservation becomes its index.
-    fn add(&mut self, id: &PathId, reservations: &[KeptReservation], draft: &mut Draft) {
+    /// Adds a service. The reservations get the free indexes in their order.
+    fn add(
+        &mut self,
+        id: &PathId,
+        reservations: &[KeptReservation],
+        stored: &ProjectVolumes,
+        draft: &mut Draft,
+    ) {
         let project = id.parent().unwrap_or_default();
         let old = draft.catalog.app(id);
         let has_replicas = reservations.len() > 1 || old.is_some_and(|old| old.instances > 1);
 
+        // After a restore of the masters, the volumes of a service can appear one by one.
+        let named =
+            Vec::from_iter(stored.of_project(&project).filter(|volume| volume.claims_name()));
+        let is_sibling = |other: InstanceId| {
+            other.app == *id && reservations.iter().all(|own| own.instance != other)
+        };
+        let siblings = named.iter().filter(|volume| volume.id.instance().is_some_and(is_sibling));
+        let taken = BTreeSet::from_iter(siblings.filter_map(|volume| volume.key.index));
+
         let mut service = CarriedService::default();
         for name in BTreeSet::from_iter(reservations.iter().flat_map(disk_names)) {
-            let per_replica =
-                has_replicas || draft.mounts_of(&project, name).any(|mount| mount.per_replica);
+            // A shared volume of the same name gets rivals, between which a user chooses.
+            let is_shared =
+                named.iter().any(|volume| volume.key.name == *name && volume.key.index.is_none());
+            let is_wanted = draft.mounts_of(&project, name).any(|mount| mount.per_replica);
+            let per_replica = !is_shared && (has_replicas || is_wanted);
             for mount in draft.mounts_of(&project, name) {
                 mount.per_replica = per_replica;
             }
@@ -81,7 +99,7 @@ impl CarryOver {
             service.successors.push(ProjectMount { per_replica, ..ProjectMount::new(name, "") });
 
             for (index, KeptReservation { instance, role, agent, disks, .. }) in
-                (0..).zip(reservations)
+                (0..).filter(|index| !taken.contains(index)).zip(reservations)
             {
                 let Some(disk) = disks.iter().find(|disk| disk.name == *name) else { continue };
                 let key = VolumeKey {

@@ -647,7 +647,9 @@ fn check_unknown_users(app: &App, index: u32, agent: &AgentId, cx: &Context) -> 
              apps, which `mezzo app ls` lists",
         ))
     } else if cx.volumes.mounted(app, index).any(ProjectVolume::awaits_inventory) {
-        Some(Mismatch::Policy("a replaced task may still use the volumes, and must end first"))
+        Some(Mismatch::Policy(
+            "the master's list of tasks must first show that no replaced task uses the volumes",
+        ))
     } else {
         None
     }

@@ -195,6 +195,28 @@ fn service_waits_for_an_old_volume_that_appears_after_its_file() {
 }
 
 #[test]
+fn old_volumes_that_appear_one_by_one_get_separate_indexes() {
+    let replicas = || json!({"instances": 2, "constraints": [["hostname", "UNIQUE"]]});
+    let mut world = with_apps(&[]);
+    let backup = world.records.clone();
+    release(&mut world, &old_service(replicas()));
+    let volumes = held_volumes(&world);
+    release(&mut world, &new_service(json!({"instances": 0})));
+
+    let mut file = new_service(replicas());
+    file[0]["mezzo"]["volumes"][0]["perReplica"] = json!(true);
+    world.cluster.set_unreachable(volumes[1].0, true);
+    world.restore(&backup);
+    world.run(60.0);
+    release(&mut world, &file);
+
+    world.cluster.set_unreachable(volumes[1].0, false);
+    world.run(120.0);
+    release(&mut world, &file);
+    assert_eq!(world.views(DB), volumes);
+}
+
+#[test]
 fn task_with_a_high_index_keeps_running_when_its_image_gets_a_volume() {
     let mut world = with_image_volume(2);
     world.change(Change::KillAndScale(vec![InstanceId::parse(&world.ids(DB)[0]).unwrap()]));
