@@ -113,9 +113,14 @@ impl Manifest {
     pub(super) fn has_log(&self, data: &Inode, path: &str) -> io::Result<bool> {
         for log in LOG_SUFFIXES.map(|suffix| format!("{path}{suffix}")) {
             // The name may be too long to exist.
-            if !self.files.contains_key(&log)
-                && let Ok(Lookup::Found(file)) = data.find(&log)
-                && file.metadata()?.len() > 0
+            let Ok(lookup) = data.find(&log) else { continue };
+            let Lookup::Found(file) = &lookup else { continue };
+
+            let metadata = file.metadata()?;
+            let delivered = self.files.get(&log).cloned().unwrap_or_default();
+            if metadata.is_file()
+                && metadata.len() > 0
+                && !Version::any_matches(&delivered, &lookup)?
             {
                 return Ok(true);
             }

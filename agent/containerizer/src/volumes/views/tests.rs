@@ -232,6 +232,17 @@ fn database_with_a_log_is_data() {
 }
 
 #[test]
+fn database_stays_with_its_log_if_the_delivery_has_a_log_too() {
+    let f = Fixture::new();
+    f.deliver("db=1", 0);
+    f.write("volume/_data/db-wal", "rows");
+
+    f.deliver("db=2 db-wal=2", 1);
+    assert_eq!((f.data().as_str(), f.has_changed()), ("db-wal=2 db=2", false));
+    assert_eq!(f.files("volume/_replaced"), "1/db=1 2/db-wal=rows");
+}
+
+#[test]
 fn delivered_file_can_become_a_directory() {
     let f = Fixture::new();
     f.deliver("site=1", 0);
