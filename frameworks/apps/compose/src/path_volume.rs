@@ -15,8 +15,6 @@ use crate::node::Node;
 use crate::path_name::PathName;
 use crate::project::Project;
 
-/// The name under which the volume of a single file holds that file.
-const FILE_NAME: &str = "_file";
 /// Git cannot store an empty directory, so a directory for data often has such a file.
 const PLACEHOLDERS: [&str; 3] = [".gitkeep", ".gitignore", ".keep"];
 
@@ -116,11 +114,16 @@ impl LocalSource<'_> {
     /// Refuses a new mount of a file that no release has sent. The agent would create a directory.
     fn refuse_unsent_files(&self, stored: &Delivery) {
         let path = self.path;
+        let deployed = Vec::from_iter(self.project.deployed.mounts(path.as_str()));
+        // Without a definition, the files of a kept volume are unknown.
+        if deployed.is_empty() {
+            return;
+        }
+
         for file in self.mounted_files() {
             let subpath = file.below(path);
-            let mut deployed = self.project.deployed.mounts(path.as_str());
             let is_known = stored.files.iter().any(|sent| Some(sent.path.as_str()) == subpath)
-                || deployed.any(|mount| mount.subpath.as_deref() == subpath);
+                || deployed.iter().any(|mount| mount.subpath.as_deref() == subpath);
             if !is_known {
                 self.origin.error(format!(
                     "{file} is not sent, because {path} is data; move the file out of {path}, or \
@@ -229,7 +232,7 @@ impl LocalSource<'_> {
 
     /// Returns the delivery of a volume that starts empty.
     fn nothing(&self) -> Delivery {
-        let file = writable(&ConfigFile::new(FILE_NAME.to_owned(), Vec::new()));
+        let file = writable(&ConfigFile::new(Delivery::FILE_NAME.to_owned(), Vec::new()));
         Delivery { files: Vec::from_iter(self.is_file().then_some(file)), sent_at: None }
     }
 
@@ -287,7 +290,7 @@ impl LocalSource<'_> {
 
     fn is_file(&self) -> bool {
         if let Some(mount) = self.project.deployed.mounts(self.path.as_str()).next() {
-            return mount.subpath.as_deref() == Some(FILE_NAME);
+            return mount.subpath.as_deref() == Some(Delivery::FILE_NAME);
         }
         let metadata = self.local_path().metadata();
         !self.path.is_absolute()
@@ -295,7 +298,7 @@ impl LocalSource<'_> {
     }
 
     fn entry(&self) -> &'static str {
-        if self.is_file() { FILE_NAME } else { "" }
+        if self.is_file() { Delivery::FILE_NAME } else { "" }
     }
 
     fn local_path(&self) -> PathBuf {

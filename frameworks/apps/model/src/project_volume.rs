@@ -93,9 +93,12 @@ pub struct Delivery {
 }
 
 impl Delivery {
-    /// Returns false for a volume that starts empty, or with empty files.
+    /// The name under which the volume of a single file holds that file.
+    pub const FILE_NAME: &str = "_file";
+
+    /// Returns false for a directory or a single file that starts empty.
     pub fn has_content(&self) -> bool {
-        self.files.iter().any(|file| !file.content.is_empty())
+        self.files.iter().any(|file| file.path != Self::FILE_NAME || !file.content.is_empty())
     }
 }
 

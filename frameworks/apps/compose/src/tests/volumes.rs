@@ -269,6 +269,9 @@ fn refuses_a_new_file_mount_that_the_volume_may_lack() {
     checkout.options.empty = vec!["./data".to_owned()];
     let confirmed = checkout.apply(file);
     assert_eq!(checkout.apply(file), confirmed);
+
+    checkout.options.apps.clear();
+    assert_eq!(checkout.apply(file), confirmed);
 }
 
 #[test]
@@ -338,6 +341,15 @@ fn directory_is_configuration_until_a_task_changes_it() {
     assert!(sent.mounts()[0].delivery.as_ref().unwrap().sent_at.is_some());
     checkout.options.volumes[0].delivered_files_changed = false;
     assert_eq!(checkout.apply(file), sent);
+}
+
+#[test]
+fn directory_of_empty_files_is_configuration() {
+    let mut checkout = Checkout::with(&[]);
+    checkout.write("conf/a", "");
+    checkout.apply("./conf:/a");
+    checkout.write("conf/a", "second");
+    assert_eq!(delivered(&checkout.apply("./conf:/a")), ["a=second"]);
 }
 
 #[test]
