@@ -68,7 +68,9 @@ pub(crate) fn plan_job(
 
     let lock = Lock { job: id, direction, key: key.clone() };
     if direction == Direction::Export {
-        excluded(&lock, workloads).try_for_each(check_stop_keeps_files)?;
+        for user in excluded(&lock, workloads) {
+            check_stop_keeps_files(user)?;
+        }
     }
     if !stop && let Some(user) = excluded(&lock, workloads).next() {
         return Err(TransferError::InUse { key, app: user.id.app.clone(), direction }.into());

@@ -74,13 +74,18 @@ impl Displaced<'_> {
         let parents = target.ancestors().skip(1).take_while(|parent| parent.starts_with(&top));
         let parents = parents.map(Inode::of_trusted).collect::<io::Result<Vec<_>>>()?;
         move_to(&target)?;
-        parents.iter().try_for_each(Inode::sync)?;
+        for parent in parents {
+            parent.sync()?;
+        }
         self.settle(&entry)
     }
 
     /// Passes on the entries that have changed, and deletes those that can no longer change.
     pub(super) fn settle_all(&self) -> io::Result<()> {
-        self.waiting()?.iter().try_for_each(|entry| self.settle(entry))
+        for entry in self.waiting()? {
+            self.settle(&entry)?;
+        }
+        Ok(())
     }
 
     fn waiting(&self) -> io::Result<Vec<PathBuf>> {
