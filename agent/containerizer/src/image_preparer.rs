@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use mezzo_agent_container::{Tenant, short_principal};
-use mezzo_agent_images::{Images, PullError, PullRequest, ReferenceError};
+use mezzo_agent_images::{
+    HealthConfig, ImageConfig, Images, PullError, PullRequest, ReferenceError,
+};
 use mezzo_proto::internal::v1::PrepareImage;
 use mezzo_proto::v1;
 use mezzo_proto::v1::master::prepare_image_response::Outcome;
-use mezzo_proto::v1::master::{ImageDetails, PrepareImageResponse};
+use mezzo_proto::v1::master::{ImageDetails, ImageHealthCheck, PrepareImageResponse};
 use mezzo_telemetry::chain;
 use mezzo_types::{ContainerError, FrameworkId, ImageRequest};
 use tokio::task::JoinError;
@@ -117,7 +119,7 @@ impl ImagePreparer {
         }
         if inspect {
             let (digest, config) = self.images.inspect(pull).await?;
-            return Ok((digest, Some(ImageDetails { volumes: config.volumes })));
+            return Ok((digest, Some(details_of(config))));
         }
         Ok((self.images.resolve(&pull).await?, None))
     }
@@ -142,5 +144,25 @@ impl ImagePreparer {
             secrets.resolve(&secret, recipient, &cancellation)
         });
         Ok(value.await??)
+    }
+}
+
+fn details_of(config: ImageConfig) -> ImageDetails {
+    ImageDetails {
+        volumes: config.volumes,
+        tcp_ports: config.tcp_ports.into_iter().map(u32::from).collect(),
+        health_check: config.health_check.map(health_check_of),
+    }
+}
+
+fn health_check_of(check: HealthConfig) -> ImageHealthCheck {
+    let unsigned = |number: Option<i64>| u64::try_from(number.unwrap_or(0)).unwrap_or(0);
+    ImageHealthCheck {
+        test: check.test.unwrap_or_default(),
+        interval_ns: unsigned(check.interval),
+        timeout_ns: unsigned(check.timeout),
+        start_period_ns: unsigned(check.start_period),
+        start_interval_ns: unsigned(check.start_interval),
+        retries: u32::try_from(unsigned(check.retries)).unwrap_or(u32::MAX),
     }
 }

@@ -1,6 +1,6 @@
 //! The configuration document of an image.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
@@ -10,10 +10,12 @@ use crate::manifest::{LAYERS_MAX, ManifestError, Platform, parse_json};
 
 /// Increase this number when [`ImageConfig`] gains a field, so that the configurations of stored
 /// images are read again.
-pub(crate) const CONFIG_VERSION: u32 = 1;
+pub(crate) const CONFIG_VERSION: u32 = 2;
 
 /// Memory limit of an [`ImageConfig`], which stays in memory for as long as its image is cached.
 const CONFIG_BYTES_MAX: usize = 256 << 10;
+/// Maximum number of exposed ports that are kept. Docker lists each port of a range.
+const EXPOSED_PORTS_MAX: usize = 64;
 
 /// The defaults that an image sets for its containers. An unset field is empty. No string contains
 /// a NUL byte.
@@ -31,12 +33,31 @@ pub struct ImageConfig {
     /// The paths of the image's `VOLUME` lines, sorted.
     #[serde(default)]
     pub volumes: Vec<String>,
+    /// The lowest TCP ports of the image's `EXPOSE` lines, in ascending order.
+    #[serde(default)]
+    pub tcp_ports: Vec<u16>,
+    #[serde(default)]
+    pub health_check: Option<HealthConfig>,
     /// Name or number of the signal that asks the command to stop. The records of earlier versions
     /// lack this field.
     #[serde(default)]
     pub stop_signal: String,
     /// The working directory inside the image.
     pub working_dir: String,
+}
+
+/// The `HEALTHCHECK` of an image, in Docker's notation. Times are in nanoseconds, and only positive
+/// numbers count.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct HealthConfig {
+    /// `CMD` with a program and its arguments, `CMD-SHELL` with a line, or `NONE`.
+    pub test: Option<Vec<String>>,
+    pub interval: Option<i64>,
+    pub timeout: Option<i64>,
+    pub start_period: Option<i64>,
+    pub start_interval: Option<i64>,
+    pub retries: Option<i64>,
 }
 
 /// The two digests that identify a layer.
@@ -66,6 +87,8 @@ struct Defaults {
     entrypoint: Option<Vec<String>>,
     cmd: Option<Vec<String>>,
     volumes: Option<BTreeMap<String, IgnoredAny>>,
+    exposed_ports: Option<BTreeMap<String, IgnoredAny>>,
+    healthcheck: Option<HealthConfig>,
     stop_signal: Option<String>,
     working_dir: Option<String>,
 }
@@ -114,6 +137,8 @@ impl ImageConfig {
             entrypoint: defaults.entrypoint.unwrap_or_default(),
             cmd: defaults.cmd.unwrap_or_default(),
             volumes: defaults.volumes.unwrap_or_default().into_keys().collect(),
+            tcp_ports: tcp_ports(&defaults.exposed_ports.unwrap_or_default()),
+            health_check: defaults.healthcheck,
             stop_signal: defaults.stop_signal.unwrap_or_default(),
             working_dir: defaults.working_dir.unwrap_or_default(),
         };
@@ -123,7 +148,8 @@ impl ImageConfig {
 
     fn strings(&self) -> impl Iterator<Item = &String> {
         let lists = [&self.env, &self.entrypoint, &self.cmd, &self.volumes].into_iter().flatten();
-        lists.chain([&self.user, &self.stop_signal, &self.working_dir])
+        let test = self.health_check.iter().flat_map(|check| &check.test).flatten();
+        lists.chain(test).chain([&self.user, &self.stop_signal, &self.working_dir])
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
@@ -141,6 +167,13 @@ impl ImageConfig {
         }
         Ok(())
     }
+}
+
+/// Reads keys such as `80/tcp` or `80`, and skips all other keys.
+fn tcp_ports(exposed: &BTreeMap<String, IgnoredAny>) -> Vec<u16> {
+    let numbers = exposed.keys().map(|key| key.strip_suffix("/tcp").unwrap_or(key));
+    let ports = BTreeSet::<u16>::from_iter(numbers.filter_map(|number| number.parse().ok()));
+    ports.into_iter().filter(|port| *port > 0).take(EXPOSED_PORTS_MAX).collect()
 }
 
 /// Computes the ChainID of each layer: a digest of the layer and all layers below it.

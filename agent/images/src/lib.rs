@@ -62,7 +62,7 @@ pub use appc::AppcError;
 pub use builtin::BuiltinError;
 pub use config::ImagesConfig;
 pub use image::Image;
-pub use image_config::ImageConfig;
+pub use image_config::{HealthConfig, ImageConfig};
 pub use images::Images;
 pub use local::LocalError;
 pub use lookups::{LookupLimits, NameResolver};

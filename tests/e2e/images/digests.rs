@@ -24,7 +24,8 @@ async fn prepared_digest_runs_after_its_tag_has_moved_and_its_registry_is_down()
     let cluster =
         Cluster::start(Options { master_flags: vec![key], ..Options::default() }).unwrap();
     let mut registry = Registry::start_private().unwrap();
-    let name = registry.push_busybox("app", "touch first", &["--config.volume=/data"]).unwrap();
+    let settings = ["--config.volume=/data", "--config.exposedports=80/tcp"];
+    let name = registry.push_busybox("app", "touch first", &settings).unwrap();
     let master = Master::connect(cluster.address()).await.unwrap();
     let login = format!("registries/{}", registry.address());
     master.set_secret("shop", &login, registry.docker_config()).await.unwrap();
@@ -42,7 +43,8 @@ async fn prepared_digest_runs_after_its_tag_has_moved_and_its_registry_is_down()
 
     let inspected = master.inspect_image("shop", &tagged, &[]).await.unwrap();
     assert_eq!(inspected.digest.as_ref(), Some(&digest));
-    assert_eq!(inspected.volumes, ["/data"]);
+    assert_eq!(inspected.details.volumes, ["/data"]);
+    assert_eq!(inspected.details.tcp_ports, [80]);
 
     registry.push_busybox("app", "touch second", &[]).unwrap();
     let agent = master.agents().await.unwrap().agents.remove(0).agent_info.id.unwrap();

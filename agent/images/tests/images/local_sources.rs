@@ -5,7 +5,7 @@ use std::fs;
 use std::os::unix::fs::{MetadataExt, symlink};
 use std::process::Command;
 
-use mezzo_agent_images::ImageConfig;
+use mezzo_agent_images::{HealthConfig, ImageConfig};
 use mezzo_store::{Batch, Layout, Store};
 use serde_json::{Value, json};
 
@@ -40,7 +40,8 @@ async fn reads_the_configuration_of_a_layout() {
     let source = sample().configure(|config| {
         config["config"] = json!({
             "User": "app", "Env": ["A=1"], "Entrypoint": null, "Cmd": ["sh"], "WorkingDir": "/w",
-            "StopSignal": "SIGINT",
+            "StopSignal": "SIGINT", "ExposedPorts": {"9000": {}, "443/tcp": {}, "53/udp": {}},
+            "Healthcheck": {"Test": ["CMD", "ready"], "Retries": 2},
         });
     });
 
@@ -51,6 +52,12 @@ async fn reads_the_configuration_of_a_layout() {
         entrypoint: vec![],
         cmd: vec!["sh".into()],
         volumes: vec![],
+        tcp_ports: vec![443, 9000],
+        health_check: Some(HealthConfig {
+            test: Some(vec!["CMD".into(), "ready".into()]),
+            retries: Some(2),
+            ..HealthConfig::default()
+        }),
         stop_signal: "SIGINT".into(),
         working_dir: "/w".into(),
     };

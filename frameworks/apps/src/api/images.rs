@@ -37,7 +37,9 @@ async fn ask(
     agents: &[AgentId],
 ) -> Result<FoundImage, ImageError> {
     if *inspects {
-        return Ok(FoundImage::Volumes(master.inspect_image(role, image, agents).await?.volumes));
+        return Ok(FoundImage::Volumes(
+            master.inspect_image(role, image, agents).await?.details.volumes,
+        ));
     }
     let digest = master.resolve_image(role, image, agents).await?;
     Ok(digest.map_or(FoundImage::Local, FoundImage::Digest))

@@ -13,7 +13,7 @@ use crate::error::OperatorError;
 use crate::v1;
 use crate::v1::master::images_client::ImagesClient;
 use crate::v1::master::prepare_image_response::Outcome;
-use crate::v1::master::{PrepareImageRequest, PrepareImageResponse};
+use crate::v1::master::{ImageDetails, PrepareImageRequest, PrepareImageResponse};
 
 const CALL: &str = "PrepareImage";
 
@@ -41,12 +41,12 @@ pub enum ImageError {
 }
 
 /// The answer of [`Master::inspect_image`].
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct InspectedImage {
     /// `None` if the image has another source than a registry.
     pub digest: Option<String>,
-    /// The paths of the image's `VOLUME` lines. They need not be absolute or normalized.
-    pub volumes: Vec<String>,
+    /// The image's `VOLUME`, `EXPOSE` and `HEALTHCHECK`. Paths need not be absolute or normalized.
+    pub details: ImageDetails,
 }
 
 impl Master {
@@ -89,10 +89,7 @@ impl Master {
             let message = "the master or the agent cannot inspect images; finish the upgrade";
             return Err(ImageError::NoAnswer(message.to_owned()));
         };
-        Ok(InspectedImage {
-            digest: (!digest.is_empty()).then_some(digest),
-            volumes: details.volumes,
-        })
+        Ok(InspectedImage { digest: (!digest.is_empty()).then_some(digest), details })
     }
 
     /// Has `agent` obtain the image as for a task of `role`, so that the launch needs no registry.
