@@ -51,6 +51,9 @@ services:
       interval: 2s
     deploy:
       replicas: 2
+      # Only a service with a route starts its new instances first by default. This key also
+      # chooses Swarm's rules, by which an unhealthy instance is replaced.
+      update_config: {order: start-first}
 
   migrate:
     <<: *client

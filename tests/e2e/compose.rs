@@ -2,5 +2,6 @@
 
 pub(crate) mod checkout;
 mod dev;
+mod lifecycle;
 mod mounts;
 mod reference;

@@ -40,6 +40,7 @@ impl AppRow {
             _ if status.down => "down",
             Some(activity) => activity,
             None if status.sleeping => "sleeping",
+            None if *target == 0 && status.completed > 0 => "completed",
             None if *target == 0 => "stopped",
             None if *ready < *target as usize => "degraded",
             None => "running",
@@ -198,6 +199,9 @@ pub(crate) fn readiness(status: &AppStatus) -> String {
     let mut parts = Vec::new();
     if status.app.mezzo.job.is_none() {
         parts.push(format!("{} of {} ready", status.ready, status.target));
+    }
+    if status.completed > 0 {
+        parts.push(format!("{} completed", status.completed));
     }
     parts.extend(unknown_instances(status));
     parts.join(", ")

@@ -294,6 +294,7 @@ fn instance_counts(status: &AppStatus) -> String {
         (count(InstanceState::Unreachable), "unreachable"),
         (old.len(), "old"),
         (count(InstanceState::Stopping), "stopping"),
+        (status.completed as usize, "completed"),
     ]);
 
     let ready = count(InstanceState::Ready);

@@ -60,8 +60,11 @@ fn without_instances(core: &Scheduler, id: &PathId) -> Update {
 /// Returns the published routes of an app, and their suspect and unconfirmed backends.
 pub(crate) fn of_routes(core: &Scheduler, id: &PathId) -> Endpoints {
     let backends = |matches: fn(&Instance) -> bool| {
-        let routed = core.instances(id).filter(|instance| instance.is_routed());
-        routed.filter(|instance| matches(instance)).flat_map(addresses).flatten().collect()
+        core.backends(id)
+            .filter(|instance| matches(instance))
+            .flat_map(addresses)
+            .flatten()
+            .collect()
     };
     Endpoints {
         role: core.catalog().app(id).map(|app| top_level_role(&app.role).to_owned()),
@@ -87,7 +90,7 @@ pub(crate) fn rules(core: &Scheduler, id: &PathId) -> Vec<Rule> {
     }));
 
     let mut by_version = BTreeMap::new();
-    for instance in core.instances(id).filter(|instance| instance.is_routed()) {
+    for instance in core.backends(id) {
         let former = by_version
             .entry(instance.app.version)
             .or_insert_with(|| former_port_indexes(core, &instance.app, app));

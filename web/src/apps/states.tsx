@@ -60,6 +60,7 @@ function appState(status: AppStatus): [Tone, string] {
   if (waiting) return ["warning", ready > 0 && ready < target ? "Degraded" : "Waiting"];
   if (deployment) return ["busy", "Deploying"];
   if (status.sleeping) return ["idle", "Sleeping"];
+  if (status.completed && target === 0) return ["good", "Completed"];
   if (app.instances === 0) return ["idle", "Suspended"];
   if (ready < target && isScalingUp(status)) return ["busy", ready > 0 ? "Scaling" : "Waking"];
   return ready < target ? ["warning", "Degraded"] : ["good", "Running"];

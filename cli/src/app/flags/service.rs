@@ -172,6 +172,7 @@ impl ServiceFlags {
 
         if self.no_health_check {
             draft.changes.health_checks = Patch::Remove;
+            draft.changes.mezzo.healthcheck = Patch::Remove;
         } else if let Some(check) = health_check(&self.health, needs_check) {
             draft.changes.health_checks = Patch::Set(vec![check]);
         }

@@ -32,11 +32,13 @@ mod volumes_from;
 use std::collections::BTreeSet;
 
 use mezzo_apps_model::{AppDefinition, ConfigFile, Network, Patch, PathId, Volume};
+use serde_json::Value;
 
 use crate::Translation;
 use crate::data_paths::DataPaths;
 use crate::node::Node;
 use crate::project::Project;
+use crate::report::EXTENSION;
 
 /// A service, and its definition so far.
 struct Service<'a> {
@@ -105,6 +107,12 @@ impl Service<'_> {
 
     fn is_job(&self) -> bool {
         self.definition.mezzo.job.is_some()
+    }
+
+    /// Returns a value of `x-mezzo`, with or without the key `mezzo`.
+    fn extension(&self, key: &str) -> &Value {
+        let extension = &self.node.value[EXTENSION];
+        if extension[key].is_null() { &extension["mezzo"][key] } else { &extension[key] }
     }
 
     fn is_global(&self) -> bool {

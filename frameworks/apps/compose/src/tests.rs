@@ -1,6 +1,7 @@
 //! The meaning of translations, and their messages. The suite `compose` compares the notations with
 //! Docker Compose.
 
+mod lifecycle;
 mod volumes;
 
 use std::collections::BTreeSet;
@@ -110,7 +111,6 @@ fn routes_only_public_tcp_ports() {
     );
     assert_eq!(Vec::from_iter(app.ports().map(|port| port.host_port)), [None, Some(0), Some(53)]);
     assert_eq!(app.mezzo.routes, [Route::tcp(8000, 1), Route::tcp(8001, 1)]);
-    assert_eq!(app.health_checks[0].port_index, Some(1));
     assert_eq!(app.upgrade_strategy.minimum_health_capacity, 0.5);
     assert!(app.frees_host_port_first());
 }
@@ -130,15 +130,6 @@ fn exec_check_needs_no_shell() {
     let command = task.health_check.unwrap().command.unwrap();
     assert!(!command.shell());
     assert_eq!(command.arguments, ["/ready", "it's #1", ""]);
-}
-
-#[test]
-fn only_services_that_end_become_jobs() {
-    assert!(app("restart: 'no'").mezzo.runs_on_deploy());
-    assert_eq!(app("restart: 'no', expose: [80]").mezzo.restart.unwrap().attempts, 0);
-    let awaited = "services: {a: {image: a}, \
-         b: {profiles: [p], depends_on: {a: {condition: service_completed_successfully}}}}";
-    assert!(apps(&read(awaited))[0].mezzo.runs_on_deploy());
 }
 
 #[test]

@@ -272,6 +272,15 @@ impl Instance {
         }
     }
 
+    /// Returns whether the instance should receive requests while no instance of its app
+    /// [is routed](Self::is_routed). The routers hold the requests for an app that wakes up.
+    pub(crate) fn is_last_resort(&self) -> bool {
+        self.app.has_compose_lifecycle()
+            && !self.app.may_sleep()
+            && self.task.state == TaskState::TaskRunning
+            && !self.task.stopping
+    }
+
     /// Returns the agent whose room is kept for the next task of the instance's slot.
     pub(crate) fn kept_place(&self) -> Option<&Arc<AgentProfile>> {
         // An unreachable task may never end, and must not block the room of a healthy agent.
@@ -429,10 +438,12 @@ impl Instance {
         let is_unchecked =
             self.app.health_checks.is_empty() && task.checked_containers().next().is_none();
         let is_healthy = is_unchecked || task.health.healthy == Some(true);
+        let needs_readiness =
+            !self.app.readiness_checks.is_empty() || self.app.awaited_port().is_some();
         let passes_checks = if self.is_foreign {
             task.health.healthy != Some(false)
         } else {
-            is_healthy && (self.app.readiness_checks.is_empty() || task.ready)
+            is_healthy && (!needs_readiness || task.ready)
         };
 
         match task.state {
@@ -464,6 +475,10 @@ impl Instance {
 
     pub(crate) fn is_idle(&self) -> bool {
         has_ended(self.task.state)
+    }
+
+    pub(crate) fn has_completed(&self) -> bool {
+        self.task.has_completed
     }
 
     pub(crate) fn is_resident(&self) -> bool {

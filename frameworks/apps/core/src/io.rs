@@ -163,7 +163,7 @@ pub enum Effect {
     Call(v1::scheduler::Call),
     /// Sends UPDATE_FRAMEWORK.
     Roles { roles: Vec<String>, suppressed: Vec<String> },
-    /// Updates DNS and the router: the app's definition or its [routed](crate::Instance::is_routed)
+    /// Updates DNS and the router: the app's definition or its [routed](crate::Scheduler::backends)
     /// instances changed, or an instance changed its health or its suspicion, started on the
     /// cluster network, began to stop or was given up.
     EndpointsChanged(PathId),

@@ -1,6 +1,7 @@
 //! Plans: the new definitions of a change, and the order in which the apps adopt them.
 
 mod aliases;
+mod basis;
 mod carry_over;
 mod draft;
 mod images;
@@ -22,6 +23,7 @@ use mezzo_apps_model::{App, PathId, Timestamp};
 use mezzo_types::Uuid16;
 use serde::{Deserialize, Serialize};
 
+pub(crate) use basis::Basis;
 pub(crate) use carry_over::{CarriedService, CarryOver};
 pub(crate) use draft::Draft;
 pub(crate) use images::ImageChoice;
@@ -101,6 +103,8 @@ pub struct Transition {
     pub(crate) restores: Option<Timestamp>,
     /// The releases that a new release waits for. The workload stores them.
     pub(crate) after: Awaited,
+    /// True if the app or job runs again, because the [`Basis`] of its completion no longer exists.
+    pub(crate) repeats: bool,
 }
 
 /// The settings of a group before and after a change; `None` if the group does not exist.
@@ -299,7 +303,7 @@ impl PlanRecord {
                 && new.as_deref().map(App::config_version) == cache.current_release(&id)
             {
                 plan.apps
-                    .insert(id, Transition { old, new, stable, restores, after: Awaited::new() });
+                    .insert(id, Transition { old, new, stable, restores, ..Transition::default() });
             }
         }
 

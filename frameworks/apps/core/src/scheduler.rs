@@ -35,7 +35,7 @@ use crate::deployments::Deployments;
 use crate::instance::condition_of;
 use crate::last_restore::LastRestore;
 use crate::offer::Offer;
-use crate::plan::CarryOver;
+use crate::plan::{Basis, CarryOver, Draft};
 use crate::project_volumes::ProjectVolumes;
 use crate::projects::Projects;
 use crate::queue::Queue;
@@ -255,6 +255,7 @@ impl Scheduler {
             };
             let is_held = self.review_hold(&id);
             self.review_measurements(&id);
+            self.review_basis(&id);
 
             let is_deploying = self.is_pending(&id);
             if let Some(workload) = self.workloads.get_mut(&id) {
@@ -275,12 +276,24 @@ impl Scheduler {
             self.sets.update(&id, self.workloads.get(&id), is_held);
             self.stale_demands.insert(id.clone());
 
+            self.workloads.notify_of_start(&id, &mut self.cx);
             match progress {
                 Progress::Ongoing => {}
                 Progress::Complete => self.complete(&id),
                 Progress::Failed(limit) => self.fail_deployment_of(&id, &limit),
             }
             self.review_outage(&id);
+        }
+    }
+
+    /// Stores the dependencies and volumes with which an app or job has just completed.
+    fn review_basis(&mut self, id: &PathId) {
+        if let Some(workload) = self.workloads.get_mut(id)
+            && workload.take_new_completion()
+        {
+            let stored = Draft::new(&self.catalog, &self.cx.config, self.cx.time());
+            let basis = Basis::of(id, &stored, &self.cx.volumes);
+            workload.set_basis(basis, &mut self.cx);
         }
     }
 

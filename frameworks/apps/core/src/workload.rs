@@ -66,6 +66,7 @@ use target::{Kind, Mark, Stage, Target};
 use crate::autoscaler::Autoscaler;
 use crate::catalog::VersionCache;
 use crate::context::Context;
+use crate::plan::Basis;
 use crate::store::Table;
 use crate::timers::{AppTimer, Timer};
 use crate::volume_writers::Writer;
@@ -96,6 +97,9 @@ pub(crate) struct WorkloadRecord {
     rebalance: Option<Rebalance>,
     #[serde(default, skip_serializing_if = "Replacements::is_empty")]
     replacements: Replacements,
+    /// The state of the app's dependencies and volumes at its last completion.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    basis: Option<Basis>,
 }
 
 /// The state of an app's part in a deployment.
@@ -128,6 +132,8 @@ pub(crate) struct Workload {
     quota: QuotaState,
     awaited_writer: Option<Writer>,
     autoscaler: Autoscaler,
+    /// True if a task has completed in this round, so that `basis` is out of date.
+    has_new_completion: bool,
 }
 
 impl Workload {
@@ -150,6 +156,7 @@ impl Workload {
             quota: QuotaState::default(),
             awaited_writer: None,
             autoscaler: Autoscaler::default(),
+            has_new_completion: false,
         }
     }
 
@@ -209,6 +216,12 @@ impl Workload {
             }
         }
 
+        if !app.may_complete() {
+            for id in self.instances.ids(Instance::has_completed) {
+                self.instances.forget(&id, cx);
+            }
+        }
+
         self.resize = resize::Attempt::of(app);
         self.quota.shortage = None;
         self.instances.change_delays(DelayChange::ResetAll, cx);
@@ -230,6 +243,7 @@ impl Workload {
 
         let was_migrating = self.releases.conditions.needs_run;
         self.releases.push(app.clone(), transition.restores, transition.after.clone());
+        self.releases.conditions.needs_run |= transition.repeats && app.mezzo.runs_on_deploy();
         if self.releases.conditions.needs_run {
             // The success of an earlier run must not count for this release.
             self.record.runs.stop(&mut self.instances, Stop::Retire, cx);
@@ -359,6 +373,29 @@ impl Workload {
         self.instances.change_delays(DelayChange::ResetAll, cx);
         self.record.failures.reset();
         self.save(cx);
+    }
+
+    /// Lets the limits of the deployment begin again, but keeps the launch delays.
+    pub fn excuse_failures(&mut self, cx: &mut Context) {
+        self.record.failures.reset();
+        self.watch(self.watch.is_some(), cx);
+        self.save(cx);
+    }
+
+    /// Returns whether a completion since the last call needs [`set_basis`](Self::set_basis).
+    pub fn take_new_completion(&mut self) -> bool {
+        std::mem::take(&mut self.has_new_completion) && self.app().repeats_after_changes()
+    }
+
+    pub fn set_basis(&mut self, basis: Basis, cx: &mut Context) {
+        self.record.basis = Some(basis);
+        self.save(cx);
+    }
+
+    /// Returns the basis of the completion that keeps the newest release from running.
+    pub fn basis(&self) -> Option<&Basis> {
+        let has_completion = self.kind() == Kind::Job || self.completed() > 0;
+        if has_completion && self.releases.is_proven() { self.record.basis.as_ref() } else { None }
     }
 
     /// Acts on the changes since the last call.
@@ -580,9 +617,10 @@ impl Workload {
             && self.instances.count(Mark::Done) >= self.capacity().canaries
     }
 
-    /// Returns whether the desired number of instances is healthy, apart from canaries.
+    /// Returns whether the desired number of instances is healthy or has completed, apart from
+    /// canaries.
     pub fn has_full_strength(&self) -> bool {
-        self.instances.counts().healthy >= self.desired()
+        self.instances.counts().healthy + self.completed() >= self.desired()
     }
 
     /// Returns whether the newest release is replacing instances, or has yet to work, and waits

@@ -131,6 +131,23 @@ impl Workloads {
         }
     }
 
+    /// Continues with the apps that wait only for the start of an app, if that app has started.
+    pub fn notify_of_start(&mut self, id: &PathId, cx: &mut Context) {
+        for dependent in Vec::from_iter(holders(&self.dependents, id.clone()).cloned()) {
+            let (Some(waiting), Some(awaited)) = (self.get(&dependent), self.get(id)) else {
+                continue;
+            };
+            let release = waiting.releases().conditions.after.get(id).copied().flatten();
+            if waiting.app().mezzo.await_only_start.contains(id)
+                && release.is_some_and(|release| awaited.releases().continues(release))
+                && awaited.has_started()
+            {
+                self.change(&dependent, |workload| workload.dependency_deployed(id, cx));
+                self.dependents.remove(&(id.clone(), dependent));
+            }
+        }
+    }
+
     /// Continues with the rollbacks that wait for a failed app, which may need their old releases.
     pub fn continue_rollbacks_after(&mut self, id: &PathId, cx: &mut Context) {
         for waiting in Vec::from_iter(holders(&self.dependents, id.clone()).cloned()) {

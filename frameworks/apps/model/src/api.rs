@@ -476,10 +476,14 @@ pub struct AppStatus {
     pub app: App,
     /// Number of instances that should run.
     pub target: u32,
+    /// Number of instances that have exited with 0, and do not start again. `target` omits them.
+    #[serde(default)]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub completed: u32,
     /// Number of ready instances of any version.
     pub ready: usize,
-    /// True if no instance is ready, although the app is neither stopped nor asleep. False for a
-    /// job.
+    /// True if no instance is ready, although the app is neither stopped, asleep nor completed.
+    /// False for a job.
     #[serde(default)]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub down: bool,

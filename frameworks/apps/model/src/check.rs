@@ -61,6 +61,21 @@ pub struct HealthCommand {
 }
 
 impl HealthCommand {
+    /// Reads `CMD` with a program and its arguments, or `CMD-SHELL` with a line. Returns `None` for
+    /// any other list.
+    pub fn from_docker(test: &[String]) -> Option<HealthCommand> {
+        let (kind, words) = test.split_first()?;
+        let first = words.first().filter(|first| !first.is_empty())?;
+        match kind.as_str() {
+            "CMD-SHELL" => Some(HealthCommand { value: first.clone(), shell: None }),
+            "CMD" => {
+                let value = shlex::try_join(words.iter().map(String::as_str)).ok()?;
+                Some(HealthCommand { value, shell: Some(false) })
+            }
+            _ => None,
+        }
+    }
+
     /// Returns the command to run, or `None` if `value` cannot be split into words.
     pub(crate) fn line(&self) -> Option<CommandLine> {
         if self.shell != Some(false) {

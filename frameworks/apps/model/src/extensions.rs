@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    AllowFrom, Autoscale, ConfigFile, FileMode, ImageVolumes, Job, ProjectMount, Route, Seconds,
+    AllowFrom, Autoscale, ConfigFile, DockerCheck, FileMode, ImageVolumes, Job, Lifecycle, PathId,
+    ProjectMount, Route, Seconds,
 };
 
 /// The key `mezzo` of an app. With the default value, the app behaves as in Marathon.
@@ -65,6 +66,21 @@ pub struct Extensions {
     pub spare: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restart: Option<RestartPolicy>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lifecycle: Option<Lifecycle>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub healthcheck: Option<DockerCheck>,
+    /// See [`App::may_complete`](crate::App::may_complete).
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub may_complete: bool,
+    /// See [`App::stop_first_count`](crate::App::stop_first_count). 0 stands for all instances.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stop_first: Option<u32>,
+    /// The `dependencies` of which only a first instance must have started.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub await_only_start: BTreeSet<PathId>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pre_stop: Option<PreStop>,
     /// Overrides the app's `instances`, unless that is 0.

@@ -68,6 +68,12 @@ impl FreeText for Extensions {
         if let Some(pre_stop) = &mut self.pre_stop {
             pre_stop.command.hide();
         }
+
+        let declared = self.image_volumes.iter_mut().flat_map(|image| &mut image.declared);
+        let checks = declared.flat_map(|image| &mut image.healthcheck).chain(&mut self.healthcheck);
+        for command in checks.flat_map(|check| &mut check.command) {
+            command.value.hide();
+        }
     }
 }
 

@@ -1,17 +1,18 @@
-//! The volumes for the paths that an image declares with `VOLUME`.
+//! The settings that an image declares, and the volumes for the paths of its `VOLUME`s.
 
 use std::collections::BTreeSet;
 use std::path::{Component, Path};
 
+use mezzo_proto::v1::master::ImageDetails;
 use serde::{Deserialize, Serialize};
 
-use crate::{App, ProjectMount};
+use crate::{App, DockerCheck, ProjectMount};
 
 /// The directories that never get a volume. Images with systemd declare `/sys/fs/cgroup`.
 const KERNEL_DIRECTORIES: [&str; 3] = ["/dev", "/proc", "/sys"];
 
 /// The key `mezzo.imageVolumes`, which asks for a volume at each `VOLUME` of the image.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(default, deny_unknown_fields)]
 pub struct ImageVolumes {
@@ -21,26 +22,38 @@ pub struct ImageVolumes {
     pub temporary: BTreeSet<String>,
     /// The last answer about the image. Only the scheduler sets this field.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub declared: Option<DeclaredVolumes>,
+    pub declared: Option<DeclaredImage>,
 }
 
-/// The `VOLUME`s of one image.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The `VOLUME`, `EXPOSE` and `HEALTHCHECK` of one image.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
-pub struct DeclaredVolumes {
+pub struct DeclaredImage {
     /// The name of the image, with its digest if it is pinned.
     pub image: String,
     pub paths: BTreeSet<String>,
+    /// The exposed TCP ports, in ascending order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub ports: Vec<u16>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
+    pub healthcheck: Option<DockerCheck>,
 }
 
-impl DeclaredVolumes {
+impl DeclaredImage {
     /// Makes the paths absolute, because an image may have `data`, `/data/` or `./data`.
-    pub fn new(image: String, paths: &[String]) -> DeclaredVolumes {
-        let paths = paths.iter().map(|path| absolute(path)).filter(|path| {
+    pub fn new(image: String, details: &ImageDetails) -> DeclaredImage {
+        let paths = details.volumes.iter().map(|path| absolute(path)).filter(|path| {
             path != "/"
                 && !KERNEL_DIRECTORIES.iter().any(|kernel| Path::new(path).starts_with(kernel))
         });
-        DeclaredVolumes { image, paths: paths.collect() }
+        DeclaredImage {
+            image,
+            paths: paths.collect(),
+            ports: details.tcp_ports.iter().filter_map(|port| u16::try_from(*port).ok()).collect(),
+            healthcheck: details.health_check.as_ref().map(DockerCheck::of_image),
+        }
     }
 }
 

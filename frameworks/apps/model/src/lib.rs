@@ -24,6 +24,7 @@ mod container;
 mod definition;
 mod demand;
 mod deployment;
+mod docker_check;
 mod extensions;
 mod external_volume;
 mod file;
@@ -34,6 +35,7 @@ mod image_volumes;
 mod images;
 mod invalid;
 mod job;
+mod lifecycle;
 mod names;
 mod network;
 mod one_off;
@@ -76,15 +78,17 @@ pub use definition::{
 pub use deployment::{
     CurrentAction, DeploymentAction, DeploymentPlan, DeploymentStep, ReadinessResult,
 };
+pub use docker_check::DockerCheck;
 pub use extensions::{Extensions, GiveUp, Instances, OnFailure, PreStop, Promote, RestartPolicy};
 pub use external_volume::{PluginVolume, VolumeAccess};
 pub use file::{ConfigFile, FileMode, FileModeError};
 pub use haproxy::{IgnoredLabel, LabelRoutes};
 pub use host_name::is_host_name;
-pub use image_volumes::{DeclaredVolumes, ImageVolumes};
+pub use image_volumes::{DeclaredImage, ImageVolumes};
 pub use images::ImageDigests;
 pub use invalid::{Detail, Invalid};
 pub use job::{Job, Overlap, Schedule};
+pub use lifecycle::Lifecycle;
 pub use mezzo_router_protocol::{RouteKey, RouteProtocol};
 pub use names::AppNames;
 pub use network::{AllowFrom, Network, NetworkMode, Port, PortDefinition, PortMapping, Protocol};

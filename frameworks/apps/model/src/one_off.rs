@@ -67,6 +67,7 @@ impl App {
         };
 
         app.mezzo.pre_stop = None;
+        app.mezzo.healthcheck = None;
         app.env.extend(env.into_iter().map(|(name, value)| (name, EnvValue::Text(value))));
         set_command(&mut app, command);
         app.validate()?;

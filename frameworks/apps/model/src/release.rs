@@ -196,6 +196,8 @@ fn join_extensions(release: &Extensions, settings: &Extensions) -> Extensions {
         volumes: release.volumes.clone(),
         secret_file_modes: release.secret_file_modes.clone(),
         allow_from: release.allow_from.clone(),
+        lifecycle: release.lifecycle,
+        healthcheck: release.healthcheck.clone(),
         pre_stop: (pre_stop != PreStop::default()).then_some(pre_stop),
 
         instances: settings.instances,
@@ -211,6 +213,9 @@ fn join_extensions(release: &Extensions, settings: &Extensions) -> Extensions {
         resize_in_place: settings.resize_in_place,
         spare: settings.spare,
         restart: settings.restart,
+        may_complete: settings.may_complete,
+        stop_first: settings.stop_first,
+        await_only_start: settings.await_only_start.clone(),
         image_volumes: settings.image_volumes.clone(),
         job: settings.job.clone(),
     }

@@ -37,9 +37,7 @@ async fn ask(
     agents: &[AgentId],
 ) -> Result<FoundImage, ImageError> {
     if *inspects {
-        return Ok(FoundImage::Volumes(
-            master.inspect_image(role, image, agents).await?.details.volumes,
-        ));
+        return Ok(FoundImage::Details(master.inspect_image(role, image, agents).await?.details));
     }
     let digest = master.resolve_image(role, image, agents).await?;
     Ok(digest.map_or(FoundImage::Local, FoundImage::Digest))

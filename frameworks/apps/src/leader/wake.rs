@@ -78,6 +78,6 @@ impl State {
     }
 
     fn count_backends(&self, id: &PathId) -> usize {
-        self.core.instances(id).filter(|instance| instance.is_routed()).count()
+        self.core.backends(id).count()
     }
 }

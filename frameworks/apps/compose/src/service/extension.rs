@@ -9,7 +9,7 @@ use crate::ServiceDefinition;
 use crate::report::EXTENSION;
 
 /// The settings that belong below the definition's key `mezzo`. Users need not repeat that key.
-const SETTINGS: [&str; 17] = [
+const SETTINGS: [&str; 19] = [
     "aliases",
     "allowFrom",
     "autoscale",
@@ -17,6 +17,7 @@ const SETTINGS: [&str; 17] = [
     "files",
     "job",
     "maxFailures",
+    "mayComplete",
     "minHealthyTime",
     "onFailure",
     "preStop",
@@ -27,6 +28,7 @@ const SETTINGS: [&str; 17] = [
     "routes",
     "secretFileModes",
     "spare",
+    "stopFirst",
 ];
 
 /// Returns the service's definition with the settings of `x-mezzo`.

@@ -2,12 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use mezzo_apps_model::{GiveUp, Instances, JobFields, RestartPolicy, Seconds};
-use serde_json::Value;
+use mezzo_apps_model::{App, GiveUp, Instances, JobFields, Lifecycle, RestartPolicy, Seconds};
 
 use super::Service;
 use crate::node::Node;
-use crate::project::Project;
 
 const STARTED: &str = "service_started";
 const HEALTHY: &str = "service_healthy";
@@ -15,6 +13,8 @@ const COMPLETED: &str = "service_completed_successfully";
 /// Number of retries of a job with `restart: on-failure`. Docker has no limit, but a deployment
 /// must end.
 const JOB_RETRIES: u32 = 10;
+/// The keys of `deploy` that show that a file is meant for Swarm. Compose itself reads the others.
+const SWARM_KEYS: [&str; 4] = ["mode", "placement", "rollback_config", "update_config"];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Restart {
@@ -49,41 +49,56 @@ impl<'a> Policy<'a> {
     }
 }
 
+/// The way in which a service runs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    App,
+    /// A job that runs once for each release.
+    Migration,
+    /// A job that `x-mezzo.job` describes, usually with a schedule.
+    Job,
+}
+
+impl Kind {
+    /// All profiles count, because a stored app cannot become a job.
+    fn of(service: &Service<'_>, restart: Option<Restart>) -> Kind {
+        let mut services = service.project.all_services.as_object().into_iter().flatten();
+        let is_awaited =
+            services.any(|(_, other)| other["depends_on"][service.name]["condition"] == COMPLETED);
+        let job = service.extension("job");
+        let is_scheduled = !job["schedule"].is_null();
+
+        // Mezzo 0.2 has made jobs of services with `restart: "no"`, and they must stay jobs.
+        let stays_migration = restart == Some(Restart::Never)
+            && stored_app(service).is_some_and(|stored| stored.mezzo.runs_on_deploy());
+        let is_declared = service.node.value["deploy"]["mode"] == "replicated-job";
+
+        if is_awaited || ((is_declared || stays_migration) && !is_scheduled) {
+            Kind::Migration
+        } else if job.is_null() {
+            Kind::App
+        } else {
+            Kind::Job
+        }
+    }
+}
+
 pub(super) fn write(service: &mut Service<'_>) {
     let deploy = service.node.get("deploy");
     let mode = deploy.get("mode").choice(&["replicated", "global", "replicated-job"]);
     let replicas = deploy.get("replicas").or(service.node.get("scale"));
     let count = replicas.count().unwrap_or(1);
 
-    let Policy { origin, restart, attempts } = Policy::read(service.node);
+    let policy = Policy::read(service.node);
     let swarm = deploy.get("restart_policy");
     service.definition.backoff_seconds = swarm.get("delay").seconds();
     let window = swarm.get("window").seconds().filter(|seconds| *seconds > 0);
 
-    if is_job(service.project, service.name, service.node) {
-        if restart == Some(Restart::Always) {
-            origin.error("must be \"no\" or on-failure in a service that runs to completion");
-        }
-
-        let retries = attempts.unwrap_or(if restart.is_some() { JOB_RETRIES } else { 0 });
-        service.definition.mezzo.job = Some(JobFields {
-            completions: Some(count),
-            parallelism: Some(count),
-            retries: Some(retries),
-            run_on_deploy: Some(true),
-            ..JobFields::default()
-        });
-    } else {
-        service.definition.instances = Some(count);
-        if let Some(attempts) = attempts {
-            let within = window.map(|seconds| Seconds::new(seconds.into()));
-            service.definition.mezzo.restart =
-                Some(RestartPolicy { attempts, within, then: GiveUp::Stop });
-        }
-        if restart == Some(Restart::OnFailure) {
-            origin.note("the service is also restarted after it exits with 0");
-        }
+    match Kind::of(service, policy.restart) {
+        Kind::App => write_app(service, &policy, count, window),
+        kind => write_job(service, &policy, count, kind),
     }
+    check_stored_kind(service);
 
     if service.definition.mezzo.restart.is_none() {
         swarm.ignore(
@@ -102,39 +117,57 @@ pub(super) fn write(service: &mut Service<'_>) {
     dependencies(service);
 }
 
-/// Returns whether a service runs to completion. All profiles count, because a stored app cannot
-/// become a job.
-fn is_job(project: &Project<'_>, name: &str, node: &Node<'_>) -> bool {
-    let services = project.all_services.as_object().into_iter().flatten();
-    let conditions =
-        Vec::from_iter(services.filter_map(|(_, other)| condition(&other["depends_on"], name)));
-    // Servers have `restart: "no"` too.
-    let is_server = !conditions.is_empty()
-        || ["ports", "expose", "healthcheck"].iter().any(|key| node.get(key).is_set());
-    if conditions.contains(&COMPLETED) || node.value["deploy"]["mode"] == "replicated-job" {
-        return true;
-    }
+fn write_app(service: &mut Service<'_>, policy: &Policy<'_>, count: u32, window: Option<u32>) {
+    let deploy = &service.node.value["deploy"];
+    let is_for_swarm = SWARM_KEYS.iter().any(|key| !deploy[key].is_null());
+    // Docker does not restart a service without a policy, but a cluster should after a failure.
+    let default = if is_for_swarm { Restart::Always } else { Restart::OnFailure };
 
-    let policy = Policy::read(node);
-    if !is_server && policy.restart.is_none() {
-        node.note("is restarted whenever it exits; `restart: \"no\"` runs it once");
+    service.definition.instances = Some(count);
+    let settings = &mut service.definition.mezzo;
+    settings.lifecycle = (!is_for_swarm).then_some(Lifecycle::Compose);
+    settings.may_complete = policy.restart.unwrap_or(default) != Restart::Always;
+    if let Some(attempts) = policy.attempts {
+        let within = window.map(|seconds| Seconds::new(seconds.into()));
+        settings.restart = Some(RestartPolicy { attempts, within, then: GiveUp::Stop });
     }
-    if is_server || policy.restart != Some(Restart::Never) {
-        return false;
-    }
-
-    policy
-        .origin
-        .note("the deployment waits for the service's exit; remove the key if it never exits");
-    true
 }
 
-/// Returns the condition with which `depends_on` names a service.
-fn condition<'a>(depends_on: &'a Value, name: &str) -> Option<&'a str> {
-    match depends_on {
-        Value::Array(names) => names.iter().any(|other| other == name).then_some(STARTED),
-        _ => Some(depends_on.get(name)?["condition"].as_str().unwrap_or(STARTED)),
+fn write_job(service: &mut Service<'_>, policy: &Policy<'_>, count: u32, kind: Kind) {
+    let is_migration = kind == Kind::Migration;
+    if is_migration && policy.restart == Some(Restart::Always) {
+        policy.origin.error("must be \"no\" or on-failure in a service that runs to completion");
     }
+
+    // `replicas: 0` keeps Docker from starting a service that has a schedule here.
+    let count = if is_migration { count } else { count.max(1) };
+    let default_retries = if policy.restart == Some(Restart::OnFailure) { JOB_RETRIES } else { 0 };
+    service.definition.mezzo.lifecycle = Some(Lifecycle::Compose);
+    service.definition.mezzo.job = Some(JobFields {
+        completions: Some(count),
+        parallelism: Some(count),
+        retries: Some(policy.attempts.unwrap_or(default_retries)),
+        run_on_deploy: Some(is_migration),
+        ..JobFields::default()
+    });
+}
+
+fn stored_app<'a>(service: &Service<'a>) -> Option<&'a App> {
+    service.project.options.apps.iter().find(|app| app.id == service.definition.id)
+}
+
+fn check_stored_kind(service: &Service<'_>) {
+    let Some(stored) = stored_app(service) else { return };
+    if stored.mezzo.job.is_some() == service.is_job() {
+        return;
+    }
+
+    let (old, new) = if service.is_job() { ("app", "a job") } else { ("job", "an app") };
+    service.node.error(format!(
+        "is now {new}, and cannot replace the {old} {id}; first run `mezzo {old} rm {id}`, which \
+         keeps the volumes of the project",
+        id = stored.id
+    ));
 }
 
 fn dependencies(service: &mut Service<'_>) {
@@ -146,20 +179,18 @@ fn dependencies(service: &mut Service<'_>) {
     }
 
     let mut ids = BTreeSet::new();
+    let mut awaited_fully = BTreeSet::new();
     for (name, entry) in entries {
         let condition = entry.get("condition").choice(&[STARTED, HEALTHY, COMPLETED]);
         let is_optional = entry.get("required").boolean() == Some(false);
         entry.ignore(&["restart"], "an update replaces only the services that have changed");
 
         match project.services.get(&name) {
-            Some(other) => {
-                if condition == Some(HEALTHY) && other.value["healthcheck"]["test"].is_null() {
-                    entry.warn(format!(
-                        "'{name}' needs a healthcheck in this file, because an image's \
-                         HEALTHCHECK is not run"
-                    ));
-                }
+            Some(_) => {
                 ids.extend(project.id_of(&name));
+                if matches!(condition, Some(HEALTHY | COMPLETED)) {
+                    awaited_fully.extend(project.id_of(&name));
+                }
             }
             None if is_optional => {}
             None if project.all_services.get(&name).is_some() => entry.error(format!(
@@ -169,5 +200,6 @@ fn dependencies(service: &mut Service<'_>) {
         }
     }
 
+    service.definition.mezzo.await_only_start = &ids - &awaited_fully;
     service.definition.dependencies = ids;
 }

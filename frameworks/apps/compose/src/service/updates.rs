@@ -1,4 +1,4 @@
-//! Swarm's `deploy.update_config`.
+//! The order of updates, and Swarm's `deploy.update_config`.
 
 use mezzo_apps_model::{OnFailure, Seconds, UpgradeFields};
 
@@ -30,6 +30,11 @@ pub(super) fn write(service: &mut Service<'_>) {
             &["order"],
             "a new instance needs the volume, port or agent of the old instance",
         );
+    }
+
+    // The scheduler makes an exception for routes, which can change without a release.
+    if order != Some("start-first") && service.extension("upgradeStrategy").is_null() {
+        service.definition.mezzo.stop_first = Some(parallelism.unwrap_or(1));
     }
 
     let stops_first = service.is_exclusive || order == Some("stop-first");

@@ -59,6 +59,7 @@ pub(crate) fn health_of(
     match &app.mezzo.job {
         None if app.instances == 0 => Health::Excused("scaled to 0"),
         None if workload.is_sleeping() => Health::Excused("asleep"),
+        None if workload.has_completed() => Health::Excused("completed"),
         _ if !cx.is_subscribed() => Health::Unknown,
         Some(_) if workload.lacks_all_tasks() && !is_attended => {
             // A frequent job misses a run before the grace of its start is over.

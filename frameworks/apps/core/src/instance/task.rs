@@ -38,6 +38,9 @@ pub struct Task {
     /// True if the task was launched before its definition got the volumes of the project.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) predates_mounts: bool,
+    /// True if the task has exited with 0, and its instance needs no further task.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_completed: bool,
     pub health: Health,
     /// Latest result of the app's `check`. After a failover, reconciliation brings it back.
     #[serde(skip)]

@@ -23,6 +23,8 @@ pub(crate) struct Draft<'a> {
     version: Timestamp,
     /// The apps whose instances are replaced although their configuration stays the same.
     pub(super) restarts: BTreeSet<PathId>,
+    /// The `restarts` whose completions no longer count.
+    pub(super) repeats: BTreeSet<PathId>,
     /// True if a project returns.
     pub(super) is_return: bool,
     /// The versions to which a rollback returns.
@@ -42,6 +44,7 @@ impl<'a> Draft<'a> {
             groups: BTreeMap::new(),
             version: time.max(latest.plus(Duration::from_millis(1))),
             restarts: BTreeSet::new(),
+            repeats: BTreeSet::new(),
             restores: BTreeMap::new(),
             is_return: false,
             may_view_role: &|_| false,
@@ -349,9 +352,10 @@ impl<'a> Draft<'a> {
             });
             if !is_unchanged {
                 let restores = self.restores.get(id).copied();
+                let repeats = self.repeats.contains(id);
                 plan.apps.insert(
                     id.clone(),
-                    Transition { old, new, stable, restores, ..Transition::default() },
+                    Transition { old, new, stable, restores, repeats, ..Transition::default() },
                 );
             }
         }

@@ -1,13 +1,14 @@
 //! Chooses the digests of images for the definitions of a plan.
 //!
 //! A new digest is a new release, so a plan depends on the registries' answers. The shell
-//! authorizes a first plan, answers its query, and plans again. The `VOLUME`s of the chosen images
+//! authorizes a first plan, answers its query, and plans again. The settings of the chosen images
 //! take a further round.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mezzo_apps_model::{App, DeclaredVolumes, ImageDigests, PathId};
+use mezzo_apps_model::{App, DeclaredImage, ImageDigests, PathId};
 use mezzo_proto::v1;
+use mezzo_proto::v1::master::ImageDetails;
 use mezzo_types::AgentId;
 
 use super::{Draft, MountError};
@@ -28,7 +29,7 @@ pub type FoundImages = BTreeMap<ImageQuestion, FoundImage>;
 pub struct ImageQuestion {
     pub role: String,
     pub name: String,
-    /// True to ask for the `VOLUME`s instead of the digest.
+    /// True to ask for the image's settings instead of the digest.
     pub inspects: bool,
 }
 
@@ -37,7 +38,7 @@ pub struct ImageQuestion {
 pub enum FoundImage {
     Digest(String),
     /// The answer to a question that [inspects](ImageQuestion::inspects).
-    Volumes(Vec<String>),
+    Details(ImageDetails),
     /// The image does not come from a registry.
     Local,
     /// The registry denies the login, or lacks the tag.
@@ -151,7 +152,8 @@ impl<'a> ImageChoice<'a> {
         }
     }
 
-    /// Mounts a volume at each `VOLUME` of the chosen image, if the definition asks for that.
+    /// Applies the `VOLUME`s and the `HEALTHCHECK` of the chosen image, if the definition asks for
+    /// that.
     fn add_volumes(&mut self, app: &mut App, workload: Option<&Workload>) -> Result<(), Error> {
         let Some(mut settings) = app.mezzo.image_volumes.clone() else { return Ok(()) };
         let Some(name) = app.image().map(|name| app.pinned_image(name)) else { return Ok(()) };
@@ -168,10 +170,11 @@ impl<'a> ImageChoice<'a> {
         let is_known = settings.declared.as_ref().is_some_and(|known| known.image == name)
             && (is_unchanged || name.contains('@'));
         if !is_known {
-            let Some(paths) = self.inspect(app, &name, workload) else { return Ok(()) };
-            settings.declared = Some(DeclaredVolumes::new(name, paths));
+            let Some(details) = self.inspect(app, &name, workload) else { return Ok(()) };
+            settings.declared = Some(DeclaredImage::new(name, details));
             app.mezzo.image_volumes = Some(settings);
         }
+        app.derive_health_check();
         app.mount_image_volumes();
 
         let unmounted = app.unmounted_image_volumes().join(", ");
@@ -192,16 +195,16 @@ impl<'a> ImageChoice<'a> {
         Ok(())
     }
 
-    /// Returns the `VOLUME`s of an app's image, or else notes the question or the refusal.
+    /// Returns the settings of an app's image, or else notes the question or the refusal.
     fn inspect(
         &mut self,
         app: &App,
         name: &str,
         workload: Option<&Workload>,
-    ) -> Option<&'a [String]> {
+    ) -> Option<&'a ImageDetails> {
         let key = ImageQuestion { role: app.role.clone(), name: name.to_owned(), inspects: true };
         match self.request.images.get(&key) {
-            Some(FoundImage::Volumes(paths)) => return Some(paths),
+            Some(FoundImage::Details(details)) => return Some(details),
             Some(FoundImage::Refused(cause) | FoundImage::NoAnswer(cause)) => {
                 let cause =
                     format!("its VOLUMEs are unknown, so their data could be lost: {cause}");
@@ -267,7 +270,7 @@ impl<'a> ImageChoice<'a> {
             FoundImage::Refused(cause) | FoundImage::NoAnswer(cause) => {
                 format!("could not check the tag {name}, so {id} keeps its image: {cause}")
             }
-            FoundImage::Digest(_) | FoundImage::Volumes(_) | FoundImage::Local => return,
+            FoundImage::Digest(_) | FoundImage::Details(_) | FoundImage::Local => return,
         });
     }
 
@@ -276,7 +279,7 @@ impl<'a> ImageChoice<'a> {
             (FoundImage::Digest(digest), _) => {
                 app.image_digests.insert(name, Some(digest.clone()));
             }
-            (FoundImage::Local | FoundImage::Volumes(_), _) => _ = app.image_digests.remove(&name),
+            (FoundImage::Local | FoundImage::Details(_), _) => _ = app.image_digests.remove(&name),
             (FoundImage::Refused(cause), _) => self.refuse(app, &name, cause),
             (FoundImage::NoAnswer(_), Some(digest)) => self.compare(app, &name, digest, found),
             (FoundImage::NoAnswer(cause), None) => {

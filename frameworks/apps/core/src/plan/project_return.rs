@@ -244,7 +244,8 @@ impl Member<'_> {
                 workload.instances().any(|instance| !instance.is_idle() && !instance.task.stopping);
             let would_disturb_run = mezzo.runs_on_deploy() || matches!(self.fate, Fate::Leaves);
 
-            if mezzo.runs_on_deploy() && workload.releases().is_proven() {
+            let runs_once = mezzo.runs_on_deploy() || workload.has_completed();
+            if runs_once && workload.releases().is_proven() {
                 return Some(Cause::FinishedMigration);
             }
             if mezzo.job.is_some() && has_task && would_disturb_run {

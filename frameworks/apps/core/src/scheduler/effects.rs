@@ -59,7 +59,11 @@ impl Scheduler {
                         "warning: {id} starts on data that a later release has used"
                     ));
                 }
-                if app.mezzo.runs_on_deploy()
+                if transition.repeats {
+                    effects.push(format!(
+                        "{id} runs again, because a dependency or a volume has changed since it completed"
+                    ));
+                } else if app.mezzo.runs_on_deploy()
                     && transition.restores.is_none()
                     && app.config_version() == plan.version
                     && !transition

@@ -41,6 +41,7 @@ impl Scheduler {
     /// Returns the members of an app. Among the members with one index, the first is the one that
     /// peers should use.
     pub(super) fn members(&self, id: &PathId) -> Vec<Member<'_>> {
+        let is_backend = self.traffic_rule(id);
         let mut instances = Vec::from_iter(self.instances(id));
         instances.retain(|instance| instance.is_routed() || instance.task.started_at.is_some());
         instances.sort_by_key(|instance| {
@@ -59,7 +60,7 @@ impl Scheduler {
             task_id: instance.task_id(),
             index: Some(instance.index),
             app: Some(&*instance.app),
-            is_routed: instance.is_routed(),
+            is_routed: is_backend(instance),
             host_ports: &instance.task.ports,
         }));
         members

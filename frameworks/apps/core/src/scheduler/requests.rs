@@ -11,7 +11,7 @@ use super::Scheduler;
 use crate::chronicle::changes;
 use crate::chronicle::commands::Description;
 use crate::context::Context;
-use crate::plan::{CarryOver, Draft, ImageChoice, ProjectMounts, ReleasePlan};
+use crate::plan::{Basis, CarryOver, Draft, ImageChoice, ProjectMounts, ReleasePlan};
 use crate::projects::Record;
 use crate::workload::Workload;
 use crate::{
@@ -98,6 +98,9 @@ impl Scheduler {
         }
         CarryOver::keep_per_replica(&mut draft, &self.cx.volumes);
         let images = ImageChoice::make(&mut draft, request, &release.pruned, &self.workloads)?;
+        if request.source == Source::File {
+            Basis::repeat_outdated(&mut draft, &self.workloads, &self.cx.volumes);
+        }
         let stays = Vec::from_iter(release.stayed.values().cloned());
         let plan = self.finish(draft, release)?;
         if plan.is_empty() && !stays.is_empty() {
@@ -121,7 +124,7 @@ impl Scheduler {
             self.check_volume_agents(app)?;
         }
 
-        let repeated = self.failed_jobs(&definitions.apps);
+        let repeated = self.failed_for_good(&definitions.apps);
         draft.define(definitions)?;
         for id in &repeated {
             draft.restart(id)?;
@@ -146,12 +149,14 @@ impl Scheduler {
         Ok(())
     }
 
-    /// Returns the unchanged jobs among `apps` whose runs have failed. Each gets another run.
-    fn failed_jobs(&self, apps: &[App]) -> Vec<PathId> {
+    /// Returns the unchanged jobs among `apps` whose runs have failed, and the unchanged Compose
+    /// services that have given up. Each gets another try.
+    fn failed_for_good(&self, apps: &[App]) -> Vec<PathId> {
         let failed = apps.iter().filter(|app| {
-            let job = self.workloads.get(&app.id);
-            job.is_some_and(|job| {
-                job.failed_deploy_run().is_some() && app.same_definition(job.app())
+            self.workloads.get(&app.id).is_some_and(|known| {
+                let has_failed = known.failed_deploy_run().is_some()
+                    || (known.gave_up() && app.has_compose_lifecycle());
+                has_failed && app.same_definition(known.app())
             })
         });
         failed.map(|app| app.id.clone()).collect()

@@ -1,7 +1,7 @@
 //! Rollbacks of apps and returns of projects, on request or after a failure.
 
 use mezzo_apps_model::project::ReleaseId;
-use mezzo_apps_model::{OnFailure, PathId, Timestamp};
+use mezzo_apps_model::{App, OnFailure, PathId, Timestamp};
 
 use super::Scheduler;
 use crate::chronicle::failures;
@@ -93,6 +93,10 @@ impl Scheduler {
         if !deployment.pending().contains(id) {
             return;
         }
+        if !workload.gave_up() && self.has_starting_dependency(workload.app()) {
+            self.workloads.change(id, |workload| workload.excuse_failures(&mut self.cx));
+            return;
+        }
 
         let cause = match workload.cause(self.queue.rejections(id), self.volume_obstacle(id)) {
             Some(cause) => format!("{limit}; {cause}"),
@@ -113,6 +117,16 @@ impl Scheduler {
         let pauses = workload.app().mezzo.on_failure == Some(OnFailure::Pause)
             || record.is_some_and(|record| record.reaction == Reaction::Pause);
 
+        // The instance may be in the middle of a long migration, so nothing stops it.
+        if !pauses && workload.is_only_unhealthy() {
+            let failed = deployment.plan().id;
+            reason += "; the instances keep running, and the release continues when they are ready";
+            self.projects.fail(id, &reason, task, is_new, &mut self.cx.store);
+            self.workloads.continue_rollbacks_after(id, &mut self.cx);
+            self.fail(failed, &reason, None, |app| app == id);
+            return;
+        }
+
         let mut whole_return = None;
         if !pauses && let Some(record) = record.filter(|record| record.can_return()) {
             match self.plan_automatic_return(record, deployment) {
@@ -128,6 +142,19 @@ impl Scheduler {
         if self.catalog.app(id).is_some_and(|app| app.config_version() == failed_release) {
             self.fail_alone(id, reason, pauses);
         }
+    }
+
+    /// Returns whether an app was allowed to start before a dependency that is still not ready.
+    /// Many servers exit until their database answers, which is no fault of their release.
+    fn has_starting_dependency(&self, app: &App) -> bool {
+        let is_starting = |other: &Workload| {
+            self.is_pending(other.id())
+                && other.releases().conditions.is_empty()
+                && other.expected() > 0
+                && !other.has_ready_instance()
+        };
+        let awaited = app.mezzo.await_only_start.intersection(&app.dependencies);
+        app.mezzo.job.is_none() && awaited.filter_map(|id| self.workloads.get(id)).any(is_starting)
     }
 
     fn plan_automatic_return(&self, record: &Record, failed: &Deployment) -> Result<Plan, Error> {

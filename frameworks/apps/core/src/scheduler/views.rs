@@ -38,6 +38,21 @@ impl Scheduler {
             .filter(|instance| !instance.is_idle())
     }
 
+    /// Returns the instances to which an app's routes and names lead.
+    pub fn backends<'a>(&'a self, app: &PathId) -> impl Iterator<Item = &'a Instance> + use<'a> {
+        let is_backend = self.traffic_rule(app);
+        self.instances(app).filter(move |instance| is_backend(instance))
+    }
+
+    /// Returns the test that selects an app's [`backends`](Self::backends).
+    pub(super) fn traffic_rule(&self, app: &PathId) -> fn(&Instance) -> bool {
+        if self.instances(app).any(Instance::is_routed) {
+            Instance::is_routed
+        } else {
+            Instance::is_last_resort
+        }
+    }
+
     /// Returns an app's instances that have volumes but no task.
     pub fn reservations<'a>(
         &'a self,
@@ -71,10 +86,13 @@ impl Scheduler {
         pinned
     }
 
-    /// Returns whether an app has no ready instance, although it is neither stopped nor asleep.
+    /// Returns whether an app has no ready instance, although it is neither stopped, asleep nor
+    /// completed.
     pub fn is_down(&self, now: Now, app: &App) -> bool {
-        let should_run = app.mezzo.job.is_none() && app.instances > 0;
         let workload = self.workloads.get(&app.id);
+        let should_run = app.mezzo.job.is_none()
+            && app.instances > 0
+            && !workload.is_some_and(Workload::has_completed);
         let is_asleep =
             workload.is_some_and(|workload| workload.is_sleeping() || workload.has_just_woken(now));
         should_run && !is_asleep && !workload.is_some_and(Workload::has_ready_instance)
@@ -208,6 +226,7 @@ impl Scheduler {
         Some(api::AppStatus {
             app: App::clone(app),
             target: self.target(app),
+            completed: workload.map_or(0, Workload::completed),
             instances: workload.into_iter().flat_map(Workload::instance_statuses).collect(),
             deployment: self
                 .deployments

@@ -52,7 +52,8 @@ impl Workload {
 
         let runs_as_stored = |instance: &Instance| {
             let is_live = instance.phase() >= Phase::Staging && !instance.task.has_lost_container();
-            !instance.is_foreign && (is_live || instance.goal != Goal::Running)
+            let needs_task = instance.goal == Goal::Running && !instance.has_completed();
+            !instance.is_foreign && (is_live || !needs_task)
         };
         let expected =
             if self.is_sleeping() { 0 } else { self.desired().max(self.app().instances.min(1)) };
@@ -196,7 +197,7 @@ impl Workload {
         let steps = [
             ("stop", surplus, "beyond the defined number"),
             ("replace", outdated, update),
-            ("start", desired.saturating_sub(running), "without a task"),
+            ("start", desired.saturating_sub(running + self.completed()), "without a task"),
             ("wait for", self.unconfirmed(), "on agents that have not returned"),
         ];
         let steps = steps.into_iter().filter(|(_, count, _)| *count > 0);
@@ -214,7 +215,9 @@ impl Workload {
         } else {
             // New instances get new ids, because an agent that returns late may still use the old
             // ids.
-            for id in self.instances.ids(|instance| instance.is_idle() && !instance.is_resident()) {
+            let is_void =
+                |old: &Instance| old.is_idle() && !old.is_resident() && !old.has_completed();
+            for id in self.instances.ids(is_void) {
                 self.instances.forget(&id, cx);
             }
         }

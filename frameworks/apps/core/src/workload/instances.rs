@@ -14,7 +14,7 @@ use mezzo_types::is_terminal;
 use super::delays::DelayChange;
 use super::slots::{SlotKey, Slots};
 use super::spares::remaining_delay;
-use super::target::{Kind, Mark, Target};
+use super::target::{Kind, Mark, Target, is_active};
 use crate::context::Context;
 use crate::instance::{Phase, VolumeState, message_of};
 use crate::kept_volumes::KeptReservation;
@@ -136,6 +136,7 @@ impl Instances {
         let endpoint = |instance: &Instance| {
             (
                 instance.is_routed(),
+                instance.is_last_resort(),
                 instance.is_suspect(),
                 instance.is_out_of_touch(),
                 instance.is_idle(),
@@ -242,8 +243,45 @@ impl Instances {
         }
         let ended = instance.clone();
         let is_agent_leaving = status.reason() == Reason::AgentDraining || condition.shutting_down;
+        // A server also exits with 0 when it is asked to stop.
+        let has_finished = ended.task.state == TaskState::TaskFinished
+            && !ended.task.stopping
+            && !is_agent_leaving;
+        if has_finished && self.target().app.may_complete() {
+            return self.complete(id, cx);
+        }
+
         self.dispose(&ended, is_agent_leaving || is_agent_lost(status.state()), cx);
         Some(ended)
+    }
+
+    /// Keeps an instance whose task has exited with 0, so that its slot gets no further task. An
+    /// outdated instance leaves the slot to any other instance.
+    fn complete(&mut self, id: &InstanceId, cx: &mut Context) -> Option<Instance> {
+        let completed = self.edit(id, cx, |instance| {
+            instance.task.has_completed = true;
+            instance.place = None;
+        });
+        let completed = completed?.clone();
+        self.dispose(&completed, false, cx);
+
+        let mut others = self.slot(completed.slot()).iter().filter(|other| other.id != *id);
+        if self.target().is_current(&completed) {
+            self.forget_other_completions(&completed, cx);
+        } else if others.any(|other| is_active(other) || other.has_completed()) {
+            self.forget(id, cx);
+        }
+        Some(completed)
+    }
+
+    /// Removes the completions whose slot `successor` has taken over. Until then, a rollback finds
+    /// them, and repeats nothing.
+    pub fn forget_other_completions(&mut self, successor: &Instance, cx: &mut Context) {
+        let slot = self.slot(successor.slot()).iter();
+        let others = slot.filter(|other| other.has_completed() && other.id != successor.id);
+        for id in Vec::from_iter(others.map(|other| other.id.clone())) {
+            self.forget(&id, cx);
+        }
     }
 
     /// Takes an instance out of routing, and kills its task after the drain time. A goal is never
@@ -292,7 +330,8 @@ impl Instances {
         }
 
         let mut slot = self.slot(instance.slot()).iter();
-        let is_replaced = slot.any(|other| other.id != instance.id && other.goal == Goal::Running);
+        let is_replaced = !instance.has_completed()
+            && slot.any(|other| other.id != instance.id && other.goal == Goal::Running);
         // These states prove that the task never ran, so its volumes are empty or missing.
         let is_unused = instance.volume_state == VolumeState::Requested
             && matches!(instance.task.state, TaskState::TaskDropped | TaskState::TaskError);

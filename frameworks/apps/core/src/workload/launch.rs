@@ -679,7 +679,7 @@ pub(crate) fn check_machine(
 }
 
 pub(super) fn is_waiting(instance: &Instance) -> bool {
-    instance.is_idle() && instance.goal == Goal::Running
+    instance.is_idle() && instance.goal == Goal::Running && !instance.has_completed()
 }
 
 fn search_domain(app: &App, cx: &Context) -> Option<String> {

@@ -156,7 +156,7 @@ impl Workload {
         let mark = target.reason_to_stop(instance, slot);
 
         let counts = self.instances.counts();
-        let mut healthy = counts.healthy - self.instances.count(Mark::Doubled);
+        let mut healthy = counts.healthy - self.instances.count(Mark::Doubled) + self.completed();
         healthy = healthy.saturating_sub(target.counts_as_healthy(instance).into());
         // A short fault that all instances share must not cost more instances than the strategy
         // allows.
@@ -167,8 +167,9 @@ impl Workload {
         let is_useless = mark == Some(Mark::Useless);
         let has_minimum = !is_useless && !self.must_stop_first(cx);
         // An instance of the stable release may only be starting.
-        let is_dispensable =
-            is_useless && (!self.releases.has_proven(&instance.app) || active(slot).count() > 1);
+        let is_covered =
+            active(slot).count() > 1 || self.instances.has(instance.slot(), Mark::Completed);
+        let is_dispensable = is_useless && (!self.releases.has_proven(&instance.app) || is_covered);
         Replacement {
             healthy,
             min_healthy: if has_minimum { self.capacity().min_healthy } else { 0 },

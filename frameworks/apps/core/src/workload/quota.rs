@@ -110,9 +110,10 @@ impl Workload {
     /// Returns whether each slot has exactly one task, and all tasks are healthy.
     pub(super) fn is_between_moves(&self) -> bool {
         let counts = self.instances.counts();
+        let unfinished = self.instances.count(Mark::Member) - self.completed();
         counts.unconfirmed == 0
             && self.instances.count(Mark::Vacant) == 0
-            && [counts.healthy, counts.tasks] == [self.instances.count(Mark::Member); 2]
+            && [counts.healthy, counts.tasks] == [unfinished; 2]
     }
 
     /// Forgets the limits that no longer block a launch or a drain.

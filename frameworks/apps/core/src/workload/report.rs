@@ -9,7 +9,7 @@ use mezzo_toolkit::Rejections;
 use mezzo_types::Now;
 
 use super::launch::is_waiting;
-use super::target::{Kind, Mark, active};
+use super::target::{Kind, Mark, active, is_active};
 use super::{Failure, Workload};
 use crate::instance::Phase;
 use crate::project_volumes::PROJECT_VOLUMES_MAX;
@@ -66,6 +66,38 @@ impl Workload {
         self.instances.counts().ready > 0
     }
 
+    /// Returns the number of instances that need no task, because they have completed.
+    pub fn completed(&self) -> u32 {
+        self.instances.count(Mark::Completed)
+    }
+
+    /// Returns whether the app has instances, and all of them have completed.
+    pub fn has_completed(&self) -> bool {
+        self.completed() >= self.desired().max(1)
+    }
+
+    /// Returns whether a task of the newest release runs, or has completed.
+    pub fn has_started(&self) -> bool {
+        self.current().any(|instance| {
+            instance.has_completed() || (is_active(instance) && instance.task.started_at.is_some())
+        })
+    }
+
+    /// Returns whether the deadline has passed only because a running instance does not pass a
+    /// check that kills nothing.
+    pub fn is_only_unhealthy(&self) -> bool {
+        self.app().has_compose_lifecycle()
+            && !self.gave_up()
+            && !self.has_too_many_failures()
+            && self.current().any(|instance| instance.is_last_resort() && !instance.is_ready())
+    }
+
+    /// Returns the instances of the newest release, in the slots that it has reached.
+    fn current(&self) -> impl Iterator<Item = &Instance> {
+        let slots = self.instances.marked(Mark::Current).flat_map(|key| self.instances.slot(key));
+        slots.filter(|instance| instance.app.config_version() == self.app().config_version())
+    }
+
     /// Returns whether tasks should run, and no task exists.
     pub fn lacks_all_tasks(&self) -> bool {
         self.instances.counts().tasks == 0 && self.desired() > 0
@@ -113,11 +145,11 @@ impl Workload {
         self.instances.counts().in_rooms > 0
     }
 
-    /// Returns the number of instances that users expect. An app with one instance per agent still
-    /// misses its lost agents.
+    /// Returns the number of instances that users expect to run. An app with one instance per agent
+    /// still misses its lost agents.
     pub fn expected(&self) -> u32 {
         let lost = if self.kind() == Kind::PerAgent { self.instances.count(Mark::Lost) } else { 0 };
-        self.desired() + lost
+        (self.desired() + lost).saturating_sub(self.completed())
     }
 
     /// Describes the end of the last run, if the job's dependents now wait for a user.
@@ -201,6 +233,7 @@ impl Workload {
             .or_else(|| self.room_phrase(rejections))
             .or_else(|| rejections?.summary())
             .or_else(|| self.checks_phrase())
+            .or_else(|| self.closed_port_phrase())
     }
 
     /// Describes the first instance that has stopped, and waits for its agent's cleanup.
@@ -318,7 +351,9 @@ impl Workload {
             return suffix;
         }
 
-        if self.instances().any(|instance| instance.shown_phase() == Phase::NotReady) {
+        if let Some(phrase) = self.closed_port_phrase() {
+            suffix += &format!("; {phrase}");
+        } else if self.instances().any(|instance| instance.shown_phase() == Phase::NotReady) {
             let id = self.id();
             suffix += &format!(
                 "; the checks have not passed; `mezzo app logs {id} --checks` prints the output of their commands"
@@ -361,6 +396,9 @@ impl Workload {
         if self.is_sleeping() {
             return "sleeping".to_owned();
         }
+        if self.has_completed() {
+            return format!("completed; `mezzo app restart {}` runs it again", self.id());
+        }
         if self.kind() == Kind::Job {
             let running = self.instances.counts().tasks - self.unknown().count() as u32;
             return format!("{} running", counted(running, "task"));
@@ -368,7 +406,10 @@ impl Workload {
 
         let known = self.instances().filter(|instance| !instance.is_unknown());
         let ready = known.filter(|instance| self.serves(instance)).count();
-        let phrase = format!("{ready} of {} ready", counted(self.expected(), "instance"));
+        let mut phrase = format!("{ready} of {} ready", counted(self.expected(), "instance"));
+        if self.completed() > 0 {
+            phrase += &format!(", {} completed", self.completed());
+        }
 
         let old = self.instances().filter(|old| old.is_shown_ready() && !self.serves(old));
         match old.count() {
@@ -412,6 +453,14 @@ impl Workload {
         }
         let failure = self.last_failure()?;
         Some(format!("last failure on {}: {}", failure.host, failure.message))
+    }
+
+    /// Describes the first instance that runs, but does not listen on the port of its route.
+    fn closed_port_phrase(&self) -> Option<String> {
+        let Instance { app, index, .. } =
+            self.current().find(|instance| instance.shown_phase() == Phase::NotReady)?;
+        let port = app.ports().nth(app.awaited_port()?)?.container_port;
+        Some(format!("instance {index} accepts no connections on its routed port {port}"))
     }
 
     fn checks_phrase(&self) -> Option<String> {

@@ -45,12 +45,14 @@ impl Capacity {
             max_tasks = max_tasks.max(min_healthy.saturating_add(1));
         }
 
-        let min_in_update = min_healthy;
+        let stop_first_count = target.app.stop_first_count();
+        let min_in_update =
+            stop_first_count.map_or(min_healthy, |count| desired.saturating_sub(count));
 
-        // Outside an update, an instance that leaves its agent waits for its replacement if the
-        // strategy has room.
-        if max_tasks > desired && (slots.count(Mark::Stale) == 0 || target.stage != Stage::Rolling)
-        {
+        if slots.count(Mark::Stale) > 0 && target.stage == Stage::Rolling {
+            min_healthy = min_in_update;
+        } else if max_tasks > desired {
+            // An instance that leaves its agent waits for its replacement.
             min_healthy = desired;
         }
 
@@ -108,12 +110,13 @@ impl Capacity {
         (app, count.min(room))
     }
 
-    /// Returns whether exactly the desired instances run, and are available.
+    /// Returns whether exactly the desired instances are available, or have completed.
     pub fn is_reached(self, slots: &Slots) -> bool {
         let counts = slots.counts();
         let tasks = counts.tasks - counts.stopping_later - slots.count(Mark::Doubled);
+        let filled = tasks + slots.count(Mark::Completed);
         counts.unconfirmed == 0
-            && [slots.count(Mark::Member), slots.count(Mark::Done), tasks] == [self.desired; 3]
+            && [slots.count(Mark::Member), slots.count(Mark::Done), filled] == [self.desired; 3]
             && (self.desired > 0 || slots.target().count == 0)
     }
 }

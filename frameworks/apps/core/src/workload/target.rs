@@ -69,8 +69,10 @@ pub(super) enum Mark {
     Placed,
     /// The slot has a task of the target's configuration.
     Current,
-    /// That task is available.
+    /// That task is available, or has completed.
     Done,
+    /// The slot needs no task, because an instance has completed.
+    Completed,
     /// The slot has a task of an earlier configuration, with or without a replacement.
     Stale,
     /// The outdated task stays until its agent has reserved the additional resources of the target.
@@ -280,6 +282,12 @@ impl Target {
         }
 
         marks.push(Mark::Member);
+        if self.is_completed(slot) {
+            marks.extend([Mark::Current, Mark::Done, Mark::Completed]);
+            marks.extend(active(slot).filter_map(|other| self.reason_to_stop(other, slot)));
+            return marks;
+        }
+
         let needs_spare = self.needs_spare(slot);
         if needs_spare {
             marks.push(Mark::NeedsSpare);
@@ -294,12 +302,15 @@ impl Target {
 
         let serving = active(slot).filter(|instance| !self.is_canary(instance));
         match serving.map(|instance| self.tier(instance)).max() {
-            // After any stop, a singleton starts again only when the end of its task is confirmed.
-            None if is_movable && slot.iter().any(is_stopping) && self.app.is_singleton() => {}
+            None if is_movable && slot.iter().any(|old| self.must_end_first(old)) => {}
+            // An earlier release that has completed must not start again as a stand-in.
+            None if slot.iter().any(Instance::has_completed) => {
+                let is_due = self.stage == Stage::Rolling;
+                marks.push(if is_due { Mark::Outdated } else { Mark::Completed });
+            }
             None if is_movable || slot.iter().any(Instance::is_idle) => marks.push(Mark::Vacant),
             Some(Tier::Evacuating) if !needs_spare => marks.push(Mark::Leaving),
-            // A writer stops before its replacement starts.
-            Some(Tier::Outdated) if self.app.writes_mounts() => {}
+            Some(Tier::Outdated) if self.stops_first() => {}
             Some(Tier::Outdated) if is_movable && !needs_spare && !has_current => {
                 marks.push(Mark::Outdated);
             }
@@ -329,6 +340,25 @@ impl Target {
         marks
     }
 
+    /// Returns whether an instance of the target's configuration has completed in a slot.
+    fn is_completed(&self, slot: &[Instance]) -> bool {
+        slot.iter().any(|instance| instance.has_completed() && self.is_current(instance))
+    }
+
+    /// Returns whether an outdated instance stops before its replacement starts.
+    fn stops_first(&self) -> bool {
+        self.app.writes_mounts() || self.app.stop_first_count().is_some()
+    }
+
+    /// Returns whether the next task of a slot waits for the end of a stopping instance. After any
+    /// stop, a singleton starts again only when the end of its task is confirmed.
+    fn must_end_first(&self, instance: &Instance) -> bool {
+        let is_being_updated = !self.is_current(instance) && !instance.is_suspect();
+        instance.phase() == Phase::Stopping
+            && (self.app.is_singleton()
+                || (is_being_updated && self.app.stop_first_count().is_some()))
+    }
+
     /// Returns whether a slot has a suspect task, and no task on another agent that may stay.
     fn needs_spare(&self, slot: &[Instance]) -> bool {
         let serving = || active(slot).filter(|instance| !self.is_canary(instance));
@@ -348,6 +378,10 @@ impl Target {
     /// Returns `Useless`, `Recovering`, `Superseded` or `Replaceable` if the instance's task must
     /// go.
     pub fn reason_to_stop(&self, instance: &Instance, slot: &[Instance]) -> Option<Mark> {
+        if self.is_completed(slot) {
+            return is_active(instance).then_some(Mark::Useless);
+        }
+
         let tier = self.tier(instance);
         let rank = |instance: &Instance| {
             let age = Reverse(instance.task.staged_at);
@@ -397,10 +431,6 @@ impl Target {
 /// Returns whether the instance is ready or may become ready.
 pub(super) fn is_active(instance: &Instance) -> bool {
     instance.phase() > Phase::Stopping
-}
-
-fn is_stopping(instance: &Instance) -> bool {
-    instance.phase() == Phase::Stopping
 }
 
 pub(super) fn active(slot: &[Instance]) -> impl Iterator<Item = &Instance> {

@@ -87,6 +87,11 @@ impl Workload {
         }
 
         self.record.failures.note_end(status);
+        if instance.has_completed() {
+            self.has_new_completion = true;
+            return true;
+        }
+
         match (status.reason(), status.state()) {
             (Reason::AgentDraining, _) => {
                 self.instances.change_delays(DelayChange::Reset(instance.slot()), cx);
@@ -145,6 +150,7 @@ impl Workload {
             }
             Phase::Ready => {
                 self.instances.edit(id, cx, |instance| instance.task.available = true);
+                self.instances.forget_other_completions(&instance, cx);
             }
             Phase::Suspect | Phase::NotReady | Phase::Available => {}
         }
@@ -175,6 +181,7 @@ impl Workload {
 
         if succeeded {
             self.instances.forget(&instance.id, cx);
+            self.has_new_completion = true;
         } else if state != TaskKilled || is_unresponsive || instance.run.is_some() {
             let target = self.instances.target();
             let is_current = target.is_current(instance);

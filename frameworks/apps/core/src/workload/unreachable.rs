@@ -29,7 +29,9 @@ impl Instances {
     /// Returns the time of unreachability after which a retained instance is given up; `None` while
     /// it must stay.
     pub fn retention(&self, instance: &Instance) -> Option<Duration> {
-        if self.slot(instance.slot()).iter().any(|other| other.is_ready() && other.confirmed) {
+        let has_taken_over =
+            |other: &Instance| (other.is_ready() && other.confirmed) || other.has_completed();
+        if self.slot(instance.slot()).iter().any(has_taken_over) {
             return Some(Duration::ZERO);
         }
         (self.target().kind == Kind::PerAgent).then_some(PER_AGENT_RETENTION)

@@ -53,9 +53,15 @@ impl Checker {
     }
 
     pub fn definition(&mut self, id: &str, app: Option<&App>, is_deploying: bool) {
-        let has_minimum = |app: &&App| app.mezzo.instances.is_none() && !app.is_sole_writer();
+        let has_minimum = |app: &&App| {
+            app.mezzo.instances.is_none() && !app.is_sole_writer() && !app.may_complete()
+        };
         let minimum = app.filter(has_minimum).map_or(0, |app| {
             let instances = app.autoscale().map_or(app.instances, |settings| settings.min);
+            if let Some(count) = app.stop_first_count() {
+                return instances.saturating_sub(count) as usize;
+            }
+
             let share =
                 (f64::from(instances) * app.upgrade_strategy.minimum_health_capacity).ceil();
             let must_stop_first =

@@ -22,6 +22,8 @@ mod images;
 mod instances;
 mod jobs;
 mod journal;
+mod lifecycle;
+mod lifecycle_simulation;
 mod mounts;
 mod names;
 mod network;

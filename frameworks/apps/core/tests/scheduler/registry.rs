@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use mezzo_apps_core::{FoundImage, ImageQuestion, Pull};
 use mezzo_proto::v1::container_status::ResolvedImage;
+use mezzo_proto::v1::master::{ImageDetails, ImageHealthCheck};
 use mezzo_proto::v1::task_status::Reason;
 use mezzo_proto::v1::{Image, TaskState};
 use mezzo_tests_scripted_master::Task;
@@ -16,6 +17,8 @@ pub struct Registry {
     pub is_down: bool,
     /// The `VOLUME`s of all images.
     pub volumes: Vec<String>,
+    /// The `HEALTHCHECK` of all images.
+    pub health_check: Option<ImageHealthCheck>,
     pushes: BTreeMap<String, u32>,
     /// Digests by agent, and by the names under which they can be launched.
     stores: BTreeMap<(String, String), String>,
@@ -28,7 +31,11 @@ impl Registry {
 
     pub fn answer(&self, question: &ImageQuestion) -> FoundImage {
         match self.resolve(&question.name) {
-            FoundImage::Digest(_) if question.inspects => FoundImage::Volumes(self.volumes.clone()),
+            FoundImage::Digest(_) if question.inspects => FoundImage::Details(ImageDetails {
+                volumes: self.volumes.clone(),
+                tcp_ports: vec![80],
+                health_check: self.health_check.clone(),
+            }),
             found => found,
         }
     }

@@ -6,8 +6,8 @@ use serde::Serialize;
 
 use super::{Patch, is_default};
 use crate::{
-    AllowFrom, ConfigFile, FileMode, ImageVolumes, Instances, OnFailure, Overlap, PreStop,
-    ProjectMount, Promote, RestartPolicy, Route, Seconds,
+    AllowFrom, ConfigFile, DockerCheck, FileMode, ImageVolumes, Instances, Lifecycle, OnFailure,
+    Overlap, PathId, PreStop, ProjectMount, Promote, RestartPolicy, Route, Seconds,
 };
 
 /// The fields of the [`Extensions`](crate::Extensions) that a request sets.
@@ -35,6 +35,16 @@ pub struct ExtensionFields {
     pub secret_file_modes: BTreeMap<String, Option<FileMode>>,
     #[serde(skip_serializing_if = "is_default")]
     pub restart: Option<RestartPolicy>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub lifecycle: Option<Lifecycle>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub healthcheck: Patch<DockerCheck>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub may_complete: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub stop_first: Option<u32>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub await_only_start: BTreeSet<PathId>,
     #[serde(skip_serializing_if = "is_default")]
     pub spare: Option<bool>,
     #[serde(skip_serializing_if = "is_default")]

@@ -16,14 +16,18 @@ const FIRST_RUN_SECONDS_MAX: u32 = 5;
 /// Longest delay that startup probes do not wait for: the default of `mezzo app create`. A longer
 /// delay was chosen by the user, perhaps because the check passes too early.
 const SKIPPED_DELAY_SECONDS_MAX: f64 = 1.0;
+/// Interval and timeout of the check for an [awaited port](App::awaited_port).
+const PORT_CHECK_SECONDS: f64 = 2.0;
 
 pub(super) fn add(app: &App, ports: &[Port<'_>], task: &mut v1::TaskInfo) {
     let mut health_checks = app.health_checks.iter().map(|check| health(app, check, ports));
     task.health_check = health_checks.next();
     task.check = app.check.as_ref().map(|check| general(check, ports));
+
+    let readiness_check = app.readiness_checks.first().map(|check| readiness(app, check, ports));
     let lifecycle = Lifecycle {
         health_checks: health_checks.collect(),
-        readiness_check: app.readiness_checks.first().map(|check| readiness(app, check, ports)),
+        readiness_check: readiness_check.or_else(|| awaited_port(app, ports)),
         pre_stop: app.mezzo.pre_stop_command().map(shell),
     };
     task.lifecycle = (lifecycle != Lifecycle::default()).then(|| Box::new(lifecycle));
@@ -95,6 +99,19 @@ fn readiness(app: &App, check: &ReadinessCheck, ports: &[Port<'_>]) -> v1::Healt
         timeout_seconds: Some(check.timeout_seconds.into()),
         ..v1::HealthCheck::default()
     }
+}
+
+fn awaited_port(app: &App, ports: &[Port<'_>]) -> Option<v1::HealthCheck> {
+    let port = ports.get(app.awaited_port()?)?.container_port.into();
+    Some(v1::HealthCheck {
+        r#type: Some(Type::Tcp as i32),
+        tcp: Some(TcpCheckInfo { protocol: None, port }),
+        delay_seconds: Some(PORT_CHECK_SECONDS),
+        startup_delay_seconds: Some(0.0),
+        interval_seconds: Some(PORT_CHECK_SECONDS),
+        timeout_seconds: Some(PORT_CHECK_SECONDS),
+        ..v1::HealthCheck::default()
+    })
 }
 
 fn general(check: &Check, ports: &[Port<'_>]) -> v1::CheckInfo {

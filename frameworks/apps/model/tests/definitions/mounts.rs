@@ -1,7 +1,8 @@
 //! Mounts of a project's volumes.
 
 use mezzo_apps_model::api::RunCommand;
-use mezzo_apps_model::{App, DeclaredVolumes, Invalid, Launch, NoSpares, apply_merge_patch};
+use mezzo_apps_model::{App, DeclaredImage, Invalid, Launch, NoSpares, apply_merge_patch};
+use mezzo_proto::v1::master::ImageDetails;
 use mezzo_types::ContainerRequest;
 use serde_json::{Value, json};
 
@@ -87,8 +88,9 @@ fn image_gets_volumes_where_nothing_else_is_mounted() {
     });
     let mut app = mounting(json!({}), fields).unwrap();
     let declared = ["/", "/data/", "/run", "/cache", "/sys/fs/cgroup", "./var//log/"];
+    let details = ImageDetails { volumes: declared.map(String::from).into(), ..Default::default() };
     app.mezzo.image_volumes.as_mut().unwrap().declared =
-        Some(DeclaredVolumes::new("db".into(), &declared.map(String::from)));
+        Some(DeclaredImage::new("db".into(), &details));
     app.mount_image_volumes();
 
     let names =

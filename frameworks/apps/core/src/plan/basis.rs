@@ -1,0 +1,109 @@
+//! The dependencies and volumes with which an app or job has completed.
+//!
+//! A migration that has filled a database says nothing about the next database. Each file therefore
+//! repeats the completions whose basis no longer exists.
+
+use std::collections::BTreeSet;
+
+use mezzo_apps_model::{App, PathId, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use super::{Draft, order};
+use crate::project_volumes::ProjectVolumes;
+use crate::workload::Workload;
+use crate::workloads::Workloads;
+use crate::{ProjectVolume, VolumeId};
+
+/// Maximum numbers of apps in a basis, and of volumes for each app. Each write of a workload's
+/// record repeats its basis.
+const APPS_MAX: usize = 32;
+const VOLUMES_MAX: usize = 8;
+
+/// The app that has completed, and its direct and indirect dependencies.
+#[derive(Serialize, Deserialize)]
+#[serde(transparent)]
+pub(crate) struct Basis {
+    parts: Vec<Part>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Part {
+    app: PathId,
+    release: Timestamp,
+    volumes: Vec<VolumeId>,
+}
+
+impl Basis {
+    /// Describes the present state. `stored` is a draft without changes.
+    pub fn of(id: &PathId, stored: &Draft, volumes: &ProjectVolumes) -> Basis {
+        let apps = involved_apps(id, stored).into_iter().filter_map(|id| stored.app(id));
+        Basis { parts: apps.map(|app| Part::of(app, volumes)).collect() }
+    }
+
+    /// Gives a new release to each app of a file whose basis no longer exists.
+    pub fn repeat_outdated(draft: &mut Draft, workloads: &Workloads, volumes: &ProjectVolumes) {
+        let parsed = draft.apps.values().flatten().filter(|app| app.version_info.is_none());
+        let outdated = parsed.filter(|app| {
+            let basis = workloads.get(&app.id).and_then(Workload::basis);
+            app.repeats_after_changes()
+                && basis.is_some_and(|basis| !basis.exists(&app.id, draft, volumes))
+        });
+
+        for id in Vec::from_iter(outdated.map(|app| app.id.clone())) {
+            draft.restarts.insert(id.clone());
+            draft.repeats.insert(id);
+        }
+    }
+
+    /// The app's own code is left out, because a new release runs anyway.
+    fn exists(&self, id: &PathId, draft: &Draft, volumes: &ProjectVolumes) -> bool {
+        let involved = involved_apps(id, draft);
+        let mut parts = self.parts.iter().filter(|part| involved.contains(&part.app));
+        parts.all(|part| part.has_volumes(volumes) && (part.app == *id || part.has_code(draft)))
+    }
+}
+
+impl Part {
+    fn of(app: &App, volumes: &ProjectVolumes) -> Part {
+        let mounted = volumes.of_project(&app.volume_project()).filter(|volume| {
+            volume.claims_name() && app.mounts().iter().any(|mount| mount.name == volume.key.name)
+        });
+        Part {
+            app: app.id.clone(),
+            release: app.config_version(),
+            volumes: mounted.take(VOLUMES_MAX).map(|volume| volume.id.clone()).collect(),
+        }
+    }
+
+    fn has_volumes(&self, volumes: &ProjectVolumes) -> bool {
+        self.volumes.iter().all(|id| volumes.get(id).is_some_and(ProjectVolume::claims_name))
+    }
+
+    /// Returns whether the app stays, and keeps its code. A restart, more memory or a new version
+    /// of a secret therefore repeats nothing.
+    fn has_code(&self, draft: &Draft) -> bool {
+        let (Some(stored), Some(new)) = (draft.catalog.app(&self.app), draft.app(&self.app)) else {
+            return false;
+        };
+        let former = if stored.config_version() == self.release {
+            Some(stored.clone())
+        } else {
+            draft.catalog.app_version(&self.app, self.release)
+        };
+        former.is_some_and(|former| new.same_code(&former) || new.only_rotates_secrets_of(&former))
+    }
+}
+
+/// Returns an app with its direct and indirect dependencies.
+fn involved_apps<'a>(id: &'a PathId, draft: &'a Draft) -> BTreeSet<&'a PathId> {
+    let mut seen = BTreeSet::new();
+    let mut stack = vec![id];
+    while let Some(next) = stack.pop()
+        && seen.len() < APPS_MAX
+    {
+        if seen.insert(next) {
+            stack.extend(order::prerequisites(draft, next));
+        }
+    }
+    seen
+}

@@ -1,0 +1,63 @@
+//! The rules of Docker Compose for checks, exits and updates, which a definition can choose instead
+//! of Marathon's rules.
+
+use serde::{Deserialize, Serialize};
+
+use crate::{App, Route};
+
+/// The key `mezzo.lifecycle`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(rename_all = "camelCase")]
+pub enum Lifecycle {
+    /// An instance that fails its check keeps running, and gets traffic while no instance is
+    /// healthy. A job runs again when its dependencies or their volumes have changed.
+    Compose,
+}
+
+impl App {
+    /// Returns whether `mezzo.lifecycle` is `compose`.
+    pub fn has_compose_lifecycle(&self) -> bool {
+        self.mezzo.lifecycle == Some(Lifecycle::Compose)
+    }
+
+    /// Returns whether an exit with 0 completes an instance, which then does not start again.
+    ///
+    /// The other conditions mark a server, whose clients would fail while its status is good.
+    pub fn may_complete(&self) -> bool {
+        self.mezzo.may_complete
+            && self.mezzo.routes.is_empty()
+            && self.mezzo.autoscale.is_none()
+            && !self.is_pod()
+            && self.has_plain_updates()
+    }
+
+    /// Returns whether a completion counts only while the dependencies and volumes of its time
+    /// exist.
+    pub fn repeats_after_changes(&self) -> bool {
+        self.may_complete() || (self.has_compose_lifecycle() && self.mezzo.runs_on_deploy())
+    }
+
+    /// Returns the number of instances that an update stops at once, before their replacements
+    /// start. Returns `None` if only the `upgradeStrategy` decides.
+    pub fn stop_first_count(&self) -> Option<u32> {
+        let serves_without_data = self.host_route().is_some() && !self.has_data();
+        if serves_without_data || !self.has_plain_updates() {
+            return None;
+        }
+        self.mezzo.stop_first.map(|count| if count == 0 { u32::MAX } else { count })
+    }
+
+    /// Returns the first route for a host name, as opposed to a TCP port.
+    pub(crate) fn host_route(&self) -> Option<&Route> {
+        self.mezzo.routes.iter().find(|route| route.port.is_none())
+    }
+
+    /// Returns false for the kinds of apps that have their own ways to replace instances.
+    fn has_plain_updates(&self) -> bool {
+        self.mezzo.job.is_none()
+            && self.mezzo.instances.is_none()
+            && self.mezzo.canary.unwrap_or(0) == 0
+            && !self.is_resident()
+    }
+}
