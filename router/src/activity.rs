@@ -65,7 +65,7 @@ impl ActiveRoutes {
         let listed = Listed { route: Arc::clone(route), window_start: now, concurrency: 0.0 };
         self.listed.lock().push(listed);
         // The app may be about to fall asleep.
-        if route.queue.is_enabled() {
+        if route.queue.is_on_demand() {
             self.announce();
         }
     }

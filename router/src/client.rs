@@ -16,16 +16,18 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::StartHandshake;
 
 use crate::admission::Slot;
 use crate::alarm::Alarm;
 use crate::eviction::Candidate;
+use crate::hello::Hello;
 use crate::limits::{CONNECTION_TURN, DRAIN_SILENCE, PAGES_MAX};
 use crate::router::Shared;
 use crate::socket::Socket;
 use crate::transfer::Transfer;
 use crate::worker::{Accepted, Worker};
-use crate::{Config, Protocol, http1, http2, tunnel};
+use crate::{Config, Protocol, RouteKey, http1, http2, tunnel};
 
 /// The first line that an HTTP/2 client sends, with or without TLS.
 const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n";
@@ -82,14 +84,16 @@ async fn run(worker: Rc<Worker>, Accepted { stream, protocol, slot }: Accepted) 
         task: Cell::new(None),
     });
 
-    let socket = if client.is_tls {
-        client.unless_evicted(Box::pin(handshake(client.shared(), stream)).as_mut()).await??
-    } else {
-        Socket::plain(stream)
+    let (socket, tunneled) = match protocol {
+        Protocol::Http => (Socket::plain(stream), None),
+        Protocol::Tcp { port } => (Socket::plain(stream), Some(RouteKey::Tcp { port })),
+        Protocol::Https => {
+            client.unless_evicted(Box::pin(handshake(client.shared(), stream)).as_mut()).await??
+        }
     };
     client.unused_since.set(Instant::now());
 
-    let serving = pin!(serve_protocol(&client, &socket, protocol));
+    let serving = pin!(serve_protocol(&client, &socket, tunneled.as_ref()));
     client.unless_evicted(serving).await.unwrap_or_else(|evicted| {
         // The client must not take the beginning of a response for the whole.
         if !socket.is_flushed() {
@@ -99,13 +103,14 @@ async fn run(worker: Rc<Worker>, Accepted { stream, protocol, slot }: Accepted) 
     })
 }
 
+/// Copies the bytes to the route `tunneled`, or else serves HTTP.
 async fn serve_protocol(
     client: &Rc<Client>,
     socket: &Socket,
-    protocol: Protocol,
+    tunneled: Option<&RouteKey>,
 ) -> io::Result<()> {
-    if let Protocol::Tcp { port } = protocol {
-        return Box::pin(tunnel::serve_tcp(client, socket.clone(), port)).await;
+    if let Some(key) = tunneled {
+        return Box::pin(tunnel::serve(client, socket.clone(), key)).await;
     }
 
     // HTTP/2 may only start a connection. Later, its preface could be a request that was smuggled
@@ -132,13 +137,39 @@ async fn serve_protocol(
     socket.clone().shutdown().now_or_never().unwrap_or(Ok(()))
 }
 
-async fn handshake(shared: &Shared, stream: TcpStream) -> io::Result<Socket> {
-    let accepting = TlsAcceptor::from(Arc::clone(&shared.tls)).accept(stream);
+/// Returns the socket of a TLS client, and its route if a backend performs the handshake.
+async fn handshake(shared: &Shared, stream: TcpStream) -> io::Result<(Socket, Option<RouteKey>)> {
+    let accepting = async {
+        if shared.table.has_tls_routes() {
+            return Box::pin(pass_or_terminate(shared, stream)).await;
+        }
+        let stream = TlsAcceptor::from(Arc::clone(&shared.tls)).accept(stream).await?;
+        Ok((Socket::tls(stream), None))
+    };
+
     let result = timeout(shared.config.limits.handshake, accepting).await;
     if !matches!(result, Ok(Ok(_))) {
         shared.failed_handshakes.fetch_add(1, Relaxed);
     }
-    Ok(Socket::tls(result??))
+    result?
+}
+
+async fn pass_or_terminate(
+    shared: &Shared,
+    mut stream: TcpStream,
+) -> io::Result<(Socket, Option<RouteKey>)> {
+    let hello = Hello::read(&mut stream).await?;
+    if let Some(key) = hello.server_name().map(|host| RouteKey::Tls { host })
+        && shared.table.get(&key).is_some()
+    {
+        let socket = Socket::plain(stream);
+        socket.put_back(&hello.bytes);
+        return Ok((socket, Some(key)));
+    }
+
+    let start = StartHandshake::from_parts(hello.accepted, stream);
+    let stream = start.into_stream(Arc::clone(&shared.tls)).await?;
+    Ok((Socket::tls(stream), None))
 }
 
 impl Client {

@@ -28,6 +28,8 @@ pub(crate) enum ProxyError {
     TooManyRequests,
     #[error("no app has a route for this host name and path")]
     NoRoute,
+    #[error("this host needs a TLS connection of its own")]
+    Misdirected,
     #[error("the app has no ready instance")]
     NoBackend,
     #[error("the app did not start in time: {0}")]
@@ -57,6 +59,7 @@ impl ProxyError {
             Self::SlowClient => StatusCode::REQUEST_TIMEOUT,
             Self::TooManyRequests => StatusCode::TOO_MANY_REQUESTS,
             Self::NoRoute => StatusCode::NOT_FOUND,
+            Self::Misdirected => StatusCode::MISDIRECTED_REQUEST,
             Self::NoBackend | Self::NotStarted(_) | Self::Overloaded => {
                 StatusCode::SERVICE_UNAVAILABLE
             }

@@ -1,5 +1,5 @@
-//! Holds the requests of an [`OnDemand`] route until a backend accepts them. Their bodies stay
-//! unread meanwhile.
+//! Holds the requests of a route whose backends start on demand or restart, until a backend accepts
+//! them. Their bodies stay unread meanwhile.
 
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -7,20 +7,39 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::OnDemand;
 use crate::balancer::{Balancer, Lease};
 use crate::dial::dial;
 use crate::error::ProxyError;
-use crate::limits::{FOREVER, HELD_CONNECT_PATIENCE, HOLD_MAX, LISTEN_PAUSE_MAX, LISTEN_PAUSE_MIN};
+use crate::limits::{
+    FOREVER, HELD_CONNECT_PATIENCE, HOLD_MAX, LISTEN_PAUSE_MAX, LISTEN_PAUSE_MIN, RESTART_HOLD_MAX,
+};
 use crate::router::Shared;
 use crate::socket::Socket;
 use crate::table::Entry;
+use crate::{OnDemand, Route};
+
+/// The reason why a route holds requests.
+#[derive(Clone, Debug)]
+pub(crate) enum Cause {
+    OnDemand(OnDemand),
+    Restart,
+}
+
+impl Cause {
+    /// Returns `None` if the route holds no requests.
+    pub(crate) fn of(route: &Route) -> Option<Cause> {
+        match &route.on_demand {
+            Some(settings) => Some(Cause::OnDemand(settings.clone())),
+            None => route.listens_late.then_some(Cause::Restart),
+        }
+    }
+}
 
 /// The held requests of one route.
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
     /// Also signals each change of the route's backends.
-    settings: watch::Sender<Option<OnDemand>>,
+    settings: watch::Sender<Option<Cause>>,
     /// Only the oldest request connects. All requests at once would overflow the accept queue of a
     /// small server.
     turn: Mutex<()>,
@@ -39,12 +58,15 @@ pub(crate) async fn hold(
     if !queue.is_enabled() {
         return Err(error);
     }
-    if !queue.is_announced.swap(true, Relaxed) {
+
+    let is_on_demand = queue.is_on_demand();
+    if is_on_demand && !queue.is_announced.swap(true, Relaxed) {
         shared.table.active.announce();
     }
 
     let limits = &shared.config.limits;
-    let limit = route.options.read().timeout.unwrap_or(limits.response).min(HOLD_MAX);
+    let limit_max = if is_on_demand { HOLD_MAX } else { RESTART_HOLD_MAX };
+    let limit = route.options.read().timeout.unwrap_or(limits.response).min(limit_max);
     if let Ok(result) = timeout_at(arrived_at + limit, queue.connect(&route.balancer)).await {
         return result;
     }
@@ -54,14 +76,17 @@ pub(crate) async fn hold(
     } else if !route.balancer.is_empty() {
         "its instances accept no connections"
     } else {
-        queue.settings.borrow().as_ref().ok_or(error)?.reason
+        match queue.settings.borrow().as_ref().ok_or(error)? {
+            Cause::OnDemand(settings) => settings.reason,
+            Cause::Restart => "no instance is running",
+        }
     };
     Err(ProxyError::NotStarted(reason))
 }
 
 impl Queue {
     /// Calls `replace_backends`, and makes the held requests look at the route again.
-    pub(crate) fn update(&self, settings: Option<OnDemand>, replace_backends: impl FnOnce()) {
+    pub(crate) fn update(&self, settings: Option<Cause>, replace_backends: impl FnOnce()) {
         // Under the lock, so that a request that misses the old backends gets the new settings.
         self.settings.send_modify(|current| {
             *current = settings;
@@ -70,7 +95,11 @@ impl Queue {
         });
     }
 
-    pub(crate) fn is_enabled(&self) -> bool {
+    pub(crate) fn is_on_demand(&self) -> bool {
+        matches!(*self.settings.borrow(), Some(Cause::OnDemand(_)))
+    }
+
+    fn is_enabled(&self) -> bool {
         self.settings.borrow().is_some()
     }
 

@@ -1,5 +1,5 @@
-//! A reverse proxy for HTTP/1, HTTP/2, WebSockets, gRPC and TCP, which terminates TLS. It knows no
-//! scheduler.
+//! A reverse proxy for HTTP/1, HTTP/2, WebSockets, gRPC and TCP, which terminates TLS or passes it
+//! through. It knows no scheduler.
 //!
 //! To stop a backend without a failed request, remove it with [`Router::set`], await
 //! [`Router::idle`], and only then signal the backend.
@@ -18,6 +18,7 @@
 //! | `backend`, `health`, `probe` | the evidence of whether a backend is alive |
 //! | `broken_path` | the report of backends that accept no connections |
 //! | `certificate`, `tls`, `challenges` | certificates, their selection, and ACME challenges |
+//! | `hello` | the server name of a TLS client, before the handshake |
 //! | `listener`, `worker` | accepting connections, and the threads that serve them |
 //! | `admission`, `network` | the limit on connections, and each client's share |
 //! | `capacity`, `account` | the limit on requests, and the shares of roles, apps and clients |
@@ -59,6 +60,7 @@ mod forwarded;
 mod header_names;
 mod headers;
 mod health;
+mod hello;
 mod hold;
 mod http1;
 mod http2;

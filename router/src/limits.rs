@@ -32,6 +32,10 @@ pub(crate) const DOWN_BACKENDS_MAX: usize = 16;
 /// timeout.
 pub(crate) const HOLD_MAX: Duration = Duration::from_secs(300);
 
+/// Maximum time for which a request waits for a backend that restarts. It covers the stop and the
+/// start of a typical server.
+pub(crate) const RESTART_HOLD_MAX: Duration = Duration::from_secs(30);
+
 /// Time after which a held request first repeats its connect; it doubles each time. A server whose
 /// accept queue is full drops the SYN, which the kernel would repeat only after 1 s.
 pub(crate) const HELD_CONNECT_PATIENCE: Duration = Duration::from_millis(20);
@@ -203,6 +207,9 @@ pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 128 * STREAM_WINDOW_BYTES;
 
 /// Rate at which the client of an HTTP/2 connection may reset streams before their responses.
 pub(crate) const RESET_RATE: Rate = Rate { per_second: NonZeroU64::new(100).unwrap(), burst: 500 };
+
+/// Maximum size of a ClientHello while any host has TLS passed through. Browsers send about 2 KiB.
+pub(crate) const HELLO_BYTES_MAX: u64 = 16 << 10;
 
 /// Maximum length of the token of an ACME challenge. Let's Encrypt uses 43 characters.
 pub(crate) const CHALLENGE_TOKEN_BYTES: usize = 128;

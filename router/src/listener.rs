@@ -19,7 +19,8 @@ use crate::worker::Accepted;
 pub enum Protocol {
     /// HTTP/1, or HTTP/2 with prior knowledge.
     Http,
-    /// HTTP/1 or HTTP/2 over TLS.
+    /// HTTP/1 or HTTP/2 over TLS, or any protocol over TLS for a
+    /// [`RouteKey::Tls`](crate::RouteKey::Tls).
     Https,
     /// Any protocol; the router copies the bytes.
     Tcp {

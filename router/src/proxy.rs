@@ -88,7 +88,7 @@ async fn route(
         return Ok(text(StatusCode::OK, authorization));
     }
 
-    let found = client.shared().table.find(host, head.uri.path());
+    let found = client.shared().table.find(host, head.uri.path(), client.is_tls);
     if found.is_err() {
         client.shared().unrouted_requests.fetch_add(1, Relaxed);
     }

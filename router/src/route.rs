@@ -19,6 +19,11 @@ pub enum RouteKey {
         /// `/`, or a prefix without trailing slash, such as `/api`.
         path: String,
     },
+    /// TLS connections with a server name. The backend performs the handshake.
+    Tls {
+        /// Host name in lower case, without trailing dot.
+        host: String,
+    },
     /// Connections to a TCP port.
     Tcp {
         /// The port in [`Protocol::Tcp`](crate::Protocol::Tcp).
@@ -31,7 +36,7 @@ pub enum RouteKey {
 pub struct Route {
     /// The holder of the shares towards which the route's requests count.
     pub owner: Owner,
-    /// Addresses as `HOST:PORT`. Without backends, requests get 503, unless `on_demand` is set.
+    /// Addresses as `HOST:PORT`. Without backends, requests get 503, unless the route holds them.
     pub backends: Vec<String>,
     /// The backends that get requests only if no other backend accepts connections.
     pub unconfirmed: BTreeSet<String>,
@@ -46,6 +51,10 @@ pub struct Route {
     /// Holds the HTTP requests that no backend accepts, for up to the time that a response may
     /// take.
     pub on_demand: Option<OnDemand>,
+    /// True if a backend may leave before its successor joins, and may join before it listens. The
+    /// router then holds the requests and connections that no backend accepts, for up to 30 s. It
+    /// also probes each new backend of a host.
+    pub listens_late: bool,
 }
 
 /// The app of a route. All routes of an app have one share of the requests in progress, within the
@@ -105,6 +114,7 @@ impl fmt::Display for RouteKey {
             RouteKey::Http { host, path } => {
                 write!(formatter, "{host}{}", path.trim_end_matches('/'))
             }
+            RouteKey::Tls { host } => write!(formatter, "tls://{host}"),
             RouteKey::Tcp { port } => write!(formatter, ":{port}"),
         }
     }

@@ -16,6 +16,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::admission::Admission;
 use crate::capacity::Capacity;
+use crate::health::Rank;
 use crate::overload::{Overload, Overloads};
 use crate::table::Table;
 use crate::tls::Certificates;
@@ -125,6 +126,14 @@ impl Router {
         for backend in route.balancer.backends() {
             backend.update(|health| health.set_suspect(is_suspect(backend.address().as_str())));
         }
+    }
+
+    /// Returns whether a route has a backend that accepts connections, as far as the router knows.
+    pub fn reaches(&self, key: &RouteKey) -> bool {
+        let Some(route) = self.shared.table.get(key) else { return false };
+        let now = Instant::now();
+        let backends = route.balancer.backends();
+        backends.iter().filter_map(|backend| backend.rank(now)).any(|rank| rank < Rank::Doubted)
     }
 
     /// Removes a route. Its requests in progress continue.

@@ -20,7 +20,8 @@ use crate::balancer::Balancer;
 use crate::connector::Connector;
 use crate::endpoint::{Endpoint, Endpoints};
 use crate::error::ProxyError;
-use crate::hold::Queue;
+use crate::health::Contact;
+use crate::hold::{Cause, Queue};
 use crate::limits::FOREVER;
 use crate::statistics::Counters;
 use crate::{BrokenPath, InvalidRoute, Route, RouteKey, Statistics};
@@ -79,7 +80,9 @@ impl Table {
         let addresses = route.addresses()?;
         let timeout = route.timeout.map(|timeout| timeout.min(FOREVER));
         let options = Options { requires_tls: route.requires_tls, is_grpc: route.is_grpc, timeout };
-        let on_demand = route.on_demand.clone();
+        let cause = Cause::of(route);
+        // A TCP route may lead to a port that its app opens only now and then.
+        let probes_first = route.listens_late && !matches!(key, RouteKey::Tcp { .. });
 
         let mut changes = self.changes.lock();
         let account = changes.accounts.intern(&route.owner);
@@ -88,6 +91,9 @@ impl Table {
             let endpoint = changes.endpoints.intern(address);
             let backend = Backend::new(endpoint, Arc::clone(&shared_key), Arc::clone(&self.probes));
             backend.update(|health| health.set_stale(changes.is_stale));
+            if probes_first {
+                backend.update(|health| health.record(Contact::Unknown));
+            }
             backend
         };
         let set_backends = |balancer: &Balancer| {
@@ -101,7 +107,7 @@ impl Table {
         if let Some(entry) = self.get(key) {
             *entry.options.write() = options;
             *entry.account.write() = account;
-            entry.queue.update(on_demand, || set_backends(&entry.balancer));
+            entry.queue.update(cause, || set_backends(&entry.balancer));
             return Ok(());
         }
 
@@ -114,7 +120,7 @@ impl Table {
             counters: Counters::default(),
             tracking: Tracking::default(),
         };
-        entry.queue.update(on_demand, || set_backends(&entry.balancer));
+        entry.queue.update(cause, || set_backends(&entry.balancer));
 
         self.index.write().insert(Arc::new(entry));
         Ok(())
@@ -136,8 +142,17 @@ impl Table {
     }
 
     /// Returns the route of a request.
-    pub(crate) fn find(&self, host: &str, path: &str) -> Result<Arc<Entry>, ProxyError> {
-        self.index.read().find(host, path).cloned()
+    pub(crate) fn find(
+        &self,
+        host: &str,
+        path: &str,
+        is_tls: bool,
+    ) -> Result<Arc<Entry>, ProxyError> {
+        self.index.read().find(host, path, is_tls).cloned()
+    }
+
+    pub(crate) fn has_tls_routes(&self) -> bool {
+        self.index.read().has_tls_routes()
     }
 
     pub(crate) fn endpoint(&self, address: &Authority) -> Option<Arc<Endpoint>> {

@@ -1,4 +1,4 @@
-//! Copies the bytes of WebSockets and TCP routes. Each direction ends separately.
+//! Copies the bytes of WebSockets, and of TCP and TLS routes. Each direction ends separately.
 
 use std::collections::HashSet;
 use std::future::poll_fn;
@@ -16,9 +16,11 @@ use crate::capacity::Permit;
 use crate::client::Client;
 use crate::dial::dial;
 use crate::error::ProxyError;
+use crate::hold::hold;
 use crate::limits::FOREVER;
 use crate::record::Record;
 use crate::socket::Socket;
+use crate::table::Entry;
 use crate::{Limits, RouteKey};
 
 /// The backend's end of a tunnel.
@@ -30,17 +32,15 @@ pub(crate) struct Tunnel {
     pub(crate) permit: Permit,
 }
 
-/// Serves a connection of a TCP route.
-pub(crate) async fn serve_tcp(client: &Rc<Client>, socket: Socket, port: u16) -> io::Result<()> {
+/// Serves a connection of a TCP or TLS route.
+pub(crate) async fn serve(client: &Rc<Client>, socket: Socket, key: &RouteKey) -> io::Result<()> {
     let mut record = Record::new(client, None, Instant::now());
     let connecting = async {
-        let route =
-            client.shared().table.get(&RouteKey::Tcp { port }).ok_or(ProxyError::NoRoute)?;
+        let route = client.shared().table.get(key).ok_or(ProxyError::NoRoute)?;
         let route = record.set_route(route);
         let permit = Permit::take(client, route)?;
         let idle_limit = route.options.read().timeout.unwrap_or(FOREVER);
-        let first = route.balancer.lease(&HashSet::new(), Instant::now())?;
-        Ok((dial(&route.balancer, first, HashSet::new()).await?, idle_limit, permit))
+        Ok::<_, ProxyError>((connect(client, route, &permit).await?, idle_limit, permit))
     };
 
     match connecting.await {
@@ -54,6 +54,29 @@ pub(crate) async fn serve_tcp(client: &Rc<Client>, socket: Socket, port: u16) ->
             socket.abort();
             Err(io::Error::other(error))
         }
+    }
+}
+
+/// Connects to a backend, and waits for a backend if the route holds its clients.
+async fn connect(
+    client: &Client,
+    route: &Entry,
+    permit: &Permit,
+) -> Result<(Lease, Socket), ProxyError> {
+    let arrived_at = Instant::now();
+    let first = route.balancer.lease(&HashSet::new(), arrived_at);
+    let dialing = async { dial(&route.balancer, first?, HashSet::new()).await };
+    let error = match dialing.await {
+        Ok(connection) => return Ok(connection),
+        Err(error) => error,
+    };
+
+    let mut alarm = Alarm::default();
+    let evicted = poll_fn(|context| permit.poll_evicted(context, &mut alarm, None));
+    tokio::select! {
+        biased;
+        result = Box::pin(hold(client.shared(), route, arrived_at, error)) => result,
+        () = evicted => Err(ProxyError::Overloaded),
     }
 }
 

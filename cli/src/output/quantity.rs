@@ -29,6 +29,13 @@ pub(crate) fn port_count(resources: &[v1::Resource]) -> u64 {
     counts.fold(0, u64::saturating_add)
 }
 
+/// Returns whether a range of ports has `port`.
+pub(crate) fn has_port(resources: &[v1::Resource], port: u16) -> bool {
+    let ports = resources.iter().filter(|resource| resource.name == "ports");
+    let mut ranges = ports.flat_map(|resource| &resource.ranges).flat_map(|ranges| &ranges.range);
+    ranges.any(|range| (range.begin..=range.end).contains(&u64::from(port)))
+}
+
 /// Formats the port ranges, as in `31000-31005,31010`.
 pub(crate) fn ports(resources: &[v1::Resource]) -> String {
     let ports = resources.iter().filter(|resource| resource.name == "ports");

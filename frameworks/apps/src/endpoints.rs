@@ -70,6 +70,7 @@ pub(crate) fn of_routes(core: &Scheduler, id: &PathId) -> Endpoints {
         role: core.catalog().app(id).map(|app| top_level_role(&app.role).to_owned()),
         suspects: backends(Instance::is_suspect),
         unconfirmed: backends(Instance::is_out_of_touch),
+        listens_late: core.catalog().app(id).is_some_and(|app| app.listens_late()),
         ..Endpoints::new(id.into(), rules(core, id))
     }
 }

@@ -13,7 +13,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::StreamExt;
+use futures::{FutureExt, StreamExt};
 use mezzo_access::SchedulerLeader;
 use mezzo_apps_core::{Effect, Input, InstanceId};
 use mezzo_apps_model::PathId;
@@ -38,6 +38,10 @@ use crate::{endpoints, health};
 
 /// Maximum time for which a round waits for the master's state.
 const INVENTORY_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Maximum time for which a kill waits for open requests while the routers hold the new requests of
+/// the app. A WebSocket would otherwise use up most of their time.
+const HELD_KILL_DELAY_MAX: Duration = Duration::from_secs(5);
 
 pub(crate) type Handle = mezzo_scheduler_shell::Handle<State>;
 
@@ -211,7 +215,16 @@ impl Apps {
         let requests = call.kill.as_ref().and_then(|kill| {
             let instance = state.core.instance(&InstanceId::parse(&kill.task_id.value)?)?;
             let backends = Vec::from_iter(endpoints::addresses(instance).into_iter().flatten());
-            if backends.is_empty() { None } else { self.node.routers.released(backends) }
+            if backends.is_empty() {
+                return None;
+            }
+
+            let released = self.node.routers.released(backends)?;
+            let app = &instance.app;
+            if app.listens_late() && state.count_backends(&app.id) == 0 {
+                return Some(timeout(HELD_KILL_DELAY_MAX, released).map(drop).boxed());
+            }
+            Some(released)
         });
         match requests {
             Some(requests) => term.connection.kill_after(requests, call),

@@ -14,7 +14,7 @@ use mezzo_apps_model::PathId;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
 
-pub(crate) use self::fleet::{Fleet, LISTED_MAX, https_obstacle};
+pub(crate) use self::fleet::{Fleet, LISTED_MAX, https_obstacle, passthrough_obstacle};
 pub(crate) use self::traffic::Totals;
 
 /// Maximum time for which the state of a deployment waits for the routers.

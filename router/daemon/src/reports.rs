@@ -79,6 +79,7 @@ fn route_key(key: &TableKey) -> RouteKey {
         TableKey::Http { host, path } => {
             RouteKey::Http { host: host.clone(), path: path.trim_end_matches('/').to_owned() }
         }
+        TableKey::Tls { host } => RouteKey::Tls { server_name: host.clone() },
         TableKey::Tcp { port } => RouteKey::Tcp { port: *port },
     }
 }
@@ -132,6 +133,7 @@ fn next_report(node: &Node) -> Report {
 
     let progress = node.reports.progress.lock();
     let busy = node.routes.lock().table.busy_backends(progress.is_draining);
+    let unreached = node.routes.lock().table.unreached();
     Report {
         process: node.reports.process,
         router: node.info.clone(),
@@ -142,8 +144,10 @@ fn next_report(node: &Node) -> Report {
         problems,
         overloads: overloads.collect(),
         broken_paths: broken_paths.collect(),
+        unreached,
         traffic: node.router.take_activity().into_iter().map(route_traffic).collect(),
         holds_requests: true,
+        passes_tls: true,
     }
 }
 

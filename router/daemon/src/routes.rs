@@ -26,6 +26,9 @@ pub(crate) struct AppRoutes {
     /// Set if the app may sleep.
     #[serde(skip_serializing_if = "Option::is_none")]
     wake: Option<WakeState>,
+    /// True if requests should wait for a restart of the app.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    listens_late: bool,
 }
 
 impl AppRoutes {
@@ -81,11 +84,12 @@ impl Routes {
         match update {
             Update::App(app) => {
                 let routes = AppRoutes {
-                    rules: app.rules.clone(),
+                    rules: [&app.rules[..], &app.passthrough[..]].concat(),
                     role: app.role.clone(),
                     suspects: app.suspects.clone(),
                     unconfirmed: app.unconfirmed.clone(),
                     wake: app.wake,
+                    listens_late: app.listens_late,
                 };
                 self.set(&app.id, routes);
             }
@@ -105,6 +109,7 @@ impl Routes {
                 app.suspects.clear();
                 app.unconfirmed.clear();
                 app.wake = None;
+                app.listens_late = false;
                 self.set(id, app);
             }
             Update::Checkpoint(_) | Update::Tls { .. } | Update::Unknown => {}
@@ -196,6 +201,7 @@ mod tests {
     fn app(id: &str, key: RouteKey, backends: &[&str]) -> Update {
         let protocol = match key {
             RouteKey::Http { .. } => RouteProtocol::Http,
+            RouteKey::Tls { .. } => RouteProtocol::Tls,
             RouteKey::Tcp { .. } => RouteProtocol::Tcp,
         };
         let backends = backends.iter().map(|backend| (*backend).to_owned()).collect();

@@ -45,11 +45,16 @@ pub struct Report {
     pub overloads: Vec<Overload>,
     /// The ready instances to which the router cannot connect, gravest first.
     pub broken_paths: Vec<BrokenPath>,
+    /// The routes of hosts whose apps [listen late](crate::Endpoints::listens_late), and whose
+    /// backends have accepted no connection since the route last changed.
+    pub unreached: BTreeSet<RouteKey>,
     /// The traffic since the previous report, without the idle routes. Each entry wakes the apps of
     /// its route.
     pub traffic: Vec<RouteTraffic>,
     /// Always true. Without this field, a leader of 0.2 would let no app fall asleep.
     pub holds_requests: bool,
+    /// False for a router of 0.2, which ignores TLS routes.
+    pub passes_tls: bool,
 }
 
 /// The name and ports of a router.

@@ -14,6 +14,8 @@ pub enum RouteProtocol {
     Https,
     /// HTTP/2 with or without TLS. The app gets HTTP/2 without TLS.
     Grpc,
+    /// The routers choose the app by the server name, and the app performs the handshake.
+    Tls,
     Tcp,
 }
 
@@ -24,6 +26,7 @@ impl RouteProtocol {
             RouteProtocol::Http => "http",
             RouteProtocol::Https => "https",
             RouteProtocol::Grpc => "grpc",
+            RouteProtocol::Tls => "tls",
             RouteProtocol::Tcp => "tcp",
         }
     }
@@ -31,6 +34,11 @@ impl RouteProtocol {
     /// Returns whether the route's host should get a certificate.
     pub fn uses_tls(self) -> bool {
         matches!(self, RouteProtocol::Https | RouteProtocol::Grpc)
+    }
+
+    /// Returns whether the routers see HTTP requests, and do not only copy bytes.
+    pub fn has_requests(self) -> bool {
+        !matches!(self, RouteProtocol::Tls | RouteProtocol::Tcp)
     }
 
     /// Returns whether this is the default, which definitions leave out.
@@ -43,10 +51,14 @@ impl RouteProtocol {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum RouteKey {
-    /// Requests of all protocols but TCP. `path` is empty for the whole host.
+    /// Requests of HTTP, HTTPS and gRPC. `path` is empty for the whole host.
     Http {
         host: String,
         path: String,
+    },
+    Tls {
+        #[serde(rename = "serverName")]
+        server_name: String,
     },
     Tcp {
         port: u16,
@@ -57,6 +69,7 @@ impl fmt::Display for RouteKey {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             RouteKey::Http { host, path } => write!(formatter, "{host}{path}"),
+            RouteKey::Tls { server_name } => write!(formatter, "tls://{server_name}"),
             RouteKey::Tcp { port } => write!(formatter, ":{port}"),
         }
     }

@@ -78,8 +78,11 @@ pub struct Endpoints {
     /// The backends by host name, only of the HTTP routes without a path. Other load balancers read
     /// this field, and a router of 0.2 refuses an event without it.
     pub routes: BTreeMap<String, Vec<String>>,
-    /// The routes of all kinds.
+    /// The routes of all kinds but TLS.
     pub rules: Vec<Rule>,
+    /// The TLS routes. A router of 0.2 would refuse an event that has them in `rules`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub passthrough: Vec<Rule>,
     /// The backends whose agents do not answer.
     #[serde(default)]
     pub suspects: BTreeSet<String>,
@@ -90,6 +93,10 @@ pub struct Endpoints {
     /// backend accepts.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub wake: Option<WakeState>,
+    /// True if an instance may stop before its successor starts, and may be a backend before it
+    /// listens. Routers then hold the requests that no backend accepts, for a short time.
+    #[serde(default, rename = "listensLate", skip_serializing_if = "std::ops::Not::not")]
+    pub listens_late: bool,
     pub instances: Vec<Endpoint>,
 }
 
@@ -121,14 +128,18 @@ impl Endpoints {
             }
         }
 
+        let (passthrough, rules) =
+            rules.into_iter().partition(|rule| rule.protocol == RouteProtocol::Tls);
         Endpoints {
             id,
             role: None,
             routes,
             rules,
+            passthrough,
             suspects: BTreeSet::new(),
             unconfirmed: BTreeSet::new(),
             wake: None,
+            listens_late: false,
             instances: Vec::new(),
         }
     }
@@ -187,11 +198,13 @@ mod tests {
             rule(RouteProtocol::Http, http("api", "/v1")),
             rule(RouteProtocol::Https, http("shop", "")),
             rule(RouteProtocol::Grpc, http("rpc", "")),
+            rule(RouteProtocol::Tls, RouteKey::Tls { server_name: "web".to_owned() }),
             rule(RouteProtocol::Tcp, RouteKey::Tcp { port: 1 }),
         ];
 
         let update = Update::App(Endpoints::new("/web".into(), rules));
         assert_eq!(json!(update)["routes"], json!({ "web": ["a:1"] }));
+        assert!(!json!(update)["rules"].to_string().contains("tls"));
         assert_eq!(from_value::<Update>(json!(update)).unwrap(), update);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use foldhash::HashMap;
+use foldhash::{HashMap, HashSet};
 
 use super::Entry;
 use crate::error::ProxyError;
@@ -15,6 +15,8 @@ pub(super) struct Index {
     routes: HashMap<Vec<u8>, Arc<Entry>>,
     /// Number of routes with a path, for each host that has such a route.
     path_counts: HashMap<String, usize>,
+    /// The hosts of the TLS routes.
+    tls_hosts: HashSet<String>,
     /// Length of the longest key so far. It bounds the work for a path with thousands of segments.
     key_bytes_max: usize,
 }
@@ -24,6 +26,9 @@ impl Index {
     pub(super) fn insert(&mut self, entry: Arc<Entry>) {
         if let Some(host) = host_of_path_route(&entry.key) {
             *self.path_counts.entry(host.to_owned()).or_default() += 1;
+        }
+        if let RouteKey::Tls { host } = &entry.key {
+            self.tls_hosts.insert(host.clone());
         }
 
         let text = entry.key.to_string().into_bytes();
@@ -42,6 +47,9 @@ impl Index {
                 self.path_counts.remove(host);
             }
         }
+        if let RouteKey::Tls { host } = key {
+            self.tls_hosts.remove(host);
+        }
         Some(entry)
     }
 
@@ -53,11 +61,25 @@ impl Index {
         self.routes.values()
     }
 
+    pub(super) fn has_tls_routes(&self) -> bool {
+        !self.tls_hosts.is_empty()
+    }
+
     /// Returns the route of a request.
-    pub(super) fn find(&self, host: &str, path: &str) -> Result<&Arc<Entry>, ProxyError> {
+    pub(super) fn find(
+        &self,
+        host: &str,
+        path: &str,
+        is_tls: bool,
+    ) -> Result<&Arc<Entry>, ProxyError> {
+        // A browser reuses the connection of another host if its certificate covers both hosts.
+        let host = normalize_host(host);
+        if is_tls && self.tls_hosts.contains(&host) {
+            return Err(ProxyError::Misdirected);
+        }
+
         // If one route serves the whole host, no path can leave that route. The path then belongs
         // to the app, which may allow `..` in the key of an object.
-        let host = normalize_host(host);
         if !self.path_counts.contains_key(&host) {
             return self.routes.get(host.as_bytes()).ok_or(ProxyError::NoRoute);
         }

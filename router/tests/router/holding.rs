@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mezzo_router::{Limits, OnDemand, Route, Router};
+use mezzo_router::{Limits, OnDemand, Protocol, Route, RouteKey, Router};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpSocket;
 use tokio::task::yield_now;
@@ -37,6 +37,41 @@ async fn holds_request_with_body_until_the_backend_listens() {
     let (mut server, _) = answer(&socket.listen(8).unwrap(), OK).await;
     assert_eq!(server.until("body").await.unwrap(), "body");
     assert_eq!(client.status().await, 204);
+}
+
+#[tokio::test]
+async fn holds_requests_and_connections_through_a_restart() {
+    let (router, address) = start(Limits::default());
+    let tcp = listen(&router, Protocol::Tcp { port: 7 });
+
+    for (key, address) in [(key("web"), address), (RouteKey::Tcp { port: 7 }, tcp)] {
+        let restarting = Route { listens_late: true, ..Route::default() };
+        router.set(&key, &restarting).unwrap();
+        let mut client = Wire::open(address, GET).await;
+        assert!(tokio::time::timeout(SHORT, client.head()).await.is_err());
+
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let backends = vec![socket.local_addr().unwrap().to_string()];
+        router.set(&key, &Route { backends, ..restarting }).unwrap();
+        assert!(tokio::time::timeout(SHORT, client.head()).await.is_err());
+
+        answer(&socket.listen(8).unwrap(), OK).await;
+        assert_eq!(client.status().await, 204);
+    }
+}
+
+#[tokio::test]
+async fn probes_new_backend_until_it_listens() {
+    let (router, _) = start(Limits::default());
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let backends = vec![socket.local_addr().unwrap().to_string()];
+    router.set(&key("web"), &Route { backends, listens_late: true, ..Route::default() }).unwrap();
+    assert!(!router.reaches(&key("web")));
+
+    let _backend = socket.listen(8).unwrap();
+    eventually(async || router.reaches(&key("web"))).await;
 }
 
 #[tokio::test]

@@ -6,6 +6,7 @@ mod fixture;
 mod holding;
 mod http2;
 mod overload;
+mod passthrough;
 mod routing;
 mod smuggling;
 mod tcp;

@@ -43,13 +43,7 @@ impl Issued {
     ) -> io::Result<Wire> {
         let mut roots = RootCertStore::empty();
         roots.add(self.public.der().clone()).unwrap();
-        let verifier = BoundedServerVerifier::new(Arc::new(roots), &default_provider());
-        let mut config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
-            .with_safe_default_protocol_versions()
-            .unwrap()
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(verifier))
-            .with_no_client_auth();
+        let mut config = client_config(roots);
         config.alpn_protocols = vec![protocol.into()];
 
         let stream = TcpStream::connect(listen(router, Protocol::Https)).await?;
@@ -58,6 +52,16 @@ impl Issued {
         assert_eq!(stream.get_ref().1.alpn_protocol(), Some(protocol.as_bytes()));
         Ok(Wire::new(stream))
     }
+}
+
+pub fn client_config(roots: RootCertStore) -> ClientConfig {
+    let verifier = BoundedServerVerifier::new(Arc::new(roots), &default_provider());
+    ClientConfig::builder_with_provider(Arc::new(default_provider()))
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(verifier))
+        .with_no_client_auth()
 }
 
 /// Opens a TLS connection for a server name that no route has.

@@ -270,6 +270,7 @@ fn assert_ann_is_forbidden(secured: &Secured, vault: &Value, task: &Value, deplo
         ("POST", "/mezzo/v1/certificates?role=bank&secret=tls", Null),
         ("GET", "/mezzo/v1/router/challenges/token?host=bank.test", Null),
         ("PUT", "/mezzo/v1/router/settings?tcpPorts=22", Null),
+        ("GET", "/mezzo/v1/router/projects/bank", Null),
         ("POST", "/mezzo/v1/notifications/chat/test?role=bank", Null),
         ("GET", "/mezzo/v1/notification-networks", Null),
         ("DELETE", "/mezzo/v1/notification-networks?network=10.0.0.1", Null),

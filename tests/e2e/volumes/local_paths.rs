@@ -20,7 +20,7 @@ services:
     volumes: ["./db:/db"]
   web:
     <<: *base
-    command: sh -c 'cp /db/runs /seen; exec sleep 1000'
+    command: sh -c 'cp /db/runs /seen; exec httpd -f'
     volumes: ["./db:/db"]
     expose: [80]
     healthcheck: {test: test -s /seen, interval: 1s}

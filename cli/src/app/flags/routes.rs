@@ -12,7 +12,8 @@ use crate::output::failure::warn;
 #[command(next_help_heading = "Routes")]
 pub(super) struct RouteFlags {
     /// Address that the routers forward to the app's first port: HOST, https://HOST/PATH,
-    /// grpc://HOST or tcp://:PORT; may be repeated. Append ?portIndex=1 for the second port.
+    /// grpc://HOST, tls://HOST or tcp://:PORT; may be repeated. Append ?portIndex=1 for the second
+    /// port.
     #[arg(long, value_name = "URL")]
     route: Vec<Route>,
 
@@ -65,7 +66,7 @@ impl RouteFlags {
         }
 
         if let Some(timeout) = self.route_timeout {
-            for route in fitting(&mut routes, |protocol| protocol != RouteProtocol::Tcp) {
+            for route in fitting(&mut routes, RouteProtocol::has_requests) {
                 route.timeout = (!timeout.is_zero()).then_some(Seconds(timeout));
             }
         }
@@ -78,7 +79,10 @@ impl RouteFlags {
 /// as they are.
 fn with_settings_of(stored: &[Route], route: &Route) -> Route {
     let mut route = route.clone();
-    route.timeout = stored.iter().find(|old| old.key() == route.key()).and_then(|old| old.timeout);
+    if let Some(old) = stored.iter().find(|old| old.key() == route.key()) {
+        route.timeout = old.timeout;
+        route.remembered = old.remembered;
+    }
     if route.protocol.uses_tls() {
         let mut of_host = stored.iter().filter(|old| old.host == route.host);
         route.certificate = of_host.find_map(|old| old.certificate.clone());

@@ -5,7 +5,7 @@ use std::num::NonZeroU16;
 
 use mezzo_apps_model::AppNames;
 use mezzo_sdk::v1::master::GetNetworkRequest;
-use mezzo_sdk::{Port, Task, v1};
+use mezzo_sdk::{Port, Task};
 use mezzo_types::{CLUSTER_NETWORK, PRIMARY_ZONE, PortMapping, is_cluster_network};
 
 use crate::arguments::Global;
@@ -122,8 +122,9 @@ impl NetworkArguments {
         let Ok(list) = global.connect().await?.agents().await else { return Ok(()) };
         let connected = list.agents.iter().map(|agent| &agent.agent_info);
         let agents = Vec::from_iter(connected.chain(&list.recovered_agents));
-        let missing =
-            wanted.into_iter().find(|&port| !agents.iter().any(|agent| has_port(agent, port)));
+        let missing = wanted
+            .into_iter()
+            .find(|&port| !agents.iter().any(|agent| quantity::has_port(&agent.resources, port)));
         let Some((port, example)) = missing.zip(agents.first()) else { return Ok(()) };
 
         let hostname = &example.hostname;
@@ -152,12 +153,6 @@ pub(crate) fn parse_allowed_role(text: &str) -> Result<String, &'static str> {
         "all" => Err("use --allow-from-all to allow all roles"),
         role => Ok(role.to_owned()),
     }
-}
-
-fn has_port(agent: &v1::AgentInfo, port: u16) -> bool {
-    let ports = agent.resources.iter().filter(|resource| resource.name == "ports");
-    let mut ranges = ports.flat_map(|resource| &resource.ranges).flat_map(|ranges| &ranges.range);
-    ranges.any(|range| (range.begin..=range.end).contains(&u64::from(port)))
 }
 
 pub(crate) fn parse_port(text: &str) -> Result<Port, String> {

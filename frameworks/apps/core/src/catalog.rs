@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) use address::Address;
 pub(crate) use claims::{Claims, dns_name, holders, stable_addresses};
 pub use domains::DomainError;
-use domains::Domains;
+pub(crate) use domains::Domains;
 use handovers::Handovers;
 use history::History;
 pub use routes::Claim;
@@ -169,6 +169,7 @@ impl Catalog {
     }
 
     pub(crate) fn restore(snapshot: &mut Snapshot, config: &Config, time: Timestamp) -> Catalog {
+        let routes = Routes::new(snapshot, config);
         let mut catalog = Catalog {
             apps: BTreeMap::new(),
             groups: BTreeMap::new(),
@@ -176,9 +177,9 @@ impl Catalog {
             removed: BTreeSet::new(),
             claims: Claims::default(),
             usage: Usage::new(config),
-            domains: Domains::restore(snapshot),
+            domains: Domains::restore(snapshot, routes.settings.domain.clone()),
             handovers: Handovers::restore(snapshot),
-            routes: Routes::new(snapshot, config),
+            routes,
         };
 
         catalog.add_missing_group(PathId::root(), time);

@@ -143,8 +143,8 @@ pub enum Command {
     /// labels; other routes need [`Change::RemoveRoutes`] first.
     Free { claim: Claim, force: bool },
     /// Replaces the routers' settings. TCP routes on other ports stay in their definitions, but are
-    /// no longer published.
-    ConfigureRouters(RouterSettings),
+    /// no longer published. A domain that takes a claim from a role needs `force`.
+    ConfigureRouters { settings: RouterSettings, force: bool },
 }
 
 /// Keys with their new values, or with `None` to delete them. If a key occurs twice, its last entry

@@ -50,7 +50,8 @@
 //! | `GET /routes` | [`Overview`](crate::routing::Overview) |
 //! | `GET /traffic/ID` | [`TrafficHistory`](crate::routing::TrafficHistory) |
 //! | `GET /routers` | List of [`RouterStatus`](crate::routing::RouterStatus) |
-//! | `GET /router/settings`, `PUT /router/settings?tcpPorts=RANGES` | [`RouterSettings`](crate::routing::RouterSettings) |
+//! | `GET /router/settings`, `PUT /router/settings?tcpPorts=RANGES&domain=NAME&force=true` | [`RouterSettings`](crate::routing::RouterSettings) |
+//! | `GET /router/projects/GROUP?role=ROLE&ports=PORT,PORT` | [`ProjectRouting`](crate::routing::ProjectRouting) |
 //! | `POST /router/reports` with [`Report`](mezzo_router_protocol::Report) | 204; only for routers |
 //! | `GET /endpoints` | Server-sent events with [`Update`](mezzo_router_protocol::Update)s |
 //! | `GET /traefik` | The routes, for the HTTP provider of Traefik 3 |
@@ -370,6 +371,10 @@ pub struct Plan {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[cfg_attr(test, ts(skip))]
     pub replaced_settings: BTreeMap<PathId, Timestamp>,
+    /// The TCP ports that the image of each Compose service declares with `EXPOSE`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[cfg_attr(test, ts(skip))]
+    pub image_ports: BTreeMap<PathId, Vec<u16>>,
     /// The numbered release that the request has started or joined.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, ts(optional))]

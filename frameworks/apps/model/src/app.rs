@@ -307,6 +307,12 @@ impl App {
         Some(self.executor.as_str()).filter(|path| !matches!(*path, "" | "//cmd"))
     }
 
+    /// Returns whether routers must expect times in which no instance accepts connections. A
+    /// Compose service may stop before its successor starts, and gets requests before it listens.
+    pub fn listens_late(&self) -> bool {
+        self.labels.contains_key(COMPOSE_SERVICE_LABEL) && self.instances > 0 && !self.may_sleep()
+    }
+
     /// Returns the time between the removal of an instance from routing and its kill.
     pub fn drain_time(&self) -> Duration {
         let has_clients = !self.mezzo.routes.is_empty()

@@ -106,7 +106,7 @@ pub use process::{
     Artifact, EnvValue, ExecutorResources, Limit, ResourceLimits, Secret, SecretRef,
 };
 pub use project_volume::{Delivery, ProjectMount, VolumeKey, VolumeNameError, check_volume_name};
-pub use route::{Route, RouteUrlError, canonical_reference};
+pub use route::{ROUTES_MAX, Route, RouteUrlError, canonical_reference};
 pub use secrets::{MissingSecret, referenced_service, role_flag};
 pub use spare::NoSpares;
 pub use strategy::{

@@ -88,7 +88,9 @@ impl App {
         // The releases may order their ports differently.
         for route in &mut joined.mezzo.routes {
             let former = earlier.mezzo.routes.iter().find(|former| former.key() == route.key());
-            route.port_index = former.map_or(route.port_index, |former| former.port_index);
+            let index = former.map(|former| former.port_index);
+            let index = index.or_else(|| same_port(self, route.port_index, earlier));
+            route.port_index = index.unwrap_or(route.port_index);
         }
         if joined.validate().is_ok() || earlier.validate().is_err() {
             return joined;
@@ -149,6 +151,15 @@ impl App {
             || self.writes_outside_sandbox()
             || self.plugin_volumes().iter().any(|volume| volume.access != VolumeAccess::Reader)
     }
+}
+
+/// Returns the position in `other` of the container port that `app` has at `index`.
+fn same_port(app: &App, index: usize, other: &App) -> Option<usize> {
+    let port = app.ports().nth(index).filter(|port| port.container_port != 0)?;
+    other.ports().position(|candidate| {
+        (candidate.container_port, candidate.protocol) == (port.container_port, port.protocol)
+            && candidate.host_port.is_some() == port.host_port.is_some()
+    })
 }
 
 fn exclusive_resources(app: &App) -> Vec<String> {

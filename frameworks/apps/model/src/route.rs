@@ -10,7 +10,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use crate::Seconds;
 
 /// Maximum number of routes of an app. The router lists each instance once per route.
-pub(crate) const ROUTES_MAX: usize = 64;
+pub const ROUTES_MAX: usize = 64;
 /// Maximum length of a route's path, which also appears in the routers' metrics.
 pub(crate) const PATH_BYTES_MAX: usize = 256;
 
@@ -41,6 +41,11 @@ pub struct Route {
     /// Time for which a request may make no progress. `None` for the router's default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub timeout: Option<Seconds>,
+    /// True for a route from `mezzo app apply --route`, which later applies of the Compose file
+    /// keep.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub remembered: bool,
 }
 
 impl Route {
@@ -53,6 +58,9 @@ impl Route {
     pub fn key(&self) -> RouteKey {
         match self.port {
             Some(port) => RouteKey::Tcp { port },
+            None if self.protocol == RouteProtocol::Tls => {
+                RouteKey::Tls { server_name: self.host.clone() }
+            }
             None => RouteKey::Http { host: self.host.clone(), path: self.path.clone() },
         }
     }
@@ -61,7 +69,11 @@ impl Route {
 /// Writes the URL, without the index of the app's port.
 impl fmt::Display for Route {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{}://{}", self.protocol.scheme(), self.key())
+        let scheme = self.protocol.scheme();
+        match self.port {
+            Some(port) => write!(formatter, "{scheme}://:{port}"),
+            None => write!(formatter, "{scheme}://{}{}", self.host, self.path),
+        }
     }
 }
 
@@ -92,7 +104,7 @@ pub(crate) fn is_route_path(path: &str) -> bool {
 /// A text that is not the URL of a [`Route`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RouteUrlError {
-    #[error("unknown scheme '{0}': use http, https, grpc or tcp")]
+    #[error("unknown scheme '{0}': use http, https, grpc, tls or tcp")]
     Scheme(String),
     #[error("invalid TCP route '{0}': use the form tcp://:5432, with a port and without a host")]
     Tcp(String),
@@ -118,6 +130,7 @@ impl FromStr for Route {
             "http" => RouteProtocol::Http,
             "https" => RouteProtocol::Https,
             "grpc" => RouteProtocol::Grpc,
+            "tls" => RouteProtocol::Tls,
             "tcp" => {
                 let port = address.strip_prefix(':').and_then(|port| port.parse().ok());
                 let port = port.ok_or_else(|| RouteUrlError::Tcp(url.to_owned()))?;
@@ -153,6 +166,7 @@ mod tests {
             ("web.test/", "http://web.test", 0),
             ("HTTPS://web.test/Api/v1/", "https://web.test/Api/v1", 0),
             ("grpc://api.test?portIndex=2", "grpc://api.test", 2),
+            ("tls://web.test", "tls://web.test", 0),
             ("tcp://:5432?portIndex=1", "tcp://:5432", 1),
         ] {
             let route: Route = text.parse().expect(text);

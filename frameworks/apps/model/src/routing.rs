@@ -2,7 +2,9 @@
 //! own messages are in [`mezzo_router_protocol`].
 
 mod overview;
+mod project;
 mod settings;
 
 pub use overview::{Overview, RouteStatus, RouterStatus, TrafficHistory, TrafficSample};
+pub use project::{ProjectDomain, ProjectRouting};
 pub use settings::{PortRanges, PortRangesError, RESERVED_PORTS, RouterSettings};

@@ -11,6 +11,7 @@ pub(crate) enum RouteProtocol {
     Http,
     Https,
     Grpc,
+    Tls,
     Tcp,
 }
 
@@ -21,6 +22,7 @@ impl From<crate::RouteProtocol> for RouteProtocol {
             crate::RouteProtocol::Http => Self::Http,
             crate::RouteProtocol::Https => Self::Https,
             crate::RouteProtocol::Grpc => Self::Grpc,
+            crate::RouteProtocol::Tls => Self::Tls,
             crate::RouteProtocol::Tcp => Self::Tcp,
         }
     }

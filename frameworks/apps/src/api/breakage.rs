@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use mezzo_apps_certificates::Obstacle;
 use mezzo_apps_core::Plan;
-use mezzo_apps_model::Timestamp;
+use mezzo_apps_model::{Route, RouteProtocol, Timestamp};
 
 use super::ApiError;
 use super::certificates::Loaded;
@@ -57,7 +57,9 @@ pub(super) fn of_plan(state: &State, plan: &Plan, loaded: &Loaded) -> Vec<Breaka
     let mut breakages = Vec::new();
     for (host, routes) in catalog.routes_after(plan, &hosts) {
         let Some(expiry) = valid_until(state, &host) else { continue };
-        if routes.iter().any(|route| route.certificate.is_some()) {
+        let has_own_certificate =
+            |route: &Route| route.certificate.is_some() || route.protocol == RouteProtocol::Tls;
+        if routes.iter().any(has_own_certificate) {
             continue;
         }
 

@@ -9,7 +9,7 @@ use axum::response::IntoResponse;
 use http::StatusCode;
 use mezzo_apps_certificates::{Obstacle, SecretCopy, SecretId};
 use mezzo_apps_core::Plan;
-use mezzo_apps_model::{App, Route};
+use mezzo_apps_model::{App, Invalid, Route, RouteProtocol};
 use mezzo_authorization::Action;
 use mezzo_sdk::Master;
 
@@ -119,10 +119,41 @@ pub(super) fn check_plan(
     for (host, _) in hosts {
         without_secret.remove(host);
     }
+    if !restores && !plan.is_rollback() {
+        check_requested_routes(state, plan, &without_secret)?;
+    }
     let warnings = without_secret.into_iter().filter_map(|host| {
         Some(format!("{host} can get no certificate: {}", state.certificates.obstacle(host)?))
     });
     plan.warnings.extend(warnings.take(WARNINGS_MAX));
+    Ok(())
+}
+
+/// Refuses a new HTTPS route from `mezzo app apply --route` whose host can get no certificate. A
+/// route in a definition gets only a warning, because it may have been written for another cluster.
+fn check_requested_routes(
+    state: &State,
+    plan: &Plan,
+    without_secret: &BTreeSet<&String>,
+) -> Result<(), Invalid> {
+    for (id, transition) in &plan.apps {
+        let Some(app) = &transition.new else { continue };
+        let known = state.core.catalog().routes(id);
+        let is_new = |route: &Route| {
+            !known.iter().any(|old| old.host == route.host && old.protocol == route.protocol)
+        };
+
+        for route in app.mezzo.routes.iter().filter(|route| route.remembered && is_new(route)) {
+            if route.protocol == RouteProtocol::Https
+                && without_secret.contains(&route.host)
+                && let Some(obstacle) = state.certificates.obstacle(&route.host)
+            {
+                let rule =
+                    format!("the route '{route}' of '{id}' can get no certificate: {obstacle}");
+                return Err(Invalid::at("/mezzo/routes", rule));
+            }
+        }
+    }
     Ok(())
 }
 

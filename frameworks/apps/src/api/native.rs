@@ -9,7 +9,7 @@ use mezzo_apps_core::{Change, Command, DeploymentId, Error, Plan, Source, Transi
 use mezzo_apps_model::api::{
     self, AppPage, AppStatus, Apply, ApplyMode, Replace, Restart, Rollback,
 };
-use mezzo_apps_model::{AppChange, ChangeKind, Invalid, PathId};
+use mezzo_apps_model::{App, AppChange, ChangeKind, Invalid, PathId};
 use mezzo_free_text::Values;
 
 use super::changes::Force;
@@ -138,6 +138,7 @@ fn deploy(
         release: if plan.is_empty() { state.core.release_of_plan(&plan) } else { None },
         releases,
         replaced_settings: plan.replaced_settings(),
+        image_ports: definitions.clone().filter_map(|app| image_ports(app)).collect(),
         roles: definitions.map(|app| (app.id.clone(), app.role.clone())).collect(),
         deployment_id: None,
         changes: ids.into_iter().map(|id| describe(&plan, id, call.requested_values())).collect(),
@@ -154,6 +155,11 @@ fn deploy(
     }
 
     Ok(response::json(&result))
+}
+
+fn image_ports(app: &App) -> Option<(PathId, Vec<u16>)> {
+    let declared = app.mezzo.image_volumes.as_ref()?.declared.as_ref()?;
+    Some((app.id.clone(), declared.ports.clone()))
 }
 
 fn check_mode(state: &State, call: &Call, id: &PathId, mode: ApplyMode) -> Result<(), ApiError> {

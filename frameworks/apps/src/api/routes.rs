@@ -1,22 +1,25 @@
 //! `/mezzo/v1/routes`, `/mezzo/v1/traffic`, `/mezzo/v1/traefik`, and the settings and reports of
 //! routers.
 
+use std::collections::BTreeSet;
+
 use axum::body::Body;
 use axum::response::IntoResponse;
 use http::uri::Authority;
 use http::{HeaderMap, StatusCode};
+use mezzo_apps_certificates::Obstacle;
 use mezzo_apps_core::Command;
-use mezzo_apps_model::Invalid;
 use mezzo_apps_model::routing::{
-    Overview, PortRanges, PortRangesError, RESERVED_PORTS, RouterSettings,
+    Overview, PortRanges, PortRangesError, ProjectDomain, ProjectRouting, RESERVED_PORTS,
 };
+use mezzo_apps_model::{Invalid, PathId};
 use mezzo_authorization::Action;
 use mezzo_http_server::read_body;
 use mezzo_router_protocol::{AppId, Report};
 use tokio::time::Instant;
 
 use super::permissions::Permissions;
-use super::{ApiError, Call, Reply, response};
+use super::{ApiError, Call, Reply, changes, response};
 use crate::endpoints;
 use crate::leader::{Handle, State};
 use crate::server::Node;
@@ -24,6 +27,9 @@ use crate::view::{RouteView, TraefikConfig};
 
 /// Maximum size of a router's report; enough for traffic on 40,000 routes.
 const REPORT_BYTES_MAX: usize = 8 << 20;
+
+/// Maximum number of ports that a client asks about at once. The leader's loop reviews each port.
+const ASKED_PORTS_MAX: usize = 4096;
 
 pub(super) fn overview(state: &State, call: &Call) -> Reply {
     let view = visible(state, call)?;
@@ -74,13 +80,73 @@ pub(super) fn settings(state: &State, _: &Call) -> Reply {
     Ok(response::json(state.core.catalog().router_settings()))
 }
 
-/// The ports are a parameter, because the audit log has the URL but not the body.
+/// The settings are parameters, because the audit log has the URL but not the body. A missing
+/// parameter keeps its setting.
 pub(super) fn configure(state: &mut State, call: &mut Call) -> Reply {
     call.caller.check_all(Action::ManageApps)?;
-    let tcp_ports = usable_ports(state, &call.parameter("tcpPorts").unwrap_or_default())
-        .map_err(|error| Invalid::at("/tcpPorts", error))?;
-    call.execute(state, Command::ConfigureRouters(RouterSettings { tcp_ports }))?;
+    let mut next = state.core.catalog().router_settings().clone();
+    if let Some(ranges) = call.parameter("tcpPorts") {
+        next.tcp_ports =
+            usable_ports(state, &ranges).map_err(|error| Invalid::at("/tcpPorts", error))?;
+    }
+    if let Some(domain) = call.parameter("domain") {
+        next.domain = (domain != "none").then_some(domain);
+    }
+
+    let force = call.flag("force");
+    call.execute(state, Command::ConfigureRouters { settings: next, force })?;
     settings(state, call)
+}
+
+/// Reveals only what the errors of a definition in the group would reveal.
+pub(super) fn project(state: &State, call: &Call) -> Reply {
+    let group = call.id()?;
+    let catalog = state.core.catalog();
+
+    // An app keeps its role, so a stored app stands for the project better than a new app.
+    let mut members = catalog.apps(&group).filter(|app| app.id.parent().as_ref() == Some(&group));
+    let stored = members.find(|app| call.caller.check_manage(&app.id).is_ok()).map(|app| &**app);
+    let id = match stored {
+        Some(app) => app.id.clone(),
+        None => group.join("a").map_err(|error| Invalid::at("/id", error))?,
+    };
+    call.caller.check_manage(&id)?;
+
+    let requested = call.parameter("role");
+    let role =
+        changes::parse(state, call, |parser| parser.role(&id, requested.as_deref(), stored))?;
+    Ok(response::json(&ProjectRouting {
+        closed_ports: catalog.closed_ports(&id, &role, &asked_ports(call)?),
+        domain: project_domain(state, &group, &role),
+    }))
+}
+
+fn asked_ports(call: &Call) -> Result<BTreeSet<u16>, Invalid> {
+    let list = call.parameter("ports").unwrap_or_default();
+    let ports = list.split_terminator(',').map(str::parse).collect::<Result<BTreeSet<u16>, _>>();
+    match ports {
+        Ok(ports) if ports.len() <= ASKED_PORTS_MAX => Ok(ports),
+        _ => {
+            let rule = format!("must be at most {ASKED_PORTS_MAX} ports, separated by commas");
+            Err(Invalid::at("/ports", rule))
+        }
+    }
+}
+
+fn project_domain(state: &State, group: &PathId, role: &str) -> Option<ProjectDomain> {
+    let name = match &state.core.catalog().router_settings().domain {
+        Some(wildcard) => ProjectDomain::name_below(wildcard, group, role)?,
+        // Browsers resolve all names below `localhost` to their own machine.
+        None if state.node.flags.is_dev => {
+            Vec::from_iter(group.segments().rev().chain(["localhost"])).join(".")
+        }
+        None => return None,
+    };
+
+    // A passing obstacle must not give the project a route without TLS.
+    let obstacle = state.certificates.obstacle(&name);
+    let has_certificates = !matches!(obstacle, Some(Obstacle::Off | Obstacle::OutsideDomains(_)));
+    Some(ProjectDomain { name, has_certificates })
 }
 
 /// Leaves out the reserved ports, and the actual ports of this scheduler, the leading master and

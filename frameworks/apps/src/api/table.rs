@@ -134,6 +134,7 @@ const ENDPOINTS: &[(&str, &str, Handler)] = &[
     ("GET", "/mezzo/v1/traefik", Read(routes::traefik)),
     ("GET", "/mezzo/v1/router/settings", Read(routes::settings)),
     ("PUT", "/mezzo/v1/router/settings", Write(routes::configure)),
+    ("GET", "/mezzo/v1/router/projects/GROUP", Read(routes::project)),
     ("POST", REPORTS_PATH, Handler::Report),
     ("GET", "/mezzo/v1/acme", Read(acme::show)),
     ("PUT", "/mezzo/v1/acme", Write(acme::enable)),

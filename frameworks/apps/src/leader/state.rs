@@ -84,7 +84,7 @@ impl State {
             disk_shortage,
             service_ports: flags.local_port_min..=flags.local_port_max,
             haproxy_group: flags.haproxy_group.clone(),
-            default_router_settings: RouterSettings { tcp_ports },
+            default_router_settings: RouterSettings { tcp_ports, domain: None },
             deployments_max: flags.max_running_deployments,
             launch_timeout: flags.task_launch_timeout,
             ..Config::default()

@@ -77,7 +77,7 @@ impl State {
         !autoscale.decisions.iter().any(|decision| decision.to == 0 && decision.time > failure.time)
     }
 
-    fn count_backends(&self, id: &PathId) -> usize {
+    pub(super) fn count_backends(&self, id: &PathId) -> usize {
         self.core.backends(id).count()
     }
 }

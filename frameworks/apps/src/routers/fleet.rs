@@ -21,6 +21,9 @@ const PROCESSES_MAX: usize = 64;
 /// Maximum concurrency that counts for a route of one router. It keeps the sums finite.
 const CONCURRENCY_MAX: f64 = 1e9;
 
+const NO_HTTPS_PORT: &str = "has no HTTPS port; set the app scheduler's --router-https-port, or run \
+    `mezzo router` instead";
+
 struct Process {
     report: Report,
     reported_at: Instant,
@@ -201,12 +204,20 @@ impl Fleet {
 /// router.
 pub(crate) fn https_obstacle(report: &Report) -> Option<&'static str> {
     if report.router.https_port.is_none() {
-        Some(
-            "has no HTTPS port; set the app scheduler's --router-https-port, or run `mezzo router` \
-             instead",
-        )
+        Some(NO_HTTPS_PORT)
     } else if report.gets_no_certificates {
         Some("gets no certificates; connect it to the app scheduler over TLS or on loopback")
+    } else {
+        None
+    }
+}
+
+/// Like [`https_obstacle`], for TLS routes.
+pub(crate) fn passthrough_obstacle(report: &Report) -> Option<&'static str> {
+    if report.router.https_port.is_none() {
+        Some(NO_HTTPS_PORT)
+    } else if !report.passes_tls {
+        Some("cannot pass TLS through; upgrade it")
     } else {
         None
     }

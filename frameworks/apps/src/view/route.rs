@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use crate::embedded_router::moved_ports;
 use crate::endpoints;
 use crate::leader::State;
-use crate::routers::https_obstacle;
+use crate::routers::{https_obstacle, passthrough_obstacle};
 
 const SWITCHING: &str = "the site keeps serving HTTP until all routers have its certificate";
 
@@ -27,6 +27,10 @@ pub(crate) struct RouteView<'a> {
     failures: BTreeMap<RouteKey, Vec<String>>,
     /// A sentence for each connected router that can serve no HTTPS route.
     https_failures: Vec<String>,
+    /// The same for TLS routes.
+    passthrough_failures: Vec<String>,
+    /// Number of connected routers that have not reached an instance of each route.
+    unreached: BTreeMap<RouteKey, usize>,
     /// The router whose name and ports appear in URLs.
     example: RouterInfo,
     moved_ports: BTreeMap<u16, IpAddr>,
@@ -37,10 +41,18 @@ impl RouteView<'_> {
         let mut routers = Vec::new();
         let mut failures: BTreeMap<_, Vec<_>> = BTreeMap::new();
         let mut https_failures = Vec::new();
+        let mut passthrough_failures = Vec::new();
+        let mut unreached: BTreeMap<RouteKey, usize> = BTreeMap::new();
         let reports = state.node.routers.read(|fleet| fleet.routers(Instant::now()));
         for (report, connected) in reports {
-            if connected && let Some(obstacle) = https_obstacle(&report) {
-                https_failures.push(format!("the router {} {obstacle}", report.router.name));
+            if connected {
+                let describe =
+                    |obstacle: &str| format!("the router {} {obstacle}", report.router.name);
+                https_failures.extend(https_obstacle(&report).map(describe));
+                passthrough_failures.extend(passthrough_obstacle(&report).map(describe));
+                for key in &report.unreached {
+                    *unreached.entry(key.clone()).or_default() += 1;
+                }
             }
 
             let Report { router, problems, overloads, broken_paths, .. } = report;
@@ -79,7 +91,16 @@ impl RouteView<'_> {
         });
 
         let moved_ports = moved_ports(&state.node.flags, &state.node.replica);
-        RouteView { state, routers, failures, https_failures, example, moved_ports }
+        RouteView {
+            state,
+            routers,
+            failures,
+            https_failures,
+            passthrough_failures,
+            unreached,
+            example,
+            moved_ports,
+        }
     }
 
     pub(crate) fn http_port(&self) -> Option<u16> {
@@ -141,6 +162,10 @@ impl RouteView<'_> {
 
             let mut status = self.status(route, certificate, problems);
             status.switching = catalog.is_switching(id, &status.key);
+            status.unreached = self.is_unreached(&status.key);
+            if status.unreached {
+                status.problems.push(self.describe_unreached(id, route));
+            }
             status.failed = self.has_failed(route, &status);
             if status.switching {
                 // The switch also waits until the masters have stored the certificate.
@@ -181,6 +206,7 @@ impl RouteView<'_> {
             traffic: Traffic::default(),
             certificate,
             switching: false,
+            unreached: false,
             failed: false,
             problems,
         }
@@ -198,10 +224,26 @@ impl RouteView<'_> {
     /// Returns a sentence for each connected router that cannot serve a route.
     fn failures_of(&self, route: &Route) -> Vec<String> {
         let mut failures = self.failures.get(&route.key()).cloned().unwrap_or_default();
-        if route.protocol == RouteProtocol::Https {
-            failures.extend_from_slice(&self.https_failures);
+        match route.protocol {
+            RouteProtocol::Https => failures.extend_from_slice(&self.https_failures),
+            RouteProtocol::Tls => failures.extend_from_slice(&self.passthrough_failures),
+            RouteProtocol::Http | RouteProtocol::Grpc | RouteProtocol::Tcp => {}
         }
         failures
+    }
+
+    fn is_unreached(&self, key: &RouteKey) -> bool {
+        self.unreached.get(key).is_some_and(|count| *count >= self.connected().count())
+    }
+
+    fn describe_unreached(&self, id: &PathId, route: &Route) -> String {
+        let app = self.state.core.catalog().app(id);
+        match app.and_then(|app| app.ports().nth(route.port_index)) {
+            Some(port) if port.container_port != 0 => {
+                format!("no instance accepts connections on its port {}", port.container_port)
+            }
+            _ => "no instance accepts connections".to_owned(),
+        }
     }
 
     /// Returns whether routers are connected, and all of them have failed to serve a route.
@@ -262,7 +304,7 @@ fn url(route: &Route, router: &RouterInfo, has_certificate: bool) -> String {
     let http_port = router.http_ports.first().copied();
     let port = match protocol {
         RouteProtocol::Http => http_port.filter(|port| *port != 80),
-        RouteProtocol::Https => router.https_port.filter(|port| *port != 443),
+        RouteProtocol::Https | RouteProtocol::Tls => router.https_port.filter(|port| *port != 443),
         RouteProtocol::Grpc if has_certificate => router.https_port.or(http_port),
         RouteProtocol::Grpc => http_port,
         RouteProtocol::Tcp => route.port,
@@ -270,7 +312,8 @@ fn url(route: &Route, router: &RouterInfo, has_certificate: bool) -> String {
 
     let host = if host.is_empty() { &router.name } else { host };
     let authority = port.map_or_else(|| host.clone(), |port| join_host_port(host, port));
-    format!("{}://{authority}{path}", protocol.scheme())
+    let scheme = if *protocol == RouteProtocol::Tls { "https" } else { protocol.scheme() };
+    format!("{scheme}://{authority}{path}")
 }
 
 #[cfg(test)]
@@ -290,6 +333,7 @@ mod tests {
             ("https://web/api", true, "https://web:8443/api"),
             ("grpc://api", true, "grpc://api:8443"),
             ("grpc://api", false, "grpc://api:80"),
+            ("tls://web", false, "https://web:8443"),
             ("tcp://:5432", false, "tcp://edge:5432"),
         ] {
             assert_eq!(url(&route.parse().unwrap(), &router, has_certificate), expected);

@@ -33,6 +33,7 @@ impl<'a> TraefikConfig<'a> {
                     config.add_http_service(&rule);
                     config.add_http_routers(&rule, &condition(host, path), resolver);
                 }
+                RouteKey::Tls { server_name } => config.add_passthrough(server_name, rule.backends),
                 RouteKey::Tcp { port } => config.add_tcp(*port, rule.backends),
             }
         }
@@ -75,8 +76,22 @@ impl<'a> TraefikConfig<'a> {
 
         let mut secure = Router::new("websecure", condition, &name);
         let cert_resolver = if rule.protocol.uses_tls() { resolver } else { None };
-        secure.tls = Some(Tls { cert_resolver });
+        secure.tls = Some(Tls { cert_resolver, passthrough: false });
         self.http.routers.insert(format!("tls:{name}"), secure);
+    }
+
+    /// Must follow the HTTP route of the host, whose router for TLS Traefik would prefer.
+    fn add_passthrough(&mut self, host: &str, backends: Vec<String>) {
+        let name = format!("tls:{host}");
+        self.http.routers.remove(&name);
+
+        let mut router = Router::new("websecure", &format!("HostSNI(`{host}`)"), &name);
+        router.tls = Some(Tls { cert_resolver: None, passthrough: true });
+        let servers = backends.into_iter().map(Server::Address).collect();
+
+        let tcp = self.tcp.get_or_insert_default();
+        tcp.routers.insert(name.clone(), router);
+        tcp.services.insert(name, Service { load_balancer: LoadBalancer::Tcp { servers } });
     }
 
     fn add_tcp(&mut self, port: u16, backends: Vec<String>) {
@@ -158,6 +173,8 @@ impl Router<'_> {
 struct Tls<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     cert_resolver: Option<&'a str>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    passthrough: bool,
 }
 
 #[derive(Serialize)]
@@ -197,7 +214,7 @@ fn merge(apps: impl Iterator<Item = Endpoints>) -> Vec<Rule> {
     for app in apps {
         suspects.extend(app.suspects);
         unconfirmed.extend(app.unconfirmed);
-        for mut rule in app.rules {
+        for mut rule in app.rules.into_iter().chain(app.passthrough) {
             let backends = std::mem::take(&mut rule.backends);
             rules.entry(rule.key.clone()).or_insert(rule).backends.extend(backends);
         }
@@ -227,6 +244,19 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn passed_host_has_no_http_router_for_tls() {
+        let rules = ["tls://web", "web"].map(|url| {
+            let route: mezzo_apps_model::Route = url.parse().unwrap();
+            Rule { key: route.key(), protocol: route.protocol, timeout: None, backends: Vec::new() }
+        });
+        let app = Endpoints::new("/web".into(), rules.into());
+
+        let config = json!(TraefikConfig::new(std::iter::once(app), None));
+        assert_eq!(config["tcp"]["routers"]["tls:web"]["tls"], json!({ "passthrough": true }));
+        assert_eq!(config["http"]["routers"].as_object().unwrap().len(), 1);
+    }
 
     #[test]
     fn has_only_the_redirect_without_routes() {

@@ -19,6 +19,8 @@ pub(crate) struct Table {
     refused: BTreeMap<RouteKey, InvalidRoute>,
     /// One backend of each route to which the router does not connect.
     forbidden: BTreeMap<RouteKey, String>,
+    /// The routes of [`unreached`](Self::unreached), as of its last call.
+    unreached: BTreeSet<RouteKey>,
     version: u64,
 }
 
@@ -31,6 +33,7 @@ impl Table {
             retired: BTreeSet::new(),
             refused: BTreeMap::new(),
             forbidden: BTreeMap::new(),
+            unreached: BTreeSet::new(),
             version: 0,
         }
     }
@@ -79,12 +82,10 @@ impl Table {
     }
 
     fn publish(&mut self, key: RouteKey) {
-        let table_key = match &key {
-            RouteKey::Http { host, path } => TableKey::http(host, path),
-            RouteKey::Tcp { port } => TableKey::Tcp { port: *port },
-        };
+        let table_key = table_key(&key);
         self.refused.remove(&key);
         self.forbidden.remove(&key);
+        self.unreached.remove(&key);
 
         let Some(owner) = self.owner(&key) else {
             self.owners.remove(&key);
@@ -104,6 +105,10 @@ impl Table {
         }
 
         route.unconfirmed.extend(apps.iter().flat_map(|app| &app.unconfirmed).cloned());
+        route.listens_late = apps.iter().any(|app| app.listens_late);
+        if route.listens_late && !matches!(key, RouteKey::Tcp { .. }) {
+            self.unreached.insert(key.clone());
+        }
 
         if let Some(backend) = route.backends.iter().find(|backend| self.router.forbids(backend)) {
             self.forbidden.insert(key.clone(), backend.clone());
@@ -159,6 +164,12 @@ impl Table {
         busy
     }
 
+    /// Returns the routes of hosts that have yet to reach an app that listens late.
+    pub(crate) fn unreached(&mut self) -> BTreeSet<RouteKey> {
+        self.unreached.retain(|key| !self.router.reaches(&table_key(key)));
+        self.unreached.clone()
+    }
+
     pub(crate) fn needs_certificates(&self) -> bool {
         self.apps.values().flat_map(|app| &app.rules).any(|rule| rule.protocol.uses_tls())
     }
@@ -167,7 +178,7 @@ impl Table {
         let keys = self.owners.range(RouteKey::Tcp { port: 0 }..);
         let ports = keys.filter_map(|(key, _)| match key {
             RouteKey::Tcp { port } => Some(*port),
-            RouteKey::Http { .. } => None,
+            RouteKey::Http { .. } | RouteKey::Tls { .. } => None,
         });
         ports.collect()
     }
@@ -185,5 +196,13 @@ impl Table {
             ),
         });
         refused.chain(forbidden)
+    }
+}
+
+fn table_key(key: &RouteKey) -> TableKey {
+    match key {
+        RouteKey::Http { host, path } => TableKey::http(host, path),
+        RouteKey::Tls { server_name } => TableKey::Tls { host: server_name.clone() },
+        RouteKey::Tcp { port } => TableKey::Tcp { port: *port },
     }
 }

@@ -64,7 +64,7 @@ fn new_routes_work_after_wait_and_restart_no_instance() {
     // The router's HTTP port cannot become a TCP port.
     let (_, http_port) = router.rsplit_once(':').unwrap();
     let own_port = format!("cluster router --tcp-ports {http_port}");
-    assert_eq!(fixture.cli(&own_port), "TCP ports: none");
+    assert_eq!(fixture.cli(&own_port), "TCP ports: none\nDomain: none");
 }
 
 #[test]

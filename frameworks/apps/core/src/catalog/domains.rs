@@ -1,10 +1,10 @@
 //! The owners of host names: the masters, and the roles to which administrators have assigned
-//! domains or TCP ports.
+//! domains or TCP ports. A wildcard domain assigns `ROLE.DOMAIN` to each role.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
-use mezzo_apps_model::PathId;
+use mezzo_apps_model::{PathId, is_host_name};
 use mezzo_types::{RoleError, is_same_or_subrole, validate_role};
 use serde::{Deserialize, Serialize};
 
@@ -24,6 +24,10 @@ pub enum DomainError {
         "invalid name '{0}': must be a TCP port such as :5432, or a host name in lower case without a wildcard, such as shop.example.org"
     )]
     Name(String),
+    #[error(
+        "invalid domain '{0}': must be a host name in lower case without the wildcard, such as apps.example.org"
+    )]
+    Wildcard(String),
     #[error(transparent)]
     Role(#[from] RoleError),
     #[error(
@@ -54,16 +58,18 @@ struct Record {
 pub(crate) struct Domains {
     /// The role of each assigned domain, and of each assigned port as `:PORT`.
     roles: BTreeMap<String, String>,
+    /// The domain of the routers' settings.
+    wildcard: Option<String>,
     /// The host names and addresses of the masters. They are not stored, because the masters know
     /// them.
     masters: BTreeSet<String>,
 }
 
 impl Domains {
-    pub fn restore(snapshot: &mut Snapshot) -> Domains {
+    pub fn restore(snapshot: &mut Snapshot, wildcard: Option<String>) -> Domains {
         let records = snapshot.read::<Record>(Table::Domains).into_iter();
         let roles = records.map(|Record { name, role }| (name, role)).collect();
-        Domains { roles, masters: BTreeSet::new() }
+        Domains { roles, wildcard, masters: BTreeSet::new() }
     }
 
     pub fn set_masters(&mut self, hosts: BTreeSet<String>) {
@@ -82,6 +88,14 @@ impl Domains {
         }
 
         if changed.roles.len() > DOMAINS_MAX { Err(DomainError::TooMany) } else { Ok(changed) }
+    }
+
+    /// Returns a copy with another wildcard domain.
+    pub fn with_wildcard(&self, wildcard: Option<String>) -> Result<Domains, DomainError> {
+        match wildcard {
+            Some(name) if !is_host_name(&name) => Err(DomainError::Wildcard(name)),
+            _ => Ok(Domains { wildcard, ..self.clone() }),
+        }
     }
 
     /// Writes or deletes the record of `name`.
@@ -106,10 +120,23 @@ impl Domains {
 
     /// Returns the name and the role of the innermost assignment that contains `claim`, unless
     /// `role` may use that assignment.
-    pub fn foreign_assignment(&self, claim: &Claim, role: &str) -> Option<(&str, &str)> {
+    pub fn foreign_assignment(&self, claim: &Claim, role: &str) -> Option<(String, String)> {
         let text = claim.to_string();
-        let (name, owner) = enclosing(&text).find_map(|name| self.roles.get_key_value(name))?;
-        if is_same_or_subrole(role, owner) { None } else { Some((name, owner)) }
+        let (name, owner) = enclosing(&text).find_map(|name| Some((name, self.owner(name)?)))?;
+        if is_same_or_subrole(role, owner) {
+            None
+        } else {
+            Some((name.to_owned(), owner.to_owned()))
+        }
+    }
+
+    /// Returns the role to which exactly this name belongs.
+    fn owner<'a>(&'a self, name: &'a str) -> Option<&'a str> {
+        if let Some(role) = self.roles.get(name) {
+            return Some(role);
+        }
+        let (label, parent) = name.split_once('.')?;
+        (self.wildcard.as_deref() == Some(parent)).then_some(label)
     }
 
     /// Checks that an app of `role` may add a route for `claim`.
@@ -118,11 +145,11 @@ impl Domains {
     /// page under such a name could therefore lock its visitors out of the web interface.
     pub fn check(&self, claim: &Claim, role: &str) -> Result<(), RouteError> {
         let foreign = self.foreign_assignment(claim, role);
-        let host = match (claim, foreign) {
+        let host = match (claim, &foreign) {
             (Claim::Host(host), _) => host.as_str(),
             (Claim::Port(_), None) => return Ok(()),
             (Claim::Port(_), Some((_, owner))) => {
-                return Err(RouteError::PortAssigned { role: owner.to_owned() });
+                return Err(RouteError::PortAssigned { role: owner.clone() });
             }
         };
 
@@ -130,11 +157,11 @@ impl Domains {
             return Err(RouteError::Master);
         }
         if let Some((domain, owner)) = foreign {
-            return Err(RouteError::Assigned { domain: domain.to_owned(), role: owner.to_owned() });
+            return Err(RouteError::Assigned { domain, role: owner });
         }
 
         for domain in enclosing(host) {
-            if self.roles.contains_key(domain) {
+            if self.owner(domain).is_some() {
                 return Ok(());
             }
             // Browsers accept no cookies for a whole top-level domain, such as `localhost`.

@@ -40,7 +40,7 @@ struct LabelRecord {
 }
 
 pub(crate) struct Routes {
-    settings: RouterSettings,
+    pub(super) settings: RouterSettings,
     haproxy_group: Option<String>,
     /// The accepted routes of the apps that have any.
     by_app: BTreeMap<PathId, Vec<Route>>,

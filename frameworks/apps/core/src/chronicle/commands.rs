@@ -55,7 +55,7 @@ impl Description {
             }
             Command::Assign { name, .. } => Description::Routing(format!("{name} unassigned")),
             Command::Free { claim, .. } => Description::Routing(format!("{claim} freed")),
-            Command::ConfigureRouters(_) => Description::Routing("settings changed".to_owned()),
+            Command::ConfigureRouters { .. } => Description::Routing("settings changed".to_owned()),
         }
     }
 

@@ -3,8 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_apps_model::api::{ClaimStatus, Domain, ForeignRoute};
+use mezzo_apps_model::routing::RouterSettings;
 
 use super::Scheduler;
+use crate::catalog::Domains;
 use crate::{Claim, DomainError};
 
 impl Scheduler {
@@ -16,7 +18,7 @@ impl Scheduler {
 
     /// Returns the assigned domains and ports, ordered by name.
     pub fn domains(&self) -> Vec<Domain> {
-        let mut foreign: BTreeMap<&str, Vec<ForeignRoute>> = BTreeMap::new();
+        let mut foreign: BTreeMap<String, Vec<ForeignRoute>> = BTreeMap::new();
         let mut seen = BTreeSet::new();
         for (app, route) in self.catalog.all_routes() {
             let claim = Claim::of(route);
@@ -57,8 +59,32 @@ impl Scheduler {
         role: Option<String>,
         force: bool,
     ) -> Result<(), DomainError> {
+        let after = self.catalog.domains.with(name, role)?;
+        self.replace_domains(after, Some(name), force)?;
+        self.catalog.domains.store(name, &mut self.cx.store);
+        Ok(())
+    }
+
+    /// Carries out [`Command::ConfigureRouters`](crate::Command::ConfigureRouters).
+    pub(super) fn configure_routers(
+        &mut self,
+        settings: RouterSettings,
+        force: bool,
+    ) -> Result<(), DomainError> {
+        let after = self.catalog.domains.with_wildcard(settings.domain.clone())?;
+        self.replace_domains(after, None, force)?;
+        self.catalog.routes.configure(settings, &mut self.cx);
+        Ok(())
+    }
+
+    /// Changes the owners of names. Without `force`, only the unused claim `named` may end.
+    fn replace_domains(
+        &mut self,
+        after: Domains,
+        named: Option<&Claim>,
+        force: bool,
+    ) -> Result<(), DomainError> {
         let before = &self.catalog.domains;
-        let after = before.with(name, role)?;
         let displaced = self.catalog.routes.ledger.iter().filter(|owner| {
             before.check(&owner.claim, &owner.role).is_ok()
                 && after.check(&owner.claim, &owner.role).is_err()
@@ -66,8 +92,9 @@ impl Scheduler {
         let displaced = Vec::from_iter(displaced.cloned());
 
         // An administrator who names an unused claim means to end that claim.
-        let unintended =
-            displaced.iter().find(|owner| owner.expires_at.is_none() || owner.claim != *name);
+        let unintended = displaced
+            .iter()
+            .find(|owner| owner.expires_at.is_none() || Some(&owner.claim) != named);
         if let Some(owner) = unintended
             && !force
         {
@@ -76,7 +103,6 @@ impl Scheduler {
             return Err(DomainError::Displaces { claim, role, claims: displaced.len() });
         }
 
-        after.store(name, &mut self.cx.store);
         self.catalog.domains = after;
         for owner in displaced.iter().filter(|owner| owner.expires_at.is_some()) {
             self.catalog.routes.ledger.remove(&owner.claim, &owner.role, &mut self.cx);

@@ -303,8 +303,8 @@ impl Scheduler {
             }
             Command::Assign { name, role, force } => self.assign(&name, role, force)?,
             Command::Free { claim, force } => self.free(&claim, force)?,
-            Command::ConfigureRouters(settings) => {
-                self.catalog.routes.configure(settings, &mut self.cx);
+            Command::ConfigureRouters { settings, force } => {
+                self.configure_routers(settings, force)?
             }
             Command::ResetDelay(id) => {
                 self.command(&id, Workload::reset_failures)?;

@@ -13,7 +13,7 @@ use crate::simulation::pick;
 use crate::world::{World, id};
 
 const ROLES: [&str; 2] = ["bank", "shop"];
-const ROUTES: [&str; 6] = ["a", "https://a/path", "b", "c", "d", "tcp://:1"];
+const ROUTES: [&str; 7] = ["a", "https://a/path", "tls://a", "b", "c", "d", "tcp://:1"];
 const ACTIONS: usize = 16;
 
 /// The latest route that was seen for a claim.

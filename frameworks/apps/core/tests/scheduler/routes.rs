@@ -1,9 +1,10 @@
 //! Shared routes, TCP ports, and routes from the labels of marathon-lb.
 
-use mezzo_apps_core::Command;
+use mezzo_apps_core::{Command, Error};
 use mezzo_apps_model::routing::RouterSettings;
 use serde_json::{Value, json};
 
+use crate::claims::site;
 use crate::names::{assign, refusal};
 use crate::world::{World, app, id};
 
@@ -21,8 +22,13 @@ pub fn labeled(name: &str, hosts: &str, redirects: bool) -> Value {
 }
 
 pub fn allow(world: &mut World, ports: &str) {
-    let settings = RouterSettings { tcp_ports: ports.parse().unwrap() };
-    world.execute(Command::ConfigureRouters(settings)).unwrap();
+    let settings = RouterSettings { tcp_ports: ports.parse().unwrap(), domain: None };
+    world.execute(Command::ConfigureRouters { settings, force: false }).unwrap();
+}
+
+fn set_domain(world: &mut World, name: &str, force: bool) -> Result<(), Error> {
+    let settings = RouterSettings { domain: Some(name.to_owned()), ..RouterSettings::default() };
+    world.execute(Command::ConfigureRouters { settings, force })
 }
 
 pub fn restart_with_group(world: &mut World, group: Option<&str>) {
@@ -66,6 +72,58 @@ fn apps_share_a_host_only_within_a_group_and_with_equal_settings() {
 
     let rivals = ["/a", "/b"].map(|name| routed(name, json!(["tcp://:2"])));
     assert!(world.try_change(world.define(&rivals), true).is_err());
+}
+
+#[test]
+fn passed_host_is_claimed_whole() {
+    let mut world = World::new(0);
+    world.put(&[routed("/shop/proxy", json!(["tls://shop", "shop", "https://other/api"]))]);
+    world.fail_over();
+    assert_eq!(published(&world, "/shop/proxy"), "tls://shop http://shop https://other/api");
+
+    for (name, route, reason) in [
+        ("/shop/api", "shop/api", "passed through"),
+        ("/shop/api", "https://shop", "passed through"),
+        ("/shop/api", "tls://other", "passed through"),
+        ("/bank/api", "tls://shop", "another group"),
+    ] {
+        let refusal = refusal(&world, routed(name, json!([route])));
+        assert!(refusal.contains(reason), "{route}: {refusal}");
+    }
+    assert_eq!(refusal(&world, routed("/shop/green", json!(["tls://shop", "shop"]))), "");
+}
+
+#[test]
+fn wildcard_domain_gives_each_role_its_own_names() {
+    let mut world = World::new(0);
+    assign(&mut world, "test", "ops").unwrap();
+    world.put(&[site("ops", &["www.apps.test"])]);
+    assert!(set_domain(&mut world, "apps.test", false).is_err());
+    set_domain(&mut world, "apps.test", true).unwrap();
+    world.fail_over();
+
+    assert_eq!(published(&world, "/ops/web"), "http://www.apps.test");
+    assert_eq!(refusal(&world, site("shop", &["web.shop.apps.test"])), "");
+    for host in ["web.shop.apps.test", "shop.apps.test", "bank.shop.apps.test"] {
+        assert!(refusal(&world, site("bank", &[host])).contains("assigned to another role"));
+    }
+
+    assign(&mut world, "pay.apps.test", "bank").unwrap();
+    assert_eq!(refusal(&world, site("bank", &["pay.apps.test"])), "");
+}
+
+#[test]
+fn ports_are_closed_if_they_are_not_allowed_or_belong_to_another_project() {
+    let mut world = World::new(0);
+    allow(&mut world, "1-5");
+    assign(&mut world, ":4", "bank").unwrap();
+    world.put(&[site("bank", &["tcp://:1", "tcp://:2"]), site("shop", &["tcp://:3"])]);
+    world.put(&[site("bank", &["tcp://:1"])]);
+
+    let ports = (1..=6).collect();
+    let closed = |name| world.scheduler.catalog().closed_ports(&id(name), "shop", &ports);
+    assert_eq!(Vec::from_iter(closed("/shop/api")), [1, 2, 4, 6]);
+    assert_eq!(Vec::from_iter(closed("/shop/staging/web")), [1, 2, 3, 4, 6]);
 }
 
 #[test]
@@ -142,4 +200,19 @@ fn reads_stored_settings_and_decisions() {
 
     restart_with_group(&mut world, None);
     assert_eq!(published(&world, "/web"), "tcp://:5 grpc://a/b");
+}
+
+/// Never change these records either.
+#[test]
+fn reads_stored_domain_and_remembered_tls_route() {
+    let route = r#"{"host":"a","portIndex":0,"protocol":"tls","remembered":true}"#;
+    let mut world = World::new(0);
+    world.put(&[routed("/web", json!([serde_json::from_str::<Value>(route).unwrap()]))]);
+    assert!(world.records.values().any(|record| String::from_utf8_lossy(record).contains(route)));
+
+    let settings = br#"{"tcpPorts":"none","domain":"apps.test"}"#;
+    world.records.insert("router:settings".to_owned(), settings.to_vec());
+    world.fail_over();
+    assert_eq!(published(&world, "/web"), "tls://a");
+    assert_eq!(world.scheduler.catalog().router_settings().domain.as_deref(), Some("apps.test"));
 }

@@ -32,6 +32,10 @@ pub struct RouteStatus {
     /// True if this HTTPS route keeps serving HTTP until all routers have its first certificate.
     #[serde(default)]
     pub switching: bool,
+    /// True if no router has connected to an instance since the route or its instances changed.
+    /// Routers test that only for the hosts of Compose services.
+    #[serde(default)]
+    pub unreached: bool,
     /// True if the route will not work as defined without a remedy from `problems`.
     #[serde(default)]
     pub failed: bool,

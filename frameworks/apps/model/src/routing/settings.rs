@@ -19,6 +19,10 @@ pub const RESERVED_PORTS: [u16; 6] = [22, 5050, 5051, 8080, 8089, 8090];
 pub struct RouterSettings {
     /// The ports that TCP routes may use.
     pub tcp_ports: PortRanges,
+    /// The wildcard domain, all of whose subdomains lead to the routers. `ROLE.DOMAIN` belongs to
+    /// that role.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub domain: Option<String>,
 }
 
 /// A set of ports, written as `5432,10000-10099` or `none`.

@@ -1,7 +1,7 @@
 //! Rules for `mezzo.autoscale`.
 
 use super::{INSTANCES_MAX, in_range};
-use crate::{App, Autoscale, Invalid, RouteProtocol, Seconds};
+use crate::{App, Autoscale, Invalid, Seconds};
 
 /// Maximum value of a target. Percentages can exceed 100, because an instance may use idle CPUs.
 const TARGET_MAX: f64 = 1e6;
@@ -52,7 +52,7 @@ fn numbers(settings: &Autoscale, errors: &mut Invalid) {
 
 fn routes(app: &App, settings: &Autoscale, errors: &mut Invalid) {
     let routes = &app.mezzo.routes;
-    let http_routes = routes.iter().filter(|route| route.protocol != RouteProtocol::Tcp).count();
+    let http_routes = routes.iter().filter(|route| route.protocol.has_requests()).count();
     errors.require(
         settings.min > 0 || (http_routes > 0 && http_routes == routes.len()),
         "/min",

@@ -22,6 +22,7 @@ pub(super) fn validate(app: &App, errors: &mut Invalid) {
     errors.each("/mezzo/routes", &app.mezzo.routes, |route, errors| {
         match route.protocol {
             RouteProtocol::Tcp => tcp(route, errors),
+            RouteProtocol::Tls => tls(route, errors),
             _ => http(route, errors),
         }
 
@@ -50,6 +51,13 @@ fn tcp(route: &Route, errors: &mut Invalid) {
     errors.require(has_port, "/port", "must be the routers' port, from 1 to 65535");
     let rule = "is not supported for a TCP route";
     errors.require(route.host.is_empty(), "/host", rule);
+    errors.require(route.path.is_empty(), "/path", rule);
+    errors.require(route.timeout.is_none(), "/timeout", rule);
+}
+
+fn tls(route: &Route, errors: &mut Invalid) {
+    http(route, errors);
+    let rule = "is not supported for a TLS route, whose requests the routers cannot read";
     errors.require(route.path.is_empty(), "/path", rule);
     errors.require(route.timeout.is_none(), "/timeout", rule);
 }

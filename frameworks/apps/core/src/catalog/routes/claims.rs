@@ -57,6 +57,10 @@ pub(super) struct Agreement {
     /// The role and the name of the secret. TLS selects the certificate before the path is known.
     certificate: Option<(String, String)>,
     settings: BTreeMap<RouteKey, (RouteProtocol, Option<Seconds>)>,
+    /// True if an app performs the TLS handshakes of the host.
+    is_passed: bool,
+    /// True if a route has a certificate or a path, for which the routers must end TLS.
+    is_inspected: bool,
 }
 
 impl Agreement {
@@ -75,6 +79,12 @@ impl Agreement {
             return Err(RouteError::OtherCertificate);
         }
 
+        let is_passed = self.is_passed || route.protocol == RouteProtocol::Tls;
+        let is_inspected = self.is_inspected || route.protocol.uses_tls() || !route.path.is_empty();
+        if is_passed && is_inspected {
+            return Err(RouteError::Passthrough);
+        }
+
         let settings = (route.protocol, route.timeout);
         match self.settings.entry(route.key()) {
             Entry::Occupied(agreed) if *agreed.get() != settings => {
@@ -86,6 +96,8 @@ impl Agreement {
         if certificate.is_some() {
             self.certificate = certificate;
         }
+        self.is_passed = is_passed;
+        self.is_inspected = is_inspected;
         Ok(())
     }
 }

@@ -52,6 +52,10 @@ pub(crate) enum RouteError {
         "has another certificate than the other routes of its host; name the certificate in only one route"
     )]
     OtherCertificate,
+    #[error(
+        "shares its host with another route, but a host whose TLS is passed through can have only tls://HOST and http://HOST; choose another host"
+    )]
+    Passthrough,
     #[error("has a port that belongs to another app; choose another port")]
     PortInUse { role: String },
     #[error("has a port that is reserved for SSH or a daemon of Mezzo; choose another port")]

@@ -1,6 +1,6 @@
 //! Decides which routes of new definitions are accepted.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_apps_model::{App, PathId, Route};
 
@@ -53,6 +53,25 @@ impl Catalog {
                 allowed.and_then(|()| agreement.join(verdict.app, &verdict.route)).err();
         }
         verdicts
+    }
+
+    /// Returns those `ports` for which the app `id` would get no new TCP route in `role`, even if
+    /// the other apps of its group gave their routes up.
+    pub fn closed_ports(&self, id: &PathId, role: &str, ports: &BTreeSet<u16>) -> BTreeSet<u16> {
+        let mut app = App { id: id.clone(), role: role.to_owned(), ..App::default() };
+        app.mezzo.routes.extend(ports.iter().map(|port| Route::tcp(*port, 0)));
+
+        let mut apps = NewApps::new();
+        for port in ports {
+            let holders = self.routes.holders(Claim::Port(*port));
+            let siblings = holders.filter(|holder| holder.parent() == id.parent());
+            apps.extend(siblings.map(|sibling| (sibling, None)));
+        }
+        apps.insert(id, Some(&app));
+
+        let verdicts = self.review_routes(&apps);
+        let refused = verdicts.iter().filter(|verdict| verdict.refusal.is_some());
+        refused.filter_map(|verdict| verdict.route.port).collect()
     }
 
     fn has_claim(&self, app: &App, route: &Route) -> bool {

@@ -105,7 +105,7 @@ impl Switches {
         let now = cx.time();
         let is_complete = |route: &RouteKey| match route {
             RouteKey::Http { host, .. } => self.has_certificate(now, host),
-            RouteKey::Tcp { .. } => true,
+            RouteKey::Tls { .. } | RouteKey::Tcp { .. } => true,
         };
         let mut changed = Vec::new();
         for Switch { app, version, routes } in self.by_app.values() {
