@@ -145,6 +145,7 @@ pub const NETWORK: &[Package] = &[JDK, IPERF];
 /// Packages for the suite `router`.
 pub const ROUTER: &[Package] = &[
     PEBBLE,
+    program("caddy", "caddy", "gets its own certificate behind the router"),
     program("haproxy", "haproxy", "ends TLS in front of the router"),
     program("nghttp2-client", "nghttp", "sends requests with HTTP/2"),
     program("testssl.sh", "testssl", "looks for weaknesses of TLS servers"),

@@ -2,6 +2,7 @@
 //! large directories imported, and then the apps change.
 
 mod archive;
+mod routes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -12,11 +13,11 @@ use mezzo_apps_compose::{
     DefaultFiles, Message, Options, ServiceDefinition, Translation, translate,
 };
 use mezzo_apps_model::api::{self, Apply, PREFIX, Plan};
-use mezzo_apps_model::routing::RouterSettings;
 use mezzo_apps_model::{App, PathId, Timestamp};
 use mezzo_sdk::v1::master::response::GetAgents;
 use serde_json::Value;
 
+use self::routes::PublishFlags;
 use super::client::{Client, RequestError};
 use super::defaults::Defaults;
 use super::deploy::{self, DeployFlags};
@@ -39,6 +40,9 @@ pub(super) struct ComposeFlags {
     /// file]
     #[arg(long, value_name = "FILE")]
     env_file: Vec<PathBuf>,
+
+    #[command(flatten)]
+    routes: PublishFlags,
 
     /// Remove the group's services that the file no longer has, once the release has succeeded.
     /// Their volumes are kept.
@@ -85,12 +89,7 @@ pub(super) async fn apply(
     deploy: &DeployFlags,
 ) -> Result<(), Failure> {
     let mut options = options(client, &paths[0], flags).await?;
-    let mut translation = translate(documents.clone(), &options);
-    // The list of agents can be long, and few files need it.
-    if translation.has_host_paths {
-        add_host_paths(client, &mut options).await?;
-        translation = translate(documents, &options);
-    }
+    let mut translation = translate_for_cluster(client, &documents, &mut options).await?;
 
     print_files(paths, &translation);
     for warning in &translation.messages.warnings {
@@ -118,10 +117,20 @@ pub(super) async fn apply(
     };
 
     // A dry run comes first, so that an invalid file stores no secret and no data.
-    let trial =
-        Apply { dry_run: true, remove: remove.clone(), ..request(&translation.definitions) };
-    let plan = check(client, trial, &mut translation).await?;
+    let trial = |translation: &Translation| Apply {
+        dry_run: true,
+        remove: remove.clone(),
+        ..request(&translation.definitions)
+    };
+    let mut plan = check(client, trial(&translation), &mut translation).await?;
+    if translation.publication.needs_image_ports {
+        options.routing.image_ports = Some(plan.image_ports);
+        translation = translate(documents, &options);
+        plan = check(client, trial(&translation), &mut translation).await?;
+    }
+
     print_notes(&translation, deploy.dry_run);
+    routes::print(&translation, &options.routing);
     if !translation.secrets.is_empty() {
         pin_secrets(client, &mut translation, &plan, deploy.dry_run).await?;
     }
@@ -140,6 +149,9 @@ pub(super) async fn apply(
     if !flags.no_start {
         let whole = Apply { remove, ..request(&translation.definitions) };
         deploy::apply(client, whole, deploy).await?;
+        if !deploy.waits() && !deploy.dry_run && !options.routing.added.is_empty() {
+            routes::print_urls(client, &translation).await?;
+        }
         if deploy.waits()
             && let Err(failure) = check_deliveries(client, &translation).await
         {
@@ -152,6 +164,30 @@ pub(super) async fn apply(
     }
     note("no service or job was started or updated; apply the file without --no-start for that");
     Ok(())
+}
+
+/// Translates a file, and translates it again with the cluster's answers if it has questions.
+async fn translate_for_cluster(
+    client: &Client,
+    documents: &[Value],
+    options: &mut Options,
+) -> Result<Translation, Failure> {
+    let first = translate(documents.to_vec(), options);
+    // The list of agents can be long, and few files need it.
+    let needs_agents = first.has_host_paths || !first.publication.agent_ports.is_empty();
+    let needs_routers =
+        !first.publication.router_ports.is_empty() || !options.routing.added.is_empty();
+    if first.definitions.is_empty() || !(needs_agents || needs_routers) {
+        return Ok(first);
+    }
+
+    if needs_agents {
+        add_agents(client, &first, options).await?;
+    }
+    if needs_routers {
+        options.routing.project = routes::ask_scheduler(client, &first).await?;
+    }
+    Ok(translate(documents.to_vec(), options))
 }
 
 /// Warns of the volumes that have refused their files. The scheduler learns of that only later.
@@ -245,13 +281,10 @@ async fn options(client: &Client, path: &Path, flags: &ComposeFlags) -> Result<O
 
     let statuses = client.statuses(&PathId::root()).await?;
     let apps = Vec::from_iter(statuses.into_iter().map(|status| status.app));
-    let routers: RouterSettings = client.get(&format!("{PREFIX}/router/settings")).await?;
-    let routes = apps.iter().flat_map(|app| &app.mezzo.routes);
 
     Ok(Options {
         is_dev: client.get::<api::Defaults>(&format!("{PREFIX}/defaults")).await?.dev,
-        allowed_ports: Some(routers.tcp_ports),
-        routed_ports: routes.filter_map(|route| route.port).collect(),
+        routing: flags.routes.routing(),
         directory,
         environment: shell_variables(),
         env_files: flags.env_file.clone(),
@@ -274,11 +307,16 @@ fn shell_variables() -> BTreeMap<String, String> {
         .collect()
 }
 
-async fn add_host_paths(client: &Client, options: &mut Options) -> Result<(), Failure> {
+async fn add_agents(
+    client: &Client,
+    translation: &Translation,
+    options: &mut Options,
+) -> Result<(), Failure> {
     let GetAgents { agents, recovered_agents, unreachable_agents, .. } =
         client.global.connect().await?.agents().await?;
     options.lacks_agents =
         agents.is_empty() || !recovered_agents.is_empty() || !unreachable_agents.is_empty();
+    routes::check_agents(&agents, translation, &mut options.routing);
 
     // Agents of Mezzo 0.2 do not report their paths.
     let mut releases = agents.iter().filter_map(|agent| agent.release.as_ref());

@@ -21,7 +21,7 @@ x-base: &base
 pub(crate) struct Checkout {
     pub(crate) laptop: Machine,
     agents: Vec<Machine>,
-    cluster: JoinedCluster,
+    pub(crate) cluster: JoinedCluster,
     pub(crate) registry: Registry,
 }
 

@@ -51,6 +51,16 @@ impl Pebble {
         Ok(pebble)
     }
 
+    /// Returns the URL of the ACME directory.
+    pub fn directory_url(&self) -> String {
+        format!("https://{}:14000/dir", self.machine.ip())
+    }
+
+    /// Returns the certificate of the directory's server, in PEM.
+    pub fn server_certificate(&self) -> Result<String> {
+        Ok(fs::read_to_string(self.machine.directory().join("server.pem"))?)
+    }
+
     /// Sets the only DNS record of a host.
     pub fn point_to(&self, host: &str, target: &Machine) -> Result<()> {
         let record = json!({ "host": host, "addresses": [target.ip()] });

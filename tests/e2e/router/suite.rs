@@ -2,6 +2,7 @@
 //! TLS and HTTP/2, and floods.
 
 mod acme;
+mod compose;
 mod floods;
 
 use std::fs;

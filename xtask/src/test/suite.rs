@@ -46,7 +46,7 @@ pub enum Suite {
     Upgrade,
     /// Test the cluster network with real programs, faults and attacks
     Network,
-    /// Test the router with Pebble, grpcurl, HAProxy, nghttp, h2spec, testssl.sh and floods
+    /// Test the router with Pebble, Caddy, grpcurl, HAProxy, nghttp, h2spec, testssl.sh and floods
     Router,
     /// Compare the reading of Compose files with that of Docker Compose
     Compose,

@@ -53,8 +53,8 @@ impl ServiceDefinition {
         let uses_host_network = self.json["networks"][0]["mode"] == "host";
 
         let mut has_all_ports = true;
-        for index in routed_ports(&self.json["mezzo"]) {
-            let path = format!("/container/portMappings/{index}");
+        for Route { port_index, .. } in routes_in(&self.json["mezzo"]) {
+            let path = format!("/container/portMappings/{port_index}");
             if let Some(Value::Object(mapping)) = self.json.pointer_mut(&path) {
                 mapping.entry("hostPort").or_insert(0.into());
             } else if !uses_host_network {
@@ -108,15 +108,14 @@ impl ServiceDefinition {
     }
 }
 
-/// Returns the indexes of the ports that the `routes` of `settings` lead to. The scheduler reports
-/// invalid routes.
-pub(crate) fn routed_ports(settings: &Value) -> Vec<usize> {
+/// Returns the `routes` of `settings`. The scheduler reports invalid routes.
+pub(crate) fn routes_in(settings: &Value) -> Vec<Route> {
     let routes = settings["routes"].as_array().into_iter().flatten();
     let parse = |route: &Value| match route {
         Value::String(url) => url.parse().ok(),
         _ => Route::deserialize(route).ok(),
     };
-    routes.filter_map(parse).map(|route: Route| route.port_index).collect()
+    routes.filter_map(parse).collect()
 }
 
 /// Merges mappings, appends to lists, and replaces other values.

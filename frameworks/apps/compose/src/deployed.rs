@@ -30,6 +30,15 @@ impl<'a> Deployed<'a> {
         Deployed { apps, volumes: volumes.collect() }
     }
 
+    pub fn app(&self, id: &PathId) -> Option<&'a App> {
+        self.apps.iter().copied().find(|app| app.id == *id)
+    }
+
+    /// Returns whether a service has this port of its agent.
+    pub fn has_host_port(&self, port: u16) -> bool {
+        self.apps.iter().flat_map(|app| app.ports()).any(|own| own.host_port == Some(port))
+    }
+
     /// Returns false for a volume that is only defined, because its services have never started.
     pub fn has_volume(&self, name: &str) -> bool {
         self.volumes.iter().any(|volume| volume.name == name)

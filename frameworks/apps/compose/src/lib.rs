@@ -19,6 +19,7 @@
 //! | `local` | Files and directories of the user's machine |
 //! | `mount`, `path_name` | An item of `volumes`, and the name of its path |
 //! | `data_paths`, `path_volume`, `host_path` | The paths that become volumes, and the files that are sent to them |
+//! | `route_request`, `routing` | `--route`, the ports that the cluster can open, and those that stay private |
 //! | `deployed` | The project's apps and volumes, because a path keeps its volume |
 //! | `translation`, `stored` | The result, and its comparison with the apps that exist |
 //!
@@ -43,6 +44,8 @@ mod path_name;
 mod path_volume;
 mod project;
 mod report;
+mod route_request;
+mod routing;
 mod service;
 mod stored;
 #[cfg(test)]
@@ -58,5 +61,7 @@ pub use loader::is_remote;
 pub use path_volume::Import;
 pub use project::{Options, is_compose, translate};
 pub use report::{Message, Messages};
+pub use route_request::{RouteRequest, RouteRequestError};
+pub use routing::{Publication, Routing};
 pub use translation::Translation;
 pub use yaml::{YamlError, yaml_documents};

@@ -1,9 +1,8 @@
 //! The file as a whole: its variables, its name, and the services of the active profiles.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use mezzo_apps_model::routing::PortRanges;
 use mezzo_apps_model::{App, PathId, Timestamp, api};
 use mezzo_proto::v1::AllowedHostPath;
 use serde_json::Value;
@@ -20,7 +19,7 @@ use crate::path_name::PathName;
 use crate::report::Report;
 use crate::variables::{Scope, Variables};
 use crate::volume::NamedVolume;
-use crate::{Translation, env_file, service};
+use crate::{Routing, Translation, env_file, service};
 
 const PROJECT_VARIABLE: &str = "COMPOSE_PROJECT_NAME";
 
@@ -39,10 +38,7 @@ pub struct Options {
     pub base: PathId,
     /// The group of the apps, relative to `base`; `None` for the project's name.
     pub group: Option<String>,
-    /// The ports that new TCP routes may have; `None` for all ports.
-    pub allowed_ports: Option<PortRanges>,
-    /// The ports of the existing TCP routes, which stay valid even if they are no longer allowed.
-    pub routed_ports: BTreeSet<u16>,
+    pub routing: Routing,
     /// True for `mezzo dev`, whose agents run on the user's machine.
     pub is_dev: bool,
     /// The stored apps that the user can see.
@@ -122,6 +118,7 @@ pub fn translate(documents: Vec<Value>, options: &Options) -> Translation {
         variables,
     };
 
+    options.routing.check_services(&project, report);
     let translation = translate_services(&project, &services);
     Translation { messages: report.finish(), referenced_files: loader.into_files(), ..translation }
 }

@@ -7,6 +7,7 @@
 //! | `lifecycle` | `restart`, `depends_on`, and the mode and replicas of `deploy` |
 //! | `resources`, `placement`, `updates` | The rest of `deploy` |
 //! | `network`, `ports` | Networks, names, `ports` and `expose` |
+//! | `routes` | No key: the routes of `--route` |
 //! | `health` | `healthcheck` |
 //! | `volumes`, `paths`, `volumes_from` | `volumes` and `volumes_from` |
 //! | `secrets` | `secrets` and `configs` |
@@ -23,6 +24,7 @@ mod placement;
 mod ports;
 mod process;
 mod resources;
+mod routes;
 mod secrets;
 mod unsupported;
 mod updates;

@@ -2,6 +2,7 @@
 //! Docker Compose.
 
 mod lifecycle;
+mod ports;
 mod volumes;
 
 use std::collections::BTreeSet;
@@ -225,19 +226,6 @@ fn refuses_second_writer_of_a_plugins_volume_that_would_wait_for_ever() {
 
     changed.check_volumes(&apps(&file("a: {image: a, volumes: ['up:/a']}")));
     assert_eq!(paths(&changed.messages.errors), "a.volumes");
-}
-
-#[test]
-fn refuses_only_new_ports_that_are_not_allowed() {
-    let options = Options {
-        allowed_ports: "9000".parse().ok(),
-        routed_ports: [9001].into(),
-        ..Options::default()
-    };
-    let service = json!({ "image": "a", "ports": ["9000:1", "9001:1", "9002:1"] });
-    let document = json!({ "name": "shop", "services": { "a": service } });
-    let translation = translate(vec![document], &options);
-    assert_eq!(paths(&translation.messages.errors), "a.ports[2]");
 }
 
 #[test]

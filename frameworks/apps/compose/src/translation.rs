@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use mezzo_apps_model::{Detail, PathId};
 
-use crate::{Import, Message, Messages, ServiceDefinition};
+use crate::{Import, Message, Messages, Publication, ServiceDefinition};
 
 /// The apps and jobs of a Compose file. If it has errors, they lack the invalid settings, and serve
 /// only to find more errors.
@@ -26,6 +26,7 @@ pub struct Translation {
     pub updated_volumes: BTreeSet<String>,
     /// True if the result depends on [`Options::allowed_host_paths`](crate::Options).
     pub has_host_paths: bool,
+    pub publication: Publication,
     pub messages: Messages,
     /// The ids of the services of all profiles.
     pub(crate) ids: BTreeSet<PathId>,

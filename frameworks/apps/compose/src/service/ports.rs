@@ -1,22 +1,21 @@
 //! `ports` and `expose`. As in Swarm, a published TCP port is open on the routers, wherever the
-//! instances run.
+//! instances run. A port that the cluster cannot open stays private.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
 
 use mezzo_apps_model::routing::RESERVED_PORTS;
-use mezzo_apps_model::{PortMapping, Protocol, Route};
+use mezzo_apps_model::{PortMapping, Protocol, ROUTES_MAX, Route};
 
-use super::{Service, push_unique};
-use crate::Options;
+use super::{Service, push_unique, routes};
 use crate::node::Node;
+use crate::routing::PrivatePort;
 
-/// Maximum size of a range, which is the number of ports that an app can have.
+/// Maximum size of a range whose ports are listed, which is the number of ports that an app can
+/// have.
 const RANGE_MAX: usize = 256;
-/// The ports that the agent of `mezzo dev` offers by default.
-const DEV_PORTS: RangeInclusive<u16> = 1024..=32000;
-const SYNTAX: &str =
-    "[[IP:]PUBLISHED:]TARGET[/udp], with ports up to 65535 or ranges of up to 256 ports";
+const SYNTAX: &str = "[[IP:]PUBLISHED:]TARGET[/udp], with ports from 1 to 65535, or ranges";
 
 /// An item of `ports` or `expose`.
 struct Entry {
@@ -32,116 +31,173 @@ pub(super) fn write(service: &mut Service<'_>) {
     let node = service.node;
     if service.uses_host_network() {
         node.ignore(&["ports", "expose"], "of network_mode");
+        routes::write(service, &BTreeMap::new());
         return;
     }
 
+    let entries = read_ports(node);
     let mut mappings = Vec::new();
-    for item in node.get("ports").items() {
-        let entry = if item.value.is_object() {
-            Entry::long(&item)
-        } else {
-            item.parse(SYNTAX, Entry::short)
-        };
-        if let Some(entry) = entry {
-            publish(service, &entry, &item, &mut mappings);
+    let mut private = Vec::new();
+    for entry in &entries {
+        if !publish(service, entry, &mut mappings) {
+            // Other services reach all ports, so a long range need not use up the app's ports.
+            expose(entry, 1, &mut mappings);
+            private.push(entry);
         }
     }
 
     for item in node.get("expose").items() {
         let parse = |text: &str| if text.contains(':') { None } else { Entry::short(text) };
         if let Some(entry) = item.parse("a port or a range, such as 80 or 7000-7010/udp", parse) {
-            expose(&entry, &mut mappings);
+            let count = if entry.targets.len() > RANGE_MAX { 1 } else { RANGE_MAX };
+            expose(&entry, count, &mut mappings);
         }
     }
 
     service.definition.container.port_mappings = Some(mappings);
+    routes::write(service, &tcp_targets(&entries));
+    list_private(service, &private);
 }
 
-fn publish(
-    service: &mut Service<'_>,
-    entry: &Entry,
-    origin: &Node<'_>,
-    mappings: &mut Vec<PortMapping>,
-) {
-    let is_offered = |port| DEV_PORTS.contains(&port) && !RESERVED_PORTS.contains(&port);
-    let is_local = service.project.options.is_dev
-        && entry.published.clone().into_iter().flatten().all(is_offered);
-    if entry
-        .address
-        .is_some_and(|address| address.is_loopback() && !(is_local && address.is_ipv4()))
-    {
-        origin.warn(
-            "is not published, because it names a loopback address; use `mezzo port-forward`",
-        );
-        expose(entry, mappings);
-        return;
-    }
+/// Returns whether a service asks to publish a TCP port, even if that port stays private.
+pub(super) fn publishes(service: &Node<'_>, port: u16) -> bool {
+    tcp_targets(&read_ports(service)).contains_key(&port)
+}
 
-    if entry.published.as_ref().is_some_and(|published| published.len() != entry.targets.len()) {
-        origin.error(
-            "needs exactly one published port for each target; the replicas share that port",
-        );
-        return;
-    }
+fn read_ports(service: &Node<'_>) -> Vec<Entry> {
+    let mut entries = Vec::new();
+    for item in service.get("ports").items() {
+        let entry = if item.value.is_object() {
+            Entry::long(&item)
+        } else {
+            item.parse(SYNTAX, Entry::short)
+        };
+        let Some(entry) = entry else { continue };
 
+        // Docker gives a single target any port of a range; the replicas here share the first.
+        let count = entry.targets.len();
+        if count > 1 && entry.published.as_ref().is_some_and(|range| range.len() != count) {
+            item.error("needs exactly one published port for each target");
+        } else {
+            entries.push(entry);
+        }
+    }
+    entries
+}
+
+/// Returns the target of each published TCP port.
+fn tcp_targets(entries: &[Entry]) -> BTreeMap<u16, u16> {
+    let tcp = entries.iter().filter(|entry| entry.protocol == Protocol::Tcp);
+    tcp.flat_map(Entry::pairs).collect()
+}
+
+/// Opens all ports of an entry, or returns false and opens none.
+fn publish(service: &mut Service<'_>, entry: &Entry, mappings: &mut Vec<PortMapping>) -> bool {
     let host_ip = entry.address.filter(|address| !address.is_unspecified());
+    if entry.targets.len() > RANGE_MAX || !can_bind(service, entry) {
+        return false;
+    }
+
+    let mapping = |target| PortMapping { host_port: Some(0), host_ip, ..entry.mapping(target) };
+    if entry.published.is_none() {
+        for target in entry.targets.clone() {
+            add(mappings, mapping(target));
+        }
+        return true;
+    }
+
     let is_routed = entry.protocol == Protocol::Tcp
         && host_ip.is_none()
         && !entry.is_host_mode
         && !service.is_job();
+    let is_open =
+        if is_routed { routers_open(service, entry) } else { agents_open(service, entry) };
+    if !is_open {
+        return false;
+    }
 
-    let mut published = entry.published.clone().into_iter().flatten();
-    for target in entry.targets.clone() {
-        let mapping = PortMapping { host_port: Some(0), host_ip, ..entry.mapping(target) };
-        match published.next() {
-            Some(port) if is_routed => {
-                let route = Route::tcp(port, add(mappings, mapping));
-                if let Some(refusal) = refusal(service.project.options, port, target) {
-                    origin.error(refusal);
-                } else {
-                    push_unique(&mut service.definition.mezzo.routes, route);
-                }
-            }
-            Some(port) => {
-                origin.note(
-                    "is open on the instance's own agent, whose --resources must include the port",
-                );
-                service.is_exclusive = true;
-                add(mappings, PortMapping { host_port: Some(port), ..mapping });
-            }
-            None => {
-                origin.note(
-                    "gets any free port of the instance's agent, which `mezzo app show` lists",
-                );
-                add(mappings, mapping);
-            }
+    for (port, target) in entry.pairs() {
+        if is_routed {
+            let route = Route::tcp(port, add(mappings, mapping(target)));
+            push_unique(&mut service.definition.mezzo.routes, route);
+        } else {
+            service.is_exclusive = true;
+            add(mappings, PortMapping { host_port: Some(port), ..mapping(target) });
         }
     }
+    true
 }
 
-/// Explains why the routers do not open `port`. The scheduler would refuse the route too, but not
-/// in the file's terms.
-fn refusal(options: &Options, port: u16, target: u16) -> Option<String> {
-    let allowed = options.allowed_ports.as_ref()?;
-    let is_for_daemons = RESERVED_PORTS.contains(&port) || matches!(port, 80 | 443);
-    if allowed.contains(port) || options.routed_ports.contains(&port) {
-        return None;
+/// A loopback address means the user's machine, which only `mezzo dev` has.
+fn can_bind(service: &Service<'_>, entry: &Entry) -> bool {
+    let Some(address) = entry.address.filter(IpAddr::is_loopback) else { return true };
+    service.project.options.is_dev
+        && address.is_ipv4()
+        && entry.pairs().all(|(port, _)| !RESERVED_PORTS.contains(&port))
+}
+
+/// A service keeps its TCP routes, even if their ports are no longer allowed.
+fn routers_open(service: &mut Service<'_>, entry: &Entry) -> bool {
+    if service.definition.mezzo.routes.len() + entry.targets.len() > ROUTES_MAX {
+        return false;
     }
-    let other_port = if is_for_daemons { "choose another port, and " } else { "" };
-    Some(format!(
-        "the routers do not open port {port} (allowed: {allowed}). Other services need no `ports`. \
-         For HTTP, use `expose: [{target}]` and `x-mezzo: {{routes: [https://HOST]}}`. For other \
-         clients, {other_port}ask an administrator for `mezzo cluster router --tcp-ports`"
-    ))
+
+    let project = service.project;
+    let stored = project.deployed.app(&service.definition.id);
+    let own = stored.map_or(&[][..], |app| &app.mezzo.routes);
+    let mut ports = Vec::from_iter(entry.pairs().map(|(port, _)| port));
+    ports.retain(|port| own.iter().all(|route| route.port != Some(*port)));
+
+    service.output.publication.router_ports.extend(&ports);
+    !ports.iter().any(|port| project.options.routing.project.closed_ports.contains(port))
 }
 
-fn expose(entry: &Entry, mappings: &mut Vec<PortMapping>) {
-    for target in entry.targets.clone() {
+/// A project keeps its ports while its own tasks use them, and while their agent may be down.
+fn agents_open(service: &mut Service<'_>, entry: &Entry) -> bool {
+    let project = service.project;
+    let routing = &project.options.routing;
+    let ports = Vec::from_iter(entry.pairs().map(|(port, _)| port));
+
+    service.output.publication.agent_ports.extend(&ports);
+    ports.iter().all(|port| {
+        if project.deployed.has_host_port(*port) {
+            project.options.lacks_agents || !routing.unoffered_ports.contains(port)
+        } else {
+            !routing.unavailable_ports.contains(port)
+        }
+    })
+}
+
+/// Lists the first `count` ports of an entry, without host ports.
+fn expose(entry: &Entry, count: usize, mappings: &mut Vec<PortMapping>) {
+    for target in entry.targets.clone().take(count) {
         if !mappings
             .iter()
             .any(|other| other.container_port == target && other.protocol == entry.protocol)
         {
             mappings.push(entry.mapping(target));
+        }
+    }
+}
+
+/// Tells the user of the entries that neither a route nor another entry has published.
+fn list_private(service: &mut Service<'_>, entries: &[&Entry]) {
+    let declared = routes::declared(service);
+    let mappings = service.definition.container.port_mappings.as_deref().unwrap_or_default();
+
+    for entry in entries {
+        let first = *entry.targets.start();
+        let last = *entry.targets.end();
+        let is_published = |(index, mapping): (usize, &PortMapping)| {
+            (mapping.container_port, mapping.protocol) == (first, entry.protocol)
+                && (mapping.host_port.is_some()
+                    || declared.iter().any(|route| route.port_index == index))
+        };
+
+        if first != last || !mappings.iter().enumerate().any(is_published) {
+            let name = service.name.to_owned();
+            let port = PrivatePort { service: name, first, last, protocol: entry.protocol };
+            push_unique(&mut service.output.publication.private_ports, port);
         }
     }
 }
@@ -181,7 +237,10 @@ impl Entry {
     }
 
     fn long(item: &Node<'_>) -> Option<Entry> {
-        item.ignore(&["name", "app_protocol"], "it only describes the port");
+        // These keys only describe the port, as in Docker.
+        item.get("name");
+        item.get("app_protocol");
+
         Some(Entry {
             published: item.get("published").parse("a port up to 65535", published).flatten(),
             address: item.get("host_ip").parse("an IP address", address),
@@ -189,6 +248,11 @@ impl Entry {
             is_host_mode: item.get("mode").choice(&["ingress", "host"]) == Some("host"),
             targets: item.get("target").required().parse("a port from 1 to 65535", range)?,
         })
+    }
+
+    /// Returns each published port with its target.
+    fn pairs(&self) -> impl Iterator<Item = (u16, u16)> {
+        self.published.clone().into_iter().flatten().zip(self.targets.clone())
     }
 
     fn mapping(&self, container_port: u16) -> PortMapping {
@@ -199,7 +263,7 @@ impl Entry {
 fn range(text: &str) -> Option<RangeInclusive<u16>> {
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     let range: RangeInclusive<u16> = first.parse().ok()?..=last.parse().ok()?;
-    (*range.start() > 0 && (1..=RANGE_MAX).contains(&range.len())).then_some(range)
+    (*range.start() > 0 && !range.is_empty()).then_some(range)
 }
 
 /// Returns `Some(None)` for any port.
