@@ -252,19 +252,25 @@ fn membership(network: &NetworkRequest, spec: &ContainerSpec) -> Membership {
         },
     });
     let labels = network.labels.iter().map(|label| (label.key.clone(), label.value().to_owned()));
-    let clients = match &network.allow_from {
-        AllowFrom::Default => Clients::Default,
-        AllowFrom::All => Clients::All,
-        AllowFrom::Roles(roles) => Clients::Roles(roles.iter().cloned().collect()),
-    };
 
     Membership {
         name: network.name.clone(),
         ports: ports.collect(),
         labels: labels.collect(),
-        cluster: is_cluster_network(&network.name).then(|| Access { role: spec.role(), clients }),
+        cluster: is_cluster_network(&network.name).then(|| access(network, spec.role())),
         ..Membership::default()
     }
+}
+
+fn access(NetworkRequest { allow_from, segments, .. }: &NetworkRequest, role: String) -> Access {
+    let clients = match allow_from {
+        AllowFrom::Default => Clients::Default,
+        AllowFrom::All => Clients::All,
+        AllowFrom::Roles(roles) => {
+            Clients::Roles(roles.iter().cloned().chain(segments.admitted_keys(&role)).collect())
+        }
+    };
+    Access { role, clients, segments: segments.joined.clone(), is_internal: segments.is_internal }
 }
 
 /// Describes a namespace for status updates. The list is never empty, because an empty list means
@@ -305,6 +311,7 @@ fn network_info(interface: &Interface) -> v1::NetworkInfo {
         name: Some(interface.network.clone()),
         ip_addresses: addresses.collect(),
         port_mappings: mappings.collect(),
+        segments: interface.segments.clone(),
         ..Default::default()
     }
 }

@@ -110,6 +110,8 @@ impl Cni {
                 gateway: result.gateway(),
                 ports: membership.ports.clone(),
                 is_cluster: false,
+                segments: Vec::new(),
+                is_internal: false,
             });
             if attachment.dns == Dns::default() {
                 attachment.dns = result.dns;

@@ -33,8 +33,8 @@ pub enum NetworkError {
     )]
     FixedAddress(String),
     #[error(
-        "on this agent '{0}' is a CNI network, which can neither allow only some roles nor protect a port on a \
-         loopback address; rename the CNI network, or remove that setting"
+        "on this agent '{0}' is a CNI network, which cannot allow only some roles or segments, be internal, or \
+         protect a port on a loopback address; rename the CNI network, or remove that setting"
     )]
     ShadowedByCni(String),
     #[error(
@@ -66,8 +66,8 @@ pub enum NetworkError {
     )]
     ClusterSubnetFull(Ipv4Net),
     #[error(
-        "the tasks of the role '{team}' would allow {count} different roles on this agent, which exceeds their share \
-         of {limit}; allow fewer roles"
+        "the tasks of the role '{team}' would allow {count} different roles and segments on this agent, which exceeds \
+         their share of {limit}; allow fewer roles, or use more agents"
     )]
     TooManyRoles { team: String, count: usize, limit: usize },
     #[error(

@@ -207,7 +207,9 @@ impl Shared {
                 None if name == BRIDGE => Kind::Bridge,
                 Some(_) if !self.cni.defines(&name).await => Kind::Cluster,
                 Some(access)
-                    if has_loopback_port || matches!(access.clients, Clients::Roles(_)) =>
+                    if has_loopback_port
+                        || access.is_internal
+                        || matches!(access.clients, Clients::Roles(_)) =>
                 {
                     return Err(NetworkError::ShadowedByCni(name));
                 }

@@ -116,6 +116,25 @@ mod tests {
     }
 
     #[test]
+    fn reads_first_record_with_segments() {
+        let access = json!({
+            "role": "shop", "clients": {"roles": ["shop back", "shop "]},
+            "segments": ["back"], "is_internal": true,
+        });
+        let lease = json!({
+            "subnets": {"v4": "10.192.0.0/22", "v6": null}, "number": 2, "ports": [],
+            "access": access,
+        });
+        let interface = json!({
+            "network": "cluster", "addresses": [], "gateway": null, "ports": [],
+            "is_cluster": true, "segments": ["back"], "is_internal": true,
+        });
+
+        assert_eq!(json!(Lease::deserialize(&lease).unwrap()), lease);
+        assert_eq!(json!(crate::Interface::deserialize(&interface).unwrap()), interface);
+    }
+
+    #[test]
     fn reads_first_record_of_fast_path() {
         let lease = json!({
             "subnets": {"v4": "10.192.0.0/22", "v6": null}, "number": 2, "ports": [],

@@ -4,6 +4,7 @@ use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::num::NonZeroU64;
 
+use mezzo_types::segment_keys;
 use serde::{Deserialize, Serialize};
 
 use crate::NetworkError;
@@ -75,13 +76,24 @@ pub struct Membership {
 }
 
 /// The identity and the policy of a container on the cluster network.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Access {
     pub role: String,
     pub clients: Clients,
+    /// The segments of the role that the container is in.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub segments: Vec<String>,
+    /// True if the container may connect only to addresses of the cluster network.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_internal: bool,
 }
 
 impl Access {
+    /// Returns the entries of [`Clients::Roles`] that let this container connect.
+    pub(crate) fn own_roles(&self) -> impl Iterator<Item = String> {
+        segment_keys(&self.role, &self.segments).chain([self.role.clone()])
+    }
+
     /// Returns `None` if all clients may connect.
     pub(crate) fn allowed_roles(&self, isolate_roles: bool) -> Option<&[String]> {
         match &self.clients {
@@ -93,13 +105,15 @@ impl Access {
 }
 
 /// The clients that may connect to a container's address. Mapped ports are open to all clients.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Clients {
     /// Depends on [`ClusterSettings::isolate_roles`](crate::ClusterSettings::isolate_roles).
+    #[default]
     Default,
     All,
-    /// The containers on the cluster network that have one of these roles.
+    /// The containers on the cluster network that have one of these roles. Here and in all filters,
+    /// the [key](segment_keys) of a segment counts as a role.
     Roles(Vec<String>),
 }
 
@@ -175,6 +189,12 @@ pub struct Interface {
     /// Distinguishes the cluster network from a CNI network with the same name.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_cluster: bool,
+    /// See [`Access::segments`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub segments: Vec<String>,
+    /// See [`Access::is_internal`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_internal: bool,
 }
 
 impl Interface {

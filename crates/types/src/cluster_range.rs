@@ -17,7 +17,7 @@ pub const REPORTED_ROUTES_MAX: usize = 1024;
 /// Maximum number of peers that an agent probes, and can report as failing. Each peer costs a
 /// socket, and about two probes a second.
 pub const PROBED_PEERS_MAX: usize = 128;
-/// Maximum number of roles whose task addresses one agent follows.
+/// Maximum number of roles and segments whose task addresses one agent follows.
 pub const FOLLOWED_ROLES_MAX: usize = 1024;
 
 /// The sizes of a range. The smallest has room for three machines.

@@ -20,6 +20,7 @@ mod nesting;
 mod network;
 mod port_mapping;
 mod rlimits;
+mod segments;
 mod stop_signal;
 mod view;
 mod volumes;
@@ -45,6 +46,7 @@ pub use network::{
 };
 pub use port_mapping::{PortMapping, PortProtocol};
 pub use rlimits::Rlimit;
+pub use segments::{SEGMENT_BYTES_MAX, Segments, segment_keys};
 pub use stop_signal::parse_stop_signal;
 pub use view::{
     DELIVERED_FILES_MAX, DeliveredFile, DeliveryRequest, ViewRequest, viewed_volume_ids,

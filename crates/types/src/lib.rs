@@ -76,9 +76,9 @@ pub use container::{
     CommandOverrides, ContainerError, ContainerRequest, DELIVERED_FILES_MAX, DeliveredFile,
     DeliveryRequest, DnsRequest, ExternalVolumeRequest, FileRequest, HOST_NETWORK, ImageRequest,
     IoLimits, LogRequest, NO_NETWORK, NetworkMode, NetworkRequest, PortMapping, PortProtocol,
-    Rlimit, SeccompRequest, TmpfsRequest, VOLUME_DRIVERS_MAX, ViewRequest, VolumeRequest,
-    VolumeSource, allows_host_path, capability_bit, is_cluster_network, parse_stop_signal,
-    validate_volume_name, viewed_volume_ids,
+    Rlimit, SEGMENT_BYTES_MAX, SeccompRequest, Segments, TmpfsRequest, VOLUME_DRIVERS_MAX,
+    ViewRequest, VolumeRequest, VolumeSource, allows_host_path, capability_bit, is_cluster_network,
+    parse_stop_signal, segment_keys, validate_volume_name, viewed_volume_ids,
 };
 pub use dns_label::dns_label;
 pub use duration::{

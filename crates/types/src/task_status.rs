@@ -60,6 +60,7 @@ pub fn status_bytes(status: &TaskStatus) -> usize {
                 size_of_val(network)
                     + size_of_val(&*network.ip_addresses)
                     + size_of_val(&*network.groups)
+                    + size_of_val(&*network.segments)
                     + size_of_val(&*network.port_mappings)
                     + labels(&network.labels)
             },

@@ -15,7 +15,9 @@ use mezzo_master_state::{Records, delete, keys, put};
 use mezzo_proto::storage::v1::TaskAddressRecord;
 use mezzo_proto::storage::v1::state_record::Value;
 use mezzo_proto::v1::{NetworkInfo, TaskState, TaskStatus};
-use mezzo_types::{AgentId, CLUSTER_NETWORK, FrameworkId, TaskId, is_cluster_network, is_terminal};
+use mezzo_types::{
+    AgentId, CLUSTER_NETWORK, FrameworkId, TaskId, is_cluster_network, is_terminal, segment_keys,
+};
 
 use crate::claims::Claims;
 use crate::cluster::TaskKey;
@@ -31,8 +33,23 @@ pub(crate) struct Endpoint {
     pub(crate) standing: Standing,
 }
 
-/// A role, and the address of a task of that role.
+/// A role or the key of a segment, and the address of one of its tasks.
 type RoleAddress = (String, Ipv4Addr);
+
+/// The identity under which filters know a task.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct TaskAddress {
+    role: String,
+    segments: Vec<String>,
+    address: Ipv4Addr,
+}
+
+impl TaskAddress {
+    fn entries(&self) -> impl Iterator<Item = RoleAddress> {
+        let keys = segment_keys(&self.role, &self.segments).chain([self.role.clone()]);
+        keys.map(|key| (key, self.address))
+    }
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct Endpoints {
@@ -40,7 +57,7 @@ pub(crate) struct Endpoints {
     followed: BTreeMap<TaskKey, (AgentId, Option<Endpoint>)>,
     by_agent: BTreeSet<(AgentId, TaskKey)>,
     /// The content of the records.
-    addresses: BTreeMap<TaskKey, RoleAddress>,
+    addresses: BTreeMap<TaskKey, TaskAddress>,
     /// The number of tasks at each address. The tasks of a pod share an address.
     sharers: Budget<RoleAddress>,
     stale: BTreeSet<TaskKey>,
@@ -65,7 +82,8 @@ impl Endpoints {
         changes: &mut Vec<NetworkChange>,
     ) {
         let task = task_of(record);
-        self.index(&task, Some((record.role.clone(), record.address.into())), changes);
+        let TaskAddressRecord { role, segments, address, .. } = record.clone();
+        self.index(&task, Some(TaskAddress { role, segments, address: address.into() }), changes);
         self.mark(task);
     }
 
@@ -137,20 +155,20 @@ impl Endpoints {
                 self.by_agent.remove(&(agent, key.clone()));
             }
 
-            let mut role_address = None;
+            let mut trusted = None;
             if let Some(task) = cluster.task(&key.0, &key.1).filter(|task| !is_terminal(task.state))
             {
                 let claimed = self.claimed_address(&key, &task);
-                let trusted = claimed.filter(|address| subnets.owns(task.agent, *address));
-                role_address = trusted.map(|address| (task.role.to_owned(), address));
-                if claimed.is_some() || claims.listing(&key).next().is_some() {
-                    self.followed
-                        .insert(key.clone(), (task.agent.clone(), endpoint(&task, trusted)));
+                let is_followed = claimed.is_some() || claims.listing(&key).next().is_some();
+                trusted = claimed.filter(|claimed| subnets.owns(task.agent, claimed.address));
+                if is_followed {
+                    let own = trusted.as_ref().map(|trusted| trusted.address);
+                    self.followed.insert(key.clone(), (task.agent.clone(), endpoint(&task, own)));
                     self.by_agent.insert((task.agent.clone(), key.clone()));
                 }
             }
 
-            self.store(records, &key, role_address, changes);
+            self.store(records, &key, trusted, changes);
             if self.get(&key) != old {
                 changed.push(key);
             }
@@ -159,22 +177,26 @@ impl Endpoints {
     }
 
     /// Returns the address in a task's newest status, or else the address in its record.
-    fn claimed_address(&self, key: &TaskKey, task: &TaskLocation) -> Option<Ipv4Addr> {
+    fn claimed_address(&self, key: &TaskKey, task: &TaskLocation) -> Option<TaskAddress> {
+        let role = task.role.to_owned();
         if let Some(network) = cluster_network(task.networks) {
-            return network.ip_addresses.iter().find_map(|ip| ip.ip_address().parse().ok());
+            let address =
+                network.ip_addresses.iter().find_map(|ip| ip.ip_address().parse().ok())?;
+            return Some(TaskAddress { role, segments: network.segments.clone(), address });
         }
+
         // A new task may have the id of a task that has just completed.
         if task.is_described && task.state == TaskState::TaskStaging {
             return None;
         }
-        self.addresses.get(key).map(|(_, address)| *address)
+        Some(TaskAddress { role, ..self.addresses.get(key)?.clone() })
     }
 
     fn store(
         &mut self,
         records: &mut Records,
         task: &TaskKey,
-        new: Option<RoleAddress>,
+        new: Option<TaskAddress>,
         changes: &mut Vec<NetworkChange>,
     ) {
         if self.addresses.get(task) == new.as_ref() {
@@ -189,7 +211,7 @@ impl Endpoints {
         self.index(task, new.clone(), changes);
         let (framework, id) = task;
         let key = keys::task_address(framework, id);
-        let Some((role, address)) = new else {
+        let Some(TaskAddress { role, segments, address }) = new else {
             records.maintain(delete(key));
             return;
         };
@@ -199,6 +221,7 @@ impl Endpoints {
             task_id: id.to_string(),
             role,
             address: address.to_bits(),
+            segments,
         };
         records.maintain(put(key, "", Value::TaskAddress(record)));
     }
@@ -206,19 +229,23 @@ impl Endpoints {
     fn index(
         &mut self,
         task: &TaskKey,
-        new: Option<RoleAddress>,
+        new: Option<TaskAddress>,
         changes: &mut Vec<NetworkChange>,
     ) {
-        let old = self.addresses.remove(task);
-        if let Some(old) = &old {
-            self.sharers.release(old, 1);
+        let mut entries = Vec::new();
+        for entry in self.addresses.remove(task).iter().flat_map(TaskAddress::entries) {
+            self.sharers.release(&entry, 1);
+            entries.push(entry);
         }
-        if let Some(new) = &new {
-            self.sharers.take(new, 1);
-            self.addresses.insert(task.clone(), new.clone());
+        if let Some(new) = new {
+            for entry in new.entries() {
+                self.sharers.take(&entry, 1);
+                entries.push(entry);
+            }
+            self.addresses.insert(task.clone(), new);
         }
 
-        for entry in old.into_iter().chain(new) {
+        for entry in entries {
             let exists = self.sharers.usage(&entry) > 0;
             let (role, address) = entry;
             changes.push(NetworkChange::RoleAddress { role, address: address.to_bits(), exists });

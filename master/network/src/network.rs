@@ -36,6 +36,7 @@ pub enum NetworkChange {
     Peer(Ipv4Net, Option<Peer>),
     Address(u32, Option<StableAddress>),
     RoleAddress {
+        /// A role, or the [key](mezzo_types::segment_keys) of a segment.
         role: String,
         address: u32,
         exists: bool,

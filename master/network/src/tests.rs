@@ -197,7 +197,13 @@ impl World {
     }
 
     fn role_addresses(&self) -> Vec<String> {
-        self.heard.roles.keys().map(|(_, address)| text(*address)).collect()
+        self.addresses_under("shop")
+    }
+
+    /// Returns the addresses of a role, or of the segment with this key.
+    fn addresses_under(&self, key: &str) -> Vec<String> {
+        let entries = self.heard.roles.keys().filter(|(own, _)| own == key);
+        entries.map(|(_, address)| text(*address)).collect()
     }
 }
 

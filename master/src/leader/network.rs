@@ -49,7 +49,9 @@ impl<L: Log> Leader<L> {
         match call {
             NetworkCall::Get(request, answer) => {
                 self.refresh_network();
-                answer.send(self.frameworks.network.describe(&self.core, &request)).ok();
+                let mut response = self.frameworks.network.describe(&self.core, &request);
+                self.add_support_for_segments(&mut response.settings);
+                answer.send(response).ok();
             }
             NetworkCall::Update(request, answer) => {
                 state.set_shortage(log.shortage());
@@ -63,6 +65,13 @@ impl<L: Log> Leader<L> {
                 let accepted = network.report(core, &watcher, &request);
                 answer.send(accepted.map(|()| feeds.follow(request.roles))).ok();
             }
+        }
+    }
+
+    /// Completes the settings in a response, so that schedulers can refuse segments early.
+    pub(super) fn add_support_for_segments(&self, settings: &mut Option<NetworkSettings>) {
+        if let Some(settings) = settings {
+            settings.lacks_segments = !self.core.supports_segments();
         }
     }
 

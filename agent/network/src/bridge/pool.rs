@@ -50,6 +50,7 @@ impl Lease {
     pub(crate) fn attachment(&self) -> Attachment {
         let gateway = self.subnets.gateway_v4().into();
         let is_cluster = self.access.is_some();
+        let Access { segments, is_internal, .. } = self.access.clone().unwrap_or_default();
         Attachment {
             interfaces: vec![Interface {
                 network: if is_cluster { CLUSTER } else { BRIDGE }.to_owned(),
@@ -57,6 +58,8 @@ impl Lease {
                 gateway: Some(gateway),
                 ports: self.mappings().copied().collect(),
                 is_cluster,
+                segments,
+                is_internal,
             }],
             dns: Dns { nameservers: vec![gateway], ..Dns::default() },
             api: None,

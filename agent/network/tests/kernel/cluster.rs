@@ -26,6 +26,7 @@ mod fast_path;
 mod policy;
 mod probes;
 mod resets;
+mod segments;
 mod tunnel;
 
 use std::net::{IpAddr, Ipv4Addr, UdpSocket};
@@ -96,7 +97,8 @@ pub fn member(role: &str, allowed: &[&str], host_ports: &[u16]) -> Request {
         roles => Clients::Roles(roles.iter().map(|&role| role.to_owned()).collect()),
     };
     let mut request = network(CLUSTER, host_ports);
-    request.networks[0].cluster = Some(Access { role: role.to_owned(), clients });
+    request.networks[0].cluster =
+        Some(Access { role: role.to_owned(), clients, ..Access::default() });
     request
 }
 

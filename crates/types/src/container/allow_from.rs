@@ -17,7 +17,8 @@ pub enum AllowFrom {
     #[default]
     Default,
     All,
-    /// The tasks on the cluster network that have exactly one of these roles.
+    /// The tasks on the cluster network that have exactly one of these roles, and those of the
+    /// [admitted segments](super::Segments::admitted).
     Roles(BTreeSet<String>),
 }
 
@@ -38,10 +39,11 @@ impl AllowFrom {
             validate_role(role).map_err(|error| invalid(&error.to_string()))?;
         }
 
-        match (allowed.all(), allowed.roles.as_slice()) {
-            (true, []) => Ok(Self::All),
-            (false, roles @ [_, ..]) => Ok(Self::Roles(roles.iter().cloned().collect())),
-            _ => Err(invalid("either name at least one role, or allow all clients")),
+        let names_clients = !allowed.roles.is_empty() || !allowed.segments.is_empty();
+        match (allowed.all(), names_clients) {
+            (true, false) => Ok(Self::All),
+            (false, true) => Ok(Self::Roles(allowed.roles.iter().cloned().collect())),
+            _ => Err(invalid("either name at least one role or segment, or allow all clients")),
         }
     }
 }

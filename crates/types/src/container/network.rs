@@ -6,7 +6,7 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::container_info::DockerInfo;
 use mezzo_proto::v1::container_info::docker_info::Network;
 
-use super::{AllowFrom, ContainerError, PortMapping};
+use super::{AllowFrom, ContainerError, PortMapping, Segments};
 use crate::Ranges;
 
 /// Name of the built-in bridge. Its addresses are valid on one agent only.
@@ -63,6 +63,7 @@ pub struct NetworkRequest {
     /// Labels for CNI plugins.
     pub labels: Vec<v1::Label>,
     pub allow_from: AllowFrom,
+    pub segments: Segments,
     /// Domains to search before those of the host.
     pub search_domains: Vec<String>,
 }
@@ -110,11 +111,16 @@ impl NetworkMode {
         };
         let mode = NetworkMode::of_networks(networks)?;
 
-        let has_policy = mode.networks().iter().any(|it| it.allow_from != AllowFrom::Default);
-        if !has_policy && info.network_infos.iter().any(|it| it.allow_from.is_some()) {
+        let has_policy = mode
+            .networks()
+            .iter()
+            .any(|it| it.allow_from != AllowFrom::Default || it.segments != Segments::default());
+        let asks_for_policy =
+            |it: &v1::NetworkInfo| it.allow_from.is_some() || Segments::are_set_in(it);
+        if !has_policy && info.network_infos.iter().any(asks_for_policy) {
             let rule = "the container does not use that entry of network_infos; name the network \
                         'cluster' there, and with the type DOCKER select the network USER";
-            return Err(ContainerError::new("the list of allowed roles", rule));
+            return Err(ContainerError::new("the allowed clients or the segments", rule));
         }
         mode.check_mappings()?;
         mode.check_bandwidth(info.bandwidth.unwrap_or_default())?;
@@ -235,6 +241,7 @@ impl NetworkRequest {
             port_mappings: mappings.collect::<Result<_, _>>()?,
             labels: labels.to_vec(),
             allow_from: AllowFrom::parse(info)?,
+            segments: Segments::parse(info)?,
             search_domains: parse_search_domains(&info.search_domains)?,
             ..NetworkRequest::named(info.name())?
         })

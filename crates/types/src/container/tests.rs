@@ -204,7 +204,8 @@ fn refuses_allowed_roles_that_would_not_apply() {
     let allowing = |network, roles: &[&str], all| {
         let mut info = on_networks(&[network], &[]);
         let roles = roles.iter().map(|&role| role.to_owned()).collect();
-        info.network_infos[0].allow_from = Some(v1::network_info::AllowFrom { roles, all });
+        info.network_infos[0].allow_from =
+            Some(v1::network_info::AllowFrom { roles, all, segments: Vec::new() });
         info
     };
 
@@ -221,6 +222,29 @@ fn refuses_allowed_roles_that_would_not_apply() {
         (allowing("cluster", &[], None), "either name"),
         (allowing("cluster", &["shop/"], None), "ends with a slash"),
         (allowing("cluster", &["shop"; 33], None), "at most 32"),
+    ] {
+        assert_refused(&info, fragment);
+    }
+}
+
+#[test]
+fn refuses_segments_that_would_not_apply() {
+    let joining = |network, segments: &[&str]| {
+        let mut info = on_networks(&[network], &[]);
+        info.network_infos[0].segments = segments.iter().map(|&name| name.to_owned()).collect();
+        info
+    };
+    let mut internal = joining("bridge", &[]);
+    internal.network_infos[0].internal = Some(true);
+
+    assert!(ContainerRequest::parse(Some(&joining("cluster", &["back"]))).is_ok());
+    for (info, fragment) in [
+        (internal, "only the network 'cluster'"),
+        (joining("bridge", &["back"]), "only the network 'cluster'"),
+        (joining("", &["back"]), "does not use that entry"),
+        (joining("cluster", &[""]), "use 1 to 128"),
+        (joining("cluster", &["bank back"]), "without spaces"),
+        (joining("cluster", &["back"; 129]), "at most 128"),
     ] {
         assert_refused(&info, fragment);
     }

@@ -204,3 +204,21 @@ fn network_takes_no_room_from_the_keys_of_frameworks() {
     world.publish("db", [stable(DB, &["t3"; 1000])]);
     assert!(world.state.bytes() - before < 10, "only the length prefixes should grow");
 }
+
+#[test]
+fn segments_survive_a_failover_and_do_not_pass_to_the_next_owner_of_an_address() {
+    let world = &mut World::new();
+    world.join("a", 1);
+    world.set_task("db", Some(Task::at("a", "10.0.0.2").in_segments(&["back"])));
+    world.set_task("shell", Some(Task::at("a", "10.0.0.3")));
+
+    world.fail_over();
+    assert_eq!(world.role_addresses(), ["10.0.0.2", "10.0.0.3"]);
+    assert_eq!(world.addresses_under("shop back"), ["10.0.0.2"]);
+    assert_eq!(world.addresses_under("shop "), ["10.0.0.3"]);
+
+    world.set_task("proxy", Some(Task::at("a", "10.0.0.2").in_segments(&["front"])));
+    world.set_task("db", None);
+    assert_eq!(world.addresses_under("shop front"), ["10.0.0.2"]);
+    assert!(world.addresses_under("shop back").is_empty());
+}

@@ -63,6 +63,11 @@ impl Task {
         Self { networks, ..Self::on_host(agent) }
     }
 
+    pub(super) fn in_segments(mut self, segments: &[&str]) -> Self {
+        self.networks[0].segments = segments.iter().map(|&name| name.to_owned()).collect();
+        self
+    }
+
     pub(super) fn in_state(self, state: TaskState) -> Self {
         Self { state, ..self }
     }

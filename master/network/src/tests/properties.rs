@@ -12,7 +12,7 @@ enum Step {
     Join { agent: u8, host: u8 },
     Silence { agent: u8 },
     Remove { agent: u8 },
-    Run { task: u8, agent: u8, subnet: u8 },
+    Run { task: u8, agent: u8, subnet: u8, segments: usize },
     End { task: u8 },
     Publish { key: u8, names: Vec<(u8, u8)> },
     SetPort(u16),
@@ -27,8 +27,8 @@ fn step() -> impl Strategy<Value = Step> {
         3 => (id(), id()).prop_map(|(agent, host)| Step::Join { agent, host }),
         1 => id().prop_map(|agent| Step::Silence { agent }),
         1 => id().prop_map(|agent| Step::Remove { agent }),
-        6 => (id(), id(), 0..3_u8)
-            .prop_map(|(task, agent, subnet)| Step::Run { task, agent, subnet }),
+        6 => (id(), id(), 0..3_u8, 0..3_usize)
+            .prop_map(|(task, agent, subnet, segments)| Step::Run { task, agent, subnet, segments }),
         1 => id().prop_map(|task| Step::End { task }),
         3 => (id(), names).prop_map(|(key, names)| Step::Publish { key, names }),
         1 => (5000..6000_u16).prop_map(Step::SetPort),
@@ -43,9 +43,10 @@ fn apply(world: &mut World, step: Step) {
         }
         Step::Silence { agent } => world.set_agent(&agent.to_string(), Some(Agent::silent_on(9))),
         Step::Remove { agent } => world.set_agent(&agent.to_string(), None),
-        Step::Run { task, agent, subnet } => {
+        Step::Run { task, agent, subnet, segments } => {
             let running =
                 Task::at(&agent.to_string(), &format!("10.0.{}.{}", subnet * 4, task / 2));
+            let running = running.in_segments(&["front", "back"][..segments]);
             world.set_task(&task.to_string(), Some(running));
         }
         Step::End { task } => world.set_task(&task.to_string(), None),

@@ -89,6 +89,7 @@ fn add_task(registry: &mut Registry, agent: &AgentId, address: u32) {
         task_id: task.to_string(),
         role: ROLE.to_owned(),
         address,
+        segments: Vec::new(),
     };
     store(registry, keys::task_address(&framework, &task), Value::TaskAddress(record));
 

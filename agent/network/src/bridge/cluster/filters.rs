@@ -38,6 +38,8 @@ pub(in crate::bridge) struct Filters {
     subnet: Ipv4Net,
     /// The filters by the number of their lease.
     containers: BTreeMap<u32, Filter>,
+    /// The links of the containers that must not connect to the outside.
+    internal_links: BTreeSet<String>,
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -85,9 +87,17 @@ impl Filters {
 
         // Only the roles that a filter allows have a set to fill.
         for (lease, access) in accesses() {
-            if let Some(addresses) = sets.get_mut(&Set::Role(access.role.clone())) {
-                addresses.insert(lease.subnets.address_v4(lease.number));
+            for role in access.own_roles() {
+                if let Some(addresses) = sets.get_mut(&Set::Role(role)) {
+                    addresses.insert(lease.subnets.address_v4(lease.number));
+                }
             }
+        }
+
+        let mut internal_links = BTreeSet::new();
+        for (lease, _) in accesses().filter(|(_, access)| access.is_internal) {
+            let [link, _] = gateway.link_names(lease.number);
+            internal_links.insert(link);
         }
 
         Self {
@@ -96,6 +106,7 @@ impl Filters {
             roles: cluster.roles.clone(),
             subnet,
             containers,
+            internal_links,
         }
     }
 
@@ -119,6 +130,9 @@ impl Filters {
             }
         }
 
+        for link in &self.internal_links {
+            script += &format!("add element inet $table internal_links {{ \"{link}\" }}\n");
+        }
         script.extend(self.containers.values().map(Filter::script));
         script
     }
@@ -141,6 +155,13 @@ impl Filters {
                 changes
                     .extend(set.change(libc::NFT_MSG_NEWSETELEM, self.all_addresses(set).iter()));
             }
+        }
+
+        for link in former.internal_links.difference(&self.internal_links) {
+            changes.push((libc::NFT_MSG_DELSETELEM, link_element("internal_links", link, None)));
+        }
+        for link in self.internal_links.difference(&former.internal_links) {
+            changes.push((libc::NFT_MSG_NEWSETELEM, link_element("internal_links", link, None)));
         }
 
         changes.extend(self.filters_not_in(former).flat_map(Filter::additions));
@@ -239,12 +260,17 @@ impl Filter {
     }
 
     fn element(&self, chain: Option<&str>) -> Attributes {
-        let mut key = self.link.clone().into_bytes();
-        key.resize(libc::IFNAMSIZ, 0);
-        Attributes::new()
-            .with_text(SET_NAME, "filters")
-            .with_list(SET_ELEMENTS, [expressions::set_element(&key, chain)])
+        link_element("filters", &self.link, chain)
     }
+}
+
+/// Encodes the element of a set or a map whose keys are names of links.
+fn link_element(set: &str, link: &str, chain: Option<&str>) -> Attributes {
+    let mut key = link.as_bytes().to_vec();
+    key.resize(libc::IFNAMSIZ, 0);
+    Attributes::new()
+        .with_text(SET_NAME, set)
+        .with_list(SET_ELEMENTS, [expressions::set_element(&key, chain)])
 }
 
 fn template(settings: &ClusterSettings, gateway: Gateway, subnet: Ipv4Net) -> String {

@@ -1,10 +1,11 @@
-//! The addresses of the roles that this agent follows, without I/O.
+//! The addresses of the roles that this agent follows, without I/O. The key of a segment counts as
+//! a role.
 //!
-//! A role stays followed after its last filter is gone. A restarted container thus knows its
-//! clients at once, and the master, which sends a role's full list only once, cannot miss a short
-//! pause of the interest.
+//! A role stays followed for a while after its last filter is gone. A restarted container thus
+//! knows its clients at once, and the master, which sends a role's full list only once, cannot miss
+//! a short pause of the interest.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
@@ -13,6 +14,10 @@ use mezzo_types::{FOLLOWED_ROLES_MAX, top_level_role};
 use parking_lot::Mutex;
 
 use crate::{Access, NetworkError, RoleUpdate};
+
+/// Number of roles that stay followed without a filter. Each release with segments leaves such a
+/// role behind, and each followed role costs the master time.
+const UNUSED_MAX: usize = 64;
 
 /// The addresses by role. A role can have all tasks of the cluster, so clones share the lists.
 #[derive(Clone, Default)]
@@ -29,13 +34,24 @@ impl Roles {
         roles
     }
 
-    /// Adds the `needed` roles. Drops the other roles if they no longer fit.
-    pub(super) fn follow(&self, needed: &BTreeSet<&String>) {
+    /// Adds the `needed` roles, and drops the roles that have been unused for the longest time.
+    /// `unused` keeps that order between calls.
+    pub(super) fn follow(&self, needed: &BTreeSet<&String>, unused: &mut VecDeque<String>) {
+        let mut roles = self.0.lock();
         for &role in needed {
-            self.0.lock().entry(role.clone()).or_default();
+            roles.entry(role.clone()).or_default();
         }
-        if self.0.lock().len() > FOLLOWED_ROLES_MAX {
-            self.retain(needed);
+
+        unused.retain(|role| !needed.contains(role) && roles.contains_key(role));
+        for role in roles.keys().filter(|role| !needed.contains(role)) {
+            if !unused.contains(role) {
+                unused.push_back(role.clone());
+            }
+        }
+
+        let room = UNUSED_MAX.min(FOLLOWED_ROLES_MAX.saturating_sub(needed.len()));
+        for role in unused.drain(..unused.len().saturating_sub(room)) {
+            roles.remove(&role);
         }
     }
 
@@ -114,19 +130,31 @@ mod tests {
     use crate::Clients;
 
     #[test]
+    fn follows_only_the_latest_unused_roles() {
+        let roles = Roles::default();
+        let mut unused = VecDeque::new();
+        for release in 0..500 {
+            roles.follow(&BTreeSet::from([&release.to_string()]), &mut unused);
+        }
+
+        assert_eq!(roles.followed().len(), UNUSED_MAX + 1);
+        assert!(roles.follows("498") && !roles.follows("99"));
+    }
+
+    #[test]
     fn team_with_invented_roles_leaves_room_for_other_teams() {
         let mut running = Vec::new();
         for task in 0..FOLLOWED_ROLES_MAX / 32 {
             let invented = (0..32).map(|role| format!("{task}-{role}")).collect();
-            let access =
-                Access { role: format!("greedy/{task}"), clients: Clients::Roles(invented) };
+            let clients = Clients::Roles(invented);
+            let access = Access { role: format!("greedy/{task}"), clients, ..Access::default() };
             if check_share(&access, &Vec::from_iter(&running)).is_ok() {
                 running.push(access);
             }
         }
 
         assert_eq!(running.len() * 32, FOLLOWED_ROLES_MAX * 3 / 4);
-        let modest = Access { role: "shop".to_owned(), clients: Clients::Default };
+        let modest = Access { role: "shop".to_owned(), ..Access::default() };
         for new in [&modest, &running[0]] {
             check_share(new, &Vec::from_iter(&running)).unwrap();
         }

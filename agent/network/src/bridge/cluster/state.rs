@@ -4,7 +4,7 @@
 //! The files are in the runtime directory, so `mezzo doctor` can read them, and a full disk
 //! normally does not affect them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs;
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Write};
@@ -47,6 +47,8 @@ pub(in crate::bridge) struct Cluster {
     /// Their containers may still run: masters that were restored from a backup lack newer agents.
     pub(super) missing_subnets: BTreeSet<Ipv4Net>,
     pub(super) roles: Roles,
+    /// The followed roles that no filter needs, in the order of their last use.
+    unused_roles: VecDeque<String>,
     /// The addresses of the containers on CNI networks, by container id.
     pub(super) guests: BTreeMap<String, Vec<Ipv4Addr>>,
     pub report: watch::Sender<ClusterReport>,
@@ -70,6 +72,7 @@ impl Cluster {
             address: None,
             missing_subnets: BTreeSet::new(),
             roles: log_failure(roles).unwrap_or_default(),
+            unused_roles: VecDeque::new(),
             journal,
             guests: BTreeMap::new(),
             report,
@@ -181,11 +184,14 @@ impl Cluster {
     /// Returns whether a container has a filter, or may be a client in the filter of another
     /// container.
     pub(super) fn affects_filters(&self, access: &Access) -> bool {
-        access.allowed_roles(self.isolates_roles()).is_some() || self.roles.follows(&access.role)
+        access.is_internal
+            || access.allowed_roles(self.isolates_roles()).is_some()
+            || access.own_roles().any(|role| self.roles.follows(&role))
     }
 
     pub(super) fn follow_roles(&mut self, pool: &Pool) {
-        self.roles.follow(&needed_roles(pool.accesses(), self.isolates_roles()));
+        let needed = needed_roles(pool.accesses(), self.isolates_roles());
+        self.roles.follow(&needed, &mut self.unused_roles);
     }
 
     pub(super) fn forget_unused_roles(&mut self, pool: &Pool) {

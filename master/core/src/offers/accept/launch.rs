@@ -29,6 +29,7 @@ impl Master {
             framework,
             role,
             root_submissions: config.root_submissions,
+            masters_support_segments: self.supports_segments(),
         }
     }
 

@@ -11,7 +11,7 @@
 //! | format | what came with it |
 //! |---|---|
 //! | 6 | everything that Mezzo 0.2 stores |
-//! | 7 | `AgentRecord.unconfirmed_since_unix_ns` |
+//! | 7 | `AgentRecord.unconfirmed_since_unix_ns`, `TaskAddressRecord.segments` |
 //!
 //! To add a command or field, follow `docs/checklists/registry-format.md`. This includes new fields
 //! of existing commands, which older masters would drop.
@@ -100,6 +100,11 @@ impl Registry {
 impl Master {
     /// Returns whether all masters can store that an agent is unconfirmed.
     pub(crate) fn supports_unconfirmed_agents(&self) -> bool {
+        self.masters.format >= 7
+    }
+
+    /// Returns whether all masters can store the segments of tasks, and serve their addresses.
+    pub fn supports_segments(&self) -> bool {
         self.masters.format >= 7
     }
 
