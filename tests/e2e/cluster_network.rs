@@ -15,6 +15,7 @@ mod suite {
     mod peers;
     mod policy;
     mod programs;
+    mod segments;
     mod setup;
     mod tunnel;
 }

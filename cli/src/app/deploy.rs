@@ -33,8 +33,8 @@ pub(super) struct DeployFlags {
     #[arg(long)]
     pub(super) dry_run: bool,
 
-    /// Replace a release that is still making progress, and make the change even if
-    /// it breaks an HTTPS site.
+    /// Replace a release that is still making progress, and make the change even if it breaks an
+    /// HTTPS site, isolates a project from its clients, or loses the files of tasks from Mezzo 0.2.
     #[arg(long)]
     pub(super) force: bool,
 

@@ -17,11 +17,16 @@ pub(super) fn facts(app: &App, status: &NetworkStatus) -> Vec<(&'static str, Opt
         AllowFrom::Roles(roles) if roles.is_empty() => "no role".to_owned(),
         AllowFrom::Roles(roles) => Vec::from_iter(roles.iter().cloned()).join(", "),
     });
-    let is_isolated = status.isolate_roles && app.joins_cluster();
+    let is_isolated = status.isolate_roles && app.joins_cluster() && !app.has_segments();
     let clients = clients.or(is_isolated.then(|| format!("{} (the cluster's default)", app.role)));
 
-    let mut facts =
-        vec![("Network:", Some(Vec::from_iter(networks).join(", "))), ("Allow from:", clients)];
+    let scope = if app.mezzo.internal { " (internal)" } else { "" };
+    let segments = Vec::from_iter(app.mezzo.segments.iter().map(String::as_str)).join(", ");
+    let mut facts = vec![
+        ("Network:", Some(Vec::from_iter(networks).join(", ") + scope)),
+        ("Segments:", app.has_segments().then_some(segments)),
+        ("Allow from:", clients),
+    ];
     for name in &status.names {
         let (label, remark) = match name.kind {
             NameKind::App => ("Address:", format!(", or {} within its group", short_name(name))),

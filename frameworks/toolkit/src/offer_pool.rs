@@ -74,6 +74,12 @@ impl OfferPool {
             .then_some(Mismatch::Policy("the volumes need an upgrade to Mezzo 0.3"))
     }
 
+    /// Returns a mismatch if the agent is too old to enforce segments, which came with views.
+    pub fn check_segments(&self) -> Option<Mismatch> {
+        self.lacks_volume_views
+            .then_some(Mismatch::Policy("isolated networks need an upgrade to Mezzo 0.3"))
+    }
+
     /// Returns a mismatch if the agent does not allow this mount. An agent of 0.2 passes, because
     /// it does not report its paths.
     pub fn check_host_path(&self, path: &str, read_only: bool) -> Option<Mismatch> {

@@ -1,4 +1,5 @@
-//! A Compose project of the previous release, whose volumes pass to the project.
+//! A Compose project of the previous release, whose volumes pass to the project, and whose network
+//! becomes isolated.
 
 use std::fs;
 
@@ -15,6 +16,7 @@ x-service: &service
   image: IMAGE
   command: sleep 1d
   restart: always
+  network_mode: MODE
   stop_grace_period: 1s
   x-mezzo: {minHealthyTime: 1}
 services:
@@ -31,6 +33,15 @@ volumes:
   messages: {x-mezzo: {size: 32M}}
 ";
 
+/// The registry's format after the upgrade.
+#[derive(Clone, Copy)]
+enum Format {
+    /// Lets a master of the previous release join. It has no segments, so the services have no
+    /// network.
+    Previous,
+    Newest,
+}
+
 struct Project {
     laptop: Machine,
     agent: Machine,
@@ -41,39 +52,55 @@ struct Project {
 }
 
 #[test]
-fn compose_project_keeps_its_tasks_and_its_data() -> Result<()> {
-    run_steps(&[
-        Project::create,
-        Project::upgrade,
-        Project::let_old_scheduler_lead,
-        Project::replace_tasks,
-    ])
+fn compose_project_keeps_its_data_and_is_isolated_by_force() -> Result<()> {
+    run_steps(
+        Format::Newest,
+        &[Project::create, Project::upgrade, Project::isolate, Project::replace_tasks],
+    )
+}
+
+#[test]
+fn scheduler_of_previous_release_keeps_the_tasks_of_a_compose_project() -> Result<()> {
+    run_steps(
+        Format::Previous,
+        &[
+            Project::create,
+            Project::upgrade,
+            Project::refuse_network,
+            Project::apply_by_force,
+            Project::let_old_scheduler_lead,
+        ],
+    )
 }
 
 #[test]
 fn compose_project_has_its_data_after_the_return_from_a_backup() -> Result<()> {
-    run_steps(&[Project::create, Project::upgrade_and_return])
+    run_steps(Format::Newest, &[Project::create, Project::upgrade_and_return])
 }
 
 #[test]
 fn advised_commands_save_the_files_of_anonymous_volumes() -> Result<()> {
-    run_steps(&[Project::create, Project::upgrade, Project::save_anonymous_volumes])
+    run_steps(Format::Newest, &[Project::create, Project::upgrade, Project::save_anonymous_volumes])
 }
 
 /// Checks the data after each step.
-fn run_steps(steps: &[fn(&mut Project) -> Result<()>]) -> Result<()> {
+fn run_steps(format: Format, steps: &[fn(&mut Project) -> Result<()>]) -> Result<()> {
     let registry = Registry::start()?;
     let image = registry.push_busybox("busybox", "", &["--config.volume=/data"])?;
 
-    // The old format lets a master of the previous release join after the upgrade.
-    let environment = [("MEZZO_MASTER_CLUSTER_FORMAT_MAX", "6")];
+    let (environment, file_text) = match format {
+        Format::Previous => {
+            (&[("MEZZO_MASTER_CLUSTER_FORMAT_MAX", "6")][..], FILE.replace("MODE", "none"))
+        }
+        Format::Newest => (&[][..], FILE.replace("  network_mode: MODE\n", "")),
+    };
     let mut cluster =
-        JoinedCluster::init_with_program(&Release::Previous.program()?, &[], &environment)?;
+        JoinedCluster::init_with_program(&Release::Previous.program()?, &[], environment)?;
     let agent = cluster.add_agent()?;
     registry.serve_to(&agent)?;
     let laptop = cluster.add_user("ann", &["--role", "shop"])?;
     let file = laptop.directory().join("compose.yaml");
-    fs::write(&file, FILE.replace("IMAGE", &image))?;
+    fs::write(&file, file_text.replace("IMAGE", &image))?;
 
     let apply = format!("app apply -f {} --wait --wait-timeout 60s", file.display());
     let mut project = Project { laptop, agent, second_master: None, cluster, apply };
@@ -81,7 +108,8 @@ fn run_steps(steps: &[fn(&mut Project) -> Result<()>]) -> Result<()> {
         step(&mut project).with_context(|| {
             project.cluster.first.diagnosis([&project.cluster.first, &project.agent])
         })?;
-        retry("the data", || project.run_with_named_volumes("grep -x $(hostname) /data/note"))?;
+        let check = "grep -x index-$MEZZO_INSTANCE_INDEX /data/note";
+        retry("the data", || project.run_with_named_volumes(check))?;
     }
     Ok(())
 }
@@ -92,7 +120,7 @@ impl Project {
         run(&self.laptop, &self.apply)?;
 
         self.laptop.set_program(&Release::Current.program()?);
-        self.run_with_named_volumes("hostname >/data/note")
+        self.run_with_named_volumes("echo index-${MEZZO_INSTANCE_INDEX:?} >/data/note")
     }
 
     fn upgrade(&mut self) -> Result<()> {
@@ -102,32 +130,77 @@ impl Project {
         self.wait_for_refusal("finish the upgrade")?;
         Release::Current.install(&mut self.agent)?;
 
-        let plan = retry("the first apply", || run(&self.laptop, &self.apply))?;
+        self.wait_for_refusal("lose their files at cache:/data, db:/spool")?;
+        ensure!(self.agent.inits() == tasks, "the upgrade has restarted a task");
+        Ok(())
+    }
+
+    /// An app of another role reaches the project until the file is applied again.
+    fn isolate(&mut self) -> Result<()> {
+        let first = &self.cluster.first;
+        run(
+            first,
+            "app create /blog/web --network cluster --min-healthy-time 0s --wait -- sleep 1d",
+        )?;
+        let connect = "exec web.blog -- ! busybox nc -w 2 instances.db.shop.mezzo.internal 80";
+        let wait_for = |cluster: &JoinedCluster, text: &str| {
+            retry(text, || {
+                let output = run(&cluster.first, &format!("{connect} 2>&1"))?;
+                ensure!(output.contains(text), "{output}");
+                Ok(())
+            })
+        };
+        wait_for(&self.cluster, "refused")?;
+
+        self.wait_for_refusal("these clients lose access")?;
+        let plan = run(first, &format!("{} --dry-run", self.apply))?;
+        ensure!(plan.contains("needs --force once") && plan.contains("the role blog"), "{plan}");
+
+        self.apply_by_force()?;
+        wait_for(&self.cluster, "timed out")?;
+        run(&self.cluster.first, "app rm /blog/web --wait").map(drop)
+    }
+
+    fn refuse_network(&mut self) -> Result<()> {
+        let script = "sed '/network_mode/d' compose.yaml | mezzo app apply -f - --force";
+        let error = format!("{:#}", self.laptop.script(script).err().context("the file passed")?);
+        ensure!(error.contains("still use the format of Mezzo 0.2"), "{error}");
+        Ok(())
+    }
+
+    fn apply_by_force(&mut self) -> Result<()> {
+        let plan = run(&self.laptop, &format!("{} --force", self.apply))?;
         println!("{plan}");
         ensure!(plan.contains("kept volumes of /shop: data, messages[0], messages[1]"), "{plan}");
+
+        let tasks = self.agent.inits();
         run(&self.laptop, &self.apply)?;
-        ensure!(self.agent.inits() == tasks, "a task has restarted: {plan}");
-        self.wait_for_status("next start: /shop/cache; /shop/db; /shop/queue")
+        ensure!(self.agent.inits() == tasks, "the second apply has restarted a task");
+        Ok(())
     }
 
     fn save_anonymous_volumes(&mut self) -> Result<()> {
-        self.wait_for_status("loses the files of cache:/data; db:/spool")?;
-        for (service, path) in [("cache", "/data"), ("db", "/spool")] {
+        let paths = [("cache", "/data"), ("db", "/spool")];
+        for (service, path) in paths {
             self.laptop.script(&format!(
                 "mezzo exec {service}.0 -- touch {path}/saved
-                 mezzo exec {service}.0 -- tar -cC {path} . > saved.tar
-                 mezzo app volumes import shop {service}:{path} --index 0 --stop < saved.tar"
+                 mezzo exec {service}.0 -- tar -cC {path} . > {service}.tar"
+            ))?;
+        }
+
+        self.apply_by_force()?;
+        for (service, path) in paths {
+            self.laptop.script(&format!(
+                "mezzo app volumes import shop {service}:{path} --index 0 --stop < {service}.tar"
             ))?;
             let check = format!("exec {service}.0 -- test -e {path}/saved");
             retry("the saved file", || run(&self.laptop, &check))?;
         }
-        self.wait_for_status("next start: /shop/queue")
+        Ok(())
     }
 
-    /// The old scheduler finds a task that holds its volume, a task with a view, and a volume
-    /// without a task.
+    /// The old scheduler finds tasks with views, and a volume without a task.
     fn let_old_scheduler_lead(&mut self) -> Result<()> {
-        run(&self.laptop, "app restart db --wait")?;
         run(&self.laptop, "app scale queue 1 --wait")?;
         let tasks = self.agent.inits();
 
@@ -154,12 +227,13 @@ impl Project {
         Ok(())
     }
 
-    /// The backup has `db` with its own volume, but its task now has a view of that volume.
+    /// The backup has services with their own volumes, but their tasks now have views of these
+    /// volumes.
     fn upgrade_and_return(&mut self) -> Result<()> {
         let backup = self.cluster.first.directory().join("backup").display().to_string();
         run(&self.cluster.first, &format!("log backup {backup}"))?;
         self.upgrade()?;
-        run(&self.laptop, "app restart db --wait")?;
+        self.apply_by_force()?;
 
         let previous = Release::Previous.program()?;
         let master = &mut self.cluster.first;
@@ -171,8 +245,11 @@ impl Project {
         master.start_again()?;
 
         self.laptop.set_program(&previous);
-        self.wait_for_status("1 held (/shop/db)")?;
-        run(&self.laptop, "app adopt db --wait --wait-timeout 60s").map(drop)
+        self.wait_for_status("3 held")?;
+        for service in ["cache", "db", "queue"] {
+            run(&self.laptop, &format!("app adopt {service} --wait --wait-timeout 60s"))?;
+        }
+        Ok(())
     }
 
     fn replace_tasks(&mut self) -> Result<()> {
@@ -193,9 +270,10 @@ impl Project {
         Ok(())
     }
 
-    /// Runs a script in each instance of `db` and `queue`. Each index has its own host name.
+    /// Runs a script in each instance of `db` and `queue`.
     fn run_with_named_volumes(&self, script: &str) -> Result<()> {
         let mut containers = self.agent.inits();
+        containers.retain(|container| container.task.starts_with("shop_"));
         containers.retain(|container| !container.task.starts_with("shop_cache"));
         ensure!(containers.len() == 3, "{containers:#?}");
 

@@ -26,6 +26,7 @@ pub struct Task {
     pub resources: Resources,
     pub views: Vec<View>,
     pub discovery: Option<v1::DiscoveryInfo>,
+    pub networks: Vec<v1::NetworkInfo>,
     /// The answer to RECONCILE, and the basis of the next update.
     pub status: TaskStatus,
     /// The time at which a test with a clock lets the task move on.
@@ -57,6 +58,7 @@ impl Task {
             resources: Resources::from_proto(&info.resources).unwrap(),
             views: volumes.filter_map(View::of).collect(),
             discovery: info.discovery.clone(),
+            networks: info.container.iter().flat_map(|it| it.network_infos.clone()).collect(),
             status: status(
                 &info.task_id.value,
                 Some(info.agent_id.clone()),

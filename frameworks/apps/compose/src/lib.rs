@@ -13,7 +13,7 @@
 //! | `loader`, `context` | `include` and `extends`, and the directory and variables of each file |
 //! | `merge`, `document` | The rules of merging, and the tags `!reset` and `!override` |
 //! | `node`, `report` | Typed access to the document. An error is recorded with its path, and reading continues |
-//! | `project`, `volume`, `content` | The top-level keys |
+//! | `project`, `network`, `volume`, `content` | The top-level keys |
 //! | `service` | One definition for each service |
 //! | `definition` | A definition together with the unchecked settings of `x-mezzo` |
 //! | `local` | Files and directories of the user's machine |
@@ -39,6 +39,7 @@ mod loader;
 mod local;
 mod merge;
 mod mount;
+mod network;
 mod node;
 mod path_name;
 mod path_volume;

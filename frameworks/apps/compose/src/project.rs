@@ -14,6 +14,7 @@ use crate::deployed::Deployed;
 use crate::document::Document;
 use crate::loader::Loader;
 use crate::local::{self, Tree};
+use crate::network::ProjectNetwork;
 use crate::node::Node;
 use crate::path_name::PathName;
 use crate::report::Report;
@@ -58,7 +59,7 @@ pub struct Options {
 
 /// The parts of a file that services refer to.
 pub(crate) struct Project<'a> {
-    /// The prefix of the names of volumes.
+    /// The prefix of the names of volumes and networks.
     pub name: String,
     pub group: PathId,
     pub options: &'a Options,
@@ -68,7 +69,7 @@ pub(crate) struct Project<'a> {
     pub all_services: &'a Value,
     /// The services of the active profiles.
     pub services: BTreeMap<String, Node<'a>>,
-    pub networks: BTreeMap<String, Node<'a>>,
+    pub networks: BTreeMap<String, ProjectNetwork>,
     pub volumes: BTreeMap<String, NamedVolume<'a>>,
     pub secrets: BTreeMap<String, Content<'a>>,
     pub configs: BTreeMap<String, Content<'a>>,
@@ -109,7 +110,9 @@ pub fn translate(documents: Vec<Value>, options: &Options) -> Translation {
         group,
         services: active_services(&services, options, &variables),
         all_services: services.value,
-        networks: section(&root.get("networks"), network),
+        networks: section(&root.get("networks"), |node| {
+            ProjectNetwork::read(node, options.group.is_some())
+        }),
         volumes: section(&root.get("volumes"), NamedVolume::read),
         secrets: section(&root.get("secrets"), Content::read),
         configs: section(&root.get("configs"), Content::read),
@@ -287,24 +290,6 @@ fn active_services<'a>(
     active
 }
 
-fn section<'a, T>(node: &Node<'a>, read: fn(Node<'a>) -> T) -> BTreeMap<String, T> {
+fn section<'a, T>(node: &Node<'a>, read: impl Fn(Node<'a>) -> T) -> BTreeMap<String, T> {
     node.entries().into_iter().map(|(name, entry)| (name, read(entry))).collect()
-}
-
-fn network(node: Node<'_>) -> Node<'_> {
-    // The cluster network does the work of these drivers, and accepts further tasks.
-    if !matches!(node.get("driver").text().as_deref(), None | Some("bridge" | "overlay")) {
-        node.refuse(&["driver"], "use bridge or overlay, or `network_mode: host`");
-    }
-
-    node.get("attachable");
-    node.get("name");
-    node.ignore(&["internal"], "all services can reach the internet");
-    node.ignore(
-        &["external"],
-        "the apps of other groups are always reachable as APP.GROUP.mezzo.internal",
-    );
-    let settings = ["driver_opts", "enable_ipv4", "enable_ipv6", "ipam", "labels"];
-    node.ignore(&settings, "all services join the cluster network");
-    node
 }

@@ -2,6 +2,7 @@
 //! Docker Compose.
 
 mod lifecycle;
+mod networks;
 mod ports;
 mod volumes;
 
@@ -78,10 +79,7 @@ fn warns_about_settings_that_do_less_than_in_docker() {
          b: {image: b, networks: [back]}}",
     );
     assert_eq!(apps(&translation).len(), 2);
-    assert_eq!(
-        paths(&translation.messages.warnings),
-        "networks a.dns a.image a.logging.driver a.sysctls"
-    );
+    assert_eq!(paths(&translation.messages.warnings), "a.dns a.image a.logging.driver a.sysctls");
 }
 
 #[test]

@@ -17,6 +17,7 @@ use crate::census::Census;
 use crate::kept_volumes::KeptVolumes;
 use crate::last_restore::LastRestore;
 use crate::missing_agents::MissingAgents;
+use crate::peerings::Peerings;
 use crate::project_volumes::ProjectVolumes;
 use crate::quota::QuotaReading;
 use crate::reservation_id::ReservationId;
@@ -57,6 +58,7 @@ pub(crate) struct Context {
     pub ports: PortRotation,
     pub missing_agents: MissingAgents,
     pub writers: VolumeWriters,
+    pub peerings: Peerings,
     /// Instances to write at the end of the round, so that several changes are encoded once.
     pub changed_instances: BTreeSet<InstanceId>,
     pub changed_endpoints: BTreeSet<PathId>,
@@ -103,6 +105,7 @@ impl Context {
             ports: PortRotation::default(),
             missing_agents: MissingAgents::default(),
             writers: VolumeWriters::default(),
+            peerings: Peerings::default(),
             changed_instances: BTreeSet::new(),
             changed_endpoints: BTreeSet::new(),
             ended_endpoints: BTreeSet::new(),

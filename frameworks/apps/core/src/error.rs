@@ -38,6 +38,8 @@ pub enum Error {
         .author.as_ref().map(|author| format!(", by {author},")).unwrap_or_default()
     )]
     Releasing { release: ReleaseId, author: Option<String> },
+    #[error("this change needs --force once:\n  {}", .0.join("\n  "))]
+    Losses(Vec<String>),
     #[error(
         "Project '{0}' has no working release before its current state; apply a file, or choose a release from `mezzo app versions {0}` with --to"
     )]

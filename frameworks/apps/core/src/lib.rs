@@ -18,6 +18,7 @@
 //! | `quota` | None; finds the limit that blocks a launch |
 //! | `agents` | Instances by agent, and drains |
 //! | `missing_agents` | Agents whose return ends an outage |
+//! | `peerings` | The running releases that have segments; keeps them connected with new tasks |
 //! | `volume_growth` | The use of the projects' volumes; chooses their sizes |
 //! | `project_volumes` | The volumes of each project, with their agents |
 //! | `sets` | The apps that mount those volumes; places, creates and deletes the volumes |
@@ -46,6 +47,7 @@ mod kept_volumes;
 mod last_restore;
 mod missing_agents;
 mod offer;
+mod peerings;
 mod plan;
 mod project_volumes;
 mod projects;

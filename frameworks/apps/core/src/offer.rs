@@ -135,8 +135,15 @@ impl Offer {
             || self.reservations >= RESERVATIONS_MAX
     }
 
-    /// Returns a volume driver or a host path that the agent lacks.
-    pub fn check_volume_drivers(&self, app: &App) -> Option<Mismatch> {
+    /// Returns the first thing that the agent lacks for `app`: segments, a volume driver or a host
+    /// path.
+    pub fn check_agent_support(&self, app: &App) -> Option<Mismatch> {
+        if app.needs_segments()
+            && let Some(mismatch) = self.pool.check_segments()
+        {
+            return Some(mismatch);
+        }
+
         let volumes = app.plugin_volumes();
         let driver =
             volumes.iter().find_map(|volume| self.pool.check_volume_driver(&volume.driver));

@@ -5,6 +5,7 @@ mod basis;
 mod carry_over;
 mod draft;
 mod images;
+mod lost_access;
 mod mount_error;
 mod mounts;
 mod order;
@@ -28,6 +29,7 @@ pub(crate) use carry_over::{CarriedService, CarryOver};
 pub(crate) use draft::Draft;
 pub(crate) use images::ImageChoice;
 pub use images::{FoundImage, FoundImages, ImageQuery, ImageQuestion};
+pub(crate) use lost_access::{LostAccess, separations};
 use mount_error::MountError;
 pub(crate) use mounts::ProjectMounts;
 pub(crate) use project_return::ProjectReturn;
@@ -77,6 +79,8 @@ pub struct Plan {
     pub is_native: bool,
     /// The tags that must be resolved. Unless this is empty, the change must be planned again.
     pub image_query: ImageQuery,
+    /// One sentence for each loss that the author may not expect, and must accept with force.
+    pub(crate) losses: Vec<String>,
     /// `None` if the plan only continues an earlier change.
     pub(crate) release: Option<Arc<ReleasePlan>>,
     /// The requested definitions that use secrets, including unchanged definitions.

@@ -294,6 +294,7 @@ impl Workload {
         self.search = PlaceSearch::default();
         self.watch = None;
         self.awaited_writer = None;
+        cx.peerings.undefine(self.id());
         for id in self.instances.ids(|_| true) {
             self.instances.stop(&id, goal, Stop::Requested, cx);
         }
@@ -654,6 +655,9 @@ impl Workload {
         let count = self.autoscaled_count().unwrap_or(self.releases.newest().instances);
         let target = Target::new(&self.releases, count, self.resize.is_some());
         self.instances.set_target(target, self.releases.is_update());
+        if !self.record.removed {
+            cx.peerings.define(self.releases.newest());
+        }
         self.set_schedule_timer(cx);
     }
 

@@ -22,6 +22,15 @@ pub struct Extensions {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, ts(optional, type = "Array<string> | \"all\""))]
     pub allow_from: Option<AllowFrom>,
+    /// The segments of the cluster network that the tasks are in, within their role. An app with
+    /// segments admits only their tasks, its role's tasks without a segment, and `allowFrom`.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub segments: BTreeSet<String>,
+    /// True if the tasks may connect only to addresses of the cluster network.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub internal: bool,
     /// Further short names under which the tasks of the app's group reach the app on the cluster
     /// network.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]

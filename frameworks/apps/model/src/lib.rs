@@ -49,6 +49,7 @@ mod release;
 mod route;
 pub mod routing;
 mod secrets;
+mod segments;
 mod spare;
 mod strategy;
 mod task;
@@ -108,6 +109,7 @@ pub use process::{
 pub use project_volume::{Delivery, ProjectMount, VolumeKey, VolumeNameError, check_volume_name};
 pub use route::{ROUTES_MAX, Route, RouteUrlError, canonical_reference};
 pub use secrets::{MissingSecret, referenced_service, role_flag};
+pub use segments::{PEERINGS_MAX, is_segment_name};
 pub use spare::NoSpares;
 pub use strategy::{
     KillSelection, Residency, TaskLostBehavior, UnreachableStrategy, UpgradeStrategy,

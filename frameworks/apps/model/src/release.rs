@@ -209,6 +209,8 @@ fn join_extensions(release: &Extensions, settings: &Extensions) -> Extensions {
         allow_from: release.allow_from.clone(),
         lifecycle: release.lifecycle,
         healthcheck: release.healthcheck.clone(),
+        segments: release.segments.clone(),
+        internal: release.internal,
         pre_stop: (pre_stop != PreStop::default()).then_some(pre_stop),
 
         instances: settings.instances,

@@ -43,6 +43,9 @@ pub struct Launch {
     pub enforce_role: bool,
     /// The domain of short names on the cluster network.
     pub search_domain: Option<String>,
+    /// The [names](App::release_name) of the running releases that the task must reach, although it
+    /// shares no segment with them. At most [`PEERINGS_MAX`](crate::PEERINGS_MAX).
+    pub peerings: Vec<String>,
     /// The persistence id of each volume of [`App::mounts`], by the volume's name.
     pub volumes: BTreeMap<String, String>,
 }

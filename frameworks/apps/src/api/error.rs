@@ -195,6 +195,7 @@ fn core_status(error: &Error) -> StatusCode {
         | Error::NothingToRollBack(_)
         | Error::RollingBack(_)
         | Error::Releasing { .. }
+        | Error::Losses(_)
         | Error::NoEarlierRelease(_)
         | Error::UnknownRelease(_)
         | Error::UnprovenRelease(_)

@@ -6,13 +6,17 @@ use mezzo_apps_model::Network;
 use mezzo_types::CLUSTER_NETWORK;
 
 use super::Service;
+use crate::network::ProjectNetwork;
 use crate::node::Node;
 use crate::project::{Project, label};
+use crate::report::EXTENSION;
 
 const DEFAULT_NETWORK: &str = "default";
+/// Docker's name of the network of `network_mode: bridge`, which all projects share.
+const DOCKER_BRIDGE: &str = mezzo_types::BRIDGE_NETWORK;
 /// Settings of a service's entry in `networks` that tune its interface.
-const INTERFACE_SETTINGS: [&str; 6] =
-    ["driver_opts", "gw_priority", "interface_name", "link_local_ips", "mac_address", "priority"];
+const INTERFACE_SETTINGS: [&str; 4] =
+    ["driver_opts", "interface_name", "link_local_ips", "mac_address"];
 
 pub(super) fn write(service: &mut Service<'_>) {
     let node = service.node;
@@ -25,20 +29,26 @@ pub(super) fn write(service: &mut Service<'_>) {
     }
 
     let mode = node.get("network_mode");
-    match mode.text().as_deref() {
-        None | Some(DEFAULT_NETWORK | "bridge") => {}
+    let name = mode.text().filter(|name| !name.is_empty());
+    if name.is_some() && node.get("networks").is_set() {
+        mode.error("cannot be combined with `networks`; remove one of these keys");
+    }
+
+    match name.as_deref() {
+        None => join_networks(service),
+        Some(DEFAULT_NETWORK | DOCKER_BRIDGE) => {
+            service.definition.mezzo.segments = BTreeSet::from([DOCKER_BRIDGE.to_owned()]);
+        }
         Some(name @ ("host" | "none")) => {
             if name == "none" {
                 service.parameter("network", name.to_owned(), &mode);
             } else {
                 mode.note("the service cannot listen on ports below 1024");
                 service.is_exclusive = true;
+                warn_of_isolated_dependencies(service);
             }
 
-            node.ignore(
-                &["networks", "container_name"],
-                "the service is not on the cluster network",
-            );
+            node.ignore(&["container_name"], "the service is not on the cluster network");
             service.definition.networks = vec![Network::host()];
             return;
         }
@@ -48,22 +58,61 @@ pub(super) fn write(service: &mut Service<'_>) {
     }
 
     service.definition.networks = vec![Network::named(CLUSTER_NETWORK)];
-    let project = service.project;
-    if project.services.values().any(|other| joined(other) != joined(node))
-        || joined(node).len() > 1
-    {
-        let text =
-            "do not isolate services from each other; x-mezzo.allowFrom keeps other roles out";
-        node.report.warn("networks", text);
-    }
-
     aliases(service);
 }
 
-fn joined(service: &Node<'_>) -> BTreeSet<String> {
-    let names =
-        BTreeSet::from_iter(service.get("networks").names().into_iter().map(|(name, _)| name));
-    if names.is_empty() { BTreeSet::from([DEFAULT_NETWORK.to_owned()]) } else { names }
+/// With Docker, a service on the host's network reaches such a dependency at a port of 127.0.0.1.
+fn warn_of_isolated_dependencies(service: &Service<'_>) {
+    let dependencies = service.node.peek("depends_on");
+    let is_isolated = |name: &String| {
+        service.project.services.get(name).is_some_and(|other| {
+            !matches!(other.value["network_mode"].as_str(), Some("host" | "none"))
+                && other.value[EXTENSION]["allowFrom"] != "all"
+        })
+    };
+
+    let has_local_ports = service.project.options.is_dev;
+    if !has_local_ports && dependencies.names().iter().any(|(name, _)| is_isolated(name)) {
+        dependencies.warn(
+            "a service on the host's network cannot connect to the other services; remove \
+             `network_mode`, or give them `x-mezzo: {allowFrom: all}` and connect to \
+             SERVICE.GROUP.mezzo.internal",
+        );
+    }
+}
+
+/// Puts the service into a segment for each of its networks.
+fn join_networks(service: &mut Service<'_>) {
+    let project = service.project;
+    let mut keys = Vec::new();
+    for (key, entry) in service.node.get("networks").names() {
+        if key != DEFAULT_NETWORK && !project.networks.contains_key(&key) {
+            entry.error(format!("the top-level key `networks` has no entry '{key}'"));
+        }
+        entry.refuse(
+            &["ipv4_address", "ipv6_address"],
+            "connect to the service's name, whose address is stable",
+        );
+        entry.ignore(&INTERFACE_SETTINGS, "a service has one interface, on the cluster network");
+        // These keys only choose among interfaces.
+        entry.get("priority");
+        entry.get("gw_priority");
+        keys.push(key);
+    }
+    if keys.is_empty() {
+        keys.push(DEFAULT_NETWORK.to_owned());
+    }
+
+    let is_internal =
+        |key: &String| project.networks.get(key).is_some_and(|network| network.is_internal);
+    service.definition.mezzo.internal = keys.iter().all(is_internal);
+    service.definition.mezzo.segments = keys.iter().map(|key| segment_of(project, key)).collect();
+}
+
+/// Returns the segment of the network that the file calls `key`.
+pub(super) fn segment_of(project: &Project<'_>, key: &str) -> String {
+    let network = project.networks.get(key);
+    network.unwrap_or(&ProjectNetwork::default()).segment(key, project)
 }
 
 fn aliases(service: &mut Service<'_>) {
@@ -127,15 +176,7 @@ fn is_name_character(character: char) -> bool {
 /// Returns the names that Docker would resolve to a service, in lowercase, with their origins.
 fn names<'a>(project: &Project<'a>, key: &str, service: &Node<'a>) -> Vec<(String, Node<'a>)> {
     let mut origins = vec![service.get("container_name"), service.get("hostname")];
-    for (network, entry) in service.get("networks").names() {
-        if network != DEFAULT_NETWORK && !project.networks.contains_key(&network) {
-            entry.error(format!("the top-level key `networks` has no entry '{network}'"));
-        }
-        entry.refuse(
-            &["ipv4_address", "ipv6_address"],
-            "connect to the service's name, whose address is stable",
-        );
-        entry.ignore(&INTERFACE_SETTINGS, "a service has one interface, on the cluster network");
+    for (_, entry) in service.get("networks").names() {
         origins.extend(entry.get("aliases").items());
     }
 

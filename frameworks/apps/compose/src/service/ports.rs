@@ -94,7 +94,9 @@ fn tcp_targets(entries: &[Entry]) -> BTreeMap<u16, u16> {
 /// Opens all ports of an entry, or returns false and opens none.
 fn publish(service: &mut Service<'_>, entry: &Entry, mappings: &mut Vec<PortMapping>) -> bool {
     let host_ip = entry.address.filter(|address| !address.is_unspecified());
-    if entry.targets.len() > RANGE_MAX || !can_bind(service, entry) {
+    // Docker publishes no port of a container that has only internal networks.
+    let is_internal = service.definition.mezzo.internal;
+    if is_internal || entry.targets.len() > RANGE_MAX || !can_bind(service, entry) {
         return false;
     }
 

@@ -41,6 +41,10 @@ pub struct Task {
     /// True if the task has exited with 0, and its instance needs no further task.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_completed: bool,
+    /// The release with which a resized task was launched, if it has segments. Peerings name that
+    /// release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) resized_from: Option<Timestamp>,
     pub health: Health,
     /// Latest result of the app's `check`. After a failover, reconciliation brings it back.
     #[serde(skip)]

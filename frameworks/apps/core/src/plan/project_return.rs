@@ -40,6 +40,8 @@ enum Cause {
     Data,
     /// This app with data stays, and has never run with the earlier release.
     NeededBy(PathId),
+    /// This app stays, and shares a segment only with the newest release.
+    ConnectedTo(PathId),
     FinishedMigration,
     RunningJob,
     NeverWorked,
@@ -139,7 +141,8 @@ impl<'a> ProjectReturn<'a> {
         Ok(())
     }
 
-    /// Keeps the direct and indirect dependencies of the apps that stay for their data.
+    /// Keeps the direct and indirect dependencies of the apps that stay for their data, and the
+    /// apps whose return would cut them off from such an app.
     fn keep_dependencies(&mut self, draft: &Draft) {
         let staying =
             self.members.iter().filter(|(_, app)| matches!(app.fate, Fate::Stays(Cause::Data)));
@@ -152,6 +155,17 @@ impl<'a> ProjectReturn<'a> {
                 {
                     let fate = Fate::Stays(Cause::NeededBy(dependent.clone()));
                     self.members.entry(id).and_modify(|member| member.fate = fate);
+                    stack.push(id);
+                }
+            }
+
+            let kept = self.members[dependent].last.clone();
+            for (&id, member) in &mut self.members {
+                if let Fate::Returns(earlier) = &member.fate
+                    && member.last.shares_segment_with(&kept)
+                    && earlier.is_separated_from(&kept)
+                {
+                    member.fate = Fate::Stays(Cause::ConnectedTo(dependent.clone()));
                     stack.push(id);
                 }
             }
@@ -184,6 +198,9 @@ impl<'a> ProjectReturn<'a> {
         let clause = match cause {
             Cause::Data => format!("its new release has used its data; {with_data} returns it too"),
             Cause::NeededBy(other) => format!("{other} depends on it; {with_data} returns both"),
+            Cause::ConnectedTo(other) => format!(
+                "its earlier release shares no network with {other}; {with_data} returns both"
+            ),
             Cause::FinishedMigration => {
                 "its run has succeeded, and must not be repeated".to_owned()
             }

@@ -5,8 +5,8 @@ use std::fmt::Display;
 
 use mezzo_apps_model::{App, PathId, SAVE_ANONYMOUS_VOLUMES, VolumeKey};
 
-use super::Plan;
 use super::mounts::distinct_indexes;
+use super::{Plan, Transition};
 use crate::project_volumes::ProjectVolumes;
 use crate::{Catalog, ProjectVolume};
 
@@ -130,10 +130,13 @@ impl<'a> VolumeEffects<'a> {
         sentences.into_iter().flatten().collect()
     }
 
-    /// Describes the anonymous volumes of services from 0.2, which never kept that data.
+    /// Describes the anonymous volumes of the tasks from 0.2 that keep running. 0.2 never kept that
+    /// data.
     fn carried_tasks(&self) -> Option<String> {
-        let carried =
-            self.new_apps().filter(|app| self.plan.carry_over.services.contains_key(&app.id));
+        let carried = self.new_apps().filter(|app| {
+            self.plan.carry_over.services.contains_key(&app.id)
+                && self.plan.apps.get(&app.id).is_none_or(Transition::keeps_release)
+        });
         let anonymous = carried
             .flat_map(|app| app.mounts().iter().filter(|mount| mount.is_anonymous_in(&app.id)));
         let names = list(anonymous.map(|mount| &mount.name))?;

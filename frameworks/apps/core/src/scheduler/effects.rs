@@ -4,12 +4,13 @@ use mezzo_apps_model::project::{Release, ReleaseKind};
 use mezzo_apps_model::{App, PathId, PluginVolume};
 
 use super::Scheduler;
-use crate::plan::VolumeEffects;
+use crate::plan::{VolumeEffects, separations};
 use crate::workload::{Workload, counted, volumes_to_reclaim};
 use crate::{Instance, Plan};
 
 impl Scheduler {
-    /// Returns one sentence for each effect. The sentences name only the apps and groups of `plan`.
+    /// Returns one sentence for each effect. Apart from those about lost access, the sentences name
+    /// only the apps and groups of `plan`.
     pub fn effects(&self, plan: &Plan, force: bool) -> Vec<String> {
         let mut effects = Vec::new();
         for (id, group) in &plan.groups {
@@ -89,7 +90,11 @@ impl Scheduler {
 
         effects.extend(VolumeEffects::of(plan, &self.catalog, &self.cx.volumes));
         effects.extend(self.effects_on_project(plan, force));
-        for warning in self.route_warnings(plan).iter().chain(&plan.warnings) {
+        let label = if force { "warning" } else { "needs --force once" };
+        effects.extend(plan.losses.iter().map(|loss| format!("{label}: {loss}")));
+
+        let warnings = [self.route_warnings(plan), separations(plan, &self.catalog)].concat();
+        for warning in warnings.iter().chain(&plan.warnings) {
             effects.push(format!("warning: {warning}"));
         }
         effects

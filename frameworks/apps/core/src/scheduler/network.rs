@@ -8,7 +8,9 @@ use std::fmt::Display;
 
 use mezzo_apps_model::{AllowFrom, App, AppNames, Invalid, PathId, Protocol, VipHost, VipLabel};
 use mezzo_proto::v1::master::NetworkSettings;
-use mezzo_types::{CLUSTER_NETWORK, STABLE_PORTS_MAX, UNRESERVED_ROLE, parse_address_range};
+use mezzo_types::{
+    BRIDGE_NETWORK, CLUSTER_NETWORK, STABLE_PORTS_MAX, UNRESERVED_ROLE, parse_address_range,
+};
 
 use super::Scheduler;
 use crate::catalog::stable_addresses;
@@ -43,6 +45,7 @@ impl Scheduler {
         for transition in plan.apps.values().filter(|transition| transition.restores.is_none()) {
             if let Some(app) = &transition.new {
                 self.check_membership(app, transition.old.as_deref())?;
+                self.check_segments(app, transition.old.as_deref())?;
                 self.check_vip_labels(app, transition.old.as_deref())?;
             }
         }
@@ -81,6 +84,25 @@ impl Scheduler {
             return Err(Invalid::at(format!("/mezzo/routes({index})/portIndex"), rule));
         }
         Ok(())
+    }
+
+    fn check_segments(&self, app: &App, old: Option<&App>) -> Result<(), Invalid> {
+        if !app.needs_segments() || old.is_some_and(App::needs_segments) {
+            return Ok(());
+        }
+
+        let obstacle = match &self.cx.network {
+            None => NETWORK_IS_OFF,
+            Some(settings) if settings.lacks_segments => {
+                "the masters still use the format of Mezzo 0.2; finish the upgrade, until \
+                 `mezzo masters` shows the format 7"
+            }
+            Some(_) => return Ok(()),
+        };
+        Err(Invalid::at(
+            "/networks",
+            format!("'{}' cannot be isolated, because {obstacle}", app.id),
+        ))
     }
 
     fn check_vip_labels(&self, app: &App, old: Option<&App>) -> Result<(), Invalid> {
@@ -189,18 +211,71 @@ impl Scheduler {
             ));
         }
 
+        let of_segments = self.segment_warnings(old, app).into_iter();
+        warnings.extend(of_segments.map(|text| format!("warning: {text}")));
+
         if let Some(AllowFrom::Roles(roles)) = &app.mezzo.allow_from {
             if roles.contains(UNRESERVED_ROLE) {
                 warnings.push(format!(
                     "{id} allows the role '*', which is not a wildcard; see --allow-from-all"
                 ));
             }
-            if !roles.contains(&app.role) {
+            if !roles.contains(&app.role) && !app.has_segments() {
                 warnings.push(format!("{id} denies connections from its own role '{}'", app.role));
             }
-            if app.ports().any(|port| port.host_port.is_some()) {
+            if app.ports().any(|port| port.host_port.is_some()) && !app.has_segments() {
                 warnings.push(format!("the published ports of {id} stay open to all clients"));
             }
+        }
+        warnings
+    }
+
+    /// Returns a sentence for each way in which `app` is less isolated than it seems to be.
+    fn segment_warnings(&self, old: Option<&App>, app: &App) -> Vec<String> {
+        let App { id, role, mezzo, .. } = app;
+        let mut warnings = Vec::new();
+        if !app.has_segments() {
+            if old.is_some_and(App::has_segments) && app.joins_cluster() {
+                warnings.push(format!("{id} leaves its segments, so it is no longer isolated"));
+            }
+            return warnings;
+        }
+
+        if matches!(&mezzo.allow_from, Some(AllowFrom::Roles(roles)) if roles.contains(role)) {
+            warnings.push(format!(
+                "{id} admits all tasks of its role, whatever their networks; remove '{role}' from \
+                 allowFrom"
+            ));
+        }
+        if app.one_off().is_some() || old.is_some_and(|old| old.mezzo.segments == mezzo.segments) {
+            return warnings;
+        }
+
+        let others =
+            self.catalog.apps(&PathId::root()).filter(|other| other.id.parent() != id.parent());
+        let neighbours = Vec::from_iter(others.filter(|other| other.shares_segment_with(app)));
+        let has_same_name =
+            |other: &PathId| other.segments().next_back() == id.segments().next_back();
+        // All services with `network_mode: bridge` share one segment, as in Docker.
+        let is_bridged = mezzo.segments.iter().all(|segment| segment == BRIDGE_NETWORK);
+        if !is_bridged && let Some(twin) = neighbours.iter().find(|other| has_same_name(&other.id))
+        {
+            warnings.push(format!(
+                "{id} shares a network with {}, so they can reach each other; if one is a copy \
+                 of the other, give each its own network",
+                twin.id
+            ));
+        }
+
+        // Docker's network is internal for all projects, whichever file says so.
+        let is_internal = |segment: &String| {
+            neighbours.iter().any(|it| it.mezzo.internal && it.mezzo.segments.contains(segment))
+        };
+        if !mezzo.internal && mezzo.segments.iter().all(is_internal) {
+            warnings.push(format!(
+                "{id} can reach the internet, although its networks are internal in another \
+                 project; add `internal: true` to them"
+            ));
         }
         warnings
     }

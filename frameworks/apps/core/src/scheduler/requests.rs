@@ -11,7 +11,7 @@ use super::Scheduler;
 use crate::chronicle::changes;
 use crate::chronicle::commands::Description;
 use crate::context::Context;
-use crate::plan::{Basis, CarryOver, Draft, ImageChoice, ProjectMounts, ReleasePlan};
+use crate::plan::{Basis, CarryOver, Draft, ImageChoice, LostAccess, ProjectMounts, ReleasePlan};
 use crate::projects::Record;
 use crate::workload::Workload;
 use crate::{
@@ -107,7 +107,13 @@ impl Scheduler {
             return Err(Error::AllAppsStay(stays));
         }
 
+        let isolate_roles = self.cx.network.as_ref().is_some_and(|network| network.isolate_roles);
+        let lost_access = LostAccess::of(&plan, &self.catalog, isolate_roles, may_view_role);
+        let mut losses = Vec::from_iter(CarryOver::lost_files(&plan, &self.workloads));
+        losses.extend(lost_access.map(|lost| lost.to_string()));
+
         Ok(Plan {
+            losses,
             reverts,
             destroys_volumes,
             victims,
@@ -243,6 +249,9 @@ impl Scheduler {
         }
         if !force && plan.apps.keys().any(|id| self.is_locked(id, &plan)) {
             return Err(Error::Locked(conflicts.into_iter().collect()));
+        }
+        if !force && !plan.losses.is_empty() {
+            return Err(Error::Losses(plan.losses));
         }
         if conflicts.is_empty() && !only_joins {
             self.check_deployments(&plan)?;

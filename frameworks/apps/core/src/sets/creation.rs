@@ -269,7 +269,7 @@ impl<'a> Creation<'a> {
 fn check_member(app: &App, offer: &Offer, placements: &Placements, cx: &Context) -> Vec<Mismatch> {
     let agent = offer.agent();
     let mut mismatches = check_machine(app, &app.task_network(), agent, cx);
-    mismatches.extend(offer.check_volume_drivers(app));
+    mismatches.extend(offer.check_agent_support(app));
     if let Some(placement) = placements.get(&app.id) {
         mismatches.extend(placement.check(agent, app.instances));
     }

@@ -22,7 +22,7 @@ pub(super) fn check_external_volumes(app: &App, offer: &Offer, cx: &Context) -> 
             "external volumes wait for the agents to return after the restore",
         ));
     }
-    offer.check_volume_drivers(app)
+    offer.check_agent_support(app)
 }
 
 impl Workload {

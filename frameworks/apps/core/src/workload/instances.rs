@@ -84,6 +84,7 @@ impl Instances {
         cx.agents.add(&instance);
         if !instance.is_idle() {
             cx.writers.add(&instance);
+            cx.peerings.add(&instance);
         }
         if instance.is_unreachable() {
             cx.missing_agents.agent_lost(&instance.agent.id);
@@ -171,6 +172,7 @@ impl Instances {
         }
         if new.is_idle() && !old.is_idle() {
             cx.writers.remove(old);
+            cx.peerings.remove(old);
         }
         if old.condition() != new.condition() {
             cx.emit(Event::InstanceChanged(new.clone()));
@@ -360,6 +362,7 @@ impl Instances {
         if let Some(instance) = self.slots.remove(id) {
             cx.agents.remove(&instance);
             cx.writers.remove(&instance);
+            cx.peerings.remove(&instance);
             cx.set_timer(Timer::Instance(id.clone()), None);
             cx.set_timer(Timer::SpareDelay(id.clone()), None);
             cx.set_timer(Timer::Probation(id.clone()), None);

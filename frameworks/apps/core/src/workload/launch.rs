@@ -588,6 +588,7 @@ impl Workload {
                 .map(|volume| (volume.key.name.clone(), volume.id.to_string()))
                 .collect(),
             search_domain: search_domain(attempt.app, cx),
+            peerings: cx.peerings.of(attempt.app),
             task_id: task_id(attempt.app.is_pod().then_some("_pod")),
             agent_id: agent.id.to_string(),
             host: agent.hostname.clone(),

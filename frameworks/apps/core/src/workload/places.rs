@@ -354,7 +354,7 @@ impl Workload {
             }
 
             let is_own = offer.agent().id == instance.agent.id;
-            let mut mismatches = Vec::from_iter(offer.check_volume_drivers(attempt.app));
+            let mut mismatches = Vec::from_iter(offer.check_agent_support(attempt.app));
             if is_own && matches!(self.check_own_room(instance, cx), Err(NoPlace::NeedsOffer)) {
                 mismatches.extend(offer.check_room(&additional_room(&attempt.demand, instance)));
             } else if !is_own && attempt.app.has_mounts() {

@@ -94,6 +94,9 @@ pub(super) fn observe(
         if differs(&instance.app, &app) {
             instances.edit(id, cx, |instance| {
                 instance.task.available &= !shrinks(&instance.app, &app);
+                if app.has_segments() {
+                    instance.task.resized_from.get_or_insert(instance.app.config_version());
+                }
                 instance.app = app;
             });
         }

@@ -46,6 +46,7 @@ mod rivals;
 mod rollback;
 mod routes;
 mod secrets;
+mod segments;
 mod sets;
 mod simulation;
 mod spares;

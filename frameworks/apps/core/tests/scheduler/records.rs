@@ -109,6 +109,7 @@ fn scenario() -> Records {
         .chain(records_of_project())
         .chain(crate::carry_over::records())
         .chain(crate::lifecycle::records())
+        .chain(crate::segments::records())
         .chain(crate::sets::records());
     special.chain(records_of_replacement()).chain(world.records).chain(backup).collect()
 }

@@ -23,6 +23,10 @@ pub struct ExtensionFields {
     #[serde(skip_serializing_if = "is_default")]
     pub allow_from: Patch<AllowFrom>,
     #[serde(skip_serializing_if = "is_default")]
+    pub segments: BTreeSet<String>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub internal: bool,
+    #[serde(skip_serializing_if = "is_default")]
     pub aliases: Option<BTreeSet<String>>,
     #[serde(skip_serializing_if = "is_default")]
     pub files: Option<Vec<ConfigFile>>,

@@ -18,13 +18,15 @@ const REMOVALS_MAX: usize = 50;
 
 /// Rules that read distant fields. Each entry has the end of the error's path, and the beginnings
 /// of those fields' paths.
-const DISTANT_INPUTS: [(&str, &[&str]); 9] = [
+const DISTANT_INPUTS: [(&str, &[&str]); 11] = [
     ("/cmd", &["/args", "/container"]),
     ("/secret", &["/secrets"]),
     ("/portIndex", &["/port", "/container", "/networks", "/ipAddress"]),
     ("/portName", &["/port", "/container", "/networks", "/ipAddress"]),
     ("/containerPort", &["/networks"]),
     ("/allowFrom", &["/networks"]),
+    ("/segments", &["/networks"]),
+    ("/internal", &["/networks"]),
     ("/name", &["/volumes"]),
     ("/resourceLimits/cpus", &["/cpus"]),
     ("/resourceLimits/mem", &["/mem"]),

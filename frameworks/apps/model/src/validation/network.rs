@@ -2,8 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use mezzo_types::SEGMENT_BYTES_MAX;
+
 use crate::path_id::is_label;
-use crate::{AllowFrom, App, Endpoint, Invalid, NetworkMode, Port};
+use crate::{AllowFrom, App, Endpoint, Invalid, NetworkMode, Port, is_segment_name};
 
 /// Maximum number of ports of an app. The master allows a container as many port mappings.
 const PORTS_MAX: usize = 256;
@@ -13,6 +15,8 @@ const ENDPOINT_NAME_BYTES_MAX: usize = 63;
 const NETWORK_NAME_BYTES_MAX: usize = 255;
 /// Maximum number of networks, as the master allows.
 const NETWORKS_MAX: usize = 8;
+/// Maximum number of segments, which leaves room for peerings within the master's limit.
+const SEGMENTS_MAX: usize = 32;
 /// Maximum number of aliases, as the master allows for a name.
 const ALIASES_MAX: usize = 4;
 
@@ -86,6 +90,7 @@ pub(super) fn validate(app: &App, errors: &mut Invalid) {
         errors.add("/mezzo/allowFrom", error);
     }
 
+    segments(app, errors);
     ports(app, errors);
     aliases(app, errors);
 }
@@ -101,6 +106,24 @@ fn aliases(app: &App, errors: &mut Invalid) {
         path,
         format_args!("an app may have at most {max} aliases"),
     );
+}
+
+fn segments(app: &App, errors: &mut Invalid) {
+    let segments = &app.mezzo.segments;
+    let path = "/mezzo/segments";
+    let rule = "has an effect only on the network 'cluster'; choose that network, or remove the \
+                setting";
+    errors.require(segments.is_empty() || app.joins_cluster(), path, rule);
+    errors.require(!app.mezzo.internal || app.joins_cluster(), "/mezzo/internal", rule);
+
+    if segments.len() > SEGMENTS_MAX {
+        errors.add(path, format!("may have at most {SEGMENTS_MAX} entries"));
+    } else if let Some(name) = segments.iter().find(|name| !is_segment_name(name)) {
+        errors.add(
+            path,
+            format!("'{name}' must have 1 to {SEGMENT_BYTES_MAX} letters, digits, '_', '.' or '-'"),
+        );
+    }
 }
 
 fn ports(app: &App, errors: &mut Invalid) {

@@ -1,0 +1,139 @@
+//! The connections that a plan ends without being asked to.
+//!
+//! A file that Mezzo 0.2 has deployed gets its segments at the next `apply`, even if it is
+//! unchanged. The scheduler does not know who connects, so it counts each app that may connect.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use mezzo_apps_model::{App, PathId};
+
+use super::{Plan, Transition};
+use crate::Catalog;
+
+/// Maximum number of clients, and of servers, that a sentence names.
+const NAMES_MAX: usize = 10;
+
+/// The losses that the first segments of existing apps cause.
+#[derive(Default)]
+pub(crate) struct LostAccess {
+    /// The groups of these apps.
+    projects: BTreeSet<String>,
+    /// The roles, projects and apps that can no longer connect to these apps.
+    clients: BTreeSet<String>,
+    /// The projects that have admitted these apps only because they had no segments.
+    servers: BTreeSet<String>,
+}
+
+impl LostAccess {
+    /// Returns `None` if no app loses access. `isolate_roles` is the cluster's default policy.
+    pub fn of(
+        plan: &Plan,
+        catalog: &Catalog,
+        isolate_roles: bool,
+        may_view_role: &dyn Fn(&str) -> bool,
+    ) -> Option<LostAccess> {
+        let mut lost = LostAccess::default();
+        for transition in plan.apps.values() {
+            let Transition { old: Some(old), new: Some(new), restores: None, .. } = transition
+            else {
+                continue;
+            };
+            if old.has_segments() || !old.joins_cluster() || !new.has_segments() {
+                continue;
+            }
+            lost.projects.insert(new.id.parent().unwrap_or_default().to_string());
+
+            for (other_old, other_new) in remaining_apps(plan, catalog, &PathId::root()) {
+                let loses = |server: [&App; 2], client: [&App; 2]| {
+                    server[0].admits(client[0], isolate_roles)
+                        && !server[1].admits(client[1], isolate_roles)
+                };
+                let own = [&**old, &**new];
+                let other = [other_old, other_new];
+
+                if loses(own, other) {
+                    lost.clients.insert(describe(other_new, new, may_view_role));
+                }
+                if other_old.has_segments() && loses(other, own) {
+                    lost.servers.insert(describe(other_new, new, may_view_role));
+                }
+            }
+        }
+        (!lost.clients.is_empty() || !lost.servers.is_empty()).then_some(lost)
+    }
+}
+
+impl fmt::Display for LostAccess {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "the networks of {} become isolated", list(&self.projects))?;
+        if !self.clients.is_empty() {
+            write!(formatter, "; these clients lose access: {}", list(&self.clients))?;
+        }
+        if !self.servers.is_empty() {
+            write!(formatter, "; its services can no longer reach {}", list(&self.servers))?;
+        }
+        formatter.write_str(
+            "; x-mezzo.allowFrom admits a role, and an external network connects projects",
+        )
+    }
+}
+
+/// Returns a warning for each app that a rollback takes out of the segments of its neighbours.
+pub(crate) fn separations(plan: &Plan, catalog: &Catalog) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for (id, transition) in plan.apps.iter().filter(|(_, app)| app.restores.is_some()) {
+        let Transition { old: Some(old), new: Some(new), .. } = transition else { continue };
+        if old.mezzo.segments == new.mezzo.segments {
+            continue;
+        }
+
+        let mut names = BTreeSet::new();
+        for (before, after) in remaining_apps(plan, catalog, &id.parent().unwrap_or_default()) {
+            if before.shares_segment_with(old) && after.is_separated_from(new) {
+                names.insert(after.id.to_string());
+            }
+        }
+        if !names.is_empty() {
+            warnings.push(format!("{id} no longer shares a network with {}", list(&names)));
+        }
+    }
+    warnings
+}
+
+/// Returns the definitions before and after a plan, for the lasting apps of a group.
+fn remaining_apps<'a>(
+    plan: &'a Plan,
+    catalog: &'a Catalog,
+    group: &PathId,
+) -> impl Iterator<Item = (&'a App, &'a App)> + use<'a> {
+    let pruned = BTreeSet::from_iter(plan.pruned());
+    let lasting =
+        catalog.apps(group).filter(move |app| app.one_off().is_none() && !pruned.contains(&app.id));
+    lasting.filter_map(|old| {
+        let new = plan.apps.get(&old.id).map_or(Some(old), |transition| transition.new.as_ref())?;
+        Some((&**old, &**new))
+    })
+}
+
+/// Names the largest unit to which `other` belongs, and `own` does not.
+fn describe(other: &App, own: &App, may_view_role: &dyn Fn(&str) -> bool) -> String {
+    let group = other.id.parent().unwrap_or_default();
+    if other.role != own.role && may_view_role(&other.role) {
+        format!("the role {}", other.role)
+    } else if other.role != own.role {
+        "roles that you may not view".to_owned()
+    } else if other.has_segments() && other.id.parent() != own.id.parent() {
+        format!("the project {group}")
+    } else {
+        other.id.to_string()
+    }
+}
+
+fn list(names: &BTreeSet<String>) -> String {
+    let first = Vec::from_iter(names.iter().take(NAMES_MAX).map(String::as_str)).join(", ");
+    match names.len().saturating_sub(NAMES_MAX) {
+        0 => first,
+        rest => format!("{first} and {rest} more"),
+    }
+}
