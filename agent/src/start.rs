@@ -5,6 +5,7 @@
 pub(crate) mod advertised;
 mod api_server;
 mod capacity;
+mod container_policy;
 pub(crate) mod ephemeral_range;
 pub(crate) mod machine;
 mod port;
@@ -301,6 +302,8 @@ impl PreparedAgent {
         let info = v1::AgentInfo {
             hostname: hostname(flags, advertised_ip, &checkpoint),
             machine_name: advertised::machine_name(),
+            architecture: Some(std::env::consts::ARCH.to_owned()),
+            container_policy: Some(container_policy::of(flags).map_err(AgentError::Devices)?),
             allowed_host_paths: flags
                 .images
                 .allowed_host_paths

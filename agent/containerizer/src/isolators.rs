@@ -24,7 +24,7 @@ mod selection;
 #[cfg(test)]
 mod tests;
 
-pub use allowed::{AllowedDevicesError, allowed_devices};
+pub use allowed::{AllowedDevicesError, allowed_device_paths, allowed_devices};
 pub use confinement::{
     CapabilitiesError, ConfinementIsolator, DEFAULT_CAPABILITIES, parse_capabilities,
 };

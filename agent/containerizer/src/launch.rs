@@ -54,6 +54,7 @@ pub use executor::ExecutorSettings;
 use prepare::{PreparedLaunch, ValidatedLaunch, invalid_task};
 use provision::ProvisionJob;
 pub use pull::describe_pull;
+pub use settings::hard_limits;
 pub(crate) use start::SentRequest;
 pub use user::{User, UserError};
 pub(crate) use user_cache::UserCache;

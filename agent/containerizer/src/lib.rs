@@ -85,7 +85,7 @@ pub use handle::Containerizer;
 pub use image_preparer::ImagePreparer;
 pub use input::Input;
 pub(crate) use launch::{CommandLine, plain_value};
-pub use launch::{ExecutorSettings, User, UserError, describe_pull};
+pub use launch::{ExecutorSettings, User, UserError, describe_pull, hard_limits};
 pub use launcher_link::LAUNCHER_SOCKET;
 pub use mezzo_agent_launcher::{SocketLoan, SocketStore};
 pub use networks::{NETWORK_NAMESPACES, NamespaceKey, NetworkSettings};

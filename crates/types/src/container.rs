@@ -18,6 +18,7 @@ mod io_limits;
 mod logs;
 mod nesting;
 mod network;
+mod policy;
 mod port_mapping;
 mod rlimits;
 mod segments;
@@ -44,6 +45,7 @@ pub use network::{
     BRIDGE_NETWORK, CLUSTER_NETWORK, HOST_NETWORK, NO_NETWORK, NetworkMode, NetworkRequest,
     is_cluster_network,
 };
+pub use policy::{ContainerNeed, UnmetNeed};
 pub use port_mapping::{PortMapping, PortProtocol};
 pub use rlimits::Rlimit;
 pub use segments::{SEGMENT_BYTES_MAX, Segments, segment_keys};

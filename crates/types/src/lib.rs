@@ -80,6 +80,7 @@ pub use container::{
     ViewRequest, VolumeRequest, VolumeSource, allows_host_path, capability_bit, is_cluster_network,
     parse_stop_signal, segment_keys, validate_volume_name, viewed_volume_ids,
 };
+pub use container::{ContainerNeed, UnmetNeed};
 pub use dns_label::dns_label;
 pub use duration::{
     DurationError, format_duration, format_silence, parse_duration, parse_positive_duration,

@@ -199,13 +199,13 @@ fn is_hostname(field: &str) -> bool {
     matches!(field, "hostname" | "@hostname")
 }
 
-/// Returns `None` for the agent's id, which offer constraints cannot test.
+/// Returns `None` for the fields that offer constraints cannot test.
 fn selector(field: &str) -> Option<Selector> {
     let kind = match field {
         _ if is_hostname(field) => PseudoattributeType::Hostname,
         "@region" => PseudoattributeType::Region,
         "@zone" => PseudoattributeType::Zone,
-        "@agent" => return None,
+        "@agent" | "@name" | "@arch" => return None,
         attribute => return Some(Selector::AttributeName(attribute.to_owned())),
     };
     Some(Selector::PseudoattributeType(kind as i32))

@@ -14,6 +14,11 @@ pub struct AgentProfile {
     #[serde(serialize_with = "serialize_id", deserialize_with = "deserialize_id")]
     pub id: AgentId,
     pub hostname: String,
+    /// The machine's own host name in lower case.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub machine_name: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub architecture: Option<String>,
     /// The address of the agent's API.
     pub ip: Option<IpAddr>,
     pub region: Option<String>,
@@ -27,7 +32,11 @@ impl AgentProfile {
     pub fn of(offer: &v1::Offer) -> Self {
         let ip = offer.url.as_ref().and_then(|url| url.address.ip.as_ref()?.parse().ok());
         let id = AgentId::from(&offer.agent_id);
-        Self::new(id, offer.hostname.clone(), ip, offer.domain.as_ref(), &offer.attributes)
+        AgentProfile {
+            machine_name: offer.machine_name.clone(),
+            architecture: offer.architecture.clone(),
+            ..Self::new(id, offer.hostname.clone(), ip, offer.domain.as_ref(), &offer.attributes)
+        }
     }
 
     /// Describes an agent of the master's answer to GET_AGENTS. Its address is known only if it is
@@ -35,7 +44,11 @@ impl AgentProfile {
     pub fn of_info(info: v1::AgentInfo) -> Option<Self> {
         let id = AgentId::from(info.id.as_ref()?);
         let ip = info.hostname.parse().ok();
-        Some(Self::new(id, info.hostname, ip, info.domain.as_ref(), &info.attributes))
+        Some(AgentProfile {
+            machine_name: info.machine_name,
+            architecture: info.architecture,
+            ..Self::new(id, info.hostname, ip, info.domain.as_ref(), &info.attributes)
+        })
     }
 
     fn new(
@@ -54,6 +67,8 @@ impl AgentProfile {
         AgentProfile {
             id,
             hostname,
+            machine_name: None,
+            architecture: None,
             ip,
             region: domain.map(|domain| domain.region.name.clone()),
             zone: domain.map(|domain| domain.zone.name.clone()),
@@ -61,11 +76,31 @@ impl AgentProfile {
         }
     }
 
-    /// Returns the value of `hostname`, `@hostname`, `@region`, `@zone`, `@agent` (the id) or an
-    /// attribute.
+    /// Returns the name that `mezzo agents` shows.
+    pub fn name(&self) -> &str {
+        self.machine_name.as_deref().unwrap_or(&self.hostname)
+    }
+
+    /// Returns whether `wanted` is one of the agent's names, in any case.
+    pub fn has_name(&self, wanted: &str) -> bool {
+        self.names().any(|name| name.eq_ignore_ascii_case(wanted))
+    }
+
+    /// Returns all names by which a user may mean the agent: the machine's name with and without
+    /// its domain, and the agent's host.
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+        let machine = self.machine_name.as_deref();
+        let short = machine.and_then(|name| name.split_once('.')).map(|(short, _)| short);
+        machine.into_iter().chain(short).chain([self.hostname.as_str()])
+    }
+
+    /// Returns the value of `hostname`, `@hostname`, `@name`, `@arch`, `@region`, `@zone`, `@agent`
+    /// (the id) or an attribute.
     pub fn field(&self, name: &str) -> Option<&str> {
         match name {
             "hostname" | "@hostname" => Some(&self.hostname),
+            "@name" => Some(self.name()),
+            "@arch" => self.architecture.as_deref(),
             "@region" => self.region.as_deref(),
             "@zone" => self.zone.as_deref(),
             "@agent" => Some(self.id.as_str()),

@@ -6,6 +6,7 @@ use std::str::FromStr;
 
 use mezzo_types::Scalar;
 
+use crate::AgentProfile;
 use crate::pattern::{Pattern, PatternError};
 
 /// A rule about one [field](crate::AgentProfile::field) of agents. Its text form is
@@ -104,6 +105,23 @@ impl Constraint {
 
     pub fn operator(&self) -> &Operator {
         &self.operator
+    }
+
+    /// Like [`allows`](Self::allows), for an agent's value. A comparison with `@name` tries each of
+    /// the agent's names in lower case.
+    pub(crate) fn allows_agent(
+        &self,
+        agent: &AgentProfile,
+        counts: &BTreeMap<String, u32>,
+        target: u32,
+    ) -> bool {
+        let mut names = agent.names().map(str::to_ascii_lowercase);
+        match (self.field.as_str(), &self.operator) {
+            ("@name", Operator::Is(wanted)) => agent.has_name(wanted),
+            ("@name", Operator::Like(pattern)) => names.any(|name| pattern.matches(&name)),
+            ("@name", Operator::Unlike(pattern)) => !names.any(|name| pattern.matches(&name)),
+            (field, _) => self.allows(agent.field(field), counts, target),
+        }
     }
 
     /// Returns whether one more instance may have `value`. `counts` holds the number of placed

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | Fit an instance into an offer | [`Demand`], [`OfferPool`], [`Allocation`] |
 //! | Choose an agent, and spread instances | [`Constraint`], [`Placement`], [`AgentProfile`] |
+//! | Try a placement without offers | [`ListedAgent`] |
 //! | Avoid reusing a port soon | [`PortRotation`] |
 //! | Keep data on an agent | [`VolumeDemand`], [`Owner`], [`OfferPool::select_reservable`], [`OfferPool::take_reserved`] |
 //! | Give such an instance more resources | [`Demand::beyond`] |
@@ -31,6 +32,7 @@ mod cron;
 mod demand;
 mod gone_advice;
 mod growth;
+mod listed_agent;
 pub mod master_limits;
 mod mismatch;
 mod offer_pool;
@@ -54,6 +56,7 @@ pub use cron::next_cron_time;
 pub use demand::{AcceptedResources, Allocation, Demand, DiskType, PortDemand, VolumeDemand};
 pub use gone_advice::mark_gone_advice;
 pub use growth::OwnedVolume;
+pub use listed_agent::ListedAgent;
 pub use mismatch::Mismatch;
 pub use offer_pool::OfferPool;
 pub use owner::Owner;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use mezzo_types::{ProblemKind, ResourceName, Scalar};
+use mezzo_types::{ProblemKind, ResourceName, Scalar, UnmetNeed};
 
 /// One reason why an instance does not fit an offer. Displays as a phrase, such as
 /// `not enough cpus (needs 4, offered 1.5)`.
@@ -34,6 +34,8 @@ pub enum Mismatch {
     VolumeDriver(String),
     /// The agent does not allow this host path, or allows it only for reading.
     HostPath(String),
+    /// The agent does not allow a setting of the container.
+    Container(UnmetNeed),
     /// The agent is, or will soon be, under maintenance.
     Maintenance,
     /// The agent reports a fault of its machine. `message` gives the cause and the remedy.
@@ -51,6 +53,7 @@ impl Mismatch {
             | Self::Problem { .. }
             | Self::VolumeDriver(_)
             | Self::HostPath(_)
+            | Self::Container(_)
             | Self::Policy(_) => "UnfulfilledConstraint",
             Self::Scalar { name, .. } if *name == ResourceName::CPUS => "InsufficientCpus",
             Self::Scalar { name, .. } if *name == ResourceName::MEM => "InsufficientMemory",
@@ -79,6 +82,7 @@ impl Mismatch {
             Self::Reservation => "the instance's volumes are not offered".to_owned(),
             Self::VolumeDriver(name) => format!("the volume driver {name} is not offered"),
             Self::HostPath(path) => format!("the host path {path} is not allowed"),
+            Self::Container(unmet) => unmet.to_string(),
             Self::Maintenance => "maintenance is scheduled".to_owned(),
             Self::Problem { kind, .. } => kind.to_string(),
             Self::Policy(phrase) => (*phrase).to_owned(),
@@ -103,6 +107,7 @@ impl Mismatch {
                 "Grant the driver to the role in the agent's --volume-drivers."
             }
             Self::HostPath(_) => "Add the path to an agent's --allowed-host-paths.",
+            Self::Container(unmet) => unmet.need.remedy(),
             Self::Maintenance => "Wait until the maintenance has ended, or cancel it.",
             Self::Problem { .. } | Self::Policy(_) => return None,
         })

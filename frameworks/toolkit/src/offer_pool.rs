@@ -8,8 +8,8 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::offer::{Operation, operation};
 use mezzo_proto::v1::volume::Mode;
 use mezzo_types::{
-    FrameworkId, Now, OfferId, Resource, ResourceOperation, Resources, UNRESERVED_ROLE,
-    allows_host_path,
+    ContainerNeed, FrameworkId, Now, OfferId, Resource, ResourceOperation, Resources,
+    UNRESERVED_ROLE, allows_host_path,
 };
 
 use crate::owner::owner_of;
@@ -27,6 +27,7 @@ pub struct OfferPool {
     volume_drivers: Vec<String>,
     lacks_volume_views: bool,
     allowed_host_paths: Vec<v1::AllowedHostPath>,
+    container_policy: Option<v1::ContainerPolicy>,
     remaining: Resources,
     operations: Vec<Operation>,
     tasks: Vec<v1::TaskInfo>,
@@ -46,6 +47,7 @@ impl OfferPool {
             volume_drivers: offer.volume_drivers.clone(),
             lacks_volume_views: offer.lacks_volume_views(),
             allowed_host_paths: offer.allowed_host_paths.clone(),
+            container_policy: offer.container_policy.clone(),
             remaining: offer.resources.iter().flat_map(Resource::from_proto).collect(),
             operations: Vec::new(),
             tasks: Vec::new(),
@@ -86,6 +88,12 @@ impl OfferPool {
         let is_allowed =
             self.lacks_volume_views || allows_host_path(&self.allowed_host_paths, path, read_only);
         (!is_allowed).then(|| Mismatch::HostPath(path.to_owned()))
+    }
+
+    /// Returns a mismatch if the agent would refuse a container with this need. An agent of 0.2
+    /// passes, because it does not report its policy.
+    pub fn check_container(&self, need: ContainerNeed) -> Option<Mismatch> {
+        need.check(self.container_policy.as_ref()?).map(Mismatch::Container)
     }
 
     /// Returns the role that the offer was made to.

@@ -79,7 +79,7 @@ impl Placement {
         let mut violations = Vec::new();
         for (constraint, counts) in &self.constraints {
             let value = agent.field(constraint.field());
-            if !constraint.allows(value, counts, target) {
+            if !constraint.allows_agent(agent, counts, target) {
                 violations.push(Mismatch::Constraint {
                     constraint: constraint.to_string().chars().take(QUOTED_LENGTH_MAX).collect(),
                     value: value.map(str::to_owned),

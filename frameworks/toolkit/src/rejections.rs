@@ -52,12 +52,13 @@ impl Rejections {
         self.by_agent.iter()
     }
 
-    /// Returns the agents whose last offer lacked a driver of external volumes, or a host path.
+    /// Returns the agents whose last offer lacked a driver of external volumes, a host path or a
+    /// setting of the container.
     pub fn agents_without_driver(&self) -> impl Iterator<Item = &AgentId> {
         let lacking = self.iter().filter(|(_, rejection)| {
             matches!(
                 rejection.mismatches[..],
-                [Mismatch::VolumeDriver(_) | Mismatch::HostPath(_), ..]
+                [Mismatch::VolumeDriver(_) | Mismatch::HostPath(_) | Mismatch::Container(_), ..]
             )
         });
         lacking.map(|(agent, _)| agent)

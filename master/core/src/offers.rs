@@ -118,6 +118,9 @@ fn offer_message(
         volume_drivers: agent.volume_drivers(&allocation.role),
         lacks_volume_views: (!agent.supports_volume_views()).then_some(true),
         allowed_host_paths: agent.info().allowed_host_paths.clone(),
+        machine_name: agent.info().machine_name.clone(),
+        architecture: agent.info().architecture.clone(),
+        container_policy: agent.info().container_policy.clone(),
     }
 }
 

@@ -85,6 +85,8 @@ pub(super) struct AgentFacts {
     /// `Some` if the agent is suspect or shutting down.
     pub(super) condition: Option<v1::AgentCondition>,
     pub(super) port_blocked: bool,
+    pub(super) volume_drivers: Vec<v1::VolumeDriverGrant>,
+    pub(super) lacks_volume_views: bool,
     pub(super) encoded: OnceLock<Bytes>,
 }
 
@@ -139,6 +141,8 @@ impl AgentFacts {
             estimated_drain_start_time: self.drain.as_ref().map(|(_, since)| time(*since)),
             disconnected_time: disconnected.then(|| time(self.since_unix_ns)),
             port_blocked: self.port_blocked.then_some(true),
+            volume_drivers: self.volume_drivers.clone(),
+            lacks_volume_views: self.lacks_volume_views.then_some(true),
             ..get_agents::Agent::default()
         }
     }

@@ -206,6 +206,8 @@ impl State {
                 drain,
                 condition,
                 port_blocked,
+                volume_drivers,
+                lacks_volume_views,
             } => self.put_agent(AgentFacts {
                 info,
                 version,
@@ -218,6 +220,8 @@ impl State {
                 drain,
                 condition,
                 port_blocked,
+                volume_drivers,
+                lacks_volume_views,
                 encoded: OnceLock::new(),
             }),
             ViewChange::AgentRemoved(id) => self.remove_agent(&id),

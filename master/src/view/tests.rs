@@ -66,6 +66,8 @@ fn agent(id: &str, state: AgentState) -> ViewChange {
         drain: None,
         condition: None,
         port_blocked: false,
+        volume_drivers: Vec::new(),
+        lacks_volume_views: false,
     }
 }
 

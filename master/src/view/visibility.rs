@@ -174,6 +174,11 @@ impl Viewer {
             let parsed = Resources::from_proto(std::slice::from_ref(message));
             parsed.is_ok_and(|parsed| self.0.may_view_resources(&parsed))
         });
+        let mut volume_drivers = facts.volume_drivers.clone();
+        for driver in &mut volume_drivers {
+            driver.roles.retain(|role| self.sees_role(role));
+        }
+
         let visible_frameworks = load.frameworks.iter();
         let visible_frameworks = visible_frameworks
             .filter(|(id, _)| frameworks.is_some_and(|visible| visible.contains(id.as_str())));
@@ -186,6 +191,7 @@ impl Viewer {
                 total: self.0.visible_resources(&facts.total),
                 drain: facts.drain,
                 condition: facts.condition.clone(),
+                volume_drivers,
                 encoded: OnceLock::new(),
                 ..**facts
             }),

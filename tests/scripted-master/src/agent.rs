@@ -2,13 +2,16 @@
 
 use mezzo_proto::v1;
 use mezzo_proto::v1::agent_condition::Suspicion;
-use mezzo_types::{AgentProblems, Resources};
+use mezzo_proto::v1::master::response::get_agents;
+use mezzo_types::{AgentProblems, Reservations, Resources};
 
 /// An agent. Changing a field sends no event.
 #[derive(Default)]
 pub struct Agent {
     pub id: v1::AgentId,
     pub hostname: String,
+    pub machine_name: Option<&'static str>,
+    pub architecture: Option<&'static str>,
     pub ip: Option<String>,
     /// The value of the attribute `rack`, if not empty.
     pub rack: String,
@@ -18,6 +21,7 @@ pub struct Agent {
     /// True for an agent of 0.2, on which a task with a view fails.
     pub lacks_views: bool,
     pub allowed_host_path: Option<&'static str>,
+    pub container_policy: Option<v1::ContainerPolicy>,
     pub free: Resources,
     pub is_draining: bool,
     pub is_deactivated: bool,
@@ -54,24 +58,65 @@ impl Agent {
         self.offer = Some((id.clone(), self.free.clone()));
 
         let address = v1::Address { ip: self.ip.clone(), ..Default::default() };
-        let writable = |path: &str| v1::AllowedHostPath { path: path.to_owned(), read_only: None };
+        let info = self.info();
         v1::Offer {
             id,
             agent_id: self.id.clone(),
             hostname: self.hostname.clone(),
             url: Some(v1::Url { address, ..Default::default() }),
-            attributes: self.attributes(),
+            attributes: info.attributes,
             resources: resources.to_proto(),
-            domain: self.region.map(domain),
+            domain: info.domain,
+            machine_name: info.machine_name,
+            architecture: info.architecture,
+            container_policy: info.container_policy,
             volume_drivers: Vec::from_iter((!self.lacks_driver).then(|| "ebs".to_owned())),
             lacks_volume_views: self.lacks_views.then_some(true),
-            allowed_host_paths: Vec::from_iter(self.allowed_host_path.map(writable)),
+            allowed_host_paths: info.allowed_host_paths,
             allocation_info: Some(v1::resource::AllocationInfo { role: Some(role.to_owned()) }),
             ..Default::default()
         }
     }
 
-    pub(crate) fn attributes(&self) -> Vec<v1::Attribute> {
+    /// Returns the agent's entry for GET_AGENTS. `total` includes the resources of its tasks.
+    pub(crate) fn entry(&self, total: &Resources) -> get_agents::Agent {
+        let configured = total.unallocated().map(|resource| {
+            resource.reservations = Reservations::NONE;
+            resource.disk = None;
+        });
+        let driver = v1::VolumeDriverGrant {
+            name: "ebs".to_owned(),
+            roles: Vec::new(),
+            all_roles: Some(true),
+        };
+
+        get_agents::Agent {
+            agent_info: v1::AgentInfo { resources: configured.to_proto(), ..self.info() },
+            active: !self.is_draining && !self.is_deactivated,
+            total_resources: total.unallocated().to_proto(),
+            allocated_resources: total.without(&self.free).to_proto(),
+            volume_drivers: Vec::from_iter((!self.lacks_driver).then_some(driver)),
+            lacks_volume_views: self.lacks_views.then_some(true),
+            ..Default::default()
+        }
+    }
+
+    fn info(&self) -> v1::AgentInfo {
+        let writable = |path: &str| v1::AllowedHostPath { path: path.to_owned(), read_only: None };
+        v1::AgentInfo {
+            id: Some(self.id.clone()),
+            hostname: self.hostname.clone(),
+            machine_name: self.machine_name.map(str::to_owned),
+            architecture: self.architecture.map(str::to_owned),
+            attributes: self.attributes(),
+            domain: self.region.map(domain),
+            allowed_host_paths: Vec::from_iter(self.allowed_host_path.map(writable)),
+            container_policy: self.container_policy.clone(),
+            ..Default::default()
+        }
+    }
+
+    fn attributes(&self) -> Vec<v1::Attribute> {
         let rack = v1::Attribute {
             name: "rack".to_owned(),
             r#type: v1::value::Type::Text as i32,

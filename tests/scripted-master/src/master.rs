@@ -9,8 +9,8 @@ use mezzo_proto::v1::TaskState::{
     TaskDropped, TaskFailed, TaskGone, TaskGoneByOperator, TaskKilling, TaskLost, TaskRunning,
     TaskUnknown, TaskUnreachable,
 };
+use mezzo_proto::v1::master::response::GetState;
 use mezzo_proto::v1::master::response::get_executors::Executor;
-use mezzo_proto::v1::master::response::{GetState, get_agents};
 use mezzo_proto::v1::offer::Operation;
 use mezzo_proto::v1::scheduler::event::AgentConditions;
 use mezzo_proto::v1::scheduler::{Call, Demand};
@@ -147,14 +147,7 @@ impl<I> Master<I> {
             }
 
             let tasks = Vec::from_iter(self.live_tasks().filter(|task| task.agent == index));
-            let id = Some(agent.id.clone());
-            let hostname = agent.hostname.clone();
-            let attributes = agent.attributes();
-            state.get_agents.get_or_insert_default().agents.push(get_agents::Agent {
-                agent_info: v1::AgentInfo { id, hostname, attributes, ..Default::default() },
-                total_resources: self.total(index).unallocated().to_proto(),
-                ..Default::default()
-            });
+            state.get_agents.get_or_insert_default().agents.push(agent.entry(&self.total(index)));
 
             state.get_tasks.get_or_insert_default().tasks.extend(tasks.iter().map(|task| {
                 v1::Task {

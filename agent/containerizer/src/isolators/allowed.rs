@@ -1,5 +1,6 @@
 //! `--allowed-devices`: devices for every container.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -38,6 +39,23 @@ pub enum AllowedDevicesError {
 /// # Errors
 /// Fails if the syntax is invalid or a path is not an existing device.
 pub fn allowed_devices(text: &str) -> Result<Vec<Device>, AllowedDevicesError> {
+    parse(text)?.iter().map(|(path, access)| device(path, *access)).collect()
+}
+
+/// Returns the paths in a value of `--allowed-devices`, and the targets of its symbolic links.
+///
+/// # Errors
+/// Fails if the syntax is invalid.
+pub fn allowed_device_paths(text: &str) -> Result<BTreeSet<PathBuf>, AllowedDevicesError> {
+    let mut paths = BTreeSet::new();
+    for (path, _) in parse(text)? {
+        paths.extend(path.canonicalize().ok());
+        paths.insert(path);
+    }
+    Ok(paths)
+}
+
+fn parse(text: &str) -> Result<Vec<(PathBuf, Access)>, AllowedDevicesError> {
     let text = text.trim();
     if text.starts_with('{') {
         return parse_json(text);
@@ -46,7 +64,7 @@ pub fn allowed_devices(text: &str) -> Result<Vec<Device>, AllowedDevicesError> {
     entries.map(parse_list_entry).collect()
 }
 
-fn parse_list_entry(text: &str) -> Result<Device, AllowedDevicesError> {
+fn parse_list_entry(text: &str) -> Result<(PathBuf, Access), AllowedDevicesError> {
     let (path, access) = text.rsplit_once(':').unwrap_or((text, "rw"));
     if !path.starts_with('/') {
         return Err(AllowedDevicesError::Entry { text: text.to_owned() });
@@ -55,11 +73,11 @@ fn parse_list_entry(text: &str) -> Result<Device, AllowedDevicesError> {
         return Err(AllowedDevicesError::Access { access: access.to_owned() });
     }
     let has = |letter| access.contains(letter);
-    device(Path::new(path), Access { read: has('r'), write: has('w'), mknod: has('m') })
+    Ok((path.into(), Access { read: has('r'), write: has('w'), mknod: has('m') }))
 }
 
 /// Parses the JSON form of Mesos' `DeviceWhitelist`.
-fn parse_json(text: &str) -> Result<Vec<Device>, AllowedDevicesError> {
+fn parse_json(text: &str) -> Result<Vec<(PathBuf, Access)>, AllowedDevicesError> {
     let invalid_json = || AllowedDevicesError::Json { json: text.to_owned() };
     let value: Value = serde_json::from_str(text).map_err(|_| invalid_json())?;
     let list = value["allowed_devices"].as_array().ok_or_else(invalid_json)?;
@@ -68,7 +86,7 @@ fn parse_json(text: &str) -> Result<Vec<Device>, AllowedDevicesError> {
         let allows = |name: &str| entry["access"][name].as_bool().unwrap_or(false);
         let access =
             Access { read: allows("read"), write: allows("write"), mknod: allows("mknod") };
-        device(Path::new(path), access)
+        Ok((PathBuf::from(path), access))
     };
     list.iter().map(parse_entry).collect()
 }

@@ -112,8 +112,7 @@ impl Isolators {
                     options.allow_privilege_escalation,
                 )),
                 "seccomp" | "linux/seccomp" => {
-                    let is_confined =
-                        list.split(',').any(|name| CONFINEMENT.contains(&name.trim()));
+                    let is_confined = Self::includes_confinement(list);
                     let capabilities = if is_confined { options.capabilities } else { u64::MAX };
                     let isolator = SeccompIsolator::new(options.profiles.clone(), capabilities);
                     Arc::new(isolator.map_err(IsolationError::Seccomp)?)
@@ -174,5 +173,15 @@ impl Isolators {
     /// Returns whether the list includes the isolator that grants ports to containers.
     pub fn includes_ports(list: &str) -> bool {
         list.split(',').any(|name| matches!(name.trim(), "ports" | "network/ports"))
+    }
+
+    /// Returns whether `list` restricts the devices of containers.
+    pub fn includes_devices(list: &str) -> bool {
+        list.split(',').any(|name| matches!(name.trim(), "devices" | "cgroups/devices"))
+    }
+
+    /// Returns whether `list` confines containers.
+    pub fn includes_confinement(list: &str) -> bool {
+        list.split(',').any(|name| CONFINEMENT.contains(&name.trim()))
     }
 }

@@ -4,6 +4,7 @@
 use mezzo_agent_container::{Confinement, Namespaces, ProcessSpec, ResourceLimit};
 use mezzo_agent_images::Image;
 use mezzo_agent_sys::hard_resource_limit;
+use mezzo_proto::v1::r_limit_info::RLimit;
 use mezzo_proto::v1::r_limit_info::r_limit::Type;
 use mezzo_types::{
     ContainerError, ContainerRequest, NetworkMode, Rlimit, SeccompRequest, capability_bit,
@@ -201,6 +202,24 @@ fn resource_limit(limit: Rlimit, policy: Policy) -> Result<ResourceLimit, Contai
     Ok(ResourceLimit { resource, soft, hard })
 }
 
+/// Returns the highest hard limits that a task may request without `--allow-privileged`. Omits the
+/// kinds that a task may lift entirely.
+pub fn hard_limits() -> Vec<RLimit> {
+    let policy = Policy { allow_privileged: false, is_root: false, uses_cni: false };
+    let kinds = (1..).map_while(|number: i32| Type::try_from(number).ok());
+
+    let mut limits = Vec::new();
+    for kind in kinds {
+        let unlimited = Rlimit { kind, soft: u64::MAX, hard: u64::MAX };
+        if resource_limit(unlimited, policy).is_err()
+            && let Some(Ok(hard)) = kernel_number(kind).map(hard_resource_limit)
+        {
+            limits.push(RLimit { r#type: Some(kind as i32), hard: Some(hard), soft: None });
+        }
+    }
+    limits
+}
+
 fn kernel_number(kind: Type) -> Option<u32> {
     Some(match kind {
         Type::Unknown => return None,
@@ -274,6 +293,18 @@ mod tests {
                 plan(&request, PERMISSIVE).unwrap(),
                 plan(&default_request(), PERMISSIVE).unwrap()
             );
+        }
+    }
+
+    #[test]
+    fn announced_hard_limits_are_the_highest_that_pass() {
+        let limits = hard_limits();
+        assert!(limits.iter().any(|limit| limit.r#type() == Type::RlmtNofile));
+        for limit in limits {
+            let passes = |hard| {
+                resource_limit(Rlimit { kind: limit.r#type(), soft: 0, hard }, STRICT).is_ok()
+            };
+            assert!(passes(limit.hard()) && !passes(limit.hard() + 1), "{limit:?}");
         }
     }
 

@@ -149,7 +149,7 @@ fn translates_placement_and_memory() {
     let app = app(
         "mem_limit: 1.5g, deploy: {placement: {constraints: [node.role==worker, node.hostname != a.b]}}",
     );
-    assert_eq!(app.constraints, [["hostname", "UNLIKE", r"a\.b"]]);
+    assert_eq!(app.constraints, [["@name", "UNLIKE", r"a\.b"]]);
     assert_eq!(app.mem, 1536.0);
 }
 

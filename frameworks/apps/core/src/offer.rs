@@ -135,8 +135,8 @@ impl Offer {
             || self.reservations >= RESERVATIONS_MAX
     }
 
-    /// Returns the first thing that the agent lacks for `app`: segments, a volume driver or a host
-    /// path.
+    /// Returns the first thing that the agent lacks for `app`: segments, a volume driver, a host
+    /// path or a setting of the container.
     pub fn check_agent_support(&self, app: &App) -> Option<Mismatch> {
         if app.needs_segments()
             && let Some(mismatch) = self.pool.check_segments()
@@ -147,10 +147,13 @@ impl Offer {
         let volumes = app.plugin_volumes();
         let driver =
             volumes.iter().find_map(|volume| self.pool.check_volume_driver(&volume.driver));
-        driver.or_else(|| {
+        let path = || {
             let mut paths = app.required_host_paths();
             paths.find_map(|(path, read_only)| self.pool.check_host_path(path, read_only))
-        })
+        };
+        let setting =
+            || app.container_needs().into_iter().find_map(|need| self.pool.check_container(need));
+        driver.or_else(path).or_else(setting)
     }
 
     pub fn check_maintenance(&self, cx: &Context) -> Option<Mismatch> {

@@ -252,6 +252,15 @@ impl App {
         })
     }
 
+    /// Returns the settings of the container that the agent must allow. Marathon's definitions and
+    /// the services of Mezzo 0.2 are placed without regard to these settings.
+    pub fn container_needs(&self) -> Vec<mezzo_types::ContainerNeed> {
+        if !self.labels.contains_key(COMPOSE_SERVICE_LABEL) || self.mezzo.image_volumes.is_none() {
+            return Vec::new();
+        }
+        self.container_request().map(|request| request.needs()).unwrap_or_default()
+    }
+
     /// Returns the volumes that are created on reserved disk space, with their names.
     pub fn persistent_volumes(&self) -> impl Iterator<Item = (&String, &PersistentVolume)> {
         let of_app =

@@ -142,6 +142,8 @@ impl Master {
             drain: None,
             condition: None,
             port_blocked: false,
+            volume_drivers: Vec::new(),
+            lacks_volume_views: false,
         });
     }
 

@@ -339,6 +339,8 @@ impl Agents {
             drain: agent.drain,
             condition,
             port_blocked: agent.port_blocked,
+            volume_drivers: agent.volume_drivers.to_proto(),
+            lacks_volume_views: !agent.supports_volume_views(),
         })
     }
 

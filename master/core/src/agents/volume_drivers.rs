@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use mezzo_proto::internal::v1::VolumeDriver;
+use mezzo_proto::v1::VolumeDriverGrant;
 use mezzo_types::{VOLUME_DRIVERS_MAX, validate_role, validate_volume_name};
 
 /// Maximum number of roles that the master keeps for a driver. A driver with more roles is offered
@@ -33,6 +34,15 @@ impl VolumeDrivers {
             .iter()
             .filter(|(_, roles)| roles.as_ref().is_none_or(|roles| roles.contains(role)));
         granted.map(|(name, _)| name.clone()).collect()
+    }
+
+    pub(crate) fn to_proto(&self) -> Vec<VolumeDriverGrant> {
+        let grants = self.0.iter().map(|(name, roles)| VolumeDriverGrant {
+            name: name.clone(),
+            roles: roles.iter().flatten().cloned().collect(),
+            all_roles: Some(roles.is_none()),
+        });
+        grants.collect()
     }
 }
 

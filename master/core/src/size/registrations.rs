@@ -117,6 +117,7 @@ pub(crate) fn registration(
     for (field, text) in [
         ("hostname", info.map_or("", |info| &info.hostname)),
         ("machine name", info.map_or("", |info| info.machine_name())),
+        ("architecture", info.map_or("", |info| info.architecture())),
         ("region", domain.map_or("", |domain| &domain.region.name)),
         ("zone", domain.map_or("", |domain| &domain.zone.name)),
         ("boot ID", &register.boot_id),

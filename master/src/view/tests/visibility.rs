@@ -26,7 +26,9 @@ pub(super) fn view() -> View {
 
 fn fill(view: &View) {
     let mut agent = agent("a", AgentState::Active);
-    if let ViewChange::Agent { total, info, .. } = &mut agent {
+    if let ViewChange::Agent { total, info, volume_drivers, .. } = &mut agent {
+        let roles = vec!["role-ann".to_owned(), "role-bob".to_owned()];
+        volume_drivers.push(v1::VolumeDriverGrant { name: "ebs".into(), roles, all_roles: None });
         *total = resources("cpus(role-ann):1;cpus(role-bob):2;cpus:4", None);
         info.resources.clone_from(total);
     }
@@ -84,6 +86,14 @@ fn responses_omit_hidden_objects() {
         let legacy = text(legacy);
         assert!(!legacy.contains("bob") && !legacy.contains("task-root"), "{legacy}");
     }
+}
+
+#[test]
+fn volume_drivers_omit_hidden_roles() {
+    let snapshot = view().snapshot().seen_by(&caller_with_acls("ann", ACLS));
+    let response = Response::decode(snapshot.response(Read::Agents, Encoding::Protobuf).concat());
+    let agents = response.expect("a response").get_agents.expect("a list of agents").agents;
+    assert_eq!(agents[0].volume_drivers[0].roles, ["role-ann"]);
 }
 
 #[test]

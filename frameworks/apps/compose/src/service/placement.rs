@@ -5,6 +5,10 @@ use mezzo_toolkit::{Operator, Pattern, PatternError};
 use super::{Service, push_unique};
 use crate::node::Node;
 
+const MANAGERS: &str = "no agent meets it, because services run only on workers; remove the item, \
+                        or choose an agent with node.hostname";
+const LINUX: &str = "no agent meets it, because all agents run Linux; remove the item";
+
 pub(super) fn write(service: &mut Service<'_>) {
     let placement = service.node.get("deploy").get("placement");
     for item in placement.get("constraints").items() {
@@ -40,26 +44,52 @@ fn constraint(item: &Node<'_>) -> Option<(String, Operator)> {
             .fail(format!("is '{text}', but must have the form KEY == VALUE or KEY != VALUE"));
     };
 
-    match (key.trim(), is_equal, value.trim()) {
-        // All agents meet these constraints.
-        ("node.role", true, "worker")
-        | ("node.role", false, "manager")
-        | ("node.platform.os", true, "linux") => None,
-        (key, true, value) => Some((field(key, item)?, Operator::Is(value.to_owned()))),
-        (key, false, value) => match Pattern::new(&literal_pattern(value)) {
-            Ok(pattern) => Some((field(key, item)?, Operator::Unlike(pattern))),
-            Err(PatternError::TooLarge) => {
-                item.fail("has a value that is too long; shorten the value")
-            }
-            Err(error) => item.fail(error),
-        },
+    // As in Swarm, the case of these values does not matter.
+    let key = key.trim();
+    let lower_case = value.trim().to_ascii_lowercase();
+    let value = match key {
+        "node.role" => return check_fixed(item, is_equal == (lower_case == "worker"), MANAGERS),
+        "node.platform.os" => return check_fixed(item, is_equal == (lower_case == "linux"), LINUX),
+        "node.platform.arch" => architecture(&lower_case),
+        "node.hostname" => &lower_case,
+        _ => value.trim(),
+    };
+
+    let field = field(key, item)?;
+    // `mezzo agents` shows only the last part of an id.
+    let is_suffix = key == "node.id" && !value.contains('-');
+    if is_equal && !is_suffix {
+        return Some((field, Operator::Is(value.to_owned())));
+    }
+
+    let prefix = if is_suffix { "(.*-)?" } else { "" };
+    match Pattern::new(&format!("{prefix}{}", literal_pattern(value))) {
+        Ok(pattern) if is_equal => Some((field, Operator::Like(pattern))),
+        Ok(pattern) => Some((field, Operator::Unlike(pattern))),
+        Err(PatternError::TooLarge) => item.fail("has a value that is too long; shorten the value"),
+        Err(error) => item.fail(error),
+    }
+}
+
+/// Handles a property that is the same on all agents, and therefore needs no constraint.
+fn check_fixed<T>(item: &Node<'_>, is_met: bool, rule: &str) -> Option<T> {
+    if is_met { None } else { item.fail(rule) }
+}
+
+/// Returns the kernel's name of an architecture, which agents and Swarm's nodes report.
+fn architecture(name: &str) -> &str {
+    match name {
+        "amd64" => "x86_64",
+        "arm64" => "aarch64",
+        other => other,
     }
 }
 
 fn field(key: &str, origin: &Node<'_>) -> Option<String> {
     let field = match key {
-        "node.hostname" => Some("hostname"),
+        "node.hostname" => Some("@name"),
         "node.id" => Some("@agent"),
+        "node.platform.arch" => Some("@arch"),
         _ => key.strip_prefix("node.labels.").or(key.strip_prefix("engine.labels.")),
     };
     field.map(str::to_owned).or_else(|| {

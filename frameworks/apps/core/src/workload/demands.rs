@@ -97,8 +97,13 @@ impl Workload {
         if demands.iter().all(|demand| demand.agent_id.is_some()) {
             self.kind() == Kind::PerAgent
         } else {
-            // Only an offer shows that an excluded agent has gained a volume driver.
-            !need.app.demand().uses_default_disk() || !need.app.plugin_volumes().is_empty()
+            // Only an offer shows that an excluded agent has gained a volume driver, a host path or
+            // a setting.
+            let app = &need.app;
+            let excludes = demands.iter().any(|demand| !demand.excluded_agent_ids.is_empty());
+            !app.demand().uses_default_disk()
+                || !app.plugin_volumes().is_empty()
+                || (excludes && needs_consent(app))
         }
     }
 
@@ -177,9 +182,12 @@ impl Workload {
         // A suspicion may be wrong, so a spare is not worth an eviction.
         let (_, launches) = self.next_launches();
         let only_spares = (1..=self.instances.count(Mark::NeedsSpare)).contains(&launches);
-        // Only offers show the volume drivers, so the master could evict tasks on an agent that
-        // lacks them.
-        let preempt = cx.config.preempt && !only_spares && app.plugin_volumes().is_empty();
+        // Only offers show the volume drivers, host paths and settings, so the master could evict
+        // tasks on an agent that lacks them.
+        let preempt = cx.config.preempt
+            && !only_spares
+            && app.plugin_volumes().is_empty()
+            && !needs_consent(app);
 
         let mut demands = Vec::new();
         if self.kind() != Kind::PerAgent {
@@ -216,6 +224,11 @@ impl Workload {
         let owner = cx.engine.labels(&(&instance.id).into());
         Statement::of_owner(&demand, &owner, &instance.agent.id)
     }
+}
+
+/// Returns whether `app` has a host path or a setting that only some agents may allow.
+fn needs_consent(app: &App) -> bool {
+    app.required_host_paths().next().is_some() || !app.container_needs().is_empty()
 }
 
 fn demand_on(agent: &AgentId, demand: &Demand) -> Option<scheduler::Demand> {

@@ -80,6 +80,9 @@ impl Workload {
         let mut constraints = app.plain_constraints().into_iter().chain(app.pattern_constraints());
         let constraint = constraints.find(|constraint| {
             let wanted = match constraint.operator() {
+                Operator::Is(name) if constraint.field() == "@name" => {
+                    return instance.agent.has_name(name);
+                }
                 Operator::Is(value) | Operator::Cluster(Some(value)) => value.as_str(),
                 Operator::Like(pattern) => pattern.as_str(),
                 _ => return false,

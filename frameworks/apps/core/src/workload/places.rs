@@ -454,7 +454,8 @@ fn check_home(app: &App, instance: &Instance, cx: &Context) -> Result<(), NoPlac
     if is_at_home { Ok(()) } else { Err(NoPlace::Leaving) }
 }
 
-/// Returns whether `new` needs a volume driver or a host path that a task of `old` does not prove.
+/// Returns whether `new` needs a volume driver, a host path or a setting of the container that a
+/// task of `old` does not prove.
 fn needs_new_access(new: &App, old: &App) -> bool {
     let drivers = Vec::from_iter(old.plugin_volumes().into_iter().map(|volume| volume.driver));
     let has_drivers = new.plugin_volumes().iter().all(|volume| drivers.contains(&volume.driver));
@@ -462,7 +463,10 @@ fn needs_new_access(new: &App, old: &App) -> bool {
     let paths = Vec::from_iter(old.required_host_paths());
     let is_allowed =
         |(path, read_only)| paths.contains(&(path, read_only)) || paths.contains(&(path, false));
-    !has_drivers || !new.required_host_paths().all(is_allowed)
+
+    let met = old.container_needs();
+    let has_settings = new.container_needs().iter().all(|need| met.contains(need));
+    !has_drivers || !has_settings || !new.required_host_paths().all(is_allowed)
 }
 
 /// Returns the instances that keep a place, each with the agent of that place.

@@ -50,6 +50,11 @@ fn scenario() -> Records {
         ],
     );
 
+    for agent in &mut world.cluster.agents {
+        agent.machine_name = Some("worker");
+        agent.architecture = Some("x86_64");
+    }
+
     let creation = world.put(&[resident("/kept", 1), app("/sick", 1, json!({"cmd": "sick"}))]);
     world.run(5.0);
     world.change(Change::RollBack(creation.id));
