@@ -2,6 +2,7 @@
 
 pub(crate) mod checkout;
 mod dev;
+mod dry_run;
 mod lifecycle;
 mod mounts;
 mod reference;

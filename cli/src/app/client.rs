@@ -48,7 +48,8 @@ impl Client {
     ) -> Result<Plan, RequestError> {
         let mut answer = self.call(Method::POST, path, Some(json!(request))).await;
         if let Err(RequestError::Refused(_, refusal)) = &mut answer
-            && refusal.details.iter().any(shows_missing_volumes)
+            && (refusal.details.iter().any(shows_missing_volumes)
+                || refusal.message.contains("unknown field `mustStart`"))
         {
             refusal.details.clear();
             refusal.message = "the app scheduler is older than Mezzo 0.3, and has no volumes of \

@@ -108,8 +108,13 @@ pub(super) async fn apply(
     let remove = pruned_apps(stored, &translation, flags.prune);
 
     let pending_secrets = translation.secrets.keys().cloned().collect();
-    let template =
-        Apply { dry_run: deploy.dry_run, force: deploy.force, pending_secrets, ..template };
+    let template = Apply {
+        dry_run: deploy.dry_run,
+        force: deploy.force,
+        must_start: true,
+        pending_secrets,
+        ..template
+    };
     let request = |definitions: &[ServiceDefinition]| {
         let services = definitions.iter().map(|service| service.json().clone());
         let definition = Defaults::of(&client.global).complete(services.collect());
@@ -119,6 +124,10 @@ pub(super) async fn apply(
     // A dry run comes first, so that an invalid file stores no secret and no data.
     let trial = |translation: &Translation| Apply {
         dry_run: true,
+        // Services that do not start yet need no room.
+        force: deploy.force || flags.no_start,
+        // The definitions of an invalid file have placeholders, which could never start.
+        must_start: translation.messages.errors.is_empty(),
         remove: remove.clone(),
         ..request(&translation.definitions)
     };
@@ -379,7 +388,8 @@ async fn check(
 
 fn invalid_file(translation: &Translation) -> Failure {
     let errors = Vec::from_iter(translation.messages.errors.iter().map(Message::to_string));
-    Failure::new(format!("the file is invalid, so nothing was changed\n  {}", errors.join("\n  ")))
+    let errors = errors.join("\n  ");
+    Failure::new(format!("could not apply the file, so nothing was changed\n  {errors}"))
 }
 
 /// Stores the secrets in the roles of their apps, and writes their versions into the definitions. A

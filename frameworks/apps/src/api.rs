@@ -142,7 +142,7 @@ async fn answer(
                 call.caller.acls().check_each(call.caller.name(), Action::ManageApps, [])?;
                 let masters = node.master_hosts.get(&leader.master).await;
                 call.read_body(node, &head.headers, body).await?;
-                write(leader, call, masters, change, &mut audit).await
+                write(node, leader, call, masters, change, &mut audit).await
             };
             let reply = writing.await;
             finish_audit(audit, reply)
@@ -162,10 +162,11 @@ fn finish_audit(audit: AuditGuard, reply: Reply) -> Reply {
     reply
 }
 
-/// Runs a handler in the leader's loop, and again after getting the digests, the secrets or the
-/// account that the handler asks for. A definition that newer settings of the cluster network may
-/// allow also gets a second attempt.
+/// Runs a handler in the leader's loop, and again after getting the digests, the secrets, the
+/// agents or the account that the handler asks for. A definition that newer settings of the cluster
+/// network may allow also gets a second attempt.
 async fn write(
+    node: &Node,
     leader: &Handle,
     mut call: Call,
     masters: BTreeSet<String>,
@@ -209,6 +210,10 @@ async fn write(
                 lookups += 1;
                 call = returned;
                 call.certificates = certificates::load(&leader.master, ids).await?;
+            }
+            (Err(ApiError::ListingNeeded), returned) => {
+                call = returned;
+                call.listing = Some(node.listings.get(&leader.master).await);
             }
             (Err(ApiError::AccountNeeded(registration)), returned) => {
                 call = returned;

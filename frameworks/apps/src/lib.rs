@@ -26,6 +26,7 @@ mod flags;
 mod health;
 mod json;
 mod leader;
+mod listings;
 mod master_hosts;
 mod metrics;
 mod notifications;

@@ -11,6 +11,7 @@ use mezzo_telemetry::Heartbeat;
 use tokio::sync::oneshot;
 
 use crate::leader::Apps;
+use crate::listings::Listings;
 use crate::master_hosts::MasterHosts;
 use crate::metrics::Instruments;
 use crate::routers::Routers;
@@ -23,6 +24,7 @@ pub(crate) struct Node {
     pub(crate) flags: Flags,
     pub(crate) metrics: Instruments,
     pub(crate) master_hosts: MasterHosts,
+    pub(crate) listings: Listings,
     pub(crate) routers: Routers,
 }
 
@@ -70,6 +72,7 @@ impl Server {
             replica: Arc::clone(shell.replica()),
             flags,
             master_hosts,
+            listings: Listings::default(),
             metrics,
         };
         Ok(Server { node: Arc::new(node), shell, router })

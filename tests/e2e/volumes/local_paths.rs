@@ -154,7 +154,7 @@ fn data_stays_in_place_when_its_parent_is_mounted() -> Result<()> {
 fn host_path_runs_only_on_the_agent_that_allows_it() -> Result<()> {
     let file = "services: {web: {<<: *base, scale: 2, volumes: ['/usr/share/doc:/doc:ro']}}";
     Checkout::with(file, |shop| {
-        assert!(shop.apply(&[]).unwrap_err().to_string().contains("no agent allows"));
+        assert!(shop.apply(&[]).unwrap_err().to_string().contains("doc is not allowed"));
 
         shop.add_agent(&[("MEZZO_ALLOWED_HOST_PATHS", "/usr/share/doc:ro")])?;
         shop.apply(&[])?;

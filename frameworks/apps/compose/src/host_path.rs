@@ -13,15 +13,12 @@ pub(crate) fn needs_volume(project: &Project<'_>, path: &PathName) -> bool {
         && agents_allowing(project, path, false) == Some(0)
 }
 
-/// Reports a mount that no agent allows, or whose data could stay behind on an agent.
+/// Warns of a mount whose data could stay behind on an agent, or that the scheduler's dry run
+/// cannot check.
 pub(crate) fn check(project: &Project<'_>, path: &PathName, mount: &Mount<'_>) {
     let origin = &mount.origin;
     match agents_allowing(project, path, mount.is_read_only) {
-        Some(0) if !is_in_use(project, path) => origin.error(format!(
-            "no agent allows {path}; remove the mount, mount a local path that begins with ./, or \
-             ask an administrator to extend an agent's --allowed-host-paths"
-        )),
-        None | Some(0) => origin.warn(format!(
+        None => origin.warn(format!(
             "instances start only on an agent that has {path} in its --allowed-host-paths"
         )),
         Some(count @ 2..) if !mount.is_read_only => origin.warn(format!(

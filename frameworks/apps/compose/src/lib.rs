@@ -16,6 +16,7 @@
 //! | `project`, `network`, `volume`, `content` | The top-level keys |
 //! | `service` | One definition for each service |
 //! | `definition` | A definition together with the unchecked settings of `x-mezzo` |
+//! | `origins` | The keys from which its fields come, for the scheduler's errors |
 //! | `local` | Files and directories of the user's machine |
 //! | `mount`, `path_name` | An item of `volumes`, and the name of its path |
 //! | `data_paths`, `path_volume`, `host_path` | The paths that become volumes, and the files that are sent to them |
@@ -41,6 +42,7 @@ mod merge;
 mod mount;
 mod network;
 mod node;
+mod origins;
 mod path_name;
 mod path_volume;
 mod project;

@@ -39,6 +39,7 @@ use serde_json::Value;
 use crate::Translation;
 use crate::data_paths::DataPaths;
 use crate::node::Node;
+use crate::origins::Origins;
 use crate::project::Project;
 use crate::report::EXTENSION;
 
@@ -96,6 +97,7 @@ pub(crate) fn translate<'a>(
 
     let definition = extension::merge(&service);
     service.output.definitions.push(definition);
+    service.output.origins.insert(id.clone(), Origins::of(node.value));
 }
 
 impl Service<'_> {

@@ -11,7 +11,7 @@ use std::fs;
 use std::path::Path;
 
 use mezzo_apps_model::api::ApplyMode;
-use mezzo_apps_model::{App, Launch, Parser, Route, Settings};
+use mezzo_apps_model::{App, Detail, Launch, Parser, Route, Settings};
 use serde_json::json;
 
 use crate::{Message, Options, Translation, translate, yaml_documents};
@@ -151,6 +151,38 @@ fn translates_placement_and_memory() {
     );
     assert_eq!(app.constraints, [["@name", "UNLIKE", r"a\.b"]]);
     assert_eq!(app.mem, 1536.0);
+}
+
+#[test]
+fn translates_constraints_into_fields_that_agents_have() {
+    let placement =
+        |constraint| format!("deploy: {{placement: {{constraints: ['{constraint}']}}}}");
+    for (constraint, expected) in [
+        ("node.hostname == A1", "@name IS a1"),
+        ("node.id == a-S3", "@agent IS a-S3"),
+        ("node.id == S3", "@agent LIKE (.*-)?S3"),
+        ("node.id != S3", "@agent UNLIKE (.*-)?S3"),
+        ("node.platform.arch == arm64", "@arch IS aarch64"),
+        ("node.labels.disk == SSD", "disk IS SSD"),
+        ("node.platform.os != windows", ""),
+        ("node.role != Manager", ""),
+    ] {
+        assert_eq!(app(&placement(constraint)).constraints.concat().join(" "), expected);
+    }
+
+    for constraint in ["node.role == manager", "node.role != worker", "node.platform.os != linux"] {
+        let file = format!("services: {{a: {{image: a, {}}}}}", placement(constraint));
+        assert_eq!(paths(&read(&file).messages.errors), "a.deploy.placement.constraints[0]");
+    }
+}
+
+#[test]
+fn errors_of_the_scheduler_name_the_keys_of_the_file() {
+    let mut translation = read("services: {my_db: {image: a, mem_limit: 1g, x-mezzo: {gpus: 1}}}");
+    for path in ["/(/shop/my-db)/mem", "/(/shop/my-db)/cpus", "/(0)/gpus"] {
+        translation.add_error(&Detail { path: path.to_owned(), errors: Vec::new() });
+    }
+    assert_eq!(paths(&translation.messages.errors), "my_db my_db (/gpus) my_db.mem_limit");
 }
 
 #[test]

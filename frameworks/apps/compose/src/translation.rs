@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use mezzo_apps_model::{Detail, PathId};
 
+use crate::origins::Origins;
 use crate::{Import, Message, Messages, Publication, ServiceDefinition};
 
 /// The apps and jobs of a Compose file. If it has errors, they lack the invalid settings, and serve
@@ -30,6 +31,7 @@ pub struct Translation {
     pub messages: Messages,
     /// The ids of the services of all profiles.
     pub(crate) ids: BTreeSet<PathId>,
+    pub(crate) origins: BTreeMap<PathId, Origins>,
 }
 
 impl Translation {
@@ -51,18 +53,18 @@ impl Translation {
     /// Adds an error that the scheduler has found in the list of
     /// [`definitions`](Self::definitions).
     pub fn add_error(&mut self, detail: &Detail) {
-        let path = match self.service_of(&detail.path) {
-            Some((service, "")) => format!("services.{service}"),
-            Some((service, field)) => format!("services.{service} ({field})"),
-            None => format!("services ({})", detail.path),
-        };
+        let path = self.path_in_file(&detail.path);
+        let path = path.unwrap_or_else(|| format!("services ({})", detail.path));
         self.messages.errors.insert(Message { path, text: detail.errors.join(", and ") });
     }
 
-    /// Splits a path such as `/(2)/mem` into the service's name and the field.
-    fn service_of<'a>(&self, path: &'a str) -> Option<(&str, &'a str)> {
-        let (index, field) = path.strip_prefix("/(")?.split_once(')')?;
-        let definition = self.definitions.get(index.parse::<usize>().ok()?)?;
-        Some((definition.service_name()?, field))
+    /// Translates a path such as `/(2)/mem` or `/(/shop/web)/mem`.
+    fn path_in_file(&self, path: &str) -> Option<String> {
+        let (app, field) = path.strip_prefix("/(")?.split_once(')')?;
+        let definition = match app.parse::<usize>() {
+            Ok(index) => self.definitions.get(index)?,
+            Err(_) => self.definitions.iter().find(|definition| definition.id.as_str() == app)?,
+        };
+        Some(self.origins.get(&definition.id)?.path(definition.service_name()?, field))
     }
 }

@@ -9,6 +9,7 @@
 //! |---|---|
 //! | `catalog` | Definitions of apps and groups, their versions, service ports, routes, and the owners of hosts and TCP ports |
 //! | `plan` | None; turns a change into definitions and their conditions, and chooses the versions of secrets and the digests of images |
+//! | `trial` | None; places the new instances of a plan on the master's list of agents, for a dry run |
 //! | `projects` | The numbered releases of each project, with their ways back |
 //! | `deployments` | The progress of running plans, and their locks on apps |
 //! | `workload` | The releases and instances of one app; decides which instances to start and to stop |
@@ -63,6 +64,7 @@ mod stray_instance;
 mod tenant;
 mod timers;
 mod transfers;
+mod trial;
 mod volume_deletions;
 mod volume_growth;
 mod volume_writers;
@@ -93,5 +95,6 @@ pub use quota::{QuotaUsage, Quotas};
 pub use request::{Request, Source};
 pub use scheduler::Scheduler;
 pub use transfers::TransferError;
+pub use trial::Listing;
 pub use volume_growth::{AgentDisk, Bound, DiskReading, MeasuredVolume, VolumeUse};
 pub use workload::Failure;

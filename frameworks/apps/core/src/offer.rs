@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use mezzo_apps_model::{App, PathId};
 use mezzo_proto::v1;
-use mezzo_toolkit::{AgentProfile, Allocation, Demand, Mismatch, OfferPool};
+use mezzo_toolkit::{AgentProfile, Allocation, Demand, ListedAgent, Mismatch, OfferPool};
 use mezzo_types::{Resources, Scalar};
 
 use crate::context::Context;
@@ -60,15 +60,28 @@ impl Offer {
             ReservationId::Volume(_) | ReservationId::Room(_) => None,
         });
 
+        Offer { owners: owners.collect(), volumes, reservations, ..Offer::new(message, pool) }
+    }
+
+    /// Returns the offer that an agent would make to `role` if `resources` were free. It serves
+    /// only for checks, and must not be answered.
+    pub fn imagine(agent: &ListedAgent, role: &str, resources: &Resources) -> Offer {
+        let message = agent.empty_offer(role);
+        let mut pool = OfferPool::new(&message);
+        pool.put_back(resources.eligible_for(role));
+        Offer::new(message, pool)
+    }
+
+    fn new(message: v1::Offer, pool: OfferPool) -> Offer {
         Offer {
             message: Arc::new(message),
-            owners: owners.collect(),
-            volumes,
             pool,
+            owners: Vec::new(),
+            volumes: BTreeSet::new(),
             kept: Vec::new(),
             launches: 0,
             launch_bytes: 0,
-            reservations,
+            reservations: 0,
             awaits_next_offer: false,
         }
     }

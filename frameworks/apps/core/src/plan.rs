@@ -77,6 +77,8 @@ pub struct Plan {
     /// True for a request through `/mezzo/v1`. Its changes of settings join the running deployments
     /// of their apps, and only a release that is making progress locks an app.
     pub is_native: bool,
+    /// See [`Request::must_start`](crate::Request::must_start).
+    pub(crate) must_start: bool,
     /// The tags that must be resolved. Unless this is empty, the change must be planned again.
     pub image_query: ImageQuery,
     /// One sentence for each loss that the author may not expect, and must accept with force.

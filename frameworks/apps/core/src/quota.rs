@@ -138,6 +138,15 @@ impl Shortage {
         }
         None
     }
+
+    /// Returns the role that has the limit.
+    pub fn role(&self) -> &str {
+        &self.role
+    }
+
+    pub fn resource(&self) -> &ResourceName {
+        &self.resource
+    }
 }
 
 fn amount(amounts: &BTreeMap<String, f64>, resource: &ResourceName) -> Option<Scalar> {

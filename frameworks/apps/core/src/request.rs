@@ -12,6 +12,9 @@ pub struct Request {
     pub message: Option<String>,
     /// True to keep all apps as they are if the release fails.
     pub pauses_on_failure: bool,
+    /// True if the plan is followed by a [trial](crate::Scheduler::try_out). Like the trial, the
+    /// plan then reports each missing image and secret as an error of its app.
+    pub must_start: bool,
     /// Takes the images that the tags name now: for all apps without data, and for the apps with
     /// these ids or last segments.
     pub pull: Option<BTreeSet<String>>,

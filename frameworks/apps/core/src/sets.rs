@@ -18,6 +18,7 @@ use mezzo_apps_model::{App, PathId, VolumeKey};
 use mezzo_types::AgentId;
 
 use creation::CREATION_TIMEOUT;
+pub(crate) use creation::{Creation, Placements, check_agent};
 use project::Project;
 pub(crate) use report::Report;
 pub(crate) use set::VolumeSet;

@@ -56,6 +56,7 @@ use releases::{Releases, ReleasesRecord};
 use replacements::Replacements;
 pub(crate) use report::counted;
 use rollout::Capacity;
+pub(crate) use rollout::min_healthy_in_update;
 pub(crate) use runs::RunNews;
 use runs::Runs;
 use scale_order::StopOrder;

@@ -111,6 +111,11 @@ pub struct Apply {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub pause_on_failure: bool,
+    /// True to refuse new instances that could not start on the current agents. `force` then
+    /// accepts instances that would only wait.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub must_start: bool,
 }
 
 /// The treatment of existing apps.

@@ -4,6 +4,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::PathId;
+
 /// Maximum number of reported fields. A request can contain any number of mistakes.
 const DETAILS_MAX: usize = 100;
 /// Maximum length of a path or message. Both can quote the request.
@@ -64,6 +66,11 @@ impl Invalid {
             Some(detail) => detail.errors.push(message),
             None => self.details.push(Detail { path, errors: vec![message] }),
         }
+    }
+
+    /// Adds an error of one app of a list, at a path such as `/(/shop/web)/mem`.
+    pub fn add_for_app(&mut self, app: &PathId, field: &str, message: impl fmt::Display) {
+        self.add(format_args!("/({app}){field}"), message);
     }
 
     /// Adds an error unless `holds` is true.

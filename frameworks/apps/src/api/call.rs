@@ -10,7 +10,7 @@ use http::request::Parts;
 use http::{HeaderMap, Method, Uri};
 use mezzo_access::Caller;
 use mezzo_apps_certificates::Account;
-use mezzo_apps_core::{Command, Error, Request};
+use mezzo_apps_core::{Command, Error, Listing, Request};
 use mezzo_apps_model::{App, Invalid, PathId};
 use mezzo_authorization::Action;
 use mezzo_free_text::Values;
@@ -25,6 +25,7 @@ use super::secrets::Lookup;
 use super::table::Captures;
 use super::{ApiError, Permissions};
 use crate::leader::State;
+use crate::listings::ListingError;
 use crate::server::Node;
 
 /// Maximum size of a request's body; enough for an export of 10,000 apps.
@@ -47,6 +48,7 @@ pub(super) struct Call {
     pub(super) secrets: Option<Lookup>,
     pub(super) certificates: Loaded,
     pub(super) account: Option<Account>,
+    pub(super) listing: Option<Result<Arc<Listing>, ListingError>>,
     /// The apps that the handler has changed, for the audit log.
     pub(super) changed_apps: BTreeSet<PathId>,
     captures: Captures,
@@ -80,6 +82,7 @@ impl Call {
             secrets: None,
             certificates: Loaded::new(),
             account: None,
+            listing: None,
             changed_apps: BTreeSet::new(),
             captures,
             body: None,

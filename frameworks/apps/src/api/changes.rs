@@ -8,6 +8,7 @@ use mezzo_access::Caller;
 use mezzo_apps_core::{Change, Deployment, Plan};
 use mezzo_apps_model::{App, Parser, PathId, Stored};
 use mezzo_authorization::Action;
+use mezzo_telemetry::chain;
 
 use super::{ApiError, Call, Permissions, breakage, certificates, secrets};
 use crate::leader::State;
@@ -115,6 +116,31 @@ pub(super) fn plan_with_secrets(
     secrets::pin(call, &mut plan, pending)?;
     certificates::check_plan(state, call, &mut plan, restores)?;
     Ok(plan)
+}
+
+/// Refuses a plan whose new instances could not start on the current agents.
+pub(super) fn try_out(
+    state: &State,
+    call: &Call,
+    plan: &mut Plan,
+    accepts_wait: bool,
+) -> Result<(), ApiError> {
+    if !state.core.needs_trial(plan) {
+        return Ok(());
+    }
+
+    match call.listing.as_ref().ok_or(ApiError::ListingNeeded)? {
+        Ok(listing) => {
+            let may_view = |role: &str| call.caller.may(Action::GetQuotas, Some(role));
+            state.core.try_out(plan, listing, accepts_wait, &may_view)?;
+        }
+        // A release may be the remedy for an overloaded cluster.
+        Err(error) => {
+            plan.warnings
+                .push(format!("could not check that the apps can start: {}", chain(error)));
+        }
+    }
+    Ok(())
 }
 
 /// A project's volumes have the data of all its apps, so the permission for one app does not allow

@@ -77,6 +77,9 @@ pub(crate) enum ApiError {
     SecretsNeeded(SecretQuery),
     #[error("could not use the stored secrets, so nothing was changed: {0}")]
     Secrets(Arc<LookupError>),
+    /// Never reaches the client.
+    #[error("the agents are not listed yet")]
+    ListingNeeded,
     #[error("{0}; to make the change anyway, use --force")]
     Breakage(Box<Breakage>),
     /// Reaches the client only if the secrets differ after each lookup.
@@ -143,6 +146,7 @@ impl ApiError {
             Self::Recovering
             | Self::ImagesNeeded(_)
             | Self::SecretsNeeded(_)
+            | Self::ListingNeeded
             | Self::Secrets(_) => StatusCode::SERVICE_UNAVAILABLE,
             Self::CertificatesNeeded(_) | Self::CertificateStorage(_) | Self::AccountNeeded(_) => {
                 StatusCode::SERVICE_UNAVAILABLE

@@ -28,6 +28,7 @@ pub(super) fn apply(state: &mut State, call: &mut Call) -> Reply {
         message,
         pull,
         pause_on_failure,
+        must_start,
         ..
     } = serde_json::from_value(call.take_body()?)?;
     if !dry_run {
@@ -38,6 +39,7 @@ pub(super) fn apply(state: &mut State, call: &mut Call) -> Reply {
     call.request.message = message;
     call.request.pull = pull;
     call.request.pauses_on_failure = pause_on_failure;
+    call.request.must_start = must_start;
 
     // Report a missing or existing app first, because it can cause misleading errors in the parser.
     if mode != ApplyMode::Replace
@@ -54,8 +56,11 @@ pub(super) fn apply(state: &mut State, call: &mut Call) -> Reply {
         check_mode(state, call, id, mode)?;
     }
 
-    let plan =
+    let mut plan =
         changes::plan_with_secrets(state, call, Change::Define(definitions), &pending_secrets)?;
+    if must_start {
+        changes::try_out(state, call, &mut plan, force)?;
+    }
     deploy(state, call, plan, ids, force, dry_run)
 }
 

@@ -462,10 +462,11 @@ fn absolute_path_keeps_its_kind_when_agents_change() {
 }
 
 #[test]
-fn refuses_absolute_paths_that_no_volume_can_replace() {
-    for file in ["/srv/a:/a:ro", "/proc:/a", "/var/run/dbus:/a", "/:/a", "/etc/app.conf:/a"] {
-        assert!(Checkout::with(&[]).error(file).starts_with("no agent allows"));
+fn absolute_paths_that_no_volume_can_replace_are_left_to_the_dry_run() {
+    for file in ["/srv/a:/a:ro", "/proc:/a", "/var/run/dbus:/a", "/:/a"] {
+        assert_eq!(host_paths(&Checkout::with(&[]).apply(file)).len(), 1, "{file}");
     }
+    assert!(Checkout::with(&[]).error("/opt/app.conf:/a").starts_with("no agent allows"));
 }
 
 #[test]

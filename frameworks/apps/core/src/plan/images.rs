@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mezzo_apps_model::{App, DeclaredImage, ImageDigests, PathId};
+use mezzo_apps_model::{App, DeclaredImage, ImageDigests, Invalid, PathId};
 use mezzo_proto::v1;
 use mezzo_proto::v1::master::ImageDetails;
 use mezzo_types::AgentId;
@@ -64,7 +64,7 @@ enum Rule {
 /// The choice of digests for one draft.
 pub(crate) struct ImageChoice<'a> {
     request: &'a Request,
-    /// The first image that prevents the change.
+    /// The first image that prevents the change, or all such images if the apps must start.
     refusal: Option<Error>,
     pub query: ImageQuery,
     pub warnings: Vec<String>,
@@ -205,7 +205,8 @@ impl<'a> ImageChoice<'a> {
         let key = ImageQuestion { role: app.role.clone(), name: name.to_owned(), inspects: true };
         match self.request.images.get(&key) {
             Some(FoundImage::Details(details)) => return Some(details),
-            Some(FoundImage::Refused(cause) | FoundImage::NoAnswer(cause)) => {
+            Some(FoundImage::Refused(cause)) => self.refuse(app, name, cause),
+            Some(FoundImage::NoAnswer(cause)) => {
                 let cause =
                     format!("its VOLUMEs are unknown, so their data could be lost: {cause}");
                 self.refuse(app, name, &cause);
@@ -293,6 +294,15 @@ impl<'a> ImageChoice<'a> {
     }
 
     fn refuse(&mut self, app: &App, name: &str, cause: &str) {
+        if self.request.must_start
+            && let Error::Invalid(invalid) =
+                self.refusal.get_or_insert_with(|| Invalid::default().into())
+        {
+            let message = format!("cannot get the image {name}: {cause}");
+            invalid.add_for_app(&app.id, "/container/docker/image", message);
+            return;
+        }
+
         let error =
             Error::NoImage { app: app.id.clone(), image: name.to_owned(), cause: cause.to_owned() };
         self.refusal.get_or_insert(error);

@@ -109,6 +109,8 @@ impl Plan {
                 if rule != SecretRule::Kept {
                     self.warnings.push(format!("{id} relies on the agents' --secrets: {missing}"));
                 }
+            } else if self.is_strict(rule) && self.must_start {
+                invalid.add_for_app(id, "/secrets", format!("cannot start: {missing}"));
             } else if self.is_strict(rule) {
                 let refusal = Invalid::at("/secrets", format!("{id} cannot start: {missing}"));
                 invalid.details.extend(refusal.details);

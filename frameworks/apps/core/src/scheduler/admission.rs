@@ -7,12 +7,37 @@ use mezzo_apps_model::{App, PathId};
 
 use super::Scheduler;
 use crate::store::encode;
-use crate::{Claim, Error, Plan, Transition, tenant};
+use crate::trial::{Service, Trial};
+use crate::{Claim, Error, Listing, Plan, Transition, tenant};
 
 /// Estimated size of a record, without the definition that it may contain.
 const RECORD_BYTES: usize = 1024;
 
 impl Scheduler {
+    /// Returns whether [`try_out`](Self::try_out) has instances to place.
+    pub fn needs_trial(&self, plan: &Plan) -> bool {
+        Service::all(plan, &self.catalog, &self.workloads, &self.cx).iter().any(Service::is_tried)
+    }
+
+    /// Places the instances that a plan lacks on the agents of `listing`. Adds a warning for each
+    /// obstacle that does not refuse the plan.
+    ///
+    /// # Errors
+    /// A changed app cannot start on any agent, or would wait and `accepts_wait` is false.
+    pub fn try_out(
+        &self,
+        plan: &mut Plan,
+        listing: &Listing,
+        accepts_wait: bool,
+        may_view_role: &dyn Fn(&str) -> bool,
+    ) -> Result<(), Error> {
+        let services = Service::all(plan, &self.catalog, &self.workloads, &self.cx);
+        let findings = Trial::run(&services, &plan.carry_over, listing, &self.cx);
+
+        plan.warnings.extend(findings.judge(accepts_wait, may_view_role)?);
+        Ok(())
+    }
+
     /// Checks the master's limits, the networks and the shares of service ports. This includes the
     /// definitions that a rollback or a restart brings back, which may be older than the limits.
     pub(super) fn check_definitions(&self, plan: &Plan) -> Result<(), Error> {

@@ -118,6 +118,7 @@ impl Scheduler {
             destroys_volumes,
             victims,
             is_native: request.source != Source::Marathon,
+            must_start: request.must_start,
             image_query: images.query,
             warnings: images.warnings,
             ..plan

@@ -27,11 +27,11 @@ const INITIAL_SIZE_MB: u64 = 256;
 pub(super) const CREATION_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The constraints of each app, and the agents of its sets.
-pub(super) type Placements = BTreeMap<PathId, Placement>;
+pub(crate) type Placements = BTreeMap<PathId, Placement>;
 
 /// A reason why no agent can get new volumes.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Ban {
+pub(crate) enum Ban {
     #[error(transparent)]
     Doubt(VolumeWait),
     #[error(
@@ -67,7 +67,7 @@ impl NewVolume {
 }
 
 /// The missing volumes of those members of a set that should run.
-pub(super) struct Creation<'a> {
+pub(crate) struct Creation<'a> {
     set: &'a VolumeSet,
     /// The first app that lacks a volume.
     pub app: &'a Arc<App>,
@@ -78,16 +78,31 @@ pub(super) struct Creation<'a> {
 
 impl<'a> Creation<'a> {
     /// Returns `None` if no volume is missing.
-    pub fn of(
+    pub(super) fn of(
         set: &'a VolumeSet,
         users: &BTreeMap<PathId, User>,
+        cx: &Context,
+    ) -> Option<Creation<'a>> {
+        if cx.config.no_launches || set.members.iter().any(|(app, _)| !users.contains_key(&app.id))
+        {
+            return None;
+        }
+        let activity = |app: &App| users.get(&app.id).map(|user| &user.activity);
+        let should_run =
+            |app: &App| activity(app).is_some_and(|known| known.should_run && !known.is_held);
+        Creation::for_members(set, should_run, cx)
+    }
+
+    /// Returns `None` if the members for which `should_run` is true lack no volume.
+    pub fn for_members(
+        set: &'a VolumeSet,
+        should_run: impl Fn(&App) -> bool,
         cx: &Context,
     ) -> Option<Creation<'a>> {
         let mut first: Option<&Arc<App>> = None;
         let mut volumes = BTreeMap::new();
         for (app, index) in &set.members {
-            let activity = &users.get(&app.id)?.activity;
-            if !activity.should_run || activity.is_held || cx.config.no_launches {
+            if !should_run(app) {
                 continue;
             }
 
@@ -187,7 +202,8 @@ impl<'a> Creation<'a> {
         None
     }
 
-    fn check(&self, offer: &Offer, placements: &Placements, cx: &Context) -> Vec<Mismatch> {
+    /// Returns the reasons why the offer cannot get the volumes.
+    pub fn check(&self, offer: &Offer, placements: &Placements, cx: &Context) -> Vec<Mismatch> {
         let agent = offer.agent();
         let room = RoomId::of(self.app);
         let mut demand = self.demand();
@@ -265,14 +281,26 @@ impl<'a> Creation<'a> {
     }
 }
 
-/// Checks that an instance of `app` could start on the offer's agent, given its room.
-fn check_member(app: &App, offer: &Offer, placements: &Placements, cx: &Context) -> Vec<Mismatch> {
+/// Checks that the offer's agent may get a further instance of `app`, whatever its resources are.
+pub(crate) fn check_agent(
+    app: &App,
+    offer: &Offer,
+    placements: &Placements,
+    cx: &Context,
+) -> Vec<Mismatch> {
     let agent = offer.agent();
     let mut mismatches = check_machine(app, &app.task_network(), agent, cx);
     mismatches.extend(offer.check_agent_support(app));
     if let Some(placement) = placements.get(&app.id) {
         mismatches.extend(placement.check(agent, app.instances));
     }
+    mismatches
+}
+
+/// Checks that an instance of `app` could start on the offer's agent, given its room.
+fn check_member(app: &App, offer: &Offer, placements: &Placements, cx: &Context) -> Vec<Mismatch> {
+    let agent = offer.agent();
+    let mut mismatches = check_agent(app, offer, placements, cx);
 
     // No offer has the ports that an earlier release of the app holds.
     if cx.agents.instances(&agent.id).iter().all(|instance| instance.app != app.id) {

@@ -32,16 +32,13 @@ impl Capacity {
         let follows_agents = target.kind == Kind::PerAgent && target.count > 0;
         let desired = if follows_agents { slots.count(Mark::Member) } else { target.count };
         let strategy = target.app.upgrade_strategy;
-        let mut min_healthy = (f64::from(desired) * strategy.minimum_health_capacity).ceil() as u32;
+        let mut min_healthy = min_healthy_in_update(&target.app, desired);
         let mut max_tasks = (f64::from(desired) * (1.0 + strategy.maximum_over_capacity)) as u32;
 
         // As in Marathon, a strategy that leaves no room is widened by one instance.
         if target.is_pinned() {
-            min_healthy = min_healthy.min(desired.saturating_sub(1));
             max_tasks = u32::MAX;
-        } else if target.app.frees_host_port_first() || target.app.writes_mounts() {
-            min_healthy = min_healthy.min(desired.saturating_sub(1));
-        } else {
+        } else if !needs_own_place(&target.app) {
             max_tasks = max_tasks.max(min_healthy.saturating_add(1));
         }
 
@@ -119,6 +116,18 @@ impl Capacity {
             && [slots.count(Mark::Member), slots.count(Mark::Done), filled] == [self.desired; 3]
             && (self.desired > 0 || slots.target().count == 0)
     }
+}
+
+/// Returns how many of `desired` instances must stay healthy while `app` replaces them.
+pub(crate) fn min_healthy_in_update(app: &App, desired: u32) -> u32 {
+    let wanted = (f64::from(desired) * app.upgrade_strategy.minimum_health_capacity).ceil() as u32;
+    if needs_own_place(app) { wanted.min(desired.saturating_sub(1)) } else { wanted }
+}
+
+/// Returns whether a replacement needs the agent, the port or the data of its instance.
+fn needs_own_place(app: &App) -> bool {
+    let is_pinned = app.mezzo.job.is_none() && (app.mezzo.instances.is_some() || app.is_resident());
+    is_pinned || app.frees_host_port_first() || app.writes_mounts()
 }
 
 /// Resumes suspended instances, and stops the instances beyond the desired number.

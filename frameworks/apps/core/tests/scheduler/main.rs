@@ -52,6 +52,7 @@ mod simulation;
 mod spares;
 mod team;
 mod transfers;
+mod trials;
 mod volume_growth;
 mod volumes;
 mod world;

@@ -1,0 +1,340 @@
+//! Places the instances that a plan lacks on the master's list of agents, before it is stored.
+//!
+//! The trial imagines offers, and gives them to the checks of real launches. It has two passes:
+//!
+//! 1. Each step must fit on some agent without tasks. Otherwise its app can never start.
+//! 2. All steps together must fit into the free resources and the quotas. Otherwise an app would
+//!    wait. A step that does not fit is tried again after other steps have freed resources.
+//!
+//! Real offers arrive in another order, so a tight fit on several agents may still end in a wait.
+
+mod findings;
+mod listing;
+mod misfit;
+mod service;
+mod step;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use mezzo_apps_model::App;
+use mezzo_toolkit::{ListedAgent, Mismatch};
+use mezzo_types::{AgentId, Quantities, Resources};
+
+use findings::{Cause, Findings};
+pub use listing::Listing;
+use misfit::{Closest, Misfit};
+pub(crate) use service::Service;
+use step::{Kind, Step};
+
+use crate::context::Context;
+use crate::offer::Offer;
+use crate::plan::CarryOver;
+use crate::quota::Shortage;
+use crate::sets::{Placements, VolumeSet, check_agent};
+
+/// Maximum number of times that a trial compares an app with an agent. The leader does nothing else
+/// meanwhile. A search ends at the first agent that fits, so only misfits visit all agents.
+const CHECKS_MAX: usize = 20_000;
+
+const UNAVAILABLE: Mismatch = Mismatch::Policy("the agent is deactivated or does not answer");
+
+/// The resources that a trial imagines an agent to offer.
+#[derive(Clone, Copy, PartialEq)]
+enum Pass {
+    Empty,
+    Current,
+}
+
+/// The reason why a step has no agent.
+enum Failure {
+    Blocked(Cause),
+    OutOfChecks,
+}
+
+/// The changes of one role's consumption.
+#[derive(Clone, Default)]
+struct Balance {
+    taken: Quantities,
+    freed: Quantities,
+}
+
+pub(crate) struct Trial<'a> {
+    listing: &'a Listing,
+    cx: &'a Context,
+    placements: Placements,
+    /// The free resources of the agents that the steps have changed.
+    free: BTreeMap<AgentId, Resources>,
+    balances: BTreeMap<String, Balance>,
+    /// The position of the agent at which the next search begins.
+    cursor: usize,
+    checks_left: usize,
+    findings: Findings,
+}
+
+impl<'a> Trial<'a> {
+    pub fn run(
+        services: &[Service],
+        carry_over: &CarryOver,
+        listing: &'a Listing,
+        cx: &'a Context,
+    ) -> Findings {
+        let placements =
+            services.iter().map(|service| (service.app.id.clone(), service.empty_placement()));
+        let mut trial = Trial {
+            listing,
+            cx,
+            placements: placements.collect(),
+            free: BTreeMap::new(),
+            balances: BTreeMap::new(),
+            cursor: 0,
+            checks_left: CHECKS_MAX,
+            findings: Findings::new(services, listing, cx),
+        };
+
+        let sets = VolumeSet::all(services.iter().flat_map(Service::members));
+        let steps = Step::all(services, &sets, carry_over, listing, cx);
+        let suited = trial.drop_unsuited(steps);
+
+        for service in services {
+            trial.prepare(service);
+        }
+        trial.place_all(suited);
+        trial.findings
+    }
+
+    /// Returns the steps that fit on some agent without tasks.
+    fn drop_unsuited<'s>(&mut self, mut steps: Vec<Step<'s>>) -> Vec<Step<'s>> {
+        let mut verdicts = BTreeMap::new();
+        steps.retain(|step| {
+            *verdicts.entry(step.likeness()).or_insert_with(|| {
+                let failure = self.find_agent(step, Pass::Empty).err();
+                let is_suited = failure.is_none();
+                if let Some(failure) = failure {
+                    self.report(step, failure, Pass::Empty);
+                }
+                is_suited
+            })
+        });
+        steps
+    }
+
+    /// Counts the instances that stay, and frees those that end without a replacement.
+    fn prepare(&mut self, service: &Service) {
+        if let Some(placement) = self.placements.get_mut(&service.app.id) {
+            for instance in &service.staying {
+                placement.add(&instance.agent);
+            }
+        }
+
+        for instance in &service.surplus {
+            let resources = step::resources_of(&instance.demand_outside_room(), instance);
+            let balance = self.balances.entry(instance.app.role.clone()).or_default();
+            balance.freed.add_all(&resources.quantities());
+            self.release(&instance.agent.id, &resources);
+        }
+    }
+
+    fn place_all(&mut self, mut pending: Vec<Step>) {
+        pending.retain(|step| step.kind != Kind::Later);
+        pending.sort_by_cached_key(Step::urgency);
+
+        loop {
+            let mut failures = Vec::new();
+            let mut blocked = BTreeSet::new();
+            let mut has_freed = false;
+            for step in std::mem::take(&mut pending) {
+                if blocked.contains(&step.likeness()) {
+                    pending.push(step);
+                } else if let Err(failure) = self.place(&step) {
+                    blocked.insert(step.likeness());
+                    failures.push((pending.len(), failure));
+                    pending.push(step);
+                } else {
+                    has_freed |= !failures.is_empty() && step.old.is_some();
+                }
+            }
+
+            if !has_freed {
+                for (position, failure) in failures {
+                    self.report(&pending[position], failure, Pass::Current);
+                }
+                return;
+            }
+        }
+    }
+
+    /// Carries out a step, or changes nothing.
+    fn place(&mut self, step: &Step) -> Result<(), Failure> {
+        if let Some(ban) = step.creation.as_ref().and_then(|creation| creation.ban(self.cx)) {
+            return Err(Failure::Blocked(Cause::Ban(ban.to_string())));
+        }
+        let (agent, taken) = self.find_agent(step, Pass::Current)?;
+        let balance = self.check_quotas(step).map_err(Failure::Blocked)?;
+        if step.kind == Kind::Run {
+            return Ok(());
+        }
+
+        self.balances.insert(step.app.role.clone(), balance);
+        if let Some(old) = &step.old {
+            self.release(&old.agent, &old.resources);
+        }
+        self.free.entry(agent.id.clone()).or_insert_with(|| agent.free.clone()).subtract(&taken);
+
+        let offer = Offer::imagine(agent, &step.app.role, &Resources::new());
+        for (app, _) in &step.instances {
+            if let Some(placement) = self.placements.get_mut(&app.id) {
+                placement.add(offer.agent());
+            }
+        }
+        Ok(())
+    }
+
+    fn release(&mut self, id: &AgentId, resources: &Resources) {
+        if let Some(agent) = self.listing.agent(id) {
+            *self.free.entry(id.clone()).or_insert_with(|| agent.free.clone()) += resources;
+        }
+    }
+
+    /// Returns the balance of the step's role after the step.
+    fn check_quotas(&self, step: &Step) -> Result<Balance, Cause> {
+        let role = &step.app.role;
+        let Balance { mut taken, mut freed } = self.balances.get(role).cloned().unwrap_or_default();
+        let mut needed = step.quantities();
+        let mut held = step.old.as_ref().map(|old| old.resources.quantities()).unwrap_or_default();
+
+        if step.kind != Kind::StartFirst {
+            // A room stays reserved through an update, so only its growth passes the quotas.
+            if step.home.is_some() {
+                let kept = held.clone();
+                held.subtract_all(&needed);
+                needed.subtract_all(&kept);
+            }
+            freed.add_all(&std::mem::take(&mut held));
+        }
+        taken.add_all(&needed);
+
+        let quotas = &self.listing.quotas;
+        let wanted = Quantities::from_iter(
+            needed.iter().map(|(resource, _)| (resource.clone(), taken.get(resource))),
+        );
+        if let Some(shortage) = Shortage::find(quotas, role, &wanted, &freed) {
+            return Err(Cause::Quota(shortage));
+        }
+        if let Some(resource) = quotas.withheld(role, &wanted, &freed) {
+            return Err(Cause::Withheld(resource));
+        }
+
+        freed.add_all(&held);
+        Ok(Balance { taken, freed })
+    }
+
+    /// Returns the first agent that fits, and the resources that the step takes there.
+    fn find_agent(
+        &mut self,
+        step: &Step,
+        pass: Pass,
+    ) -> Result<(&'a ListedAgent, Resources), Failure> {
+        let listing = self.listing;
+        let positions: Box<dyn Iterator<Item = usize>> = match &step.home {
+            Some(home) => Box::new(listing.position(&home.id).into_iter()),
+            None => {
+                // A replacement that stays on its agent displaces no other step.
+                let own = step.old.as_ref().and_then(|old| listing.position(&old.agent));
+                let all = (self.cursor..listing.agents.len()).chain(0..self.cursor);
+                Box::new(own.into_iter().chain(all.filter(move |other| Some(*other) != own)))
+            }
+        };
+
+        let mut closest = Closest::default();
+        for position in positions {
+            let checks = step.instances.len().max(1);
+            self.checks_left = self.checks_left.checked_sub(checks).ok_or(Failure::OutOfChecks)?;
+
+            let agent = &listing.agents[position];
+            let offer = Offer::imagine(agent, &step.app.role, &self.offered(agent, step, pass));
+            match self.check(step, agent, &offer, pass) {
+                Ok(taken) => {
+                    if pass == Pass::Current && step.home.is_none() && step.old.is_none() {
+                        self.cursor = position;
+                    }
+                    return Ok((agent, taken));
+                }
+                Err(misfits) => closest.consider(&offer, misfits),
+            }
+        }
+        Err(Failure::Blocked(Cause::Agents(closest)))
+    }
+
+    fn offered(&self, agent: &ListedAgent, step: &Step, pass: Pass) -> Resources {
+        if pass == Pass::Empty {
+            return agent.capacity.clone();
+        }
+
+        let mut free = self.free.get(&agent.id).unwrap_or(&agent.free).clone();
+        if let Some(old) = &step.old
+            && old.agent == agent.id
+            && step.kind != Kind::StartFirst
+        {
+            free += &old.resources;
+        }
+        free
+    }
+
+    /// Returns the resources that the step would take from the offer.
+    fn check(
+        &self,
+        step: &Step,
+        agent: &ListedAgent,
+        offer: &Offer,
+        pass: Pass,
+    ) -> Result<Resources, Vec<Misfit>> {
+        let mut misfits = Vec::new();
+        let mut pool = offer.pool().clone();
+        let mut taken = Resources::new();
+        for (app, demand) in &step.instances {
+            let mut mismatches = self.check_instance(app, step, offer);
+            match pool.take(demand) {
+                Ok(allocation) => taken += allocation.resources,
+                Err(shortage) => mismatches.extend(shortage),
+            }
+            misfits.extend(mismatches.into_iter().map(|mismatch| Misfit::new(app, mismatch)));
+        }
+
+        if pass == Pass::Empty {
+            misfits.retain(|misfit| !matches!(misfit.mismatch, Mismatch::Problem { .. }));
+        } else if !self.is_available(agent) {
+            misfits.push(Misfit::new(step.app, UNAVAILABLE));
+        } else if misfits.is_empty()
+            && let Some(creation) = &step.creation
+        {
+            let mismatches = creation.check(offer, &self.placements, self.cx);
+            misfits.extend(mismatches.into_iter().map(|mismatch| Misfit::new(step.app, mismatch)));
+        }
+        if misfits.is_empty() { Ok(taken) } else { Err(misfits) }
+    }
+
+    /// As in a launch, an instance has no other agent than that of its volumes, so neither its
+    /// constraints nor the agent's problems apply there.
+    fn check_instance(&self, app: &App, step: &Step, offer: &Offer) -> Vec<Mismatch> {
+        let mut mismatches = match step.home {
+            Some(_) => Vec::from_iter(offer.check_agent_support(app)),
+            None => check_agent(app, offer, &self.placements, self.cx),
+        };
+        if app.has_mounts() {
+            mismatches.extend(offer.pool().check_volume_views());
+        }
+        mismatches
+    }
+
+    fn is_available(&self, agent: &ListedAgent) -> bool {
+        let condition = self.cx.engine.conditions().get(&agent.id);
+        agent.is_active && condition.suspicion.is_none() && !self.cx.is_evacuating(&agent.id)
+    }
+
+    fn report(&mut self, step: &Step, failure: Failure, pass: Pass) {
+        match failure {
+            Failure::Blocked(cause) => self.findings.add(step, cause, pass == Pass::Empty),
+            Failure::OutOfChecks => self.findings.is_incomplete = true,
+        }
+    }
+}

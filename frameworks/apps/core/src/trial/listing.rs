@@ -1,0 +1,44 @@
+//! The agents and quotas on which a trial runs.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use mezzo_proto::v1::master::response::GetAgents;
+use mezzo_toolkit::ListedAgent;
+use mezzo_types::AgentId;
+
+use crate::Quotas;
+
+/// The master's agents and quotas at one moment.
+#[derive(Debug)]
+pub struct Listing {
+    /// The registered agents, by descending free memory, so that most searches end soon.
+    pub(super) agents: Vec<ListedAgent>,
+    positions: BTreeMap<AgentId, usize>,
+    /// Number of agents that are unreachable, or have not returned since a failover of the masters.
+    pub(super) absent_count: usize,
+    pub(super) quotas: Quotas,
+}
+
+impl Listing {
+    /// Visits all agents, so call this outside the leader's loop.
+    pub fn new(listed: GetAgents, quotas: Quotas) -> Listing {
+        let mut agents = Vec::from_iter(listed.agents.into_iter().filter_map(ListedAgent::new));
+        agents.sort_by_cached_key(|agent| Reverse(agent.free.unreserved().mem_mb()));
+
+        Listing {
+            positions: agents.iter().map(|agent| agent.id.clone()).zip(0..).collect(),
+            agents,
+            absent_count: listed.recovered_agents.len() + listed.unreachable_agents.len(),
+            quotas,
+        }
+    }
+
+    pub(super) fn position(&self, id: &AgentId) -> Option<usize> {
+        self.positions.get(id).copied()
+    }
+
+    pub(super) fn agent(&self, id: &AgentId) -> Option<&ListedAgent> {
+        self.agents.get(self.position(id)?)
+    }
+}

@@ -1,0 +1,246 @@
+//! The launches that a trial places: one instance, or all instances of a new set.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use mezzo_apps_model::{App, PathId};
+use mezzo_toolkit::{AgentProfile, Demand};
+use mezzo_types::{AgentId, Quantities, Ranges, Resource, ResourceName, Resources, Scalar, Value};
+
+use super::{Listing, Service};
+use crate::Instance;
+use crate::context::Context;
+use crate::plan::CarryOver;
+use crate::rooms::{RoomId, Size, without_room};
+use crate::sets::{Creation, VolumeSet};
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Kind {
+    /// The run of a job, whose resources are free again afterwards.
+    Run,
+    /// A replacement that may use the resources of its old instance.
+    StopFirst,
+    /// The first instances of their indexes.
+    Add,
+    /// A replacement that needs resources beside its old instance.
+    StartFirst,
+    /// The run of a job that the deployment does not start. It needs no room now.
+    Later,
+}
+
+/// The resources that a step frees.
+pub(super) struct Holding {
+    pub agent: AgentId,
+    pub resources: Resources,
+}
+
+pub(super) struct Step<'a> {
+    /// The app that answers for the step as a whole.
+    pub app: &'a Arc<App>,
+    pub kind: Kind,
+    /// The instances that need the same agent.
+    pub instances: Vec<(&'a Arc<App>, Demand)>,
+    /// The agent of the instances' volumes.
+    pub home: Option<&'a AgentProfile>,
+    pub creation: Option<Creation<'a>>,
+    pub old: Option<Holding>,
+}
+
+impl<'a> Step<'a> {
+    pub fn all(
+        services: &'a [Service<'a>],
+        sets: &'a [VolumeSet],
+        carry_over: &'a CarryOver,
+        listing: &Listing,
+        cx: &'a Context,
+    ) -> Vec<Step<'a>> {
+        let mut steps = Vec::new();
+        for service in services.iter().filter(|service| !service.app.has_mounts()) {
+            for position in 0..service.missing {
+                steps.push(Step::of_instance(service, service.outdated.get(position).copied()));
+            }
+        }
+
+        let by_id = BTreeMap::from_iter(services.iter().map(|service| (&service.app.id, service)));
+        let is_tried = |app: &App| by_id.get(&app.id).is_some_and(|service| service.is_tried());
+        // While a name has rival volumes, the set's agent is unknown.
+        for set in sets.iter().filter(|set| set.doubt(&cx.volumes).is_none()) {
+            let mut carried = carry_over.volumes.iter();
+            let carried = carried.find(|volume| set.volumes.contains(&volume.key));
+            let creation = match carried {
+                Some(_) => None,
+                None => Creation::for_members(set, is_tried, cx),
+            };
+
+            let Some(home) = set.home(&cx.volumes).or(carried.map(|volume| &volume.agent)) else {
+                steps.extend(creation.map(|creation| Step::of_new_set(set, creation, &by_id)));
+                continue;
+            };
+            steps.extend(creation.map(|creation| Step::of_new_volumes(creation, home)));
+
+            for (app, index) in &set.members {
+                if let Some(service) = by_id.get(&app.id)
+                    && service.is_tried()
+                    && service.staying.iter().all(|instance| instance.index != *index)
+                {
+                    steps.push(Step::at_home(service, *index, home, listing, cx));
+                }
+            }
+        }
+        steps
+    }
+
+    fn of_instance(service: &Service<'a>, old: Option<&Instance>) -> Step<'a> {
+        let app = service.app;
+        let kind = match old {
+            _ if service.runs_later() => Kind::Later,
+            _ if app.mezzo.job.is_some() => Kind::Run,
+            Some(old) if service.starts_before_stop_of(old) => Kind::StartFirst,
+            Some(_) => Kind::StopFirst,
+            None => Kind::Add,
+        };
+        let old = old.map(|old| Holding {
+            agent: old.agent.id.clone(),
+            resources: resources_of(&old.demand(), old),
+        });
+        Step { app, kind, instances: vec![(app, app.demand())], home: None, creation: None, old }
+    }
+
+    /// Returns the step of an instance that has volumes. Its share of the room counts as free.
+    fn at_home(
+        service: &Service<'a>,
+        index: u32,
+        home: &'a AgentProfile,
+        listing: &Listing,
+        cx: &Context,
+    ) -> Step<'a> {
+        let mut outdated = service.outdated.iter().chain(&service.surplus).copied();
+        let old = outdated.find(|old| old.index == index && old.agent.id == home.id);
+
+        // A surplus instance has already freed the rest of its resources.
+        let mut held = old.map(Instance::demand).unwrap_or_default();
+        let mut ports: &[u16] = old.map_or(&[], |old| &old.task.ports);
+        if old.is_some_and(|old| service.surplus.iter().any(|other| other.id == old.id)) {
+            held = Size::of(&held).demand(&held.role);
+            ports = &[];
+        }
+
+        if let Some(stored) = service.old.filter(|stored| has_share(stored, index))
+            && let Some(agent) = listing.agent(&home.id)
+        {
+            let room = cx.engine.labels(&(&RoomId::of(stored)).into());
+            let idle = Size::of_resources(&agent.free.filter(|resource| room.owns(resource)));
+            let used = Size::of(&held);
+            let share = (used + idle.min(Size::of(&stored.demand()) - used)).demand(&held.role);
+            held = Demand { cpus: share.cpus, mem_mb: share.mem_mb, ..held };
+        }
+
+        let starts_first = old.is_some_and(|old| service.starts_before_stop_of(old));
+        Step {
+            app: service.app,
+            kind: if starts_first { Kind::StartFirst } else { Kind::StopFirst },
+            instances: vec![(service.app, service.app.demand())],
+            home: Some(home),
+            creation: None,
+            old: Some(Holding { agent: home.id.clone(), resources: resources(&held, ports) }),
+        }
+    }
+
+    fn of_new_volumes(creation: Creation<'a>, home: &'a AgentProfile) -> Step<'a> {
+        let app = creation.app;
+        let demand = Demand { disk_mb: disk_mb(&creation), ..Size::default().demand(&app.role) };
+        Step {
+            app,
+            kind: Kind::Add,
+            instances: vec![(app, demand)],
+            home: Some(home),
+            creation: Some(creation),
+            old: None,
+        }
+    }
+
+    /// Returns the step of a set without an agent. The largest instance asks for the volumes and
+    /// for the whole room, so that a shortage names the sum.
+    fn of_new_set(
+        set: &'a VolumeSet,
+        creation: Creation<'a>,
+        services: &BTreeMap<&PathId, &Service>,
+    ) -> Step<'a> {
+        let mut instances = Vec::from_iter(set.members.iter().map(|(app, _)| (app, app.demand())));
+        instances.sort_by_key(|(_, demand)| Reverse(demand.mem_mb));
+        for (_, demand) in &mut instances {
+            *demand = without_room(std::mem::take(demand));
+        }
+        if let Some((_, largest)) = instances.first_mut() {
+            let room = creation.demand();
+            largest.cpus = room.cpus;
+            largest.mem_mb = room.mem_mb;
+            largest.disk_mb = largest.disk_mb.saturating_add(disk_mb(&creation));
+        }
+
+        // The room is reserved before an old instance stops, so only its ports and GPUs return.
+        let members = Vec::from_iter(set.apps().filter_map(|app| services.get(&app.id)));
+        let mut outdated = members.iter().flat_map(|service| service.outdated.iter().copied());
+        let old = outdated.next().map(|first| {
+            let neighbours = outdated.filter(|old| old.agent.id == first.agent.id);
+            let held = neighbours.chain([first]);
+            let resources = held.map(|old| resources_of(&without_room(old.demand()), old));
+            Holding { agent: first.agent.id.clone(), resources: resources.sum() }
+        });
+
+        let runs_now = members.iter().any(|service| service.is_tried() && !service.runs_later());
+        let kind = if runs_now { Kind::Add } else { Kind::Later };
+        Step { app: creation.app, kind, instances, home: None, creation: Some(creation), old }
+    }
+
+    /// Returns a key that is equal for the steps that need the same resources on the same agents.
+    pub fn likeness(&self) -> (PathId, Option<AgentId>, bool) {
+        (self.app.id.clone(), self.home.map(|home| home.id.clone()), self.creation.is_some())
+    }
+
+    /// Returns a key that puts the steps with the fewest choices first, and then the largest. The
+    /// largest replacement that starts first comes last, because it may meet the least room.
+    pub fn urgency(&self) -> impl Ord + use<> {
+        let is_unconstrained = self.instances.iter().all(|(app, _)| app.constraints.is_empty());
+        let mem_mb = self.quantities().get(&ResourceName::MEM);
+        let size = ((self.kind == Kind::StartFirst).then_some(mem_mb), Reverse(mem_mb));
+        (self.home.is_none(), self.kind, is_unconstrained, self.creation.is_none(), size)
+    }
+
+    pub fn quantities(&self) -> Quantities {
+        let mut sum = Quantities::new();
+        for (_, demand) in &self.instances {
+            sum.add_all(&demand.quantities());
+        }
+        sum
+    }
+}
+
+/// Returns whether the room of a stored app has a share for this index.
+fn has_share(stored: &App, index: u32) -> bool {
+    stored.has_mounts() && index < stored.index_count().max(1)
+}
+
+fn disk_mb(creation: &Creation) -> Scalar {
+    creation.demand().quantities().get(&ResourceName::DISK)
+}
+
+/// Returns the scalars of `demand`, and the ports of an instance's task.
+pub(super) fn resources_of(demand: &Demand, instance: &Instance) -> Resources {
+    resources(demand, &instance.task.ports)
+}
+
+fn resources(demand: &Demand, ports: &[u16]) -> Resources {
+    let mut resources = Resources::new();
+    for (name, amount) in demand.quantities().iter() {
+        if *name != ResourceName::PORTS {
+            resources.insert(Resource::new(name, Value::Scalar(amount)));
+        }
+    }
+    for port in ports {
+        let range = Ranges::single((*port).into());
+        resources.insert(Resource::new(ResourceName::PORTS, Value::Ranges(range)));
+    }
+    resources
+}
