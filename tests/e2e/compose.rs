@@ -4,5 +4,6 @@ pub(crate) mod checkout;
 mod dev;
 mod dry_run;
 mod lifecycle;
+mod memory;
 mod mounts;
 mod reference;

@@ -113,6 +113,13 @@ impl Containers {
         self.by_id.lock().keys().cloned().collect()
     }
 
+    /// Returns the containers that have a process and their own limits.
+    pub(crate) fn running(&self) -> Vec<Arc<Container>> {
+        let by_id = self.by_id.lock();
+        let running = by_id.values().filter(|container| container.process.is_some());
+        running.filter(|container| !container.is_subcontainer()).cloned().collect()
+    }
+
     pub(crate) fn remove(&self, id: &ContainerId) {
         self.by_id.lock().remove(id);
     }

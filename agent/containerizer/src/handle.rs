@@ -152,6 +152,7 @@ impl Containerizer {
         ));
         self.spawn(Arc::clone(&self.shared.config.plugins).run());
         self.spawn(crate::etc_mounts::keep(Arc::clone(&self.shared)));
+        self.spawn(crate::memory_guard::watch(Arc::clone(&self.shared)));
         self.spawn(disks::monitor(Arc::clone(self.disks())));
         self.spawn(disks::keep_reserve(
             Arc::clone(self.disks()),

@@ -35,7 +35,7 @@ pub use devices::DevicesIsolator;
 pub use gpus::GpusIsolator;
 pub use isolator::{BoxError, Breach, Isolator};
 pub use list::{IsolatorError, Isolators};
-pub use memory::MemoryIsolator;
+pub use memory::{MemoryIsolator, MemoryRank};
 pub use namespaces::NamespacesIsolator;
 pub use pids::{DEFAULT_PIDS_LIMIT, PidsIsolator};
 pub use plan::IsolationPlan;

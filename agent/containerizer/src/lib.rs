@@ -25,6 +25,7 @@
 //! | `image_preparer` | Resolves tags and downloads images before a launch |
 //! | `networks` | Network namespaces, addresses and port mappings |
 //! | `etc_mounts` | Restores a container's `/etc/resolv.conf` after the host has replaced its own |
+//! | `memory_guard` | Ranks the containers for the OOM killer while the machine is short of memory |
 //! | `pods` | Containers without a process, whose tasks have their own containers |
 //! | `exec`, `input` | Interactive commands in containers, and the input of commands |
 //! | `checks` | Health checks |
@@ -55,6 +56,7 @@ mod launcher_link;
 pub mod leftovers;
 mod lifecycle;
 mod mailbox;
+mod memory_guard;
 mod networks;
 mod paths;
 mod pods;

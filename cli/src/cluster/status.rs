@@ -7,7 +7,7 @@ mod cluster;
 pub(super) mod schedulers;
 
 use mezzo_health::secrets::{self, MissingVersions};
-use mezzo_health::{Conditions, Level, Owner, agents, masters, releases, tunnel, volumes};
+use mezzo_health::{Conditions, Level, Owner, agents, masters, memory, releases, tunnel, volumes};
 use mezzo_sdk::OperatorError;
 
 use crate::arguments::Global;
@@ -51,6 +51,7 @@ pub(crate) async fn status(global: &Global) -> Result<u8, Failure> {
 
     let mut findings = vec![masters::finding(&masters), masters::storage(&metrics)];
     findings.extend(agents::findings(&agents, &conditions));
+    findings.extend(memory::findings(&master, &agents, &conditions).await);
     findings.extend(tunnel::findings(&master).await);
     findings.extend(releases::finding(&masters, &agents));
     findings.extend([

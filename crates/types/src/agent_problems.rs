@@ -10,7 +10,7 @@ use mezzo_proto::v1::agent_problem::Kind;
 use crate::{CLUSTER_NETWORK, NetworkMode};
 
 /// Limits on the problems of one agent, which the master keeps in memory and sends to schedulers.
-const PROBLEMS_MAX: usize = 4;
+const PROBLEMS_MAX: usize = 5;
 const MESSAGE_BYTES_MAX: usize = 1024;
 const NETWORK_BYTES_MAX: usize = 64;
 
@@ -26,6 +26,8 @@ pub enum ProblemKind {
     DegradedNetwork(String),
     /// A task can bind the ports that the agent offers to other tasks.
     UnprotectedPorts,
+    /// The machine is short of memory, and tasks use more than they have requested.
+    Memory,
 }
 
 impl ProblemKind {
@@ -35,7 +37,7 @@ impl ProblemKind {
             Self::Disk => true,
             Self::Network(name) if name == CLUSTER_NETWORK => network.joins_cluster(),
             Self::Network(name) => network.networks().iter().any(|joined| joined.name == *name),
-            Self::DegradedNetwork(_) | Self::UnprotectedPorts => false,
+            Self::DegradedNetwork(_) | Self::UnprotectedPorts | Self::Memory => false,
         }
     }
 }
@@ -47,6 +49,7 @@ impl fmt::Display for ProblemKind {
             Self::Network(name) => write!(f, "the network '{name}' is broken"),
             Self::DegradedNetwork(name) => write!(f, "the network '{name}' is degraded"),
             Self::UnprotectedPorts => write!(f, "the offered ports are not protected"),
+            Self::Memory => write!(f, "memory is short"),
         }
     }
 }
@@ -68,6 +71,7 @@ impl AgentProblems {
                 Kind::Network => ProblemKind::Network(network),
                 Kind::DegradedNetwork => ProblemKind::DegradedNetwork(network),
                 Kind::UnprotectedPorts => ProblemKind::UnprotectedPorts,
+                Kind::Memory => ProblemKind::Memory,
             };
             problems.set(kind, Some(&printable(problem.message(), MESSAGE_BYTES_MAX)));
         }
@@ -82,6 +86,7 @@ impl AgentProblems {
                 ProblemKind::Network(name) => (Kind::Network, Some(name.clone())),
                 ProblemKind::DegradedNetwork(name) => (Kind::DegradedNetwork, Some(name.clone())),
                 ProblemKind::UnprotectedPorts => (Kind::UnprotectedPorts, None),
+                ProblemKind::Memory => (Kind::Memory, None),
             };
             v1::AgentProblem { kind: Some(kind as i32), network, message: Some(message.to_owned()) }
         });

@@ -13,6 +13,7 @@ mod finding;
 pub mod https;
 pub mod machines;
 pub mod masters;
+pub mod memory;
 pub mod notifications;
 mod problems;
 mod project_volume;

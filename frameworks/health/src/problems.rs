@@ -47,6 +47,7 @@ pub(crate) fn survey(survey: &mut Survey, info: &AgentInfo, conditions: &Conditi
             ProblemKind::Network(name) | ProblemKind::DegradedNetwork(name) => {
                 format!("agent/{host}/network/{name}")
             }
+            ProblemKind::Memory => format!("agent/{host}/memory"),
             ProblemKind::UnprotectedPorts => continue,
         };
         survey.add(&key, Subject::cluster(host), warning(kind, message, &[host]), "mezzo agents");
@@ -69,6 +70,8 @@ fn warning(kind: &ProblemKind, message: &str, hosts: &[&str]) -> Finding {
         ),
         ProblemKind::DegradedNetwork(_) => Check("networks")
             .warning(format!("{problem}, but new tasks are still placed there"), message),
+        ProblemKind::Memory => Check("memory")
+            .warning(format!("{problem}, so the kernel may soon kill a task there"), message),
         ProblemKind::UnprotectedPorts => Check("task-ports").warning(
             format!("{problem}, so a task can receive the traffic of other tasks there"),
             message,

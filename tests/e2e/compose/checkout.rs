@@ -20,7 +20,7 @@ x-base: &base
 
 pub(crate) struct Checkout {
     pub(crate) laptop: Machine,
-    agents: Vec<Machine>,
+    pub(crate) agents: Vec<Machine>,
     pub(crate) cluster: JoinedCluster,
     pub(crate) registry: Registry,
 }

@@ -205,6 +205,12 @@ impl ContainerCgroup {
         files::read_number(&cgroup_dir.dir.join(file))
     }
 
+    /// Returns the bytes of memory that the container uses, without its page cache.
+    pub fn unreclaimable_memory(&self) -> Result<u64, CgroupError> {
+        let cgroup_dir = self.cgroup_dir(Controller::Memory)?;
+        usage::unreclaimable_memory(&cgroup_dir.dir, cgroup_dir.version)
+    }
+
     /// Returns the bytes of shared memory that the container has allocated. Such memory can outlive
     /// the container.
     pub fn shared_memory(&self) -> Result<u64, CgroupError> {

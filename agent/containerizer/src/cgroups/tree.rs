@@ -14,9 +14,10 @@ use nix::fcntl::Flock;
 
 use super::{
     CgroupError, CgroupMounts, ContainerCgroup, Controller, Hierarchy, REVOCABLE_SUFFIX,
-    RevocableRoot, Version, block_io, files, limits,
+    RevocableRoot, Version, block_io, files, limits, usage,
 };
 use crate::host::directory_lock::lock_directory;
+use crate::host::memory::MemoryPool;
 use crate::host::open_directory::create_traversable;
 
 /// Name of the launcher's cgroup, a sibling of the containers' cgroups.
@@ -349,6 +350,14 @@ impl Cgroups {
             }
         }
         Ok(group)
+    }
+
+    /// Returns the limits that all containers share, for example because the agent itself runs in a
+    /// container.
+    pub(crate) fn memory_pools(&self) -> Vec<MemoryPool> {
+        let mut roots = self.inner.cgroup_dirs.iter();
+        let root = roots.find(|root| root.controllers.contains(&Controller::Memory));
+        root.map(|root| usage::memory_pools(&root.dir, root.version)).unwrap_or_default()
     }
 
     /// Returns the path of the agent's root cgroup, relative to each mount point.

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use super::{CgroupError, Version, files};
+use crate::host::memory::MemoryPool;
 
 /// Unit of user and system time on v1. USER_HZ is 100 on all supported architectures.
 const TICK_NS: u64 = 10_000_000;
@@ -42,6 +43,9 @@ pub struct MemoryUsage {
     pub cache_bytes: u64,
     pub mapped_bytes: u64,
     pub unevictable_bytes: u64,
+    /// All memory but the caches that the kernel can drop. Includes shared memory, and the kernel's
+    /// memory for pipes, sockets and page tables.
+    pub unreclaimable_bytes: u64,
     pub swap_bytes: u64,
     /// TCP socket buffers. Included in `bytes` on v2, but not on v1.
     pub tcp_bytes: u64,
@@ -83,7 +87,9 @@ pub(super) fn read_memory(
     usage: &mut Usage,
 ) -> Result<(), CgroupError> {
     let stat = files::read(&dir.join("memory.stat"))?;
+    let sum = |keys: &[&str]| keys.iter().map(|key| files::keyed_value(&stat, key)).sum::<u64>();
     let usage = usage.memory.get_or_insert_default();
+
     match version {
         Version::V1 => {
             usage.bytes = files::read_number(&dir.join("memory.usage_in_bytes"))?;
@@ -96,6 +102,8 @@ pub(super) fn read_memory(
             // Some kernels are built without TCP memory accounting.
             let tcp = files::read_number(&dir.join("memory.kmem.tcp.usage_in_bytes"));
             usage.tcp_bytes = tcp.unwrap_or(0);
+            let caches = sum(&["total_active_file", "total_inactive_file"]);
+            usage.unreclaimable_bytes = usage.bytes.saturating_sub(caches) + usage.tcp_bytes;
             usage.limit_bytes = limit(dir, "memory.limit_in_bytes")?;
             usage.soft_limit_bytes = limit(dir, "memory.soft_limit_in_bytes")?;
         }
@@ -110,6 +118,8 @@ pub(super) fn read_memory(
             // Without swap accounting there is no such file.
             usage.swap_bytes = files::read_number(&dir.join("memory.swap.current")).unwrap_or(0);
             usage.tcp_bytes = files::keyed_value(&stat, "sock");
+            let caches = sum(&["active_file", "inactive_file", "slab_reclaimable"]);
+            usage.unreclaimable_bytes = usage.bytes.saturating_sub(caches);
             usage.limit_bytes = limit(dir, "memory.max")?;
             // `memory.low` protects the requested memory; it corresponds to the v1 soft limit.
             usage.soft_limit_bytes = limit(dir, "memory.low")?;
@@ -128,6 +138,34 @@ pub(super) fn shared_memory(dir: &Path, version: Version) -> Result<u64, CgroupE
     Ok(files::keyed_value(&files::read(&dir.join("memory.stat"))?, key))
 }
 
+/// Returns the bytes that the kernel cannot reclaim without swap, in the cgroup `dir` and below it.
+pub(super) fn unreclaimable_memory(dir: &Path, version: Version) -> Result<u64, CgroupError> {
+    let mut usage = Usage::default();
+    read_memory(dir, version, &mut usage)?;
+    Ok(usage.memory.unwrap_or_default().unreclaimable_bytes)
+}
+
+/// Returns the memory of the cgroup `dir` and of its ancestors, as far as they have limits.
+pub(super) fn memory_pools(dir: &Path, version: Version) -> Vec<MemoryPool> {
+    let file = match version {
+        Version::V1 => "memory.limit_in_bytes",
+        Version::V2 => "memory.max",
+    };
+
+    let mut pools = Vec::new();
+    for dir in dir.ancestors() {
+        // The file is missing beyond the top of the hierarchy.
+        let Ok(total_bytes) = limit(dir, file) else { break };
+        if total_bytes != u64::MAX
+            && let Ok(used) = unreclaimable_memory(dir, version)
+        {
+            let available_bytes = total_bytes.saturating_sub(used);
+            pools.push(MemoryPool { total_bytes, available_bytes });
+        }
+    }
+    pools
+}
+
 /// Reads a limit, and maps the kernel's values for "unlimited" to `u64::MAX`.
 fn limit(dir: &Path, file: &str) -> Result<u64, CgroupError> {
     let bytes = files::read_number(&dir.join(file))?;
@@ -137,4 +175,25 @@ fn limit(dir: &Path, file: &str) -> Result<u64, CgroupError> {
 pub(super) fn read_pids(dir: &Path, usage: &mut Usage) -> Result<(), CgroupError> {
     usage.pids = Some(files::read_number(&dir.join("pids.current"))?);
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn memory_of_the_kernel_is_unreclaimable() {
+        let stat = "anon 10\nshmem 20\nsock 300\nslab_unreclaimable 400\nslab_reclaimable 70\n\
+                    active_file 100\ninactive_file 100\n";
+        let dir = tempfile::tempdir().unwrap();
+        for (name, text) in [
+            ("memory.stat", stat),
+            ("memory.current", "1000"),
+            ("memory.max", "max"),
+            ("memory.low", "0"),
+        ] {
+            std::fs::write(dir.path().join(name), text).unwrap();
+        }
+        assert_eq!(unreclaimable_memory(dir.path(), Version::V2).unwrap(), 730);
+    }
 }

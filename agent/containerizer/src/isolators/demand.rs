@@ -90,7 +90,7 @@ impl ContainerDemand {
     }
 
     /// Returns the memory request in bytes.
-    pub(super) fn memory_bytes(&self) -> u64 {
+    pub(crate) fn memory_bytes(&self) -> u64 {
         memory_bytes(self.resources.mem_mb())
     }
 

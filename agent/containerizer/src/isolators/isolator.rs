@@ -8,7 +8,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use mezzo_agent_container::Limitation;
 
-use super::{ContainerDemand, IsolationPlan};
+use super::{ContainerDemand, IsolationPlan, MemoryRank};
 use crate::Container;
 use crate::cgroups::{Controller, Usage};
 
@@ -22,7 +22,7 @@ pub type Breach = Pin<Box<dyn Future<Output = Result<Limitation, BoxError>> + Se
 /// optional.
 ///
 /// ```text
-/// prepare ─▶ isolate ─▶ attach ─▶ watch, shrink, update, usage, breached ─▶ cleanup
+/// prepare ─▶ isolate ─▶ attach ─▶ watch, shrink, update, rank, usage, breached ─▶ cleanup
 ///                       recover ─▶
 /// ```
 ///
@@ -91,6 +91,9 @@ pub trait Isolator: fmt::Debug + Send + Sync {
     async fn update(&self, _container: &Container) -> Result<(), BoxError> {
         Ok(())
     }
+
+    /// Applies the container's rank during a shortage of memory, or `None` afterwards. May block.
+    fn rank(&self, _container: &Container, _rank: Option<MemoryRank>) {}
 
     /// Adds the isolator's counters to `usage`.
     fn usage(&self, _container: &Container, _usage: &mut Usage) -> Result<(), BoxError> {

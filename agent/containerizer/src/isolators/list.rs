@@ -10,7 +10,7 @@ use mezzo_agent_accounting::Devices;
 use mezzo_agent_container::Limitation;
 use mezzo_telemetry::chain;
 
-use super::{BoxError, ContainerDemand, IsolationPlan, Isolator};
+use super::{BoxError, ContainerDemand, IsolationPlan, Isolator, MemoryRank};
 use crate::cgroups::{Controller, Usage};
 use crate::{Container, retry};
 
@@ -141,6 +141,12 @@ impl Isolators {
             isolator.update(container).await.map_err(isolator_error(isolator.name(), "update"))?;
         }
         Ok(())
+    }
+
+    pub(crate) fn rank(&self, container: &Container, rank: Option<MemoryRank>) {
+        for isolator in self.of(container) {
+            isolator.rank(container, rank);
+        }
     }
 
     pub(crate) fn usage(&self, container: &Container) -> Result<Usage, IsolatorError> {

@@ -21,6 +21,15 @@ pub struct MemoryIsolator {
     leftovers: Mutex<LeftoverMemory<ContainerCgroup>>,
 }
 
+/// A container's use of memory, compared with its request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MemoryRank {
+    Within,
+    Above,
+    /// No other container exceeds its request by more bytes.
+    FarthestAbove,
+}
+
 /// The highest OOM score adjustment. The kernel kills processes with this score before all other
 /// processes.
 const OOM_SCORE_ADJ_MAX: u32 = 1000;
@@ -39,6 +48,27 @@ impl MemoryIsolator {
 
     fn add(&self, Container { tenant, id, cgroup, .. }: &Container) {
         self.leftovers.lock().add(tenant, id, cgroup.clone());
+    }
+
+    /// Returns the OOM score adjustment of a running container with this hard limit.
+    fn score(&self, container: &Container, limit: Option<u64>, rank: Option<MemoryRank>) -> u32 {
+        let requested = container.demand.memory_bytes().max(MIN_MEMORY_BYTES);
+        if container.cgroup.is_revocable() || self.may_hold_leftovers(container) {
+            return OOM_SCORE_ADJ_MAX;
+        }
+        if limit.is_some_and(|limit| limit <= requested) {
+            return 0;
+        }
+
+        // The kernel adds the size of a process, in thousandths of the machine. With half the usual
+        // score, the sum for a process within its request stays below the highest rank.
+        let usual = oom_score_adj(requested, machine_bytes());
+        match rank {
+            None => usual,
+            Some(MemoryRank::Within) => usual / 2,
+            Some(MemoryRank::Above) => usual * 3 / 4,
+            Some(MemoryRank::FarthestAbove) => OOM_SCORE_ADJ_MAX - 1,
+        }
     }
 
     /// Returns whether ended containers of this container's tenant have left more shared memory
@@ -138,17 +168,15 @@ impl Isolator for MemoryIsolator {
             result?;
         }
 
-        let requested = demand.memory_bytes().max(MIN_MEMORY_BYTES);
-        let exceeds_request = limits.hard_bytes.is_none_or(|limit| limit > requested);
-        let score = if cgroup.is_revocable() || self.may_hold_leftovers(container) {
-            OOM_SCORE_ADJ_MAX
-        } else if exceeds_request {
-            oom_score_adj(requested, machine_bytes())
-        } else {
-            0
-        };
-        set_oom_score(cgroup, score);
+        set_oom_score(cgroup, self.score(container, limits.hard_bytes, None));
         Ok(())
+    }
+
+    fn rank(&self, container: &Container, rank: Option<MemoryRank>) {
+        // The limit is read from the cgroup, because the demand of a recovered container lacks it.
+        if let Ok(limit_bytes) = container.cgroup.memory_limit() {
+            set_oom_score(&container.cgroup, self.score(container, limit_bytes, rank));
+        }
     }
 
     fn usage(&self, container: &Container, usage: &mut Usage) -> Result<(), BoxError> {

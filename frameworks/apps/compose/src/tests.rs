@@ -1,6 +1,7 @@
 //! The meaning of translations, and their messages. The suite `compose` compares the notations with
 //! Docker Compose.
 
+mod container;
 mod lifecycle;
 mod networks;
 mod ports;
@@ -145,12 +146,9 @@ fn update_replaces_as_many_instances_as_parallelism_says() {
 }
 
 #[test]
-fn translates_placement_and_memory() {
-    let app = app(
-        "mem_limit: 1.5g, deploy: {placement: {constraints: [node.role==worker, node.hostname != a.b]}}",
-    );
+fn translates_placement() {
+    let app = app("deploy: {placement: {constraints: [node.role==worker, node.hostname != a.b]}}");
     assert_eq!(app.constraints, [["@name", "UNLIKE", r"a\.b"]]);
-    assert_eq!(app.mem, 1536.0);
 }
 
 #[test]

@@ -10,7 +10,7 @@ use mezzo_limits::{Budget, Excess};
 use mezzo_proto::v1::master::NetworkSettings;
 use mezzo_proto::v1::scheduler::Call;
 use mezzo_toolkit::PortRotation;
-use mezzo_types::{AgentId, IdSource, Now};
+use mezzo_types::{AgentId, IdSource, Now, ProblemKind};
 
 use crate::agents::Agents;
 use crate::census::Census;
@@ -157,6 +157,13 @@ impl Context {
 
     pub fn has_unreadable_records(&self, app: &PathId) -> bool {
         self.engine.holds.get(app).is_some_and(|hold| !hold.unreadable().is_empty())
+    }
+
+    /// Returns whether an agent should be the last choice for a launch. Its offers do not show the
+    /// memory that tasks use beyond their reservations.
+    pub fn is_short_of_memory(&self, agent: &AgentId) -> bool {
+        let problems = self.engine.conditions().get(agent).problems;
+        problems.iter().any(|(kind, _)| *kind == ProblemKind::Memory)
     }
 
     /// Returns whether the current round has room for another launch in `role`.

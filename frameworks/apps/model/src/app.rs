@@ -274,6 +274,11 @@ impl App {
         if self.is_pod() {
             return "raise the container's `mem`, and run `mezzo app apply -f FILE`".to_owned();
         }
+        if let Some(ResourceLimits { mem: Some(Limit::Unlimited), .. }) = self.resource_limits {
+            return "its machine was full; raise `mem_reservation` in the Compose file or `mem` in \
+                    the definition, and run `mezzo app apply -f FILE`"
+                .to_owned();
+        }
         // `--mem` sets only the request, which cannot exceed a separate limit.
         if let Some(ResourceLimits { mem: Some(Limit::Amount(_)), .. }) = self.resource_limits {
             return "raise `mem_limit` in the Compose file or `resourceLimits.mem` in the \

@@ -5,19 +5,17 @@ use mezzo_apps_model::{Limit, Patch};
 use super::Service;
 use crate::node::Node;
 
-/// CPUs that a service reserves by default, as with `mezzo app create`. It may use more.
-const DEFAULT_CPUS: f64 = 0.1;
-/// Memory that a service without a limit reserves. Many such services fit on a laptop.
-const DEFAULT_RESERVATION_MB: u64 = 256;
-/// Memory that a service without a limit may use. Common databases fit with their default settings.
-const DEFAULT_LIMIT_MB: u64 = 2048;
+/// The reservations of a service that sets none. Docker reserves nothing, so they are small enough
+/// for a large project to fit on a laptop.
+const DEFAULT_CPUS: f64 = 0.05;
+const DEFAULT_MEMORY_MB: u64 = 128;
 
 pub(super) fn write(service: &mut Service<'_>) {
     let node = service.node;
     let resources = node.get("deploy").get("resources");
     let limits = resources.get("limits");
     let reservations = resources.get("reservations");
-    limits.ignore(&["pids"], "the agent sets this limit");
+    limits.ignore(&["pids"], "the agent's --pids-limit applies");
     reservations.refuse(
         &["generic_resources"],
         "request GPUs with `devices`, or select agents with `placement`",
@@ -47,33 +45,42 @@ fn cpus(service: &mut Service<'_>, reservation: &Node<'_>, limit: &Node<'_>) {
 }
 
 fn memory(service: &mut Service<'_>, reservation: &Node<'_>, limit: &Node<'_>) {
-    let reserved = reservation.megabytes().or(limit.megabytes()).unwrap_or(DEFAULT_RESERVATION_MB);
-    let max = limit.megabytes().unwrap_or_else(|| {
-        let max = DEFAULT_LIMIT_MB.max(reserved * 2);
-        service.node.note(format!(
-            "has no mem_limit, so it reserves {reserved} MiB of memory and may use {max} MiB"
-        ));
-        max
-    });
+    let limit = limit.megabytes();
+    let default = limit.map_or(DEFAULT_MEMORY_MB, |max| kept_reservation_mb(service).min(max));
+    let reserved = reservation.megabytes().unwrap_or(default);
 
     service.definition.mem = Some(reserved as f64);
-    if max > reserved {
-        service.definition.resource_limits.mem = Some(Limit::Amount(max as f64));
-    } else if max < reserved {
-        reservation.error(format!("is {reserved} MiB, but must be at most the limit of {max} MiB"));
-    }
+    service.definition.resource_limits.mem = match limit {
+        None => Some(Limit::Unlimited),
+        Some(max) if max < reserved => reservation
+            .fail(format!("is {reserved} MiB, but must be at most the limit of {max} MiB")),
+        Some(max) => (max > reserved).then_some(Limit::Amount(max as f64)),
+    };
+}
+
+/// Returns the default for a service with a limit. Mezzo 0.2 reserved the whole limit, and the
+/// service must not lose that protection without a word, also if its limit changes.
+fn kept_reservation_mb(service: &Service<'_>) -> u64 {
+    let stored = service.project.deployed.app(&service.definition.id);
+    stored.map_or(0, |app| app.mem as u64).max(DEFAULT_MEMORY_MB)
 }
 
 fn gpu_count(device: &Node<'_>) -> Option<u32> {
-    let rule = "needs a number of GPUs, such as `count: 1`, because the master allocates them";
-    if !device.value.is_object() {
-        return device.fail(rule);
+    let count = if device.value.is_object() {
+        device.get("driver").choice(&["nvidia"]);
+        device.ignore(&["options"], "the agent sets up the GPUs");
+        device.refuse(&["device_ids"], "use `count`");
+        for capability in device.get("capabilities").items() {
+            capability.choice(&["gpu", "compute", "utility", "video", "graphics"]);
+        }
+        device.get("count")
+    } else {
+        device.clone()
+    };
+
+    if matches!(count.text().as_deref(), None | Some("all" | "-1")) {
+        device.warn("gets one GPU instead of all, because the master allocates them; set `count`");
+        return Some(1);
     }
-    device.get("driver").choice(&["nvidia"]);
-    device.ignore(&["options"], "the agent sets up the GPUs");
-    device.refuse(&["device_ids"], "use `count`");
-    for capability in device.get("capabilities").items() {
-        capability.choice(&["gpu", "compute", "utility", "video", "graphics"]);
-    }
-    device.get("count").text().and_then(|count| count.parse().ok()).or_else(|| device.fail(rule))
+    count.count()
 }

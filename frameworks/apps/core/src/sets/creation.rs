@@ -189,7 +189,8 @@ impl<'a> Creation<'a> {
             let agent = offer.agent();
             let crowding = placements.get(&self.app.id).map(|placement| placement.crowding(agent));
             let (_, mem_mb) = offer.room();
-            (crowding, !cx.volumes.has_project_on(&project, &agent.id), Reverse(mem_mb))
+            let is_new_agent = !cx.volumes.has_project_on(&project, &agent.id);
+            (cx.is_short_of_memory(&agent.id), crowding, is_new_agent, Reverse(mem_mb))
         });
 
         for offer in candidates {

@@ -134,8 +134,8 @@ impl Workload {
     }
 
     /// Launches each needed instance on the least crowded offer that fits, and avoids the agents
-    /// where starts fail. Among equally crowded agents, the agent with the fewest instances of all
-    /// apps wins, and then the largest offer.
+    /// where starts fail or memory is short. Among equally crowded agents, the agent with the
+    /// fewest instances of all apps wins, and then the largest offer.
     pub fn launch(
         &mut self,
         need: &Need,
@@ -174,7 +174,7 @@ impl Workload {
             let crowding = workload.instances.placement(app).crowding(agent);
             let is_unplanned = workload.slot_placed_on(&agent.id, cx).is_none();
             let load = (offer.launches(), cx.agents.count(&agent.id), Reverse(offer.room()));
-            (penalty, is_unplanned, crowding, load)
+            (penalty, is_unplanned, cx.is_short_of_memory(&agent.id), crowding, load)
         };
         let ranks = offers.iter().map(|offer| rank(self, offer, cx));
         let mut candidates = BinaryHeap::from_iter(ranks.zip(0_usize..).map(Reverse));

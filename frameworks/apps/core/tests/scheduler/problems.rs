@@ -93,3 +93,19 @@ fn bound_instance_without_volumes_waits_for_disk_space() {
     world.run(1.0);
     assert_eq!(world.ids("/node").len(), 1);
 }
+
+#[test]
+fn agent_that_is_short_of_memory_is_the_last_choice() {
+    let mut world = World::new(2);
+    world.cluster.set_problem(0, ProblemKind::Memory, Some("reserve more"));
+    world.run(1.0);
+    world.put(&[app("/web", 2, json!({}))]);
+    world.run(10.0);
+    assert_eq!(world.tasks("/web", |task| task.agent), [1, 1]);
+
+    world.cluster.set_problem(1, ProblemKind::Memory, Some("reserve more"));
+    world.run(1.0);
+    world.put(&[app("/late", 1, json!({}))]);
+    world.run(10.0);
+    assert_eq!(world.ids("/late").len(), 1);
+}

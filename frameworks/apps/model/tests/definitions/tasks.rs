@@ -142,6 +142,7 @@ fn memory_remedy_names_the_setting_that_limits_the_task() {
         (r#"{"id": "/a"}"#, "run `mezzo app update /a --mem SIZE`"),
         (r#"{"id": "/a", "mezzo": {"job": {}}}"#, "run `mezzo job update /a --mem SIZE`"),
         (r#"{"id": "/a", "resourceLimits": {"mem": 512}}"#, "raise `mem_limit`"),
+        (r#"{"id": "/a", "resourceLimits": {"mem": "unlimited"}}"#, "its machine was full"),
         (r#"{"id": "/a", "containers": [{"name": "c"}]}"#, "raise the container's `mem`"),
     ] {
         let remedy = serde_json::from_str::<App>(definition).unwrap().memory_remedy(end);
