@@ -7,3 +7,4 @@ mod lifecycle;
 mod memory;
 mod mounts;
 mod reference;
+mod settings;

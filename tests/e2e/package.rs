@@ -245,6 +245,7 @@ impl Sleeper {
             read(format!("/proc/{}/oom_score_adj", property(machine, AGENT, "MainPID")));
         assert_eq!(read(format!("/proc/{}/oom_score_adj", launcher.pid)), agent_score);
         assert_eq!(read(format!("/proc/{}/oom_score_adj", task.pid)), "0");
+        assert_eq!(read("/proc/sys/vm/max_map_count".to_owned()), "1048576");
     }
 
     fn assert_survived(&self, machine: &mut Machine, when: &str) {

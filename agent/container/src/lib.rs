@@ -37,7 +37,7 @@ pub use id_map::{
     HOST_ID_OF_ROOT, MAPPED_IDS, UNMAPPED_ID, host_id, id_in_container, namespace_owner,
 };
 pub use observed::ObservedState;
-pub use process::{Namespaces, ProcessSpec, ResourceLimit};
+pub use process::{Namespaces, ProcessSpec, ResourceLimit, SecretOwner};
 pub use resize::{Resize, Size};
 pub use rootfs::{
     Link, Mount, MountSource, OVERLAY_UPPER, OVERLAY_WORK, Overlay, Rootfs, SANDBOX_IN_IMAGE,

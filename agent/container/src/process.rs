@@ -1,5 +1,7 @@
 //! Low-level specification of a container's first process.
 
+use std::collections::BTreeMap;
+
 use crate::{Confinement, Mount, Rootfs};
 
 /// Specification of a container's first process. The containerizer and its isolators fill it in;
@@ -137,6 +139,22 @@ pub struct ProcessSpec {
     /// owner.
     #[prost(uint32, repeated, tag = "36")]
     pub secret_modes: Vec<u32>,
+    /// Owners by the indexes of `secrets`. The other files belong to `uid` and `gid`.
+    #[prost(btree_map = "uint32, message", tag = "37")]
+    pub secret_owners: BTreeMap<u32, SecretOwner>,
+    /// Values of kernel parameters, by their names. Those that begin with `net.` need
+    /// `join_network`, and the others `ipc_namespace`.
+    #[prost(btree_map = "string, string", tag = "38")]
+    pub sysctls: BTreeMap<String, String>,
+}
+
+/// The owner of a secret file, in the host's ids.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub struct SecretOwner {
+    #[prost(uint32, tag = "1")]
+    pub uid: u32,
+    #[prost(uint32, tag = "2")]
+    pub gid: u32,
 }
 
 /// Arguments of setrlimit(2).

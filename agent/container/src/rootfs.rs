@@ -83,6 +83,10 @@ pub struct Mount {
     /// Forbids executing the files of a [`MountSource::Tmpfs`].
     #[prost(bool, tag = "11")]
     pub tmpfs_no_exec: bool,
+    /// Covers a symbolic link at `target` instead of the link's destination. An older launcher
+    /// follows the link, as Docker does.
+    #[prost(bool, tag = "12")]
+    pub covers_link: bool,
 }
 
 impl Mount {

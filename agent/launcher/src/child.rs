@@ -24,7 +24,7 @@ use crate::enter::{BaseEnvironment, CHECK_OUTPUT, EnterPlan, merge_environments}
 use crate::failure::{Failure, Step, failure_record};
 use crate::launch::ExecPlan;
 use crate::protocol::{CHECK_OUTPUT_BYTES_MAX, EXIT_FD, PROC_FD, STATUS_FD};
-use crate::{file_systems, nested_namespace, rootfs, secrets};
+use crate::{file_systems, nested_namespace, rootfs, secrets, sysctls};
 
 /// File mode mask of a command: by default, only the owner can write the files that it creates.
 const UMASK: Mode = Mode::S_IWGRP.union(Mode::S_IWOTH);
@@ -192,6 +192,7 @@ fn prepare(
     if let Some(namespace) = &files.network_namespace {
         setns(namespace, CloneFlags::CLONE_NEWNET).map_err(failed_at(Step::Network))?;
     }
+    sysctls::apply(plan)?;
     if spec.mount_namespace {
         file_systems::set_up(plan)?;
     }

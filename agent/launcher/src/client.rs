@@ -146,7 +146,7 @@ impl LauncherClient {
         files: &LaunchFiles<BorrowedFd<'_>>,
         done: impl FnOnce(Outcome<i32>) + Send + 'static,
     ) {
-        spec.features = Features::BASELINE.0;
+        spec.features = Features::of_launch(&spec).0;
         self.request(Call::Launch(spec), &files.descriptors(), PendingCall::Done(Box::new(done)));
     }
 

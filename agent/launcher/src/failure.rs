@@ -57,12 +57,14 @@ pub enum Step {
     Network = 24,
     /// Entering the user namespace.
     UserNamespace = 25,
+    /// Setting a kernel parameter.
+    Sysctl = 26,
     /// Executing the command.
     Exec = protocol::STEP_EXEC,
 }
 
 impl Step {
-    const ALL: [Step; 25] = [
+    const ALL: [Step; 26] = [
         Step::Fork,
         Step::Session,
         Step::Cgroup,
@@ -87,6 +89,7 @@ impl Step {
         Step::Volume,
         Step::Network,
         Step::UserNamespace,
+        Step::Sysctl,
         Step::Exec,
     ];
 
@@ -145,6 +148,7 @@ impl fmt::Display for Failure {
             Step::Volume => f.write_str("mount a volume (see the task's stderr)"),
             Step::Network => f.write_str("enter the network namespace"),
             Step::UserNamespace => f.write_str("enter the user namespace"),
+            Step::Sysctl => f.write_str("set a kernel parameter (see the task's stderr)"),
             Step::Exec => f.write_str("execute the command"),
         }?;
 

@@ -8,6 +8,8 @@
 
 use std::fmt;
 
+use mezzo_agent_container::ProcessSpec;
+
 /// Error text for an unknown request type. Agents compare this text, so it must not change.
 pub(crate) const UNKNOWN_REQUEST: &str = "the request asks for nothing that this launcher knows";
 
@@ -17,7 +19,7 @@ const BASELINE_BITS: usize = 18;
 
 /// Names of the features after the baseline, in the order of their bits. Add new names only at the
 /// end.
-const NAMES: &[&str] = &[];
+const NAMES: &[&str] = &["owners of secrets", "kernel parameters"];
 
 /// A set of features, one bit for each.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -27,6 +29,13 @@ impl Features {
     /// The features that every supported launcher has. Each request requires all of them, so that
     /// an older launcher refuses the request instead of ignoring some of its fields.
     pub const BASELINE: Features = Features((1 << BASELINE_BITS) - 1);
+
+    /// Returns the features that a launch requires.
+    pub fn of_launch(spec: &ProcessSpec) -> Features {
+        let needs: [bool; NAMES.len()] = [!spec.secret_owners.is_empty(), !spec.sysctls.is_empty()];
+        let bits = (BASELINE_BITS..).zip(needs).map(|(bit, needed)| u64::from(needed) << bit);
+        Features(Self::BASELINE.0 | bits.sum::<u64>())
+    }
 
     /// The features of this set that this version does not support.
     pub fn unsupported(self) -> Features {
@@ -98,6 +107,15 @@ mod tests {
         let bit = BASELINE_BITS + NAMES.len();
         let unsupported = Features(Features::BASELINE.0 | (1 << bit)).unsupported();
         assert_eq!(unsupported.to_string(), format!("feature {bit}"));
+    }
+
+    #[test]
+    fn launch_requires_only_the_features_that_it_uses() {
+        let mut spec = ProcessSpec::default();
+        assert_eq!(Features::of_launch(&spec), Features::BASELINE);
+        spec.sysctls.insert("kernel.shmmax".to_owned(), "1".to_owned());
+        let added = Features(Features::of_launch(&spec).0 & !Features::BASELINE.0);
+        assert_eq!(added.to_string(), "kernel parameters");
     }
 
     #[test]

@@ -133,7 +133,8 @@ fn volume_failure(plan: &ExecPlan, target: &Path, error: &io::Error) -> Failure 
     Failure::new(Step::Volume, errno_of(error))
 }
 
-fn print_error(plan: &ExecPlan, message: impl Display) {
+/// Writes a line to the command's stderr.
+pub(crate) fn print_error(plan: &ExecPlan, message: impl Display) {
     let [_, _, stderr] = &plan.files.stdio;
     // Ignore a write error: the launch failure still reaches the launcher through the status pipe.
     let _ = write(stderr, format!("mezzo: {message}\n").as_bytes());

@@ -12,9 +12,9 @@ use nix::sys::stat::{SFlag, fstat};
 use crate::confinement::ConfinementPlan;
 use crate::credentials::{Credentials, init_needs_kill};
 use crate::launch_files::LaunchFiles;
-use crate::mounts;
 use crate::protocol::{CAP_KILL, EXIT_RECORD_SIZE, INIT_NAME, option};
 use crate::request_error::RequestError;
+use crate::{mounts, sysctls};
 
 /// Maximum length of a container id in bytes. The id is also used as a directory name.
 const MAX_ID: usize = 255;
@@ -144,6 +144,7 @@ fn check_spec(spec: &ProcessSpec) -> Result<(), RequestError> {
         return Err(RequestError::RelativeDirectoryInImage);
     }
 
+    sysctls::check(spec)?;
     mounts::check_mounts(&spec.mounts, spec.rootfs.is_some())?;
     check_environment(&spec.environment)
 }

@@ -83,6 +83,7 @@ mod socket_loan;
 mod socket_store;
 mod spawn;
 mod state;
+mod sysctls;
 mod table;
 mod terminals;
 #[cfg(test)]

@@ -200,7 +200,12 @@ impl<'a> OpenMount<'a> {
     /// joins the container later, such as a command check, would get a volume on `/` as its root
     /// directory.
     fn open_target(&self, is_directory: bool, owners: Owners) -> io::Result<OwnedFd> {
-        let target = open_or_create(self.target(), is_directory, owners)?;
+        let covered = if self.mount.covers_link { open_link(self.target()).ok() } else { None };
+        let target = match covered {
+            Some(file) => file,
+            None => open_or_create(self.target(), is_directory, owners)?,
+        };
+
         let found = fstat(&target)?;
         let root = stat("/")?;
         if (found.st_dev, found.st_ino) == (root.st_dev, root.st_ino) {
@@ -228,6 +233,12 @@ fn open_without_links(path: &Path) -> Result<OwnedFd, Errno> {
     let mut resolve = ResolveFlag::RESOLVE_NO_SYMLINKS;
     resolve.set(ResolveFlag::RESOLVE_BENEATH, path.is_relative());
     open_path(path, resolve)
+}
+
+/// Opens an absolute path in the container without following its last component.
+fn open_link(path: &Path) -> Result<OwnedFd, Errno> {
+    let how = OpenHow::new().flags(OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC);
+    openat2(AT_FDCWD, path, how.resolve(ResolveFlag::RESOLVE_NO_MAGICLINKS))
 }
 
 fn open_path(path: &Path, resolve: ResolveFlag) -> Result<OwnedFd, Errno> {

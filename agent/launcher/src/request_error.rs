@@ -37,6 +37,8 @@ pub(crate) enum RequestError {
     MountsNeedMountNamespace,
     #[error("a container with its own host name needs a UTS namespace")]
     HostnameNeedsUtsNamespace,
+    #[error("a container needs its own namespace for the kernel parameter {0:?}")]
+    SysctlNeedsNamespace(String),
     #[error("a command can be process 1 only in a container with an image and a PID namespace")]
     CannotNestPidNamespace,
     #[error("only a container with an image and no PID namespace can join another")]

@@ -6,7 +6,7 @@ use std::os::fd::OwnedFd;
 use std::os::unix::fs::{PermissionsExt, fchown};
 use std::path::PathBuf;
 
-use mezzo_agent_container::ProcessSpec;
+use mezzo_agent_container::{ProcessSpec, SecretOwner};
 use nix::fcntl::{OFlag, open};
 use nix::mount::{MsFlags, mount};
 use nix::sys::stat::Mode;
@@ -28,7 +28,8 @@ pub(crate) fn mount_secrets(spec: &ProcessSpec) -> io::Result<()> {
     let any_mode_has = |bits: u32| spec.secret_modes.iter().any(|mode| mode & bits != 0);
     let mut flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
     flags.set(MsFlags::MS_NOEXEC, !any_mode_has(0o111));
-    let options = if any_mode_has(0o077) { "mode=0511" } else { "mode=0500" };
+    let has_other_readers = any_mode_has(0o077) || !spec.secret_owners.is_empty();
+    let options = if has_other_readers { "mode=0511" } else { "mode=0500" };
 
     // Name the mount point by its descriptor instead of its path, because the task's user could
     // replace the path with a symbolic link.
@@ -43,12 +44,14 @@ pub(crate) fn mount_secrets(spec: &ProcessSpec) -> io::Result<()> {
 
     let ramfs_root = open_secrets_dir()?;
     let ramfs_path = PathBuf::from(descriptor_path(&ramfs_root));
-    for (number, secret) in spec.secrets.iter().enumerate() {
-        let mode = spec.secret_modes.get(number).copied().unwrap_or(PRIVATE_FILE_MODE);
+    let user = SecretOwner { uid: spec.uid, gid: spec.gid };
+    for (number, secret) in (0_u32..).zip(&spec.secrets) {
+        let owner = spec.secret_owners.get(&number).unwrap_or(&user);
+        let mode = spec.secret_modes.get(number as usize).copied().unwrap_or(PRIVATE_FILE_MODE);
         let mut file = File::create_new(ramfs_path.join(number.to_string()))?;
         file.set_permissions(Permissions::from_mode(mode))?;
         file.write_all(secret)?;
-        fchown(&file, Some(spec.uid), Some(spec.gid))?;
+        fchown(&file, Some(owner.uid), Some(owner.gid))?;
     }
     fchown(&ramfs_root, Some(spec.uid), Some(spec.gid))?;
 

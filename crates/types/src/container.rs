@@ -23,11 +23,14 @@ mod port_mapping;
 mod rlimits;
 mod segments;
 mod stop_signal;
+mod sysctl;
 mod view;
 mod volumes;
 
 #[cfg(test)]
 mod tests;
+
+use std::collections::BTreeMap;
 
 use mezzo_proto::v1;
 use mezzo_proto::v1::container_info::Type;
@@ -38,7 +41,7 @@ pub use allow_from::AllowFrom;
 pub use capabilities::{CapabilityRequest, capability_bit};
 pub use dns::DnsRequest;
 pub use external_volume::{ExternalVolumeRequest, VOLUME_DRIVERS_MAX, validate_volume_name};
-pub use host_paths::{ALLOWED_HOST_PATHS_MAX, allows_host_path};
+pub use host_paths::{ALLOWED_HOST_PATHS_MAX, allows_host_path, is_time_zone_file};
 pub use io_limits::IoLimits;
 pub use logs::LogRequest;
 pub use network::{
@@ -50,6 +53,7 @@ pub use port_mapping::{PortMapping, PortProtocol};
 pub use rlimits::Rlimit;
 pub use segments::{SEGMENT_BYTES_MAX, Segments, segment_keys};
 pub use stop_signal::parse_stop_signal;
+pub use sysctl::is_container_sysctl;
 pub use view::{
     DELIVERED_FILES_MAX, DeliveredFile, DeliveryRequest, ViewRequest, viewed_volume_ids,
 };
@@ -94,6 +98,8 @@ pub struct ContainerRequest {
     pub shm_bytes: Option<u64>,
     /// Resource limits, at most one of each kind.
     pub rlimits: Vec<Rlimit>,
+    /// Values of kernel parameters, by their names.
+    pub sysctls: BTreeMap<String, String>,
     pub io_limits: IoLimits,
     pub capabilities: CapabilityRequest,
     pub seccomp: SeccompRequest,
@@ -212,8 +218,10 @@ impl ContainerRequest {
         request.bandwidth = info.bandwidth.unwrap_or_default();
 
         request.check_volume_paths()?;
+        request.check_file_owners()?;
         request.check_external_volumes()?;
         request.check_deliveries()?;
+        request.check_sysctls()?;
         let is_invalid = |name: &&String| {
             name.len() > HOSTNAME_BYTES_MAX || name.contains(|c: char| !c.is_ascii_graphic())
         };

@@ -78,7 +78,8 @@ pub use container::{
     IoLimits, LogRequest, NO_NETWORK, NetworkMode, NetworkRequest, PortMapping, PortProtocol,
     Rlimit, SEGMENT_BYTES_MAX, SeccompRequest, Segments, TmpfsRequest, VOLUME_DRIVERS_MAX,
     ViewRequest, VolumeRequest, VolumeSource, allows_host_path, capability_bit, is_cluster_network,
-    parse_stop_signal, segment_keys, validate_volume_name, viewed_volume_ids,
+    is_container_sysctl, is_time_zone_file, parse_stop_signal, segment_keys, validate_volume_name,
+    viewed_volume_ids,
 };
 pub use container::{ContainerNeed, UnmetNeed};
 pub use dns_label::dns_label;

@@ -70,6 +70,9 @@ fi
 mount -t proc proc "$root/proc"
 cat /proc/sys/kernel/random/uuid >"$directory/boot_id"
 mount --bind "$directory/boot_id" "$root/proc/sys/kernel/random/boot_id"
+# The agent's unit must not change the host's value.
+echo 65530 >"$directory/max_map_count"
+mount --bind "$directory/max_map_count" "$root/proc/sys/vm/max_map_count"
 mount -t sysfs -o ro sysfs "$root/sys"
 while read -r type mountpoint options; do
     if [ "$mountpoint" != /sys/fs/cgroup ] && ! mountpoint -q "$root/sys/fs/cgroup"; then

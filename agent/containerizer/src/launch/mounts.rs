@@ -12,7 +12,9 @@ use mezzo_agent_container::{
 use mezzo_agent_images::{DirectoryCopy, Image};
 use mezzo_agent_launcher::SECRETS;
 use mezzo_agent_sys::FileAccess;
-use mezzo_types::{ContainerRequest, TmpfsRequest, ViewRequest, VolumeRequest, VolumeSource};
+use mezzo_types::{
+    ContainerRequest, TmpfsRequest, ViewRequest, VolumeRequest, VolumeSource, is_time_zone_file,
+};
 use tokio_util::sync::CancellationToken;
 
 use super::logs;
@@ -114,6 +116,10 @@ impl Sources<'_> {
             let mut read_only = *read_only;
             let mut source_inode = 0;
             let source = match source {
+                VolumeSource::HostPath(path) if read_only && is_time_zone_file(path) => {
+                    mounts.extend(time_zone(Path::new(path), target));
+                    continue;
+                }
                 VolumeSource::HostPath(path) => self.host_path(path, read_only).map(|host_path| {
                     source_inode = host_path.inode;
                     host_path.into_source()
@@ -484,6 +490,14 @@ fn volume_at<'a>(
         Some((volume, Path::new(path).strip_prefix(&volume.container_path).ok()?))
     });
     containing.min_by_key(|(_, rest)| rest.components().count())
+}
+
+/// Mounts a file with the machine's time zone, if the machine has that file. In most images,
+/// `/etc/localtime` is a link to the zone UTC, which must keep its content.
+fn time_zone(path: &Path, target: &str) -> Option<Mount> {
+    let file = path.canonicalize().ok().filter(|file| file.is_file())?;
+    let source = MountSource::Path(path_bytes(file));
+    Some(Mount { covers_link: target.starts_with('/'), ..Mount::new(target, source, true) })
 }
 
 fn mount(

@@ -239,6 +239,7 @@ fn add_environment_and_secrets(
         secret_files::contents(spec, request, &config.secrets, &variables, cancellation)
             .map_err(invalid_task)?;
     plan.process.secret_modes = secret_files::modes(request);
+    plan.process.secret_owners = secret_files::owners(request).map_err(invalid_task)?;
     plan.process.environment = variables
         .iter()
         .map(|(name, value)| [name.as_bytes(), b"=", value.as_bytes()].concat())

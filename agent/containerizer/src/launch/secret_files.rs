@@ -7,7 +7,7 @@ use std::os::fd::AsFd;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-use mezzo_agent_container::ContainerSpec;
+use mezzo_agent_container::{ContainerSpec, MAPPED_IDS, SecretOwner, host_id};
 use mezzo_agent_launcher::{IMAGE_FILE_MODE, PRIVATE_FILE_MODE, SECRETS};
 use mezzo_types::{ContainerRequest, FileRequest, TemplateError, VolumeSource, render_template};
 use nix::sys::stat::{Mode, mkdirat};
@@ -34,6 +34,8 @@ pub(super) enum SecretFileError {
          secret files; use fewer or smaller secrets"
     )]
     TooLarge { path: String },
+    #[error("the owner of the file '{path}' is too large; ids must be below {MAPPED_IDS}")]
+    UnmappedOwner { path: String },
     #[error("the template of the file '{path}' is not UTF-8 text")]
     BinaryTemplate { path: String },
     #[error("could not render the template of the file '{path}'")]
@@ -83,6 +85,22 @@ pub(super) fn contents(
 pub(super) fn modes(request: &ContainerRequest) -> Vec<u32> {
     let default = if request.image.is_some() { IMAGE_FILE_MODE } else { PRIVATE_FILE_MODE };
     files(request).map(|(_, file)| file.mode.unwrap_or(default)).collect()
+}
+
+/// Returns the owners of the secret volumes that name an owner, by the volumes' positions.
+pub(super) fn owners(
+    request: &ContainerRequest,
+) -> Result<BTreeMap<u32, SecretOwner>, SecretFileError> {
+    let mut owners = BTreeMap::new();
+    for (number, (path, file)) in (0..).zip(files(request)) {
+        let Some((uid, gid)) = file.owner else { continue };
+        let on_host = |id| {
+            let id = if request.has_user_namespace() { host_id(id) } else { Some(id) };
+            id.ok_or_else(|| SecretFileError::UnmappedOwner { path: path.to_owned() })
+        };
+        owners.insert(number, SecretOwner { uid: on_host(uid)?, gid: on_host(gid)? });
+    }
+    Ok(owners)
 }
 
 /// Creates the mount point of the files, and a symbolic link for each relative path. A file with an

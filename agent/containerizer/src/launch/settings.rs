@@ -43,6 +43,7 @@ pub(super) fn apply(
     set_namespaces(request, policy, process)?;
     set_capabilities(request, policy, process)?;
     process.terminal = request.terminal;
+    process.sysctls.clone_from(&request.sysctls);
     let limits = request.rlimits.iter().map(|limit| resource_limit(*limit, policy));
     process.rlimits = limits.collect::<Result<_, _>>()?;
     Ok(())

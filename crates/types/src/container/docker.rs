@@ -122,6 +122,7 @@ impl ContainerRequest {
                 let rule = "use NAME=SOFT[:HARD], for example nofile=1024:4096";
                 self.add_rlimit(Rlimit::parse_ulimit(value).ok_or_else(|| invalid(rule))?)?;
             }
+            ("sysctl", _) => self.read_sysctl(value, invalid)?,
             ("cap-add", _) => self.capabilities.added |= parse_capability(value, invalid)?,
             ("cap-drop", _) => self.capabilities.dropped |= parse_capability(value, invalid)?,
             ("security-opt", _) => self.read_security_option(value, invalid)?,

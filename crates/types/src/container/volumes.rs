@@ -66,6 +66,8 @@ pub struct FileRequest {
     pub secret: v1::Secret,
     /// Permission bits; `None` for the agent's default.
     pub mode: Option<u32>,
+    /// User and group id in the container; `None` for the task's user.
+    pub owner: Option<(u32, u32)>,
     /// The secret's value is a [template](crate::render_template).
     pub is_template: bool,
 }
@@ -159,9 +161,15 @@ impl VolumeSource {
                 if source.file_mode() > FileRequest::MODE_MAX {
                     return Err(invalid("source.file_mode must be at most 0777 (decimal 511)"));
                 }
+                if source.file_uid.is_some() != source.file_gid.is_some() {
+                    return Err(invalid(
+                        "set both source.file_uid and source.file_gid, or neither",
+                    ));
+                }
                 Ok(Self::Secret(FileRequest {
                     secret: source.secret.clone().ok_or_else(|| missing("secret"))?,
                     mode: source.file_mode,
+                    owner: source.file_uid.zip(source.file_gid),
                     is_template: source.r#type() == Type::Template,
                 }))
             }
@@ -248,6 +256,19 @@ impl ContainerRequest {
             let rule = "an absolute container path needs an image; set an image for the container, \
                         or use a path relative to the sandbox";
             return Err(ContainerError::with_value("the volume at", &volume.target, rule));
+        }
+        Ok(())
+    }
+
+    /// Refuses the owner of a file in a container without an image, whose ids are the host's.
+    pub(super) fn check_file_owners(&self) -> Result<(), ContainerError> {
+        for VolumeRequest { target, source, .. } in &self.volumes {
+            if self.image.is_none()
+                && matches!(source, VolumeSource::Secret(FileRequest { owner: Some(_), .. }))
+            {
+                let rule = "a file can have another owner only in an image; remove the owner";
+                return Err(ContainerError::with_value("the volume at", target, rule));
+            }
         }
         Ok(())
     }

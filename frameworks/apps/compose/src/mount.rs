@@ -1,6 +1,7 @@
 //! Reads an item of a service's `volumes`, in the short or the long notation.
 
 use mezzo_apps_model::{PathId, ProjectMount, VolumeMode};
+use mezzo_types::is_time_zone_file;
 
 use crate::node::Node;
 
@@ -32,13 +33,16 @@ pub(crate) enum Source {
     Tmpfs(String),
     DockerSocket,
     /// A file with the machine's time zone.
-    TimeZone,
+    TimeZone(String),
+    /// A device that every container has.
+    Device(String),
 }
 
 impl Source {
     fn of_path(path: String) -> Source {
         match path.as_str() {
-            "/etc/localtime" | "/etc/timezone" => Source::TimeZone,
+            "/dev/null" | "/dev/zero" | "/dev/random" | "/dev/urandom" => Source::Device(path),
+            _ if is_time_zone_file(&path) => Source::TimeZone(path),
             _ if path.ends_with("docker.sock") => Source::DockerSocket,
             _ => Source::Path(path),
         }

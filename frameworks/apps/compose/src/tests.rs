@@ -66,7 +66,7 @@ fn reports_all_errors_with_their_paths() {
     assert_eq!(
         paths(&translation.messages.errors),
         "a.build a.cap_add[0] a.enviroment a.ports[1] b.command b.depends_on[0] \
-         b.deploy.resources.limits.cpu b.deploy.resources.limits.memory b.image b.volumes[1] \
+         b.deploy.resources.limits.cpu b.deploy.resources.limits.memory b.image \
          b.volumes[2] b.volumes[3] b.x-mezzo.route volume"
     );
     assert!(translation.messages.errors.iter().any(|error| error.text.ends_with("'environment'?")));
@@ -76,7 +76,7 @@ fn reports_all_errors_with_their_paths() {
 fn warns_about_settings_that_do_less_than_in_docker() {
     let translation = read(
         "networks: {back: }\n\
-         services: {a: {image: a$TAG, sysctls: [a=1], dns: 192.0.2.1, logging: {driver: gelf}}, \
+         services: {a: {image: a$TAG, sysctls: [vm.swappiness=1], dns: 192.0.2.1, logging: {driver: gelf}}, \
          b: {image: b, networks: [back]}}",
     );
     assert_eq!(apps(&translation).len(), 2);

@@ -258,7 +258,10 @@ impl App {
         if !self.labels.contains_key(COMPOSE_SERVICE_LABEL) || self.mezzo.image_volumes.is_none() {
             return Vec::new();
         }
-        self.container_request().map(|request| request.needs()).unwrap_or_default()
+        let owners = self.mezzo.file_owners.values().map(|owner| owner.uid.max(owner.gid));
+        let mut needs = Vec::from_iter(owners.map(mezzo_types::ContainerNeed::Id));
+        needs.extend(self.container_request().map(|request| request.needs()).unwrap_or_default());
+        needs
     }
 
     /// Returns the volumes that are created on reserved disk space, with their names.

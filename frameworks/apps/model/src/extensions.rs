@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    AllowFrom, Autoscale, ConfigFile, DockerCheck, FileMode, ImageVolumes, Job, Lifecycle, PathId,
-    ProjectMount, Route, Seconds,
+    AllowFrom, Autoscale, ConfigFile, DockerCheck, FileMode, FileOwner, ImageVolumes, Job,
+    Lifecycle, PathId, ProjectMount, Route, Seconds,
 };
 
 /// The key `mezzo` of an app. With the default value, the app behaves as in Marathon.
@@ -49,6 +49,11 @@ pub struct Extensions {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[cfg_attr(test, ts(as = "Option<BTreeMap<String, String>>", optional))]
     pub secret_file_modes: BTreeMap<String, FileMode>,
+    /// Owners of `files` and of secret volumes by their paths in the container, which needs an
+    /// image. The default is the task's user.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub file_owners: BTreeMap<String, FileOwner>,
     /// A deployment fails if no further instance becomes ready for this time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub progress_deadline: Option<Seconds>,

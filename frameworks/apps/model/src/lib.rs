@@ -82,7 +82,7 @@ pub use deployment::{
 pub use docker_check::DockerCheck;
 pub use extensions::{Extensions, GiveUp, Instances, OnFailure, PreStop, Promote, RestartPolicy};
 pub use external_volume::{PluginVolume, VolumeAccess};
-pub use file::{ConfigFile, FileMode, FileModeError};
+pub use file::{ConfigFile, FileMode, FileModeError, FileOwner};
 pub use haproxy::{IgnoredLabel, LabelRoutes};
 pub use host_name::is_host_name;
 pub use image_volumes::{DeclaredImage, ImageVolumes};

@@ -206,6 +206,7 @@ fn join_extensions(release: &Extensions, settings: &Extensions) -> Extensions {
         files: release.files.clone(),
         volumes: release.volumes.clone(),
         secret_file_modes: release.secret_file_modes.clone(),
+        file_owners: release.file_owners.clone(),
         allow_from: release.allow_from.clone(),
         lifecycle: release.lifecycle,
         healthcheck: release.healthcheck.clone(),

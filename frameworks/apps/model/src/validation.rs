@@ -52,6 +52,7 @@ impl App {
             mounts::validate,
             files::contents,
             files::secret_modes,
+            files::owners,
             expansion,
             pod::validate,
             container::validate,

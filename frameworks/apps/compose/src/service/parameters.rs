@@ -1,6 +1,7 @@
 //! The keys that become Docker parameters, which are the long options of `docker run`.
 
 use mezzo_apps_model::{App, Container, Docker, Parameter};
+use mezzo_types::{ContainerRequest, is_container_sysctl};
 
 use super::{Service, push_unique};
 use crate::node::Node;
@@ -121,6 +122,34 @@ pub(super) fn write(service: &mut Service<'_>) {
     }
 
     extra_hosts(service, &node.get("extra_hosts"));
+    sysctls(service, &node.get("sysctls"));
+}
+
+/// The scheduler checks that the service has the namespace of each parameter for itself.
+fn sysctls(service: &mut Service<'_>, node: &Node<'_>) {
+    // The order must restart nothing.
+    let mut pairs = node.pairs();
+    pairs.sort_by(|left, right| left.0.cmp(&right.0));
+
+    let mut ignored = Vec::new();
+    for (name, value) in pairs {
+        let value = format!("{name}={}", value.unwrap_or_default());
+        if !is_container_sysctl(&name) {
+            ignored.push(name);
+        } else if let Err(error) = ContainerRequest::check_docker_parameter("sysctl", &value) {
+            node.error(error);
+        } else {
+            let parameter = Parameter { key: "sysctl".to_owned(), value };
+            service.definition.container.docker.parameters.push(parameter);
+        }
+    }
+
+    if !ignored.is_empty() {
+        node.warn(format!(
+            "has no effect for {}, because only the agent's machine can set such parameters",
+            ignored.join(", ")
+        ));
+    }
 }
 
 /// Returns `SOURCE:TARGET:PERMISSIONS` for both notations.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use mezzo_apps_model::{ConfigFile, FileMode, Volume};
+use mezzo_apps_model::{ConfigFile, FileMode, FileOwner, Volume};
 use mezzo_types::{FileRequest, SECRET_BYTES_MAX, SecretName};
 
 use super::Service;
@@ -16,6 +16,7 @@ struct Reference<'a> {
     content: &'a Content<'a>,
     target: String,
     mode: Option<FileMode>,
+    owner: Option<FileOwner>,
 }
 
 pub(super) fn write(service: &mut Service<'_>) {
@@ -44,9 +45,10 @@ impl<'a> Reference<'a> {
     ) -> Option<Reference<'a>> {
         let mut target = None;
         let mut mode = None;
+        let mut owner = None;
         let mut source = item.clone();
         if item.value.is_object() {
-            item.ignore(&["uid", "gid"], "the file belongs to the service's `user`");
+            owner = read_owner(item);
             target = item.get("target").text();
             mode = item
                 .get("mode")
@@ -62,7 +64,21 @@ impl<'a> Reference<'a> {
 
         let target = target.unwrap_or_else(|| key.clone());
         let target = if target.starts_with('/') { target } else { format!("{directory}/{target}") };
-        Some(Reference { key, content, target, mode })
+        Some(Reference { key, content, target, mode, owner })
+    }
+
+    fn record_owner(&self, service: &mut Service<'_>) {
+        if let Some(owner) = self.owner {
+            service.definition.mezzo.file_owners.insert(self.target.clone(), owner);
+        }
+    }
+}
+
+/// As in Docker, the missing half of an owner is root.
+fn read_owner(item: &Node<'_>) -> Option<FileOwner> {
+    match (item.get("uid").count(), item.get("gid").count()) {
+        (None, None) => None,
+        (uid, gid) => Some(FileOwner { uid: uid.unwrap_or(0), gid: gid.unwrap_or(0) }),
     }
 }
 
@@ -100,13 +116,14 @@ fn secret_name(service: &mut Service<'_>, reference: &Reference<'_>) -> Option<S
 fn mount_secret(service: &mut Service<'_>, key: &str, name: &str, reference: &Reference<'_>) {
     service.definition.add_secret(key, name);
     service.add_volume(Volume::secret(&reference.target, key));
+    reference.record_owner(service);
     if let Some(mode) = reference.mode {
         service.definition.mezzo.secret_file_modes.insert(reference.target.clone(), Some(mode));
     }
 }
 
 fn mount_config(service: &mut Service<'_>, reference: &Reference<'_>) {
-    let Reference { key, content, target, mode } = reference;
+    let Reference { key, content, target, mode, .. } = reference;
     let file = match content.source(key, service.project) {
         None => return,
         // Only the store of secrets holds content outside a definition.
@@ -122,7 +139,10 @@ fn mount_config(service: &mut Service<'_>, reference: &Reference<'_>) {
     };
 
     match file {
-        Ok(file) => service.add_file(ConfigFile { mode: mode.or(file.mode), ..file }),
+        Ok(file) => {
+            service.add_file(ConfigFile { mode: mode.or(file.mode), ..file });
+            reference.record_owner(service);
+        }
         Err(error) => content.node.error(error),
     }
 }

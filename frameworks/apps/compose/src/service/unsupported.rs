@@ -22,7 +22,6 @@ const REFUSED: &[(&[&str], &str)] = &[
 const IGNORED: &[(&[&str], &str)] = &[
     (&["annotations", "attach", "develop", "pull_refresh_after"], "only Docker's tools read it"),
     (&["platform"], "each agent pulls the image for its own platform"),
-    (&["sysctls"], "tasks cannot change kernel parameters"),
     (&["domainname", "mac_address"], "the cluster network assigns names and addresses"),
     (
         &["blkio_config", "cgroup_parent", "pids_limit", "storage_opt"],

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use mezzo_apps_model::{
     ExternalVolume, FILES_BYTES_MAX, FILES_MAX, ImageVolumes, PathId, ProjectMount,
-    UnreachableStrategy, Volume,
+    UnreachableStrategy, Volume, VolumeMode,
 };
 use serde_json::Value;
 
-use super::{Service, paths, volumes_from};
+use super::{Service, paths, ports, volumes_from};
 use crate::mount::{Mount, Source};
 use crate::node::Node;
 use crate::report::{EXTENSION, Report};
@@ -48,19 +48,40 @@ pub(super) fn write(service: &mut Service<'_>) {
                 let mode = if *is_read_only { "ro" } else { "rw" };
                 service.parameter("tmpfs", format!("{target}:{mode}{options}"), origin);
             }
-            Source::DockerSocket => origin.error(
-                "agents have no Docker daemon; remove the mount, and use x-mezzo.routes instead \
-                 of a proxy that watches Docker",
-            ),
-            Source::TimeZone => {
-                origin.warn("is skipped, because agents may differ; set the variable TZ");
-            }
+            Source::DockerSocket => docker_socket(service, origin),
+            Source::TimeZone(path) => time_zone(service, mount, path),
+            Source::Device(path) => service.parameter("device", format!("{path}:{target}"), origin),
         }
     }
 
     service.definition.mezzo.image_volumes =
         Some(ImageVolumes { temporary, ..ImageVolumes::default() });
     check_total_size(service);
+}
+
+/// Most services use the socket only for optional features. A proxy finds its routes through it.
+fn docker_socket(service: &Service<'_>, origin: &Node<'_>) {
+    if ports::publishes(service.node, 80) || ports::publishes(service.node, 443) {
+        origin.error(
+            "agents have no Docker daemon, so this proxy would route nothing; remove the service, \
+             and pass --route SERVICE=URL for each of its sites",
+        );
+    } else {
+        origin.warn(
+            "is not mounted, because agents have no Docker daemon; turn off the features that \
+             need it, and remove the mount",
+        );
+    }
+}
+
+/// The mount is always read-only, because a service must not change the machine's zone.
+fn time_zone(service: &mut Service<'_>, mount: &Mount<'_>, path: &str) {
+    service.output.has_host_paths = true;
+    if service.project.options.allowed_host_paths.is_some() {
+        service.add_volume(Volume::host(&mount.target, path, VolumeMode::Ro));
+    } else {
+        mount.origin.warn("is not mounted until all agents are upgraded; set the variable TZ");
+    }
 }
 
 /// Refuses directories that fit into a release only one at a time, and names one that can stay out.

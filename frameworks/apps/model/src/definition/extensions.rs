@@ -6,8 +6,8 @@ use serde::Serialize;
 
 use super::{Patch, is_default};
 use crate::{
-    AllowFrom, ConfigFile, DockerCheck, FileMode, ImageVolumes, Instances, Lifecycle, OnFailure,
-    Overlap, PathId, PreStop, ProjectMount, Promote, RestartPolicy, Route, Seconds,
+    AllowFrom, ConfigFile, DockerCheck, FileMode, FileOwner, ImageVolumes, Instances, Lifecycle,
+    OnFailure, Overlap, PathId, PreStop, ProjectMount, Promote, RestartPolicy, Route, Seconds,
 };
 
 /// The fields of the [`Extensions`](crate::Extensions) that a request sets.
@@ -37,6 +37,8 @@ pub struct ExtensionFields {
     /// `None` removes the stored mode of a path.
     #[serde(skip_serializing_if = "is_default")]
     pub secret_file_modes: BTreeMap<String, Option<FileMode>>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub file_owners: BTreeMap<String, FileOwner>,
     #[serde(skip_serializing_if = "is_default")]
     pub restart: Option<RestartPolicy>,
     #[serde(skip_serializing_if = "is_default")]

@@ -18,10 +18,15 @@ pub(super) fn fill_in(app: &mut App, request: &Value, old: Option<&App>, setting
         app.mezzo = old.mezzo.clone();
     }
 
-    // Marathon's clients remove a volume without knowing of its mode.
+    // Marathon's clients remove a volume without knowing of its mode or its owner.
     for path in old.iter().flat_map(|old| old.mezzo.secret_file_modes.keys()) {
         if !app.may_mount_secret_at(path) {
             app.mezzo.secret_file_modes.remove(path);
+        }
+    }
+    for path in old.iter().flat_map(|old| old.mezzo.file_owners.keys()) {
+        if !app.has_file_at(path) {
+            app.mezzo.file_owners.remove(path);
         }
     }
     app.secret_versions = old.map(|old| old.secret_versions.clone()).unwrap_or_default();

@@ -6,7 +6,7 @@ use v1::container_info::{DockerInfo, MesosInfo, Type, docker_info};
 use v1::network_info::PortMapping;
 use v1::volume::{Mode, Source, source};
 
-use super::{labels, secret, views};
+use super::{files, labels, secret, views};
 use crate::names::host_name;
 use crate::{
     AllowFrom, App, Container, Docker, Engine, ExternalVolume, IpcMode, Launch, LinuxInfo, Network,
@@ -182,7 +182,7 @@ fn volume(app: &App, volume: &Volume) -> v1::Volume {
         r#type: Some(source::Type::Secret as i32),
         secret: secret(app, name),
         file_mode: app.mezzo.secret_file_modes.get(&volume.container_path).map(|mode| mode.bits()),
-        ..Source::default()
+        ..files::owned_source(app, &volume.container_path)
     });
     let named = volume.external.as_ref().map(|external| Source {
         r#type: Some(source::Type::DockerVolume as i32),

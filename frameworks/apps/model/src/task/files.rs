@@ -44,6 +44,12 @@ impl App {
         })
     }
 
+    /// Returns whether an app, which is no pod, has a file or a secret volume at `path`.
+    pub(crate) fn has_file_at(&self, path: &str) -> bool {
+        let mut files = self.mezzo.files.iter();
+        !self.is_pod() && (self.may_mount_secret_at(path) || files.any(|file| file.path == path))
+    }
+
     /// Checks the paths of the files against each other, the volumes and the image, as the master
     /// will.
     pub(crate) fn check_file_paths(&self) -> Result<(), ContainerError> {
@@ -63,7 +69,7 @@ pub(super) fn add(app: &App, container: &mut Option<v1::ContainerInfo>) {
         r#type: v1::container_info::Type::Mesos as i32,
         ..v1::ContainerInfo::default()
     });
-    container.volumes.extend(app.mezzo.files.iter().map(volume));
+    container.volumes.extend(app.mezzo.files.iter().map(|file| volume(app, file)));
 }
 
 pub(super) fn content(file: &ConfigFile) -> v1::Secret {
@@ -74,13 +80,23 @@ pub(super) fn content(file: &ConfigFile) -> v1::Secret {
     }
 }
 
-fn volume(file: &ConfigFile) -> v1::Volume {
+/// Returns a source with only the owner of the file at `path`.
+pub(super) fn owned_source(app: &App, path: &str) -> Source {
+    let owner = app.mezzo.file_owners.get(path);
+    Source {
+        file_uid: owner.map(|owner| owner.uid),
+        file_gid: owner.map(|owner| owner.gid),
+        ..Source::default()
+    }
+}
+
+fn volume(app: &App, file: &ConfigFile) -> v1::Volume {
     let kind = if file.template { source::Type::Template } else { source::Type::Secret };
     let source = Source {
         r#type: Some(kind as i32),
         secret: Some(content(file)),
         file_mode: file.mode.map(FileMode::bits),
-        ..Source::default()
+        ..owned_source(app, &file.path)
     };
     v1::Volume {
         mode: Mode::Ro as i32,

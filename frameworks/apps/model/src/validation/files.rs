@@ -67,6 +67,15 @@ pub(super) fn secret_modes(app: &App, errors: &mut Invalid) {
     }
 }
 
+pub(super) fn owners(app: &App, errors: &mut Invalid) {
+    if let Some(path) = app.mezzo.file_owners.keys().find(|path| !app.has_file_at(path)) {
+        errors.add(
+            "/mezzo/fileOwners",
+            format!("'{path}' must be the path of a file or a secret volume, and not in a pod"),
+        );
+    }
+}
+
 /// Must follow the rules for the container, which it translates. The paths of a pod are checked for
 /// each container.
 pub(super) fn paths(app: &App, errors: &mut Invalid) {

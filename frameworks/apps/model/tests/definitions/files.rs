@@ -96,3 +96,21 @@ fn secret_volume_gets_the_mode_of_its_path() {
     let updated = Parser::new(&Settings::default(), &Some(app)).update(None, without_volume);
     assert!(updated.unwrap().mezzo.secret_file_modes.is_empty());
 }
+
+#[test]
+fn owner_needs_a_file_in_an_image() {
+    let with_owner = |given: Value, path: &str| {
+        let files = json!([{ "path": "conf", "content": "a" }]);
+        let owners = json!({ path: { "uid": 1, "gid": 2 } });
+        define(&given, &json!({ "mezzo": { "files": files, "fileOwners": owners } }))
+    };
+    let with_image = || json!({ "container": { "docker": { "image": "a" } } });
+
+    let app = with_owner(with_image(), "conf").unwrap();
+    let volumes = app.task_info(&Launch::default()).container.unwrap().volumes;
+    let source = volumes[0].source.as_ref().unwrap();
+    assert_eq!((source.file_uid, source.file_gid), (Some(1), Some(2)));
+
+    assert_eq!(paths(with_owner(with_image(), "other").unwrap_err()), ["/mezzo/fileOwners"]);
+    assert_eq!(paths(with_owner(json!({}), "conf").unwrap_err()), ["/mezzo/files"]);
+}
