@@ -9,9 +9,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
-use mezzo_apps_compose::{
-    DefaultFiles, Message, Options, ServiceDefinition, Translation, translate,
-};
+use mezzo_apps_compose::{DefaultFiles, Options, ServiceDefinition, Translation, translate};
 use mezzo_apps_model::api::{self, Apply, PREFIX, Plan};
 use mezzo_apps_model::{App, PathId, Timestamp};
 use mezzo_sdk::v1::master::response::GetAgents;
@@ -92,8 +90,8 @@ pub(super) async fn apply(
     let mut translation = translate_for_cluster(client, &documents, &mut options).await?;
 
     print_files(paths, &translation);
-    for warning in &translation.messages.warnings {
-        warn(&warning.to_string());
+    for line in translation.messages.warning_lines() {
+        warn(&line);
     }
     // Without definitions, all stored services would seem to have been removed.
     if translation.definitions.is_empty() {
@@ -138,7 +136,9 @@ pub(super) async fn apply(
         plan = check(client, trial(&translation), &mut translation).await?;
     }
 
-    print_notes(&translation, deploy.dry_run);
+    if deploy.dry_run {
+        print_uploads(&translation);
+    }
     routes::print(&translation, &options.routing);
     if !translation.secrets.is_empty() {
         pin_secrets(client, &mut translation, &plan, deploy.dry_run).await?;
@@ -266,20 +266,14 @@ fn print_files(paths: &[PathBuf], translation: &Translation) {
     }
 }
 
-fn print_notes(translation: &Translation, dry_run: bool) {
-    for message in &translation.messages.notes {
-        note(&format!("note: {message}"));
+fn print_uploads(translation: &Translation) {
+    for file in &translation.uploads {
+        note(&format!("would upload {}", file.display()));
     }
-
-    if dry_run {
-        for file in &translation.uploads {
-            note(&format!("would upload {}", file.display()));
-        }
-        for name in translation.secrets.keys() {
-            note(&format!(
-                "would store the secret {name}; a new value also replaces the instances that use it"
-            ));
-        }
+    for name in translation.secrets.keys() {
+        note(&format!(
+            "would store the secret {name}; a new value also replaces the instances that use it"
+        ));
     }
 }
 
@@ -349,15 +343,15 @@ fn directory_of(file: &Path) -> io::Result<PathBuf> {
 
 /// Returns the apps to remove. Without `prune`, only warns about them.
 fn pruned_apps(stored: &[App], translation: &Translation, prune: bool) -> BTreeSet<PathId> {
-    let mut ids = BTreeSet::new();
-    for app in stored.iter().filter(|app| translation.is_orphan(app)) {
-        if prune {
-            ids.insert(app.id.clone());
-        } else {
-            warn(&format!("{} is no longer in the file; --prune removes it", app.id));
-        }
+    let orphans = stored.iter().filter(|app| translation.is_orphan(app));
+    let ids = BTreeSet::from_iter(orphans.map(|app| app.id.clone()));
+    if prune || ids.is_empty() {
+        return ids;
     }
-    ids
+
+    let names = Vec::from_iter(ids.iter().map(PathId::as_str)).join(", ");
+    warn(&format!("no longer in the file: {names}; --prune removes such services"));
+    BTreeSet::new()
 }
 
 /// Sends a dry run, and fails with the errors of both the file and the scheduler.
@@ -387,8 +381,7 @@ async fn check(
 }
 
 fn invalid_file(translation: &Translation) -> Failure {
-    let errors = Vec::from_iter(translation.messages.errors.iter().map(Message::to_string));
-    let errors = errors.join("\n  ");
+    let errors = translation.messages.error_lines().join("\n  ");
     Failure::new(format!("could not apply the file, so nothing was changed\n  {errors}"))
 }
 

@@ -6,6 +6,7 @@
 
 mod agent;
 mod apps;
+mod compose;
 mod enrollment;
 mod framework_state;
 mod framing;
@@ -53,6 +54,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "label_selectors", body: text::label_selectors, seeds: seeds::label_selectors },
     Target { name: "attributes", body: text::attributes, seeds: seeds::attributes },
     Target { name: "app_definitions", body: apps::definitions, seeds: apps::seeds },
+    Target { name: "compose_files", body: compose::files, seeds: compose::seeds },
     Target { name: "service_packages", body: packages::manifests, seeds: packages::seeds },
     Target { name: "launches", body: launches::definitions, seeds: launches::seeds },
     Target { name: "agent_records", body: agent::records, seeds: seeds::agent_records },

@@ -24,7 +24,7 @@ pub(crate) enum Source {
 
 impl<'a> Content<'a> {
     pub fn read(node: Node<'a>) -> Content<'a> {
-        node.ignore(&["labels"], "secrets and files have no labels");
+        node.accept(&["labels"]);
         node.refuse(&["driver", "driver_opts"], "use `external: true` and `mezzo secret set`");
         node.refuse(&["template_driver"], "use x-mezzo.files with `template: true`");
 

@@ -123,7 +123,7 @@ impl<'a> Mount<'a> {
         let volume = item.get("volume");
         let no_copy = volume.get("nocopy").is_true();
         let subpath = volume.get("subpath").text().filter(|path| !path.is_empty());
-        volume.ignore(&["labels"], "volumes have no labels");
+        volume.accept(&["labels"]);
         item.refuse(&["image"], "copy the files into the service's image");
         item.get("consistency").choice(&["cached", "delegated", "consistent"]);
 

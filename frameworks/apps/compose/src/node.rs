@@ -36,10 +36,6 @@ impl<'a> Node<'a> {
         self.report.warn(&self.path, text);
     }
 
-    pub fn note(&self, text: impl Display) {
-        self.report.note(&self.path, text);
-    }
-
     /// Returns false for a missing value, `false`, and an empty list or mapping.
     pub fn is_set(&self) -> bool {
         match self.value {
@@ -82,6 +78,13 @@ impl<'a> Node<'a> {
             self.error("is missing");
         }
         self
+    }
+
+    /// Accepts `keys` without a message, because no service can notice their absence.
+    pub fn accept(&self, keys: &[&'static str]) {
+        for key in keys {
+            self.get(key);
+        }
     }
 
     /// Warns about each of `keys` that is set.

@@ -95,10 +95,10 @@ impl LocalSource<'_> {
                  `--empty {path}` for a new volume"
             ));
         } else {
-            self.origin.warn(format!(
-                "{path} is a volume of the project and not a path of an agent, because no agent \
-                 allowed the path at its first use"
-            ));
+            self.origin.warn(
+                "is a volume of the project and not a path of an agent, because no agent allowed \
+                 the path at its first use; use a named volume for new data",
+            );
         }
     }
 

@@ -20,9 +20,27 @@ use crate::path_name::PathName;
 use crate::report::Report;
 use crate::variables::{Scope, Variables};
 use crate::volume::NamedVolume;
-use crate::{Routing, Translation, env_file, service};
+use crate::{Messages, Routing, Translation, env_file, service};
 
 const PROJECT_VARIABLE: &str = "COMPOSE_PROJECT_NAME";
+
+/// Names of directories that many repositories have.
+const COMMON_DIRECTORIES: &[&str] = &[
+    "app",
+    "compose",
+    "deploy",
+    "deployment",
+    "docker",
+    "docker-compose",
+    "infra",
+    "ops",
+    "prod",
+    "production",
+    "server",
+    "src",
+    "stack",
+    "staging",
+];
 
 /// The inputs of a translation apart from the file.
 #[derive(Clone, Default)]
@@ -123,7 +141,8 @@ pub fn translate(documents: Vec<Value>, options: &Options) -> Translation {
 
     options.routing.check_services(&project, report);
     let translation = translate_services(&project, &services);
-    Translation { messages: report.finish(), referenced_files: loader.into_files(), ..translation }
+    let messages = Messages { services: project.services.into_keys().collect(), ..report.finish() };
+    Translation { messages, referenced_files: loader.into_files(), ..translation }
 }
 
 fn translate_services(project: &Project<'_>, services: &Node<'_>) -> Translation {
@@ -233,12 +252,27 @@ fn project_name(documents: &[Document], options: &Options, scope: Scope<'_>) -> 
         options.group.as_ref().map(|group| group.replace('/', "_")),
         scope.variables.get(PROJECT_VARIABLE).cloned(),
         declared.and_then(|name| scope.expand(name)),
-        options.directory.file_name().map(|name| name.to_string_lossy().into_owned()),
     ];
-    let mut name =
-        candidates.into_iter().flatten().find(|name| !name.is_empty()).unwrap_or_default();
+    let chosen = candidates.into_iter().flatten().find(|name| !name.is_empty());
+
+    let mut name = chosen.unwrap_or_else(|| directory_name(options, scope.report));
     name.retain(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_');
     name.trim_start_matches(['-', '_']).to_ascii_lowercase()
+}
+
+/// With Docker, two projects of one name meet only on one machine. Here they meet in a whole team.
+fn directory_name(options: &Options, report: &Report) -> String {
+    let name = options.directory.file_name().unwrap_or_default().to_string_lossy();
+    if COMMON_DIRECTORIES.contains(&label(&name).as_str()) {
+        report.warn(
+            "name",
+            format!(
+                "is missing, so a file in another directory named '{name}' would replace this \
+                 project; set `name`. If the project already has data, use `name: {name}`"
+            ),
+        );
+    }
+    name.into_owned()
 }
 
 /// A project that has the name of the user's role gets the role's group, and not `/shop/shop`.
@@ -267,27 +301,12 @@ fn active_services<'a>(
         wanted.extend(list.split(',').map(str::trim).filter(|name| !name.is_empty()));
     }
 
-    let mut unused = wanted.clone();
-    let mut active = BTreeMap::new();
-    for (name, node) in services.entries() {
+    let is_active = |node: &Node<'_>| {
         let profiles = node.peek("profiles").texts();
-
         let selects = |name: &&str| *name == "*" || profiles.iter().any(|profile| profile == name);
-        unused.retain(|name| !selects(name));
-        match profiles.first() {
-            Some(first) if !wanted.iter().any(selects) => {
-                node.note(format!("is skipped without --profile {first}"));
-            }
-            _ => {
-                active.insert(name, node);
-            }
-        }
-    }
-
-    for name in unused {
-        services.warn(format!("no service has the profile '{name}'"));
-    }
-    active
+        profiles.is_empty() || wanted.iter().any(selects)
+    };
+    services.entries().into_iter().filter(|(_, node)| is_active(node)).collect()
 }
 
 fn section<'a, T>(node: &Node<'a>, read: impl Fn(Node<'a>) -> T) -> BTreeMap<String, T> {

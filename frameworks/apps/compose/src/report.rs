@@ -29,10 +29,61 @@ impl fmt::Display for Message {
 pub struct Messages {
     /// The reasons why the file must not be applied.
     pub errors: BTreeSet<Message>,
-    /// The settings that do less than with Docker.
+    /// The differences from Docker on which the user can act.
     pub warnings: BTreeSet<Message>,
-    /// The defaults and translations that a user should know of.
-    pub notes: BTreeSet<Message>,
+    /// The names of the file's services, which may contain dots.
+    pub(crate) services: BTreeSet<String>,
+}
+
+impl Messages {
+    /// Returns a line for each kind of error.
+    pub fn error_lines(&self) -> Vec<String> {
+        self.lines(&self.errors)
+    }
+
+    /// Returns a line for each kind of warning.
+    pub fn warning_lines(&self) -> Vec<String> {
+        self.lines(&self.warnings)
+    }
+
+    /// Joins the messages that have the same text, in the order of their first paths.
+    fn lines(&self, messages: &BTreeSet<Message>) -> Vec<String> {
+        let mut by_text: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+        for Message { path, text } in messages {
+            by_text.entry(text).or_default().push(path);
+        }
+
+        let mut kinds = Vec::from_iter(by_text);
+        kinds.sort_by(|left, right| left.1.cmp(&right.1));
+        kinds.iter().map(|(text, paths)| format!("{}: {text}", self.list(paths))).collect()
+    }
+
+    /// Lists paths, and names each key of several services once: `services.{db,web}.platform`.
+    fn list(&self, paths: &[&str]) -> String {
+        let mut items = Vec::new();
+        let mut by_key: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+        for path in paths {
+            match self.split(path) {
+                Some((service, key)) => by_key.entry(key).or_default().push(service),
+                None => items.push((*path).to_owned()),
+            }
+        }
+
+        for (key, services) in by_key {
+            items.push(match services[..] {
+                [service] => format!("services.{service}{key}"),
+                _ => format!("services.{{{}}}{key}", services.join(",")),
+            });
+        }
+        items.join(", ")
+    }
+
+    /// Splits a path into the name of its service and the rest.
+    fn split<'a>(&self, path: &'a str) -> Option<(&'a str, &'a str)> {
+        let path = path.strip_prefix("services.")?;
+        let ends = path.match_indices(['.', ' ']).map(|(end, _)| end).chain([path.len()]);
+        ends.rev().map(|end| path.split_at(end)).find(|(name, _)| self.services.contains(*name))
+    }
 }
 
 /// The keys of one mapping.
@@ -45,8 +96,9 @@ struct Keys {
 pub(crate) struct Report {
     messages: RefCell<Messages>,
     mappings: RefCell<BTreeMap<String, Keys>>,
-    /// The variables whose values were inserted, by the path of the text.
-    variables: RefCell<BTreeMap<String, BTreeSet<String>>>,
+    /// The paths of the texts into which a variable was inserted.
+    interpolated: RefCell<BTreeSet<String>>,
+    unset_variables: RefCell<BTreeSet<String>>,
 }
 
 impl Report {
@@ -58,46 +110,34 @@ impl Report {
         self.messages.borrow_mut().warnings.insert(message(path, text));
     }
 
-    pub fn note(&self, path: &str, text: impl fmt::Display) {
-        self.messages.borrow_mut().notes.insert(message(path, text));
-    }
-
     pub fn has_error(&self, path: &str) -> bool {
         self.messages.borrow().errors.iter().any(|error| error.path == path)
     }
 
-    /// Records that the text at `path` contains the value of the variable `name`.
-    pub fn mark_variable(&self, path: &str, name: &str) {
-        self.variables.borrow_mut().entry(path.to_owned()).or_default().insert(name.to_owned());
+    /// Records that the text at `path` contains the value of a variable.
+    pub fn mark_variable(&self, path: &str) {
+        self.interpolated.borrow_mut().insert(path.to_owned());
+    }
+
+    /// Records that a text needs the variable `name`, which is not set.
+    pub fn mark_unset(&self, name: &str) {
+        self.unset_variables.borrow_mut().insert(name.to_owned());
     }
 
     /// Records that the mapping at `target` has inherited the texts of the mapping at `source`.
     pub fn copy_variables(&self, source: &str, target: &str) {
-        let mut variables = self.variables.borrow_mut();
+        let mut paths = self.interpolated.borrow_mut();
         let prefix = format!("{source}.");
-        let copies =
-            Vec::from_iter(variables.range(prefix.clone()..).map_while(|(path, names)| {
-                Some((child_path(target, path.strip_prefix(&prefix)?), names.clone()))
-            }));
-
-        for (path, names) in copies {
-            variables.entry(path).or_default().extend(names);
-        }
+        let rests = paths.range(prefix.clone()..).map_while(|path| path.strip_prefix(&prefix));
+        let copies = Vec::from_iter(rests.map(|rest| child_path(target, rest)));
+        paths.extend(copies);
     }
 
-    /// Warns about each variable in the labels at `path`.
+    /// Warns about each label at `path` that contains a variable.
     pub fn warn_of_variables_in_labels(&self, path: &str) {
-        let variables = self.variables.borrow();
-        let following = variables.range(path.to_owned()..);
-        for (label, names) in following.take_while(|(label, _)| label.starts_with(path)) {
-            for name in names {
-                self.warn(
-                    label,
-                    format!(
-                        "all viewers of the app can read labels, so {name} must hold no password"
-                    ),
-                );
-            }
+        let paths = self.interpolated.borrow();
+        for label in paths.range(path.to_owned()..).take_while(|label| label.starts_with(path)) {
+            self.warn(label, "all viewers of the app can read labels, so insert no password");
         }
     }
 
@@ -128,6 +168,11 @@ impl Report {
             }
         }
 
+        // Docker warns of these variables too.
+        let unset = Vec::from_iter(self.unset_variables.take());
+        if !unset.is_empty() {
+            self.warn("variables", format!("not set, and therefore empty: {}", unset.join(", ")));
+        }
         self.messages.take()
     }
 }

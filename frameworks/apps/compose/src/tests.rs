@@ -3,6 +3,7 @@
 
 mod container;
 mod lifecycle;
+mod messages;
 mod networks;
 mod ports;
 mod volumes;
@@ -80,7 +81,7 @@ fn warns_about_settings_that_do_less_than_in_docker() {
          b: {image: b, networks: [back]}}",
     );
     assert_eq!(apps(&translation).len(), 2);
-    assert_eq!(paths(&translation.messages.warnings), "a.dns a.image a.logging.driver a.sysctls");
+    assert_eq!(paths(&translation.messages.warnings), "a.dns a.logging.driver a.sysctls variables");
 }
 
 #[test]

@@ -72,15 +72,12 @@ impl Scope<'_> {
 
         match (operation, value) {
             _ if name.is_empty() => self.syntax_error(),
-            (_, Some(value)) if rest.is_empty() => Some(self.insert(name, value)),
+            (_, Some(value)) if rest.is_empty() => Some(self.insert(value)),
             (_, None) if rest.is_empty() => {
-                self.report.warn(
-                    self.path,
-                    format!("the variable {name} is not set, and counts as empty"),
-                );
+                self.report.mark_unset(name);
                 Some(String::new())
             }
-            (Some(("-" | "?", _)), Some(value)) => Some(self.insert(name, value)),
+            (Some(("-" | "?", _)), Some(value)) => Some(self.insert(value)),
             (Some(("-", word)), None) | (Some(("+", word)), Some(_)) => self.expand(word),
             (Some(("+", _)), None) => Some(String::new()),
             (Some(("?", word)), None) => {
@@ -97,8 +94,8 @@ impl Scope<'_> {
         }
     }
 
-    fn insert(self, name: &str, value: &str) -> String {
-        self.report.mark_variable(self.path, name);
+    fn insert(self, value: &str) -> String {
+        self.report.mark_variable(self.path);
         value.to_owned()
     }
 

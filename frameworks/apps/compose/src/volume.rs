@@ -22,7 +22,7 @@ pub(crate) struct NamedVolume<'a> {
 
 impl<'a> NamedVolume<'a> {
     pub fn read(node: Node<'a>) -> NamedVolume<'a> {
-        node.ignore(&["labels"], "volumes have no labels");
+        node.accept(&["labels"]);
         let extension = node.get(EXTENSION);
 
         let options = node.get("driver_opts").pairs().into_iter();
@@ -64,16 +64,12 @@ impl<'a> NamedVolume<'a> {
         let name = self.name.as_ref().unwrap_or(&default);
         let driver = self.driver.as_ref()?;
 
-        let text = format!(
-            "has the data of Docker's volume '{name}' only if an administrator lists that name in \
-             the driver's existingVolumes"
-        );
         if self.is_external {
-            self.node.warn(text);
-        } else {
-            self.node.note(text);
+            self.node.warn(
+            "has the data of Docker's volume of the same name only if an administrator lists that \
+             name in the driver's existingVolumes",
+        );
         }
-
         Some(ExternalVolume::new(name, driver.trim_end_matches(":latest"), self.options.clone()))
     }
 

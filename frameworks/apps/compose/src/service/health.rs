@@ -32,11 +32,6 @@ fn command(test: &Node<'_>) -> Option<HealthCommand> {
     if test.value.is_string() {
         words.insert(0, "CMD-SHELL".to_owned());
     }
-    if words.len() > 2 && words[0] == "CMD-SHELL" {
-        test.warn(
-            "as in Docker, the shell runs only the first item after CMD-SHELL; join the items",
-        );
-    }
 
     HealthCommand::from_docker(&words)
         .or_else(|| test.fail("must be a string, [CMD, PROGRAM, …], [CMD-SHELL, LINE] or [NONE]"))

@@ -43,12 +43,16 @@ pub(super) fn write(service: &mut Service<'_>) {
             if name == "none" {
                 service.parameter("network", name.to_owned(), &mode);
             } else {
-                mode.note("the service cannot listen on ports below 1024");
+                mode.warn(
+                    "the service cannot listen on ports below 1024; use higher ports, or remove \
+                     this key and pass --route",
+                );
                 service.is_exclusive = true;
                 warn_of_isolated_dependencies(service);
             }
 
-            node.ignore(&["container_name"], "the service is not on the cluster network");
+            // As in Docker, no name leads to such a service.
+            node.accept(&["container_name"]);
             service.definition.networks = vec![Network::host()];
             return;
         }

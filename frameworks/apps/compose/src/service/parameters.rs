@@ -36,6 +36,9 @@ const SWITCHES: [(&str, &str); 4] = [
     ("tty", "tty"),
 ];
 
+/// Capabilities that act on the network or the machine, which a user namespace does not own.
+const HOST_CAPABILITIES: [&str; 4] = ["NET_ADMIN", "SYS_MODULE", "SYS_RAWIO", "SYS_TIME"];
+
 impl Service<'_> {
     /// Adds a parameter. Checks it alone, so that an error names its origin.
     pub(super) fn parameter(&mut self, key: &str, value: String, origin: &Node<'_>) {
@@ -48,14 +51,11 @@ impl Service<'_> {
         let container = Some(Container { docker: Some(docker), ..Container::default() });
 
         match (App { container, ..App::default() }).container_request() {
-            Ok(request) if request.logs.ignored.is_empty() => {
-                if request.is_root_equivalent() {
-                    origin.warn("needs the permission to run tasks as root of the machine");
-                }
-                push_unique(&mut self.definition.container.docker.parameters, parameter);
-            }
-            Ok(_) => origin
+            // The options of other log drivers are dropped with their driver.
+            Ok(request) if key == "log-opt" && !request.logs.ignored.is_empty() => {}
+            Ok(request) if !request.logs.ignored.is_empty() => origin
                 .warn("has no effect, because logs are always files, which `mezzo app logs` reads"),
+            Ok(_) => push_unique(&mut self.definition.container.docker.parameters, parameter),
             Err(error) => origin.error(error),
         }
     }
@@ -76,7 +76,11 @@ pub(super) fn write(service: &mut Service<'_>) {
 
     for (key, parameter) in LISTS {
         if matches!(key, "dns" | "dns_search") && node.value["network_mode"] != "host" {
-            node.ignore(&[key], "the names of services need the agent's DNS settings");
+            node.ignore(
+                &[key],
+                "the names of services need the agent's DNS server; remove it, or ask an \
+                 administrator to set the agents' --dns-resolvers",
+            );
             continue;
         }
         for item in node.get(key).items() {
@@ -89,6 +93,8 @@ pub(super) fn write(service: &mut Service<'_>) {
             service.parameter(parameter, true.to_string(), &node.get(key));
         }
     }
+
+    warn_of_host_capabilities(node);
 
     // As in Docker, the command is PID 1 by default. Images with s6-overlay depend on that.
     service.parameter("init", node.get("init").is_true().to_string(), node);
@@ -125,6 +131,22 @@ pub(super) fn write(service: &mut Service<'_>) {
     sysctls(service, &node.get("sysctls"));
 }
 
+fn warn_of_host_capabilities(service: &Node<'_>) {
+    if service.get("privileged").is_true() {
+        return;
+    }
+
+    for item in service.get("cap_add").items() {
+        let name = item.text().unwrap_or_default().to_ascii_uppercase();
+        if HOST_CAPABILITIES.contains(&name.trim_start_matches("CAP_")) {
+            item.warn(
+                "has no effect, because only a privileged service can change its network or the \
+                 machine; remove it, or ask an administrator",
+            );
+        }
+    }
+}
+
 /// The scheduler checks that the service has the namespace of each parameter for itself.
 fn sysctls(service: &mut Service<'_>, node: &Node<'_>) {
     // The order must restart nothing.
@@ -146,7 +168,8 @@ fn sysctls(service: &mut Service<'_>, node: &Node<'_>) {
 
     if !ignored.is_empty() {
         node.warn(format!(
-            "has no effect for {}, because only the agent's machine can set such parameters",
+            "has no effect for {}, because a service may set only the common parameters of its own \
+             namespaces; check the spelling, or remove the entries",
             ignored.join(", ")
         ));
     }

@@ -20,7 +20,7 @@ pub(super) fn write(service: &mut Service<'_>) {
     for item in placement.get("preferences").items() {
         let spread = item.get("spread").required();
         if let Some(field) = spread.text().and_then(|key| field(&key, &spread)) {
-            spread.note(format!("only agents with the attribute '{field}' can run the service"));
+            spread.warn(format!("only agents with the attribute '{field}' can run the service"));
             constrain(service, &field, &Operator::GroupBy(None));
         }
     }

@@ -30,7 +30,8 @@ struct Entry {
 pub(super) fn write(service: &mut Service<'_>) {
     let node = service.node;
     if service.uses_host_network() {
-        node.ignore(&["ports", "expose"], "of network_mode");
+        // As in Docker, the service already listens on the machine.
+        node.accept(&["ports", "expose"]);
         routes::write(service, &BTreeMap::new());
         return;
     }

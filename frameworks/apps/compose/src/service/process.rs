@@ -44,8 +44,8 @@ fn image(service: &mut Service<'_>) {
     let image = node.get("image").text().filter(|name| !name.is_empty());
     let build = node.get("build");
     match (&image, build.value.is_null()) {
-        (Some(_), _) => node
-            .ignore(&["build"], "agents pull the image; run `docker compose build --push` first"),
+        // Docker also prefers the registry's image to a build.
+        (Some(_), _) => {}
         (None, false) => build.error(
             "needs `image`, because agents pull from a registry; add it, and run `docker \
              compose build --push`",
@@ -59,7 +59,11 @@ fn image(service: &mut Service<'_>) {
     match node.get("pull_policy").text().as_deref() {
         None | Some("missing" | "if_not_present") => {}
         Some("always") => docker.force_pull_image = Some(true),
-        Some(_) => node.ignore(&["pull_policy"], "agents know only 'always' and 'missing'"),
+        Some("build" | "never") => node.ignore(
+            &["pull_policy"],
+            "agents pull each image from its registry; run `docker compose build --push` first",
+        ),
+        Some(_) => node.ignore(&["pull_policy"], "only `apply --pull` takes a newer image"),
     }
 }
 
@@ -142,7 +146,9 @@ fn labels(service: &mut Service<'_>) {
         node.report.warn_of_variables_in_labels(&node.path);
         for (name, value) in node.pairs() {
             if name.starts_with("traefik.") {
-                node.warn("Traefik's labels create no route; use x-mezzo.routes");
+                node.warn(
+                    "Traefik's labels create no route; pass --route SERVICE=URL, and remove them",
+                );
             }
             labels.insert(name, value.unwrap_or_default());
         }

@@ -18,15 +18,15 @@ const REFUSED: &[(&[&str], &str)] = &[
     (&["models", "provider", "use_api_socket"], "remove it, because agents have no Docker daemon"),
 ];
 
+/// Keys that only Docker's tools read. Each agent pulls the image for its own `platform`, and the
+/// dry run checks that this image exists.
+const ACCEPTED: &[&str] = &["annotations", "attach", "develop", "platform", "pull_refresh_after"];
+
 /// Keys with the reasons why they have no effect.
 const IGNORED: &[(&[&str], &str)] = &[
-    (&["annotations", "attach", "develop", "pull_refresh_after"], "only Docker's tools read it"),
-    (&["platform"], "each agent pulls the image for its own platform"),
     (&["domainname", "mac_address"], "the cluster network assigns names and addresses"),
-    (
-        &["blkio_config", "cgroup_parent", "pids_limit", "storage_opt"],
-        "the agent sets these limits",
-    ),
+    (&["blkio_config", "cgroup_parent", "storage_opt"], "the agent sets these limits"),
+    (&["pids_limit"], "the agent's --pids-limit applies"),
     (
         &[
             "cpu_count",
@@ -47,6 +47,7 @@ const IGNORED: &[(&[&str], &str)] = &[
 ];
 
 pub(super) fn report(service: &mut Service<'_>) {
+    service.node.accept(ACCEPTED);
     for (keys, remedy) in REFUSED {
         service.node.refuse(keys, remedy);
     }

@@ -24,8 +24,8 @@ pub(super) fn write(service: &mut Service<'_>) {
 
     for (index, mount) in mounts.iter().enumerate() {
         let Mount { origin, target, is_read_only, .. } = mount;
+        // As in Docker, the last mount at a target wins.
         if mounts[index + 1..].iter().any(|later| later.target == *target) {
-            origin.warn(format!("has no effect, because a later item also mounts {target}"));
             continue;
         }
 

@@ -7,7 +7,7 @@ use super::apps;
 use crate::{Options, Translation, translate, yaml_documents};
 
 /// Returns the options for a cluster that opens none of the ports in these tests.
-fn closed_cluster() -> Options {
+pub(super) fn closed_cluster() -> Options {
     let mut options = Options { directory: "/nowhere/shop".into(), ..Options::default() };
     options.routing.project.closed_ports = (1..10_000).collect();
     options.routing.unoffered_ports = (1..10_000).collect();

@@ -121,7 +121,6 @@ fn services_and_jobs_share_named_volume_without_size() {
         assert_eq!(json!(app.mounts()), json!([{ "name": "data", "path": "/a" }]));
     }
     assert_eq!(paths(&translation.messages.warnings), "");
-    assert!(!paths(&translation.messages.notes).contains("volumes"));
 }
 
 #[test]
