@@ -1,19 +1,20 @@
-//! Balances connections to stable addresses, and keeps tasks away from the tunnel's port.
+//! The hooks that translate stable addresses, and keep tasks away from the tunnel's port.
 //!
 //! `connect` replaces a stable address by a backend before the first packet is sent. The connection
-//! is then an ordinary connection to that backend, and needs neither NAT nor the maps. UDP is not
-//! translated, because a connected UDP socket would stay with a backend that has ended.
+//! is then an ordinary connection to that backend, and needs neither NAT nor the maps. For UDP,
+//! `sendmsg` does the same for each datagram, and `recvmsg` restores the address in replies.
 
 use aya_ebpf::macros::cgroup_sock_addr;
 use aya_ebpf::programs::SockAddrContext;
 
-use crate::backends::{self, Endpoint};
-use crate::keepalive;
+use crate::backends::{CLOSED_PORT, Endpoint, List};
 use crate::maps::{CLUSTER_NETWORK, TRANSLATIONS, USED_ADDRESSES};
+use crate::{datagrams, keepalive, resolver, scope};
 
 const DENY: i32 = 0;
 const ALLOW: i32 = 1;
 const TCP: u32 = 6;
+const UDP: u32 = 17;
 /// The third word of an IPv4-mapped IPv6 address, `::ffff:a.b.c.d`.
 const MAPPED: u32 = 0xffff_u32.to_be();
 
@@ -59,8 +60,18 @@ pub fn getpeername6(ctx: SockAddrContext) -> i32 {
     getpeername(&ctx, Family::V6)
 }
 
+/// Also runs for the IPv4-mapped destinations of IPv6 sockets.
 #[cgroup_sock_addr(sendmsg4)]
 pub fn sendmsg4(ctx: SockAddrContext) -> i32 {
+    if let Some(requested) = peer(&ctx, Family::V4)
+        && !is_connected_backend(&ctx, requested)
+    {
+        let backend = datagrams::destination(&ctx, requested, false);
+        if backend != requested {
+            set_peer(&ctx, Family::V4, backend);
+            note_use(requested.address);
+        }
+    }
     guard_tunnel(&ctx)
 }
 
@@ -69,20 +80,79 @@ pub fn sendmsg6(ctx: SockAddrContext) -> i32 {
     guard_tunnel(&ctx)
 }
 
+#[cgroup_sock_addr(recvmsg4)]
+pub fn recvmsg4(ctx: SockAddrContext) -> i32 {
+    recvmsg(&ctx, Family::V4)
+}
+
+#[cgroup_sock_addr(recvmsg6)]
+pub fn recvmsg6(ctx: SockAddrContext) -> i32 {
+    recvmsg(&ctx, Family::V6)
+}
+
 #[inline(always)]
 fn connect(ctx: &SockAddrContext, family: Family) -> i32 {
-    if read!(ctx.protocol) != TCP {
-        return guard_tunnel(ctx);
+    let protocol = read!(ctx.protocol);
+    if let Some(requested) = peer(ctx, family) {
+        let backend = match protocol {
+            TCP => stream_destination(ctx, requested),
+            UDP => datagrams::destination(ctx, requested, true),
+            _ => requested,
+        };
+        if backend != requested {
+            set_peer(ctx, family, backend);
+            note_use(requested.address);
+        }
+        store_translation(ctx, Translation { requested, backend });
     }
-    let Some(requested) = peer(ctx, family) else { return ALLOW };
-    let Some(backend) = backends::choose(requested) else { return ALLOW };
-    set_peer(ctx, family, backend);
-    note_use(requested.address);
-    keepalive::enable(ctx);
 
+    if protocol == TCP { ALLOW } else { guard_tunnel(ctx) }
+}
+
+/// Returns the actual destination of a TCP connection.
+#[inline(always)]
+fn stream_destination(ctx: &SockAddrContext, requested: Endpoint) -> Endpoint {
+    if let Some(server) = resolver::translate(ctx, requested) {
+        return server;
+    }
+    let Some(list) = List::of(requested) else { return requested };
+
+    keepalive::enable(ctx);
+    let choice = list.choose(scope::of_current());
+    if choice.is_missing() { CLOSED_PORT } else { choice.backend }
+}
+
+/// Stores the result of a `connect`. A socket that was never translated needs no entry.
+#[inline(always)]
+fn store_translation(ctx: &SockAddrContext, translation: Translation) {
     // SAFETY: the context is the program's own, and the result is null or refers to a map value.
-    if let Some(stored) = unsafe { TRANSLATIONS.get_or_insert_ptr_mut(ctx, None).as_mut() } {
-        *stored = Translation { requested, backend };
+    let stored = unsafe {
+        if translation.backend == translation.requested {
+            TRANSLATIONS.get_ptr_mut(ctx).as_mut()
+        } else {
+            TRANSLATIONS.get_or_insert_ptr_mut(ctx, None).as_mut()
+        }
+    };
+    if let Some(stored) = stored {
+        *stored = translation;
+    }
+}
+
+/// Returns whether `connect` has chosen `destination`. For a connected IPv6 socket, the kernel
+/// passes that backend to `sendmsg4` as if the program had addressed it.
+#[inline(always)]
+fn is_connected_backend(ctx: &SockAddrContext, destination: Endpoint) -> bool {
+    // SAFETY: the context is the program's own, and the result is null or refers to a map value.
+    let translation = unsafe { TRANSLATIONS.get_ptr_mut(ctx).as_ref() };
+    translation.is_some_and(|it| it.backend == destination && it.requested != destination)
+}
+
+/// Reports the address that the socket has sent to, because clients ignore replies from any other
+/// address.
+#[inline(always)]
+fn recvmsg(ctx: &SockAddrContext, family: Family) -> i32 {
+    if let Some(source) = peer(ctx, family) {
+        set_peer(ctx, family, datagrams::sender(ctx, source));
     }
     ALLOW
 }

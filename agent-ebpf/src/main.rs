@@ -4,8 +4,9 @@
 //! - `scope`: finds the task of a process, a socket or a packet;
 //! - `scheduler`, `network`, `block`, `processes`, `memory`: accounting;
 //! - `ports`, `devices`: access control;
-//! - `addresses`, `backends`, `keepalive`: stable addresses, for every process in the agent's
-//!   cgroup;
+//! - `addresses`, `backends`, `datagrams`, `keepalive`: stable addresses, for every process in the
+//!   agent's cgroup;
+//! - `resolver`: the DNS server at 127.0.0.11;
 //! - `report`: sends events to the agent.
 //!
 //! Each program is attached once, to the agent's cgroup or to a tracepoint, and identifies the task
@@ -24,6 +25,7 @@
 mod addresses;
 mod backends;
 mod block;
+mod datagrams;
 mod devices;
 mod keepalive;
 mod kernel;
@@ -33,6 +35,7 @@ mod network;
 mod ports;
 mod processes;
 mod report;
+mod resolver;
 mod scheduler;
 mod scope;
 

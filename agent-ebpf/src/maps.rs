@@ -1,17 +1,18 @@
 //! All maps. They outlive the agent: each is pinned under its name.
 //!
-//! Only the agent creates the entries for tasks, so that no task can fill a map.
+//! A map has entries only for the tasks that the agent has added, so that no task can fill it.
 
 use aya_ebpf::bindings::BPF_F_NO_PREALLOC;
 use aya_ebpf::btf_maps::SkStorage;
 use aya_ebpf::macros::{btf_map, map};
 use aya_ebpf::maps::{Array, HashMap, PerCpuArray, PerCpuHashMap, RingBuf};
 use mezzo_agent_ebpf_common::{
-    Backend, ClusterNetwork, Counters, Delays, DeviceKey, PortSet, Ports, Provenance, Running,
-    Settings, Slot, Task,
+    AddressFilter, Backend, ClusterNetwork, Counters, Delays, DeviceKey, PortSet, Ports,
+    Provenance, Resolver, Running, Settings, Slot, Task,
 };
 
 use crate::addresses::Translation;
+use crate::datagrams::Peers;
 
 /// Default capacity; the loader can override it.
 const TASKS_MAX: u32 = 4096;
@@ -70,6 +71,17 @@ pub static CLUSTER_NETWORK: Array<ClusterNetwork> = Array::pinned(1, 0);
 /// The kernel stores each entry in its socket, and frees it with the socket.
 #[btf_map]
 pub static TRANSLATIONS: SkStorage<Translation> = SkStorage::new();
+
+#[btf_map]
+pub static DATAGRAM_PEERS: SkStorage<Peers> = SkStorage::new();
+
+/// The stable addresses to which each task has ever connected a UDP socket.
+#[map]
+pub static DATAGRAM_CLIENTS: HashMap<u64, AddressFilter> =
+    HashMap::pinned(TASKS_MAX, BPF_F_NO_PREALLOC);
+
+#[map]
+pub static RESOLVERS: HashMap<u64, Resolver> = HashMap::pinned(TASKS_MAX, BPF_F_NO_PREALLOC);
 
 /// The name of this map is fixed, because an agent reads the record that an earlier release has
 /// pinned.

@@ -2,6 +2,7 @@
 
 pub(crate) mod cache_file;
 pub(crate) mod names_file;
+pub(crate) mod scopes_file;
 pub(crate) mod stand_in;
 
 use std::fs;
@@ -13,7 +14,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use mezzo_access::AuthChannel;
 use mezzo_agent_containerizer::{LAUNCHER_SOCKET, SocketStore};
-use mezzo_agent_dns::{Directory, Dns, HostSockets, StableNames};
+use mezzo_agent_dns::{Directory, Dns, HostSockets, StableNames, TaskScopes};
 use mezzo_proto::internal::v1::names_client::NamesClient;
 use mezzo_proto::internal::v1::{LookupRequest, LookupResponse};
 use nix::sys::socket::{setsockopt, sockopt};
@@ -106,11 +107,15 @@ impl AgentDns {
         dns
     }
 
-    /// Answers the open queries, and saves the cache. Later queries wait for the next server.
-    pub(crate) async fn stop(self) {
+    /// Answers the open queries, and saves the server's state. Later queries wait for the next
+    /// server.
+    pub(crate) async fn stop(self, runtime_dir: &Path) {
         if let Some((server, cache_file)) = self.server.zip(self.cache_file) {
             server.dns.stop().await;
             cache_file.close().await;
+            if let Err(error) = scopes_file::save(runtime_dir, server.task_scopes()) {
+                tracing::warn!(%error, "could not save the DNS scopes, so queries wait for the agent");
+            }
         }
     }
 }
@@ -124,6 +129,10 @@ pub(crate) struct DnsServer {
 }
 
 impl DnsServer {
+    pub(crate) fn task_scopes(&self) -> &TaskScopes {
+        self.dns.task_scopes()
+    }
+
     pub(crate) fn inherit(&self, name: &str) -> Option<(net::UdpSocket, net::TcpListener)> {
         let [udp, tcp] = self.sockets.take_inherited(name)?;
         Some((udp.into(), tcp.into()))

@@ -10,11 +10,13 @@ mod client;
 mod spread_app;
 mod testbed;
 mod suite {
+    mod datagrams;
     mod forgery;
     mod names;
     mod peers;
     mod policy;
     mod programs;
+    mod resolver;
     mod segments;
     mod setup;
     mod tunnel;

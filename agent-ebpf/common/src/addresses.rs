@@ -42,3 +42,46 @@ pub struct ClusterNetwork {
     /// Padding; always zero.
     pub reserved: u16,
 }
+
+/// The DNS server that a task reaches at 127.0.0.11.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(C)]
+#[cfg_attr(feature = "bytes", derive(zerocopy::FromBytes, zerocopy::IntoBytes))]
+#[cfg_attr(feature = "bytes", derive(zerocopy::Immutable, zerocopy::KnownLayout))]
+pub struct Resolver {
+    /// The cookie of the task's network namespace.
+    pub namespace: u64,
+    pub address: u32,
+    /// Padding; always zero.
+    pub reserved: u32,
+}
+
+const BUCKETS: usize = 64;
+
+/// A set of addresses that may also claim to contain other addresses. Each bucket is a whole byte,
+/// so that concurrent insertions need no lock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(C)]
+#[cfg_attr(feature = "bytes", derive(zerocopy::FromBytes, zerocopy::IntoBytes))]
+#[cfg_attr(feature = "bytes", derive(zerocopy::Immutable, zerocopy::KnownLayout))]
+pub struct AddressFilter {
+    buckets: [u8; BUCKETS],
+}
+
+impl AddressFilter {
+    pub const EMPTY: AddressFilter = AddressFilter { buckets: [0; BUCKETS] };
+
+    #[inline(always)]
+    pub fn insert(&mut self, address: u32) {
+        self.buckets[bucket(address)] = 1;
+    }
+
+    pub fn may_contain(&self, address: u32) -> bool {
+        self.buckets[bucket(address)] != 0
+    }
+}
+
+#[inline(always)]
+fn bucket(address: u32) -> usize {
+    usize::from(address.to_ne_bytes()[3]) % BUCKETS
+}

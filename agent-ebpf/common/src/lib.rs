@@ -3,7 +3,8 @@
 //! - [`Task`], [`Ports`], [`DeviceKey`]: state and permissions of a task;
 //! - [`PortSet`]: ports of daemons, or ports that the agent offers;
 //! - [`Counters`], [`Delays`]: per-CPU statistics of a task;
-//! - [`Slot`], [`Backend`], [`ClusterNetwork`]: stable addresses;
+//! - [`Slot`], [`Backend`], [`ClusterNetwork`], [`AddressFilter`]: stable addresses;
+//! - [`Resolver`]: a task's DNS server;
 //! - [`Hop`]: a destination of the fast path, which is never pinned;
 //! - [`Event`]: an entry of a ring buffer.
 //!
@@ -22,7 +23,7 @@ mod hop;
 mod ports;
 mod task;
 
-pub use addresses::{ANY_PORT, Backend, ClusterNetwork, Slot};
+pub use addresses::{ANY_PORT, AddressFilter, Backend, ClusterNetwork, Resolver, Slot};
 pub use counters::{Counters, DELAY_BUCKETS, Delays, Flow, Flows, delay_bucket};
 pub use device::{ANY_MINOR, DeviceKey, EVERY_TASK, access, device_kind};
 pub use event::{Event, denial, kind};

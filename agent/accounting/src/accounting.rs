@@ -85,6 +85,8 @@ pub type Admission = (TaskId, Grant);
 #[derive(Debug)]
 pub struct Accounting {
     pins: Pins,
+    /// The cgroups whose children are the tasks.
+    roots: Vec<PathBuf>,
     maps: Maps,
     state: State,
     /// The keys of each task's entries in the eBPF device map. They are kept here because that map
@@ -186,6 +188,7 @@ impl Accounting {
 
         let accounting = Accounting {
             pins,
+            roots: [&options.root].into_iter().chain(&options.second_root).cloned().collect(),
             maps,
             state,
             devices: Mutex::new(devices),
@@ -302,6 +305,9 @@ impl Accounting {
         }
         drop(keys_by_task);
 
+        if let Some(resolver) = grant.resolver {
+            self.maps.resolvers.set(task.0.as_bytes(), resolver.record().as_bytes())?;
+        }
         self.maps.guard_ports(task.0, &grant.ports.record())?;
         self.maps.guard_devices(task.0, matches!(grant.devices, Devices::Only(_)), first_pid)
     }
@@ -339,7 +345,14 @@ impl Accounting {
             self.maps.devices.remove(key.as_bytes())?;
         }
         let maps = &self.maps;
-        for map in [&maps.tasks, &maps.ports, &maps.delays, &maps.counters] {
+        for map in [
+            &maps.resolvers,
+            &maps.datagram_clients,
+            &maps.tasks,
+            &maps.ports,
+            &maps.delays,
+            &maps.counters,
+        ] {
             map.remove(key)?;
         }
 
@@ -417,7 +430,7 @@ impl Accounting {
     /// # Errors
     /// Fails if the maps cannot be read.
     pub fn stable_addresses(&self) -> Result<StableAddresses, OpenError> {
-        StableAddresses::open(&self.pins)
+        StableAddresses::open(&self.pins, self.roots.clone())
     }
 
     /// Returns the number of events dropped because a ring buffer was full.

@@ -77,6 +77,8 @@ pub enum AddressError {
     Full { capacity: u32 },
     #[error("could not update the eBPF maps of stable addresses")]
     Update(#[source] io::Error),
+    #[error("could not search the tasks for UDP sockets")]
+    Reconnect(#[source] io::Error),
 }
 
 impl From<AdmitError> for AddressError {

@@ -24,7 +24,8 @@ pub enum Feature {
     Ports,
     /// Device access control.
     Devices,
-    /// Stable addresses, and the protection of the cluster network's tunnel port.
+    /// Stable addresses, the resolver 127.0.0.11, and the protection of the cluster network's
+    /// tunnel port.
     Addresses,
 }
 
@@ -79,7 +80,8 @@ impl Feature {
                 "device access is restricted by the cgroup v1 controller, if available"
             }
             Feature::Addresses => {
-                "names resolve to instances instead of stable addresses, and literal VIPs do not work"
+                "names resolve to instances instead of stable addresses, and literal VIPs and \
+                 the resolver 127.0.0.11 do not work"
             }
         }
     }
@@ -97,9 +99,16 @@ impl Feature {
                 &["bind4", "bind6", "post_bind4", "post_bind6", "ingress", "set_state"]
             }
             Feature::Devices => &["device"],
-            Feature::Addresses => {
-                &["connect4", "connect6", "sendmsg4", "sendmsg6", "getpeername4", "getpeername6"]
-            }
+            Feature::Addresses => &[
+                "connect4",
+                "connect6",
+                "sendmsg4",
+                "sendmsg6",
+                "recvmsg4",
+                "recvmsg6",
+                "getpeername4",
+                "getpeername6",
+            ],
         }
     }
 }
@@ -183,12 +192,15 @@ pub(crate) struct Program {
 
 /// All programs in attach order. Access controls come first, so that tasks are restricted as early
 /// as possible.
-pub(crate) const PROGRAMS: [Program; 21] = [
+pub(crate) const PROGRAMS: [Program; 23] = [
     Program { name: "device", attach_point: AttachPoint::Cgroup(6), offsets: &[] },
     Program { name: "bind4", attach_point: AttachPoint::Cgroup(8), offsets: &[] },
     Program { name: "bind6", attach_point: AttachPoint::Cgroup(9), offsets: &[] },
     Program { name: "post_bind4", attach_point: AttachPoint::Cgroup(12), offsets: &[] },
     Program { name: "post_bind6", attach_point: AttachPoint::Cgroup(13), offsets: &[] },
+    // Replies must be translated as soon as requests are.
+    Program { name: "recvmsg4", attach_point: AttachPoint::Cgroup(19), offsets: &[] },
+    Program { name: "recvmsg6", attach_point: AttachPoint::Cgroup(20), offsets: &[] },
     Program { name: "connect4", attach_point: AttachPoint::Cgroup(10), offsets: &[] },
     Program { name: "connect6", attach_point: AttachPoint::Cgroup(11), offsets: &[] },
     Program { name: "sendmsg4", attach_point: AttachPoint::Cgroup(14), offsets: &[] },

@@ -1,5 +1,7 @@
 //! The ports and devices that a task may use.
 
+use std::net::Ipv4Addr;
+
 use mezzo_agent_ebpf_common::{ANY_MINOR, DeviceKey, PortSet, Ports, access, device_kind, policy};
 
 /// The reaction when a task binds a port that it was not granted.
@@ -133,12 +135,29 @@ pub enum Devices {
     Only(Vec<Device>),
 }
 
+/// The DNS server that a task reaches at 127.0.0.11.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Resolver {
+    /// The cookie of the task's network namespace. Namespaces that the task creates are unaffected.
+    pub namespace: u64,
+    pub address: Ipv4Addr,
+}
+
+impl Resolver {
+    pub(crate) fn record(self) -> mezzo_agent_ebpf_common::Resolver {
+        let address = self.address.to_bits().to_be();
+        mezzo_agent_ebpf_common::Resolver { namespace: self.namespace, address, reserved: 0 }
+    }
+}
+
 /// A task's port and device permissions. The default restricts nothing, so the task is only
 /// counted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Grant {
     pub ports: PortRule,
     pub devices: Devices,
+    /// `None` keeps the server of an earlier grant.
+    pub resolver: Option<Resolver>,
 }
 
 #[cfg(test)]

@@ -18,6 +18,7 @@
 //! fallback.
 
 mod accounting;
+mod datagram_sockets;
 mod error;
 mod events;
 mod exclusive_ports;
@@ -41,7 +42,9 @@ pub use error::{AddressError, AdmitError, ForwardError, OpenError, ReadError};
 pub use events::{Denial, Event, EventKind, Events, LostEvents, Transport};
 pub use feature::{Feature, ReuseOutcome, State, Status};
 pub use forwarder::Forwarder;
-pub use grant::{Access, Device, DeviceKind, Devices, Grant, PortPolicy, PortRule, SAFE_DEVICES};
+pub use grant::{
+    Access, Device, DeviceKind, Devices, Grant, PortPolicy, PortRule, Resolver, SAFE_DEVICES,
+};
 pub use host::{TaskId, is_bpffs, mount_bpffs};
 pub use inspection::{Programs, probe_features};
 pub use maps::clear_offered_ports;

@@ -17,7 +17,8 @@ use crate::offsets::Offsets;
 use crate::pins::Pins;
 
 /// Maps that have one entry per task.
-const PER_TASK: [&str; 4] = ["TASKS", "COUNTERS", "DELAYS", "PORTS"];
+const PER_TASK: [&str; 6] =
+    ["TASKS", "COUNTERS", "DELAYS", "PORTS", "RESOLVERS", "DATAGRAM_CLIENTS"];
 
 /// Average number of devices per task, which sizes the device map.
 const DEVICES_PER_TASK: u32 = 16;
@@ -63,7 +64,9 @@ impl LoadedObject {
         loader.map_max_entries("DEVICES", capacity.saturating_mul(DEVICES_PER_TASK));
         loader.map_max_entries("BACKENDS", capacity.saturating_mul(BACKENDS_PER_TASK));
         // The definition of a socket storage cannot ask for pinning.
-        loader.map_pin_path("TRANSLATIONS", pins.map("TRANSLATIONS"));
+        for map in ["TRANSLATIONS", "DATAGRAM_PEERS"] {
+            loader.map_pin_path(map, pins.map(map));
+        }
 
         let ebpf = loader.load(object.bytes()).map_err(OpenError::Object)?;
         Ok(LoadedObject { ebpf, types, btf, offsets })

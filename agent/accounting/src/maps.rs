@@ -43,6 +43,8 @@ pub(crate) struct Maps {
     pub offered_ports: NamedMap,
     pub exclusive_ports: NamedMap,
     pub devices: NamedMap,
+    pub resolvers: NamedMap,
+    pub datagram_clients: NamedMap,
     pub settings: NamedMap,
     pub lost: NamedMap,
 }
@@ -59,6 +61,8 @@ impl Maps {
             offered_ports: open("OFFERED_PORTS")?,
             exclusive_ports: open("EXCLUSIVE_PORTS")?,
             devices: open("DEVICES")?,
+            resolvers: open("RESOLVERS")?,
+            datagram_clients: open("DATAGRAM_CLIENTS")?,
             settings: open("SETTINGS")?,
             lost: open("LOST")?,
         })

@@ -7,17 +7,26 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};
+use std::path::PathBuf;
 
 use mezzo_agent_ebpf_common::{Backend, ClusterNetwork, Slot};
 use zerocopy::{FromBytes, IntoBytes};
 
+use crate::datagram_sockets::DatagramSockets;
 use crate::error::{AddressError, OpenError};
 use crate::maps::NamedMap;
 use crate::pins::Pins;
 
-/// The maps whose content comes from the master or from open sockets, so that a starting agent
-/// cannot restore it.
-pub(crate) const MAPS: [&str; 3] = ["BACKENDS", "CLUSTER_NETWORK", "TRANSLATIONS"];
+/// The maps whose content comes from the master, from launches or from open sockets, so that a
+/// starting agent cannot restore it.
+pub(crate) const MAPS: [&str; 6] = [
+    "BACKENDS",
+    "CLUSTER_NETWORK",
+    "DATAGRAM_CLIENTS",
+    "DATAGRAM_PEERS",
+    "RESOLVERS",
+    "TRANSLATIONS",
+];
 
 /// The only entry of a list without backends.
 const REFUSAL: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, 0);
@@ -31,12 +40,13 @@ pub struct StableAddresses {
     backends: NamedMap,
     network: NamedMap,
     used: NamedMap,
+    datagram_sockets: DatagramSockets,
     /// A copy of the map, by frontend and index.
     lists: BTreeMap<SocketAddrV4, BTreeMap<u16, Backend>>,
 }
 
 impl StableAddresses {
-    pub(crate) fn open(pins: &Pins) -> Result<Self, OpenError> {
+    pub(crate) fn open(pins: &Pins, roots: Vec<PathBuf>) -> Result<Self, OpenError> {
         let backends = NamedMap::open(pins, "BACKENDS")?;
         let mut lists = BTreeMap::<_, BTreeMap<_, _>>::new();
         let read = backends.map.visit_entries(|key, value| {
@@ -51,7 +61,10 @@ impl StableAddresses {
         read.map_err(|source| OpenError::Pin { action: "read", path, source })?;
 
         let network = NamedMap::open(pins, "CLUSTER_NETWORK")?;
-        Ok(Self { backends, network, used: NamedMap::open(pins, "USED_ADDRESSES")?, lists })
+        let used = NamedMap::open(pins, "USED_ADDRESSES")?;
+        let datagram_sockets =
+            DatagramSockets::new(NamedMap::open(pins, "DATAGRAM_CLIENTS")?, roots);
+        Ok(Self { backends, network, used, datagram_sockets, lists })
     }
 
     /// Returns all frontends, including those of the agent's previous run.
@@ -108,6 +121,15 @@ impl StableAddresses {
     /// Fails if the map cannot be updated.
     pub fn remove(&mut self, frontend: SocketAddrV4) -> Result<(), AddressError> {
         self.change(frontend, |list| list.truncate(0))
+    }
+
+    /// Moves the UDP sockets that are connected to these addresses to a present backend, in the
+    /// background. Call it after the backends have changed.
+    ///
+    /// # Errors
+    /// Fails if the tasks with such sockets cannot be found.
+    pub fn reconnect(&self, addresses: &BTreeSet<Ipv4Addr>) -> Result<(), AddressError> {
+        self.datagram_sockets.reconnect(addresses).map_err(AddressError::Reconnect)
     }
 
     fn change(

@@ -4,16 +4,18 @@ use std::collections::HashSet;
 use std::fs::File;
 use std::net::{IpAddr, SocketAddr};
 use std::num::NonZeroU64;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::sync::{Arc, OnceLock};
 use std::{fmt, io};
 
 use mezzo_access::ExecutorTokens;
+use mezzo_agent_accounting::Resolver;
 use mezzo_agent_container::{ContainerSpec, LaunchStage};
 use mezzo_agent_network::{
     Access, Attachment, BRIDGE, Bandwidth, CLUSTER, Clients, ClusterNetwork, Config, Interface,
     Membership, NetworkError, Networks, PortMapping, Protocol, Request, Services,
 };
+use mezzo_agent_sys::network_namespace_cookie;
 use mezzo_proto::v1;
 use mezzo_proto::v1::network_info::{self, IpAddress};
 use mezzo_store::Store;
@@ -88,6 +90,23 @@ impl OwnNetwork {
         !self.attachment.interfaces.iter().all(Interface::is_built_in)
     }
 
+    /// Returns the server to which eBPF leads 127.0.0.11. On a CNI network, the agent listens at
+    /// that address itself.
+    pub(crate) fn resolver(&self) -> Option<Resolver> {
+        let &IpAddr::V4(address) = self.attachment.dns.nameservers.first()? else { return None };
+        if self.uses_cni() {
+            return None;
+        }
+
+        match network_namespace_cookie(self.namespace.as_fd()) {
+            Ok(namespace) => Some(Resolver { namespace, address }),
+            Err(error) => {
+                tracing::warn!(%error, "could not set up 127.0.0.11, which needs Linux 5.14");
+                None
+            }
+        }
+    }
+
     /// Returns the request that a container with the same networks would make, without port
     /// mappings.
     pub(crate) fn mode(&self) -> NetworkMode {
@@ -156,6 +175,7 @@ impl ContainerNetworks {
         let request = Request {
             networks: joined.iter().map(|network| membership(network, spec)).collect(),
             search_domains: joined.iter().flat_map(|it| &it.search_domains).cloned().collect(),
+            links: joined.iter().flat_map(|it| it.links.clone()).collect(),
             bandwidth: Bandwidth {
                 inbound_bytes_per_second: bytes(request.bandwidth.ingress_bits_per_second),
                 outbound_bytes_per_second: bytes(request.bandwidth.egress_bits_per_second),

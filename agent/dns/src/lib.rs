@@ -15,6 +15,7 @@
 //! | `cache` | lookups, and stale answers while no master leads |
 //! | `cluster_names` | names of the cluster network |
 //! | `stable_names` | the table of stable addresses |
+//! | `task_scope`, `task_scopes` | names that depend on the asking task |
 //! | `forwarder` | other names |
 
 mod answer;
@@ -26,6 +27,8 @@ mod host;
 mod query;
 mod server;
 mod stable_names;
+mod task_scope;
+mod task_scopes;
 
 #[cfg(test)]
 mod tests;
@@ -35,3 +38,5 @@ pub use host::{HostSockets, PORT};
 pub use query::Query;
 pub use server::Dns;
 pub use stable_names::{AddressNames, StableNames};
+pub use task_scope::TaskScope;
+pub use task_scopes::TaskScopes;

@@ -8,6 +8,8 @@ use hickory_proto::serialize::binary::BinDecodable;
 use mezzo_types::{CLUSTER_DOMAIN, VIP_DOMAIN, cluster_name_zone, dns_label};
 
 use crate::cache::Key;
+use crate::stable_names::StableNames;
+use crate::task_scope::{Meaning, TaskScope};
 
 /// Maximum number of entries in a section of a query. Resolvers send one question and at most two
 /// additional records.
@@ -27,9 +29,10 @@ pub struct Query {
 pub(crate) enum Subject {
     /// A name outside the cluster's domains.
     Foreign,
-    /// `ip-10-0-0-5.mesos`, the target of an SRV record.
+    /// `ip-10-0-0-5.mesos`, the target of an SRV record, or a name of the asking task.
     Address(IpAddr),
-    Instances(Key, Selection),
+    /// The addresses of all these names together.
+    Instances(Vec<Key>, Selection),
     Error(ResponseCode),
 }
 
@@ -70,16 +73,48 @@ impl Query {
         };
         Some(Self { message, subject })
     }
+
+    /// Gives the name the meaning that it has for the task at `address`.
+    pub(crate) fn apply_scope(&mut self, address: IpAddr, scope: &TaskScope, table: &StableNames) {
+        let Some(question) = self.message.queries.first() else { return };
+        let may_be_scoped = match &self.subject {
+            // As in Docker, an alias hides neither the TXT nor the SRV records of an outside name.
+            Subject::Foreign => {
+                let hidden = [RecordType::A, RecordType::AAAA, RecordType::MX, RecordType::ANY];
+                scope.is_internal || hidden.contains(&question.query_type)
+            }
+            Subject::Instances(keys, _) => matches!(keys[..], [Key::Cluster(_)]),
+            Subject::Address(_) | Subject::Error(_) => false,
+        };
+        if !may_be_scoped {
+            return;
+        }
+
+        match scope.meaning_of(&labels_of(&question.name).join("."), table) {
+            Some(Meaning::Task) => self.subject = Subject::Address(address),
+            Some(Meaning::ClusterNames(names)) => {
+                let keys = names.into_iter().map(Key::Cluster).collect();
+                self.subject = Subject::Instances(keys, Selection::default());
+            }
+            // After any other error, the resolver would wait for the host's servers.
+            None if scope.is_internal && self.subject == Subject::Foreign => {
+                self.subject = Subject::Error(ResponseCode::NXDomain);
+            }
+            None => {}
+        }
+    }
+}
+
+fn labels_of(name: &Name) -> Vec<String> {
+    name.iter().map(|label| String::from_utf8_lossy(label).to_ascii_lowercase()).collect()
 }
 
 fn subject_of(name: &Name) -> Subject {
-    let labels = Vec::from_iter(
-        name.iter().map(|label| String::from_utf8_lossy(label).to_ascii_lowercase()),
-    );
+    let labels = labels_of(name);
     if zone_of(name).is_some_and(|zone| zone != DOMAIN) {
         let name = labels.join(".");
         return match cluster_name_zone(&name) {
-            Some(_) => Subject::Instances(Key::Cluster(name), Selection::default()),
+            Some(_) => Subject::Instances(vec![Key::Cluster(name)], Selection::default()),
             None => Subject::Error(ResponseCode::NXDomain),
         };
     }
@@ -115,7 +150,7 @@ fn subject_of(name: &Name) -> Subject {
         framework => dns_label(framework),
     };
     Subject::Instances(
-        Key::Mesos { framework, name },
+        vec![Key::Mesos { framework, name }],
         Selection { only_hosts, protocol, port_name },
     )
 }

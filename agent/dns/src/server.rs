@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
+use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use hickory_proto::op::ResponseCode;
 use mezzo_proto::internal::v1::{Instance, LookupRequest};
@@ -19,6 +20,7 @@ use crate::clients::{Client, Clients, Pool, Slot, Transport};
 use crate::forwarder::Forwarder;
 use crate::query::{Query, Selection, Subject};
 use crate::stable_names::StableNames;
+use crate::task_scopes::TaskScopes;
 use crate::{answer, cluster_names};
 
 /// Maximum size of a query, and of a forwarded UDP response: the largest EDNS buffer in common use.
@@ -36,6 +38,7 @@ const STOP_TIMEOUT: Duration = Duration::from_millis(500);
 pub struct Dns {
     cache: Arc<Cache>,
     stable_names: StableNames,
+    task_scopes: TaskScopes,
     forwarder: Arc<Forwarder>,
     clients: Arc<Clients>,
     /// Each pair of sockets has a receiver while it is served.
@@ -49,6 +52,7 @@ impl Dns {
         Self {
             cache: Cache::new(directory),
             stable_names: StableNames::default(),
+            task_scopes: TaskScopes::default(),
             forwarder: Arc::new(Forwarder::new(resolvers)),
             clients: Clients::new(),
             is_stopping: watch::Sender::new(false),
@@ -58,6 +62,11 @@ impl Dns {
     /// Returns the table of stable addresses, which the agent fills.
     pub fn stable_names(&self) -> &StableNames {
         &self.stable_names
+    }
+
+    /// Returns the table of the tasks on the cluster network, which the agent fills.
+    pub fn task_scopes(&self) -> &TaskScopes {
+        &self.task_scopes
     }
 
     /// Returns the cached names, each with its instances in `cached`.
@@ -159,11 +168,20 @@ impl Dns {
     }
 
     async fn respond(&self, packet: &[u8], slot: &mut Slot) -> Option<Vec<u8>> {
-        let Query { message, subject } = Query::parse(packet)?;
+        let mut query = Query::parse(packet)?;
+        if let Some(address) = slot.client.address
+            && let Some(scope) = self.task_scopes.get(address)
+        {
+            query.apply_scope(address, &scope, &self.stable_names);
+        }
+
+        let Query { message, subject } = query;
         let transport = slot.client.transport;
         let pool = match &subject {
             Subject::Foreign => Pool::Forwarded,
-            Subject::Instances(key, _) if !self.is_known(key) => Pool::Uncached,
+            Subject::Instances(keys, _) if !keys.iter().all(|key| self.is_known(key)) => {
+                Pool::Uncached
+            }
             _ => Pool::Prompt,
         };
         slot.move_to(pool)?;
@@ -178,7 +196,7 @@ impl Dns {
                 let instance = answer::instance_at(address);
                 answer::of_instances(&message, &[instance], &Selection::default())
             }
-            Subject::Instances(key, selection) => match self.resolve(&key, slot).await {
+            Subject::Instances(keys, selection) => match self.resolve_all(&keys, slot).await {
                 Some(mut instances) => {
                     if let Some(gateway) = slot.client.gateway {
                         let seen = |instance| answer::seen_from_bridge(instance, gateway);
@@ -196,6 +214,13 @@ impl Dns {
     fn is_known(&self, key: &Key) -> bool {
         matches!(key, Key::Cluster(name) if self.stable_names.address_of(name).is_some())
             || self.cache.contains(key)
+    }
+
+    /// Returns the instances of all names, or `None` if only an unknown name may have any.
+    async fn resolve_all(&self, keys: &[Key], slot: &Slot) -> Option<Vec<Instance>> {
+        let answers = join_all(keys.iter().map(|key| self.resolve(key, slot))).await;
+        let instances = Vec::from_iter(answers.iter().flatten().flat_map(|it| it.iter().cloned()));
+        (!instances.is_empty() || answers.iter().all(Option::is_some)).then_some(instances)
     }
 
     async fn resolve(&self, key: &Key, slot: &Slot) -> Option<Arc<[Instance]>> {

@@ -17,7 +17,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument;
 
 use crate::blocking::{join, unblock};
-use crate::bridge::{Bridge, Kind};
+use crate::bridge::{Bridge, Kind, Lease};
 use crate::cni::{self, Cni};
 use crate::error::{failed_to, log_failure};
 use crate::namespace::{self, Namespace};
@@ -265,12 +265,22 @@ impl Shared {
             interface.check_address_families()?;
         }
         attachment.dns.search = [request.search_domains, attachment.dns.search].concat();
+        attachment.links = request.links;
         attachment.api = request.api_port.map(|port| (LOCAL_ADDRESS, port).into());
 
         resources.servers = self.serve(id, &attachment)?;
         record.attachment = Some(attachment.clone());
+        self.add_dns_client(record);
         self.records.put(id, record).await?;
         Ok((attachment, namespace))
+    }
+
+    fn add_dns_client(&self, record: &Record) {
+        if let Some(role) = record.cluster_lease.as_ref().and_then(Lease::role)
+            && let Some(attachment) = &record.attachment
+        {
+            self.services.add_dns_client(role, attachment);
+        }
     }
 
     fn serve(
@@ -284,13 +294,18 @@ impl Shared {
 
     async fn release(self: Arc<Self>, id: String, resources: Resources) {
         let Resources {
-            record: Record { lease, cluster_lease, cni: mut endpoints, .. },
+            record: Record { lease, cluster_lease, cni: mut endpoints, attachment },
             host_ports,
             servers,
         } = resources;
 
         drop(servers);
         self.services.close_dns(DnsClients::Container(&id));
+        if cluster_lease.is_some()
+            && let Some(attachment) = &attachment
+        {
+            self.services.remove_dns_client(attachment);
+        }
 
         if !endpoints.is_empty() {
             self.cluster.remove_guest(&id).await;

@@ -143,4 +143,14 @@ mod tests {
         let stored = json!({"lease": null, "cluster_lease": lease, "cni": [], "attachment": null});
         assert_eq!(json!(Record::deserialize(&stored).unwrap()), stored);
     }
+
+    #[test]
+    fn reads_first_record_with_links() {
+        let attachment = json!({
+            "interfaces": [], "dns": {"nameservers": [], "domain": null, "search": [], "options": []},
+            "api": null, "links": {"database": "db"},
+        });
+        let stored = json!({"lease": null, "cni": [], "attachment": attachment});
+        assert_eq!(json!(Record::deserialize(&stored).unwrap()), stored);
+    }
 }

@@ -1,5 +1,6 @@
 //! The networks that a container asks for, and the addresses that it gets.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::num::NonZeroU64;
@@ -38,6 +39,8 @@ pub struct Request {
     pub pin: bool,
     /// Domains that come first in [`Dns::search`].
     pub search_domains: Vec<String>,
+    /// Names that only this container resolves, with their targets.
+    pub links: BTreeMap<String, String>,
 }
 
 impl Request {
@@ -161,6 +164,9 @@ pub struct Attachment {
     pub dns: Dns,
     /// Address of the API inside the namespace, if the request had an `api_port`.
     pub api: Option<SocketAddr>,
+    /// See [`Request::links`].
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub links: BTreeMap<String, String>,
 }
 
 impl Attachment {
@@ -168,7 +174,8 @@ impl Attachment {
         self.interfaces.iter().flat_map(|interface| &interface.ports)
     }
 
-    pub(crate) fn addresses_v4(&self) -> impl Iterator<Item = Ipv4Addr> {
+    /// Returns the IPv4 addresses of all interfaces.
+    pub fn addresses_v4(&self) -> impl Iterator<Item = Ipv4Addr> {
         let addresses = self.interfaces.iter().flat_map(|interface| &interface.addresses);
         addresses.filter_map(|address| match address {
             IpAddr::V4(address) => Some(*address),

@@ -56,6 +56,12 @@ pub trait Services: Send + Sync {
     /// Closes the sockets that were kept open for `clients`, if any.
     fn close_dns(&self, _clients: DnsClients<'_>) {}
 
+    /// Announces a container of the cluster network, before the server can get its queries.
+    fn add_dns_client(&self, _role: &str, _attachment: &Attachment) {}
+
+    /// Forgets a container of the cluster network, before its address is free.
+    fn remove_dns_client(&self, _attachment: &Attachment) {}
+
     /// Serves the API inside the namespace of container `id`. The peers have loopback addresses,
     /// but must not be trusted like processes of the host.
     fn serve_api(

@@ -10,7 +10,8 @@ use std::net;
 
 use futures::future::BoxFuture;
 use mezzo_agent_containerizer::NamespaceKey;
-use mezzo_agent_network::{DnsClients, Namespace, Services};
+use mezzo_agent_dns::TaskScope;
+use mezzo_agent_network::{Attachment, DnsClients, Namespace, Services};
 use mezzo_http_server::{ConnectionLimiter, PageRules, serve};
 use mezzo_types::ContainerId;
 use tokio::net::{TcpListener, UdpSocket};
@@ -70,6 +71,29 @@ impl Services for NamespaceServices {
     fn close_dns(&self, clients: DnsClients<'_>) {
         if let Some(dns) = &self.dns {
             dns.close(&socket_name(clients));
+        }
+    }
+
+    fn add_dns_client(&self, role: &str, attachment: &Attachment) {
+        let Some((dns, interface)) = self.dns.as_ref().zip(attachment.interfaces.first()) else {
+            return;
+        };
+        let scope = TaskScope {
+            role: role.to_owned(),
+            domain: attachment.dns.search.first().cloned().unwrap_or_default(),
+            segments: interface.segments.clone(),
+            links: attachment.links.clone(),
+            is_internal: interface.is_internal,
+        };
+        for address in attachment.addresses_v4() {
+            dns.task_scopes().insert(address.into(), scope.clone());
+        }
+    }
+
+    fn remove_dns_client(&self, attachment: &Attachment) {
+        let Some(dns) = &self.dns else { return };
+        for address in attachment.addresses_v4() {
+            dns.task_scopes().remove(address.into());
         }
     }
 

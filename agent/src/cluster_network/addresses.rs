@@ -99,7 +99,8 @@ impl Addresses {
             self.announced.remove(&address);
             changed.insert(address);
         }
-        for entry in response.addresses {
+        for mut entry in response.addresses {
+            entry.names.append(&mut entry.udp_names);
             let address = Ipv4Addr::from_bits(entry.address);
             self.announced.insert(address, entry);
             self.leftovers.remove(&address);
@@ -135,15 +136,24 @@ impl Addresses {
         Ok(self.usage.backends(&self.announced))
     }
 
-    fn update_all(&mut self, changed: BTreeSet<Ipv4Addr>) {
-        for address in changed {
+    fn update_all(&mut self, mut changed: BTreeSet<Ipv4Addr>) {
+        for &address in &changed {
             self.update(address);
         }
         // The changes may have made room in a full map.
         while let Some(&address) = self.incomplete.first()
             && self.update(address)
-        {}
+        {
+            changed.insert(address);
+        }
 
+        if let Some(maps) = &self.maps
+            && !changed.is_empty()
+            && let Err(error) = maps.reconnect(&changed)
+        {
+            let error = chain(&error).to_string();
+            tracing::warn!(error, "connected UDP sockets may keep backends that have ended");
+        }
         self.save_names();
     }
 
@@ -188,6 +198,9 @@ impl Addresses {
             names.is_translated = maps.frontends_of(address).count() == ports.len();
         }
         self.has_unsaved_names |= self.names.insert(address, names);
+
+        let has_backends = entry.ports.iter().any(|list| !list.backends.is_empty());
+        self.names.set_has_backends(address, has_backends);
         outcome
     }
 
@@ -209,7 +222,7 @@ fn inherited(maps: &StableAddresses, names: &StableNames) -> BTreeMap<Ipv4Addr, 
         let entry = addresses.entry(address).or_insert_with(|| StableAddress {
             address: address.to_bits(),
             names: names.remove(&address).map(|entry| entry.names).unwrap_or_default(),
-            ports: Vec::new(),
+            ..StableAddress::default()
         });
 
         let backends = maps
@@ -287,7 +300,7 @@ mod tests {
     use super::*;
 
     fn named(address: u32) -> StableAddress {
-        StableAddress { address, names: vec![format!("n{address}")], ports: Vec::new() }
+        StableAddress { address, names: vec![format!("n{address}")], ..StableAddress::default() }
     }
 
     #[test]

@@ -48,7 +48,7 @@ mod tests {
         let apps = [(1, 10..13), (2, 20..22), (3, 30..31)].map(|(address, tasks)| {
             let backends = tasks.map(|address| Backend { address, port: 0 }).collect();
             let ports = vec![PortBackends { backends, ..PortBackends::default() }; 2];
-            (Ipv4Addr::from_bits(address), StableAddress { address, names: Vec::new(), ports })
+            (Ipv4Addr::from_bits(address), StableAddress { address, ports, ..Default::default() })
         });
         let announced = BTreeMap::from(apps);
         let start = Instant::now();

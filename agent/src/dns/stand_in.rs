@@ -12,7 +12,7 @@ use tokio::net::{TcpListener, UdpSocket};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::timeout;
 
-use super::{MasterDirectory, cache_file, names_file};
+use super::{MasterDirectory, cache_file, names_file, scopes_file};
 
 /// Time for which queries wait for the next agent, which can also look up new names.
 const RESTART_PATIENCE: Duration = Duration::from_secs(1);
@@ -36,7 +36,8 @@ impl DnsStandIn {
     /// Takes over the sockets and the names of a stopped agent.
     ///
     /// # Errors
-    /// The launcher does not lend the sockets, or the runtime cannot watch them.
+    /// The launcher does not lend the sockets, the runtime cannot watch them, or the agent has not
+    /// saved the scopes of its tasks.
     pub fn take_over(runtime_dir: &Path, resolvers: Vec<SocketAddr>) -> io::Result<Self> {
         let (loan, pairs) =
             SocketLoan::begin(&runtime_dir.join(LAUNCHER_SOCKET)).map_err(io::Error::other)?;
@@ -48,6 +49,8 @@ impl DnsStandIn {
         let dns = Dns::new(Arc::new(MasterDirectory::default()), resolvers);
         names_file::load(runtime_dir, dns.stable_names());
         cache_file::load(runtime_dir, &dns);
+        // Without the scopes, the server would forward the queries of internal tasks.
+        scopes_file::load(runtime_dir, dns.task_scopes())?;
         Ok(Self { dns, loan, sockets })
     }
 

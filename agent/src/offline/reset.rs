@@ -136,6 +136,7 @@ impl Reset {
             work_dir.join(EXECUTOR_KEY),
             runtime_dir.join(dns::cache_file::FILE),
             runtime_dir.join(dns::names_file::FILE),
+            runtime_dir.join(dns::scopes_file::FILE),
             runtime_dir.join(shutdown::MARKER),
         ] {
             if let Err(source) = fs::remove_file(&path)

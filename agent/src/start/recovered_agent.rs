@@ -109,7 +109,7 @@ impl RecoveredAgent {
             supervise(event_loop, &containers, prepared.port_protection, serving, sampling).await;
 
         drop(follower);
-        prepared.dns.stop().await;
+        prepared.dns.stop(containers.runtime_dir()).await;
         if let Some(link_task) = link_task {
             link_task.abort();
         }

@@ -97,7 +97,7 @@ pub use mounts::{
 };
 pub use net::{
     disable_checksum_offload, in_network_namespace, in_new_network_namespace,
-    tcp_socket_in_namespace,
+    network_namespace_cookie, tcp_socket_in_namespace,
 };
 pub use nsenter::{fork_into_namespaces, proc_directory};
 pub use open_files::{grow_descriptor_table, limit_open_files};

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
 
+use nix::errno::Errno;
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, socket};
 
@@ -54,6 +55,26 @@ pub fn tcp_socket_in_namespace(pidfd: BorrowedFd<'_>, ipv6: bool) -> io::Result<
     let family = if ipv6 { AddressFamily::Inet6 } else { AddressFamily::Inet };
     let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
     in_network_namespace(pidfd, || Ok(socket(family, SockType::Stream, flags, None)?))
+}
+
+/// Returns the number by which eBPF programs know a network namespace. Needs Linux 5.14.
+pub fn network_namespace_cookie(namespace: BorrowedFd<'_>) -> io::Result<u64> {
+    const SO_NETNS_COOKIE: libc::c_int = 71;
+
+    let socket = tcp_socket_in_namespace(namespace, false)?;
+    let mut cookie = 0_u64;
+    let mut length = size_of_val(&cookie) as libc::socklen_t;
+    // SAFETY: both pointers are valid, and `length` is the size of `cookie`.
+    Errno::result(unsafe {
+        libc::getsockopt(
+            socket.as_raw_fd(),
+            libc::SOL_SOCKET,
+            SO_NETNS_COOKIE,
+            (&raw mut cookie).cast(),
+            &raw mut length,
+        )
+    })?;
+    Ok(cookie)
 }
 
 /// Makes the kernel compute the checksums of the packets that `interface` sends, like

@@ -54,6 +54,15 @@ impl PidFd {
         if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
     }
 
+    /// Duplicates a descriptor of the process. Needs the right to trace the process.
+    pub fn copy_descriptor(&self, number: RawFd) -> io::Result<OwnedFd> {
+        // SAFETY: takes no pointers.
+        let copy = unsafe { libc::syscall(libc::SYS_pidfd_getfd, self.0.as_raw_fd(), number, 0) };
+        // SAFETY: pidfd_getfd has just created this descriptor (close-on-exec), so it has no other
+        // owner.
+        unsafe { owned_fd(copy) }
+    }
+
     /// Waits up to `timeout` (`None`: forever) for the process to exit, and returns whether it has.
     pub fn wait(&self, timeout: Option<std::time::Duration>) -> io::Result<bool> {
         let deadline = timeout.map(|timeout| std::time::Instant::now() + timeout);

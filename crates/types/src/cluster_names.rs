@@ -3,6 +3,8 @@
 //! The owner of a name follows from its domain, so no framework can take a name by publishing it
 //! first.
 
+use std::fmt::Display;
+
 use crate::dns_label::{LABEL_BYTES_MAX, dns_label};
 
 /// The domain of the cluster network.
@@ -21,6 +23,9 @@ pub const STABLE_BACKENDS_MAX: usize = 1024;
 const FRAMEWORKS_DOMAIN: &str = "_frameworks.mezzo.internal";
 /// Maximum length of a name (RFC 1035).
 const NAME_BYTES_MAX: usize = 253;
+/// Number of characters of an app's name in a host name. With the index, the name stays a valid DNS
+/// label.
+const HOST_STEM_LENGTH_MAX: usize = 52;
 
 /// Returns the domain of a framework's cluster names.
 pub fn cluster_domain(framework_name: &str) -> String {
@@ -33,7 +38,7 @@ pub fn cluster_domain(framework_name: &str) -> String {
 /// Returns the DNS label of the framework that may publish `name`, or `None` if `name` is not a
 /// valid cluster name.
 pub fn cluster_name_zone(name: &str) -> Option<&str> {
-    if name.len() > NAME_BYTES_MAX || !name.split('.').all(is_label) {
+    if !is_dns_name(name) {
         return None;
     }
     let below = |domain| name.strip_suffix(domain)?.strip_suffix('.');
@@ -41,6 +46,29 @@ pub fn cluster_name_zone(name: &str) -> Option<&str> {
         Some(labels) => labels.rsplit_once('.').map(|(_, zone)| zone),
         None => below(CLUSTER_DOMAIN).and(Some(PRIMARY_ZONE)),
     }
+}
+
+/// Returns whether `name` is a DNS name in lower case, without a final dot.
+pub fn is_dns_name(name: &str) -> bool {
+    name.len() <= NAME_BYTES_MAX && name.split('.').all(is_label)
+}
+
+/// Returns the host name of an instance of the app called `app` in its group, such as `db-0`.
+pub fn instance_host_name(app: &str, index: impl Display) -> String {
+    let stem = app.replace(['.', '_'], "-");
+    format!("{stem:.HOST_STEM_LENGTH_MAX$}-{index}")
+}
+
+/// Returns the name of an instance behind a stable name: `db-0.db.shop.mezzo.internal`.
+pub fn instance_name(stable_name: &str, index: u32) -> String {
+    let app = stable_name.split('.').next().unwrap_or_default();
+    format!("{}.{stable_name}", instance_host_name(app, index))
+}
+
+/// Returns the name that lists the instances behind a stable name:
+/// `instances.db.shop.mezzo.internal`.
+pub fn all_instances_name(stable_name: &str) -> String {
+    format!("instances.{stable_name}")
 }
 
 fn is_label(label: &str) -> bool {

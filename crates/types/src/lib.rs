@@ -41,6 +41,7 @@ mod role;
 mod scalar;
 mod secret_name;
 mod secrets;
+mod segment_names;
 mod shortened;
 mod size;
 mod syntax;
@@ -64,7 +65,8 @@ pub use backoff::{Backoff, Pauses};
 pub use certificate_name::certificate_name_matches;
 pub use cluster_names::{
     CLUSTER_DOMAIN, PRIMARY_ZONE, STABLE_BACKENDS_MAX, STABLE_PORTS_MAX, VIP_DOMAIN,
-    cluster_domain, cluster_name_zone,
+    all_instances_name, cluster_domain, cluster_name_zone, instance_host_name, instance_name,
+    is_dns_name,
 };
 pub use cluster_range::{
     AddressRangeError, ClusterRange, DEFAULT_TUNNEL_PORT, FOLLOWED_ROLES_MAX, MIN_ROUTE_PREFIX_LEN,
@@ -125,6 +127,10 @@ pub use secret_name::{
     SECRET_BYTES_MAX, SERVICE_SCHEME, SecretName, SecretNameError, service_role,
 };
 pub use secrets::{ATTACHED_LOGIN_KEY, HasSecrets, pull_secrets, restore_references};
+pub use segment_names::{
+    INSTANCE_INDEX, INSTANCE_NUMBER, LINK_TO_SELF, LINKS_MAX, SEGMENT_NAMES_MAX, is_link,
+    is_name_pattern, segment_name_key,
+};
 pub use size::{SizeError, format_size, parse_megabytes, parse_size};
 pub use syntax::SyntaxError;
 pub use task_digest::TaskDigest;

@@ -7,7 +7,7 @@ use mezzo_master_core::Standing;
 use mezzo_master_state::cluster_names::{ALIASES_MAX, literal_address};
 use mezzo_master_state::{CANDIDATES_MAX, Candidates, INSTANCES_MAX};
 use mezzo_proto::internal::v1::{Backend, Instance, PortBackends, StableAddress};
-use mezzo_types::{STABLE_BACKENDS_MAX, STABLE_PORTS_MAX};
+use mezzo_types::{SEGMENT_NAMES_MAX, STABLE_BACKENDS_MAX, STABLE_PORTS_MAX, segment_name_key};
 
 use crate::claims::Claim;
 use crate::endpoints::{Endpoint, Endpoints};
@@ -64,6 +64,17 @@ pub(crate) fn stable_address(
     let ports =
         by_port.into_iter().take(entries_max).map(|(port, targets)| targets.into_backends(port));
 
+    let mut entry = StableAddress { address, ports: ports.collect(), ..StableAddress::default() };
+    if claims.iter().any(|claim| claim.published.needs_udp) {
+        entry.udp_names = names(name, claims);
+    } else {
+        entry.names = names(name, claims);
+    }
+    entry
+}
+
+/// Returns all names of a stable address, beginning with its cluster name.
+fn names(name: &str, claims: &[&Claim]) -> Vec<String> {
     let aliases = BTreeSet::from_iter(claims.iter().flat_map(|claim| &claim.published.aliases));
     let mut names = Vec::new();
     if literal_address(name).is_none() {
@@ -71,7 +82,13 @@ pub(crate) fn stable_address(
     }
     names.extend(aliases.into_iter().take(ALIASES_MAX).cloned());
 
-    StableAddress { address, names, ports: ports.collect() }
+    // Agents identify the publishing framework by the first name.
+    if !names.is_empty() {
+        let scoped = claims.iter().flat_map(|claim| &claim.published.segment_names);
+        let keys = scoped.map(|it| segment_name_key(&it.name, &it.segment, &it.role));
+        names.extend(BTreeSet::from_iter(keys).into_iter().take(SEGMENT_NAMES_MAX));
+    }
+    names
 }
 
 /// Returns the addresses of the running tasks.

@@ -92,7 +92,7 @@ mod tests {
         let fit = |shares: &mut Shares, address, count| {
             let backends = vec![Backend::default(); count];
             let ports = vec![PortBackends { port: 1, backends, unconfirmed: Vec::new() }];
-            let mut entry = StableAddress { address, names: Vec::new(), ports };
+            let mut entry = StableAddress { address, ports, ..StableAddress::default() };
             (shares.fit(owner, &mut entry).is_none(), entry.ports[0].backends.len())
         };
         shares.insert(owner, 1);

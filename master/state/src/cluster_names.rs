@@ -3,8 +3,11 @@
 
 use std::net::Ipv4Addr;
 
-use mezzo_proto::v1::state::ClusterName;
-use mezzo_types::{STABLE_PORTS_MAX, cluster_name_zone};
+use mezzo_proto::v1::state::{ClusterName, SegmentName};
+use mezzo_types::{
+    SEGMENT_BYTES_MAX, SEGMENT_NAMES_MAX, STABLE_PORTS_MAX, cluster_name_zone, is_name_pattern,
+    validate_role,
+};
 use prost::Message;
 
 use crate::error::{StateError, at_most, require};
@@ -33,14 +36,25 @@ pub(crate) fn validate_claims(claims: &[ClusterName], zone: &str) -> Result<(), 
             let are_ports = numbers.all(|number| (1..=65_535).contains(&number));
             require(are_ports, "port", "must be between 1 and 65535")?;
         }
+
+        at_most(SEGMENT_NAMES_MAX, "names within segments", claim.segment_names.len())?;
+        let rule = "each needs a role, a segment without '@', and a DNS name in lower case";
+        require(claim.segment_names.iter().all(is_valid), "segment_names", rule)?;
     }
     Ok(())
+}
+
+fn is_valid(SegmentName { role, segment, name }: &SegmentName) -> bool {
+    validate_role(role).is_ok()
+        && (1..=SEGMENT_BYTES_MAX).contains(&segment.len())
+        && segment.chars().all(|c| c.is_ascii_graphic() && c != '@')
+        && is_name_pattern(name)
 }
 
 /// Returns the leader's memory for a claim: the record, its copy and the indexes.
 pub(crate) fn claim_bytes(claim: &ClusterName) -> usize {
     let entries = all_names(claim).count() + claim.ports.len() + task_ids(claim).count();
-    2 * claim.encoded_len() + entries * ENTRY_BYTES
+    2 * claim.encoded_len() + (entries + claim.segment_names.len()) * ENTRY_BYTES
 }
 
 /// Returns the address that a cluster name spells out.

@@ -62,12 +62,6 @@ reused = socket()
 assert reused.connect_ex(('127.9.9.9', 81))
 reused.connect(('127.0.0.1', 80))
 assert reused.getpeername() == ('127.0.0.1', 80)
-
-udp = socket(AF_INET, SOCK_DGRAM)
-udp.bind(('127.9.9.9', 80))
-udp.connect(('127.9.9.9', 80))
-udp.send(b'unchanged')
-assert udp.recv(9) == b'unchanged'
 ";
     run(&task, program);
     assert_eq!(addresses.take_used().unwrap(), [STABLE]);

@@ -204,5 +204,5 @@ pub fn eventually<T>(description: &str, mut probe: impl FnMut() -> Option<T>) ->
 
 pub fn ports(policy: PortPolicy, ephemeral: bool, ranges: &[(u16, u16)]) -> Grant {
     let ports = PortRule { policy, ephemeral, ranges: ranges.to_vec(), own_network: false };
-    Grant { ports, devices: Devices::Unguarded }
+    Grant { ports, devices: Devices::Unguarded, resolver: None }
 }

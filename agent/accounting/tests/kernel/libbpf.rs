@@ -61,6 +61,8 @@ fn libbpf_sees_expected_programs_links_and_pins() {
         (ProgramAttachType::CgroupInet6Connect, "connect6"),
         (ProgramAttachType::CgroupUdp4Sendmsg, "sendmsg4"),
         (ProgramAttachType::CgroupUdp6Sendmsg, "sendmsg6"),
+        (ProgramAttachType::CgroupUdp4Recvmsg, "recvmsg4"),
+        (ProgramAttachType::CgroupUdp6Recvmsg, "recvmsg6"),
         (ProgramAttachType::CgroupInet4Getpeername, "getpeername4"),
         (ProgramAttachType::CgroupInet6Getpeername, "getpeername6"),
         (ProgramAttachType::CgroupInetIngress, "ingress"),

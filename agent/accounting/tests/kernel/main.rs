@@ -3,6 +3,7 @@
 
 mod addresses;
 mod counting;
+mod datagrams;
 mod devices;
 mod fixture;
 mod hosts;

@@ -33,6 +33,7 @@ pub(super) fn join(
 ) {
     let id = spec.container_id.as_str();
     plan.network_namespace = Some(Arc::clone(&network.namespace));
+    plan.grant.resolver = network.resolver();
     plan.process.join_network = true;
     plan.process.hostname.get_or_insert_with(|| id.chars().take(HOSTNAME_LENGTH).collect());
 

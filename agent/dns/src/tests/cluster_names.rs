@@ -7,12 +7,13 @@ use std::sync::atomic::Ordering;
 
 use futures::FutureExt;
 use hickory_proto::op::ResponseCode::{NXDomain, NoError};
-use hickory_proto::rr::RecordType::{A, AAAA};
+use hickory_proto::rr::RecordType::{A, AAAA, TXT};
 
 use super::{FakeMaster, Link, Server, query};
-use crate::cache::Cache;
+use crate::cache::{Cache, Key};
 use crate::cluster_names::resolve;
-use crate::{AddressNames, Dns, StableNames};
+use crate::query::{Query, Subject};
+use crate::{AddressNames, Dns, StableNames, TaskScope};
 
 const DB: &str = "db.shop.mezzo.internal";
 const VIP: &str = "shopdb.marathon.l4lb.thisdcos.directory";
@@ -81,4 +82,31 @@ async fn name_waits_for_snapshot_and_gives_instances_only_if_not_translated() {
 
     announce(&table, false);
     assert_eq!(resolve(DB, &table, &cache, || true).await.unwrap()[0].addresses[0], "10.0.0.1");
+}
+
+#[test]
+fn alias_hides_addresses_of_outside_name_and_internal_task_gets_no_outside_answer() {
+    let table = StableNames::default();
+    let names = vec![DB.to_owned(), "api.example.com@back@shop".to_owned()];
+    table.insert(Ipv4Addr::new(10, 207, 0, 1), AddressNames { names, is_translated: true });
+    let subject = |name, kind, is_internal| {
+        let scope = TaskScope {
+            role: "shop".to_owned(),
+            domain: "shop.mezzo.internal".to_owned(),
+            segments: vec!["back".to_owned()],
+            is_internal,
+            ..TaskScope::default()
+        };
+        let mut query = Query::parse(&query(name, kind).to_vec().unwrap()).unwrap();
+        query.apply_scope([10, 192, 0, 2].into(), &scope, &table);
+        query.subject
+    };
+
+    let db = Subject::Instances(vec![Key::Cluster(DB.to_owned())], Default::default());
+    assert_eq!(subject("API.example.com.", A, false), db);
+    assert_eq!(subject("api.example.com.", AAAA, true), db);
+    assert_eq!(subject("db.", A, false), db);
+    assert_eq!(subject("api.example.com.", TXT, false), Subject::Foreign);
+    assert_eq!(subject("example.com.", A, false), Subject::Foreign);
+    assert_eq!(subject("example.com.", TXT, true), Subject::Error(NXDomain));
 }

@@ -47,6 +47,11 @@ impl Lease {
         self.subnets.addresses(self.number)
     }
 
+    /// Returns `None` on the bridge network.
+    pub(crate) fn role(&self) -> Option<&str> {
+        self.access.as_ref().map(|access| access.role.as_str())
+    }
+
     pub(crate) fn attachment(&self) -> Attachment {
         let gateway = self.subnets.gateway_v4().into();
         let is_cluster = self.access.is_some();
@@ -62,7 +67,7 @@ impl Lease {
                 is_internal,
             }],
             dns: Dns { nameservers: vec![gateway], ..Dns::default() },
-            api: None,
+            ..Attachment::default()
         }
     }
 }

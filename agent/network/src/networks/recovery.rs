@@ -24,6 +24,11 @@ impl Shared {
         let (running, mut ended): (Vec<_>, Vec<_>) = records
             .into_iter()
             .partition(|(id, record)| live.contains(id) && record.attachment.is_some());
+
+        // The queries that have waited during the restart are read as soon as a network is back.
+        for (_, record) in &running {
+            self.add_dns_client(record);
+        }
         self.bridge.recover(
             running.iter().filter_map(|(_, record)| record.lease.clone()),
             ended.iter_mut().filter_map(|(_, record)| record.lease.take()),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use mezzo_agent::Flags;
-use mezzo_agent_accounting::{PortPolicy, Programs, State, Status, probe_features};
+use mezzo_agent_accounting::{Feature, PortPolicy, Programs, State, Status, probe_features};
 use mezzo_agent_containerizer::accounts::AccountsOptions;
 use mezzo_agent_containerizer::cgroups::{CgroupMounts, Layout, Version};
 use mezzo_agent_containerizer::disks::FileSystems;
@@ -21,6 +21,7 @@ use crate::output::findings::ReportFailure;
 
 const CGROUPS: Check = Check("cgroups");
 const FEATURES: Check = Check("ebpf-features");
+const RESOLVER: Check = Check("resolver");
 const PROGRAMS: Check = Check("ebpf-programs");
 const QUOTAS: Check = Check("quotas");
 const RESERVE: Check = Check("disk-reserve");
@@ -76,7 +77,7 @@ fn cgroups(flags: &Flags) -> Result<Finding, Failure> {
 
 fn ebpf(flags: &Flags) -> Vec<Finding> {
     if !flags.ebpf.enabled {
-        return vec![FEATURES.skipped("disabled with --ebpf=off")];
+        return vec![FEATURES.skipped("disabled with --ebpf=off"), missing_resolver()];
     }
 
     // Unless it enforces ports, the agent runs tasks without eBPF too.
@@ -89,17 +90,29 @@ fn ebpf(flags: &Flags) -> Vec<Finding> {
     let mounts = CgroupMounts::probe().ok();
     let Some(tree) = mounts.as_ref().and_then(CgroupMounts::unified) else {
         let failure = Failure::new("eBPF needs a cgroup v2 hierarchy");
-        return vec![FEATURES.failed(
-            level,
-            &failure,
-            "mount cgroup2, for example at /sys/fs/cgroup/unified",
-        )];
+        let remedy = "mount cgroup2, for example at /sys/fs/cgroup/unified";
+        return vec![FEATURES.failed(level, &failure, remedy), missing_resolver()];
     };
 
     match probe_features(&tree.mount_point) {
-        Ok(state) => vec![features(&state), programs(flags, &tree.mount_point, &state)],
-        Err(error) => vec![FEATURES.failed(level, &Failure::of(&error), NEWER_KERNEL)],
+        Ok(state) => {
+            let mut findings = vec![features(&state), programs(flags, &tree.mount_point, &state)];
+            if !state.is_on(Feature::Addresses) {
+                findings.push(missing_resolver());
+            }
+            findings
+        }
+        Err(error) => {
+            vec![FEATURES.failed(level, &Failure::of(&error), NEWER_KERNEL), missing_resolver()]
+        }
     }
+}
+
+fn missing_resolver() -> Finding {
+    RESOLVER.warning(
+        "tasks get no DNS answers from 127.0.0.11, because the eBPF feature 'addresses' is off",
+        "turn eBPF on, or let programs such as nginx use the server in the task's /etc/resolv.conf",
+    )
 }
 
 fn features(state: &State) -> Finding {

@@ -1,13 +1,13 @@
 //! The networks that a container asks for.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_proto::v1;
 use mezzo_proto::v1::container_info::DockerInfo;
 use mezzo_proto::v1::container_info::docker_info::Network;
 
 use super::{AllowFrom, ContainerError, PortMapping, Segments};
-use crate::Ranges;
+use crate::{LINKS_MAX, Ranges, is_link};
 
 /// Name of the built-in bridge. Its addresses are valid on one agent only.
 pub const BRIDGE_NETWORK: &str = "bridge";
@@ -66,6 +66,8 @@ pub struct NetworkRequest {
     pub segments: Segments,
     /// Domains to search before those of the host.
     pub search_domains: Vec<String>,
+    /// The names that only this container resolves, with their targets.
+    pub links: BTreeMap<String, String>,
 }
 
 impl NetworkMode {
@@ -243,6 +245,7 @@ impl NetworkRequest {
             allow_from: AllowFrom::parse(info)?,
             segments: Segments::parse(info)?,
             search_domains: parse_search_domains(&info.search_domains)?,
+            links: parse_links(&info.links)?,
             ..NetworkRequest::named(info.name())?
         })
     }
@@ -282,6 +285,24 @@ fn parse_search_domains(domains: &[String]) -> Result<Vec<String>, ContainerErro
         return Err(ContainerError::with_value("the search domain", domain, rule));
     }
     Ok(domains.to_vec())
+}
+
+fn parse_links(entries: &[String]) -> Result<BTreeMap<String, String>, ContainerError> {
+    if entries.len() > LINKS_MAX {
+        let rule = format!("a network can have at most {LINKS_MAX} links");
+        return Err(ContainerError::new("links", rule));
+    }
+
+    let parse = |entry: &String| match entry.split_once('=') {
+        Some((alias, target)) if is_link(alias, target) => {
+            Ok((alias.to_owned(), target.to_owned()))
+        }
+        _ => {
+            let rule = "use ALIAS=NAME, with DNS names in lower case";
+            Err(ContainerError::with_value("the link", entry, rule))
+        }
+    };
+    entries.iter().map(parse).collect()
 }
 
 fn is_plain_name(name: &str) -> bool {

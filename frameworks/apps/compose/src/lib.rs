@@ -36,6 +36,7 @@ mod deployed;
 mod document;
 mod env_file;
 mod host_path;
+mod label;
 mod loader;
 mod local;
 mod merge;

@@ -12,6 +12,7 @@ use crate::context::Context;
 use crate::data_paths::DataPaths;
 use crate::deployed::Deployed;
 use crate::document::Document;
+use crate::label::{self, label};
 use crate::loader::Loader;
 use crate::local::{self, Tree};
 use crate::network::ProjectNetwork;
@@ -153,7 +154,7 @@ fn translate_services(project: &Project<'_>, services: &Node<'_>) -> Translation
         let mut output = &mut Translation::default();
         let id = project.id_of(&name).unwrap_or_default();
         if id.is_root() {
-            node.error("the name must have 1 to 63 letters, digits, '-' or '_'");
+            node.error("the name must consist of letters, digits, '-' or '_'");
         } else if translation.ids.insert(id.clone()) {
             output = &mut translation;
         } else {
@@ -174,7 +175,17 @@ fn translate_services(project: &Project<'_>, services: &Node<'_>) -> Translation
 
 impl Project<'_> {
     pub fn id_of(&self, service: &str) -> Option<PathId> {
-        self.group.join(&label(service)).ok().filter(|id| *id != self.group)
+        self.group.join(&self.label_of(service)).ok().filter(|id| *id != self.group)
+    }
+
+    /// Returns the last segment of a service's id. A deployed service keeps a long name.
+    pub fn label_of(&self, service: &str) -> String {
+        let whole = label(service);
+        let is_deployed = |id| self.options.apps.iter().any(|app| app.id == id);
+        if self.group.join(&whole).is_ok_and(is_deployed) {
+            return whole;
+        }
+        label::of_service(service, &self.group)
     }
 
     /// Resolves a path of the user's machine.
@@ -234,11 +245,6 @@ impl Project<'_> {
     }
 }
 
-/// Turns a name into a segment of an id.
-pub(crate) fn label(name: &str) -> String {
-    name.to_ascii_lowercase().replace(['_', '.', '/'], "-").trim_matches('-').to_owned()
-}
-
 fn read_variables(options: &Options, report: &Report) -> Variables {
     let Options { directory, env_files, environment, .. } = options;
     let origin = Node { value: &Value::Null, path: "--env-file".to_owned(), report };
@@ -277,7 +283,7 @@ fn directory_name(options: &Options, report: &Report) -> String {
 
 /// A project that has the name of the user's role gets the role's group, and not `/shop/shop`.
 fn group(name: &str, options: &Options, origin: &Node<'_>) -> PathId {
-    let path = options.group.clone().unwrap_or_else(|| label(name));
+    let path = options.group.clone().unwrap_or_else(|| project_label(name, options));
     match options.base.join(&path) {
         _ if name.is_empty() => {
             origin.error("the project needs a name; set this key, or pass --group NAME");
@@ -287,6 +293,19 @@ fn group(name: &str, options: &Options, origin: &Node<'_>) -> PathId {
         Err(error) => origin.error(format!("'{path}' cannot be a group: {error}")),
     }
     options.base.clone()
+}
+
+/// Returns the last segment of a project's group. A project with apps or volumes keeps a long name.
+fn project_label(name: &str, options: &Options) -> String {
+    let whole = label(name);
+    let apps = options.apps.iter().map(|app| &app.id);
+    let mut ids = apps.chain(options.volumes.iter().map(|volume| &volume.app));
+    let is_deployed =
+        options.base.join(&whole).is_ok_and(|group| ids.any(|id| id.is_within(&group)));
+    if is_deployed || whole.parse().as_ref() == Ok(&options.base) {
+        return whole;
+    }
+    label::of_project(name, &options.base)
 }
 
 fn active_services<'a>(

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use mezzo_apps_model::routing::ProjectDomain;
 use mezzo_apps_model::{Route, RouteProtocol, RouteUrlError};
 
-use crate::project::label;
+use crate::label::label;
 
 /// A route as `SERVICE[:PORT][=URL]`.
 #[derive(Clone, Debug, PartialEq)]

@@ -6,7 +6,8 @@
 //! | `parameters` | The keys that become Docker parameters |
 //! | `lifecycle` | `restart`, `depends_on`, and the mode and replicas of `deploy` |
 //! | `resources`, `placement`, `updates` | The rest of `deploy` |
-//! | `network`, `ports` | Networks, names, `ports` and `expose` |
+//! | `names` | The keys that name a service, such as `container_name` and `links` |
+//! | `network`, `ports` | Networks, `ports` and `expose` |
 //! | `routes` | No key: the routes of `--route` |
 //! | `health` | `healthcheck` |
 //! | `volumes`, `paths`, `volumes_from` | `volumes` and `volumes_from` |
@@ -17,6 +18,7 @@
 mod extension;
 mod health;
 mod lifecycle;
+mod names;
 mod network;
 mod parameters;
 mod paths;

@@ -4,6 +4,7 @@
 mod container;
 mod lifecycle;
 mod messages;
+mod names;
 mod networks;
 mod ports;
 mod volumes;
@@ -185,16 +186,6 @@ fn errors_of_the_scheduler_name_the_keys_of_the_file() {
 }
 
 #[test]
-fn aliases_omit_the_names_of_other_services() {
-    let translation = read(
-        "services: {my_db: {image: a, container_name: pg, hostname: web}, \
-         web: {image: a, links: ['my_db:sql']}}",
-    );
-    assert_eq!(json!(apps(&translation)[0].mezzo.aliases), json!(["my_db", "pg", "sql"]));
-    assert_eq!(paths(&translation.messages.warnings), "my_db.hostname");
-}
-
-#[test]
 fn volume_with_a_driver_is_shared_only_by_several_writers() {
     for (mode, is_shared) in [("ro", false), ("rw", true)] {
         let apps = apps(&read(&format!(
@@ -234,15 +225,6 @@ fn refuses_directories_that_cannot_be_copied() {
         let errors = read_in(project.path(), &text).messages.errors;
         assert!(errors.first().unwrap().text.contains(reason), "{errors:?}");
     }
-}
-
-#[test]
-fn service_reaches_itself_by_name_before_it_is_ready() {
-    assert_eq!(app("").container_request().unwrap().hostname.as_deref(), Some("a"));
-    let replica =
-        app("scale: 2, healthcheck: {test: 'curl http://a/'}").container_request().unwrap();
-    assert_eq!(replica.hostname.as_deref(), Some("a-0"));
-    assert_eq!(replica.dns.hosts, [("a".to_owned(), Some([127, 0, 0, 1].into()))]);
 }
 
 #[test]

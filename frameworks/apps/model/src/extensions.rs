@@ -36,6 +36,16 @@ pub struct Extensions {
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub aliases: BTreeSet<String>,
+    /// The names under which the tasks of each of its `segments` reach the app. A name that ends
+    /// with `{index}`, or with `{number}` for the index plus 1, stands for each instance.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub segment_names: BTreeMap<String, BTreeSet<String>>,
+    /// The names that only the app's own tasks resolve, each with the name that it stands for. The
+    /// target `.` is the task itself.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub links: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub files: Vec<ConfigFile>,

@@ -4,20 +4,18 @@
 //! instances lie below the app's name, where no other app can be: an id is never both an app and a
 //! group.
 
-use mezzo_types::{cluster_domain, cluster_name_zone};
+use mezzo_types::{
+    all_instances_name, cluster_domain, cluster_name_zone, instance_host_name, instance_name,
+};
 
 use crate::PathId;
 
 /// The label that stands for the root group in its search domain. Ids cannot begin with `_`.
 const ROOT_LABEL: &str = "_root";
-/// Number of characters of an app's name in a host name. With the index, the name stays a valid DNS
-/// label.
-const HOST_STEM_LENGTH_MAX: usize = 52;
 
 /// The names of one app. The examples are for `/shop/db`.
 #[derive(Clone, Debug)]
 pub struct AppNames {
-    id: PathId,
     /// The name of the stable address: `db.shop.mezzo.internal`.
     pub stable: String,
     /// The domain in which the app's tasks look up short names: `shop.mezzo.internal`.
@@ -38,7 +36,6 @@ impl AppNames {
         // for `example.com`.
         let group = if groups.is_empty() { ROOT_LABEL.to_owned() } else { groups.join(".") };
         let names = AppNames {
-            id: id.clone(),
             stable: format!("{}.{domain}", labels.join(".")),
             search_domain: format!("{group}.{domain}"),
             alias: groups.is_empty().then(|| format!("{own}.{group}.{domain}")),
@@ -50,7 +47,7 @@ impl AppNames {
 
     /// Returns the name of the instance with an index: `db-0.db.shop.mezzo.internal`.
     pub fn instance(&self, index: u32) -> String {
-        format!("{}.{}", host_name(&self.id, index), self.stable)
+        instance_name(&self.stable, index)
     }
 
     /// Returns the full name of an entry of `mezzo.aliases`, unless the entry is not a valid label.
@@ -62,14 +59,13 @@ impl AppNames {
     /// Returns the name that lists the running instances, ready or not:
     /// `instances.db.shop.mezzo.internal`.
     pub fn all_instances(&self) -> String {
-        format!("instances.{}", self.stable)
+        all_instances_name(&self.stable)
     }
 }
 
 /// Returns the host name of an instance that has its own network, such as `db-0`.
 pub(crate) fn host_name(id: &PathId, index: u32) -> String {
-    let stem = id.segments().next_back().unwrap_or_default().replace('.', "-");
-    format!("{stem:.HOST_STEM_LENGTH_MAX$}-{index}")
+    instance_host_name(id.segments().next_back().unwrap_or_default(), index)
 }
 
 #[cfg(test)]

@@ -159,12 +159,15 @@ impl App {
         self.networks.iter().any(Network::is_cluster)
     }
 
-    /// Returns whether the app's name resolves to a stable address. Such an address forwards only
-    /// TCP.
+    /// Returns whether the app's name resolves to a stable address. A job needs that address only
+    /// for its names within segments.
     pub fn has_stable_address(&self) -> bool {
-        self.joins_cluster()
-            && self.mezzo.job.is_none()
-            && self.ports().all(|port| port.protocol == Protocol::Tcp)
+        self.joins_cluster() && (self.mezzo.job.is_none() || !self.mezzo.segment_names.is_empty())
+    }
+
+    /// Returns whether any port accepts UDP.
+    pub fn has_udp_port(&self) -> bool {
+        self.ports().any(|port| port.protocol != Protocol::Tcp)
     }
 
     /// Returns the field of the definition that has the port at `index` of [`ports`](Self::ports).

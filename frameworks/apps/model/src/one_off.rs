@@ -66,6 +66,9 @@ impl App {
             ..App::join(self, &settings)
         };
 
+        // The app's names must keep leading to its instances.
+        app.mezzo.segment_names.clear();
+        app.mezzo.links.retain(|_, target| target != mezzo_types::LINK_TO_SELF);
         app.mezzo.pre_stop = None;
         app.mezzo.healthcheck = None;
         app.env.extend(env.into_iter().map(|(name, value)| (name, EnvValue::Text(value))));
@@ -86,6 +89,14 @@ impl App {
             docker
                 .parameters
                 .retain(|entry| !matches!(&*entry.key, "volume" | "volume-driver" | "mount"));
+        }
+
+        // `/etc/hosts` would lead the app's name to the run itself.
+        if let Some(docker) = &mut container.docker {
+            let own_name = self.id.segments().next_back();
+            docker
+                .parameters
+                .retain(|entry| entry.key != "hostname" || Some(&*entry.value) != own_name);
         }
         container
     }

@@ -211,6 +211,8 @@ fn join_extensions(release: &Extensions, settings: &Extensions) -> Extensions {
         lifecycle: release.lifecycle,
         healthcheck: release.healthcheck.clone(),
         segments: release.segments.clone(),
+        segment_names: release.segment_names.clone(),
+        links: release.links.clone(),
         internal: release.internal,
         pre_stop: (pre_stop != PreStop::default()).then_some(pre_stop),
 

@@ -2,7 +2,7 @@
 
 use mezzo_proto::internal::v1::LookupRequest;
 use mezzo_proto::v1::TaskState;
-use mezzo_proto::v1::state::{StablePort, TaskPort};
+use mezzo_proto::v1::state::{SegmentName, StablePort, TaskPort};
 use mezzo_types::cluster_domain;
 
 use super::*;
@@ -162,6 +162,26 @@ fn literal_address_needs_an_allowed_range_and_stays_with_its_first_owner() {
 
     world.update(r#"{"vip_ranges":{}}"#).unwrap();
     assert!(world.entry(VIP).is_none());
+}
+
+#[test]
+fn agents_of_0_2_get_no_names_of_an_address_that_needs_udp() {
+    let world = &mut database();
+    let scoped = |name: &str| SegmentName {
+        role: "shop".to_owned(),
+        segment: "back".to_owned(),
+        name: name.to_owned(),
+    };
+    let claim = |name| ClusterName {
+        needs_udp: true,
+        segment_names: vec![scoped(name)],
+        ..stable("stats.mezzo.internal", &["t1"])
+    };
+    assert!(world.publish_as(APPS, "stats", [claim("a b")]).is_err());
+
+    world.publish("stats", [claim("stats.example")]);
+    let entry = world.heard.addresses.values().find(|entry| entry.names.is_empty()).unwrap();
+    assert_eq!(entry.udp_names, ["stats.mezzo.internal", "stats.example@back@shop"]);
 }
 
 #[test]

@@ -143,7 +143,10 @@ mod tests {
 
     fn address(address: u32) -> NetworkChange {
         let names = vec!["x".repeat(100)];
-        NetworkChange::Address(address, Some(StableAddress { address, names, ports: Vec::new() }))
+        NetworkChange::Address(
+            address,
+            Some(StableAddress { address, names, ..Default::default() }),
+        )
     }
 
     fn task(role: &str, address: u32, exists: bool) -> NetworkChange {

@@ -1,19 +1,18 @@
-//! The network of a service, and the names under which other services reach it.
+//! The networks of a service.
 
 use std::collections::BTreeSet;
 
 use mezzo_apps_model::Network;
 use mezzo_types::CLUSTER_NETWORK;
 
-use super::Service;
+use super::{Service, names};
 use crate::network::ProjectNetwork;
-use crate::node::Node;
-use crate::project::{Project, label};
+use crate::project::Project;
 use crate::report::EXTENSION;
 
 const DEFAULT_NETWORK: &str = "default";
 /// Docker's name of the network of `network_mode: bridge`, which all projects share.
-const DOCKER_BRIDGE: &str = mezzo_types::BRIDGE_NETWORK;
+pub(super) const DOCKER_BRIDGE: &str = mezzo_types::BRIDGE_NETWORK;
 /// Settings of a service's entry in `networks` that tune its interface.
 const INTERFACE_SETTINGS: [&str; 4] =
     ["driver_opts", "interface_name", "link_local_ips", "mac_address"];
@@ -62,7 +61,7 @@ pub(super) fn write(service: &mut Service<'_>) {
     }
 
     service.definition.networks = vec![Network::named(CLUSTER_NETWORK)];
-    aliases(service);
+    names::write(service);
 }
 
 /// With Docker, a service on the host's network reaches such a dependency at a port of 127.0.0.1.
@@ -117,83 +116,4 @@ fn join_networks(service: &mut Service<'_>) {
 pub(super) fn segment_of(project: &Project<'_>, key: &str) -> String {
     let network = project.networks.get(key);
     network.unwrap_or(&ProjectNetwork::default()).segment(key, project)
-}
-
-fn aliases(service: &mut Service<'_>) {
-    let project = service.project;
-    let mut aliases = BTreeSet::new();
-    for (name, origin) in names(project, service.name, service.node) {
-        let is_taken = |(key, node): (&String, &Node<'_>)| {
-            key != service.name
-                && (label(key) == name
-                    || names(project, key, node).iter().any(|(other, _)| *other == name))
-        };
-        if name == label(service.name) {
-            continue;
-        }
-
-        if !name.chars().all(is_name_character) {
-            origin.warn(format!(
-                "other services cannot resolve '{name}'; use '{}'",
-                label(service.name)
-            ));
-        } else if !name.eq_ignore_ascii_case(service.name) && project.services.iter().any(is_taken)
-        {
-            origin.warn(format!(
-                "'{name}' does not lead to this service, because another service has that name too"
-            ));
-        } else {
-            aliases.insert(name);
-        }
-    }
-
-    own_names(service, &aliases);
-    service.definition.mezzo.aliases = Some(aliases);
-}
-
-/// Lets an instance reach itself by name. DNS answers with the stable address, on which a server
-/// cannot listen, and which refuses the instance's health check until that check has passed.
-fn own_names(service: &mut Service<'_>, aliases: &BTreeSet<String>) {
-    let node = service.node;
-    let own = label(service.name);
-    let mut host_name = node.get("hostname").text();
-
-    // Replicas keep their distinct host names.
-    if host_name.is_none() && service.replicas() <= 1 && !service.is_global() {
-        service.parameter("hostname", own.clone(), node);
-        host_name = Some(own.clone());
-    }
-
-    let test = node.value["healthcheck"]["test"].to_string().to_ascii_lowercase();
-    let words = Vec::from_iter(test.split(|c| !is_name_character(c)));
-    for name in aliases.iter().chain([&own]) {
-        if host_name.as_ref() != Some(name) && words.contains(&name.as_str()) {
-            service.parameter("add-host", format!("{name}=127.0.0.1"), node);
-        }
-    }
-}
-
-fn is_name_character(character: char) -> bool {
-    character.is_ascii_alphanumeric() || character == '-' || character == '_'
-}
-
-/// Returns the names that Docker would resolve to a service, in lowercase, with their origins.
-fn names<'a>(project: &Project<'a>, key: &str, service: &Node<'a>) -> Vec<(String, Node<'a>)> {
-    let mut origins = vec![service.get("container_name"), service.get("hostname")];
-    for (_, entry) in service.get("networks").names() {
-        origins.extend(entry.get("aliases").items());
-    }
-
-    let mut names = vec![(key.to_owned(), service.clone())];
-    names.extend(origins.into_iter().filter_map(|origin| Some((origin.text()?, origin))));
-    for (link, origin) in project.services.values().flat_map(|other| other.get("links").names()) {
-        if let Some((target, alias)) = link.split_once(':')
-            && target == key
-        {
-            names.push((alias.to_owned(), origin));
-        }
-    }
-
-    names.retain(|(name, _)| !name.is_empty());
-    names.into_iter().map(|(name, origin)| (name.to_ascii_lowercase(), origin)).collect()
 }

@@ -75,7 +75,7 @@ pub(super) fn write(service: &mut Service<'_>) {
     }
 
     for (key, parameter) in LISTS {
-        if matches!(key, "dns" | "dns_search") && node.value["network_mode"] != "host" {
+        if key == "dns" && node.value["network_mode"] != "host" {
             node.ignore(
                 &[key],
                 "the names of services need the agent's DNS server; remove it, or ask an \

@@ -6,7 +6,6 @@ use super::Service;
 /// Keys with their remedies.
 const REFUSED: &[(&[&str], &str)] = &[
     (&["label_file"], "list the labels in `labels`"),
-    (&["external_links"], "connect to APP.GROUP.mezzo.internal"),
     (
         &["post_start", "pre_start"],
         "run the command in the entrypoint, or as a service with `restart: \"no\"`",

@@ -7,6 +7,9 @@ use mezzo_apps_model::{App, PathId, VipHost};
 
 use crate::tenant;
 
+/// Number of names within segments that take as much of a tenant's share as one stable address.
+const NAMES_PER_ADDRESS: usize = 8;
+
 #[derive(Default)]
 pub(crate) struct Claims {
     ports: BTreeSet<(u16, PathId)>,
@@ -89,10 +92,12 @@ pub(crate) fn dns_name(app: &App) -> String {
     mezzo_types::dns_label(&app.id.discovery_name())
 }
 
-/// Returns the number of stable addresses that an app asks for.
+/// Returns the number of stable addresses that an app asks for. Many names within segments count as
+/// further addresses, because masters and agents keep them in the same memory.
 pub(crate) fn stable_addresses(app: &App) -> usize {
     let hosts = BTreeSet::from_iter(app.vips().map(|vip| vip.host));
-    hosts.len() + usize::from(app.has_stable_address())
+    let names: usize = app.mezzo.segment_names.values().map(BTreeSet::len).sum();
+    hosts.len() + usize::from(app.has_stable_address()) + names / NAMES_PER_ADDRESS
 }
 
 pub(crate) fn holders<K: Ord + Clone>(

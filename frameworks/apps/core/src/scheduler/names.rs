@@ -1,11 +1,13 @@
 //! The DNS names and stable addresses of an app, and the tasks behind them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_apps_model::api::{NameKind, NameStatus};
 use mezzo_apps_model::{App, AppNames, PathId, Vip, VipHost};
-use mezzo_proto::v1::state::{ClusterName, Name, StablePort, TaskPort};
-use mezzo_types::{STABLE_BACKENDS_MAX, dns_label};
+use mezzo_proto::v1::state::{ClusterName, Name, SegmentName, StablePort, TaskPort};
+use mezzo_types::{
+    INSTANCE_NUMBER, SEGMENT_NAMES_MAX, STABLE_BACKENDS_MAX, dns_label, is_dns_name,
+};
 
 use super::Scheduler;
 use super::members::Member;
@@ -94,17 +96,30 @@ impl Scheduler {
         };
 
         let routed = peers.iter().copied().filter(|peer| peer.is_routed);
-        let mut definitions = peers.iter().map(|peer| peer.app).chain([app]);
+        let definitions =
+            Vec::from_iter([app].into_iter().chain(peers.iter().map(|peer| peer.app)));
         let labels = self.catalog.served_aliases(id);
         let aliases = labels.iter().filter_map(|label| names.of_alias(label));
-        let mut records = vec![
-            ClusterName {
-                stable: definitions.any(|app| app.is_none_or(App::has_stable_address)),
-                aliases: aliases.chain(names.alias.clone()).collect(),
-                ..listing(names.stable.clone(), task_ids(routed, STABLE_BACKENDS_MAX))
-            },
-            listing(names.all_instances(), task_ids(peers.iter().copied(), PEERS_MAX)),
-        ];
+        let mut own = ClusterName {
+            stable: definitions.iter().any(|app| app.is_none_or(App::has_stable_address)),
+            aliases: aliases.chain(names.alias.clone()).collect(),
+            ..listing(names.stable.clone(), task_ids(routed, STABLE_BACKENDS_MAX))
+        };
+
+        // Masters of 0.2 would drop these fields, and their agents forward only TCP.
+        let needs_udp = definitions.iter().all(|app| app.is_some_and(App::has_udp_port));
+        if self.supports_segments() {
+            own.needs_udp = needs_udp;
+            let is_single = app.is_some_and(|app| {
+                app.instances <= 1 && app.mezzo.instances.is_none() && app.mezzo.job.is_none()
+            });
+            own.segment_names = segment_names(definitions.iter().flatten().copied(), is_single);
+        } else if needs_udp {
+            own.stable = false;
+        }
+
+        let all_instances = task_ids(peers.iter().copied(), PEERS_MAX);
+        let mut records = vec![own, listing(names.all_instances(), all_instances)];
 
         let mut by_index = BTreeMap::new();
         for peer in peers {
@@ -158,6 +173,35 @@ impl Scheduler {
         let first = self.catalog.claims().apps_with_vip(host).next()?;
         (first.parent() != app.id.parent()).then_some("another group has this VIP; rename it")
     }
+}
+
+/// Returns the names of all `definitions`, so that a name lasts as long as the instances that have
+/// it. The first definitions take precedence.
+fn segment_names<'a>(
+    definitions: impl Iterator<Item = &'a App>,
+    is_single: bool,
+) -> Vec<SegmentName> {
+    let mut versions = BTreeSet::new();
+    let mut names = BTreeSet::new();
+    for app in definitions.filter(|app| versions.insert(app.config_version())) {
+        for (segment, in_segment) in &app.mezzo.segment_names {
+            // The only instance gets the stable address, which outlasts its restarts.
+            let stems = in_segment.iter().filter_map(|name| name.strip_suffix(INSTANCE_NUMBER));
+            let firsts = stems.map(|stem| format!("{stem}1"));
+            let firsts = firsts.filter(|name| is_single && is_dns_name(name));
+
+            let room = SEGMENT_NAMES_MAX - names.len();
+            let all = in_segment.iter().cloned().chain(firsts);
+            names.extend(all.take(room).map(|name| (&app.role, segment, name)));
+        }
+    }
+
+    let names = names.into_iter().map(|(role, segment, name)| SegmentName {
+        role: role.clone(),
+        segment: segment.clone(),
+        name,
+    });
+    names.collect()
 }
 
 fn listing(name: String, task_ids: Vec<String>) -> ClusterName {

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
-use mezzo_apps_model::{AllowFrom, App, AppNames, Invalid, PathId, Protocol, VipHost, VipLabel};
+use mezzo_apps_model::{AllowFrom, App, AppNames, Invalid, PathId, VipHost, VipLabel};
 use mezzo_proto::v1::master::NetworkSettings;
 use mezzo_types::{
     BRIDGE_NETWORK, CLUSTER_NETWORK, STABLE_PORTS_MAX, UNRESERVED_ROLE, parse_address_range,
@@ -27,7 +27,8 @@ pub(super) const NETWORK_IS_OFF: &str =
 impl Scheduler {
     /// Sets the masters' settings of the cluster network; `None` if the network is off.
     pub fn set_cluster_network(&mut self, settings: Option<NetworkSettings>) {
-        if settings.is_some() != self.has_cluster_network() {
+        let lacks_segments = |settings: &NetworkSettings| settings.lacks_segments;
+        if settings.as_ref().map(lacks_segments) != self.cx.network.as_ref().map(lacks_segments) {
             let root = PathId::root();
             let defined = self.catalog.apps(&root).map(|app| &app.id);
             let held = self.cx.engine.holds.iter().map(|(id, _)| id);
@@ -39,6 +40,11 @@ impl Scheduler {
     /// Returns whether the cluster network is on.
     pub fn has_cluster_network(&self) -> bool {
         self.cx.network.is_some()
+    }
+
+    /// Returns whether the cluster network is on, and all masters know segments.
+    pub(super) fn supports_segments(&self) -> bool {
+        self.cx.network.as_ref().is_some_and(|settings| !settings.lacks_segments)
     }
 
     pub(super) fn check_network(&self, plan: &Plan) -> Result<(), Invalid> {
@@ -193,11 +199,8 @@ impl Scheduler {
         let mut warnings = Vec::new();
 
         let has_vips = app.vip_labels().next().is_some();
-        let has_udp = app.ports().any(|port| port.protocol != Protocol::Tcp);
         if has_vips && !self.has_cluster_network() {
             warnings.push(format!("the VIPs of {id} have no effect, because {NETWORK_IS_OFF}"));
-        } else if has_vips && has_udp {
-            warnings.push(format!("the VIPs of {id} forward only TCP"));
         }
 
         if app.joins_cluster() && !self.has_cluster_network() {
@@ -206,8 +209,8 @@ impl Scheduler {
         let had_address = self.has_cluster_network() && old.is_some_and(App::has_stable_address);
         if had_address && !app.has_stable_address() {
             warnings.push(format!(
-                "{id} loses its stable address, which needs the network 'cluster' and only TCP \
-                 ports; restart its clients after the update"
+                "{id} loses its stable address, which needs the network 'cluster'; restart its \
+                 clients after the update"
             ));
         }
 

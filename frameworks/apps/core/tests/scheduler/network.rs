@@ -113,10 +113,17 @@ fn held_app_keeps_its_address_and_serves_from_unrecorded_tasks() {
 }
 
 #[test]
-fn app_with_a_udp_port_has_no_stable_address() {
+fn app_with_a_udp_port_has_a_stable_address_once_the_masters_are_upgraded() {
     let mut definition = on_cluster("/shop/db", 0);
     definition["container"] = json!({"type": "MESOS", "portMappings": [{"protocol": "udp"}]});
-    assert!(!record(&running(&[definition]), "/shop/db", DB).unwrap().stable);
+    let mut world = running(&[definition]);
+    let name = record(&world, "/shop/db", DB).unwrap();
+    assert!(name.stable && name.needs_udp);
+
+    let settings = NetworkSettings { lacks_segments: true, ..NetworkSettings::default() };
+    world.scheduler.set_cluster_network(Some(settings));
+    let name = record(&world, "/shop/db", DB).unwrap();
+    assert!(!name.stable && !name.needs_udp);
 }
 
 #[test]
@@ -170,9 +177,8 @@ fn network_that_is_off_refuses_only_new_members() {
 #[test]
 fn plan_warns_of_changes_that_cut_off_clients() {
     let world = running(&[on_cluster("/shop/db", 0)]);
-    let udp = json!({"type": "MESOS", "portMappings": [{"protocol": "udp"}]});
     for (update, warning) in [
-        (json!({"id": "/shop/db", "container": udp}), "loses its stable address"),
+        (json!({"id": "/shop/db", "networks": [{"mode": "host"}]}), "loses its stable address"),
         (json!({"id": "/shop/db", "mezzo": {"allowFrom": ["typo"]}}), "from its own role"),
     ] {
         let plan = world.scheduler.plan(world.now(), world.define(&[update])).unwrap();

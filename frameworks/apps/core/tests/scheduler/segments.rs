@@ -83,11 +83,39 @@ pub fn records() -> Records {
     let mut web = member("resized", "v1", &["back"]);
     web["mezzo"]["resizeInPlace"] = json!(true);
     web["mezzo"]["internal"] = json!(true);
+    web["mezzo"]["segmentNames"] = json!({"back": ["www"]});
+    web["mezzo"]["links"] = json!({"www": "."});
     let mut world = after(&[&[web]]);
     world.update("/shop/resized", json!({"mem": 300}));
 
     world.records.retain(|key, _| key.contains("resized"));
     world.records
+}
+
+#[test]
+fn name_within_segment_lasts_as_long_as_its_instances() {
+    let named = |name: &str| {
+        let mut web = member("web", "v1", &["back"]);
+        web["mezzo"]["segmentNames"] = json!({"back": [name]});
+        web
+    };
+    let names = |world: &World| {
+        let mut records = world.scheduler.dns_records(&id("/shop/web")).unwrap().cluster_names;
+        Vec::from_iter(records.remove(0).segment_names.into_iter().map(|entry| entry.name))
+    };
+    let mut world = after(&[&[named("old")]]);
+    assert_eq!(names(&world), ["old"]);
+
+    world.put(&[named("new")]);
+    assert_eq!(names(&world), ["new", "old"]);
+    world.run(120.0);
+    assert_eq!(names(&world), ["new"]);
+
+    for (instances, expected) in [(1, &["web-1", "web-{number}"][..]), (2, &["web-{number}"])] {
+        let mut web = named("web-{number}");
+        web["instances"] = json!(instances);
+        assert_eq!(names(&after(&[&[web]])), expected);
+    }
 }
 
 #[test]

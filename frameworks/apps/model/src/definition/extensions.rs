@@ -29,6 +29,10 @@ pub struct ExtensionFields {
     #[serde(skip_serializing_if = "is_default")]
     pub aliases: Option<BTreeSet<String>>,
     #[serde(skip_serializing_if = "is_default")]
+    pub segment_names: BTreeMap<String, BTreeSet<String>>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub links: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "is_default")]
     pub files: Option<Vec<ConfigFile>>,
     #[serde(skip_serializing_if = "is_default")]
     pub volumes: Option<Vec<ProjectMount>>,

@@ -164,6 +164,8 @@ fn network(app: &App, network: &Network, launch: &Launch, ports: &[Port<'_>]) ->
         info.allow_from = app.mezzo.allow_from.as_ref().map(allow_from);
         app.add_segments(&launch.peerings, &mut info);
         info.search_domains.extend(launch.search_domain.clone());
+        info.links
+            .extend(app.mezzo.links.iter().map(|(alias, target)| format!("{alias}={target}")));
     }
     info
 }

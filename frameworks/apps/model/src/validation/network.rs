@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use mezzo_types::SEGMENT_BYTES_MAX;
+use mezzo_types::{LINKS_MAX, SEGMENT_BYTES_MAX, SEGMENT_NAMES_MAX, is_link, is_name_pattern};
 
 use crate::path_id::is_label;
 use crate::{AllowFrom, App, Endpoint, Invalid, NetworkMode, Port, is_segment_name};
@@ -93,6 +93,33 @@ pub(super) fn validate(app: &App, errors: &mut Invalid) {
     segments(app, errors);
     ports(app, errors);
     aliases(app, errors);
+    segment_names(app, errors);
+    links(app, errors);
+}
+
+fn segment_names(app: &App, errors: &mut Invalid) {
+    let by_segment = &app.mezzo.segment_names;
+    let path = "/mezzo/segmentNames";
+    let mut names = by_segment.values().flatten();
+    if !by_segment.keys().all(|segment| app.mezzo.segments.contains(segment)) {
+        errors.add(path, "each key must be an entry of mezzo.segments");
+    } else if names.clone().count() > SEGMENT_NAMES_MAX {
+        errors.add(path, format!("may have at most {SEGMENT_NAMES_MAX} names in all segments"));
+    } else if let Some(name) = names.find(|name| !is_name_pattern(name)) {
+        errors.add(path, format!("'{name}' must be a DNS name in lower case"));
+    }
+}
+
+fn links(app: &App, errors: &mut Invalid) {
+    let links = &app.mezzo.links;
+    let path = "/mezzo/links";
+    if !links.is_empty() && !app.joins_cluster() {
+        errors.add(path, "need the network 'cluster'");
+    } else if links.len() > LINKS_MAX {
+        errors.add(path, format!("may have at most {LINKS_MAX} entries"));
+    } else if let Some((alias, _)) = links.iter().find(|(alias, target)| !is_link(alias, target)) {
+        errors.add(path, format!("'{alias}' and its target must be DNS names in lower case"));
+    }
 }
 
 fn aliases(app: &App, errors: &mut Invalid) {

@@ -12,6 +12,7 @@
 //! |---|---|
 //! | 6 | everything that Mezzo 0.2 stores |
 //! | 7 | `AgentRecord.unconfirmed_since_unix_ns`, `TaskAddressRecord.segments` |
+//! | 7 | `ClusterName.needs_udp`, `ClusterName.segment_names` |
 //!
 //! To add a command or field, follow `docs/checklists/registry-format.md`. This includes new fields
 //! of existing commands, which older masters would drop.
