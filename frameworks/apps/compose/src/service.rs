@@ -53,7 +53,8 @@ struct Service<'a> {
     node: &'a Node<'a>,
     definition: AppDefinition,
     output: &'a mut Translation,
-    /// True if an instance has a port or data that its replacement cannot use at the same time.
+    /// True if an instance has a port or data that its replacement cannot use at the same time. The
+    /// scheduler itself decides on the volumes of the project.
     is_exclusive: bool,
 }
 

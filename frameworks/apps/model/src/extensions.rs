@@ -101,6 +101,10 @@ pub struct Extensions {
     /// See [`App::stop_first_count`](crate::App::stop_first_count). 0 stands for all instances.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stop_first: Option<u32>,
+    /// See [`App::writes_mounts_alone`](crate::App::writes_mounts_alone).
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub start_first: bool,
     /// The `dependencies` of which only a first instance must have started.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]

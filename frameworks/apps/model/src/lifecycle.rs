@@ -48,6 +48,16 @@ impl App {
         self.mezzo.stop_first.map(|count| if count == 0 { u32::MAX } else { count })
     }
 
+    /// Returns whether an instance writes to volumes of its project, and must therefore end before
+    /// its replacement starts. `mezzo.startFirst` lifts that rule for a routed app, unless a volume
+    /// belongs to a single replica.
+    pub fn writes_mounts_alone(&self) -> bool {
+        let may_overlap = self.mezzo.start_first
+            && self.host_route().is_some()
+            && self.mounts().iter().all(|mount| mount.read_only || !mount.per_replica);
+        self.writes_mounts() && !may_overlap
+    }
+
     /// Returns the first route for a host name, as opposed to a TCP port.
     pub(crate) fn host_route(&self) -> Option<&Route> {
         self.mezzo.routes.iter().find(|route| route.port.is_none())

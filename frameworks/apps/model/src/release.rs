@@ -231,6 +231,7 @@ fn join_extensions(release: &Extensions, settings: &Extensions) -> Extensions {
         restart: settings.restart,
         may_complete: settings.may_complete,
         stop_first: settings.stop_first,
+        start_first: settings.start_first,
         await_only_start: settings.await_only_start.clone(),
         image_volumes: settings.image_volumes.clone(),
         job: settings.job.clone(),

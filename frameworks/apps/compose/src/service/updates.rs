@@ -1,8 +1,8 @@
 //! The order of updates, and Swarm's `deploy.update_config`.
 
-use mezzo_apps_model::{OnFailure, Seconds, UpgradeFields};
+use mezzo_apps_model::{OnFailure, ProjectMount, Seconds, UpgradeFields};
 
-use super::Service;
+use super::{Service, routes};
 
 /// A share that amounts to no instance. Unlike 0, it does not turn spares off.
 const TINY_SHARE: f64 = 1e-6;
@@ -25,11 +25,11 @@ pub(super) fn write(service: &mut Service<'_>) {
 
     let order = config.get("order").choice(&["start-first", "stop-first"]);
     let parallelism = config.get("parallelism").count();
-    if service.is_exclusive && order == Some("start-first") {
-        config.ignore(
-            &["order"],
-            "a new instance needs the volume, port or agent of the old instance",
-        );
+    if order == Some("start-first") {
+        match obstacle_to_overlap(service) {
+            Some(reason) => config.ignore(&["order"], reason),
+            None => service.definition.mezzo.start_first = true,
+        }
     }
 
     // The scheduler makes an exception for routes, which can change without a release.
@@ -60,6 +60,23 @@ pub(super) fn write(service: &mut Service<'_>) {
 
     service.definition.upgrade_strategy =
         UpgradeFields { minimum_health_capacity: Some(minimum), maximum_over_capacity: Some(over) };
+}
+
+/// Returns the reason why a new instance cannot start beside the old instance.
+fn obstacle_to_overlap(service: &Service<'_>) -> Option<&'static str> {
+    if service.is_exclusive || written_mounts(service).any(|mount| mount.per_replica) {
+        return Some("a new instance needs the volume, port or agent of the old instance");
+    }
+
+    let declared = routes::declared(service);
+    let mut routes = service.definition.mezzo.routes.iter().chain(&declared);
+    let has_host = routes.any(|route| route.port.is_none());
+    let is_writer = written_mounts(service).next().is_some();
+    (is_writer && !has_host).then_some("the service writes to a volume, and has no HTTP route")
+}
+
+fn written_mounts<'a>(service: &'a Service<'_>) -> impl Iterator<Item = &'a ProjectMount> {
+    service.definition.mezzo.volumes.iter().flatten().filter(|mount| !mount.read_only)
 }
 
 /// The scheduler stops the only instance of such a service first, even if half must stay.

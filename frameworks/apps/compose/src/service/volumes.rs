@@ -114,7 +114,6 @@ pub(super) fn add_mount(service: &mut Service<'_>, mount: &Mount<'_>, entry: Pro
         return;
     }
 
-    service.is_exclusive |= !mount.is_read_only;
     service.definition.mezzo.volumes.get_or_insert_default().push(entry);
 }
 

@@ -102,3 +102,17 @@ fn update_stops_first_unless_a_host_leads_to_a_service_without_data() {
         assert_eq!(app(keys).stop_first_count(), count, "{keys}");
     }
 }
+
+#[test]
+fn writer_starts_first_only_on_request_with_a_route_and_shared_volumes() {
+    for (keys, mount, may_overlap) in
+        [(ROUTED, "data:/a", true), (ROUTED, "/a", false), ("init: true", "data:/a", false)]
+    {
+        let translation = read(&format!(
+            "volumes: {{data: }}\nservices: {{a: {{image: a, volumes: ['{mount}'], {keys}, \
+             deploy: {{update_config: {{order: start-first}}}}}}}}"
+        ));
+        assert_eq!(apps(&translation)[0].writes_mounts_alone(), !may_overlap, "{keys} {mount}");
+        assert_eq!(paths(&translation.messages.warnings).contains("order"), !may_overlap);
+    }
+}

@@ -344,8 +344,8 @@ impl Workload {
             due.extend(slots.marked(Mark::Outdated));
         }
 
-        // An index never has two writers, even if its last task was scaled down or removed.
-        let writes = app.writes_mounts();
+        // An index gets no second writer, even if its last task was scaled down or removed.
+        let writes = app.writes_mounts_alone();
         due.into_iter().filter(move |key| {
             let has_writer = slots.slot(*key).iter().any(is_writer);
             !(slots.delays().contains(*key) || (writes && has_writer))

@@ -127,7 +127,7 @@ pub(crate) fn min_healthy_in_update(app: &App, desired: u32) -> u32 {
 /// Returns whether a replacement needs the agent, the port or the data of its instance.
 fn needs_own_place(app: &App) -> bool {
     let is_pinned = app.mezzo.job.is_none() && (app.mezzo.instances.is_some() || app.is_resident());
-    is_pinned || app.frees_host_port_first() || app.writes_mounts()
+    is_pinned || app.frees_host_port_first() || app.writes_mounts_alone()
 }
 
 /// Resumes suspended instances, and stops the instances beyond the desired number.

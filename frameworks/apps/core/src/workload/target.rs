@@ -347,7 +347,7 @@ impl Target {
 
     /// Returns whether an outdated instance stops before its replacement starts.
     fn stops_first(&self) -> bool {
-        self.app.writes_mounts() || self.app.stop_first_count().is_some()
+        self.app.writes_mounts_alone() || self.app.stop_first_count().is_some()
     }
 
     /// Returns whether the next task of a slot waits for the end of a stopping instance. After any

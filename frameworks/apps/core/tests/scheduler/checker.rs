@@ -65,7 +65,7 @@ impl Checker {
             let share =
                 (f64::from(instances) * app.upgrade_strategy.minimum_health_capacity).ceil();
             let must_stop_first =
-                app.is_resident() || app.writes_mounts() || app.frees_host_port_first();
+                app.is_resident() || app.writes_mounts_alone() || app.frees_host_port_first();
             (share as usize).min((instances as usize).saturating_sub(must_stop_first.into()))
         });
         let known = self.minimums.entry(id.to_owned()).or_insert(minimum);

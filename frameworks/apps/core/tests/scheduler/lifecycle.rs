@@ -90,6 +90,7 @@ pub fn records() -> Records {
     });
     let mut app = after_start_of(with_image(seed(1), "seed"), DB);
     app["mezzo"]["healthcheck"] = check;
+    app["mezzo"]["startFirst"] = json!(true);
     app["mezzo"]["imageVolumes"] = json!({});
 
     let mut world = World::new(1);
@@ -310,5 +311,20 @@ fn update_stops_one_instance_first_unless_the_service_has_a_route() {
         }
         assert_eq!((world.peak_tasks, counts.first()), (peak, Some(&lowest)), "{name}");
         assert_eq!(world.commands(&name), ["v2"; 3]);
+    }
+}
+
+#[test]
+fn routed_writer_starts_first_only_on_request() {
+    for (starts_first, peak) in [(false, 1), (true, 2)] {
+        let web = |command| {
+            let mut app = routed(command);
+            app["mezzo"]["volumes"] = database(command)["mezzo"]["volumes"].clone();
+            app["mezzo"]["stopFirst"] = Value::Null;
+            app["mezzo"]["startFirst"] = json!(starts_first);
+            app
+        };
+        let world = after(&[&[web("v1")], &[web("v2")]]);
+        assert_eq!((world.peak_tasks, world.commands("/shop/web")), (peak, vec!["v2".to_owned()]));
     }
 }

@@ -54,6 +54,8 @@ pub struct ExtensionFields {
     #[serde(skip_serializing_if = "is_default")]
     pub stop_first: Option<u32>,
     #[serde(skip_serializing_if = "is_default")]
+    pub start_first: bool,
+    #[serde(skip_serializing_if = "is_default")]
     pub await_only_start: BTreeSet<PathId>,
     #[serde(skip_serializing_if = "is_default")]
     pub spare: Option<bool>,
