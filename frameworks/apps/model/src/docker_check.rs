@@ -23,6 +23,10 @@ const GRACE_SECONDS_MIN: u32 = 60;
 #[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
 pub struct DockerCheck {
+    /// True to run no command, not even that of the image.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub disabled: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub command: Option<HealthCommand>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -45,6 +49,7 @@ impl DockerCheck {
             (seconds > 0).then_some(seconds)
         };
         DockerCheck {
+            disabled: false,
             command: HealthCommand::from_docker(&check.test),
             interval_seconds: seconds(check.interval_ns),
             timeout_seconds: seconds(check.timeout_ns),
@@ -55,8 +60,12 @@ impl DockerCheck {
     }
 
     /// Takes the missing fields from `image`, and then from Docker's defaults. Returns `None` if
-    /// neither check has a command.
+    /// no command is to run.
     fn complete(&self, image: &DockerCheck, only_reports: bool) -> Option<HealthCheck> {
+        if self.disabled {
+            return None;
+        }
+
         let command = self.command.as_ref().or(image.command.as_ref())?;
         let interval = self.interval_seconds.or(image.interval_seconds).unwrap_or(DEFAULT_SECONDS);
         let timeout = self.timeout_seconds.or(image.timeout_seconds).unwrap_or(DEFAULT_SECONDS);

@@ -104,7 +104,7 @@ pub struct Extensions {
     /// See [`App::writes_mounts_alone`](crate::App::writes_mounts_alone).
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
-    pub start_first: bool,
+    pub overlap_writers: bool,
     /// The `dependencies` of which only a first instance must have started.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]

@@ -27,9 +27,16 @@ impl App {
     pub fn may_complete(&self) -> bool {
         self.mezzo.may_complete
             && self.mezzo.routes.is_empty()
+            && self.ports().all(|port| port.host_port.is_none())
             && self.mezzo.autoscale.is_none()
             && !self.is_pod()
             && self.has_plain_updates()
+    }
+
+    /// Returns whether only the exits of processes count toward `mezzo.restart`, as in Docker. A
+    /// failed download or a shutdown of the machine then does not end the app.
+    pub fn counts_only_exits(&self) -> bool {
+        self.has_compose_lifecycle() || self.mezzo.may_complete
     }
 
     /// Returns whether a completion counts only while the dependencies and volumes of its time
@@ -49,10 +56,10 @@ impl App {
     }
 
     /// Returns whether an instance writes to volumes of its project, and must therefore end before
-    /// its replacement starts. `mezzo.startFirst` lifts that rule for a routed app, unless a volume
-    /// belongs to a single replica.
+    /// its replacement starts. `mezzo.overlapWriters` lifts that rule for a routed app, unless a
+    /// volume belongs to a single replica.
     pub fn writes_mounts_alone(&self) -> bool {
-        let may_overlap = self.mezzo.start_first
+        let may_overlap = self.mezzo.overlap_writers
             && self.host_route().is_some()
             && self.mounts().iter().all(|mount| mount.read_only || !mount.per_replica);
         self.writes_mounts() && !may_overlap

@@ -4,6 +4,8 @@
 //! replaces the instances. All other fields are *settings*: they apply at once, and a rollback
 //! leaves them alone.
 
+use sha2::{Digest, Sha256};
+
 use crate::{App, Extensions, PodContainer, PreStop, VolumeAccess, VolumeMode};
 
 /// Copies each setting that only some releases allow. Autoscaling can need a route, so it comes
@@ -122,6 +124,15 @@ impl App {
             && containers.all(|(left, right)| same_container_code(left, right))
     }
 
+    /// Returns a hash of the parts that [`same_code`](Self::same_code) compares, without the
+    /// secrets.
+    pub fn code_hash(&self) -> String {
+        let files = Vec::from_iter(self.mezzo.all_files());
+        let process = (&self.cmd, &self.args, &self.executor, &self.env, &self.fetch);
+        let code = (self.pinned_images(), process, files, &self.containers);
+        format!("{:x}", Sha256::digest(serde_json::to_vec(&code).unwrap_or_default()))
+    }
+
     /// Returns whether the releases differ, but only in the versions of their secrets.
     pub fn only_rotates_secrets_of(&self, other: &App) -> bool {
         let [left, right] = [self, other].map(|app| {
@@ -231,7 +242,7 @@ fn join_extensions(release: &Extensions, settings: &Extensions) -> Extensions {
         restart: settings.restart,
         may_complete: settings.may_complete,
         stop_first: settings.stop_first,
-        start_first: settings.start_first,
+        overlap_writers: settings.overlap_writers,
         await_only_start: settings.await_only_start.clone(),
         image_volumes: settings.image_volumes.clone(),
         job: settings.job.clone(),

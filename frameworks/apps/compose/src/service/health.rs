@@ -8,8 +8,11 @@ use crate::node::Node;
 pub(super) fn write(service: &mut Service<'_>) {
     let node = service.node.get("healthcheck");
     let seconds = |key| node.get(key).seconds().filter(|seconds| *seconds > 0);
+    let test = node.get("test");
+    let disabled = node.get("disable").is_true() || test.value[0] == "NONE";
     let check = DockerCheck {
-        command: None,
+        disabled,
+        command: if test.is_set() && !disabled { command(&test) } else { None },
         interval_seconds: seconds("interval"),
         timeout_seconds: seconds("timeout"),
         start_period_seconds: seconds("start_period"),
@@ -18,13 +21,9 @@ pub(super) fn write(service: &mut Service<'_>) {
     };
 
     // A job often inherits the check of a server through an anchor.
-    let test = node.get("test");
-    if node.get("disable").is_true() || test.value[0] == "NONE" || service.is_job() {
-        return;
+    if !service.is_job() {
+        service.definition.mezzo.healthcheck = Patch::Set(check);
     }
-
-    let command = if test.is_set() { command(&test) } else { None };
-    service.definition.mezzo.healthcheck = Patch::Set(DockerCheck { command, ..check });
 }
 
 fn command(test: &Node<'_>) -> Option<HealthCommand> {

@@ -60,11 +60,7 @@ enum Kind {
 }
 
 impl Kind {
-    /// All profiles count, because a stored app cannot become a job.
     fn of(service: &Service<'_>, restart: Option<Restart>) -> Kind {
-        let mut services = service.project.all_services.as_object().into_iter().flatten();
-        let is_awaited =
-            services.any(|(_, other)| other["depends_on"][service.name]["condition"] == COMPLETED);
         let job = service.extension("job");
         let is_scheduled = !job["schedule"].is_null();
 
@@ -73,7 +69,7 @@ impl Kind {
             && stored_app(service).is_some_and(|stored| stored.mezzo.runs_on_deploy());
         let is_declared = service.node.value["deploy"]["mode"] == "replicated-job";
 
-        if is_awaited || ((is_declared || stays_migration) && !is_scheduled) {
+        if is_awaited(service, COMPLETED) || ((is_declared || stays_migration) && !is_scheduled) {
             Kind::Migration
         } else if job.is_null() {
             Kind::App
@@ -123,10 +119,14 @@ fn write_app(service: &mut Service<'_>, policy: &Policy<'_>, count: u32, window:
     // Docker does not restart a service without a policy, but a cluster should after a failure.
     let default = if is_for_swarm { Restart::Always } else { Restart::OnFailure };
 
+    // An exit must not satisfy `service_healthy`.
+    let may_complete =
+        policy.restart.unwrap_or(default) != Restart::Always && !is_awaited(service, HEALTHY);
+
     service.definition.instances = Some(count);
     let settings = &mut service.definition.mezzo;
     settings.lifecycle = (!is_for_swarm).then_some(Lifecycle::Compose);
-    settings.may_complete = policy.restart.unwrap_or(default) != Restart::Always;
+    settings.may_complete = may_complete;
     if let Some(attempts) = policy.attempts {
         let within = window.map(|seconds| Seconds::new(seconds.into()));
         settings.restart = Some(RestartPolicy { attempts, within, then: GiveUp::Stop });
@@ -150,6 +150,13 @@ fn write_job(service: &mut Service<'_>, policy: &Policy<'_>, count: u32, kind: K
         run_on_deploy: Some(is_migration),
         ..JobFields::default()
     });
+}
+
+/// Returns whether another service depends on a service with `condition`. All profiles count,
+/// because a stored app cannot become a job.
+fn is_awaited(service: &Service<'_>, condition: &str) -> bool {
+    let mut services = service.project.all_services.as_object().into_iter().flatten();
+    services.any(|(_, other)| other["depends_on"][service.name]["condition"] == condition)
 }
 
 fn stored_app<'a>(service: &Service<'a>) -> Option<&'a App> {

@@ -28,7 +28,7 @@ pub(super) fn write(service: &mut Service<'_>) {
     if order == Some("start-first") {
         match obstacle_to_overlap(service) {
             Some(reason) => config.ignore(&["order"], reason),
-            None => service.definition.mezzo.start_first = true,
+            None => service.definition.mezzo.overlap_writers = true,
         }
     }
 

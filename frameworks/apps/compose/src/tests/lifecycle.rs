@@ -33,10 +33,15 @@ fn only_the_port_of_a_host_stands_in_for_a_check() {
     let lifecycle = app(ROUTED).task_info(&launch).lifecycle.unwrap();
     assert_eq!(lifecycle.readiness_check.unwrap().tcp.unwrap().port, 80);
 
-    let tcp_route = "expose: [80], x-mezzo: {routes: ['tcp://:9000']}";
-    for keys in [tcp_route, &format!("{ROUTED}, healthcheck: {{disable: true}}")] {
-        assert_eq!(app(keys).awaited_port(), None, "{keys}");
-    }
+    let disabled = format!("{ROUTED}, healthcheck: {{test: ready, disable: true}}");
+    assert_eq!(app(&disabled).awaited_port(), Some(0));
+    assert_eq!(app("expose: [80], x-mezzo: {routes: ['tcp://:9000']}").awaited_port(), None);
+}
+
+#[test]
+fn own_list_of_checks_replaces_the_check_even_if_it_is_empty() {
+    let app = app("healthcheck: {test: ready}, x-mezzo: {healthChecks: []}");
+    assert_eq!((app.health_checks.len(), app.mezzo.healthcheck), (0, None));
 }
 
 #[test]
@@ -49,6 +54,7 @@ fn restart_policy_decides_whether_an_exit_is_final() {
         ("restart: unless-stopped", false, None),
         ("deploy: {mode: replicated}", false, None),
         (ROUTED, false, None),
+        ("ports: ['31000:53/udp']", false, None),
     ] {
         let app = app(keys);
         let limit = app.mezzo.restart.map(|policy| policy.attempts);
@@ -87,6 +93,10 @@ fn dependency_without_a_condition_only_has_to_start() {
     );
     assert_eq!(json!(apps(&translation)[0].mezzo.await_only_start), json!(["/shop/b"]));
     assert_eq!(paths(&translation.messages.warnings), "");
+    assert_eq!(
+        Vec::from_iter(apps(&translation).iter().map(App::may_complete)),
+        [true, true, false]
+    );
 }
 
 #[test]

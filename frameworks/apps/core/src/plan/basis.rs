@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use mezzo_apps_model::{App, PathId, Timestamp};
+use mezzo_apps_model::{App, PathId};
 use serde::{Deserialize, Serialize};
 
 use super::{Draft, order};
@@ -29,7 +29,7 @@ pub(crate) struct Basis {
 #[derive(Serialize, Deserialize)]
 struct Part {
     app: PathId,
-    release: Timestamp,
+    code: String,
     volumes: Vec<VolumeId>,
 }
 
@@ -70,7 +70,7 @@ impl Part {
         });
         Part {
             app: app.id.clone(),
-            release: app.config_version(),
+            code: app.code_hash(),
             volumes: mounted.take(VOLUMES_MAX).map(|volume| volume.id.clone()).collect(),
         }
     }
@@ -82,15 +82,8 @@ impl Part {
     /// Returns whether the app stays, and keeps its code. A restart, more memory or a new version
     /// of a secret therefore repeats nothing.
     fn has_code(&self, draft: &Draft) -> bool {
-        let (Some(stored), Some(new)) = (draft.catalog.app(&self.app), draft.app(&self.app)) else {
-            return false;
-        };
-        let former = if stored.config_version() == self.release {
-            Some(stored.clone())
-        } else {
-            draft.catalog.app_version(&self.app, self.release)
-        };
-        former.is_some_and(|former| new.same_code(&former) || new.only_rotates_secrets_of(&former))
+        draft.catalog.app(&self.app).is_some()
+            && draft.app(&self.app).is_some_and(|new| new.code_hash() == self.code)
     }
 }
 

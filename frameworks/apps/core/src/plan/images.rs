@@ -111,7 +111,7 @@ impl<'a> ImageChoice<'a> {
         }
         if choice.query.is_empty() && choice.refusal.is_none() {
             for (app, workload) in chosen {
-                choice.add_volumes(app, workload)?;
+                choice.apply_settings(app, workload)?;
             }
         }
 
@@ -154,7 +154,7 @@ impl<'a> ImageChoice<'a> {
 
     /// Applies the `VOLUME`s and the `HEALTHCHECK` of the chosen image, if the definition asks for
     /// that.
-    fn add_volumes(&mut self, app: &mut App, workload: Option<&Workload>) -> Result<(), Error> {
+    fn apply_settings(&mut self, app: &mut App, workload: Option<&Workload>) -> Result<(), Error> {
         let Some(mut settings) = app.mezzo.image_volumes.clone() else { return Ok(()) };
         let Some(name) = app.image().map(|name| app.pinned_image(name)) else { return Ok(()) };
         let is_file = self.request.source == Source::File;
@@ -187,6 +187,12 @@ impl<'a> ImageChoice<'a> {
 
         let added = app.mounts().iter().filter(|mount| mount.from_image);
         let paths = Vec::from_iter(added.map(|mount| mount.path.as_str())).join(", ");
+        if !paths.is_empty() && app.mezzo.overlap_writers {
+            self.warnings.push(format!(
+                "{} stops before its replacement starts, because each replica has its own volume at {paths}; if those files need not last, list the path in x-mezzo.temporary",
+                app.id
+            ));
+        }
         if !paths.is_empty()
             && let Err(cause) = app.validate()
         {

@@ -142,7 +142,8 @@ impl Failures {
         }
         self.count = self.count.saturating_add(1);
 
-        if self.gave_up {
+        let is_exempt = instance.app.counts_only_exits() && instance.task.started_at.is_none();
+        if self.gave_up || is_exempt {
             return;
         }
         let Some(policy) = instance.app.mezzo.restart else { return };

@@ -111,6 +111,8 @@ fn is_resizable(instance: &Instance, app: &App) -> bool {
         && !instance.is_foreign
         && !app.has_mounts()
         && app.can_resize(&instance.app)
+        // Only a launch can give a task the check for a new route.
+        && app.awaited_port() == instance.app.awaited_port()
 }
 
 fn differs(old: &App, new: &App) -> bool {

@@ -92,8 +92,12 @@ impl Workload {
             return true;
         }
 
+        // A machine that shuts down ends its processes, which must not use up their restarts.
+        let is_shut_down = instance.app.counts_only_exits()
+            && instance.run.is_none()
+            && cx.engine.conditions().get(&instance.agent.id).shutting_down;
         match (status.reason(), status.state()) {
-            (Reason::AgentDraining, _) => {
+            (reason, _) if reason == Reason::AgentDraining || is_shut_down => {
                 self.instances.change_delays(DelayChange::Reset(instance.slot()), cx);
             }
             // An eviction says nothing about the app, so the replacement gets the whole time to

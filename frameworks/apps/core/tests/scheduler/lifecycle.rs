@@ -86,11 +86,11 @@ fn image_check() -> ImageHealthCheck {
 pub fn records() -> Records {
     let check = json!({
         "command": {"value": "true", "shell": false}, "intervalSeconds": 1, "timeoutSeconds": 1,
-        "startPeriodSeconds": 1, "startIntervalSeconds": 1, "retries": 1,
+        "startPeriodSeconds": 1, "startIntervalSeconds": 1, "retries": 1, "disabled": true,
     });
     let mut app = after_start_of(with_image(seed(1), "seed"), DB);
     app["mezzo"]["healthcheck"] = check;
-    app["mezzo"]["startFirst"] = json!(true);
+    app["mezzo"]["overlapWriters"] = json!(true);
     app["mezzo"]["imageVolumes"] = json!({});
 
     let mut world = World::new(1);
@@ -217,16 +217,36 @@ fn completed_service_runs_again_on_request() {
 }
 
 #[test]
-fn exit_on_a_machine_that_shuts_down_is_no_completion() {
-    let mut world = after(&[&[database("v1")]]);
-    let (task, agent) = world.tasks(DB, |task| (task.id, task.agent)).remove(0);
-    world.cluster.set_shutting_down(agent, true);
-    world.cluster.report(&task, TaskState::TaskFinished);
-    world.run(5.0);
+fn exit_on_a_machine_that_shuts_down_is_neither_a_completion_nor_a_failure() {
+    for state in [TaskState::TaskFinished, TaskState::TaskFailed] {
+        let mut app = service(WORKER, "v1");
+        app["mezzo"]["restart"] = json!({"attempts": 0});
+        let mut world = after(&[&[app]]);
 
-    world.cluster.set_shutting_down(agent, false);
+        let (task, agent) = world.tasks(WORKER, |task| (task.id, task.agent)).remove(0);
+        world.cluster.set_shutting_down(agent, true);
+        world.cluster.report(&task, state);
+        world.run(30.0);
+        assert!(!status(&world, WORKER).gave_up);
+        assert_eq!(world.commands(WORKER), ["v1"]);
+    }
+}
+
+#[test]
+fn failed_download_uses_up_no_restart() {
+    let mut app = with_image(service(WORKER, "v1"), "worker");
+    app["mezzo"]["restart"] = json!({"attempts": 0});
+    let mut world = after(&[&[app]]);
+
+    world.registry.is_down = true;
+    world.cluster.rejoin(0);
+    world.cluster.rejoin(1);
+    world.run(10.0);
+    assert!(status(&world, WORKER).down);
+
+    world.registry.is_down = false;
     world.run(30.0);
-    assert_eq!(world.commands(DB), ["v1"]);
+    assert_eq!(world.commands(WORKER), ["v1"]);
 }
 
 #[test]
@@ -267,6 +287,7 @@ fn next_file_repeats_completions_whose_dependency_or_volume_has_changed() {
     let mut world = after(&[&shop("v1")]);
     world.request(Change::Restart(vec![id(DB)]), by_ann(Source::Command), false).unwrap();
     world.run(30.0);
+    world.update(DB, json!({"mem": 256}));
     assert_eq!(launches_of(&mut world, &shop("v1")), 0);
     assert_eq!(launches_of(&mut world, &shop("v2")), 3);
 
@@ -321,7 +342,7 @@ fn routed_writer_starts_first_only_on_request() {
             let mut app = routed(command);
             app["mezzo"]["volumes"] = database(command)["mezzo"]["volumes"].clone();
             app["mezzo"]["stopFirst"] = Value::Null;
-            app["mezzo"]["startFirst"] = json!(starts_first);
+            app["mezzo"]["overlapWriters"] = json!(starts_first);
             app
         };
         let world = after(&[&[web("v1")], &[web("v2")]]);

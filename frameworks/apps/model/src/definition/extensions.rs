@@ -54,7 +54,7 @@ pub struct ExtensionFields {
     #[serde(skip_serializing_if = "is_default")]
     pub stop_first: Option<u32>,
     #[serde(skip_serializing_if = "is_default")]
-    pub start_first: bool,
+    pub overlap_writers: bool,
     #[serde(skip_serializing_if = "is_default")]
     pub await_only_start: BTreeSet<PathId>,
     #[serde(skip_serializing_if = "is_default")]

@@ -56,17 +56,17 @@ pub(super) fn fill_in(app: &mut App, request: &Value, old: Option<&App>, setting
         volume.mode = volume.secret.is_none().then(|| volume.mode.unwrap_or_default());
     }
     image_volumes(app, old);
-    docker_check(app, old);
+    docker_check(app, request, old);
 }
 
 /// Derives `healthChecks` from `mezzo.healthcheck`, unless the request has its own checks.
-fn docker_check(app: &mut App, old: Option<&App>) {
+fn docker_check(app: &mut App, request: &Value, old: Option<&App>) {
     if app.mezzo.healthcheck.is_none() {
         return;
     }
 
     let old = old.filter(|old| old.mezzo.healthcheck.is_some());
-    let has_own_checks = !app.health_checks.is_empty()
+    let has_own_checks = request["healthChecks"].is_array()
         && old.is_none_or(|old| old.health_checks != app.health_checks);
     let has_same_source = |old: &&App| {
         old.mezzo.healthcheck == app.mezzo.healthcheck && old.mezzo.lifecycle == app.mezzo.lifecycle
