@@ -7,6 +7,8 @@ use mezzo_proto::v1;
 use mezzo_types::{AgentId, Attributes};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::Mismatch;
+
 /// An agent as its offers describe it. Store the profile with each instance: after a failover,
 /// constraints must count the instances on agents that make no offer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -79,6 +81,16 @@ impl AgentProfile {
     /// Returns the name that `mezzo agents` shows.
     pub fn name(&self) -> &str {
         self.machine_name.as_deref().unwrap_or(&self.hostname)
+    }
+
+    /// Returns whether a mismatch of a stored profile may be false. Mezzo 0.2 has stored neither
+    /// the machine's name nor its architecture.
+    pub fn may_lack_facts_for(&self, mismatch: &Mismatch) -> bool {
+        let Mismatch::Constraint { constraint, .. } = mismatch else { return false };
+        let field = constraint.split(':').next().unwrap_or_default();
+        matches!(field, "@name" | "@arch")
+            && self.machine_name.is_none()
+            && self.architecture.is_none()
     }
 
     /// Returns whether `wanted` is one of the agent's names, in any case.

@@ -54,7 +54,7 @@ impl Rejections {
 
     /// Returns the agents whose last offer lacked a driver of external volumes, a host path or a
     /// setting of the container.
-    pub fn agents_without_driver(&self) -> impl Iterator<Item = &AgentId> {
+    pub fn agents_without_grant(&self) -> impl Iterator<Item = &AgentId> {
         let lacking = self.iter().filter(|(_, rejection)| {
             matches!(
                 rejection.mismatches[..],

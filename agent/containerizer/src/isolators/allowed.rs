@@ -101,6 +101,9 @@ fn device(path: &Path, access: Access) -> Result<Device, AllowedDevicesError> {
 
 #[cfg(test)]
 mod tests {
+    use mezzo_agent_accounting::SAFE_DEVICES;
+    use mezzo_types::{ContainerRequest, VolumeRequest, VolumeSource};
+
     use super::*;
 
     #[test]
@@ -112,6 +115,23 @@ mod tests {
         let json =
             r#"{"allowed_devices":[{"device":{"path":"/dev/null"},"access":{"read":true}}]}"#;
         assert_eq!(allowed_devices(json).unwrap(), [null(Access::READ)]);
+    }
+
+    #[test]
+    fn schedulers_know_the_devices_that_need_no_permission() {
+        for entry in std::fs::read_dir("/dev").unwrap().flatten() {
+            // A container's console is a pseudo-terminal, and the standard streams are links.
+            let path = entry.path().display().to_string();
+            let Ok(node) = device(&entry.path(), Access::ALL) else { continue };
+            if path == "/dev/console" || path.starts_with("/dev/std") {
+                continue;
+            }
+
+            let source = VolumeSource::Device(path.clone());
+            let volume = VolumeRequest { target: path.clone(), source, read_only: false };
+            let request = ContainerRequest { volumes: vec![volume], ..Default::default() };
+            assert_eq!(request.needs().is_empty(), SAFE_DEVICES.contains(&node), "{path}");
+        }
     }
 
     #[test]

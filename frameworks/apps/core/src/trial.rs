@@ -16,9 +16,9 @@ mod step;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mezzo_apps_model::App;
+use mezzo_apps_model::{App, PathId};
 use mezzo_toolkit::{ListedAgent, Mismatch};
-use mezzo_types::{AgentId, Quantities, Resources};
+use mezzo_types::{AgentId, NetworkMode, Quantities, Resources};
 
 use findings::{Cause, Findings};
 pub use listing::Listing;
@@ -62,6 +62,7 @@ pub(crate) struct Trial<'a> {
     listing: &'a Listing,
     cx: &'a Context,
     placements: Placements,
+    networks: BTreeMap<PathId, NetworkMode>,
     /// The free resources of the agents that the steps have changed.
     free: BTreeMap<AgentId, Resources>,
     balances: BTreeMap<String, Balance>,
@@ -80,10 +81,13 @@ impl<'a> Trial<'a> {
     ) -> Findings {
         let placements =
             services.iter().map(|service| (service.app.id.clone(), service.empty_placement()));
+        let networks =
+            services.iter().map(|service| (service.app.id.clone(), service.app.task_network()));
         let mut trial = Trial {
             listing,
             cx,
             placements: placements.collect(),
+            networks: networks.collect(),
             free: BTreeMap::new(),
             balances: BTreeMap::new(),
             cursor: 0,
@@ -127,7 +131,7 @@ impl<'a> Trial<'a> {
         }
 
         for instance in &service.surplus {
-            let resources = step::resources_of(&instance.demand_outside_room(), instance);
+            let resources = step::resources_of(&instance.demand(), instance);
             let balance = self.balances.entry(instance.app.role.clone()).or_default();
             balance.freed.add_all(&resources.quantities());
             self.release(&instance.agent.id, &resources);
@@ -316,9 +320,9 @@ impl<'a> Trial<'a> {
     /// As in a launch, an instance has no other agent than that of its volumes, so neither its
     /// constraints nor the agent's problems apply there.
     fn check_instance(&self, app: &App, step: &Step, offer: &Offer) -> Vec<Mismatch> {
-        let mut mismatches = match step.home {
-            Some(_) => Vec::from_iter(offer.check_agent_support(app)),
-            None => check_agent(app, offer, &self.placements, self.cx),
+        let mut mismatches = match (step.home, self.networks.get(&app.id)) {
+            (None, Some(network)) => check_agent(app, network, offer, &self.placements, self.cx),
+            _ => Vec::from_iter(offer.check_agent_support(app)),
         };
         if app.has_mounts() {
             mismatches.extend(offer.pool().check_volume_views());

@@ -43,6 +43,7 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use conditions::Awaited;
 use delays::DelayChange;
+pub(crate) use demands::may_preempt_anywhere;
 use failed_starts::FailedStarts;
 pub use failures::Failure;
 use failures::Failures;
@@ -264,7 +265,9 @@ impl Workload {
 
         let app = self.app();
         let rules = Placement::new([app.plain_constraints(), app.pattern_constraints()].concat());
-        let is_excluded = |instance: &Instance| !rules.check(&instance.agent, 1).is_empty();
+        let is_excluded = |Instance { agent, .. }: &Instance| {
+            rules.check(agent, 1).iter().any(|mismatch| !agent.may_lack_facts_for(mismatch))
+        };
         let has_excluded =
             self.instances().any(|old| is_excluded(old) && old.goal == Goal::Running);
         let works = |instance: &Instance| {

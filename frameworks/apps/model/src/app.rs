@@ -258,8 +258,21 @@ impl App {
         if !self.labels.contains_key(COMPOSE_SERVICE_LABEL) || self.mezzo.image_volumes.is_none() {
             return Vec::new();
         }
+
         let owners = self.mezzo.file_owners.values().map(|owner| owner.uid.max(owner.gid));
         let mut needs = Vec::from_iter(owners.map(mezzo_types::ContainerNeed::Id));
+
+        // Each offer asks again, so the usual service must not build its container.
+        let is_usual = |key: &str| matches!(key, "init" | "hostname" | "entrypoint" | "workdir");
+        let has_usual_settings = self.docker().is_some_and(|docker| {
+            !docker.privileged && docker.parameters.iter().all(|parameter| is_usual(&parameter.key))
+        });
+        if has_usual_settings
+            && self.container.as_ref().is_some_and(|container| container.linux_info.is_none())
+            && self.required_host_paths().next().is_none()
+        {
+            return needs;
+        }
         needs.extend(self.container_request().map(|request| request.needs()).unwrap_or_default());
         needs
     }

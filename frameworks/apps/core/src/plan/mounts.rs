@@ -250,7 +250,8 @@ fn check_homes(app: &App, homes: &[(u32, &AgentProfile)]) -> Result<(), MountErr
 
     let mut placement = Placement::new(constraints);
     for &(index, agent) in homes {
-        if let Some(mismatch) = placement.check(agent, app.index_count()).first() {
+        let mut mismatches = placement.check(agent, app.index_count()).into_iter();
+        if let Some(mismatch) = mismatches.find(|mismatch| !agent.may_lack_facts_for(mismatch)) {
             let [host, cause] = [agent.hostname.clone(), mismatch.cause().to_string()];
             return Err(MountError::Excluded { app: app.id.clone(), index, host, cause });
         }

@@ -9,7 +9,7 @@ use mezzo_apps_model::{App, PathId, VolumeKey};
 use mezzo_instances::deliberate_bug::{Bug, is_on};
 use mezzo_proto::v1::scheduler;
 use mezzo_toolkit::{AgentProfile, Demand, Mismatch, Placement, Rejections, Statement};
-use mezzo_types::top_level_role;
+use mezzo_types::{NetworkMode, top_level_role};
 
 use super::VolumeSet;
 use super::user::User;
@@ -285,12 +285,13 @@ impl<'a> Creation<'a> {
 /// Checks that the offer's agent may get a further instance of `app`, whatever its resources are.
 pub(crate) fn check_agent(
     app: &App,
+    network: &NetworkMode,
     offer: &Offer,
     placements: &Placements,
     cx: &Context,
 ) -> Vec<Mismatch> {
     let agent = offer.agent();
-    let mut mismatches = check_machine(app, &app.task_network(), agent, cx);
+    let mut mismatches = check_machine(app, network, agent, cx);
     mismatches.extend(offer.check_agent_support(app));
     if let Some(placement) = placements.get(&app.id) {
         mismatches.extend(placement.check(agent, app.instances));
@@ -301,7 +302,7 @@ pub(crate) fn check_agent(
 /// Checks that an instance of `app` could start on the offer's agent, given its room.
 fn check_member(app: &App, offer: &Offer, placements: &Placements, cx: &Context) -> Vec<Mismatch> {
     let agent = offer.agent();
-    let mut mismatches = check_agent(app, offer, placements, cx);
+    let mut mismatches = check_agent(app, &app.task_network(), offer, placements, cx);
 
     // No offer has the ports that an earlier release of the app holds.
     if cx.agents.instances(&agent.id).iter().all(|instance| instance.app != app.id) {

@@ -11,6 +11,7 @@ use super::step::{Kind, Step};
 use super::{Listing, Service};
 use crate::context::Context;
 use crate::quota::Shortage;
+use crate::workload::may_preempt_anywhere;
 
 /// Maximum number of warnings of one trial.
 const WARNINGS_MAX: usize = 20;
@@ -87,7 +88,7 @@ impl Findings {
 
         let mut obstacles = match cause {
             Cause::Agents(closest) if closest.misfits.is_empty() => {
-                let text = if step.home.is_some() { "that agent is away" } else { NO_AGENT };
+                let text = if step.home.is_some() { "that agent is unreachable" } else { NO_AGENT };
                 vec![wait("", Reason::Text(text.to_owned()), Some("check `mezzo agents`"))]
             }
             Cause::Agents(closest) => self.of_agents(step, &closest, is_lasting),
@@ -121,6 +122,9 @@ impl Findings {
 
     fn of_agents(&self, step: &Step, closest: &Closest, is_lasting: bool) -> Vec<Obstacle> {
         let may_return = step.home.is_none() && self.absent_count > 0;
+        let may_preempt = self.may_preempt
+            && step.creation.is_none()
+            && (step.home.is_some() || may_preempt_anywhere(step.app));
 
         let mut obstacles = Vec::new();
         for misfit in &closest.misfits {
@@ -130,13 +134,13 @@ impl Findings {
                 text += ", together with the instances that share its volumes";
             }
             if may_return {
-                text += ", and some agents are away";
+                text += ", and some agents are unreachable";
             }
 
             let is_never = is_lasting && !may_return;
             let severity = if is_never {
                 Severity::Never
-            } else if is_shortage && !is_lasting && self.may_preempt {
+            } else if is_shortage && !is_lasting && may_preempt {
                 Severity::Warning
             } else {
                 Severity::Wait

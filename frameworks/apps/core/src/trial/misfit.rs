@@ -121,6 +121,6 @@ impl Closest {
             Mismatch::Constraint { instances: 0, .. } if self.agent_count > 1 => mismatch.cause(),
             _ => mismatch.to_string(),
         };
-        if is_common { phrase } else { format!("{phrase} on {}, which suits best", self.name) }
+        if is_common { phrase } else { format!("{phrase} on {}, the closest match", self.name) }
     }
 }

@@ -1,9 +1,9 @@
 //! An app of a trial, and the fate of its instances.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use mezzo_apps_model::App;
+use mezzo_apps_model::{App, PathId};
 use mezzo_toolkit::Placement;
 
 use crate::context::Context;
@@ -23,6 +23,10 @@ pub(crate) struct Service<'a> {
     /// True if the plan brings a new release or further instances. Only then can an obstacle refuse
     /// the plan.
     pub(super) is_changed: bool,
+    /// True if the app ends with the start of the plan. `app` is then its stored definition.
+    is_removed: bool,
+    /// True if the app starts only after a job of the plan has run.
+    pub(super) awaits_run: bool,
     /// Number of instances that must start.
     pub(super) missing: usize,
     /// Number of instances that have completed with the release.
@@ -53,22 +57,25 @@ impl<'a> Service<'a> {
         for id in ids.into_iter().filter(|id| !cx.engine.holds.contains(id)) {
             let transition = plan.apps.get(id);
             let old = catalog.app(id);
-            if let Some(app) = transition.map_or(old, |transition| transition.new.as_ref()) {
-                let is_changed = transition.is_some_and(adds_tasks);
-                let mut service = Service {
-                    app,
-                    old,
-                    is_changed,
-                    missing: 0,
-                    completed: 0,
-                    staying: Vec::new(),
-                    outdated: Vec::new(),
-                    surplus: Vec::new(),
-                };
-                service.sort_instances(workloads.get(id));
-                services.push(service);
-            }
+            let new = transition.map_or(old, |transition| transition.new.as_ref());
+            let Some(app) = new.or(old) else { continue };
+            let mut service = Service {
+                app,
+                old,
+                is_changed: new.is_some() && transition.is_some_and(adds_tasks),
+                is_removed: new.is_none(),
+                awaits_run: false,
+                missing: 0,
+                completed: 0,
+                staying: Vec::new(),
+                outdated: Vec::new(),
+                surplus: Vec::new(),
+            };
+            service.sort_instances(workloads.get(id));
+            services.push(service);
         }
+
+        mark_dependents_of_runs(&mut services);
         services
     }
 
@@ -77,7 +84,7 @@ impl<'a> Service<'a> {
             let has_release = instance.app.config_version() == self.app.config_version();
             if instance.is_idle() {
                 self.completed += usize::from(has_release && instance.has_completed());
-            } else if instance.task.stopping || instance.goal != Goal::Running {
+            } else if self.is_removed || instance.task.stopping || instance.goal != Goal::Running {
                 self.surplus.push(instance);
             } else if has_release {
                 self.staying.push(instance);
@@ -107,6 +114,7 @@ impl<'a> Service<'a> {
     fn count(&self) -> usize {
         let App { mezzo, instances, .. } = &**self.app;
         match &mezzo.job {
+            _ if self.is_removed => 0,
             Some(_) if self.app.has_mounts() => self.app.index_count() as usize,
             Some(_) => 1,
             None if mezzo.instances.is_some() => usize::from(*instances > 0),
@@ -136,12 +144,34 @@ impl<'a> Service<'a> {
 
     /// Returns the instances for which the app's sets need room. A stopped app has one.
     pub(super) fn members(&self) -> impl Iterator<Item = (Arc<App>, u32)> {
-        let count = if self.app.has_mounts() { self.count().clamp(1, INSTANCES_MAX) } else { 0 };
+        let has_room = self.app.has_mounts() && !self.is_removed;
+        let count = if has_room { self.count().clamp(1, INSTANCES_MAX) } else { 0 };
         (0..count as u32).map(|index| (self.app.clone(), index))
     }
 
     pub(super) fn empty_placement(&self) -> Placement {
         Placement::new([self.app.plain_constraints(), self.app.pattern_constraints()].concat())
+    }
+}
+
+/// Sets `awaits_run` for the direct and indirect dependents of the jobs that run with the plan.
+fn mark_dependents_of_runs(services: &mut [Service]) {
+    let mut dependents: BTreeMap<PathId, Vec<usize>> = BTreeMap::new();
+    let mut pending = Vec::new();
+    for (position, service) in services.iter().enumerate() {
+        for dependency in &service.app.dependencies {
+            dependents.entry(dependency.clone()).or_default().push(position);
+        }
+        if service.is_tried() && service.app.mezzo.runs_on_deploy() {
+            pending.push(position);
+        }
+    }
+
+    while let Some(position) = pending.pop() {
+        for dependent in dependents.remove(&services[position].app.id).unwrap_or_default() {
+            services[dependent].awaits_run = true;
+            pending.push(dependent);
+        }
     }
 }
 

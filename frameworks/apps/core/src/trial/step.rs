@@ -17,14 +17,14 @@ use crate::sets::{Creation, VolumeSet};
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
-    /// The run of a job, whose resources are free again afterwards.
-    Run,
     /// A replacement that may use the resources of its old instance.
     StopFirst,
     /// The first instances of their indexes.
     Add,
     /// A replacement that needs resources beside its old instance.
     StartFirst,
+    /// The run of a job, whose resources are free again afterwards.
+    Run,
     /// The run of a job that the deployment does not start. It needs no room now.
     Later,
 }
@@ -39,6 +39,8 @@ pub(super) struct Step<'a> {
     /// The app that answers for the step as a whole.
     pub app: &'a Arc<App>,
     pub kind: Kind,
+    /// True if the step takes its resources only after the runs. A room never waits for a run.
+    awaits_run: bool,
     /// The instances that need the same agent.
     pub instances: Vec<(&'a Arc<App>, Demand)>,
     /// The agent of the instances' volumes.
@@ -104,7 +106,15 @@ impl<'a> Step<'a> {
             agent: old.agent.id.clone(),
             resources: resources_of(&old.demand(), old),
         });
-        Step { app, kind, instances: vec![(app, app.demand())], home: None, creation: None, old }
+        Step {
+            app,
+            kind,
+            awaits_run: service.awaits_run && kind != Kind::Run,
+            instances: vec![(app, app.demand())],
+            home: None,
+            creation: None,
+            old,
+        }
     }
 
     /// Returns the step of an instance that has volumes. Its share of the room counts as free.
@@ -115,16 +125,10 @@ impl<'a> Step<'a> {
         listing: &Listing,
         cx: &Context,
     ) -> Step<'a> {
-        let mut outdated = service.outdated.iter().chain(&service.surplus).copied();
+        let mut outdated = service.outdated.iter().copied();
         let old = outdated.find(|old| old.index == index && old.agent.id == home.id);
-
-        // A surplus instance has already freed the rest of its resources.
+        let ports: &[u16] = old.map_or(&[], |old| &old.task.ports);
         let mut held = old.map(Instance::demand).unwrap_or_default();
-        let mut ports: &[u16] = old.map_or(&[], |old| &old.task.ports);
-        if old.is_some_and(|old| service.surplus.iter().any(|other| other.id == old.id)) {
-            held = Size::of(&held).demand(&held.role);
-            ports = &[];
-        }
 
         if let Some(stored) = service.old.filter(|stored| has_share(stored, index))
             && let Some(agent) = listing.agent(&home.id)
@@ -140,6 +144,7 @@ impl<'a> Step<'a> {
         Step {
             app: service.app,
             kind: if starts_first { Kind::StartFirst } else { Kind::StopFirst },
+            awaits_run: false,
             instances: vec![(service.app, service.app.demand())],
             home: Some(home),
             creation: None,
@@ -153,6 +158,7 @@ impl<'a> Step<'a> {
         Step {
             app,
             kind: Kind::Add,
+            awaits_run: false,
             instances: vec![(app, demand)],
             home: Some(home),
             creation: Some(creation),
@@ -191,7 +197,15 @@ impl<'a> Step<'a> {
 
         let runs_now = members.iter().any(|service| service.is_tried() && !service.runs_later());
         let kind = if runs_now { Kind::Add } else { Kind::Later };
-        Step { app: creation.app, kind, instances, home: None, creation: Some(creation), old }
+        Step {
+            app: creation.app,
+            kind,
+            awaits_run: false,
+            instances,
+            home: None,
+            creation: Some(creation),
+            old,
+        }
     }
 
     /// Returns a key that is equal for the steps that need the same resources on the same agents.
@@ -200,12 +214,14 @@ impl<'a> Step<'a> {
     }
 
     /// Returns a key that puts the steps with the fewest choices first, and then the largest. The
-    /// largest replacement that starts first comes last, because it may meet the least room.
+    /// largest replacement that starts first comes last, because it may meet the least room. The
+    /// runs follow, and then the apps that wait for them.
     pub fn urgency(&self) -> impl Ord + use<> {
         let is_unconstrained = self.instances.iter().all(|(app, _)| app.constraints.is_empty());
         let mem_mb = self.quantities().get(&ResourceName::MEM);
         let size = ((self.kind == Kind::StartFirst).then_some(mem_mb), Reverse(mem_mb));
-        (self.home.is_none(), self.kind, is_unconstrained, self.creation.is_none(), size)
+        let stage = (self.awaits_run, self.home.is_none(), self.kind);
+        (stage, is_unconstrained, self.creation.is_none(), size)
     }
 
     pub fn quantities(&self) -> Quantities {

@@ -170,7 +170,7 @@ impl Workload {
             statement.exclude_agents(self.instances.occupancy().agents());
         }
         statement.exclude_agents(cx.engine.conditions().excluded_agents(&app.task_network()));
-        statement.exclude_agents(rejections.agents_without_driver());
+        statement.exclude_agents(rejections.agents_without_grant());
         statement.avoid_maintenance(cx.config.maintenance_lead);
         if !app.may_leave_region() {
             statement.stay_in_region();
@@ -182,12 +182,7 @@ impl Workload {
         // A suspicion may be wrong, so a spare is not worth an eviction.
         let (_, launches) = self.next_launches();
         let only_spares = (1..=self.instances.count(Mark::NeedsSpare)).contains(&launches);
-        // Only offers show the volume drivers, host paths and settings, so the master could evict
-        // tasks on an agent that lacks them.
-        let preempt = cx.config.preempt
-            && !only_spares
-            && app.plugin_volumes().is_empty()
-            && !needs_consent(app);
+        let preempt = cx.config.preempt && !only_spares && may_preempt_anywhere(app);
 
         let mut demands = Vec::new();
         if self.kind() != Kind::PerAgent {
@@ -224,6 +219,12 @@ impl Workload {
         let owner = cx.engine.labels(&(&instance.id).into());
         Statement::of_owner(&demand, &owner, &instance.agent.id)
     }
+}
+
+/// Returns whether the master may choose an agent on which to evict tasks for `app`. Only offers
+/// show the volume drivers, host paths and settings, so it could choose an agent that lacks them.
+pub(crate) fn may_preempt_anywhere(app: &App) -> bool {
+    app.plugin_volumes().is_empty() && !needs_consent(app)
 }
 
 /// Returns whether `app` has a host path or a setting that only some agents may allow.

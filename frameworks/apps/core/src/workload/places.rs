@@ -296,7 +296,8 @@ impl Workload {
         let mismatch = if self.instances.target().is_pinned() {
             relaunch_obstacle(instance, cx)
         } else {
-            self.check_place(attempt, agent, cx).pop()
+            let mut mismatches = self.check_place(attempt, agent, cx).into_iter();
+            mismatches.rfind(|mismatch| !agent.may_lack_facts_for(mismatch))
         };
         mismatch.map_or(Ok(()), |mismatch| Err(NoPlace::Mismatch(mismatch)))
     }

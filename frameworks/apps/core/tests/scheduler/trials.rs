@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::cluster::ClusterExt;
 use crate::mounts::service;
-use crate::projects::{file, release};
+use crate::projects::{file, migration, release};
 use crate::simulation::chosen_seed;
 use crate::world::{World, by_ann};
 
@@ -224,7 +224,7 @@ fn unchanged_project_applies_without_its_agent() {
     world.fail_over();
     world.run(1.0);
     assert!(try_out(&world, &apps("v1"), false).is_ok());
-    assert_waits(&world, &apps("v2"), "that agent is away");
+    assert_waits(&world, &apps("v2"), "that agent is unreachable");
     assert_waits(&world, &[web(json!({}))], "no agent is connected");
 }
 
@@ -232,7 +232,7 @@ fn unchanged_project_applies_without_its_agent() {
 fn obstacle_that_may_pass_is_a_wait() {
     let mut world = cluster(2, 0);
     world.cluster.set_unreachable(1, true);
-    assert_waits(&world, &[web(json!({"gpus": 1}))], "some agents are away");
+    assert_waits(&world, &[web(json!({"gpus": 1}))], "some agents are unreachable");
 
     world.cluster.set_problem(0, ProblemKind::Disk, Some("free some space"));
     world.run(1.0);
@@ -257,19 +257,61 @@ fn needs_room_only_for_tasks_that_start_now() {
         job
     };
     let nightly = json!({"schedule": {"cron": "0 3 * * *"}});
-    let migration = json!({"runOnDeploy": true});
+    let on_deploy = json!({"runOnDeploy": true});
 
     let world = cluster(1, 0);
-    assert_passes(&world, &[filler.clone(), job(migration.clone(), 4000)]);
+    let mut dependent = filler.clone();
+    dependent["dependencies"] = json!(["/shop/job"]);
+    assert_passes(&world, &[dependent, job(on_deploy.clone(), 4000)]);
+    assert_waits(&world, &[filler.clone(), job(on_deploy.clone(), 4000)], "/(/shop/job)/mem");
 
     let world = running(1, std::slice::from_ref(&filler));
     assert_passes(&world, &[filler.clone(), web(json!({"instances": 0, "gpus": 1}))]);
     assert_passes(&world, &[filler.clone(), job(nightly.clone(), 4000)]);
     assert!(try_out(&world, &[filler.clone(), job(nightly, 9000)], true).is_err());
-    assert_waits(&world, &[filler.clone(), job(migration, 4000)], "not enough mem");
+    assert_waits(&world, &[filler.clone(), job(on_deploy, 4000)], "not enough mem");
 
     let global = web(json!({"mem": 4000, "mezzo": {"instances": "every"}}));
     assert_waits(&world, &[filler, global], "not enough mem");
+}
+
+#[test]
+fn renamed_database_gets_the_room_of_its_predecessor() {
+    let database = |name| [service(name, &["data"], json!({"mem": 8192}))];
+    let mut world = running(1, &database("db"));
+    assert_passes(&world, &database("postgres"));
+
+    release(&mut world, &database("postgres"));
+    assert_eq!(world.ids("/shop/postgres").len(), 1);
+}
+
+#[test]
+fn shortage_is_a_warning_only_where_the_master_may_evict() {
+    let filler = service("filler", &[], json!({"mem": 8192}));
+    let mut world = cluster(1, 0);
+    world.config.preempt = true;
+    world.fail_over();
+    release(&mut world, std::slice::from_ref(&filler));
+
+    let plan = try_out(&world, &[filler.clone(), web(json!({}))], false).unwrap();
+    assert!(plan.warnings[0].contains("would wait"));
+    assert_waits(&world, &[filler, service("db", &["data"], json!({}))], "not enough mem");
+}
+
+#[test]
+fn new_name_constraint_applies_to_instances_whose_records_lack_the_name() {
+    let apps = |constraints: Value| {
+        let fields = json!({"constraints": constraints, "upgradeStrategy": strategy(true)});
+        [service("db", &["data"], fields.clone()), web(fields)]
+    };
+    let mut world = running(1, &apps(json!([])));
+    world.cluster.agents[0].machine_name = Some("a1");
+
+    let pinned = apps(json!([["@name", "IS", "a1"]]));
+    assert_passes(&world, &pinned);
+    let plan = world.request(file(&world, &pinned), by_ann(Source::File), false).unwrap();
+    world.run(60.0);
+    assert_eq!(world.state(&plan), DeploymentState::Succeeded);
 }
 
 #[test]
@@ -297,9 +339,9 @@ fn trial_predicts_the_outcome_of_a_release() {
         world.cluster.cpu_limit = seed.is_multiple_of(6).then_some(4.0);
         let mut apps = Vec::new();
 
-        for round in 0..8 {
+        for round in 0..10 {
             let mut next = apps.clone();
-            let position = world.below(next.len().min(2) + 1);
+            let position = world.below(next.len().min(3) + 1);
             let changed = random_service(&mut world, position, round);
             next.splice(position..next.len().min(position + 1), [changed]);
 
@@ -332,8 +374,15 @@ fn trial_predicts_the_outcome_of_a_release() {
     }
 }
 
-/// Returns a new release of a service. The first service has a volume.
+/// Returns a new release of a service. The first has a volume, and the third is a migration.
 fn random_service(world: &mut World, position: usize, round: u32) -> Value {
+    if position == 2 {
+        let mut job = migration("exit", round as usize);
+        job["mem"] = (1024 * (1 + world.below(5))).into();
+        job["dependencies"] = json!(["/shop/s0"]);
+        return job;
+    }
+
     let has_volume = position == 0;
     let rack = ["rack0", "rack1"][world.below(2)];
     let is_constrained = !has_volume && world.below(4) == 0;
