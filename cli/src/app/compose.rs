@@ -136,6 +136,7 @@ pub(super) async fn apply(
         plan = check(client, trial(&translation), &mut translation).await?;
     }
 
+    routes::check_other_apps(&translation, stored, &remove)?;
     if deploy.dry_run {
         print_uploads(&translation);
     }

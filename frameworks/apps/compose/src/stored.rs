@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use mezzo_apps_model::{App, COMPOSE_SERVICE_LABEL, PathId};
+use mezzo_apps_model::{App, COMPOSE_SERVICE_LABEL, PathId, Route};
 
-use crate::{Message, ServiceDefinition, Translation};
+use crate::{Message, Messages, ServiceDefinition, Translation};
 
 impl Translation {
     /// Returns whether a stored app comes from a service that the file no longer has.
@@ -30,6 +30,41 @@ impl Translation {
             let path = format!("services.{service}.volumes");
             self.messages.errors.extend(problem.map(|text| Message { path, text }));
         }
+    }
+
+    /// Returns the messages about the remembered routes of the group's apps that the file lacks, or
+    /// whose profiles are inactive. The apps in `pruned` are about to be removed.
+    pub fn check_routes(&self, stored: &[App], pruned: &BTreeSet<PathId>) -> Messages {
+        let is_left_out = |app: &&App| {
+            app.id.parent().as_ref() == Some(&self.group)
+                && self.definitions.iter().all(|definition| definition.id != app.id)
+        };
+
+        let mut messages = Messages::default();
+        for app in stored.iter().filter(is_left_out) {
+            let id = &app.id;
+            for route in app.mezzo.routes.iter().filter(|route| route.remembered) {
+                let has_it = |routes: &[Route]| routes.iter().any(|own| own.has_address_of(route));
+                let had_it = |id: &PathId| {
+                    stored.iter().any(|old| old.id == *id && has_it(&old.mezzo.routes))
+                };
+                let mut heirs = self.definitions.iter().filter(|new| has_it(&new.routes()));
+                let path = route.to_string();
+
+                if pruned.contains(id) && heirs.next().is_none() {
+                    let text =
+                        format!("ends with {id}; to move the route, pass --route SERVICE=URL");
+                    messages.warnings.insert(Message { path, text });
+                } else if !pruned.contains(id) && heirs.any(|heir| !had_it(&heir.id)) {
+                    let text = format!(
+                        "would still lead to {id} too; pass --prune, or run \
+                         `mezzo app update {id} --unset mezzo.routes`"
+                    );
+                    messages.errors.insert(Message { path, text });
+                }
+            }
+        }
+        messages
     }
 
     /// Returns the definitions that start and stop nothing: those of the new and the stopped

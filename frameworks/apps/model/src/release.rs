@@ -85,27 +85,37 @@ impl App {
     /// Returns this definition after a rollback to the release of `earlier`.
     ///
     /// A setting that the earlier release cannot have, such as a route without a port, returns too.
+    /// A remembered route ends instead, and no removed remembered route returns.
     pub fn with_release_of(&self, earlier: &App) -> App {
         let mut joined = App::join(earlier, self);
         // The releases may order their ports differently.
-        for route in &mut joined.mezzo.routes {
+        joined.mezzo.routes.retain_mut(|route| {
             let former = earlier.mezzo.routes.iter().find(|former| former.key() == route.key());
             let index = former.map(|former| former.port_index);
             let index = index.or_else(|| same_port(self, route.port_index, earlier));
             route.port_index = index.unwrap_or(route.port_index);
-        }
+            index.is_some() || !route.remembered
+        });
         if joined.validate().is_ok() || earlier.validate().is_err() {
             return joined;
         }
 
+        let mut fallback = earlier.clone();
+        let remembered =
+            Vec::from_iter(joined.mezzo.routes.iter().filter(|route| route.remembered));
+        fallback.mezzo.routes.retain(|route| {
+            !route.remembered && remembered.iter().all(|kept| kept.key() != route.key())
+        });
+        fallback.mezzo.routes.extend(remembered.into_iter().cloned());
+
         let mut app = joined.clone();
         for copy in DEPENDENT_SETTINGS {
-            copy(&mut app, earlier);
+            copy(&mut app, &fallback);
         }
         for copy in DEPENDENT_SETTINGS {
             copy(&mut app, &joined);
             if app.validate().is_err() {
-                copy(&mut app, earlier);
+                copy(&mut app, &fallback);
             }
         }
         app

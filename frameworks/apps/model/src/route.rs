@@ -54,6 +54,11 @@ impl Route {
         Route { protocol: RouteProtocol::Tcp, port: Some(port), port_index, ..Route::default() }
     }
 
+    /// Returns whether both routes have one host and path, or one TCP port, in any protocols.
+    pub fn has_address_of(&self, other: &Route) -> bool {
+        (&self.host, &self.path, self.port) == (&other.host, &other.path, other.port)
+    }
+
     /// Returns the traffic that the route matches.
     pub fn key(&self) -> RouteKey {
         match self.port {

@@ -212,7 +212,8 @@ pub(crate) fn https_obstacle(report: &Report) -> Option<&'static str> {
     }
 }
 
-/// Like [`https_obstacle`], for TLS routes.
+/// Returns the reason why a router can serve no TLS route. It continues a sentence about the
+/// router.
 pub(crate) fn passthrough_obstacle(report: &Report) -> Option<&'static str> {
     if report.router.https_port.is_none() {
         Some(NO_HTTPS_PORT)

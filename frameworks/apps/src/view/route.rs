@@ -27,10 +27,12 @@ pub(crate) struct RouteView<'a> {
     failures: BTreeMap<RouteKey, Vec<String>>,
     /// A sentence for each connected router that can serve no HTTPS route.
     https_failures: Vec<String>,
-    /// The same for TLS routes.
+    /// A sentence for each connected router that can serve no TLS route.
     passthrough_failures: Vec<String>,
     /// Number of connected routers that have not reached an instance of each route.
     unreached: BTreeMap<RouteKey, usize>,
+    /// Number of connected routers that report such routes. A router of 0.2 does not.
+    probing_routers: usize,
     /// The router whose name and ports appear in URLs.
     example: RouterInfo,
     moved_ports: BTreeMap<u16, IpAddr>,
@@ -43,6 +45,7 @@ impl RouteView<'_> {
         let mut https_failures = Vec::new();
         let mut passthrough_failures = Vec::new();
         let mut unreached: BTreeMap<RouteKey, usize> = BTreeMap::new();
+        let mut probing_routers = 0;
         let reports = state.node.routers.read(|fleet| fleet.routers(Instant::now()));
         for (report, connected) in reports {
             if connected {
@@ -50,6 +53,7 @@ impl RouteView<'_> {
                     |obstacle: &str| format!("the router {} {obstacle}", report.router.name);
                 https_failures.extend(https_obstacle(&report).map(describe));
                 passthrough_failures.extend(passthrough_obstacle(&report).map(describe));
+                probing_routers += usize::from(report.passes_tls);
                 for key in &report.unreached {
                     *unreached.entry(key.clone()).or_default() += 1;
                 }
@@ -98,6 +102,7 @@ impl RouteView<'_> {
             https_failures,
             passthrough_failures,
             unreached,
+            probing_routers,
             example,
             moved_ports,
         }
@@ -233,7 +238,7 @@ impl RouteView<'_> {
     }
 
     fn is_unreached(&self, key: &RouteKey) -> bool {
-        self.unreached.get(key).is_some_and(|count| *count >= self.connected().count())
+        self.unreached.get(key).is_some_and(|count| *count >= self.probing_routers)
     }
 
     fn describe_unreached(&self, id: &PathId, route: &Route) -> String {

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::ops::RangeInclusive;
 
 use mezzo_apps_model::routing::RESERVED_PORTS;
-use mezzo_apps_model::{PortMapping, Protocol, ROUTES_MAX, Route};
+use mezzo_apps_model::{App, PortMapping, Protocol, ROUTES_MAX, Route};
 
 use super::{Service, push_unique, routes};
 use crate::node::Node;
@@ -15,6 +15,9 @@ use crate::routing::PrivatePort;
 /// Maximum size of a range whose ports are listed, which is the number of ports that an app can
 /// have.
 const RANGE_MAX: usize = 256;
+/// Maximum size of a private range whose ports are listed. Other services reach all ports anyway,
+/// so a long range need not use up the app's ports.
+const PRIVATE_RANGE_MAX: usize = 16;
 const SYNTAX: &str = "[[IP:]PUBLISHED:]TARGET[/udp], with ports from 1 to 65535, or ranges";
 
 /// An item of `ports` or `expose`.
@@ -41,8 +44,7 @@ pub(super) fn write(service: &mut Service<'_>) {
     let mut private = Vec::new();
     for entry in &entries {
         if !publish(service, entry, &mut mappings) {
-            // Other services reach all ports, so a long range need not use up the app's ports.
-            expose(entry, 1, &mut mappings);
+            expose(entry, PRIVATE_RANGE_MAX, &mut mappings);
             private.push(entry);
         }
     }
@@ -50,8 +52,7 @@ pub(super) fn write(service: &mut Service<'_>) {
     for item in node.get("expose").items() {
         let parse = |text: &str| if text.contains(':') { None } else { Entry::short(text) };
         if let Some(entry) = item.parse("a port or a range, such as 80 or 7000-7010/udp", parse) {
-            let count = if entry.targets.len() > RANGE_MAX { 1 } else { RANGE_MAX };
-            expose(&entry, count, &mut mappings);
+            expose(&entry, RANGE_MAX, &mut mappings);
         }
     }
 
@@ -103,6 +104,10 @@ fn publish(service: &mut Service<'_>, entry: &Entry, mappings: &mut Vec<PortMapp
 
     let mapping = |target| PortMapping { host_port: Some(0), host_ip, ..entry.mapping(target) };
     if entry.published.is_none() {
+        // On a cluster, the port would move with each restart, and be open to all roles.
+        if !entry.is_host_mode && !service.project.options.is_dev {
+            return false;
+        }
         for target in entry.targets.clone() {
             add(mappings, mapping(target));
         }
@@ -116,6 +121,9 @@ fn publish(service: &mut Service<'_>, entry: &Entry, mappings: &mut Vec<PortMapp
     let is_open =
         if is_routed { routers_open(service, entry) } else { agents_open(service, entry) };
     if !is_open {
+        if is_routed && !service.project.options.is_dev {
+            mark_private(entry, mappings);
+        }
         return false;
     }
 
@@ -139,6 +147,15 @@ fn can_bind(service: &Service<'_>, entry: &Entry) -> bool {
         && entry.pairs().all(|(port, _)| !RESERVED_PORTS.contains(&port))
 }
 
+/// Notes in the definition that the routers have not opened an entry. The user relies on that from
+/// now on, so a later apply must not open the port just because it has become available.
+fn mark_private(entry: &Entry, mappings: &mut Vec<PortMapping>) {
+    expose(entry, PRIVATE_RANGE_MAX, mappings);
+    if let Some(mapping) = mappings.iter_mut().find(|mapping| entry.starts_at(mapping)) {
+        mapping.labels.insert(entry.private_label(), "true".to_owned());
+    }
+}
+
 /// A service keeps its TCP routes, even if their ports are no longer allowed.
 fn routers_open(service: &mut Service<'_>, entry: &Entry) -> bool {
     if service.definition.mezzo.routes.len() + entry.targets.len() > ROUTES_MAX {
@@ -152,7 +169,36 @@ fn routers_open(service: &mut Service<'_>, entry: &Entry) -> bool {
     ports.retain(|port| own.iter().all(|route| route.port != Some(*port)));
 
     service.output.publication.router_ports.extend(&ports);
-    !ports.iter().any(|port| project.options.routing.project.closed_ports.contains(port))
+    if ports.iter().any(|port| project.options.routing.project.closed_ports.contains(port)) {
+        return false;
+    }
+
+    let label = entry.private_label();
+    let mut mappings = stored.into_iter().flat_map(App::port_mappings);
+    let was_private =
+        mappings.any(|mapping| entry.starts_at(mapping) && mapping.labels.contains_key(&label));
+    if was_private {
+        offer_ports(service, entry, &ports);
+    }
+    !was_private
+}
+
+/// Tells the user how to open those `ports` of a private entry that no flag opens yet.
+fn offer_ports(service: &Service<'_>, entry: &Entry, ports: &[u16]) {
+    let added = &service.project.options.routing.added;
+    let is_requested =
+        |port| added.iter().flat_map(|flag| &flag.url).any(|url| url.port == Some(port));
+
+    let mut pairs = entry.pairs();
+    if let Some((port, target)) =
+        pairs.find(|(port, _)| ports.contains(port) && !is_requested(*port))
+    {
+        let name = service.name;
+        service.node.get("ports").warn(format!(
+            "port {port} is now available, but stays private; open it with \
+             --route {name}:{target}=tcp://:{port}"
+        ));
+    }
 }
 
 /// A project keeps its ports while its own tasks use them, and while their agent may be down.
@@ -171,8 +217,10 @@ fn agents_open(service: &mut Service<'_>, entry: &Entry) -> bool {
     })
 }
 
-/// Lists the first `count` ports of an entry, without host ports.
-fn expose(entry: &Entry, count: usize, mappings: &mut Vec<PortMapping>) {
+/// Lists the ports of an entry without host ports. A range above `count_max` gets only its first
+/// port.
+fn expose(entry: &Entry, count_max: usize, mappings: &mut Vec<PortMapping>) {
+    let count = if entry.targets.len() > count_max { 1 } else { count_max };
     for target in entry.targets.clone().take(count) {
         if !mappings
             .iter()
@@ -185,14 +233,14 @@ fn expose(entry: &Entry, count: usize, mappings: &mut Vec<PortMapping>) {
 
 /// Tells the user of the entries that neither a route nor another entry has published.
 fn list_private(service: &mut Service<'_>, entries: &[&Entry]) {
-    let declared = routes::declared(service);
+    let declared = routes::declared(service.node);
     let mappings = service.definition.container.port_mappings.as_deref().unwrap_or_default();
 
     for entry in entries {
         let first = *entry.targets.start();
         let last = *entry.targets.end();
         let is_published = |(index, mapping): (usize, &PortMapping)| {
-            (mapping.container_port, mapping.protocol) == (first, entry.protocol)
+            entry.starts_at(mapping)
                 && (mapping.host_port.is_some()
                     || declared.iter().any(|route| route.port_index == index))
         };
@@ -256,6 +304,16 @@ impl Entry {
     /// Returns each published port with its target.
     fn pairs(&self) -> impl Iterator<Item = (u16, u16)> {
         self.published.clone().into_iter().flatten().zip(self.targets.clone())
+    }
+
+    /// Returns whether `mapping` has the first target.
+    fn starts_at(&self, mapping: &PortMapping) -> bool {
+        (mapping.container_port, mapping.protocol) == (*self.targets.start(), self.protocol)
+    }
+
+    fn private_label(&self) -> String {
+        let port = self.published.as_ref().map_or(0, |range| *range.start());
+        format!("MEZZO_PRIVATE_{port}")
     }
 
     fn mapping(&self, container_port: u16) -> PortMapping {

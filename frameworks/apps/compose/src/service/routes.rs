@@ -7,6 +7,7 @@ use mezzo_apps_model::{PortMapping, Protocol, Route, RouteProtocol};
 use super::Service;
 use crate::RouteRequest;
 use crate::definition::routes_in;
+use crate::node::Node;
 use crate::report::EXTENSION;
 
 const SSH_PORT: u16 = 22;
@@ -17,6 +18,8 @@ const HTTPS_PORT: u16 = 443;
 struct Target {
     route: Route,
     port: u16,
+    /// True for a stored route whose port the file listed at the last apply.
+    was_listed: bool,
 }
 
 /// The reason why a service cannot have a route. The text follows the flag.
@@ -26,20 +29,24 @@ enum Refusal {
         "needs a URL, as in --route {0}=https://HOST, because the project has no wildcard domain; an administrator can set it with `mezzo cluster router --domain`"
     )]
     NoUrl(String),
-    #[error("the service and its image list no TCP port; name the port, as in --route {0}:80=URL")]
+    #[error(
+        "the service and its image list no TCP port for this route; name the port, as in --route {0}:80=URL"
+    )]
     NoPort(String),
     #[error("{published} is a published port; name its port in the container, which is {target}")]
     PublishedPort { published: u16, target: u16 },
     #[error(
-        "the service publishes 443, so it gets the whole host and needs its own certificate; for a path or for --certificate, name a port that serves plain HTTP"
+        "the service ends TLS itself, so it gets the whole host and needs its own certificate; for a path or for --certificate, name a port that serves plain HTTP, as in --route {0}:80=URL"
     )]
-    OwnTls,
+    OwnTls(String),
     #[error(
-        "{url} leads to port {port}, which the service no longer lists; choose the port with --route {service}:PORT={url}, or pass --route-rm {service}={url}"
+        "{url} leads to port {port}, which the service no longer lists; pass --route-rm {service}={url}, and choose the new port with --route {service}[:PORT]=URL"
     )]
     PortIsGone { service: String, url: String, port: u16 },
+    #[error("the file already has the route {0}, with another target; change the route there")]
+    InFile(String),
     #[error(
-        "a job or a service with network_mode cannot have a route; leave the flag out, or pass --route-rm {0}"
+        "a job, or a service with network_mode host or none, cannot have a route; leave the flag out, or pass --route-rm {0}"
     )]
     Unroutable(String),
 }
@@ -49,7 +56,7 @@ enum Refusal {
 pub(super) fn write(service: &mut Service<'_>, published: &BTreeMap<u16, u16>) {
     match targets(service, published) {
         Ok(targets) => {
-            for Target { route, port } in targets {
+            for Target { route, port, .. } in targets {
                 let mappings = service.definition.container.port_mappings.get_or_insert_default();
                 let port_index = open_to_routers(mappings, port);
                 service.definition.mezzo.routes.push(Route {
@@ -63,9 +70,9 @@ pub(super) fn write(service: &mut Service<'_>, published: &BTreeMap<u16, u16>) {
     }
 }
 
-/// Returns the routes of `x-mezzo`.
-pub(super) fn declared(service: &Service<'_>) -> Vec<Route> {
-    let extension = &service.node.value[EXTENSION];
+/// Returns the routes of a service's `x-mezzo`.
+pub(super) fn declared(service: &Node<'_>) -> Vec<Route> {
+    let extension = &service.value[EXTENSION];
     [extension, &extension["mezzo"]].into_iter().flat_map(routes_in).collect()
 }
 
@@ -75,109 +82,162 @@ fn targets(
 ) -> Result<Vec<Target>, Refusal> {
     let name = service.name;
     let project = service.project;
-    let requests =
-        Vec::from_iter(project.options.routing.added.iter().filter(|flag| flag.service == name));
+    let routing = &project.options.routing;
+    let domain = routing.project.domain.as_ref();
 
-    let mut targets = remembered(service)?;
-    let has_routes = !targets.is_empty() || !requests.is_empty();
+    let mut stored = remembered(service);
+    let mut requests = routing.added.iter().filter(|request| request.service == name).peekable();
+    let has_routes = !stored.is_empty() || requests.peek().is_some();
     if has_routes && (service.is_job() || service.uses_host_network()) {
         return Err(Refusal::Unroutable(name.to_owned()));
     }
 
+    let mut targets = Vec::new();
     for request in requests {
-        for target in requested(service, request, published)? {
-            service.output.publication.added_routes.push(target.describe(name));
-            targets.push(target);
+        let route = request.address(domain).ok_or_else(|| Refusal::NoUrl(name.to_owned()))?;
+        if !is_in_file(service, request, &route)? {
+            let known = stored.extract_if(.., |old| old.route.has_address_of(&route)).collect();
+            targets.extend(requested(service, request, route, known, published)?);
         }
     }
+    service.output.publication.added_routes.extend(targets.iter().map(|new| new.describe(name)));
+
+    // A flag for another service moves its address there.
+    let moved = Vec::from_iter(routing.added.iter().filter_map(|request| request.address(domain)));
+    stored.retain(|old| !moved.iter().any(|route| route.has_address_of(&old.route)));
+    targets.extend(stored);
+    check_ports(service, &targets)?;
 
     // Repeating a flag must not change the definition.
     targets.sort_by_key(|target| target.route.key());
+    targets.dedup_by_key(|target| (target.route.key(), target.port));
     Ok(targets)
 }
 
-/// Returns the stored routes of `--route` that no flag and no key of the file replaces. Each keeps
-/// its port, because another port may not be meant for the public.
-fn remembered(service: &Service<'_>) -> Result<Vec<Target>, Refusal> {
-    let routing = &service.project.options.routing;
-    let domain = routing.project.domain.as_ref();
-    let mut successors = declared(service);
-    successors.extend_from_slice(&service.definition.mezzo.routes);
-    successors.extend(routing.added.iter().filter_map(|request| request.address(domain)));
+/// Returns the stored routes of `--route` that neither `--route-rm` nor the file replaces.
+fn remembered(service: &Service<'_>) -> Vec<Target> {
+    let project = service.project;
+    let mut targets = Vec::new();
+    if let Some(app) = project.deployed.app(&service.definition.id) {
+        for route in app.mezzo.routes.iter().filter(|route| route.remembered) {
+            targets.extend(app.port_mappings().get(route.port_index).map(|mapping| Target {
+                route: route.clone(),
+                port: mapping.container_port,
+                was_listed: mapping.name.is_none(),
+            }));
+        }
+    }
 
-    let mut stored = stored_targets(service);
-    for request in routing.removed.iter().filter(|request| request.service == service.name) {
-        if stored.extract_if(.., |(target, _)| target.is_named_by(request)).count() == 0 {
+    let removed = project.options.routing.removed.iter();
+    for request in removed.filter(|request| request.service == service.name) {
+        if targets.extract_if(.., |target| target.is_named_by(request)).count() == 0 {
             service.node.report.warn(
                 &format!("--route-rm {}", service.name),
                 "has no effect, because the service has no such route from --route",
             );
         }
     }
-    stored.retain(|(target, _)| !successors.iter().any(|route| target.has_address_of(route)));
 
+    targets.retain(|target| find_in_file(service, &target.route).is_none());
+    targets
+}
+
+/// Returns the file's route with the address of `route`, and the name of its service.
+fn find_in_file<'a>(service: &Service<'a>, route: &Route) -> Option<(&'a str, Route)> {
+    let project = service.project;
+    let of_ports = service.definition.mezzo.routes.iter().map(|own| (service.name, own.clone()));
+    let of_extensions = project.services.iter().flat_map(|(name, node)| {
+        declared(node).into_iter().map(move |route| (name.as_str(), route))
+    });
+    of_ports.chain(of_extensions).find(|(_, other)| other.has_address_of(route))
+}
+
+/// Returns true if the file has the requested route. Fails if its address leads elsewhere there.
+fn is_in_file(
+    service: &Service<'_>,
+    request: &RouteRequest,
+    route: &Route,
+) -> Result<bool, Refusal> {
+    let Some((owner, found)) = find_in_file(service, route) else { return Ok(false) };
+    let mappings = service.definition.container.port_mappings.as_deref().unwrap_or_default();
+    let port = mappings.get(found.port_index).map(|mapping| mapping.container_port);
+
+    let has_port = request.port.is_none() || request.port == port;
+    if owner == service.name && found.protocol == route.protocol && has_port {
+        Ok(true)
+    } else {
+        Err(Refusal::InFile(found.to_string()))
+    }
+}
+
+/// A stored route keeps its port, because another port may not be meant for the public. So that
+/// port must not have been replaced.
+fn check_ports(service: &Service<'_>, targets: &[Target]) -> Result<(), Refusal> {
     let listed = listed_ports(service);
-    for (Target { route, port }, was_listed) in &stored {
+    for Target { route, port, was_listed } in targets {
         if *was_listed && !listed.is_empty() && !listed.contains(port) {
             let service = service.name.to_owned();
             return Err(Refusal::PortIsGone { service, url: route.to_string(), port: *port });
         }
     }
-    Ok(stored.into_iter().map(|(target, _)| target).collect())
+    Ok(())
 }
 
-/// Returns the stored routes of `--route`, each with `true` if the file listed its port.
-fn stored_targets(service: &Service<'_>) -> Vec<(Target, bool)> {
-    let Some(app) = service.project.deployed.app(&service.definition.id) else { return Vec::new() };
-    let mut targets = Vec::new();
-    for route in app.mezzo.routes.iter().filter(|route| route.remembered) {
-        if let Some(mapping) = app.port_mappings().get(route.port_index) {
-            let target = Target { route: route.clone(), port: mapping.container_port };
-            targets.push((target, mapping.name.is_none()));
-        }
-    }
-    targets
-}
-
+/// Returns the targets of a flag with the address `route`. `known` has the stored targets with that
+/// address.
 fn requested(
     service: &mut Service<'_>,
     request: &RouteRequest,
+    route: Route,
+    known: Vec<Target>,
     published: &BTreeMap<u16, u16>,
 ) -> Result<Vec<Target>, Refusal> {
     let project = service.project;
-    let routing = &project.options.routing;
-    let address = request.address(routing.project.domain.as_ref());
-    let mut route = address.ok_or_else(|| Refusal::NoUrl(service.name.to_owned()))?;
+    let certificate = &project.options.routing.certificate;
+    let may_pass = request.port.is_none()
+        && (request.url.is_none()
+            || matches!(route.protocol, RouteProtocol::Https | RouteProtocol::Tls));
+    let was_passed = known.iter().any(|old| old.route.protocol == RouteProtocol::Tls);
+    let same = known.iter().find(|old| old.route.protocol == route.protocol && !was_passed);
 
-    // A proxy with its own certificates would redirect plain HTTP for ever.
-    let wants_tls = request.url.is_none()
-        || matches!(route.protocol, RouteProtocol::Https | RouteProtocol::Tls);
-    if wants_tls
-        && request.port.is_none()
-        && let Some(&port) = published.get(&HTTPS_PORT)
-    {
-        if !route.path.is_empty() || routing.certificate.is_some() {
-            return Err(Refusal::OwnTls);
+    // A pipeline repeats its flags with each apply, which must not choose the port again.
+    let is_repeated = if was_passed { may_pass } else { request.port.is_none() && same.is_some() };
+    let mut targets = if is_repeated {
+        known
+    } else if may_pass && let Some(port) = tls_port(service, published) {
+        let target = |protocol, port| Target::new(Route { protocol, ..route.clone() }, port);
+        let plain = published.get(&HTTP_PORT).map(|port| target(RouteProtocol::Http, *port));
+        Vec::from_iter(plain.into_iter().chain([target(RouteProtocol::Tls, port)]))
+    } else {
+        // Settings without a flag stay as they are.
+        let route = same.map_or(route, |old| old.route.clone());
+        let port = choose_port(service, request, published)?;
+        Vec::from_iter(port.map(|port| Target::new(route, port)))
+    };
+
+    for Target { route, .. } in &mut targets {
+        if route.protocol == RouteProtocol::Tls && (certificate.is_some() || !route.path.is_empty())
+        {
+            return Err(Refusal::OwnTls(service.name.to_owned()));
         }
-
-        let target = |protocol, port| Target { route: Route { protocol, ..route.clone() }, port };
-        let mut targets = vec![target(RouteProtocol::Tls, port)];
-        targets.extend(published.get(&HTTP_PORT).map(|port| target(RouteProtocol::Http, *port)));
-        return Ok(targets);
+        if route.protocol.uses_tls() && certificate.is_some() {
+            route.certificate.clone_from(certificate);
+        }
     }
+    Ok(targets)
+}
 
-    // Settings without a flag stay as they are.
-    let mut stored = stored_targets(service).into_iter().map(|(target, _)| target.route);
-    if let Some(old) = stored.find(|old| old.key() == route.key() && old.protocol == route.protocol)
-    {
-        route = old;
-    }
-    if route.protocol.uses_tls() && routing.certificate.is_some() {
-        route.certificate.clone_from(&routing.certificate);
-    }
+/// Returns the port on which a service must get TLS. A proxy that publishes 443 has its own
+/// certificates, and would redirect plain HTTP for ever.
+fn tls_port(service: &Service<'_>, published: &BTreeMap<u16, u16>) -> Option<u16> {
+    let listed = listed_ports(service);
+    let has_only_tls = listed.contains(&HTTPS_PORT) && !listed.iter().copied().any(may_serve_http);
+    published.get(&HTTPS_PORT).copied().or(has_only_tls.then_some(HTTPS_PORT))
+}
 
-    let port = choose_port(service, request, published)?;
-    Ok(Vec::from_iter(port.map(|port| Target { route, port })))
+/// Git servers list SSH first, and proxies may list TLS first.
+fn may_serve_http(port: u16) -> bool {
+    !matches!(port, SSH_PORT | HTTPS_PORT)
 }
 
 /// Returns `None` if the port depends on the image, whose ports are not known yet.
@@ -197,14 +257,10 @@ fn choose_port(
     }
 
     let is_http = request.url.as_ref().is_none_or(|url| url.protocol.has_requests());
-    // A proxy's first port may be its port for TLS.
-    if is_http && published.contains_key(&HTTPS_PORT) && published.contains_key(&HTTP_PORT) {
-        return Ok(published.get(&HTTP_PORT).copied());
-    }
-
-    // Git servers list SSH first.
-    let first = |ports: &[u16]| ports.iter().copied().find(|port| !is_http || *port != SSH_PORT);
-    if let Some(port) = first(&listed) {
+    let fits = |port: &u16| {
+        !is_http || (may_serve_http(*port) && published.get(&HTTPS_PORT) != Some(port))
+    };
+    if let Some(port) = listed.into_iter().find(fits) {
         return Ok(Some(port));
     }
 
@@ -213,7 +269,8 @@ fn choose_port(
         service.output.publication.needs_image_ports = true;
         return Ok(None);
     };
-    match images.get(&service.definition.id).and_then(|ports| first(ports)) {
+    let exposed = images.get(&service.definition.id).into_iter().flatten();
+    match exposed.copied().find(fits) {
         Some(port) => Ok(Some(port)),
         None => Err(Refusal::NoPort(service.name.to_owned())),
     }
@@ -245,19 +302,18 @@ fn open_to_routers(mappings: &mut Vec<PortMapping>, port: u16) -> usize {
 }
 
 impl Target {
-    /// Ignores the protocol, so that a host's URL stands for both routes of a passed host.
-    fn has_address_of(&self, other: &Route) -> bool {
-        let Route { host, path, port, .. } = &self.route;
-        (host, path, port) == (&other.host, &other.path, &other.port)
+    fn new(route: Route, port: u16) -> Target {
+        Target { route, port, was_listed: false }
     }
 
+    /// A host's URL stands for both routes of a passed host.
     fn is_named_by(&self, request: &RouteRequest) -> bool {
         request.port.is_none_or(|port| port == self.port)
-            && request.url.as_ref().is_none_or(|url| self.has_address_of(url))
+            && request.url.as_ref().is_none_or(|url| self.route.has_address_of(url))
     }
 
     fn describe(&self, service: &str) -> String {
-        let Target { route, port } = self;
+        let Target { route, port, .. } = self;
         if route.protocol != RouteProtocol::Tls {
             return format!("route: {route} leads to {service}:{port}");
         }

@@ -68,7 +68,7 @@ fn obstacle_to_overlap(service: &Service<'_>) -> Option<&'static str> {
         return Some("a new instance needs the volume, port or agent of the old instance");
     }
 
-    let declared = routes::declared(service);
+    let declared = routes::declared(service.node);
     let mut routes = service.definition.mezzo.routes.iter().chain(&declared);
     let has_host = routes.any(|route| route.port.is_none());
     let is_writer = written_mounts(service).next().is_some();

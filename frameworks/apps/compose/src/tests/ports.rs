@@ -49,7 +49,7 @@ fn ports_that_the_cluster_cannot_open_stay_private_with_one_line() {
     let options = closed_cluster();
     let translation = read(
         "ports: ['5432:5432', '8080:80', '53:53/udp', {target: 25, published: 25, mode: host}, \
-         '127.0.0.1:20000:90', '20000-30000:20000-30000/udp', '20001:5432']",
+         '127.0.0.1:20000:90', '20000-30000:20000-30000/udp', '20001:5432', 91]",
         &options,
     );
 
@@ -59,7 +59,7 @@ fn ports_that_the_cluster_cannot_open_stay_private_with_one_line() {
     assert!(translation.messages.warnings.iter().all(|message| !message.path.contains("ports")));
     assert_eq!(
         translation.publication.private_ports_line(&options.routing).unwrap(),
-        "private: web:80, web:53/udp, web:25, web:90, web:20000-30000/udp; \
+        "private: web:80, web:53/udp, web:25, web:90, web:20000-30000/udp, web:91; \
          publish a service with --route web=https://HOST"
     );
 }
@@ -138,7 +138,9 @@ fn proxy_that_publishes_443_gets_tls_unless_the_flag_names_a_port() {
         ("web:8080=https://a.test", &["https://a.test /shop/web:8080"][..]),
         ("web=http://a.test", &["http://a.test /shop/web:8080"][..]),
     ] {
-        assert_eq!(routes(&apps(&read(keys, &with_routes(&[flag], &[])))), expected);
+        let stored = apps(&read(keys, &with_routes(&[flag], &[])));
+        assert_eq!(routes(&stored), expected);
+        assert_eq!(apps(&read(keys, &with_routes(&[flag], &stored))), stored);
     }
 }
 
@@ -168,4 +170,79 @@ fn refuses_routes_that_would_lead_nowhere() {
         let error = error(keys, &options);
         assert!(error.starts_with("--route ") && error.contains(reason), "{error}");
     }
+}
+
+#[test]
+fn plain_http_never_goes_to_port_443() {
+    for (keys, expected) in [
+        ("ports: ['8443:443']", "tls://a.test /shop/web:443"),
+        ("expose: [443, 80]", "https://a.test /shop/web:80"),
+    ] {
+        assert_eq!(
+            routes(&apps(&read(keys, &with_routes(&["web=https://a.test"], &[])))),
+            [expected]
+        );
+    }
+}
+
+#[test]
+fn private_port_opens_only_on_request() {
+    let keys = "ports: ['5432:5432']";
+    let stored = apps(&read(keys, &closed_cluster()));
+    let published = |keys: &str, flags: &[&str], stored: &[App]| {
+        let mut options = with_routes(flags, stored);
+        options.routing.project.closed_ports.clear();
+        routes(&apps(&read(keys, &options)))
+    };
+
+    assert!(published(keys, &[], &stored).is_empty());
+    let mut options = with_routes(&[], &stored);
+    options.routing.project.closed_ports.clear();
+    let warnings = read(keys, &options).messages.warnings;
+    assert!(warnings.first().unwrap().text.ends_with("--route web:5432=tcp://:5432"));
+
+    assert_eq!(published("ports: ['5433:5432']", &[], &stored), ["tcp://:5433 /shop/web:5432"]);
+    for stored in [&stored[..], &[]] {
+        let flags = ["web=tcp://:5432"; 2];
+        assert_eq!(published(keys, &flags, stored), ["tcp://:5432 /shop/web:5432"]);
+    }
+}
+
+#[test]
+fn repeated_flag_keeps_its_port() {
+    let flags = ["web=https://a.test"];
+    let stored = apps(&read("ports: ['8080:80']", &with_routes(&flags, &[])));
+    let changed = read("ports: ['9090:9090', '443:443', '8080:80']", &with_routes(&flags, &stored));
+    assert_eq!(routes(&apps(&changed)), ["https://a.test /shop/web:80"]);
+}
+
+#[test]
+fn rollback_neither_redirects_nor_revives_a_remembered_route() {
+    let keys = "ports: ['20000:80'], expose: [9000, 81]";
+    let earlier = apps(&read(keys, &with_routes(&["web:9000=admin.test"], &[]))).remove(1);
+    let flags = ["web:80=shop.test", "web:3000=api.test"];
+    let later = apps(&read("ports: ['20000:80']", &with_routes(&flags, &[]))).remove(1);
+
+    let expected = ["tcp://:20000 /shop/web:80", "http://shop.test /shop/web:80"];
+    assert_eq!(routes(&[later.with_release_of(&earlier)]), expected);
+}
+
+#[test]
+fn address_is_never_split_between_services_by_accident() {
+    let stored = apps(&read("expose: [80]", &with_routes(&["db:80=a.test"], &[])));
+    let declared = "expose: [80], x-mezzo: {routes: [a.test]}";
+    let taken_over = apps(&read(declared, &with_routes(&[], &stored)));
+    assert_eq!(routes(&taken_over), ["http://a.test /shop/web:80"]);
+    assert!(error(declared, &with_routes(&["db:80=a.test"], &[])).contains("file already has"));
+
+    let renamed = |flags: &[&str], is_pruned: bool| {
+        let documents = yaml_documents("services: {store: {image: b}}").unwrap();
+        let pruned = is_pruned.then(|| stored[0].id.clone()).into_iter().collect();
+        let messages =
+            translate(documents, &with_routes(flags, &stored)).check_routes(&stored, &pruned);
+        (messages.errors.len(), messages.warnings.len())
+    };
+    assert_eq!(renamed(&["store:80=a.test"], false), (1, 0));
+    assert_eq!(renamed(&["store:80=a.test"], true), (0, 0));
+    assert_eq!(renamed(&[], true), (0, 1));
 }

@@ -56,7 +56,7 @@ fn routes(app: &App, settings: &Autoscale, errors: &mut Invalid) {
     errors.require(
         settings.min > 0 || (http_routes > 0 && http_routes == routes.len()),
         "/min",
-        "can be 0 only with an HTTP route and without TCP routes, because only routed requests wake the app",
+        "can be 0 only with an HTTP route and without TCP or TLS routes, because only routed requests wake the app",
     );
     errors.require(
         settings.target.concurrency.is_none() || http_routes > 0,
