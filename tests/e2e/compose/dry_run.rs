@@ -13,6 +13,7 @@ services:
   worker:
     <<: *base
     devices: [$DEVICE]
+    privileged: $PRIVILEGED
 ";
 
 #[test]
@@ -22,6 +23,11 @@ fn file_is_refused_until_it_can_start() -> Result<()> {
         shop.laptop.set_variable("FILES", "-1");
         shop.laptop.set_variable("NODE", "elsewhere");
         shop.laptop.set_variable("DEVICE", "/dev/fuse");
+        shop.laptop.set_variable("PRIVILEGED", "true");
+        let error = shop.apply(&[]).unwrap_err().to_string();
+        assert!(error.contains("services.worker.privileged: needs the permission"), "{error}");
+
+        shop.laptop.set_variable("PRIVILEGED", "false");
         let error = shop.apply(&["--force"]).unwrap_err().to_string();
         for key in ["web.ulimits", "web.deploy.placement", "worker.devices"] {
             assert!(error.contains(&format!("services.{key}: cannot start on any")), "{error}");

@@ -11,15 +11,7 @@ use crate::report::EXTENSION;
 const KEYS: [(&str, &[&str]); 16] = [
     ("/constraints", &["deploy.placement"]),
     ("/cpus", &["deploy.resources.reservations.cpus"]),
-    (
-        "/mem",
-        &[
-            "deploy.resources.reservations.memory",
-            "mem_reservation",
-            "deploy.resources.limits.memory",
-            "mem_limit",
-        ],
-    ),
+    ("/mem", &["deploy.resources.reservations.memory", "mem_reservation"]),
     ("/gpus", &["gpus", "deploy.resources.reservations.devices"]),
     ("/networks", &["network_mode", "networks"]),
     ("/secrets", &["secrets", "configs"]),
@@ -52,7 +44,7 @@ impl Origins {
         Origins(origins)
     }
 
-    /// Returns the path of a field in the file, such as `services.web.mem_limit`.
+    /// Returns the path of a field in the file, such as `services.web.ports`.
     pub fn path(&self, service: &str, field: &str) -> String {
         match self.0.get(field).copied().or(field.is_empty().then_some("")) {
             Some("") => format!("services.{service}"),

@@ -178,11 +178,21 @@ fn translates_constraints_into_fields_that_agents_have() {
 
 #[test]
 fn errors_of_the_scheduler_name_the_keys_of_the_file() {
-    let mut translation = read("services: {my_db: {image: a, mem_limit: 1g, x-mezzo: {gpus: 1}}}");
+    let mut translation =
+        read("services: {my_db: {image: a, mem_reservation: 1g, x-mezzo: {gpus: 1}}}");
     for path in ["/(/shop/my-db)/mem", "/(/shop/my-db)/cpus", "/(0)/gpus"] {
         translation.add_error(&Detail { path: path.to_owned(), errors: Vec::new() });
     }
-    assert_eq!(paths(&translation.messages.errors), "my_db my_db (/gpus) my_db.mem_limit");
+    assert_eq!(paths(&translation.messages.errors), "my_db my_db (/gpus) my_db.mem_reservation");
+
+    let mut translation =
+        read("services: {a: {image: a, deploy: {placement: {constraints: [node.labels.x==y]}}}}");
+    let errors = vec!["constraint x:IS:y is not met".to_owned()];
+    translation.add_error(&Detail { path: "/(/shop/a)/constraints".to_owned(), errors });
+    assert_eq!(
+        translation.messages.errors.first().unwrap().to_string(),
+        "services.a.deploy.placement: constraint 'node.labels.x==y' is not met"
+    );
 }
 
 #[test]

@@ -32,6 +32,8 @@ pub struct Translation {
     /// The ids of the services of all profiles.
     pub(crate) ids: BTreeSet<PathId>,
     pub(crate) origins: BTreeMap<PathId, Origins>,
+    /// The file's text of each constraint, by the scheduler's notation.
+    pub(crate) constraints: BTreeMap<String, String>,
 }
 
 impl Translation {
@@ -55,7 +57,13 @@ impl Translation {
     pub fn add_error(&mut self, detail: &Detail) {
         let path = self.path_in_file(&detail.path);
         let path = path.unwrap_or_else(|| format!("services ({})", detail.path));
-        self.messages.errors.insert(Message { path, text: detail.errors.join(", and ") });
+
+        let mut text = detail.errors.join(", and ");
+        for (translated, written) in &self.constraints {
+            let written = format!("constraint '{written}' ");
+            text = text.replace(&format!("constraint {translated} "), &written);
+        }
+        self.messages.errors.insert(Message { path, text });
     }
 
     /// Translates a path such as `/(2)/mem` or `/(/shop/web)/mem`.

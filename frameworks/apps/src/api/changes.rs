@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use mezzo_access::Caller;
 use mezzo_apps_core::{Change, Deployment, Plan};
-use mezzo_apps_model::{App, Parser, PathId, Stored};
-use mezzo_authorization::Action;
+use mezzo_apps_model::{App, Invalid, Parser, PathId, Stored};
+use mezzo_authorization::{Action, Object};
 use mezzo_telemetry::chain;
 
 use super::{ApiError, Call, Permissions, breakage, certificates, secrets};
@@ -105,7 +105,7 @@ pub(super) fn plan_with_secrets(
     for (id, transition) in &plan.apps {
         caller.check_manage(id)?;
         if let Some(app) = &transition.new {
-            check_run(state, call, app)?;
+            check_run(state, call, app).map_err(|error| name_root_setting(call, app, error))?;
             check_volumes(state, call, transition.old.as_deref(), app)?;
         }
     }
@@ -141,6 +141,30 @@ pub(super) fn try_out(
         }
     }
     Ok(())
+}
+
+/// Turns a denial into an error of the setting that needs root's permission, if the request expects
+/// errors for single apps.
+fn name_root_setting(call: &Call, app: &App, error: ApiError) -> ApiError {
+    let may_be_root =
+        call.caller.check_on(Action::RunTasks, Object::new("root", &app.role)).is_ok();
+    let parameter = match app.container_request() {
+        _ if may_be_root || !call.request.must_start => return error,
+        Ok(request) if request.privileged => "privileged",
+        Ok(request) if request.host_pid_namespace => "pid",
+        Ok(request) if request.host_ipc_namespace => "ipc",
+        Ok(request) if request.is_root_equivalent() => "ulimit",
+        _ => return error,
+    };
+
+    let mut invalid = Invalid::default();
+    invalid.add_for_app(
+        &app.id,
+        &format!("/container/docker/parameters({parameter})"),
+        "needs the permission to run tasks as root of the machine; remove the setting, or ask an \
+         administrator to apply the file",
+    );
+    invalid.into()
 }
 
 /// A project's volumes have the data of all its apps, so the permission for one app does not allow

@@ -13,7 +13,7 @@ pub(super) fn write(service: &mut Service<'_>) {
     let placement = service.node.get("deploy").get("placement");
     for item in placement.get("constraints").items() {
         if let Some((field, operator)) = constraint(&item) {
-            constrain(service, &field, &operator);
+            constrain(service, &field, &operator, item.text().unwrap_or_default());
         }
     }
 
@@ -21,18 +21,21 @@ pub(super) fn write(service: &mut Service<'_>) {
         let spread = item.get("spread").required();
         if let Some(field) = spread.text().and_then(|key| field(&key, &spread)) {
             spread.warn(format!("only agents with the attribute '{field}' can run the service"));
-            constrain(service, &field, &Operator::GroupBy(None));
+            constrain(service, &field, &Operator::GroupBy(None), format!("spread: {field}"));
         }
     }
 
     if let Some(max @ 1..) = placement.get("max_replicas_per_node").count() {
-        constrain(service, "hostname", &Operator::MaxPer(max));
+        let written = format!("max_replicas_per_node: {max}");
+        constrain(service, "hostname", &Operator::MaxPer(max), written);
         service.is_exclusive = true;
     }
 }
 
-fn constrain(service: &mut Service<'_>, field: &str, operator: &Operator) {
-    push_unique(&mut service.definition.constraints, operator.to_words(field));
+fn constrain(service: &mut Service<'_>, field: &str, operator: &Operator, written: String) {
+    let words = operator.to_words(field);
+    service.output.constraints.insert(words.join(":"), written);
+    push_unique(&mut service.definition.constraints, words);
 }
 
 /// Returns the agents' field that a constraint tests, and the test.
