@@ -105,6 +105,6 @@ fn report_routes(statuses: &[AppStatus], failed_urls: &[String]) -> Result<(), F
         unserved.join(", ")
     ))
     .hint(
-        "remove the cause and run `mezzo app update NAME --wait`, or change the routes with --route",
+        "`mezzo routes` shows the cause and its remedy; remove the cause, or change --route, and repeat the command",
     ))
 }

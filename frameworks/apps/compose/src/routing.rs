@@ -43,7 +43,7 @@ pub struct Publication {
     pub agent_ports: BTreeSet<u16>,
     /// True if a route is left out until [`Routing::image_ports`] are known.
     pub needs_image_ports: bool,
-    /// A sentence about each route of `--route`.
+    /// A sentence about each route of `--route`, and each newly opened port of the routers.
     pub added_routes: Vec<String>,
     pub(crate) private_ports: Vec<PrivatePort>,
 }
@@ -55,6 +55,8 @@ pub(crate) struct PrivatePort {
     pub first: u16,
     pub last: u16,
     pub protocol: Protocol,
+    /// True if the service has a route to another port.
+    pub has_route: bool,
 }
 
 impl Routing {
@@ -82,12 +84,24 @@ impl Publication {
         }
 
         let list = Vec::from_iter(self.private_ports.iter().map(PrivatePort::to_string)).join(", ");
+        Some(format!("private: {list}; {}", self.remedy(routing)))
+    }
+
+    fn remedy(&self, routing: &Routing) -> String {
+        if self.private_ports.iter().all(|port| port.protocol == Protocol::Udp) {
+            return "UDP needs a published port that an agent offers, by default 31000 to 32000"
+                .to_owned();
+        }
+
         let is_web =
             |port: &&PrivatePort| port.protocol == Protocol::Tcp && WEB_PORTS.contains(&port.first);
-        let example =
-            self.private_ports.iter().find(is_web).map_or("SERVICE", |port| &port.service);
         let url = if routing.project.domain.is_some() { "" } else { "=https://HOST" };
-        Some(format!("private: {list}; publish a service with --route {example}{url}"))
+        let example = match self.private_ports.iter().find(is_web) {
+            Some(port) if port.has_route => format!("{}:{}=https://HOST", port.service, port.first),
+            Some(port) => format!("{}{url}", port.service),
+            None => format!("SERVICE{url}"),
+        };
+        format!("publish a service with --route {example}")
     }
 }
 

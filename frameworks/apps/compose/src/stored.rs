@@ -33,7 +33,8 @@ impl Translation {
     }
 
     /// Returns the messages about the remembered routes of the group's apps that the file lacks, or
-    /// whose profiles are inactive. The apps in `pruned` are about to be removed.
+    /// whose profiles are inactive, and about the other sites that end. The apps in `pruned` are
+    /// about to be removed.
     pub fn check_routes(&self, stored: &[App], pruned: &BTreeSet<PathId>) -> Messages {
         let is_left_out = |app: &&App| {
             app.id.parent().as_ref() == Some(&self.group)
@@ -64,7 +65,27 @@ impl Translation {
                 }
             }
         }
+
+        messages.warnings.extend(self.ending_sites(stored));
         messages
+    }
+
+    /// Returns a warning for each route of a host that neither the file nor a flag has, such as a
+    /// route from `mezzo app update`.
+    fn ending_sites(&self, stored: &[App]) -> Vec<Message> {
+        let kept = Vec::from_iter(self.definitions.iter().flat_map(ServiceDefinition::routes));
+        let is_applied = |app: &&App| self.definitions.iter().any(|new| new.id == app.id);
+
+        let mut warnings = Vec::new();
+        for route in stored.iter().filter(is_applied).flat_map(|app| &app.mezzo.routes) {
+            let is_kept = kept.iter().any(|other| other.has_address_of(route));
+            if !is_kept && !route.remembered && route.port.is_none() {
+                let text = "ends, because the file lacks the route; to keep it, pass --route \
+                            SERVICE=URL";
+                warnings.push(Message { path: route.to_string(), text: text.to_owned() });
+            }
+        }
+        warnings
     }
 
     /// Returns the definitions that start and stop nothing: those of the new and the stopped

@@ -55,8 +55,12 @@ impl Translation {
     /// Adds an error that the scheduler has found in the list of
     /// [`definitions`](Self::definitions).
     pub fn add_error(&mut self, detail: &Detail) {
-        let path = self.path_in_file(&detail.path);
-        let path = path.unwrap_or_else(|| format!("services ({})", detail.path));
+        let path = match self.path_in_file(&detail.path) {
+            Some(path) => path,
+            // The text names the route, which may come from a flag.
+            None if detail.path.starts_with("/mezzo/routes") => "route".to_owned(),
+            None => format!("services ({})", detail.path),
+        };
 
         let mut text = detail.errors.join(", and ");
         for (translated, written) in &self.constraints {

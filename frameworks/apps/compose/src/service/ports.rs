@@ -179,8 +179,20 @@ fn routers_open(service: &mut Service<'_>, entry: &Entry) -> bool {
         mappings.any(|mapping| entry.starts_at(mapping) && mapping.labels.contains_key(&label));
     if was_private {
         offer_ports(service, entry, &ports);
+        return false;
     }
-    !was_private
+
+    // Unlike a laptop's port, a port of the routers may be open to the internet.
+    if !project.options.is_dev
+        && let Some((port, target)) = entry.pairs().find(|(port, _)| ports.contains(port))
+    {
+        service.output.publication.added_routes.push(format!(
+            "route: tcp://:{port} opens {}:{target} to all clients; write \
+             127.0.0.1:{port}:{target} to keep the port private",
+            service.name
+        ));
+    }
+    true
 }
 
 /// Tells the user how to open those `ports` of a private entry that no flag opens yet.
@@ -234,6 +246,7 @@ fn expose(entry: &Entry, count_max: usize, mappings: &mut Vec<PortMapping>) {
 /// Tells the user of the entries that neither a route nor another entry has published.
 fn list_private(service: &mut Service<'_>, entries: &[&Entry]) {
     let declared = routes::declared(service.node);
+    let has_route = !declared.is_empty() || !service.definition.mezzo.routes.is_empty();
     let mappings = service.definition.container.port_mappings.as_deref().unwrap_or_default();
 
     for entry in entries {
@@ -247,7 +260,8 @@ fn list_private(service: &mut Service<'_>, entries: &[&Entry]) {
 
         if first != last || !mappings.iter().enumerate().any(is_published) {
             let name = service.name.to_owned();
-            let port = PrivatePort { service: name, first, last, protocol: entry.protocol };
+            let port =
+                PrivatePort { service: name, first, last, protocol: entry.protocol, has_route };
             push_unique(&mut service.output.publication.private_ports, port);
         }
     }

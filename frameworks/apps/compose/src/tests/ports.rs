@@ -60,7 +60,7 @@ fn ports_that_the_cluster_cannot_open_stay_private_with_one_line() {
     assert_eq!(
         translation.publication.private_ports_line(&options.routing).unwrap(),
         "private: web:80, web:53/udp, web:25, web:90, web:20000-30000/udp, web:91; \
-         publish a service with --route web=https://HOST"
+         publish a service with --route web:80=https://HOST"
     );
 }
 
@@ -245,4 +245,16 @@ fn address_is_never_split_between_services_by_accident() {
     assert_eq!(renamed(&["store:80=a.test"], false), (1, 0));
     assert_eq!(renamed(&["store:80=a.test"], true), (0, 0));
     assert_eq!(renamed(&[], true), (0, 1));
+}
+
+#[test]
+fn names_the_ports_that_open_and_the_sites_that_end() {
+    let first = read("ports: ['20000:80'], x-mezzo: {routes: [a.test]}", &closed_cluster());
+    assert!(first.publication.added_routes[0].contains("tcp://:20000 opens web:80"));
+
+    let stored = apps(&first);
+    let second = read("ports: ['20000:80']", &with_routes(&[], &stored));
+    assert!(second.publication.added_routes.is_empty());
+    let warnings = second.check_routes(&stored, &[].into()).warnings;
+    assert_eq!(warnings.first().unwrap().path, "http://a.test");
 }
