@@ -2,7 +2,9 @@
 
 use std::time::UNIX_EPOCH;
 
-use mezzo_apps_model::api::{AppStatus, DeploymentState, PREFIX, Run, RunState};
+use mezzo_apps_model::api::{
+    AppStatus, DeploymentState, Instance, InstanceState, PREFIX, Run, RunState,
+};
 use mezzo_apps_model::{App, PathId, Timestamp};
 use mezzo_health::Silence;
 use serde::Serialize;
@@ -72,6 +74,7 @@ fn activity(status: &AppStatus) -> Option<&'static str> {
         _ if status.unknown > 0 => "degraded",
         _ if status.waiting.is_some() => "waiting",
         Some(_) => "deploying",
+        None if status.crash_warning.is_some() => "degraded",
         None => return None,
     })
 }
@@ -208,7 +211,12 @@ pub(crate) fn readiness(status: &AppStatus) -> String {
 }
 
 fn details(status: &AppStatus) -> Option<String> {
-    unknown_instances(status).or_else(|| status.cleanup_warning.clone())
+    let is_unhealthy = |instance: &&Instance| instance.state == InstanceState::Unhealthy;
+    let unhealthy = status.instances.iter().filter(is_unhealthy).count();
+    (unknown_instances(status))
+        .or_else(|| status.cleanup_warning.clone())
+        .or_else(|| status.crash_warning.as_ref().map(|_| "keeps crashing".to_owned()))
+        .or_else(|| (unhealthy > 0).then(|| format!("{unhealthy} unhealthy")))
 }
 
 fn unknown_instances(AppStatus { unknown, silent_agents, .. }: &AppStatus) -> Option<String> {

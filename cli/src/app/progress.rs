@@ -106,10 +106,24 @@ async fn wait(client: &Client, query: Progress, release: Option<ReleaseId>) -> R
     let status = statuses.iter().find(|status| status.app.id.as_str() == name);
     let hint = if status.is_some_and(|status| status.app.mezzo.job.is_some()) {
         format!("`mezzo job logs {name}` prints its output, and `mezzo job run {name}` repeats it")
+    } else if status.is_some_and(has_unhealthy_instance) {
+        format!("see `mezzo app logs {name}` and `mezzo app logs {name} --checks`")
     } else {
         format!("see `mezzo app logs {name} --failed` and `mezzo app explain {name}`")
     };
     Err(Failure::new(format!("the deployment {outcome}: {reason}")).hint(hint))
+}
+
+fn has_unhealthy_instance(status: &AppStatus) -> bool {
+    status.instances.iter().any(|instance| instance.state == InstanceState::Unhealthy)
+}
+
+/// Returns whether a migration's run belongs to a release that has been rolled back.
+fn is_abandoned(status: &AppStatus, run: &Run) -> bool {
+    status.app.mezzo.runs_on_deploy()
+        && run.state != RunState::Succeeded
+        && run.ended_at.is_some_and(|end| end <= status.app.version)
+        && status.waiting.is_none()
 }
 
 /// Returns the app that has ended the wait.
@@ -151,7 +165,9 @@ async fn follow(
         for status in &statuses {
             if status.app.mezzo.job.is_none() {
                 lines.report(status, deployment.version, instance_counts(status));
-            } else if let Some(run) = &status.last_run {
+            } else if let Some(run) = &status.last_run
+                && !is_abandoned(status, run)
+            {
                 let since = run.started_at.max(deployment.version);
                 lines.report(status, since, task_counts(status, run));
             }
@@ -348,11 +364,18 @@ impl Lines {
         let failure = status.last_failure.as_ref().filter(|failure| failure.time >= since);
         // After a failure the reason for waiting is the launch delay, whose countdown would fill
         // the screen.
-        let waiting = if failure.is_none() { status.waiting.clone() } else { None };
+        let mut waiting = if failure.is_none() { status.waiting.clone() } else { None };
         let failure = failure
             .map(|failure| format!("a task failed on {}: {}", failure.host, failure.message));
 
         let mut printed = self.printed.remove(id).unwrap_or_default();
+        // The sentence about an unhealthy instance changes with each failed check.
+        let [_, last_progress, last_waiting] = &printed;
+        let has_no_news = last_progress.as_ref() == Some(&progress) && last_waiting.is_some();
+        if has_no_news && has_unhealthy_instance(status) {
+            waiting = None;
+        }
+
         for (old, new) in printed.iter_mut().zip([failure, Some(progress), waiting]) {
             if let Some(text) = new.filter(|text| old.as_ref() != Some(text)) {
                 self.print(&format!("{id}: {text}"));

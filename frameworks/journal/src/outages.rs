@@ -102,6 +102,11 @@ impl Outages {
         journal.open_problem(&key_of(name)).is_some()
     }
 
+    /// Returns whether the open outage of `name` is a crash loop.
+    pub fn is_crash_loop(name: &str, journal: &Journal) -> bool {
+        journal.open_problem(&key_of(name)).is_some_and(|entry| entry.kind == Kind::CrashLoop)
+    }
+
     /// Begins, updates or escalates the outage of a note's subject.
     pub fn report(&mut self, now: Now, note: Note, journal: &mut Journal) {
         let Some(outage) = self.0.get_mut(&note.subject.name) else { return };

@@ -14,7 +14,7 @@ services:
     healthcheck: {test: test -s /tmp/requests, interval: 1s, retries: 1}
   setup:
     <<: *base
-    command: [sh, -c, "until wget -T 2 -qO- db; do sleep 0.2; done"]
+    command: [sh, -c, "until timeout 2 wget -qO- db; do sleep 0.2; done"]
     restart: on-failure
     depends_on: [db]
 "#;

@@ -218,8 +218,12 @@ impl Workload {
             }
         }
 
+        // The completions of other releases stay, because a rollback may need them.
         if !app.may_complete() {
-            for id in self.instances.ids(Instance::has_completed) {
+            let is_void = |old: &Instance| {
+                old.has_completed() && old.app.config_version() == app.config_version()
+            };
+            for id in self.instances.ids(is_void) {
                 self.instances.forget(&id, cx);
             }
         }

@@ -516,6 +516,10 @@ pub struct AppStatus {
     pub drain_warning: Option<String>,
     /// One sentence about an instance that has stopped, and waits for a step such as an unmount.
     pub cleanup_warning: Option<String>,
+    /// One sentence about instances that keep crashing, also while they are up.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
+    pub crash_warning: Option<String>,
     /// One sentence about a pinned image that an agent could not get.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, ts(optional))]

@@ -118,8 +118,8 @@ impl FreeText for AppStatus {
     fn hide(&mut self) {
         self.app.hide();
         self.deployment.hide();
-        if let Some(waiting) = &mut self.waiting {
-            hide_message(waiting);
+        for sentence in self.waiting.iter_mut().chain(&mut self.crash_warning) {
+            hide_message(sentence);
         }
         if let Some(failure) = &mut self.last_failure {
             hide_message(&mut failure.message);

@@ -26,6 +26,8 @@ pub enum NoSpares {
     TurnedOff,
     #[error("the app's maximumOverCapacity is 0")]
     NoOverCapacity,
+    #[error("the app's only instance does not even run twice during an update")]
+    StopsFirst,
     #[error("the app has its own unreachableStrategy")]
     UnreachableStrategy,
     #[error("the app writes to a volume outside its sandbox")]
@@ -64,6 +66,7 @@ impl App {
             (self.mezzo.spare == Some(false), NoSpares::TurnedOff),
             (self.writes_outside_sandbox(), NoSpares::WritableVolume),
             (self.upgrade_strategy.maximum_over_capacity <= 0.0, NoSpares::NoOverCapacity),
+            (self.max_instances() < 2 && self.stop_first_count().is_some(), NoSpares::StopsFirst),
             (has_own_strategy, NoSpares::UnreachableStrategy),
         ];
 

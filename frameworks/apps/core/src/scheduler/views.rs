@@ -241,6 +241,7 @@ impl Scheduler {
                 .or_else(|| self.open_decision(id, &may_view)),
             drain_warning: workload.and_then(Workload::drain_warning),
             cleanup_warning: workload.and_then(Workload::cleanup_warning),
+            crash_warning: workload.and_then(|workload| workload.crash_warning(&self.cx.journal)),
             image_warning: workload.and_then(Workload::image_warning),
             predates_mounts: self.instances(id).any(|instance| instance.task.predates_mounts),
             stayed: stay.cloned().map(|mut stay| {
@@ -276,6 +277,13 @@ impl Scheduler {
             Some(workload) => workload.summary(now, obstacle),
             None => obstacle?,
         };
+        // While no instance is ready, the summary already names the last failure.
+        if let Some(workload) = self.workloads.get(id)
+            && workload.has_full_strength()
+            && let Some(warning) = workload.crash_warning(&self.cx.journal)
+        {
+            summary += &format!("; the app {warning}");
+        }
         if let Some(warning) = self.workloads.get(id).and_then(Workload::image_warning) {
             summary += &format!("; {warning}");
         }

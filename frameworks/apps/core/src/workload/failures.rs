@@ -115,7 +115,8 @@ impl Failures {
 
     pub fn set_last(&mut self, instance: &Instance, message: String, time: Timestamp) {
         self.total += 1;
-        let (message, original_message) = match out_of_memory_line(instance) {
+        let line = out_of_memory_line(instance).or_else(|| early_exit_line(instance));
+        let (message, original_message) = match line {
             Some(line) => (line, Some(message)),
             None => (message, None),
         };
@@ -167,4 +168,11 @@ fn out_of_memory_line(Instance { app, task, .. }: &Instance) -> Option<String> {
         None => (String::new(), task.out_of_memory?),
     };
     Some(format!("{prefix}{end}; {}", app.memory_remedy(end)))
+}
+
+/// Returns the reason why the exit with 0 of a Compose service is a failure.
+fn early_exit_line(Instance { app, task, .. }: &Instance) -> Option<String> {
+    let line = "the command exited with 0, but the service must keep running, because it has \
+                `restart: always` or clients";
+    (app.has_compose_lifecycle() && task.state == TaskState::TaskFinished).then(|| line.to_owned())
 }

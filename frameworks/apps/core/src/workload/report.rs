@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use mezzo_apps_model::Timestamp;
 use mezzo_apps_model::api::{self, InstanceState, RunState};
+use mezzo_journal::{Journal, Outages};
 use mezzo_proto::v1::TaskState;
 use mezzo_toolkit::Rejections;
 use mezzo_types::Now;
@@ -243,6 +244,15 @@ impl Workload {
             let cleanup = task.cleanup.as_ref()?;
             Some(format!("instance {index} on {}: {}", agent.hostname, cleanup.message))
         })
+    }
+
+    /// Describes the crash loop that the journal reports, unless a user has since changed the app.
+    pub fn crash_warning(&self, journal: &Journal) -> Option<String> {
+        if !Outages::is_crash_loop(self.id().as_str(), journal) {
+            return None;
+        }
+        let failures = counted(self.record.failures.count(), "failure");
+        Some(format!("keeps crashing, with {failures} so far; {}", self.failure_phrase()?))
     }
 
     /// Returns the report of the exceeded disk limit with which the latest failures began.

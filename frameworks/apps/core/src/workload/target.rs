@@ -353,10 +353,8 @@ impl Target {
     /// Returns whether the next task of a slot waits for the end of a stopping instance. After any
     /// stop, a singleton starts again only when the end of its task is confirmed.
     fn must_end_first(&self, instance: &Instance) -> bool {
-        let is_being_updated = !self.is_current(instance) && !instance.is_suspect();
-        instance.phase() == Phase::Stopping
-            && (self.app.is_singleton()
-                || (is_being_updated && self.app.stop_first_count().is_some()))
+        let waits_briefly = self.app.stop_first_count().is_some() && !instance.is_suspect();
+        instance.phase() == Phase::Stopping && (self.app.is_singleton() || waits_briefly)
     }
 
     /// Returns whether a slot has a suspect task, and no task on another agent that may stay.

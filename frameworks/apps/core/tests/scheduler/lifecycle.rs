@@ -188,9 +188,9 @@ fn completed_service_is_deployed_and_stays_completed() {
     assert_eq!(world.wait(&query), DeploymentState::Succeeded);
     assert_eq!(world.commands(WORKER), ["v2"]);
 
-    let launches = world.checker.launches();
     world.fail_over();
     world.restore(&world.records.clone());
+    let launches = world.checker.launches();
     world.run(600.0);
     release(&mut world, &shop(2, "v2"));
     assert_eq!((world.checker.launches(), world.held()), (launches, Vec::new()));
@@ -348,4 +348,35 @@ fn routed_writer_starts_first_only_on_request() {
         let world = after(&[&[web("v1")], &[web("v2")]]);
         assert_eq!((world.peak_tasks, world.commands("/shop/web")), (peak, vec!["v2".to_owned()]));
     }
+}
+
+#[test]
+fn failed_release_with_a_new_route_repeats_no_completion() {
+    let mut world = after(&[&[with(seed(1), "id", json!("/shop/web"))]]);
+    assert_eq!(launches_of(&mut world, &[routed("crash")]), 3);
+    assert_eq!(status(&world, "/shop/web").completed, 1);
+}
+
+#[test]
+fn status_reports_a_crash_loop_while_the_instance_is_up() {
+    let mut world = after(&[&[service(WORKER, "v1")]]);
+    for _ in 0..4 {
+        world.cluster.report(&world.ids(WORKER)[0], TaskState::TaskFailed);
+        world.run(5.0);
+    }
+    assert!(status(&world, WORKER).crash_warning.is_some());
+    assert!(world.explain(WORKER).contains("ready; the app keeps crashing, with 4 failures"));
+
+    world.run(600.0);
+    assert_eq!(status(&world, WORKER).crash_warning, None);
+}
+
+#[test]
+fn only_instance_that_stops_first_gets_no_spare() {
+    let mut world = after(&[&[service(WORKER, "v1")]]);
+    let agent = world.tasks(WORKER, |task| task.agent)[0];
+    world.cluster.unconfirm(agent);
+    world.cluster.suspect(agent, true);
+    world.run(60.0);
+    assert_eq!(world.checker.launches(), 1);
 }

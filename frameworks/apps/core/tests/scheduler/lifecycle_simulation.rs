@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use mezzo_apps_core::{Change, Config, Source};
+use mezzo_apps_core::{Change, Config, Goal, Source};
 use mezzo_apps_model::project::Outcome;
 use mezzo_proto::v1::TaskState;
 use serde_json::{Value, json};
@@ -124,9 +124,12 @@ fn is_seed_at_rest(world: &World) -> bool {
     is_settled && seed.completed == seed.app.instances && world.ids(SEED).is_empty()
 }
 
+/// Scaling up does not wait for an instance that was scaled down.
 fn check_stop_first(world: &World) {
     for app in [DB, WORKER] {
-        let indexes = world.tasks(app, |task| task.index);
+        let instances = world.scheduler.instances(&id(app));
+        let members = instances.filter(|instance| instance.goal == Goal::Running);
+        let indexes = Vec::from_iter(members.map(|instance| instance.index));
         assert_eq!(BTreeSet::from_iter(&indexes).len(), indexes.len(), "stop-first: {app}");
     }
 }
