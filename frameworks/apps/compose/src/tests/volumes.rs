@@ -485,7 +485,9 @@ fn dev_mounts_writable_directories_themselves() {
 
 #[test]
 fn unstarted_services_exclude_jobs_and_running_services() {
-    let whole = read("services: {a: {image: a}, b: {image: a}, c: {image: a, restart: 'no'}}");
+    let whole = read(
+        "services: {a: {image: a}, b: {image: a}, c: {image: a, deploy: {mode: replicated-job}}}",
+    );
     let started = apps(&whole);
     let unstarted = apps(&Translation { definitions: whole.unstarted(&started[..1]), ..whole });
 

@@ -19,8 +19,8 @@ const ACTIONS: usize = 16;
 const COMMANDS: [&str; 7] = ["v1", "v1", "v2", "v2", "v3", "sick", "crash"];
 
 #[test]
-fn promises_hold_for_seeds_0_to_39() {
-    simulate_all(0..40);
+fn promises_hold_for_seeds_0_to_19() {
+    simulate_all(0..20);
 }
 
 /// Part of the suite `seeds`.

@@ -14,7 +14,7 @@ use crate::cluster::ClusterExt;
 use crate::projects;
 use crate::world::{Records, World, app, id, job, resident};
 
-const SAMPLES: [&str; 11] = [
+const SAMPLES: [&str; 12] = [
     include_str!("records/1.tsv"),
     include_str!("records/2.tsv"),
     include_str!("records/3.tsv"),
@@ -26,6 +26,7 @@ const SAMPLES: [&str; 11] = [
     include_str!("records/9.tsv"),
     include_str!("records/10.tsv"),
     include_str!("records/11.tsv"),
+    include_str!("records/12.tsv"),
 ];
 /// Fields that are still read, but no longer written.
 const FORMER_FIELDS: [&str; 2] = ["step", "workload/hold/Paused"];
