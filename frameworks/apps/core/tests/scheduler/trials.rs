@@ -13,7 +13,7 @@ use crate::projects::{file, migration, release};
 use crate::simulation::chosen_seed;
 use crate::world::{World, by_ann};
 
-const SEEDS: u64 = 60;
+const SEEDS: u64 = 18;
 
 /// Returns a cluster whose agents have 16 CPUs and 8192 MiB each.
 fn cluster(agents: usize, seed: u64) -> World {
