@@ -114,8 +114,9 @@ pub(super) fn write(service: &mut Service<'_>) {
 }
 
 fn write_app(service: &mut Service<'_>, policy: &Policy<'_>, count: u32, window: Option<u32>) {
-    let deploy = &service.node.value["deploy"];
-    let is_for_swarm = SWARM_KEYS.iter().any(|key| !deploy[key].is_null());
+    // `docker compose config` adds an empty `placement` to each `deploy`.
+    let deploy = service.node.peek("deploy");
+    let is_for_swarm = SWARM_KEYS.iter().any(|key| deploy.peek(key).is_set());
     // Docker does not restart a service without a policy, but a cluster should after a failure.
     let default = if is_for_swarm { Restart::Always } else { Restart::OnFailure };
 

@@ -17,7 +17,7 @@ fn read_after(stored: App, keys: &str) -> Translation {
 #[test]
 fn check_kills_only_in_a_file_for_swarm() {
     for (deploy, limit) in [
-        ("{replicas: 2, restart_policy: {condition: any}}", u32::MAX),
+        ("{replicas: 2, placement: {}, restart_policy: {condition: any}}", u32::MAX),
         ("{mode: replicated}", 5),
         ("{update_config: {delay: 1s}}", 5),
     ] {
