@@ -73,6 +73,7 @@ export type AppRoute = {
 export type AppStatus = {
   app: App;
   target: number;
+  completed?: number;
   ready: number;
   down?: boolean;
   unknown?: number;
@@ -82,6 +83,7 @@ export type AppStatus = {
   waiting: string | null;
   drainWarning: string | null;
   cleanupWarning: string | null;
+  crashWarning?: string;
   imageWarning?: string;
   predatesMounts?: boolean;
   stayed?: Stay;
@@ -108,6 +110,7 @@ export type Apply = {
   message?: string;
   pull?: Array<string>;
   pauseOnFailure?: boolean;
+  mustStart?: boolean;
 };
 
 export type ApplyMode = "replace" | "edit" | "create" | "update";
@@ -176,9 +179,11 @@ export type Container = {
 
 export type CurrentAction = { readinessCheckResults: Array<ReadinessResult> } & ({ action: string, app: PathId } | { action: string, pod: PathId });
 
-export type DeclaredVolumes = {
+export type DeclaredImage = {
   image: string;
   paths: Array<string>;
+  ports?: Array<number>;
+  healthcheck?: DockerCheck;
 };
 
 export type Delivery = {
@@ -231,6 +236,16 @@ export type Docker = {
   privileged: boolean;
 };
 
+export type DockerCheck = {
+  disabled?: boolean;
+  command?: HealthCommand;
+  intervalSeconds?: number;
+  timeoutSeconds?: number;
+  startPeriodSeconds?: number;
+  startIntervalSeconds?: number;
+  retries?: number;
+};
+
 export type Endpoint = {
   name: string;
   containerPort?: number;
@@ -270,11 +285,16 @@ export type Explanation = {
 export type Extensions = {
   routes?: Array<Route>;
   allowFrom?: Array<string> | "all";
+  segments?: Array<string>;
+  internal?: boolean;
   aliases?: Array<string>;
+  segmentNames?: { [key in string]: Array<string> };
+  links?: { [key in string]: string };
   files?: Array<ConfigFile>;
   volumes?: Array<ProjectMount>;
   imageVolumes?: ImageVolumes;
   secretFileModes?: { [key in string]: string };
+  fileOwners?: { [key in string]: FileOwner };
   progressDeadline?: Seconds;
   maxFailures?: number;
   onFailure?: OnFailure;
@@ -284,6 +304,12 @@ export type Extensions = {
   resizeInPlace?: boolean;
   spare?: boolean;
   restart?: RestartPolicy;
+  lifecycle?: Lifecycle;
+  healthcheck?: DockerCheck;
+  mayComplete?: boolean;
+  stopFirst?: number;
+  overlapWriters?: boolean;
+  awaitOnlyStart?: Array<PathId>;
   preStop?: PreStop;
   instances?: Instances;
   autoscale?: Autoscale;
@@ -302,6 +328,11 @@ export type FieldChange = {
   path: string;
   old: unknown;
   new: unknown;
+};
+
+export type FileOwner = {
+  uid: number;
+  gid: number;
 };
 
 export type GiveUp = "stop";
@@ -339,7 +370,7 @@ export type ImageKind = "DOCKER";
 
 export type ImageVolumes = {
   temporary?: Array<string>;
-  declared?: DeclaredVolumes;
+  declared?: DeclaredImage;
 };
 
 export type Instance = {
@@ -400,6 +431,8 @@ export type Job = {
 };
 
 export type KillSelection = "YOUNGEST_FIRST" | "OLDEST_FIRST";
+
+export type Lifecycle = "compose";
 
 export type Limit = "unlimited" | number;
 
@@ -679,9 +712,10 @@ export type Route = {
   port?: number;
   certificate?: string;
   timeout?: Seconds;
+  remembered?: boolean;
 };
 
-export type RouteProtocol = "http" | "https" | "grpc" | "tcp";
+export type RouteProtocol = "http" | "https" | "grpc" | "tls" | "tcp";
 
 export type Run = {
   number: number;
