@@ -6,7 +6,9 @@
 
 use sha2::{Digest, Sha256};
 
-use crate::{App, Extensions, PodContainer, PreStop, VolumeAccess, VolumeMode};
+use crate::{
+    App, COMPOSE_SERVICE_LABEL, Extensions, PodContainer, PreStop, VolumeAccess, VolumeMode,
+};
 
 /// Copies each setting that only some releases allow. Autoscaling can need a route, so it comes
 /// after the routes.
@@ -85,16 +87,19 @@ impl App {
     /// Returns this definition after a rollback to the release of `earlier`.
     ///
     /// A setting that the earlier release cannot have, such as a route without a port, returns too.
-    /// A remembered route ends instead, and no removed remembered route returns.
+    /// A Compose service loses the routes to such a port instead, because their indexes could lead
+    /// to other ports. No removed remembered route returns.
     pub fn with_release_of(&self, earlier: &App) -> App {
         let mut joined = App::join(earlier, self);
+        let has_known_ports =
+            self.labels.contains_key(COMPOSE_SERVICE_LABEL) && !self.uses_host_network();
         // The releases may order their ports differently.
         joined.mezzo.routes.retain_mut(|route| {
             let former = earlier.mezzo.routes.iter().find(|former| former.key() == route.key());
             let index = former.map(|former| former.port_index);
             let index = index.or_else(|| same_port(self, route.port_index, earlier));
             route.port_index = index.unwrap_or(route.port_index);
-            index.is_some() || !route.remembered
+            index.is_some() || !(route.remembered || has_known_ports)
         });
         if joined.validate().is_ok() || earlier.validate().is_err() {
             return joined;

@@ -258,3 +258,11 @@ fn names_the_ports_that_open_and_the_sites_that_end() {
     let warnings = second.check_routes(&stored, &[].into()).warnings;
     assert_eq!(warnings.first().unwrap().path, "http://a.test");
 }
+
+#[test]
+fn rollback_ends_the_routes_of_the_file_whose_ports_are_gone() {
+    let earlier = apps(&read("ports: ['20000:80', '20001:9000']", &closed_cluster())).remove(1);
+    let keys = "ports: ['20000:80', '20002:3000'], x-mezzo: {routes: ['a.test?portIndex=1']}";
+    let later = apps(&read(keys, &closed_cluster())).remove(1);
+    assert_eq!(routes(&[later.with_release_of(&earlier)]), ["tcp://:20000 /shop/web:80"]);
+}
