@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{App, Route};
+use crate::{App, COMPOSE_SERVICE_LABEL, Route};
 
 /// The key `mezzo.lifecycle`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,9 +25,13 @@ impl App {
     ///
     /// The other conditions mark a server, whose clients would fail while its status is good.
     pub fn may_complete(&self) -> bool {
+        // Other definitions get a host port by default, so it says nothing about them.
+        let publishes_port = self.labels.contains_key(COMPOSE_SERVICE_LABEL)
+            && self.ports().any(|port| port.host_port.is_some());
+
         self.mezzo.may_complete
             && self.mezzo.routes.is_empty()
-            && self.ports().all(|port| port.host_port.is_none())
+            && !publishes_port
             && self.mezzo.autoscale.is_none()
             && !self.is_pod()
             && self.has_plain_updates()

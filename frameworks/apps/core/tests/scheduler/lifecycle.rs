@@ -380,3 +380,9 @@ fn only_instance_that_stops_first_gets_no_spare() {
     world.run(60.0);
     assert_eq!(world.checker.launches(), 1);
 }
+
+#[test]
+fn plain_app_completes_despite_its_default_port() {
+    let world = after(&[&[json!({"id": SEED, "cmd": "exit", "mezzo": {"mayComplete": true}})]]);
+    assert_eq!((world.checker.launches(), status(&world, SEED).completed), (1, 1));
+}
