@@ -1,10 +1,10 @@
-//! Compose files. `reference` belongs to the suite `compose`.
+//! Compose files. `reference` and `suite` belong to the suite `compose`.
 
 pub(crate) mod checkout;
 mod dev;
 mod dry_run;
 mod lifecycle;
-mod memory;
 mod mounts;
 mod reference;
 mod settings;
+mod suite;

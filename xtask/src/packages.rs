@@ -60,6 +60,8 @@ pub const FINCORE: Package =
 pub const ZOOKEEPER: Package =
     file("libzookeeper-java", "/usr/share/java/zookeeper.jar", "tests master discovery");
 pub const JAVA: Package = program("default-jre-headless", "java", "runs ZooKeeper");
+const PYTHON_VENV: Package =
+    custom("python3-venv", || runs_in_python("import venv, ensurepip"), "installs Python packages");
 const PEBBLE: Package = program("pebble", "pebble", "is a certificate authority for tests of ACME");
 const IPROUTE: Package = program("iproute2", "ip", "sets up network namespaces");
 const IPERF: Package = program("iperf3", "iperf3", "sends traffic between tasks");
@@ -135,9 +137,12 @@ pub const TESTS: &[Package] = &[
 pub const CLIENTS: &[Package] = &[
     JDK,
     PEBBLE,
-    custom("python3-venv", || runs_in_python("import venv, ensurepip"), "installs Python clients"),
+    PYTHON_VENV,
     custom("python3-dev", || runs_in_python(PYTHON_HEADER), "compiles a dependency of pymesos"),
 ];
+
+/// Packages for the applications of the suite `compose`.
+pub const COMPOSE: &[Package] = &[PEBBLE, PYTHON_VENV];
 
 /// Packages for the suite `network`.
 pub const NETWORK: &[Package] = &[JDK, IPERF];

@@ -55,11 +55,11 @@ fn merging_agrees_with_docker_compose() -> Result<()> {
     Ok(())
 }
 
-fn tests_directory() -> &'static Path {
+pub(super) fn tests_directory() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
-fn docker_compose() -> Result<PathBuf> {
+pub(super) fn docker_compose() -> Result<PathBuf> {
     let tools = installed("compose", &tests_directory().join("apps/install_tools.sh"))?;
     Ok(tools.join("bin/docker-compose"))
 }

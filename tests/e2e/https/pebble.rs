@@ -2,6 +2,7 @@
 //! validates each host.
 
 use std::fs::{self, File};
+use std::path::PathBuf;
 use std::process::{Child, Command};
 
 use anyhow::{Context, Result, ensure};
@@ -59,6 +60,11 @@ impl Pebble {
     /// Returns the certificate of the directory's server, in PEM.
     pub fn server_certificate(&self) -> Result<String> {
         Ok(fs::read_to_string(self.machine.directory().join("server.pem"))?)
+    }
+
+    /// Returns the file with the certificate that clients must trust.
+    pub fn root_file(&self) -> PathBuf {
+        self.machine.directory().join("root.pem")
     }
 
     /// Sets the only DNS record of a host.

@@ -10,6 +10,8 @@ use std::thread;
 use anyhow::{Context, Result, ensure};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use serde_json::Value;
+use sha2::{Digest, Sha256};
 use tempfile::TempDir;
 use tokio::net::TcpSocket;
 
@@ -135,6 +137,32 @@ impl Registry {
         ]);
         run(copy.arg(source).arg(format!("docker://{full_name}")))?;
         Ok(full_name)
+    }
+
+    /// Sets a field in the configuration of a pushed image, and moves the tag to the result. Unlike
+    /// `umoci`, this method can set Docker's own fields, such as `Healthcheck`.
+    pub fn amend(&self, name: &str, field: &str, value: Value) -> Result<()> {
+        let directory = tempfile::tempdir().context("cannot create a temporary directory")?;
+        let local_copy = format!("dir:{}", directory.path().display());
+        let mut copy = Command::new("skopeo");
+        copy.args(["--insecure-policy", "copy", "--quiet", "--src-tls-verify=false"]);
+        run(copy.arg(format!("docker://{}/{name}", self.address)).arg(&local_copy))?;
+
+        let manifest_path = directory.path().join("manifest.json");
+        let mut manifest: Value = serde_json::from_slice(&fs::read(&manifest_path)?)?;
+        let old_digest = manifest["config"]["digest"].as_str().context("found no configuration")?;
+        let old_path = directory.path().join(old_digest.trim_start_matches("sha256:"));
+        let mut config: Value = serde_json::from_slice(&fs::read(old_path)?)?;
+
+        config["config"][field] = value;
+        let config = config.to_string();
+        let hash = format!("{:x}", Sha256::digest(&config));
+        fs::write(directory.path().join(&hash), &config)?;
+
+        manifest["config"]["digest"] = format!("sha256:{hash}").into();
+        manifest["config"]["size"] = config.len().into();
+        fs::write(manifest_path, manifest.to_string())?;
+        self.push_from(&local_copy, name).map(drop)
     }
 
     /// Returns a Docker configuration file with valid credentials.

@@ -8,8 +8,8 @@ use clap::ValueEnum;
 use super::selection::ECOSYSTEM;
 use crate::nextest::{Report, Run};
 use crate::packages::{
-    BROWSER, CLIENTS, DEBOOTSTRAP, DOCKER, GO, LIBMESOS, MUSL, NETWORK, PACKAGING, PODMAN, ROUTER,
-    SAMPLES, SQLITE, SYSTEMD, VALGRIND, WINE,
+    BROWSER, CLIENTS, COMPOSE, DEBOOTSTRAP, DOCKER, GO, LIBMESOS, MUSL, NETWORK, PACKAGING, PODMAN,
+    ROUTER, SAMPLES, SQLITE, SYSTEMD, VALGRIND, WINE,
 };
 use crate::preflight::Requirement;
 use crate::scope::Scope;
@@ -48,7 +48,7 @@ pub enum Suite {
     Network,
     /// Test the router with Pebble, Caddy, grpcurl, HAProxy, nghttp, h2spec, testssl.sh and floods
     Router,
-    /// Compare the reading of Compose files with that of Docker Compose
+    /// Compare Compose projects on Docker and on Mezzo, and run WordPress, Gitea and Kinto
     Compose,
     /// Check that overload, paused daemons, packet loss and partitions harm no app
     FalseAlarms,
@@ -99,9 +99,7 @@ impl Suite {
     pub fn estimated_duration(self) -> Duration {
         match self {
             Suite::Fresh | Suite::Vm => Duration::from_hours(2),
-            Suite::Costs | Suite::Compose | Suite::Accessibility | Suite::Ebpf => {
-                Duration::from_mins(5)
-            }
+            Suite::Costs | Suite::Accessibility | Suite::Ebpf => Duration::from_mins(5),
             _ => Duration::from_mins(15),
         }
     }
@@ -166,7 +164,11 @@ impl Suite {
             Suite::Volumes => host::prepare_to_test(&[DOCKER, SQLITE]),
             Suite::Costs => host::prepare_to_test(&[VALGRIND]),
             Suite::Network => host::prepare_to_test(&[NETWORK]),
-            Suite::Compose | Suite::Alerts => {
+            Suite::Compose => {
+                prebuilt::require_manager().context("install micromamba first")?;
+                host::prepare_to_test(&[DOCKER, COMPOSE])
+            }
+            Suite::Alerts => {
                 prebuilt::require_manager().context("install micromamba first")?;
                 host::prepare_to_test(&[])
             }

@@ -14,13 +14,13 @@ events {}
 http {
     access_log /var/log/nginx/access.log;
     server {
-        listen ADDRESS;
+        listen 80;
         root /var/www/html;
     }
 }
 END
 entrypoint <<'END'
-sed -i "s/ADDRESS/${SERVER_PORT:+127.0.0.1:}${SERVER_PORT:-80}/" /etc/nginx/nginx.conf
+[ -z "$SERVER_PORT" ] || sed -i "s/listen 80/listen 127.0.0.1:$SERVER_PORT/" /etc/nginx/nginx.conf
 exec "$@"
 END
 config+=(--config.cmd={nginx,-g,'daemon off;'} --config.stopsignal=SIGQUIT)

@@ -11,7 +11,7 @@ entrypoint <<'END'
 chown postgres "$PGDATA"
 chmod 700 "$PGDATA"
 if [ ! -e "$PGDATA/PG_VERSION" ]; then
-    gosu postgres initdb --auth=trust --no-sync
+    gosu postgres initdb --auth=trust --no-sync $POSTGRES_INITDB_ARGS
     if [ -n "$POSTGRES_PASSWORD" ]; then
         echo "alter user postgres password '$POSTGRES_PASSWORD'" | gosu postgres postgres --single
         echo 'host all all all scram-sha-256' >>"$PGDATA/pg_hba.conf"
