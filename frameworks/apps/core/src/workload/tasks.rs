@@ -92,12 +92,14 @@ impl Workload {
             return true;
         }
 
-        // A machine that shuts down ends its processes, which must not use up their restarts.
-        let is_shut_down = instance.app.counts_only_exits()
-            && instance.run.is_none()
-            && cx.engine.conditions().get(&instance.agent.id).shutting_down;
+        // A machine that shuts down ends its processes, which must not use up their restarts. The
+        // same holds if the agent finds a container gone, and knows of no exit.
+        let is_machine_fault = status.reason() == Reason::ExecutorTerminated
+            || cx.engine.conditions().get(&instance.agent.id).shutting_down;
+        let is_excused =
+            is_machine_fault && instance.app.counts_only_exits() && instance.run.is_none();
         match (status.reason(), status.state()) {
-            (reason, _) if reason == Reason::AgentDraining || is_shut_down => {
+            (reason, _) if reason == Reason::AgentDraining || is_excused => {
                 self.instances.change_delays(DelayChange::Reset(instance.slot()), cx);
             }
             // An eviction says nothing about the app, so the replacement gets the whole time to

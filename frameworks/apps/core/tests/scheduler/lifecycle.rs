@@ -6,6 +6,7 @@ use mezzo_apps_core::{Change, Command, Source};
 use mezzo_apps_model::api::{AppStatus, DeploymentState};
 use mezzo_proto::v1::TaskState;
 use mezzo_proto::v1::master::ImageHealthCheck;
+use mezzo_proto::v1::task_status::Reason;
 use serde_json::{Value, json};
 
 use crate::images::with_image;
@@ -230,6 +231,21 @@ fn exit_on_a_machine_that_shuts_down_is_neither_a_completion_nor_a_failure() {
         assert!(!status(&world, WORKER).gave_up);
         assert_eq!(world.commands(WORKER), ["v1"]);
     }
+}
+
+#[test]
+fn container_that_vanishes_without_an_exit_uses_up_no_restart() {
+    let mut app = service(WORKER, "v1");
+    app["mezzo"]["restart"] = json!({"attempts": 0});
+    let mut world = after(&[&[app]]);
+
+    let task = world.tasks(WORKER, |task| task.id).remove(0);
+    world.cluster.tasks.get_mut(&task).unwrap().status.set_reason(Reason::ExecutorTerminated);
+    world.cluster.report(&task, TaskState::TaskFailed);
+    world.run(30.0);
+
+    assert!(!status(&world, WORKER).gave_up);
+    assert_eq!(world.commands(WORKER), ["v1"]);
 }
 
 #[test]
