@@ -1,1 +1,0 @@
-import{Bt as e,_t as n}from"./index-B9hdhssm.js";import{t}from"./Journal-BPfQs80Z.js";var r=e();function i(){return r.jsx(n,{title:`Events`,command:`mezzo events`,children:r.jsx(t,{})})}export{i as default};
