@@ -16,7 +16,7 @@ use crate::output::quantity::has_port;
 
 #[derive(Debug, Default, PartialEq, clap::Args)]
 pub(super) struct PublishFlags {
-    /// Publish a service at a URL, such as web=https://shop.example.org; may be repeated. Later
+    /// Publish a service at a URL, such as `web=https://shop.example.org`; may be repeated. Later
     /// applies keep the route [default: the service's first TCP port, and a host in the cluster's
     /// wildcard domain]
     #[arg(long, value_name = "SERVICE[:PORT][=URL]", conflicts_with = "no_start")]
