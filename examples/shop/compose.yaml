@@ -72,6 +72,8 @@ services:
       test: pg_isready --host 127.0.0.1 --username postgres
       interval: 2s
       retries: 30
+    # A limit alone keeps no room, and does not protect the database on a full machine.
+    mem_reservation: 256m
     mem_limit: 256m
 
 volumes:
