@@ -86,10 +86,11 @@ fn libbpf_sees_expected_programs_links_and_pins() {
             pinned.insert(program.to_owned());
         } else {
             let map = MapHandle::from_pinned_path(entry.path()).expect("a map");
-            assert_eq!(map.name().to_string_lossy(), name);
+            // The kernel keeps only the first 15 characters of a name.
+            assert_eq!(map.name().to_string_lossy(), format!("{name:.15}"));
         }
     }
-    assert_eq!(pinned.len(), 21, "{pinned:?}");
+    assert_eq!(pinned.len(), 23, "{pinned:?}");
 
     accounting.discard().expect("the accounting should be discarded");
     eventually("the kernel to let go", || attached_programs(root).is_empty().then_some(()));
