@@ -177,8 +177,16 @@ fn resources(app: &App, errors: &mut Invalid) {
     }
 
     for (name, limit) in app.limits().filter(|(_, limit)| limit.is_finite()) {
+        let path = format!("/resourceLimits/{name}");
+        in_range(errors, &path, limit, 0.0..=AMOUNT_MAX);
+
         let request = if name == "cpus" { app.cpus } else { app.mem };
-        in_range(errors, &format!("/resourceLimits/{name}"), limit, request..=AMOUNT_MAX);
+        let key = if name == "cpus" { "cpus" } else { "mem_limit" };
+        let rule = format!(
+            "is {limit}, but must be at least the app's `{name}` of {request}; request less, or \
+             raise the limit in the definition, which is `{key}` in a Compose file"
+        );
+        errors.require(limit >= request, path, rule);
     }
 
     if let Some(roles) = &app.accepted_resource_roles {

@@ -133,6 +133,13 @@ fn route_cannot_lead_to_a_foreign_address() {
 }
 
 #[test]
+fn request_above_the_limit_names_the_key_of_the_limit() {
+    let limited = serde_json::json!({"mem": 32, "resourceLimits": {"mem": 64}});
+    let refusal = crate::define(&limited, &serde_json::json!({"mem": 256})).unwrap_err();
+    assert!(refusal.to_string().contains("`mem_limit` in a Compose file"), "{refusal}");
+}
+
+#[test]
 fn memory_remedy_names_the_setting_that_limits_the_task() {
     let mut status = v1::TaskStatus::default();
     status.set_reason(v1::task_status::Reason::ContainerLimitationMemory);
