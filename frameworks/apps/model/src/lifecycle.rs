@@ -22,19 +22,25 @@ impl App {
     }
 
     /// Returns whether an exit with 0 completes an instance, which then does not start again.
-    ///
-    /// The other conditions mark a server, whose clients would fail while its status is good.
     pub fn may_complete(&self) -> bool {
+        self.mezzo.may_complete && self.sign_of_server().is_none()
+    }
+
+    /// Returns a clause such as `it has a route` for an app that never completes, whatever its
+    /// settings say. The clients of such a server would fail while its status is good.
+    pub fn sign_of_server(&self) -> Option<&'static str> {
         // Other definitions get a host port by default, so it says nothing about them.
         let publishes_port = self.labels.contains_key(COMPOSE_SERVICE_LABEL)
             && self.ports().any(|port| port.host_port.is_some());
 
-        self.mezzo.may_complete
-            && self.mezzo.routes.is_empty()
-            && !publishes_port
-            && self.mezzo.autoscale.is_none()
-            && !self.is_pod()
-            && self.has_plain_updates()
+        let signs = [
+            (!self.mezzo.routes.is_empty(), "it has a route"),
+            (publishes_port, "it publishes a port"),
+            (self.mezzo.autoscale.is_some(), "it has autoscaling"),
+            (self.is_pod(), "it is a pod"),
+            (!self.has_plain_updates(), "it has `mode: global`, canaries or persistent volumes"),
+        ];
+        signs.into_iter().find_map(|(applies, clause)| applies.then_some(clause))
     }
 
     /// Returns whether only the exits of processes count toward `mezzo.restart`, as in Docker. A

@@ -172,7 +172,12 @@ fn out_of_memory_line(Instance { app, task, .. }: &Instance) -> Option<String> {
 
 /// Returns the reason why the exit with 0 of a Compose service is a failure.
 fn early_exit_line(Instance { app, task, .. }: &Instance) -> Option<String> {
-    let line = "the command exited with 0, but the service must keep running, because it has \
-                `restart: always` or clients";
-    (app.has_compose_lifecycle() && task.state == TaskState::TaskFinished).then(|| line.to_owned())
+    if !app.has_compose_lifecycle() || task.state != TaskState::TaskFinished {
+        return None;
+    }
+
+    let reason = app.sign_of_server().unwrap_or(
+        "its `restart` is `always` or `unless-stopped`, or it is awaited with `service_healthy`",
+    );
+    Some(format!("the command exited with 0, but the service must keep running, because {reason}"))
 }

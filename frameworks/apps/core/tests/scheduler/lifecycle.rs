@@ -9,6 +9,7 @@ use mezzo_proto::v1::master::ImageHealthCheck;
 use mezzo_proto::v1::task_status::Reason;
 use serde_json::{Value, json};
 
+use crate::cluster::ClusterExt;
 use crate::images::with_image;
 use crate::projects::{after, migration, release, releases};
 use crate::world::{Records, World, app, by_ann, id};
@@ -200,6 +201,17 @@ fn completed_service_is_deployed_and_stays_completed() {
     assert_eq!((target, completed, down, waiting), (0, 1, false, None));
     assert!(world.explain(SEED).starts_with("completed"));
     assert_eq!(world.scheduler.journal().open_problems().count(), 0);
+}
+
+#[test]
+fn exit_of_a_routed_service_is_a_failure_that_names_the_route() {
+    let mut world = World::new(1);
+    world.cluster.add_ports();
+    world.put(&[routed("exit")]);
+    world.run(5.0);
+
+    let message = status(&world, "/shop/web").last_failure.unwrap().message;
+    assert!(message.ends_with("must keep running, because it has a route"), "{message}");
 }
 
 #[test]
