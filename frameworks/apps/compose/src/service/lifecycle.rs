@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use mezzo_apps_model::{App, GiveUp, Instances, JobFields, Lifecycle, RestartPolicy, Seconds};
+use mezzo_apps_model::{GiveUp, Instances, JobFields, Lifecycle, RestartPolicy, Seconds};
 
 use super::Service;
 use crate::node::Node;
@@ -65,8 +65,9 @@ impl Kind {
         let is_scheduled = !job["schedule"].is_null();
 
         // Mezzo 0.2 has made jobs of services with `restart: "no"`, and they must stay jobs.
+        let stored = service.project.deployed.app(&service.definition.id);
         let stays_migration = restart == Some(Restart::Never)
-            && stored_app(service).is_some_and(|stored| stored.mezzo.runs_on_deploy());
+            && stored.is_some_and(|stored| stored.mezzo.runs_on_deploy());
         let is_declared = service.node.value["deploy"]["mode"] == "replicated-job";
 
         if is_awaited(service, COMPLETED) || ((is_declared || stays_migration) && !is_scheduled) {
@@ -160,12 +161,8 @@ fn is_awaited(service: &Service<'_>, condition: &str) -> bool {
     services.any(|(_, other)| other["depends_on"][service.name]["condition"] == condition)
 }
 
-fn stored_app<'a>(service: &Service<'a>) -> Option<&'a App> {
-    service.project.options.apps.iter().find(|app| app.id == service.definition.id)
-}
-
 fn check_stored_kind(service: &Service<'_>) {
-    let Some(stored) = stored_app(service) else { return };
+    let Some(stored) = service.project.deployed.app(&service.definition.id) else { return };
     if stored.mezzo.job.is_some() == service.is_job() {
         return;
     }
