@@ -213,7 +213,16 @@ fn readings(group: &PathId, word: &str) -> Vec<(PathId, Option<u32>)> {
     {
         names.push((name, Some(index)));
     }
-    names.into_iter().filter_map(|(name, index)| Some((group.join(name).ok()?, index))).collect()
+
+    let mut readings = Vec::new();
+    for (name, index) in names {
+        let Ok(relative) = group.join(name) else { continue };
+        // As in `mezzo app`, `shop/db` can also mean `/shop/db` for the role `shop`.
+        let absolute = name.parse::<PathId>().ok().filter(|id| *id != relative && id != group);
+        readings.push((relative, index));
+        readings.extend(absolute.filter(|id| id.is_within(group)).map(|id| (id, index)));
+    }
+    readings
 }
 
 /// Prefers an instance that answers. During a deployment or an outage, several instances have the
@@ -257,6 +266,7 @@ mod tests {
         let id = |text: &str| text.parse::<PathId>().unwrap();
         let read = |word| readings(&id("/shop"), word);
         assert_eq!(read("web.2"), [(id("/shop/web.2"), None), (id("/shop/web"), Some(2))]);
+        assert_eq!(read("shop/db"), [(id("/shop/shop/db"), None), (id("/shop/db"), None)]);
         assert_eq!(read("/bank/db"), [(id("/bank/db"), None)]);
         assert_eq!(read("shop_web.instance-1f"), []);
     }
