@@ -4,6 +4,7 @@ mod alerts;
 mod api;
 mod apps;
 mod attacks;
+mod backups;
 mod clients;
 mod cluster_network;
 mod comparisons;

@@ -25,6 +25,8 @@ pub struct JoinedCluster {
     pub instructions: String,
     network: Arc<Network>,
     machine_count: usize,
+    /// Environment variables of each new machine.
+    environment: Vec<(String, String)>,
 }
 
 impl JoinedCluster {
@@ -52,14 +54,25 @@ impl JoinedCluster {
         }
 
         let instructions = first.start(&[&["cluster", "init"], flags].concat())?;
-        Ok(Self { first, instructions, network, machine_count: 1 })
+        Ok(Self { first, instructions, network, machine_count: 1, environment: Vec::new() })
+    }
+
+    /// Calls [`Machine::set_variable`] for each machine that is added from now on.
+    pub fn set_variable(&mut self, name: &str, value: &str) {
+        self.environment.push((name.to_owned(), value.to_owned()));
     }
 
     /// Returns a new machine that is not part of the cluster.
     pub fn machine(&mut self) -> Result<Machine> {
         ensure!(self.machine_count < MACHINES_MAX, "the network has only {MACHINES_MAX} hosts");
         self.machine_count += 1;
-        Machine::new(self.network.clone(), self.machine_count - 1, self.first.program.clone())
+
+        let program = self.first.program.clone();
+        let mut machine = Machine::new(self.network.clone(), self.machine_count - 1, program)?;
+        for (name, value) in &self.environment {
+            machine.set_variable(name, value);
+        }
+        Ok(machine)
     }
 
     /// Creates a token. `arguments` follow `mezzo cluster token create`, such as
@@ -81,7 +94,18 @@ impl JoinedCluster {
 
     /// Like [`join`](Self::join). `flags` are added to `mezzo cluster join`.
     pub fn join_with(&mut self, token: &str, flags: &[&str]) -> Result<Machine> {
-        let mut machine = self.machine()?;
+        let machine = self.machine()?;
+        self.join_machine(machine, token, flags)
+    }
+
+    /// Like [`join_with`](Self::join_with), for a [`machine`](Self::machine) that the test has
+    /// prepared.
+    pub fn join_machine(
+        &self,
+        mut machine: Machine,
+        token: &str,
+        flags: &[&str],
+    ) -> Result<Machine> {
         machine.start(&[&["cluster", "join", token], flags].concat())?;
 
         let ip = machine.ip().to_string();

@@ -78,6 +78,15 @@ impl Leftovers {
             .collect()
     }
 
+    /// Returns the cluster's cgroups that are frozen or being frozen.
+    pub(crate) fn frozen_groups(&self) -> Vec<PathBuf> {
+        let mut frozen = Vec::new();
+        for root in self.roots() {
+            collect_frozen(&root, &mut frozen);
+        }
+        frozen
+    }
+
     /// Kills the cluster's processes and removes its cgroups and pinned eBPF objects.
     pub(crate) fn remove(&self) {
         let wait = Wait { timeout: scaled_timeout(TIMEOUT_S), ..Wait::default() };
@@ -126,6 +135,18 @@ fn collect_members(group: &Path, pids: &mut BTreeSet<i32>) {
     let entries = std::fs::read_dir(group).into_iter().flatten().flatten();
     for entry in entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir())) {
         collect_members(&entry.path(), pids);
+    }
+}
+
+/// Adds the frozen cgroups of a tree to `frozen`.
+fn collect_frozen(group: &Path, frozen: &mut Vec<PathBuf>) {
+    if std::fs::read(group.join("cgroup.freeze")).is_ok_and(|value| value == b"1\n") {
+        frozen.push(group.to_owned());
+    }
+
+    let entries = std::fs::read_dir(group).into_iter().flatten().flatten();
+    for entry in entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir())) {
+        collect_frozen(&entry.path(), frozen);
     }
 }
 

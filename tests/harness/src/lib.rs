@@ -1,5 +1,6 @@
 //! A cluster of real processes for tests and benches: [`Cluster`].
 
+mod backup_tools;
 mod cluster;
 mod directory;
 mod disk;
@@ -17,6 +18,7 @@ mod podman;
 mod processes;
 mod python;
 mod registry;
+mod s3;
 mod services;
 mod site;
 mod tab;
@@ -30,6 +32,7 @@ mod wire;
 mod wrong_clock;
 pub mod zookeeper;
 
+pub use backup_tools::BackupTools;
 pub use cluster::{Cluster, Options, binary, http_get};
 pub use disk::Disk;
 pub use docker::Docker;
@@ -45,6 +48,7 @@ pub use podman::Podman;
 pub use processes::{Daemon, Init, Programs};
 pub use python::{bash_with_downloads, installed, python};
 pub use registry::Registry;
+pub use s3::{S3Object, S3Server};
 pub use services::{ServiceCluster, ServiceOptions};
 pub use site::{Site, SiteOptions};
 pub use tab::Tab;

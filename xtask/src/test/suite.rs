@@ -42,6 +42,8 @@ pub enum Suite {
     Shop,
     /// Keep the data of projects through faults, and move PostgreSQL from Docker and back
     Volumes,
+    /// Back up, restore and move databases with restic and SeaweedFS, with faults
+    Backups,
     /// Upgrade a running cluster from the previous release, and return with a backup
     Upgrade,
     /// Test the cluster network with real programs, faults and attacks
@@ -149,7 +151,7 @@ impl Suite {
             }
             Suite::Fresh => apt::install(DEBOOTSTRAP, &[]),
             Suite::DeliberateBugs | Suite::Ebpf => host::prepare(&[]),
-            Suite::Outages | Suite::Seeds | Suite::Stress | Suite::Shop | Suite::FalseAlarms => {
+            Suite::Outages | Suite::Seeds | Suite::Stress | Suite::FalseAlarms => {
                 host::prepare_to_test(&[])
             }
             Suite::Upgrade => {
@@ -168,7 +170,7 @@ impl Suite {
                 prebuilt::require_manager().context("install micromamba first")?;
                 host::prepare_to_test(&[DOCKER, COMPOSE])
             }
-            Suite::Alerts => {
+            Suite::Alerts | Suite::Backups | Suite::Shop => {
                 prebuilt::require_manager().context("install micromamba first")?;
                 host::prepare_to_test(&[])
             }
@@ -226,6 +228,7 @@ impl Suite {
             | Suite::DeliberateBugs
             | Suite::Shop
             | Suite::Volumes
+            | Suite::Backups
             | Suite::Network
             | Suite::Router
             | Suite::Compose

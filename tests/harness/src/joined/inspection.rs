@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddrV4};
+use std::path::PathBuf;
 use std::process::Output;
 
 use anyhow::{Context, Result, ensure};
@@ -52,6 +53,16 @@ impl Machine {
         let inits = self.inits();
         let init = inits.iter().find(|init| init.task.starts_with(prefix));
         Host::of_process(init.with_context(|| format!("found no task {prefix} in {inits:?}"))?.pid)
+    }
+
+    /// Returns the latest sandbox of a task on this machine, without asking a daemon.
+    pub fn sandbox_of(&self, task: &str) -> Result<PathBuf> {
+        let entries = |directory: PathBuf| fs::read_dir(directory).into_iter().flatten().flatten();
+        entries(self.agent_work_dir().join("slaves"))
+            .flat_map(|agent| entries(agent.path().join("frameworks")))
+            .map(|framework| framework.path().join("executors").join(task).join("runs/latest"))
+            .find(|sandbox| sandbox.exists())
+            .with_context(|| format!("found no sandbox of {task} on {}", self.ip()))
     }
 
     /// Describes the state of the cluster and the logs of its `machines`, for the report of a

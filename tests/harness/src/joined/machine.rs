@@ -128,6 +128,10 @@ impl Machine {
         master_work_dir(&self.directory)
     }
 
+    pub fn agent_work_dir(&self) -> PathBuf {
+        self.directory().join("agent")
+    }
+
     /// Returns this machine's `/etc/mezzo`.
     pub fn config_dir(&self) -> PathBuf {
         self.directory().join("etc")
@@ -327,6 +331,11 @@ impl Machine {
     /// Returns the init processes of this machine's containers, without asking a daemon.
     pub fn inits(&self) -> Vec<Init> {
         inits(&self.leftovers)
+    }
+
+    /// Returns the cgroups of this machine that are frozen, without asking a daemon.
+    pub fn frozen_cgroups(&self) -> Vec<PathBuf> {
+        self.leftovers.frozen_groups()
     }
 
     /// Returns the pids of this machine's daemons, launcher and tasks.

@@ -1,0 +1,1 @@
+//! The suite `backups`: backups, restores and moves of volumes, with restic and SeaweedFS.
