@@ -46,7 +46,8 @@ use crate::dns::{AgentDns, MasterDirectory, Registration};
 
 /// Maximum size of a response. The master splits its snapshot into much smaller parts.
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
-/// Time in which the peers of an agent that has returned withdraw their reports about it.
+/// Time in which an agent that has returned applies its snapshot, and its peers withdraw their
+/// reports about it.
 const SETTLE_TIME: Duration = Duration::from_secs(5);
 const ROOTLESS: &str = "the agent runs without root; start it as root to use the cluster network";
 
@@ -194,7 +195,13 @@ impl Follower {
         reports: &watch::Receiver<ClusterReport>,
         response: WatchResponse,
     ) {
-        if let Some(assignment) = topology.apply(&response, self.address) {
+        let assignment = topology.apply(&response, self.address);
+        if let Some(network) = &self.network
+            && let Some(absent) = topology.absent_peers(&response)
+        {
+            network.set_absent_peers(absent).await;
+        }
+        if let Some(assignment) = assignment {
             self.assign(assignment).await;
         }
         if let Some(network) = &self.network {
@@ -224,7 +231,7 @@ fn requests(
         .map(|report| (None, report))
         .take_until(sleep(SETTLE_TIME))
         .chain(settled)
-        .map(move |(paths, report)| WatchRequest { paths, ..request(&agent_id, address, report) })
+        .map(move |(paths, report)| request(&agent_id, address, report, paths))
         .chain(futures::stream::pending())
 }
 
@@ -240,7 +247,13 @@ fn paths(report: &ClusterReport) -> PathReport {
     PathReport { failing: failing.collect() }
 }
 
-fn request(agent_id: &str, address: Option<Ipv4Addr>, report: ClusterReport) -> WatchRequest {
+/// `paths` is `None` while the agent settles.
+fn request(
+    agent_id: &str,
+    address: Option<Ipv4Addr>,
+    report: ClusterReport,
+    paths: Option<PathReport>,
+) -> WatchRequest {
     WatchRequest {
         agent_id: agent_id.to_owned(),
         address: address.map_or(0, Ipv4Addr::to_bits),
@@ -249,7 +262,8 @@ fn request(agent_id: &str, address: Option<Ipv4Addr>, report: ClusterReport) -> 
         roles: report.roles.into_iter().collect(),
         routes: report.routes.iter().take(REPORTED_ROUTES_MAX).map(ToString::to_string).collect(),
         problem: report.problem.unwrap_or_default(),
-        paths: None,
+        settling: paths.is_none(),
+        paths,
     }
 }
 

@@ -1,6 +1,6 @@
 //! The settings and the peers that one stream has announced.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use mezzo_agent_network::{
@@ -16,6 +16,8 @@ pub(super) struct Topology {
     membership: Membership,
     /// The peers by subnet.
     peers: BTreeMap<String, Peer>,
+    /// The subnets of the other agents that are absent.
+    absent: BTreeSet<Ipv4Net>,
     is_synced: bool,
 }
 
@@ -31,22 +33,39 @@ impl Topology {
         if let Some(membership) = &response.membership {
             self.membership = membership.clone();
         }
+
+        let mut has_changed = response.synced || response.membership.is_some();
         for subnet in &response.removed_peers {
-            self.peers.remove(subnet);
+            if let Some(peer) = self.peers.remove(subnet) {
+                self.absent.remove(&peer.subnet);
+                has_changed = true;
+            }
         }
         for peer in &response.peers {
             let Ok(subnet) = peer.subnet.parse() else { continue };
             let hostname = peer.hostname.clone();
             let parsed = Peer { subnet, address: peer.address.into(), mtu: peer.mtu, hostname };
+            has_changed |= self.peers.get(&peer.subnet) != Some(&parsed);
             self.peers.insert(peer.subnet.clone(), parsed);
+
+            // An agent that has returned is still absent in its own snapshot.
+            if peer.absent && peer.subnet != self.membership.subnet {
+                self.absent.insert(subnet);
+            } else {
+                self.absent.remove(&subnet);
+            }
         }
 
         self.is_synced |= response.synced;
-        let has_changed = response.synced
-            || response.membership.is_some()
-            || !response.peers.is_empty()
-            || !response.removed_peers.is_empty();
         (self.is_synced && has_changed).then(|| self.assignment(address))
+    }
+
+    /// Returns the subnets of the absent peers, if the `response` that was just applied may have
+    /// changed them. An incomplete snapshot gives none, because a missing peer would seem present.
+    pub(super) fn absent_peers(&self, response: &WatchResponse) -> Option<BTreeSet<Ipv4Net>> {
+        let has_news =
+            response.synced || !response.peers.is_empty() || !response.removed_peers.is_empty();
+        (self.is_synced && has_news).then(|| self.absent.clone())
     }
 
     /// Returns `None` while the network is off, or its settings have not arrived.
@@ -129,6 +148,42 @@ mod tests {
         assert_eq!(peers(WatchResponse { synced: true, ..empty() }), Some(1));
         assert_eq!(peers(WatchResponse { removed_addresses: vec![1], ..empty() }), None);
         assert_eq!(peers(WatchResponse { removed_peers: vec![SUBNET.into()], ..empty() }), Some(0));
+    }
+
+    #[test]
+    fn absence_of_a_peer_changes_no_assignment() {
+        let mut topology = Topology::default();
+        let mut apply = |response| {
+            let is_assigned = topology.apply(&response, None).is_some();
+            (is_assigned, topology.absent_peers(&response).map(|absent| absent.len()))
+        };
+        let empty = WatchResponse::default;
+        let peer = |absent| {
+            let peer = wire::Peer { subnet: SUBNET.to_owned(), absent, ..wire::Peer::default() };
+            WatchResponse { peers: vec![peer], ..empty() }
+        };
+
+        assert_eq!(apply(peer(true)), (false, None));
+        assert_eq!(apply(WatchResponse { synced: true, ..empty() }), (true, Some(1)));
+        assert_eq!(apply(peer(false)), (false, Some(0)));
+        assert_eq!(apply(peer(true)), (false, Some(1)));
+        let removal = WatchResponse { removed_peers: vec![SUBNET.into()], ..empty() };
+        assert_eq!(apply(removal), (true, Some(0)));
+    }
+
+    #[test]
+    fn agent_is_not_its_own_absent_peer() {
+        let peer = wire::Peer { subnet: SUBNET.to_owned(), absent: true, ..wire::Peer::default() };
+        let snapshot = WatchResponse {
+            membership: Some(Membership { subnet: SUBNET.to_owned(), ..Membership::default() }),
+            peers: vec![peer],
+            synced: true,
+            ..WatchResponse::default()
+        };
+
+        let mut topology = Topology::default();
+        topology.apply(&snapshot, None);
+        assert_eq!(topology.absent_peers(&snapshot), Some(BTreeSet::new()));
     }
 
     #[test]

@@ -38,6 +38,8 @@ pub(crate) struct Member {
     pub(crate) problem: String,
     /// `None` if the agent has only just connected, or sends no probes.
     pub(crate) failing_peers: Option<BTreeMap<Ipv4Net, Fault>>,
+    /// True if the agent has only just connected, so that its filters may be outdated.
+    pub(crate) is_settling: bool,
     routes: Vec<Ipv4Net>,
 }
 
@@ -96,6 +98,7 @@ impl Members {
             subnet: subnet.parse().ok(),
             problem: problem[..problem.floor_char_boundary(PROBLEM_BYTES_MAX)].to_owned(),
             failing_peers: request.paths.as_ref().map(failing_peers),
+            is_settling: request.settling,
             routes: routes
                 .iter()
                 .take(REPORTED_ROUTES_MAX)

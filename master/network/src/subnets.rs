@@ -36,7 +36,7 @@ pub(crate) struct Subnets {
     by_host: BTreeSet<(String, u32)>,
     /// The watching agents that have no subnet.
     waiting: BTreeMap<AgentId, SubnetProblem>,
-    /// The removed agents whose subnets a leader must release.
+    /// The removed and the absent agents whose records a leader must change.
     unsettled: BTreeSet<AgentId>,
 }
 
@@ -71,7 +71,7 @@ impl Subnets {
         subnets
     }
 
-    /// Prepares to assign subnets. Returns the agents whose subnets are still to be released.
+    /// Prepares to assign subnets. Returns the agents whose records are still to be changed.
     pub(crate) fn lead(&mut self, records: &Records) -> BTreeSet<AgentId> {
         self.pool.skip_lost(records.restored_revision());
         std::mem::take(&mut self.unsettled)
@@ -106,6 +106,9 @@ impl Subnets {
         self.waiting.remove(id);
         self.unsettled.remove(id);
         let Some(agent) = cluster.agent(id) else { return self.release(records, id, changes) };
+        if agent.is_suspect || agent.is_unreachable {
+            self.mark_absent(records, id, changes);
+        }
         let Some(member) = member else { return Vec::new() };
         let Some(range) = self.range else {
             if is_remote(&agent) {
@@ -122,7 +125,9 @@ impl Subnets {
             }
         };
 
-        let previous = stored(records, subnet).map(|old| AgentId::from(old.agent_id.as_str()));
+        let old = stored(records, subnet);
+        let previous = old.map(|old| AgentId::from(old.agent_id.as_str()));
+        let was_absent = old.is_some_and(|old| old.absent && old.agent_id == id.as_str());
         let record = SubnetRecord {
             subnet,
             released: ASSIGNED,
@@ -132,9 +137,27 @@ impl Subnets {
             agent_port: agent.port.into(),
             address: member.address.to_bits(),
             mtu: member.mtu.max(MTU_MIN),
+            absent: agent.is_suspect || (was_absent && member.is_settling),
         };
         self.store(records, record, changes);
         Vec::from_iter(previous.filter(|previous| previous != id))
+    }
+
+    /// Tells the other agents that an agent's filters get no updates. The mark is stored, because a
+    /// new leader starts without suspicions.
+    fn mark_absent(
+        &mut self,
+        records: &mut Records,
+        id: &AgentId,
+        changes: &mut Vec<NetworkChange>,
+    ) {
+        let old = self.assigned.get(id).and_then(|subnet| stored(records, *subnet));
+        let Some(old) = old.filter(|old| !old.absent).cloned() else { return };
+        if records.is_leader() {
+            self.store(records, SubnetRecord { absent: true, ..old }, changes);
+        } else {
+            self.unsettled.insert(id.clone());
+        }
     }
 
     fn choose(
@@ -235,8 +258,8 @@ impl Subnets {
         let mut peer = None;
         if record.released == ASSIGNED {
             self.assigned.insert(record.agent_id.as_str().into(), record.subnet);
-            let SubnetRecord { address, mtu, hostname, .. } = record.clone();
-            peer = Some(Peer { subnet: subnet.to_string(), address, mtu, hostname });
+            let SubnetRecord { address, mtu, hostname, absent, .. } = record.clone();
+            peer = Some(Peer { subnet: subnet.to_string(), address, mtu, hostname, absent });
         }
         changes.push(NetworkChange::Peer(subnet, peer));
     }

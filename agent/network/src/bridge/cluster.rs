@@ -2,7 +2,7 @@
 //! filters by role.
 //!
 //! - `handle`: the interface for the master's messages.
-//! - `state`, `free_list`, `roles`, `journal`: the data that outlasts a restart.
+//! - `state`, `free_list`, `quarantine`, `roles`, `journal`: the data that outlasts a restart.
 //! - `filters`: the additions to the nftables table, without I/O.
 //! - `tunnel`: the VXLAN link and its peers.
 //! - `fast_path`: forwarding in eBPF.
@@ -20,6 +20,7 @@ mod free_list;
 mod handle;
 mod journal;
 mod prober;
+mod quarantine;
 mod roles;
 mod state;
 mod trial;
@@ -90,7 +91,8 @@ impl Bridge {
         // A filter must take effect even if the tunnel has failed. The wait for the master keeps
         // the loading of programs out of the agent's recovery.
         if cluster.assignment.is_some() {
-            host.fast_path.update(settings, pool, &host.tunnel, &self.conntrack);
+            let fence = cluster.quarantine().fence();
+            host.fast_path.update(settings, pool, &fence, &host.tunnel, &self.conntrack);
         }
         outcome
     }
@@ -105,8 +107,10 @@ impl Bridge {
         }
 
         let is_configured = state.host.as_ref().is_some_and(|host| host.tunnel.is_current());
+        let affects_rules =
+            cluster.affects_filters(access) || cluster.quarantine().is_listed(lease.number);
         // A new subnet may be waiting for the last container to end.
-        if !is_configured || state.pool.is_empty() || cluster.affects_filters(access) {
+        if !is_configured || state.pool.is_empty() || affects_rules {
             self.reconcile(state)?;
         }
         Ok(())

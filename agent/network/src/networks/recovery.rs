@@ -37,6 +37,7 @@ impl Shared {
         let on_cni = running.iter().filter(|(_, record)| !record.cni.is_empty());
         self.cluster.recover(
             &self.namespace_dir,
+            self.records.0.dir(),
             running.iter().filter_map(|(_, record)| record.cluster_lease.clone()),
             ended.iter_mut().filter_map(|(_, record)| record.cluster_lease.take()).collect(),
             on_cni.filter_map(|(id, record)| {

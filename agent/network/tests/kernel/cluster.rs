@@ -64,6 +64,11 @@ impl Agent {
         self.runtime.block_on(self.networks.cluster().assign(Assignment::Granted(settings)));
     }
 
+    fn set_absent_peers(&self, subnets: &[&str]) {
+        let subnets = subnets.iter().map(|subnet| subnet.parse().unwrap()).collect();
+        self.runtime.block_on(self.networks.cluster().set_absent_peers(subnets));
+    }
+
     fn set_role(&self, role: &str, addresses: impl IntoIterator<Item = IpAddr>) {
         let added = addresses.into_iter().map(v4).collect();
         let update =

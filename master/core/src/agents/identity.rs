@@ -24,6 +24,8 @@ pub struct AgentIdentity<'a> {
     pub is_connected: bool,
     /// True if the agent has fallen silent, although its connection may still be open.
     pub is_suspect: bool,
+    /// True if the agent has timed out, which ends a suspicion.
+    pub is_unreachable: bool,
 }
 
 impl Master {
@@ -48,5 +50,6 @@ fn identity<'a>(agent: &'a Agent, conditions: &Conditions) -> AgentIdentity<'a> 
         peer: agent.peer.map(|peer| peer.to_canonical()),
         is_connected: agent.link().is_some(),
         is_suspect: conditions.get(&agent.id).suspicion.is_some(),
+        is_unreachable: agent.is_unreachable(),
     }
 }

@@ -23,6 +23,7 @@ pub(super) struct Agent {
     pub(super) port: u16,
     pub(super) is_connected: bool,
     pub(super) is_suspect: bool,
+    pub(super) is_unreachable: bool,
 }
 
 impl Agent {
@@ -34,6 +35,7 @@ impl Agent {
             port: 5051,
             is_connected: true,
             is_suspect: false,
+            is_unreachable: false,
         }
     }
 
@@ -115,6 +117,7 @@ impl Cluster for Machines {
             peer: Some(agent.address.into()),
             is_connected: agent.is_connected,
             is_suspect: agent.is_suspect,
+            is_unreachable: agent.is_unreachable,
         })
     }
 

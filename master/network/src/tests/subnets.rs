@@ -59,6 +59,38 @@ fn no_other_agent_takes_the_subnet_of_a_silent_agent() {
 }
 
 #[test]
+fn agent_is_absent_from_its_suspicion_until_it_has_settled_again() {
+    let world = &mut World::new();
+    let is_absent = |world: &World| world.heard.peers.values().all(|peer| peer.absent);
+    let disconnected = Agent { is_connected: false, ..Agent::on(1) };
+    world.join("a", 1);
+
+    // A quick restart or a failover is no news for the other agents.
+    world.set_agent("a", Some(disconnected.clone()));
+    world.fail_over();
+    assert!(!is_absent(world));
+
+    world.set_agent("a", Some(Agent::silent_on(1)));
+    assert!(is_absent(world));
+    world.set_agent("a", Some(disconnected.clone()));
+    world.fail_over();
+    world.join_with("a", Agent::on(1), WatchRequest { settling: true, ..holding("") });
+    assert!(is_absent(world));
+    world.join("a", 1);
+    assert!(!is_absent(world));
+
+    // A frozen agent keeps its stream.
+    for is_suspect in [true, false] {
+        world.set_agent("a", Some(Agent { is_suspect, ..Agent::on(1) }));
+        assert_eq!(is_absent(world), is_suspect);
+    }
+
+    // A short timeout can precede the suspicion.
+    world.set_agent("a", Some(Agent { is_unreachable: true, ..disconnected }));
+    assert!(is_absent(world));
+}
+
+#[test]
 fn one_machine_cannot_use_up_the_range() {
     let world = &mut World::with(None);
     world.update(r#"{"enable":true}"#).unwrap();

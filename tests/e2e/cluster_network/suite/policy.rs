@@ -1,4 +1,6 @@
-//! The operator isolates the roles of a running cluster.
+//! The operator isolates the roles of a running cluster, also while an agent is stopped.
+
+use std::fs;
 
 use anyhow::{Context, Result, ensure};
 use mezzo_tests_harness::retry;
@@ -49,6 +51,37 @@ fn default_policy_admits_only_the_own_role_and_counts_denials() -> Result<()> {
         ))?;
         ensure!(page == "first\n", "{page}");
         Ok(())
+    })
+}
+
+#[test]
+fn stopped_agent_gets_no_packets_from_an_address_that_may_have_changed_hands() -> Result<()> {
+    Testbed::with_two_agents(|bed| {
+        bed.serve("open", FAR, "")?;
+        let server = address_of(&bed.task("open")?)?.to_string();
+        bed.agents[FAR].stop()?;
+        retry("the suspicion", || {
+            let agents = bed.operate("agents")?;
+            ensure!(agents.contains("suspect"), "{agents}");
+            Ok(())
+        })?;
+
+        let with_new_address = bed.client("other", NEAR, "--network cluster")?;
+        with_new_address.wait_for_page(&server, "first")?;
+
+        // The loss of these records stands for the thousand launches that exhaust a subnet.
+        let near = &mut bed.agents[NEAR];
+        near.stop()?;
+        fs::remove_file(near.directory().join("run/netns.free"))?;
+        fs::remove_file(near.agent_work_dir().join("meta.free"))?;
+        near.start_again()?;
+
+        let borrower = bed.client("other", NEAR, "--network cluster")?;
+        borrower.check_is_dropped(&server)?;
+        with_new_address.page(&server)?;
+
+        bed.agents[FAR].start_again()?;
+        borrower.wait_for_page(&server, "first")
     })
 }
 

@@ -1,8 +1,8 @@
 //! Decides which packets eBPF forwards (`docs/decisions/0005-fast-path.md`).
 //!
-//! Only containers without a filter and without bandwidth limits get a hop, so the fast path has no
-//! policy of its own. A packet needs the hops of both its addresses, so both directions of a flow
-//! take the same path.
+//! Only containers without a filter and without bandwidth limits get a hop, and only peers without
+//! a fence, so the fast path has no policy of its own. A packet needs the hops of both its
+//! addresses, so both directions of a flow take the same path.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -12,6 +12,7 @@ use ipnet::Ipv4Net;
 use mezzo_agent_accounting::{Forwarder, Hop};
 
 use super::Tunnel;
+use super::quarantine::Fence;
 use crate::ClusterSettings;
 use crate::bridge::conntrack::Conntrack;
 use crate::bridge::gateway::Gateway;
@@ -45,11 +46,13 @@ impl FastPath {
         &mut self,
         settings: &ClusterSettings,
         pool: &Pool,
+        fence: &Fence,
         tunnel: &Tunnel,
         conntrack: &Conntrack,
     ) {
         self.change(|path| {
             let mut hops = tunnel.hops(settings);
+            hops.retain(|subnet, _| !fence.subnets.contains(subnet));
             for lease in pool.leases() {
                 hops.extend(hop_to(lease, settings).map(|hop| (destination(lease), hop)));
             }

@@ -46,6 +46,8 @@ pub(in crate::bridge) struct Filters {
 enum Set {
     Peers,
     RemoteSubnets,
+    Borrowers,
+    FencedSubnets,
     Guests,
     Role(String),
 }
@@ -69,6 +71,12 @@ impl Filters {
             let current = tunnel.remote_peers().map(|peer| &peer.subnet);
             let subnets = current.chain(&cluster.missing_subnets);
             sets.insert(Set::RemoteSubnets, subnets.map(Ipv4Net::network).collect());
+
+            let fence = cluster.quarantine().fence();
+            let leases = fence.borrowers.iter().filter_map(|number| pool.get(*number));
+            let borrowers = leases.map(|lease| lease.subnets.address_v4(lease.number));
+            sets.insert(Set::Borrowers, borrowers.collect());
+            sets.insert(Set::FencedSubnets, fence.subnets.iter().map(Ipv4Net::network).collect());
         }
 
         let accesses = || pool.leases().filter_map(|lease| Some((lease, lease.access.as_ref()?)));
@@ -203,6 +211,8 @@ impl Set {
         match self {
             Self::Peers => "peers".to_owned(),
             Self::RemoteSubnets => "remote_subnets".to_owned(),
+            Self::Borrowers => "borrowers".to_owned(),
+            Self::FencedSubnets => "fenced_subnets".to_owned(),
             Self::Guests => "guests".to_owned(),
             // A tenant chooses the role, which may be long or contain the syntax of `nft`.
             Self::Role(role) => {

@@ -1,5 +1,6 @@
 //! The asynchronous interface of the cluster network.
 
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::path::Path;
 use std::sync::Arc;
@@ -66,6 +67,22 @@ impl ClusterNetwork {
         self.bridge.probe_request.notify_one();
     }
 
+    /// Replaces the subnets of the peers whose filters get no updates. New containers avoid the
+    /// addresses that these filters may admit, or else cannot send to these subnets. Call it before
+    /// the first assignment, for which launches wait.
+    pub async fn set_absent_peers(&self, subnets: BTreeSet<Ipv4Net>) {
+        let bridge = self.bridge.clone();
+        unblock(move || {
+            let state = &mut *bridge.state.lock();
+            if let Some(cluster) = &mut state.cluster
+                && cluster.set_absent_peers(&subnets, &state.pool)
+            {
+                log_failure(bridge.reconcile(state));
+            }
+        })
+        .await;
+    }
+
     /// Rejects the packets for `subnets`, whose machines the master has removed. Call it after the
     /// assignment that lacks these peers, which by itself only drops their packets.
     pub async fn confirm_removal(&self, subnets: Vec<Ipv4Net>) {
@@ -113,11 +130,13 @@ impl ClusterNetwork {
     pub(crate) fn recover(
         &self,
         namespace_dir: &Path,
+        store_dir: &Path,
         running: impl Iterator<Item = Lease>,
         ended: Vec<Lease>,
         guests: impl Iterator<Item = (String, Vec<Ipv4Addr>)>,
     ) {
-        let mut cluster = Cluster::load(namespace_dir, self.report.clone(), self.prober.clone());
+        let mut cluster =
+            Cluster::load(namespace_dir, store_dir, self.report.clone(), self.prober.clone());
         cluster.guests.extend(guests);
         for lease in &ended {
             cluster.release(lease);

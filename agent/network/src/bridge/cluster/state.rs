@@ -2,7 +2,8 @@
 //! a master.
 //!
 //! The files are in the runtime directory, so `mezzo doctor` can read them, and a full disk
-//! normally does not affect them.
+//! normally does not affect them. Only the quarantine must outlast a reboot, so the free list is
+//! copied to the disk whenever the absent peers change.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs;
@@ -10,6 +11,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Write};
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
+use std::time::Instant;
 
 use ipnet::Ipv4Net;
 use mezzo_atomic_file::Draft;
@@ -20,6 +22,7 @@ use tokio::sync::watch;
 use super::free_list::FreeList;
 use super::journal::Journal;
 use super::prober::ProberChannels;
+use super::quarantine::Quarantine;
 use super::roles::{Roles, check_share, needed_roles};
 use crate::bridge::conntrack::Conntrack;
 use crate::bridge::pool::{Lease, Pool};
@@ -37,6 +40,8 @@ const FREE_LIST: &str = "free";
 pub(in crate::bridge) struct Cluster {
     /// Path of the files, without the extension.
     pub(super) stem: PathBuf,
+    /// Path of the free list's copy that outlasts a reboot, without the extension.
+    disk_stem: PathBuf,
     /// The master's latest word since the agent's start.
     pub(super) assignment: Option<Assignment>,
     /// The settings that are in effect.
@@ -60,13 +65,17 @@ pub(in crate::bridge) struct Cluster {
 impl Cluster {
     pub(super) fn load(
         stem: &Path,
+        disk_stem: &Path,
         report: watch::Sender<ClusterReport>,
         prober: ProberChannels,
     ) -> Self {
         let journal = Journal::new(stem.with_extension(ROLES));
         let roles = journal.read().map_err(failed_to("read the addresses of allowed roles"));
+        let read_free_list = |stem| log_failure(read(stem, FREE_LIST)).flatten();
+        let free = read_free_list(stem).or_else(|| read_free_list(disk_stem));
         Self {
             stem: stem.to_owned(),
+            disk_stem: disk_stem.to_owned(),
             assignment: None,
             settings: log_failure(read(stem, SETTINGS)).flatten(),
             address: None,
@@ -77,7 +86,7 @@ impl Cluster {
             guests: BTreeMap::new(),
             report,
             prober,
-            free: log_failure(read(stem, FREE_LIST)).flatten().unwrap_or_default(),
+            free: free.unwrap_or_default(),
         }
     }
 
@@ -112,7 +121,7 @@ impl Cluster {
         conntrack: &Conntrack,
     ) -> Result<u32, NetworkError> {
         check_share(access, &Vec::from_iter(pool.accesses()))?;
-        if let Some(number) = self.free.take() {
+        if let Some(number) = self.take_number() {
             return Ok(number);
         }
 
@@ -127,12 +136,45 @@ impl Cluster {
         let start =
             RandomState::new().hash_one(subnets.v4) as u32 & subnets.v4.hostmask().to_bits();
         self.free.refill(unused, start);
-        self.free.take().ok_or(NetworkError::ClusterSubnetFull(subnets.v4))
+        self.take_number().ok_or(NetworkError::ClusterSubnetFull(subnets.v4))
+    }
+
+    fn take_number(&mut self) -> Option<u32> {
+        let number = self.free.take(Instant::now())?;
+        if self.quarantine().is_listed(number) {
+            tracing::info!(
+                subnets = ?self.quarantine().fence().subnets,
+                "the container cannot reach the tasks in these subnets until their agents return, \
+                 because their filters may know its address from an earlier container"
+            );
+            // A restarted agent must keep the fence.
+            write(&self.stem, FREE_LIST, &self.free);
+        }
+        Some(number)
     }
 
     pub fn release(&mut self, lease: &Lease) {
         self.free.release(lease.number);
         write(&self.stem, FREE_LIST, &self.free);
+    }
+
+    pub(super) fn quarantine(&self) -> &Quarantine {
+        self.free.quarantine()
+    }
+
+    /// Replaces the absent peers. Returns whether that has changed the fence.
+    pub(super) fn set_absent_peers(&mut self, peers: &BTreeSet<Ipv4Net>, pool: &Pool) -> bool {
+        let fence = self.quarantine().fence();
+        let leased = pool.leases().map(|lease| lease.number).collect();
+        if self.free.set_absent_peers(peers, &leased) {
+            self.save_quarantine();
+        }
+        self.quarantine().fence() != fence
+    }
+
+    fn save_quarantine(&self) {
+        write(&self.stem, FREE_LIST, &self.free);
+        write(&self.disk_stem, FREE_LIST, &self.free);
     }
 
     /// Returns whether the assignment has another subnet or range than the network.
@@ -161,7 +203,8 @@ impl Cluster {
             self.missing_subnets.remove(&subnet);
         }
         if self.settings.as_ref().is_some_and(|current| current.subnet() != assigned.subnet()) {
-            self.free = FreeList::default();
+            self.free.reset();
+            self.save_quarantine();
             self.missing_subnets.clear();
         }
 
@@ -253,6 +296,18 @@ mod tests {
         ]);
         let read: (ClusterSettings, FreeList, BTreeMap<Ipv4Net, PathFault>) =
             serde_json::from_value(stored.clone()).unwrap();
+        assert_eq!(json!(read), stored);
+    }
+
+    #[test]
+    fn reads_first_free_list_with_a_quarantine() {
+        let absences = json!({"2": {"start": 0, "end": 0}});
+        let quarantine = json!({
+            "peers": {"10.192.4.0/22": 0}, "listed": absences, "borrowed": absences,
+            "recent": {"3": 40}, "clock": 41,
+        });
+        let stored = json!({"released": [2, 3], "quarantine": quarantine});
+        let read: FreeList = serde_json::from_value(stored.clone()).unwrap();
         assert_eq!(json!(read), stored);
     }
 }

@@ -1,5 +1,6 @@
 //! Filters by role.
 
+use std::fs;
 use std::net::{IpAddr, Ipv4Addr};
 
 use mezzo_agent_network::Protocol::{Tcp, Udp};
@@ -14,6 +15,7 @@ test_on_both_paths!(
     changed_default_applies_to_running_containers,
     filters_and_peers_survive_reloads_and_restart_without_master,
     address_loses_its_flows_with_its_role,
+    stopped_agent_admits_its_clients_but_no_heir_of_their_addresses,
 );
 
 /// Returns more addresses than fit into the default send buffer of a netlink socket.
@@ -147,4 +149,53 @@ fn address_is_reused_last_and_without_its_flows() {
     attacker.send_to(b"reply", (heir.ip(), 80)).ok();
     assert_silent(&server);
     agent.assert_fails("f", member("b", &[], &[]), "no free address");
+}
+
+fn stopped_agent_admits_its_clients_but_no_heir_of_their_addresses(machine: &Machine) {
+    // Each subnet has five addresses.
+    let small = |index, subnet: &str| settings(index, |it| it.subnet = subnet.parse().unwrap());
+    let remote = machine.remote();
+    let start_far = |live: &[&str]| {
+        let far = machine.start_on(&remote, "far", Config::default(), live);
+        far.assign(small(1, "10.192.4.0/29"));
+        far
+    };
+    let near = machine.start("near", Config::default(), &[]);
+    near.assign(small(0, "10.192.0.0/29"));
+    let far = start_far(&[]);
+    far.set_absent_peers(&[]);
+
+    let db = near.attach("db", member("db", &["shop"], &[]));
+    let open = near.attach("open", member("db", &[], &[]));
+    let [friend, ended] = ["friend", "ended"].map(|id| far.attach(id, member("shop", &[], &[])));
+    near.set_role("shop", [friend.ip(), ended.ip()]);
+    drop(near);
+    far.set_absent_peers(&["10.192.0.0/22"]);
+    far.detach("ended");
+
+    // A reboot empties the runtime directory.
+    drop(far);
+    fs::remove_file(machine.path("far-pins.free")).unwrap();
+    let far = start_far(&["friend"]);
+    far.set_absent_peers(&["10.192.0.0/22"]);
+
+    let strangers = ["a", "b", "c", "heir"].map(|id| far.attach(id, member("blog", &[], &[])));
+    let heir = &strangers[3];
+    assert_eq!(heir.ip(), ended.ip());
+    let check = || {
+        for stranger in &strangers {
+            assert_denied(stranger, db.ip(), &db);
+        }
+        friend.reach(Tcp, (db.ip(), 80), &db);
+        strangers[0].reach(Tcp, (open.ip(), 80), &open);
+        heir.reach(Tcp, (friend.ip(), 80), &friend);
+    };
+    check();
+
+    drop(far);
+    let far = start_far(&["friend", "a", "b", "c", "heir"]);
+    check();
+
+    far.set_absent_peers(&[]);
+    heir.reach(Tcp, (open.ip(), 80), &open);
 }
