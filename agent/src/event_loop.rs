@@ -375,6 +375,7 @@ impl EventLoop {
             ContainerEvent::Destroyed { container } => self.agent.launch_times.forget(container),
             ContainerEvent::Pulling { .. }
             | ContainerEvent::Pulled { .. }
+            | ContainerEvent::PauseEnded { .. }
             | ContainerEvent::Reported { .. }
             | ContainerEvent::ExitDelayed { .. }
             | ContainerEvent::Attached { .. }

@@ -23,6 +23,7 @@ const BOXED: &[&str] = &[
     "mezzo.v1.Offer.Operation.destroy_disk",
     "mezzo.v1.Offer.Operation.resize",
     "mezzo.v1.TaskStatus.size",
+    "mezzo.v1.TaskStatus.pause",
     "mezzo.v1.scheduler.Call.commit",
     "mezzo.v1.scheduler.Call.demand",
     "mezzo.v1.scheduler.Call.resize",

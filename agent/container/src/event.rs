@@ -5,6 +5,7 @@ use std::fmt;
 
 use mezzo_proto::v1::NetworkInfo;
 use mezzo_proto::v1::container_status::ResolvedImage;
+use mezzo_proto::v1::task_status::Pause;
 use mezzo_types::ContainerId;
 
 use crate::{CheckKind, CheckOutcome, CommandExit, Limitation};
@@ -18,6 +19,8 @@ use crate::{CheckKind, CheckOutcome, CommandExit, Limitation};
 /// 4. `Reported`, if the command left a termination message; then `Exited`, if the command started.
 ///    Each slow step before `Exited` causes an `ExitDelayed`.
 /// 5. `Destroyed`, in response to each destroy request.
+///
+/// If a pause has begun, `PauseEnded` precedes `LaunchFailed`, `ExitDelayed` and `Exited`.
 ///
 /// A container is destroyed only on request, even after an exit, a failed launch or an exceeded
 /// limit.
@@ -57,7 +60,10 @@ pub enum ContainerEvent {
     /// The result of a health check or a general check. Sent once for each requested check, unless
     /// the container ends first.
     Checked { container: ContainerId, kind: CheckKind, outcome: CheckOutcome },
-    /// The termination message of a task in a pod, for the `data` of its last status update.
+    /// The writers that the container has paused run again. If `result` has a failure, the
+    /// container's work is useless.
+    PauseEnded { container: ContainerId, result: Pause },
+    /// The termination message of a task, for the `data` of its last status update.
     Reported { container: ContainerId, data: Vec<u8> },
     /// The command has ended or has received SIGKILL, but `Exited` must wait for a slow step, such
     /// as an unmount. `message` names that step for the framework.
@@ -74,6 +80,7 @@ impl ContainerEvent {
         match self {
             Self::Pulling { container, .. }
             | Self::Pulled { container, .. }
+            | Self::PauseEnded { container, .. }
             | Self::Reported { container, .. }
             | Self::Attached { container, .. }
             | Self::Labelled { container, .. }
@@ -107,6 +114,8 @@ pub enum LaunchStage {
     Fetch,
     /// Creating the cgroups and setting their limits.
     Isolate,
+    /// Freezing the other writers of the task's volumes.
+    Pause,
     /// Setting up the process in the launcher, up to the execution of the command.
     Launch,
     /// Finding the program of a container without an image.
@@ -122,6 +131,7 @@ impl fmt::Display for LaunchStage {
             LaunchStage::Sandbox => "sandbox",
             LaunchStage::Fetch => "fetch",
             LaunchStage::Isolate => "isolate",
+            LaunchStage::Pause => "pause",
             LaunchStage::Launch => "launch",
             LaunchStage::Program => "program",
         })

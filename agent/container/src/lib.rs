@@ -43,6 +43,6 @@ pub use rootfs::{
     Link, Mount, MountSource, OVERLAY_UPPER, OVERLAY_WORK, Overlay, Rootfs, SANDBOX_IN_IMAGE,
 };
 pub use signal::signal_name;
-pub use spec::{ContainerSpec, Workload, short_principal};
+pub use spec::{ContainerSpec, Workload, short_principal, wants_termination_message};
 pub use subcontainer::{limit_owner, subcontainer_id};
 pub use tenant::Tenant;

@@ -18,6 +18,11 @@ pub fn short_principal(framework: &v1::FrameworkInfo) -> String {
     principal[..principal.floor_char_boundary(PRINCIPAL_BYTES_MAX)].to_owned()
 }
 
+/// Returns whether a task asks for a termination message. The tasks of a pod need not ask.
+pub fn wants_termination_message(task: &v1::TaskInfo) -> bool {
+    task.lifecycle.as_ref().is_some_and(|lifecycle| lifecycle.termination_message())
+}
+
 /// A container to run.
 #[derive(Clone, Debug)]
 pub struct ContainerSpec {
@@ -83,6 +88,11 @@ impl ContainerSpec {
     /// Returns whether the container is a pod, which has no process.
     pub fn is_pod(&self) -> bool {
         self.executor().is_some_and(|info| info.r#type() == v1::executor_info::Type::Default)
+    }
+
+    /// Returns whether the container is a task that asks for a termination message.
+    pub fn wants_termination_message(&self) -> bool {
+        self.task().is_some_and(wants_termination_message)
     }
 
     /// Returns whether the container borrows any resource.

@@ -15,6 +15,7 @@
 //! - The v1 devices controller is used only if eBPF cannot control devices
 //!   ([`Cgroups::guard_devices`]).
 //! - The I/O controller is used only for containers with I/O limits ([`Cgroups::limit_io`]).
+//! - `Freezer` pauses the processes of a container.
 //! - [`OomWatch`] reports out-of-memory kills from kernel events.
 //!
 //! The crate `cgroups-rs` is used for the settings that it handles correctly on both v1 and v2.
@@ -29,6 +30,7 @@ mod container;
 mod devices;
 mod error;
 mod files;
+mod freezer;
 mod kernel_log;
 mod limits;
 mod mounts;
@@ -44,6 +46,7 @@ mod tests;
 pub use container::ContainerCgroup;
 pub use error::CgroupError;
 pub(crate) use files::watch as watch_descriptor;
+pub(crate) use freezer::Freezer;
 pub use kernel_log::OomVictim;
 pub use limits::{
     CPU_PERIOD_US, CpuLimits, CpuQuota, MIN_CPU_QUOTA_US, MIN_CPU_SHARES, MIN_MEMORY_BYTES,

@@ -105,6 +105,8 @@ impl Exec {
         spec: ExecSpec,
     ) -> Result<Exec, ExecError> {
         let (target, permits) = admit(shared, id).await?;
+        // The kernel kills a command that is frozen for long while it starts.
+        shared.pauses.gate.wait_until_thawed(id).await;
 
         let ExecSpec { command, terminal, executable } = spec;
         let program = if command.shell() { "/bin/sh" } else { command.value() }.to_owned();

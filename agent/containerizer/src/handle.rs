@@ -168,7 +168,8 @@ impl Containerizer {
             ContainerTask::new(&self.shared, recovered.id.clone(), recovered.sandbox.clone())
         {
             if let ObservedState::Ended { exit, limitation } = &recovered.observed
-                && self.shared.external_volumes.has_mounts(&recovered.id)
+                && (recovered.has_termination_message
+                    || self.shared.external_volumes.has_mounts(&recovered.id))
             {
                 self.spawn(task.resume_exit(*exit, limitation.clone()).instrument(recovered.span));
                 // In this state, the core waits for the container's next event.

@@ -7,7 +7,8 @@
 //!    sandbox and fetches URIs.
 //! 3. [`isolate`](start::isolate) creates the cgroup and lets the isolators act. [`ProvisionJob`]
 //!    runs at the same time as steps 2 and 3.
-//! 4. [`start`](start::start) sends the request to the launcher. A pod skips this step.
+//! 4. [`start`](start::start) sends the request to the launcher. A pod skips this step. If a view
+//!    asks for a pause, the volume's writers are frozen just before.
 //!
 //! Each step declares the services that it needs. Only this file and `parent` take them from
 //! [`Shared`].
@@ -45,6 +46,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::blocking;
 use crate::networks::network_infos;
+use crate::pauses::{Scope, Ticket};
 use crate::shared::Shared;
 
 pub(crate) use command::CommandLine;
@@ -81,6 +83,7 @@ pub(crate) async fn launch(
 ) -> Result<SentRequest, LaunchError> {
     let spec = Arc::new(spec);
     let launch = Arc::new(validate_and_attach(&shared, &spec, output, &cancellation).await?);
+    let ticket = unless_cancelled(&cancellation, wait_for_pauses(&shared, &spec)).await?;
     admit_to_disks(&shared, &spec, &launch).await?;
 
     // Wait for the container's GPUs, which a container that is being destroyed may still hold.
@@ -108,8 +111,21 @@ pub(crate) async fn launch(
         || spec.resources.iter().any(|resource| resource.persistence_id().is_some());
     let permits = || limits.acquire(&spec.framework_id, &tenant, has_volumes);
     let (shared, spec, launch, cancellation) = context();
-    blocking::run_limited(isolate_and_start(shared, spec, launch, prepared, cancellation), permits)
-        .await?
+    let start = isolate_and_start(shared, spec, launch, prepared, ticket, cancellation);
+    blocking::run_limited(start, permits).await?
+}
+
+/// Waits until the container's volumes and its parent are not paused. Returns `None` if it has
+/// neither.
+async fn wait_for_pauses(shared: &Shared, spec: &ContainerSpec) -> Option<Ticket> {
+    let resources = || spec.resources.iter().chain(spec.viewed_volumes.iter());
+    let has_volumes = resources().any(|resource| resource.persistence_id().is_some());
+    if !has_volumes && spec.container_id.parent().is_none() {
+        return None;
+    }
+
+    let scope = Scope::new([spec.container_id.clone()], resources());
+    Some(shared.pauses.gate.enter(scope).await)
 }
 
 /// Validates the request, and gets its images, its network, its plugins' variables and its external
@@ -172,6 +188,7 @@ async fn isolate_and_start(
     spec: Arc<ContainerSpec>,
     launch: Arc<ValidatedLaunch>,
     prepared: Option<PreparedLaunch>,
+    ticket: Option<Ticket>,
     cancellation: CancellationToken,
 ) -> Result<SentRequest, LaunchError> {
     let Shared { cgroups, provisioner, user_namespaces, device_access, .. } = &*shared;
@@ -194,15 +211,23 @@ async fn isolate_and_start(
     };
     let isolated = isolated.await;
     let user_namespace = provisioning.finish().await;
+    // A later pause finds the container's cgroup, and freezes even a process that joins afterwards.
+    drop(ticket);
 
     if spec.is_pod() {
         return start::open_pod(&shared.pods, isolated?);
     }
-    unless_cancelled(
-        &cancellation,
-        start::start(&services, isolated?, user_namespace?, &cancellation),
-    )
-    .await?
+    let isolated = isolated?;
+    let user_namespace = user_namespace?;
+
+    let pause = shared.pauses.begin(&spec, &launch.request, &shared.containers, &shared.disks);
+    let pause = unless_cancelled(&cancellation, pause).await?;
+    let pause = pause.map_err(LaunchError::at_stage(LaunchStage::Pause))?;
+
+    let start = start::start(&services, isolated, user_namespace, &cancellation);
+    let mut request = unless_cancelled(&cancellation, start).await??;
+    request.pause = pause;
+    Ok(request)
 }
 
 /// Registers the container for disk isolation. The directory of its writable layers must get its

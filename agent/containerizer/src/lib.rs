@@ -26,6 +26,7 @@
 //! | `networks` | Network namespaces, addresses and port mappings |
 //! | `etc_mounts` | Restores a container's `/etc/resolv.conf` after the host has replaced its own |
 //! | `memory_guard` | Ranks the containers for the OOM killer while the machine is short of memory |
+//! | `pauses` | Freezes the writers of a volume while a task reads it |
 //! | `pods` | Containers without a process, whose tasks have their own containers |
 //! | `exec`, `input` | Interactive commands in containers, and the input of commands |
 //! | `checks` | Health checks |
@@ -59,6 +60,7 @@ mod mailbox;
 mod memory_guard;
 mod networks;
 mod paths;
+mod pauses;
 mod pods;
 mod problems;
 mod process;

@@ -17,10 +17,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use mezzo_agent_container::{Check, CheckOutcome, ContainerEvent, LaunchStage, Limitation, Resize};
+use mezzo_agent_container::{
+    Check, CheckKind, CheckOutcome, ContainerEvent, LaunchStage, Limitation, Resize,
+};
 use mezzo_plugins::PluginError;
+use mezzo_proto::v1::task_status::pause::Failure as PauseFailure;
 use mezzo_telemetry::chain;
 use mezzo_types::ContainerId;
+use nix::libc::SIGTERM;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -31,6 +35,7 @@ use crate::cgroups::RefusedForks;
 use crate::checks::{Target, excuse_failure, record_baseline};
 use crate::launch::{LaunchError, SentRequest};
 use crate::mailbox::{Message, Update};
+use crate::pauses::{Pause, Ticket};
 use crate::process::ExitWatch;
 use crate::shared::Shared;
 use crate::{Container, Process, blocking};
@@ -71,12 +76,16 @@ pub(crate) struct ContainerTask {
     /// The command's output pipes and log files. They are held open while the container is killed,
     /// so that the output left in the pipes can still be written to the logs.
     last_output: Option<OutputSaver>,
+    /// False if the container has not asked for a termination message, which saves reading it.
+    may_leave_message: bool,
     checks: JoinSet<()>,
     /// Counts of the forks that failed because of a process limit. The counts are read before the
     /// first health probe, and again at each failed probe.
     refused_forks: Arc<RefusedForks>,
     /// True once this run of the agent has started a probe of the health check.
     has_probed_health: bool,
+    /// Keeps pauses away from a container that was asked to stop.
+    stop_ticket: Option<Ticket>,
     /// Signals that arrived before the command started. They are sent once the command runs.
     deferred_signals: Vec<i32>,
     deferred_updates: Vec<Update>,
@@ -99,9 +108,12 @@ impl ContainerTask {
             exit_watch: ExitWatch::none(),
             limitation_reported: false,
             last_output: None,
+            // The record of a recovered container does not tell.
+            may_leave_message: true,
             checks: JoinSet::new(),
             refused_forks: Arc::default(),
             has_probed_health: false,
+            stop_ticket: None,
             deferred_signals: Vec::new(),
             deferred_updates: Vec::new(),
         })
@@ -138,6 +150,9 @@ impl ContainerTask {
                         })
                         .await;
                 }
+                failure = wait_for_failure(&mut self.request.pause) => {
+                    self.end_pause(Some(failure)).await;
+                }
                 () = self.exit_watch.wait_for_exit() => {
                     self.handle_exit(self.recorded_exit()).await;
                 }
@@ -149,6 +164,11 @@ impl ContainerTask {
 
     async fn handle(&mut self, message: Message) {
         use State::{Requested, Running};
+
+        if self.stop_ticket.is_none() && is_stop_request(&message) {
+            self.stop_ticket = Some(self.shared.pauses.gate.enter_to_stop(&self.id));
+        }
+
         match (message, self.state) {
             // Ignore the loss of a launcher if the connection that carried this container's launch
             // request is still open. The message is then about an earlier launcher, which died
@@ -215,6 +235,16 @@ impl ContainerTask {
         }
     }
 
+    /// Ends the container's pause, if it has any, and reports the result.
+    async fn end_pause(&mut self, failure: Option<PauseFailure>) {
+        if let Some(pause) = self.request.pause.take() {
+            let result = pause.end(failure);
+            self.shared
+                .emit(ContainerEvent::PauseEnded { container: self.id.clone(), result })
+                .await;
+        }
+    }
+
     fn signal(&self, process: Process, signal: i32) {
         if let Err(error) = process.signal(signal) {
             tracing::warn!(signal, %error, "could not signal a container");
@@ -242,8 +272,10 @@ impl ContainerTask {
                 let shared = Arc::clone(&shared);
                 move || shared.link.client().ok()
             };
-            let mut outcome =
-                shared.checks.run_probe(target.clone(), probe, timeout, launcher).await;
+            let run_probe = || {
+                shared.checks.run_probe(target.clone(), probe.clone(), timeout, launcher.clone())
+            };
+            let mut outcome = shared.pauses.gate.between_pauses(&container, run_probe).await;
             if kind.is_health() {
                 outcome = excuse_failure(outcome, &target, refused_forks).await;
             }
@@ -322,5 +354,22 @@ impl ContainerTask {
             }
         };
         self.shared.emit(event).await;
+    }
+}
+
+/// Returns whether a message begins the grace period of a container.
+fn is_stop_request(message: &Message) -> bool {
+    match message {
+        Message::Signal(signal) => *signal == SIGTERM,
+        Message::Check(check) => check.kind == CheckKind::PreStop,
+        _ => false,
+    }
+}
+
+/// Waits until a pause fails. Without a pause, waits forever. Cancel-safe.
+async fn wait_for_failure(pause: &mut Option<Box<Pause>>) -> PauseFailure {
+    match pause {
+        Some(pause) => pause.wait_for_failure().await,
+        None => future::pending().await,
     }
 }

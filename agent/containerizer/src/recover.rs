@@ -20,6 +20,7 @@ use crate::container::HOST_ROOTFS;
 use crate::isolators::{BoxError, ContainerDemand};
 use crate::lifecycle::State;
 use crate::process::recorded_exit;
+use crate::sandbox::termination_message;
 use crate::shared::Shared;
 use crate::{Container, Process, StartError, span};
 
@@ -36,6 +37,8 @@ pub(crate) struct RecoveredContainer {
     /// True if the launcher that is running now is the parent of the container's process, and so
     /// will report its exit.
     pub(crate) has_launcher: bool,
+    /// True if the command has ended and left a termination message.
+    pub(crate) has_termination_message: bool,
     pub(crate) span: Span,
 }
 
@@ -246,7 +249,12 @@ fn find(
         });
     }
 
+    let has_termination_message = matches!(observed, ObservedState::Ended { .. })
+        && !is_pod
+        && sandbox.as_deref().and_then(termination_message::read).is_some();
+
     Ok(RecoveredContainer {
+        has_termination_message,
         span: record.map_or_else(|| span::of_orphan(&id), span::of_record),
         id,
         observed,

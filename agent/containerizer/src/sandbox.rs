@@ -27,6 +27,7 @@ mod retention;
 mod rotation;
 mod sandboxes;
 pub mod search;
+pub(crate) mod termination_message;
 pub mod times;
 
 use std::fs::{self, DirBuilder, Permissions};

@@ -34,6 +34,7 @@ use crate::launch_limits::LaunchLimits;
 use crate::launcher_link::LauncherLink;
 use crate::mailbox::Mailboxes;
 use crate::networks::ContainerNetworks;
+use crate::pauses::Pauses;
 use crate::pods::Pods;
 use crate::problems::Problems;
 use crate::provisioner::Provisioner;
@@ -66,6 +67,7 @@ pub(crate) struct Shared {
     pub(crate) config: ContainerizerConfig,
     pub(crate) containers: Containers,
     pub(crate) pods: Pods,
+    pub(crate) pauses: Pauses,
     pub(crate) cgroups: Arc<Cgroups>,
     pub(crate) accounts: Accounts,
     /// The containers that recovery found, kept until the end of the agent's startup. eBPF
@@ -140,6 +142,7 @@ impl Shared {
         let boot_id = mezzo_agent_sys::boot_id().map_err(StartError::BootId)?;
 
         let launcher_group = cgroups.launcher().map_err(StartError::Cgroups)?;
+        let pauses = Pauses::open(&config, launcher_group.clone());
         let mailboxes = Mailboxes::default();
         let link = LauncherLink::new(&config, &launcher_group, mailboxes.clone());
         link.client().map_err(StartError::Launcher)?;
@@ -177,6 +180,7 @@ impl Shared {
             destroy_errors: Counter::default(),
             config,
             cgroups,
+            pauses,
             isolators,
             sandboxes,
             disks,

@@ -142,6 +142,9 @@ impl Core {
                     self.check_finished(now, &key, kind, &outcome);
                 }
             }
+            ContainerEvent::PauseEnded { container, result } => {
+                self.containers.end_pause(&container, result, &mut self.output);
+            }
             ContainerEvent::Reported { container, data } => {
                 self.containers.set_report(&container, data);
             }

@@ -1,7 +1,9 @@
-//! Decides which persistent volumes a task may mount without holding them.
+//! Decides which persistent volumes a task may mount without holding them, and the outcome of a
+//! task that pauses their writers.
 
 use mezzo_proto::v1;
-use mezzo_proto::v1::task_status::Reason;
+use mezzo_proto::v1::task_status::{Pause, Reason, pause};
+use mezzo_proto::v1::volume::source;
 use mezzo_types::{Resource, Resources, viewed_volume_ids};
 
 use crate::allocation::role_of;
@@ -42,6 +44,32 @@ pub(crate) fn authorize(
 pub(crate) fn has_view(task: &v1::TaskInfo, volume: &Resource) -> bool {
     viewed_volume_ids(task.container.as_ref())
         .any(|id| volume.volume_key() == Some((id, role_of(&task.resources))))
+}
+
+/// Returns whether a view of the task asks for a pause.
+pub(crate) fn has_pause(task: &v1::TaskInfo) -> bool {
+    let volumes = task.container.iter().flat_map(|container| &container.volumes);
+    let sources = volumes.filter_map(|volume| volume.source.as_ref());
+    let views = sources.filter(|source| source.r#type() == source::Type::View);
+    views.filter_map(|source| source.view.as_ref()).any(|view| view.pause.is_some())
+}
+
+/// Returns the result of a pause that the containerizer has not reported.
+pub(crate) fn failed_pause(failure: pause::Failure) -> Pause {
+    Pause { duration: None, failure: Some(failure.into()) }
+}
+
+/// Returns the failure of a task whose pause did not hold.
+pub(crate) fn pause_failure(result: &Pause) -> Option<Failure> {
+    result.failure?;
+    let message = if result.failure() == pause::Failure::TimeOver {
+        "The task did not finish within its pause, so the volume's writers were thawed; allow a \
+         longer pause"
+    } else {
+        "The pause of the volume's writers ended early, because a writer had to stop or the agent \
+         was interrupted; launch the task again"
+    };
+    Some(Failure::failed(Reason::ContainerLimitation, message))
 }
 
 fn creator(volume: &Resource) -> Option<&str> {

@@ -58,6 +58,8 @@ pub enum ServeError {
     Daemon(#[source] io::Error),
     #[error("the launcher's event loop failed")]
     Events(#[source] io::Error),
+    #[error("could not guard the frozen cgroups")]
+    Thaw(#[source] io::Error),
     /// The launcher could not continue after an in-place upgrade.
     #[error("the launcher could not resume after an in-place upgrade: {reason}")]
     Resume { reason: String, source: io::Error },

@@ -27,7 +27,8 @@
 //! - [`SocketStore`], [`SocketLoan`]: keep the DNS sockets open while the agent is down;
 //! - [`LastOutput`]: the last output of a killed container;
 //! - [`Mark`]: the times of a container's output;
-//! - [`serve`], [`resume`]: the daemon, which `mezzo-launcher` runs.
+//! - [`serve`], [`resume`]: the daemon, which `mezzo-launcher` runs;
+//! - [`ThawGuard`], [`FreezeList`]: a separate process that thaws containers if the agent dies.
 //!
 //! If a process dies:
 //! - Agent: it reconnects after its restart and lists the containers.
@@ -86,6 +87,7 @@ mod state;
 mod sysctls;
 mod table;
 mod terminals;
+mod thaw;
 #[cfg(test)]
 #[path = "../init/thinning.rs"]
 mod thinning;
@@ -116,5 +118,6 @@ pub use socket_store::SocketStore;
 pub use spawn::{Launcher, SpawnError};
 pub use state::formats_line;
 pub use table::MAX_ENDED;
+pub use thaw::{FreezeList, ThawGuard};
 pub use upgrade::{Upgrade, UpgradeError};
 pub use wire::RefusalCode;

@@ -3,9 +3,10 @@
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use mezzo_agent_launcher::{
-    Chain, ResumeConfig, ServeError, ServerConfig, formats_line, resume, serve,
+    Chain, ResumeConfig, ServeError, ServerConfig, ThawGuard, formats_line, resume, serve,
 };
 use nix::sys::stat::{Mode, umask};
 
@@ -23,6 +24,9 @@ background and outlives the agent.
 
 During an in-place upgrade, the launcher executes the new binary with
 --resume FD (its state). A rollback adds --refused REASON.
+
+With --thaw LIST --timeout-ms N instead of --socket, it thaws the cgroups in the file LIST when its
+standard input closes or the time is over. The agent starts such a process for each pause.
 ";
 
 /// `EX_USAGE` from sysexits.h.
@@ -65,6 +69,7 @@ fn main() -> ExitCode {
 enum Command {
     Serve(ServerConfig),
     Resume(ResumeConfig),
+    Thaw(ThawGuard),
 }
 
 impl Command {
@@ -72,6 +77,7 @@ impl Command {
         match self {
             Command::Serve(config) => serve(config),
             Command::Resume(config) => resume(config),
+            Command::Thaw(guard) => guard.run().map_err(ServeError::Thaw),
         }
     }
 }
@@ -83,6 +89,8 @@ enum UsageError {
     NoValue { option: String, expected: &'static str },
     #[error("--resume needs the number of a descriptor")]
     Descriptor,
+    #[error("--thaw needs --timeout-ms with a number of milliseconds")]
+    Timeout,
     #[error("unknown option {0}")]
     UnknownOption(String),
     #[error("--socket is required")]
@@ -98,6 +106,8 @@ fn parse(arguments: Vec<OsString>) -> Result<Command, UsageError> {
     let mut foreground = false;
     let mut state = None;
     let mut rollback_reason = None;
+    let mut freeze_list = None;
+    let mut timeout_ms = None;
 
     let mut arguments = arguments.into_iter();
     while let Some(argument) = arguments.next() {
@@ -119,8 +129,15 @@ fn parse(arguments: Vec<OsString>) -> Result<Command, UsageError> {
             "--refused" => {
                 rollback_reason = Some(value("a reason")?.to_string_lossy().into_owned());
             }
+            "--thaw" => freeze_list = Some(PathBuf::from(value("a path")?)),
+            "--timeout-ms" => timeout_ms = value("a number")?.to_string_lossy().parse().ok(),
             _ => return Err(UsageError::UnknownOption(name)),
         }
+    }
+
+    if let Some(list) = freeze_list {
+        let timeout = Duration::from_millis(timeout_ms.ok_or(UsageError::Timeout)?);
+        return Ok(Command::Thaw(ThawGuard { list, timeout, cgroup_procs }));
     }
 
     let socket = socket.ok_or(UsageError::NoSocket)?;

@@ -55,7 +55,7 @@ pub use segments::{SEGMENT_BYTES_MAX, Segments, segment_keys};
 pub use stop_signal::parse_stop_signal;
 pub use sysctl::is_container_sysctl;
 pub use view::{
-    DELIVERED_FILES_MAX, DeliveredFile, DeliveryRequest, ViewRequest, viewed_volume_ids,
+    DELIVERED_FILES_MAX, DeliveredFile, DeliveryRequest, PAUSE_MAX, ViewRequest, viewed_volume_ids,
 };
 pub use volumes::{FileRequest, TmpfsRequest, VolumeRequest, VolumeSource};
 

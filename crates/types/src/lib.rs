@@ -77,11 +77,11 @@ pub use container::{
     ALLOWED_HOST_PATHS_MAX, AllowFrom, BRIDGE_NETWORK, CLUSTER_NETWORK, CapabilityRequest,
     CommandOverrides, ContainerError, ContainerRequest, DELIVERED_FILES_MAX, DeliveredFile,
     DeliveryRequest, DnsRequest, ExternalVolumeRequest, FileRequest, HOST_NETWORK, ImageRequest,
-    IoLimits, LogRequest, NO_NETWORK, NetworkMode, NetworkRequest, PortMapping, PortProtocol,
-    Rlimit, SEGMENT_BYTES_MAX, SeccompRequest, Segments, TmpfsRequest, VOLUME_DRIVERS_MAX,
-    ViewRequest, VolumeRequest, VolumeSource, allows_host_path, capability_bit, is_cluster_network,
-    is_container_sysctl, is_time_zone_file, parse_stop_signal, segment_keys, validate_volume_name,
-    viewed_volume_ids,
+    IoLimits, LogRequest, NO_NETWORK, NetworkMode, NetworkRequest, PAUSE_MAX, PortMapping,
+    PortProtocol, Rlimit, SEGMENT_BYTES_MAX, SeccompRequest, Segments, TmpfsRequest,
+    VOLUME_DRIVERS_MAX, ViewRequest, VolumeRequest, VolumeSource, allows_host_path, capability_bit,
+    is_cluster_network, is_container_sysctl, is_time_zone_file, parse_stop_signal, segment_keys,
+    validate_volume_name, viewed_volume_ids,
 };
 pub use container::{ContainerNeed, UnmetNeed};
 pub use dns_label::dns_label;
@@ -137,7 +137,8 @@ pub use task_digest::TaskDigest;
 pub use task_size::{apply_size, is_resizable};
 pub use task_state::is_terminal;
 pub use task_status::{
-    EARLIER_STATUSES_BYTES_MAX, STATUSES_MAX, essential_status, push_status, status_bytes,
+    EARLIER_STATUSES_BYTES_MAX, STATUSES_MAX, TERMINATION_MESSAGE_BYTES_MAX,
+    TERMINATION_MESSAGE_FILE, essential_status, push_status, status_bytes,
 };
 pub use template::{TemplateError, check_template, render_template};
 pub use unattended::UNATTENDED;

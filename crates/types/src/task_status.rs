@@ -11,6 +11,12 @@ pub const STATUSES_MAX: usize = 16;
 /// statuses need their own limit, because the memory budgets of principals do not count them.
 pub const EARLIER_STATUSES_BYTES_MAX: usize = 8 << 10;
 
+/// Name of the file in its sandbox to which a task writes its termination message.
+pub const TERMINATION_MESSAGE_FILE: &str = ".termination-log";
+
+/// Maximum size of a termination message. The agent truncates a longer message.
+pub const TERMINATION_MESSAGE_BYTES_MAX: usize = 16 << 10;
+
 /// Appends a status to a task's history, and drops the oldest statuses beyond the limits. As in
 /// Mesos, the status replaces the last status if both have the same state.
 pub fn push_status(history: &mut Vec<TaskStatus>, status: TaskStatus) {

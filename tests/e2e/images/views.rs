@@ -1,5 +1,7 @@
 //! Persistent volumes that tasks mount without holding them.
 
+mod pauses;
+
 use std::fs;
 
 use anyhow::Result;

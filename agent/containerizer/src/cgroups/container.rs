@@ -549,7 +549,7 @@ pub(super) fn open_members(
 
 /// Returns whether the error means that the cgroup was removed, before the call (ENOENT) or during
 /// it (ENODEV).
-fn is_removed(e: &io::Error) -> bool {
+pub(super) fn is_removed(e: &io::Error) -> bool {
     e.kind() == io::ErrorKind::NotFound || e.raw_os_error() == Some(libc::ENODEV)
 }
 

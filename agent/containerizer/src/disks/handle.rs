@@ -22,6 +22,7 @@ use super::marker::Marker;
 use super::overfill::CommandHash;
 use super::pace::Pace;
 use super::tree::{FileSystems, Tree};
+use super::volume::Volume;
 use super::volume_table::VolumeTable;
 use super::{DiskOptions, NamedVolumeError, VolumeUsage};
 use crate::ContainerizerConfig;
@@ -190,11 +191,28 @@ impl Disks {
 
     /// Returns the other containers that can write to a volume of the container `id`.
     pub(crate) fn other_writers(&self, id: &ContainerId, persistence_id: &str) -> BTreeSet<String> {
-        let volumes = self.account(id).into_iter().flat_map(|account| account.snapshot().volumes);
-        let writers = volumes
-            .filter(|volume| volume.has_persistence_id(persistence_id))
-            .flat_map(|volume| volume.writers());
+        let writers = self.volumes_of(id, persistence_id).flat_map(|volume| volume.writers());
         writers.filter(|writer| writer != id).map(|writer| writer.to_string()).collect()
+    }
+
+    /// Returns the other containers that hold a volume of the container `id`, or have a writable
+    /// view of it.
+    pub(crate) fn other_possible_writers(
+        &self,
+        id: &ContainerId,
+        persistence_id: &str,
+    ) -> Vec<ContainerId> {
+        let volumes = self.volumes_of(id, persistence_id);
+        volumes.flat_map(|volume| volume.possible_writers()).filter(|writer| writer != id).collect()
+    }
+
+    fn volumes_of(
+        &self,
+        id: &ContainerId,
+        persistence_id: &str,
+    ) -> impl Iterator<Item = Arc<Volume>> {
+        let volumes = self.account(id).into_iter().flat_map(|account| account.snapshot().volumes);
+        volumes.filter(move |volume| volume.has_persistence_id(persistence_id))
     }
 
     fn add_views(&self, account: &Account, info: &ContainerInfo, volumes: &Resources) {

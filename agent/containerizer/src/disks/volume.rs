@@ -155,6 +155,15 @@ impl Volume {
         writers.map(|(id, _)| id.clone()).collect()
     }
 
+    /// Like [`writers`](Self::writers), but includes all containers that hold the volume, because
+    /// those may be exempt from its limit.
+    pub(super) fn possible_writers(&self) -> Vec<ContainerId> {
+        let state = self.state.lock();
+        let writers =
+            state.users.iter().filter(|(_, user)| user.breach.is_some() || !user.has_view);
+        writers.map(|(id, _)| id.clone()).collect()
+    }
+
     pub(super) fn is_current(&self) -> bool {
         self.state.lock().is_current
     }

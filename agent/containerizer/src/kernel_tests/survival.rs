@@ -237,3 +237,26 @@ fn detects_reused_pid() {
         super::process::Process { pid, start_time_ticks: ticks }.open().expect("open").is_some()
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn termination_message_is_truncated_and_survives_a_restart() {
+    let mut f = Fixture::new().await;
+    let line = "until test -e go; do sleep 0.01; done; yes | head -c 20000 >.termination-log";
+    f.containers.launch(spec("c1", line));
+    let (pid, start_time_ticks) = f.expect_started().await;
+    let records = vec![f.record("c1", pid, start_time_ticks)];
+
+    f.containers.stop().await;
+    fs::write(f.sandbox("c1").join("go"), "").unwrap();
+    let process = Process { pid, start_time_ticks };
+    f.wait_until("the command should exit", |_| process.open().unwrap().is_none()).await;
+    let (mut f, _) = f.restart(records).await;
+
+    let data = b"y\n".repeat(mezzo_types::TERMINATION_MESSAGE_BYTES_MAX / 2);
+    assert_eq!(f.next_event().await, ContainerEvent::Reported { container: "c1".into(), data });
+    assert_eq!(f.expect_exited().await, CommandExit::Status(0));
+
+    f.containers.destroy(&"c1".into());
+    f.expect_destroyed("c1").await;
+    f.finish().await;
+}

@@ -147,7 +147,11 @@ impl Sources<'_> {
                     self.named_volume(name, target, *copy, read_only)
                 }
                 VolumeSource::View(view) => self.viewed_volume(view).and_then(|volume| {
-                    let (path, inode) = volume.source(&view.subpath)?;
+                    let (path, inode) = if view.whole {
+                        volume.whole_source(self.owner)?
+                    } else {
+                        volume.source(&view.subpath)?
+                    };
                     source_inode = inode;
                     Ok(MountSource::Path(path_bytes(path)))
                 }),
@@ -177,11 +181,17 @@ impl Sources<'_> {
         }
 
         mounts.sort_by_key(|mount| mount.target.len());
-        for (volume, view) in self.request.views() {
+        for (volume, view) in self.data_views() {
             self.create_mount_points(&volume.target, view, &mounts)
                 .map_err(|source| MountError { target: volume.target.clone(), source })?;
         }
         Ok(mounts)
+    }
+
+    /// Returns the views of `_data`. The agent adds nothing to a volume for a whole view, because
+    /// the volume's holder may use any name.
+    fn data_views(&self) -> impl Iterator<Item = (&VolumeRequest, &ViewRequest)> {
+        self.request.views().filter(|(_, view)| !view.whole)
     }
 
     /// Prepares each viewed volume once, for all its views.
@@ -190,7 +200,7 @@ impl Sources<'_> {
         let is_cancelled = || self.cancellation.is_cancelled();
         let root = FileOwner { uid: map_id(0), gid: map_id(0) };
 
-        let mut all = Vec::from_iter(self.request.views());
+        let mut all = Vec::from_iter(self.data_views());
         all.sort_by_key(|(_, view)| &view.persistence_id);
         for of_volume in all.chunk_by(|(_, a), (_, b)| a.persistence_id == b.persistence_id) {
             let views = of_volume.iter().map(|(volume, request)| View {

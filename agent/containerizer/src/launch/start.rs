@@ -26,6 +26,7 @@ use crate::device_guard::DeviceAccess;
 use crate::isolators::{IsolationPlan, Isolators};
 use crate::launcher_link::LauncherLink;
 use crate::mailbox::Message;
+use crate::pauses::Pause;
 use crate::pods::{Pod, Pods};
 use crate::sandbox::Sandbox;
 use crate::{Container, Process, visibility};
@@ -57,6 +58,8 @@ pub(super) struct IsolatedContainer {
 pub(crate) struct SentRequest {
     /// The connection that carried the request.
     pub(crate) launcher: Weak<LauncherClient>,
+    /// The pause that lasts while the command runs.
+    pub(crate) pause: Option<Box<Pause>>,
     /// The program and the working directory, if an image had a part in choosing them.
     command: Option<String>,
 }
@@ -110,7 +113,7 @@ pub(super) async fn start(
     if let Some(socket) = agent_end {
         attach(services.isolators, &container, pid_receiver, socket).await?;
     }
-    Ok(SentRequest { launcher: Arc::downgrade(&client), command })
+    Ok(SentRequest { launcher: Arc::downgrade(&client), pause: None, command })
 }
 
 /// Completes the launch of a pod, which has no command.

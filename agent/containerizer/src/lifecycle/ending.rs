@@ -1,7 +1,5 @@
 //! Supervision of a container whose command exits or is killed.
 
-use std::fs::File;
-use std::io::Read;
 use std::sync::Arc;
 
 use mezzo_agent_container::{CommandExit, ContainerEvent, Limitation};
@@ -11,16 +9,10 @@ use tokio::time::{Instant, sleep_until};
 
 use super::cleanup::{Cleanup, STEP_PATIENCE, Step};
 use super::output_saver::OutputSaver;
-use super::{ContainerTask, Message, State, destroy};
+use super::{ContainerTask, Message, PauseFailure, State, destroy};
 use crate::process::{ExitWatch, recorded_exit};
-use crate::sandbox::beneath::open_beneath;
-use crate::sandbox::dropped;
+use crate::sandbox::{dropped, termination_message};
 use crate::{Process, blocking};
-
-/// The file in which a task of a pod can leave a message for its framework, and the size limit, as
-/// in Kubernetes.
-const TERMINATION_LOG: &str = ".termination-log";
-const TERMINATION_LOG_BYTES_MAX: u64 = 4096;
 
 impl ContainerTask {
     pub(super) fn recorded_exit(&self) -> CommandExit {
@@ -42,6 +34,8 @@ impl ContainerTask {
     /// Reports the exit of the command. A limitation that caused the exit is reported first.
     /// Each wait must go through [`Cleanup::run`].
     pub(super) async fn handle_exit(&mut self, exit: CommandExit) {
+        self.end_pause(None).await;
+
         let exit = match exit {
             CommandExit::Unknown => {
                 self.cleanup(exit).run(Step::ReadResults, self.exit_seen_by_ebpf()).await
@@ -87,7 +81,8 @@ impl ContainerTask {
         Cleanup::new(&self.shared, &self.id, exit)
     }
 
-    /// Reports an exit that happened while the agent was down, and that must wait for an unmount.
+    /// Reports an exit that happened while the agent was down, and that must wait for an unmount
+    /// or has a termination message.
     pub(crate) async fn resume_exit(mut self, exit: CommandExit, limitation: Option<Limitation>) {
         if let Some(limitation) = limitation {
             self.report_limitation(limitation).await;
@@ -112,13 +107,11 @@ impl ContainerTask {
     }
 
     async fn termination_message(&mut self) -> Option<Vec<u8>> {
-        let sandbox = self.id.parent().map(|_| self.sandbox.clone())?;
-        let read = move || {
-            let file = open_beneath(File::open(sandbox).ok()?, TERMINATION_LOG).ok()?;
-            let mut data = Vec::new();
-            file.take(TERMINATION_LOG_BYTES_MAX).read_to_end(&mut data).ok().map(|_| data)
-        };
-        blocking::spawn(read).await.ok()?
+        if !self.may_leave_message {
+            return None;
+        }
+        let sandbox = self.sandbox.clone();
+        blocking::spawn(move || termination_message::read(&sandbox)).await.ok()?
     }
 
     async fn exit_seen_by_ebpf(&mut self) -> CommandExit {
@@ -130,6 +123,9 @@ impl ContainerTask {
 
     /// Kills the command if it runs, reports its exit, and removes the container.
     pub(super) async fn destroy(mut self) {
+        // The kill may hang, and must not keep other containers frozen.
+        self.end_pause(Some(PauseFailure::Interrupted)).await;
+
         // The exit that this kill causes must not be reported as a breach of a limit.
         self.limitation_reported = true;
         self.shared.pods.remove(&self.id);

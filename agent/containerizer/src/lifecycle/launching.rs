@@ -22,6 +22,8 @@ impl ContainerTask {
     pub(crate) async fn launch(mut self, spec: ContainerSpec, output: Option<OwnedFd>) {
         let cancellation = CancellationToken::new();
         let is_pod = spec.is_pod();
+        self.may_leave_message = spec.wants_termination_message() || self.id.parent().is_some();
+
         match self.run_pipeline(spec, output, &cancellation).await {
             Ok(_) if is_pod => {
                 self.set_state(State::Pod);
@@ -110,6 +112,7 @@ impl ContainerTask {
         &mut self,
         LaunchError { stage, message }: LaunchError,
     ) {
+        self.end_pause(None).await;
         self.set_state(State::NotStarted);
         self.shared.networks.detach(&self.id).await;
         self.release_external_volumes().await;

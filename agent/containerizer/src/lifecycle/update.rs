@@ -13,6 +13,7 @@ use nix::sys::stat::{Mode, fstat};
 use crate::accounts::AccountOwner;
 use crate::isolators::{BoxError, ContainerDemand};
 use crate::mailbox::Update;
+use crate::pauses::Scope;
 use crate::sandbox::FileOwner;
 use crate::shared::Shared;
 use crate::volumes::{self, LinkError, VolumeError};
@@ -50,6 +51,14 @@ impl Update {
     /// Mounts new volumes and sets the new limits. Makes short blocking calls, and awaits the
     /// `update` step of each isolator.
     pub(super) async fn apply(self, shared: Arc<Shared>, id: ContainerId) -> Result<(), BoxError> {
+        // A new volume makes the container a writer, which must not happen during a pause.
+        let _ticket = if self.has_volumes() {
+            let scope = Scope::new([id.clone()], self.resources.iter());
+            Some(shared.pauses.gate.enter(scope).await)
+        } else {
+            None
+        };
+
         let container = shared.containers.get(&id).ok_or(UpdateError::NoCgroup)?;
         if container.has_image() {
             // Refuse new volumes for a container with an image. The task controls all paths in its

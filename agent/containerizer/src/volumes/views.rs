@@ -6,8 +6,9 @@
 //! | `.staging` | unfinished and `displaced` files, and the `manifest` of the delivered files |
 //! | `_replaced` | the changed files that a `delivery` has replaced |
 //!
-//! This code runs as root while tasks change `_data`. A task that holds the volume can even rename
-//! all three directories. Every path therefore begins at an open `inode`, and has no links.
+//! This code runs as root while tasks change `_data`. A task that holds the volume or has a whole
+//! view can even rename all three directories. Every path therefore begins at an open `inode`, and
+//! has no links.
 //!
 //! A launch that has nothing to add writes nothing, so that tasks can start on a full volume.
 
@@ -224,6 +225,16 @@ impl ViewedVolume {
         let (top, subpath) = locate(Path::new(subpath));
         let inode = self.public(top)?.open(subpath)?.metadata()?.ino();
         Ok((self.path.join(top).join(subpath).components().collect(), inode))
+    }
+
+    /// Returns the path and the inode number of the source of a whole view. The agent creates a
+    /// volume for the host's root, so `user` gets it unless a task has got it before.
+    pub(crate) fn whole_source(&self, user: FileOwner) -> Result<(PathBuf, u64), ViewError> {
+        let metadata = self.directory.metadata()?;
+        if metadata.uid() == 0 && user.uid != 0 {
+            Ownership { owner: user, ..Ownership::of(&metadata) }.apply(&self.directory.path())?;
+        }
+        Ok((self.path.clone(), metadata.ino()))
     }
 
     /// Creates a missing mount point at a subpath. The launcher could not do that in a

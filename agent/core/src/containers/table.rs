@@ -6,6 +6,7 @@ use mezzo_agent_container::Limitation;
 use mezzo_proto::storage::v1::ContainerRecord;
 use mezzo_proto::v1;
 use mezzo_proto::v1::container_status::ResolvedImage;
+use mezzo_proto::v1::task_status::Pause;
 use mezzo_types::ContainerId;
 use mezzo_types::deliberate_bug::{Bug, is_on};
 
@@ -45,6 +46,8 @@ struct Container {
     limitation: Option<Limitation>,
     /// The termination message.
     report: Option<Vec<u8>>,
+    /// The result of the container's pause. It is not stored, because a restart ends the pause.
+    pause: Option<Pause>,
 }
 
 impl Containers {
@@ -150,6 +153,20 @@ impl Containers {
         }
     }
 
+    /// Returns the result of the container's pause, once that has ended.
+    pub(crate) fn pause(&self, id: &ContainerId) -> Option<Pause> {
+        self.by_id.get(id)?.pause
+    }
+
+    /// Records the result of a pause, and destroys the container if the pause has failed.
+    pub(super) fn end_pause(&mut self, id: &ContainerId, result: Pause, output: &mut Output) {
+        let Some(container) = self.by_id.get_mut(id) else { return };
+        container.pause = Some(result);
+        if result.failure.is_some() {
+            self.destroy(id, output);
+        }
+    }
+
     /// Adds a container, unless it is known already.
     pub(crate) fn add(&mut self, id: ContainerId, owner: ContainerOwner) {
         self.by_id.entry(id).or_insert(Container {
@@ -161,6 +178,7 @@ impl Containers {
             image: None,
             limitation: None,
             report: None,
+            pause: None,
         });
     }
 
@@ -183,6 +201,7 @@ impl Containers {
                 image: record.image,
                 limitation,
                 report: None,
+                pause: None,
             },
         );
     }

@@ -2,12 +2,14 @@
 
 use mezzo_agent_container::{CheckKind, CheckOutcome, CommandExit, LaunchStage};
 use mezzo_proto::v1;
+use mezzo_proto::v1::task_status::pause;
 use mezzo_types::Now;
 
 use super::{Failure, KillCause, Task, TaskKey};
 use crate::checks::CheckAction;
 use crate::core::Core;
 use crate::effect::Change;
+use crate::views;
 
 impl Core {
     /// Handles the start of a command task's container. `changes` are written to the checkpoint in
@@ -45,13 +47,20 @@ impl Core {
         stage: LaunchStage,
         failure: &Failure,
     ) {
-        let status = match self.tasks.get(key).and_then(Task::kill_cause) {
+        let mut status = match self.tasks.get(key).and_then(Task::kill_cause) {
             Some(KillCause::Requested | KillCause::Draining) => self.killed_during_launch(now, key),
             Some(KillCause::CompletionTime | KillCause::Unhealthy) | None => v1::TaskStatus {
                 program_not_found: (stage == LaunchStage::Program).then_some(true),
                 ..self.failure_status(now, key, failure)
             },
         };
+
+        let pause = if stage == LaunchStage::Pause {
+            Some(views::failed_pause(pause::Failure::NotFrozen))
+        } else {
+            self.tasks.get(key).and_then(Task::container).and_then(|id| self.containers.pause(id))
+        };
+        status.pause = pause.map(Box::new);
         self.end_task(now, key, status);
     }
 

@@ -1,14 +1,15 @@
 //! Translates the exit of a command into Mesos' states, reasons and messages.
 
-use mezzo_agent_container::{CommandExit, signal_name};
+use mezzo_agent_container::{CommandExit, signal_name, wants_termination_message};
 use mezzo_proto::v1;
 use mezzo_proto::v1::TaskState;
 use mezzo_proto::v1::framework_info::capability;
-use mezzo_proto::v1::task_status::{Reason, Source, Termination};
+use mezzo_proto::v1::task_status::{Pause, Reason, Source, Termination, pause};
 use mezzo_types::Now;
 
 use super::{Failure, KillCause, Task, TaskKey};
 use crate::core::Core;
+use crate::views;
 
 /// A decoded wait status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -108,13 +109,18 @@ impl Core {
 
         let container = self.tasks.get(key).and_then(Task::container);
         let limitation = container.and_then(|id| self.containers.limitation(id));
-        let mut status = match limitation {
+        let pause = self.pause_result(key);
+        let is_killed = self.tasks.get(key).is_some_and(Task::is_being_killed);
+
+        let mut status = match (limitation, pause.as_ref().and_then(views::pause_failure)) {
             // If the container exceeded a resource limit, report that as the cause of the exit,
             // even if the task was also being killed.
-            Some(limitation) => self.limitation_status(now, key, limitation),
-            None => self.exit_status(now, key, exit),
+            (Some(limitation), _) => self.limitation_status(now, key, limitation),
+            (None, Some(failure)) if !is_killed => self.failure_status(now, key, &failure),
+            (None, _) => self.exit_status(now, key, exit),
         };
-        status.data = container.and_then(|id| self.containers.report(id)).map(Into::into);
+        status.pause = pause.map(Box::new);
+        status.data = self.termination_message(key).map(Into::into);
 
         let oom = limitation.is_some_and(|limit| limit.reason == Reason::ContainerLimitationMemory);
         let (exit_code, signal) = match exit {
@@ -126,6 +132,23 @@ impl Core {
             status.termination = Some(Termination { exit_code, signal, oom: oom.then_some(true) });
         }
         status
+    }
+
+    /// Returns the result of the pause of a task whose command ran. A pause has held only if the
+    /// containerizer says so.
+    fn pause_result(&self, key: &TaskKey) -> Option<Pause> {
+        let task = self.tasks.get(key).filter(|task| views::has_pause(task.info()))?;
+        let reported = task.container().and_then(|id| self.containers.pause(id));
+        Some(reported.unwrap_or_else(|| views::failed_pause(pause::Failure::Interrupted)))
+    }
+
+    /// Returns the task's termination message. A restarted containerizer also reports the messages
+    /// of tasks that have not asked for that.
+    fn termination_message(&self, key: &TaskKey) -> Option<Vec<u8>> {
+        let task = self.tasks.get(key)?;
+        let container = task.container()?;
+        let is_wanted = wants_termination_message(task.info()) || container.parent().is_some();
+        if is_wanted { self.containers.report(container) } else { None }
     }
 
     fn exit_status(&self, now: Now, key: &TaskKey, exit: Option<Exit>) -> v1::TaskStatus {

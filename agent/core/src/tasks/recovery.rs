@@ -13,6 +13,8 @@
 //! | being killed | running | another SIGTERM, and the rest of the grace period |
 //! | being killed | not started | `TASK_KILLED`, `REASON_TASK_KILLED_DURING_LAUNCH` |
 //! | not ended | ended | the status that matches the exit |
+//!
+//! A pause does not survive the restart, so a task that asked for a pause is destroyed and fails.
 
 use std::collections::BTreeMap;
 
@@ -28,6 +30,7 @@ use crate::core::Core;
 use crate::effect::Change;
 use crate::identity::Startup;
 use crate::updates::{UpdateOwner, UpdateRecords};
+use crate::views;
 
 impl Core {
     pub(crate) fn recover_task(
@@ -98,6 +101,7 @@ impl Core {
         let Some(task) = self.tasks.get(key) else { return };
         let was_running = task.is_running();
         let killed = task.is_being_killed();
+        let has_lost_pause = views::has_pause(task.info());
 
         match state {
             ObservedState::NotStarted | ObservedState::Failed { .. } if was_running => {
@@ -133,6 +137,10 @@ impl Core {
                 self.recover_limitation(id, limitation);
                 self.container_exited(now, id, exit);
             }
+        }
+
+        if has_lost_pause {
+            self.containers.destroy(id, &mut self.output);
         }
     }
 

@@ -2,17 +2,20 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::time::Duration;
 
 use mezzo_proto::v1;
 use mezzo_proto::v1::volume::source::{Type, View, view};
 
 use super::volumes::normalized;
 use super::{ContainerError, ContainerRequest, FileRequest, VolumeRequest, VolumeSource};
-use crate::validate_id;
+use crate::{format_duration, validate_id};
 
 /// Maximum number of files of a delivery. The agent reads them all to tell whether they have
 /// changed.
 pub const DELIVERED_FILES_MAX: usize = 256;
+/// Maximum time for which a view can freeze other tasks.
+pub const PAUSE_MAX: Duration = Duration::from_mins(10);
 /// Permission bits of a delivered file that has no mode.
 const DEFAULT_MODE: u32 = 0o644;
 
@@ -25,6 +28,10 @@ pub struct ViewRequest {
     pub copy_image: bool,
     pub delivery: Option<DeliveryRequest>,
     pub overdraft: bool,
+    /// The view shows the volume's whole directory instead of `_data`.
+    pub whole: bool,
+    /// Maximum time for which the volume's other writers are frozen.
+    pub pause: Option<Duration>,
 }
 
 /// A validated [`view::Delivery`].
@@ -53,6 +60,10 @@ impl ViewRequest {
             "" => String::new(),
             path => path_in_volume("the subpath", path)?,
         };
+        if view.whole() && (!subpath.is_empty() || view.copy_image() || view.delivery.is_some()) {
+            let rule = "a whole view cannot have a subpath, copy_image or a delivery";
+            return Err(ContainerError::with_value("the view of", id, rule));
+        }
 
         Ok(ViewRequest {
             persistence_id: id.clone(),
@@ -60,8 +71,19 @@ impl ViewRequest {
             copy_image: view.copy_image(),
             delivery: view.delivery.as_ref().map(DeliveryRequest::parse).transpose()?,
             overdraft: view.overdraft(),
+            whole: view.whole(),
+            pause: view.pause.map(|time| parse_pause(id, time)).transpose()?,
         })
     }
+}
+
+fn parse_pause(id: &str, time: v1::DurationInfo) -> Result<Duration, ContainerError> {
+    let pause = u64::try_from(time.nanoseconds).map(Duration::from_nanos).unwrap_or_default();
+    if pause.is_zero() || pause > PAUSE_MAX {
+        let rule = format!("its pause must be above 0 and at most {}", format_duration(PAUSE_MAX));
+        return Err(ContainerError::with_value("the view of", id, rule));
+    }
+    Ok(pause)
 }
 
 impl DeliveryRequest {
@@ -204,6 +226,22 @@ mod tests {
             (vec![view("v", "", &["a"]), view("v", "", &["b"])], "a different delivery"),
         ] {
             let error = ContainerRequest::parse(Some(&container(views))).unwrap_err().to_string();
+            assert!(error.contains(expected), "{error}");
+        }
+    }
+
+    #[test]
+    fn rejects_whole_view_with_subpath_and_pause_out_of_range() {
+        let plain = View { persistence_id: "v".to_owned(), ..View::default() };
+        let pausing =
+            |nanoseconds| View { pause: Some(v1::DurationInfo { nanoseconds }), ..plain.clone() };
+        for (view, expected) in [
+            (View { whole: Some(true), subpath: Some("d".into()), ..plain.clone() }, "whole view"),
+            (pausing(-1), "above 0"),
+            (pausing(0), "above 0"),
+            (pausing(i64::MAX), "at most 10mins"),
+        ] {
+            let error = ViewRequest::parse(&view).unwrap_err().to_string();
             assert!(error.contains(expected), "{error}");
         }
     }

@@ -1,5 +1,6 @@
 //! Tasks that mount a volume without holding it.
 
+use mezzo_proto::v1::task_status::{Pause, pause};
 use mezzo_proto::v1::volume::source;
 
 use super::*;
@@ -95,4 +96,56 @@ fn viewed_volume_can_only_grow_even_after_a_restart() {
     let failed = Some(OperationState::OperationFailed);
     let states = [3, 4, 5, 6].map(|number| world.operation_state(number));
     assert_eq!(states, [finished, failed, failed, finished]);
+}
+
+/// Starts a task whose view asks for a pause, and returns its container.
+fn start_pausing(world: &mut World) -> mezzo_types::ContainerId {
+    let mut info = viewer("web", "v");
+    let source = info.container.as_mut().unwrap().volumes[0].source.as_mut().unwrap();
+    source.view.as_mut().unwrap().pause = Some(v1::DurationInfo { nanoseconds: 1 });
+
+    world.set_up_volume();
+    world.run(&info, framework(&[]));
+    let container = world.container_of("t");
+    world.started(&container);
+    container
+}
+
+fn is_destroying(world: &World) -> bool {
+    world.effects.iter().any(|effect| matches!(effect, Effect::Destroy { .. }))
+}
+
+#[test]
+fn task_finishes_only_if_its_pause_has_held() {
+    for (failure, state) in [
+        (None, v1::TaskState::TaskFinished),
+        (Some(pause::Failure::TimeOver.into()), v1::TaskState::TaskFailed),
+    ] {
+        let mut world = world();
+        let container = start_pausing(&mut world);
+        let result = Pause { duration: None, failure };
+
+        let ended = ContainerEvent::PauseEnded { container: container.clone(), result };
+        world.handle(Input::Container(ended));
+        assert_eq!(is_destroying(&world), failure.is_some());
+
+        world.exited(&container, 0);
+        let status = world.latest("t");
+        assert_eq!((status.state(), status.pause), (state, Some(result.into())));
+    }
+}
+
+#[test]
+fn restart_fails_a_task_with_a_pause() {
+    let mut world = world();
+    let container = start_pausing(&mut world);
+    let running = ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None };
+
+    world.restart(config_with_disk(), &[(&container, running)]);
+    assert!(is_destroying(&world));
+
+    world.exited(&container, 0);
+    let status = world.latest("t");
+    assert_eq!(status.state(), v1::TaskState::TaskFailed);
+    assert_eq!(status.pause.unwrap().failure(), pause::Failure::Interrupted);
 }

@@ -14,6 +14,7 @@ pub(super) fn volume(mount: &ProjectMount, launch: &Launch) -> v1::Volume {
         copy_image: Some(!mount.no_copy),
         delivery: mount.delivery.as_ref().map(delivery),
         overdraft: Some(mount.size.is_none()),
+        ..View::default()
     };
     let source = Source { r#type: Some(Type::View as i32), view: Some(view), ..Source::default() };
 
