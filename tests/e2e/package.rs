@@ -164,7 +164,7 @@ fn install_package(machine: &Machine) {
     }
     assert_eq!(machine.run_ok(&["systemd-analyze", "verify", SHUTDOWN]), "");
 
-    machine.run_ok(&["ldd", "/usr/lib/mezzo/libmezzo_jni.so"]);
+    machine.run_ok(&["ldd", "/usr/bin/mezzo-backup", "/usr/lib/mezzo/libmezzo_jni.so"]);
 }
 
 /// Starts the services. `systemctl` must return only once the daemons are ready, so the checks do

@@ -60,12 +60,14 @@ pub enum Cache {
     Disabled,
 }
 
-/// Builds `mezzo` and `mezzo-launcher`.
+/// Builds `mezzo`, `mezzo-backup` and `mezzo-launcher`.
 ///
 /// # Errors
 /// When the build fails.
 pub fn build_programs(cache: Cache) -> Result<()> {
-    build(&["build", "--package=mezzo", "--package=mezzo-agent-launcher"], cache)
+    let packages =
+        ["--package=mezzo", "--package=mezzo-agent-backup", "--package=mezzo-agent-launcher"];
+    build(&[&["build"], &packages[..]].concat(), cache)
 }
 
 /// Builds all programs, examples and tests.

@@ -33,6 +33,7 @@ use crate::metadata::Metadata;
 const PURE: &[&str] = &[
     "mezzo-types",
     "mezzo-authorization",
+    "mezzo-backups",
     "mezzo-free-text",
     "mezzo-limits",
     "mezzo-text",

@@ -4,6 +4,8 @@ use std::env::consts::ARCH;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use mezzo_restic::Source;
+
 /// Settings of [`Images`](crate::Images).
 #[derive(Debug, Clone, PartialEq)]
 pub struct ImagesConfig {
@@ -24,6 +26,10 @@ pub struct ImagesConfig {
     /// Source of App Container images: an absolute directory, or the beginning of an HTTP or HTTPS
     /// URL.
     pub appc_prefix: String,
+    /// The program `mezzo-backup`, for the image `builtin://backup`.
+    pub backup_program: PathBuf,
+    /// Source of restic for that image.
+    pub restic: Source,
     /// Fraction of the file system, from 0 to 1, that garbage collection keeps free. Once less is
     /// free, it frees one and a half times as much, but spares [`Recent`](crate::Recent) data.
     pub disk_headroom: f64,
@@ -58,6 +64,8 @@ impl ImagesConfig {
             hosts_dir: None,
             local_dirs: Vec::new(),
             appc_prefix: "https://".to_owned(),
+            backup_program: PathBuf::from("/usr/bin/mezzo-backup"),
+            restic: Source::default(),
             disk_headroom: 0.2,
             max_age: Duration::from_secs(30 * 24 * 3600),
             excluded_images: Vec::new(),

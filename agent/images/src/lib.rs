@@ -17,6 +17,7 @@
 //! | `layers/N/` | An unpacked layer; `layers/0` is reserved for the containerizer's own layer |
 //! | `blobs/` | Downloads that are incomplete or not unpacked yet |
 //! | `files/N` | A cached file |
+//! | `programs/` | restic, for the image `builtin://backup` |
 //!
 //! Data is synced before its record is written, and data without a record is deleted when the store
 //! opens. A crash or a power loss therefore never leaves a partial layer in use.
@@ -67,6 +68,7 @@ pub use images::Images;
 pub use local::LocalError;
 pub use lookups::{LookupLimits, NameResolver};
 pub use manifest::ManifestError;
+pub use mezzo_restic::Source as ResticSource;
 pub use mezzo_tls::https_config;
 pub use pull::{Progress, PullError, PullRequest};
 pub use reference::{Reference, ReferenceError};

@@ -7,7 +7,7 @@ use std::str::FromStr;
 use mezzo_types::{DOCKER_HUB, normalize_registry_host, split_registry_host};
 
 use crate::appc::{self, AppcName};
-use crate::builtin;
+use crate::builtin::Builtin;
 use crate::digest::Digest;
 
 pub(crate) const DEFAULT_TAG: &str = "latest";
@@ -26,7 +26,7 @@ const TAG_MAX: usize = 128;
 /// - `oci-archive:/FILE[:TAG][@DIGEST]`
 /// - `docker-archive:/FILE[:NAME:TAG][@DIGEST]`
 /// - `appc://NAME[,version=VERSION][,os=OS][,arch=ARCH][,id=ID][@DIGEST]`
-/// - `builtin://tar`
+/// - `builtin://tar` or `builtin://backup`
 ///
 /// If a reference has both a digest and a tag, the digest selects the image. `Display` prints the
 /// normalized form, which parses to an equal reference. A name without a host stays without one,
@@ -45,7 +45,7 @@ pub(crate) enum Location {
     DefaultRegistry { repository: String },
     Local { format: LocalFormat, path: String },
     Appc(AppcName),
-    Builtin,
+    Builtin(Builtin),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -126,8 +126,8 @@ impl Reference {
             _ => (text, None),
         };
 
-        if text == builtin::REFERENCE {
-            return Ok(Reference { location: Location::Builtin, tag: None, digest: None });
+        if let Some(image) = Builtin::parse(text) {
+            return Ok(Reference { location: Location::Builtin(image), tag: None, digest: None });
         }
         if let Some(name) = name.strip_prefix(appc::SCHEME) {
             let location = Location::Appc(AppcName::parse(name)?);
@@ -222,7 +222,7 @@ impl fmt::Display for Location {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = match self {
             Location::Appc(name) => return name.fmt(f),
-            Location::Builtin => return f.write_str(builtin::REFERENCE),
+            Location::Builtin(image) => return f.write_str(image.reference()),
             Location::Local { format, path } => return write!(f, "{}{path}", format.prefix()),
             Location::Registry { host, repository } => &format!("{host}/{repository}"),
             Location::DefaultRegistry { repository } => repository,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use mezzo_agent_containerizer::IMAGES;
 use mezzo_agent_containerizer::volumes::{AllowedHostPaths, VolumeDrivers, VolumeDriversError};
-use mezzo_agent_images::{ImagesConfig, Reference};
+use mezzo_agent_images::{ImagesConfig, Reference, ResticSource};
 use mezzo_types::format_duration;
 
 use super::DISK_WATCH_MIN;
@@ -58,6 +58,14 @@ pub struct ImageFlags {
     #[arg(value_name = "URL|DIRECTORY", default_value = "https://", value_parser = appc_prefix)]
     #[arg(help_heading = "Images and volumes")]
     pub appc_simple_discovery_uri_prefix: String,
+
+    /// Source of restic, which makes backups: the URL or the absolute path of conda-forge's
+    /// package, or the absolute path of restic 0.18 or later.
+    ///
+    /// The agent downloads the package for its first backup, and verifies its checksum.
+    #[arg(long, env = "MEZZO_RESTIC", value_name = "URL|FILE", default_value_t)]
+    #[arg(hide_env_values = true, help_heading = "Images and volumes")]
+    pub restic: ResticSource,
 
     /// Fraction of the work directory's disk, from 0 to 1, to keep free by removing unused images
     /// and cached files.
@@ -128,7 +136,7 @@ impl ImageFlags {
         file.drivers.mount_directories().chain([file.path.clone()]).collect()
     }
 
-    pub(crate) fn config(&self, work_dir: &Path) -> ImagesConfig {
+    pub(crate) fn config(&self, work_dir: &Path, launcher: &Path) -> ImagesConfig {
         let default = ImagesConfig::new(work_dir.join(IMAGES));
         ImagesConfig {
             default_registry: self
@@ -140,6 +148,8 @@ impl ImageFlags {
             hosts_dir: Some(self.registry_hosts_dir.clone()),
             local_dirs: self.image_local_dirs.clone(),
             appc_prefix: self.appc_simple_discovery_uri_prefix.clone(),
+            backup_program: launcher.with_file_name("mezzo-backup"),
+            restic: self.restic.clone(),
             disk_headroom: self.image_disk_headroom,
             max_age: self.image_max_age,
             excluded_images: self.excluded_images.clone(),
@@ -148,7 +158,7 @@ impl ImageFlags {
     }
 
     /// Returns the name and the value of each flag, for `/flags`.
-    pub(super) fn flag_values(&self) -> [(&'static str, Option<String>); 12] {
+    pub(super) fn flag_values(&self) -> [(&'static str, Option<String>); 13] {
         let text = |path: &PathBuf| path.display().to_string();
         let list = |items: &[String]| (!items.is_empty()).then(|| items.join(","));
         [
@@ -160,6 +170,7 @@ impl ImageFlags {
                 "appc_simple_discovery_uri_prefix",
                 Some(self.appc_simple_discovery_uri_prefix.clone()),
             ),
+            ("restic", Some(self.restic.redacted())),
             ("image_disk_headroom", Some(self.image_disk_headroom.to_string())),
             ("image_max_age", Some(format_duration(self.image_max_age))),
             ("excluded_images", list(&self.excluded_images)),

@@ -17,6 +17,7 @@ const PORTABLE: &[&str] = &[
     "mezzo-apps-notifications",
     "mezzo-atomic-file",
     "mezzo-authorization",
+    "mezzo-backups",
     "mezzo-discovery",
     "mezzo-enrollment",
     "mezzo-health",

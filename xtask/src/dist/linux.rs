@@ -17,8 +17,12 @@ const COMPLETIONS: &[(&str, &str)] = &[
 ];
 
 /// Results of the build, and the directories where they are installed.
-const BINARIES: &[(&str, &str)] =
-    &[("mezzo", "usr/bin"), ("mezzo-launcher", "usr/bin"), ("libmezzo_jni.so", "usr/lib/mezzo")];
+const BINARIES: &[(&str, &str)] = &[
+    ("mezzo", "usr/bin"),
+    ("mezzo-backup", "usr/bin"),
+    ("mezzo-launcher", "usr/bin"),
+    ("libmezzo_jni.so", "usr/lib/mezzo"),
+];
 
 /// Files of the repository, and where they are installed.
 const FILES: &[(&str, &str)] = &[

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::{Pull, PullError, Reporter};
 use crate::appc::AppcImage;
-use crate::builtin;
+use crate::builtin::Recipe;
 use crate::config::ImagesConfig;
 use crate::digest::Digest;
 use crate::image_config::{ImageConfig, LayerIds};
@@ -22,6 +22,7 @@ pub(super) enum Source {
     Registry { repository: Arc<Repository>, manifest: Vec<u8> },
     Local(LocalImage),
     Appc(AppcImage),
+    Builtin(Recipe),
 }
 
 /// The configuration and the list of layers of an image that is not stored yet.
@@ -70,7 +71,7 @@ impl Source {
                 Ok(Source::Local(blocking(open).await?))
             }
             Location::Appc(name) => Ok(Source::Appc(AppcImage::open(pull, &name).await?)),
-            Location::Builtin => Ok(Source::Appc(blocking(builtin::assemble).await?)),
+            Location::Builtin(image) => Ok(Source::Builtin(image.open(&config).await?)),
             Location::Local { format, path } => {
                 let open = move || LocalImage::open(&config, format, Path::new(&path), &reference);
                 Ok(Source::Local(blocking(open).await?))
@@ -83,6 +84,7 @@ impl Source {
             Source::Registry { manifest, .. } => Digest::of(manifest),
             Source::Local(image) => image.digest,
             Source::Appc(image) => image.ids.diff_id,
+            Source::Builtin(recipe) => recipe.digest,
         }
     }
 
@@ -98,9 +100,9 @@ impl Source {
                 };
                 (repository.document(&config).await?, layers.into_iter().map(source).collect())
             }
-            Source::Appc(AppcImage { archive, ids, config }) => {
-                let steps = vec![Step { ids, source: LayerSource::Appc { archive } }];
-                return Ok(PullPlan { config, steps });
+            Source::Appc(image) => return Ok(PullPlan::of_archive(image)),
+            Source::Builtin(recipe) => {
+                return Ok(PullPlan::of_archive(blocking(move || recipe.assemble()).await?));
             }
             Source::Local(LocalImage { files, config, layers, .. }) => {
                 let files = Arc::new(files);
@@ -134,6 +136,10 @@ async fn select_manifest(
 }
 
 impl PullPlan {
+    fn of_archive(AppcImage { archive, ids, config }: AppcImage) -> PullPlan {
+        PullPlan { config, steps: vec![Step { ids, source: LayerSource::Appc { archive } }] }
+    }
+
     pub(super) fn chain_ids(&self) -> Vec<Digest> {
         self.steps.iter().map(|step| step.ids.chain_id).collect()
     }
