@@ -74,7 +74,7 @@ fn activity(status: &AppStatus) -> Option<&'static str> {
         _ if status.unknown > 0 => "degraded",
         _ if status.waiting.is_some() => "waiting",
         Some(_) => "deploying",
-        None if status.crash_warning.is_some() => "degraded",
+        None if status.crash_warning.is_some() || status.route_warning.is_some() => "degraded",
         None => return None,
     })
 }
@@ -216,6 +216,7 @@ fn details(status: &AppStatus) -> Option<String> {
     (unknown_instances(status))
         .or_else(|| status.cleanup_warning.clone())
         .or_else(|| status.crash_warning.as_ref().map(|_| "keeps crashing".to_owned()))
+        .or_else(|| status.route_warning.as_ref().map(|_| "a route fails".to_owned()))
         .or_else(|| (unhealthy > 0).then(|| format!("{unhealthy} unhealthy")))
 }
 

@@ -59,7 +59,7 @@ function appState(status: AppStatus): [Tone, string] {
   if (deployment?.state === "awaitingPromotion") return ["busy", "Canary"];
   if (waiting) return ["warning", ready > 0 && ready < target ? "Degraded" : "Waiting"];
   if (deployment) return ["busy", "Deploying"];
-  if (status.crashWarning) return ["warning", "Degraded"];
+  if (status.crashWarning || status.routeWarning) return ["warning", "Degraded"];
   if (status.sleeping) return ["idle", "Sleeping"];
   if (status.completed && target === 0) return ["good", "Completed"];
   if (app.instances === 0) return ["idle", "Suspended"];

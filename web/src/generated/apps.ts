@@ -95,6 +95,7 @@ export type AppStatus = {
   lastFailure: TaskFailure | null;
   routerPort: number | null;
   routes?: Array<AppRoute>;
+  routeWarning?: string;
   lastRun: Run | null;
   nextRunAt: Timestamp | null;
 };

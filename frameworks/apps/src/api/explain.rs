@@ -9,6 +9,7 @@ use mezzo_sdk::v1::master::{Claim, ExplainResponse};
 
 use super::{ApiError, Call, Permissions, Reply, response};
 use crate::leader::Handle;
+use crate::view::RouteView;
 
 pub(super) async fn explain(leader: &Handle, call: Call) -> Reply {
     let may_name_frameworks = call.caller.may_all(Action::ViewFrameworks);
@@ -23,9 +24,10 @@ pub(super) async fn explain(leader: &Handle, call: Call) -> Reply {
         let asks_master = core.waits_for_offers(&app.id) && state.master.is_some();
         let framework =
             if asks_master { core.framework_id().map(ToString::to_string) } else { None };
-        Ok::<_, ApiError>((explanation, framework, app.role.clone()))
+        let route_warning = RouteView::new(state).warning(&app.id);
+        Ok::<_, ApiError>((explanation, framework, app.role.clone(), route_warning))
     });
-    let (mut explanation, framework, role) = reading.await??;
+    let (mut explanation, framework, role, route_warning) = reading.await??;
 
     // The masters' ACLs may deny the question; the core's explanation is then all there is.
     if let Some(framework) = framework
@@ -48,6 +50,9 @@ pub(super) async fn explain(leader: &Handle, call: Call) -> Reply {
         }
     }
 
+    if let Some(warning) = route_warning {
+        explanation.summary = format!("{}; {warning}", explanation.summary);
+    }
     Ok(response::json(&explanation))
 }
 

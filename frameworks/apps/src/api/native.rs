@@ -219,15 +219,18 @@ pub(super) fn page(state: &State, call: &Call) -> Reply {
         wants_jobs.is_none_or(|jobs| jobs == app.mezzo.job.is_some())
             && app.id.as_str().contains(&text)
     });
+
+    let routes = RouteView::new(state);
     if call.parameter("order").is_some_and(|order| order == "attention") {
         let core = &state.core;
         let now = state.now();
         matches.sort_by_cached_key(|app| {
-            Reverse((core.is_down(now, app), core.needs_attention(&app.id), app.version))
+            let needs_attention =
+                core.needs_attention(&app.id) || routes.warning(&app.id).is_some();
+            Reverse((core.is_down(now, app), needs_attention, app.version))
         });
     }
 
-    let routes = RouteView::new(state);
     let apps = matches.iter().skip(first).take(AppPage::SIZE).filter_map(|app| {
         Some(AppStatus { instances: Vec::new(), ..status(state, call, &routes, &app.id)? })
     });
@@ -247,6 +250,7 @@ fn status(state: &State, call: &Call, routes: &RouteView<'_>, id: &PathId) -> Op
         deployment,
         router_port: routes.http_port(),
         routes: routes.of_app(id),
+        route_warning: routes.warning(id),
         ..status
     })
 }

@@ -8,7 +8,7 @@ use mezzo_apps_model::api::AppRoute;
 use mezzo_apps_model::certificates::{CertificateState, CertificateStatus};
 use mezzo_apps_model::routing::{RouteStatus, RouterStatus};
 use mezzo_apps_model::{PathId, Route, RouteKey, RouteProtocol};
-use mezzo_router_protocol::{Report, RouterInfo, Traffic};
+use mezzo_router_protocol::{BrokenPath, Report, RouterInfo, Traffic};
 use mezzo_scheduler_shell::join_host_port;
 use tokio::time::Instant;
 
@@ -126,6 +126,17 @@ impl RouteView<'_> {
         routes.collect()
     }
 
+    /// Returns a sentence about the first route whose clients fail on all routers, although the
+    /// app has a ready instance.
+    pub(crate) fn warning(&self, id: &PathId) -> Option<String> {
+        let core = &self.state.core;
+        let (route, cause) = (core.catalog().published_routes(id))
+            .find_map(|route| Some((route, self.cause_of_outage(id, route)?)))?;
+
+        let url = self.status(route, self.certificate(route), Vec::new()).url;
+        (core.ready_count(id) > 0).then(|| format!("requests to {url} fail, because {cause}"))
+    }
+
     /// Returns the routes of these apps with their backends and their traffic. A shared route
     /// appears once.
     pub(crate) fn of_apps<'b>(&self, ids: impl Iterator<Item = &'b PathId>) -> Vec<RouteStatus> {
@@ -158,17 +169,13 @@ impl RouteView<'_> {
         let catalog = self.state.core.catalog();
         let mut statuses = Vec::new();
         for route in catalog.published_routes(id) {
-            let certificate = if route.protocol.uses_tls() {
-                self.state.certificates.status(&route.host, self.state.now().into())
-            } else {
-                None
-            };
+            let certificate = self.certificate(route);
             let problems = self.problems(route, certificate.as_ref());
 
             let mut status = self.status(route, certificate, problems);
             status.switching = catalog.is_switching(id, &status.key);
             status.unreached = self.is_unreached(&status.key);
-            if status.unreached {
+            if status.unreached || self.broken_path(id, route).is_some() {
                 status.problems.push(self.describe_unreached(id, route));
             }
             status.failed = self.has_failed(route, &status);
@@ -217,6 +224,13 @@ impl RouteView<'_> {
         }
     }
 
+    fn certificate(&self, route: &Route) -> Option<CertificateStatus> {
+        if !route.protocol.uses_tls() {
+            return None;
+        }
+        self.state.certificates.status(&route.host, self.state.now().into())
+    }
+
     fn connected(&self) -> impl Iterator<Item = &RouterInfo> {
         self.routers.iter().filter(|status| status.connected).map(|status| &status.router)
     }
@@ -239,6 +253,30 @@ impl RouteView<'_> {
 
     fn is_unreached(&self, key: &RouteKey) -> bool {
         self.unreached.get(key).is_some_and(|count| *count >= self.probing_routers)
+    }
+
+    /// Returns a path that shows that no connected router reaches an instance of a route. Unlike
+    /// `unreached`, it ignores the first seconds of an instance, and also covers later failures.
+    fn broken_path(&self, id: &PathId, route: &Route) -> Option<&BrokenPath> {
+        // The backends take time to list, and normally no path is broken.
+        if self.routers.iter().all(|status| status.broken_paths.is_empty()) {
+            return None;
+        }
+
+        let key = route.key();
+        let rules = endpoints::rules(&self.state.core, id);
+        let rule = rules.iter().find(|rule| rule.key == key)?;
+        broken_for_all(&self.routers, &rule.backends)
+    }
+
+    fn cause_of_outage(&self, id: &PathId, route: &Route) -> Option<String> {
+        if self.is_unserved(route) {
+            return self.failures_of(route).into_iter().next();
+        }
+
+        // The routers attribute a shared route to its first app.
+        let path = BrokenPath { app: id.into(), ..self.broken_path(id, route)?.clone() };
+        Some(format!("{}; {}", self.describe_unreached(id, route), path.remedy()))
     }
 
     fn describe_unreached(&self, id: &PathId, route: &Route) -> String {
@@ -295,6 +333,21 @@ impl RouteView<'_> {
     }
 }
 
+/// Returns a broken path to one of the `backends`, if the clients of each connected router fail on
+/// such a path.
+fn broken_for_all<'a>(routers: &'a [RouterStatus], backends: &[String]) -> Option<&'a BrokenPath> {
+    let fails_route = |path: &&BrokenPath| {
+        let mut addresses = path.ports.iter().map(|port| format!("{}:{port}", path.host));
+        path.fails_clients && addresses.any(|address| backends.contains(&address))
+    };
+
+    let mut found = None;
+    for status in routers.iter().filter(|status| status.connected) {
+        found = Some(status.broken_paths.iter().find(fails_route)?);
+    }
+    found
+}
+
 /// Returns the first problem of a route, together with its effect on a switch to HTTPS.
 fn main_problem(status: &RouteStatus) -> Option<String> {
     match &status.problems[..] {
@@ -324,6 +377,37 @@ fn url(route: &Route, router: &RouterInfo, has_certificate: bool) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn route_is_broken_only_if_the_clients_of_all_connected_routers_fail() {
+        let router = |port, fails_clients| RouterStatus {
+            router: RouterInfo::default(),
+            connected: true,
+            problems: Vec::new(),
+            overloads: Vec::new(),
+            broken_paths: vec![BrokenPath {
+                app: "/web".into(),
+                host: "192.0.2.1".to_owned(),
+                ports: [port].into(),
+                refused: true,
+                fails_clients,
+            }],
+        };
+        let failing = router(31000, true);
+        let working = RouterStatus { broken_paths: Vec::new(), ..failing.clone() };
+        let silent = RouterStatus { connected: false, ..working.clone() };
+        let backends = ["192.0.2.1:31000".to_owned()];
+
+        for (routers, is_broken) in [
+            (vec![failing.clone(), silent.clone()], true),
+            (vec![failing, working], false),
+            (vec![silent], false),
+            (vec![router(31000, false)], false),
+            (vec![router(31001, true)], false),
+        ] {
+            assert_eq!(broken_for_all(&routers, &backends).is_some(), is_broken, "{routers:?}");
+        }
+    }
 
     #[test]
     fn urls_have_the_ports_that_clients_need() {

@@ -68,6 +68,29 @@ fn new_routes_work_after_wait_and_restart_no_instance() {
 }
 
 #[test]
+fn app_is_degraded_while_no_router_reaches_its_route() {
+    let fixture = Fixture::start();
+    let gate = fixture.scratch_path("listen");
+    fixture.cli(&format!(
+        "app create web --ports 1 --route web.test --no-health-check --wait -- \
+         until [ -e {gate} ]; do sleep 0.1; done; {WEB_SERVER}"
+    ));
+    let wait_for_state = |state: &str| {
+        wait(state, || (fixture.cli_json("app ls")[0]["state"] == state).then_some(()));
+    };
+
+    assert_eq!(routed(fixture.marathon.router_address(), "web.test"), None);
+    wait_for_state("degraded");
+    let explanation = fixture.cli("app explain web");
+    assert!(explanation.contains("; make /web listen on its port"), "{explanation}");
+    let report = String::from_utf8(fixture.try_cli("status").stdout).unwrap();
+    assert!(report.contains("1 degraded (/web)"), "{report}");
+
+    std::fs::write(gate, "").unwrap();
+    wait_for_state("running");
+}
+
+#[test]
 fn labels_publish_only_the_unprotected_apps_of_the_haproxy_group() {
     let fixture = Fixture::start_with(Options::default(), &["--haproxy-group=external"]);
     assert!(fixture.cli("cluster router --tcp-ports 1024-65535").contains("-8079,8081-"));

@@ -1,6 +1,6 @@
 //! A developer publishes the services of Compose files on a joined cluster.
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use mezzo_tests_harness::{Machine, Reply, Visitors, http_request, retry};
 
 use crate::compose::checkout::Checkout;
@@ -98,7 +98,13 @@ fn route_gets_a_certificate_and_loses_no_request_in_an_update() -> Result<()> {
         let error = shop.apply(&["--route=db", "--route-rm=web"]).unwrap_err().to_string();
         assert_contains(&error, "no instance accepts connections on its port 5432");
         assert_eq!(get(&shop.laptop, &router, host)?.status, 404);
-        Ok(())
+
+        // No client has tried the route.
+        retry("the warning about the route", || {
+            let explanation = shop.laptop.run(&words("app explain /shop/db"))?;
+            ensure!(explanation.contains("make /shop/db listen on its port"), "{explanation}");
+            Ok(())
+        })
     })
 }
 

@@ -259,6 +259,7 @@ impl Scheduler {
             }),
             router_port: None,
             routes: Vec::new(),
+            route_warning: None,
             last_run: self.runs(id).last().cloned(),
             next_run_at: workload.and_then(Workload::next_run),
         })
