@@ -3,6 +3,8 @@
 
 mod acme;
 mod apply;
+mod backup;
+pub(crate) mod backup_facts;
 mod client;
 mod compose;
 mod defaults;
@@ -33,22 +35,25 @@ mod volumes;
 
 use mezzo_apps_model::PathId;
 use mezzo_apps_model::api::{Apply, ApplyMode, Restart};
+use serde_json::Value;
 
 pub(crate) use self::acme::{AcmeArguments, acme};
+pub(crate) use self::backup::{AgentSets, StorageArguments, backup_storage};
 use self::client::{Client, SchedulerFlag};
 use self::defaults::{Defaults, RelativeId};
 use self::deploy::{DeployFlags, ValueFlags, WaitFlags};
 pub(crate) use self::domains::{DomainArguments, domain};
 pub(crate) use self::drain::warn_about_quota_limits;
-use self::flags::{Draft, NetworkFlags, ServiceFlags, TaskFlags};
+use self::flags::{BackupFlags, Draft, NetworkFlags, ServiceFlags, TaskFlags};
 pub(crate) use self::job::{JobArguments, job};
 pub(crate) use self::journal::{EventsArguments, events};
-pub(crate) use self::list::{AppRow, readiness};
+pub(crate) use self::list::{AppRow, now, readiness};
 pub(crate) use self::logs::{app_of, short_task_id};
 pub(crate) use self::notify::{NotifyArguments, notify};
 use self::project::{MessageFlag, PullFlag};
 pub(crate) use self::routes::settings::{RouterSettingsArguments, router_settings};
 pub(crate) use self::routes::{RoutesArguments, routes};
+pub(crate) use self::secret::input::read as read_secret;
 pub(crate) use self::secret::{SecretArguments, default_role_of_apps, secret, service_references};
 pub(crate) use self::tasks::{AppTasks, instance_of};
 use crate::arguments::Global;
@@ -144,6 +149,8 @@ enum AppCommand {
     #[command(subcommand)]
     Volumes(volumes::VolumesCommand),
     #[command(flatten)]
+    Data(backup::DataCommand),
+    #[command(flatten)]
     Common(CommonCommand),
 }
 
@@ -228,6 +235,8 @@ struct Definition<F: clap::Args> {
     network: NetworkFlags,
     #[command(flatten)]
     specific: F,
+    #[command(flatten)]
+    backup: BackupFlags,
 }
 
 impl<F: clap::Args> Definition<F> {
@@ -238,27 +247,63 @@ impl<F: clap::Args> Definition<F> {
         mode: ApplyMode,
         write: fn(&F, &mut Draft),
     ) -> Result<(), Failure> {
-        let id = match mode {
-            ApplyMode::Update => self.app.find(client).await?,
-            _ => self.app.id(client)?,
+        let definition = if mode == ApplyMode::Update {
+            self.patch(client, write).await?
+        } else {
+            let defaults = self.task.defaults(&self.app.id(client)?, &client.global)?;
+            let mut draft = self.fill_in(client, defaults, write).await?;
+            Defaults::of(&client.global).fill_in(&mut draft.changes);
+            draft.into_json()
         };
-        let mut draft = match mode {
-            ApplyMode::Update => Draft::update(client.status(&id).await?.app),
-            _ => self.task.defaults(&id, &client.global)?,
+        deploy::apply(client, Apply { definition, mode, ..Apply::default() }, &self.deploy).await
+    }
+
+    /// Returns the merge patch for an app, or a list of patches for the backups of a project.
+    async fn patch(&self, client: &Client, write: fn(&F, &mut Draft)) -> Result<Value, Failure> {
+        let id = self.app.find(client).await?;
+        let project = if self.backup.are_given() { client.as_project(&id).await? } else { None };
+        let Some(project) = project else {
+            let draft = Draft::update(client.status(&id).await?.app);
+            return Ok(self.fill_in(client, draft, write).await?.into_json());
         };
 
+        let mut patches = Vec::new();
+        let apps = client.members(&project).await?.into_iter().map(|status| status.app);
+        for app in apps.filter(|app| self.backup.concern(app)) {
+            let mut draft = Draft::update(app.clone());
+            self.backup.write(&mut draft)?;
+            let patch = draft.into_json();
+
+            if self.fill_in(client, Draft::update(app), write).await?.into_json() != patch {
+                return Err(Failure::new(format!(
+                    "{id} is a project, which takes only the flags of backups"
+                ))
+                .hint("give the other flags to one of its apps"));
+            }
+            patches.push(patch);
+        }
+
+        if patches.is_empty() {
+            return Err(Failure::new(format!("{id} has no app whose backups these flags change"))
+                .hint("--backup CRON gives a schedule to the apps that write to volumes"));
+        }
+        Ok(patches.into())
+    }
+
+    async fn fill_in(
+        &self,
+        client: &Client,
+        mut draft: Draft,
+        write: fn(&F, &mut Draft),
+    ) -> Result<Draft, Failure> {
         self.task.write(&mut draft)?;
         self.network.write(&mut draft);
         draft.defaults_to_cluster =
             draft.prefers_cluster_network() && client.network(&PathId::root()).await?.enabled;
         write(&self.specific, &mut draft);
+        self.backup.write(&mut draft)?;
         self.network.check_update(&draft)?;
-
-        if mode != ApplyMode::Update {
-            Defaults::of(&client.global).fill_in(&mut draft.changes);
-        }
-        let request = Apply { definition: draft.into_json(), mode, ..Apply::default() };
-        deploy::apply(client, request, &self.deploy).await
+        Ok(draft)
     }
 }
 
@@ -303,6 +348,7 @@ pub(crate) async fn app(global: &Global, arguments: AppArguments) -> Result<u8, 
             deploy::promote(client, &app.find(client).await?, &wait).await
         }
         AppCommand::Volumes(command) => volumes::run(client, command).await,
+        AppCommand::Data(command) => backup::run(client, command).await,
         AppCommand::Common(command) => common(client, command).await,
     };
     result.map(|()| 0)

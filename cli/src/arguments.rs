@@ -25,6 +25,7 @@ use crate::app::{
     AppArguments, DomainArguments, EventsArguments, JobArguments, NotifyArguments, RoutesArguments,
     SecretArguments,
 };
+use crate::backup::BackupArguments;
 use crate::client::context::{ContextCommand, ContextName, LeadersFile};
 use crate::cluster::admin::{DrainArguments, MaintenanceCommand, QuotaCommand, WeightsCommand};
 use crate::cluster::can_i::CanIArguments;
@@ -218,6 +219,8 @@ pub(crate) enum Command {
     Domain(DomainArguments),
     /// Store passwords, keys and registry logins for tasks.
     Secret(SecretArguments),
+    /// Choose the storage for backups. `mezzo app` makes and restores them.
+    Backup(BackupArguments),
     /// Send failures and other events to a chat or another webhook.
     Notify(NotifyArguments),
     /// Operate stateful services, such as Kafka, Cassandra and MySQL.

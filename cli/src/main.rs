@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `arguments` | definition of the command line |
 //! | `app` | `mezzo app`, `mezzo job`, `mezzo routes`, `mezzo domain`, `mezzo secret` |
+//! | `backup` | `mezzo backup` |
 //! | `service` | `mezzo service` |
 //! | `task` | running, inspecting and changing tasks |
 //! | `cluster` | setting up and operating a cluster |
@@ -20,6 +21,7 @@
 
 mod app;
 mod arguments;
+mod backup;
 mod client;
 mod cluster;
 #[cfg(feature = "daemons")]
@@ -136,6 +138,7 @@ async fn dispatch(
         Command::Routes(arguments) => app::routes(global, arguments).await,
         Command::Domain(arguments) => app::domain(global, arguments).await,
         Command::Secret(arguments) => app::secret(global, arguments).await,
+        Command::Backup(arguments) => backup::backup(global, arguments).await,
         Command::Notify(arguments) => app::notify(global, arguments).await,
         Command::Service(arguments) => service::service(global, arguments).await,
         Command::Run(arguments) => return task::run::run(global, arguments).await,

@@ -20,6 +20,14 @@ groups:
         expr: >-
           max without (instance, job) (mezzo_marathon_app_volume)
           or (mezzo:app_volume unless on () mezzo_marathon_elected == 1)
+      - record: mezzo:backup_failing
+        expr: >-
+          max without (instance, job) (mezzo_marathon_backup_failing)
+          or (mezzo:backup_failing unless on () mezzo_marathon_elected == 1)
+      - record: mezzo:backup_success_timestamp_seconds
+        expr: >-
+          max without (instance, job) (mezzo_marathon_backup_success_timestamp_seconds)
+          or (mezzo:backup_success_timestamp_seconds unless on () mezzo_marathon_elected == 1)
       - record: mezzo:service_problem
         expr: >-
           max without (instance, job) (mezzo_services_problem)
@@ -77,6 +85,18 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The job {{ $labels.app }} did not run on time. Run: mezzo events {{ $labels.app }}"
+      - alert: MezzoBackupFailing
+        # The value is the age of the last good backup, or 0 without a backup.
+        expr: >-
+          (time() - mezzo:backup_success_timestamp_seconds and mezzo:backup_failing == 1)
+          or (mezzo:backup_failing == 1) * 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            The backup of {{ $labels.volumes }} of {{ $labels.owner }} failed or is overdue.
+            {{ if $value }}The last good backup is {{ $value | humanizeDuration }} old{{ else }}No backup exists{{ end }}.
+            Run: mezzo status
       - alert: MezzoVolumeCannotGrow
         # The window bridges the time in which a new leader has not read the disks yet.
         expr: max without (instance, job) (last_over_time(mezzo_marathon_volume_growth_refused[2m])) == 1
@@ -175,6 +195,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The master {{ $labels.instance }} is down. Run: mezzo masters"
+      - alert: MezzoMastersBackupOverdue
+        # The window bridges a failover of the app scheduler.
+        expr: min(last_over_time(mezzo_marathon_masters_backup_overdue[5m])) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "The backup of the masters' state is overdue. Run: mezzo status"
       - alert: MezzoTargetDown
         expr: up{job=~"mezzo-(agent|apps|services|routers)"} == 0
         for: 5m

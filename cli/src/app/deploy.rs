@@ -57,6 +57,14 @@ impl DeployFlags {
 }
 
 impl WaitFlags {
+    pub(super) fn is_given(&self) -> bool {
+        self.wait
+    }
+
+    pub(super) fn has_timeout(&self) -> bool {
+        self.wait_timeout.is_some()
+    }
+
     /// Runs `waiting` if the flags ask for that.
     pub(super) async fn run(
         &self,

@@ -2,6 +2,7 @@
 //! scheduler validates the definition that they produce.
 
 mod autoscale;
+mod backup;
 mod container;
 mod draft;
 mod files;
@@ -20,6 +21,7 @@ use std::time::Duration;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 
+pub(super) use self::backup::{BACKUP_MODES, BackupFlags};
 pub(super) use self::draft::Draft;
 pub(super) use self::job::JobFlags;
 pub(super) use self::network::NetworkFlags;
@@ -27,7 +29,7 @@ pub(super) use self::service::ServiceFlags;
 pub(super) use self::task::TaskFlags;
 
 /// Returns a parser that accepts the names in `choices`, and lists them in the help.
-fn one_of<T: Copy + Send + Sync>(
+pub(super) fn one_of<T: Copy + Send + Sync>(
     choices: &'static [(&str, T)],
 ) -> impl TypedValueParser<Value = T> {
     PossibleValuesParser::new(choices.iter().map(|(name, _)| *name)).try_map(|given| {

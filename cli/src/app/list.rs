@@ -252,7 +252,7 @@ pub(super) fn relative(time: Timestamp) -> String {
     }
 }
 
-fn now() -> Timestamp {
+pub(crate) fn now() -> Timestamp {
     Timestamp::default().plus(UNIX_EPOCH.elapsed().unwrap_or_default())
 }
 

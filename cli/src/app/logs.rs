@@ -144,7 +144,7 @@ pub(super) async fn tasks_of(client: &Client, id: &PathId) -> Result<Vec<Task>, 
     Ok(family.among(&client.global.connect().await?.tasks().await?))
 }
 
-async fn framework_id(client: &Client) -> Result<FrameworkId, Failure> {
+pub(super) async fn framework_id(client: &Client) -> Result<FrameworkId, Failure> {
     let info: SchedulerInfo = client.get("/v2/info").await?;
     Ok(FrameworkId { value: info.framework_id.unwrap_or_default() })
 }

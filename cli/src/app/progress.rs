@@ -345,7 +345,7 @@ fn counts<const N: usize>(counts: [(usize, &str); N]) -> String {
 }
 
 /// Prints each fact about an app once, with the elapsed time.
-struct Lines {
+pub(super) struct Lines {
     start: Instant,
     /// The latest failure, progress and reason for waiting of each app.
     printed: BTreeMap<PathId, [Option<String>; 3]>,
@@ -355,7 +355,7 @@ struct Lines {
 }
 
 impl Lines {
-    fn new() -> Lines {
+    pub(super) fn new() -> Lines {
         Lines { start: Instant::now(), printed: BTreeMap::new(), silent_since: BTreeMap::new() }
     }
 
@@ -392,7 +392,7 @@ impl Lines {
         }
     }
 
-    fn print(&self, text: &str) {
+    pub(super) fn print(&self, text: &str) {
         note(&format!("{:6.1}s  {text}", self.start.elapsed().as_secs_f64()));
     }
 }

@@ -5,13 +5,14 @@ use std::collections::BTreeSet;
 use hyper::{Method, StatusCode};
 use mezzo_apps_model::PathId;
 use mezzo_apps_model::api::{AppStatus, VolumeState};
+use mezzo_apps_model::backup::SetBackups;
 use mezzo_apps_model::project::{Project, Release};
 use serde::Serialize;
 
 use super::client::{Client, RequestError};
 use super::deploy::{self, DeployFlags, Started};
 use super::list::{self, or_dash, relative, word};
-use super::{show, volumes};
+use super::{backup_facts, show, volumes};
 use crate::output::failure::Failure;
 use crate::output::{self, Row, terminal};
 
@@ -46,10 +47,13 @@ struct ProjectStatus<'a> {
     id: &'a PathId,
     release: Option<&'a Release>,
     apps: &'a [AppStatus],
+    backups: &'a [SetBackups],
 }
 
 pub(super) async fn show(client: &Client, project: &Project) -> Result<(), Failure> {
     let apps = client.members(project).await?;
+    let mut backups = backup_facts::fetch(client, &project.id).await?;
+    backups.retain(|backups| backups.set.apps.iter().any(|app| project.holds(app)));
     let release = project.releases.first();
 
     let mut facts = vec![("Project:", project.id.to_string())];
@@ -77,11 +81,13 @@ pub(super) async fn show(client: &Client, project: &Project) -> Result<(), Failu
     for stay in apps.iter().flat_map(|status| &status.stayed) {
         facts.push(("Stayed:", stay.summary.clone()));
     }
+    facts.extend(backup_facts::facts(&backups));
 
     let lines =
         facts.iter().map(|(label, value)| format!("{label:<14}{}\n", terminal::escape_name(value)));
     let text = format!("{}\n{}", String::from_iter(lines), list::tables(&apps));
-    show::print(client, &ProjectStatus { id: &project.id, release, apps: &apps }, &text)
+    let status = ProjectStatus { id: &project.id, release, apps: &apps, backups: &backups };
+    show::print(client, &status, &text)
 }
 
 pub(super) fn versions(client: &Client, project: &Project) -> Result<(), Failure> {

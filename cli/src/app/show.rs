@@ -6,6 +6,7 @@ use mezzo_apps_model::api::{
     AgentReason, AppStatus, AutoscaleStatus, Explanation, Instance, NameStatus, NetworkStatus,
     PREFIX, Rebalance, ScalingDecision,
 };
+use mezzo_apps_model::backup::SetBackups;
 use mezzo_apps_model::{App, PathId};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -13,7 +14,7 @@ use serde_json::{Value, json};
 use super::client::Client;
 use super::list::{self, AppRow, JobRow, or_dash, readiness, relative, word};
 use super::logs::short_task_id;
-use super::{holds, network, project};
+use super::{backup_facts, holds, network, project};
 use crate::output::failure::Failure;
 use crate::output::{self, Format, Row, terminal};
 
@@ -23,6 +24,7 @@ struct StatusWithNames<'a> {
     #[serde(flatten)]
     status: &'a AppStatus,
     names: &'a [NameStatus],
+    backups: &'a [SetBackups],
 }
 
 /// Prints `text`, or `value` with `--output json`.
@@ -48,7 +50,7 @@ pub(super) async fn definition(client: &Client, id: &PathId) -> Result<(), Failu
 }
 
 /// Returns a definition without the fields that the scheduler sets.
-fn own_fields(app: &App) -> Value {
+pub(super) fn own_fields(app: &App) -> Value {
     let mut fields = app.to_json(true);
     fields.retain(|key, _| {
         !matches!(&**key, "version" | "versionInfo" | "secretVersions" | "imageDigests")
@@ -64,12 +66,15 @@ pub(super) async fn status(client: &Client, id: &PathId) -> Result<(), Failure> 
     let mut status = client.status(id).await?;
     status.instances.sort_by_key(|instance| (instance.index, instance.spare));
     let network = client.network(id).await?;
-    let lines = facts(&status, &network).into_iter().filter_map(|(label, value)| {
+    let has_sets = status.app.has_mounts() || status.app.is_resident();
+    let backups = if has_sets { backup_facts::fetch(client, id).await? } else { Vec::new() };
+
+    let lines = facts(&status, &network, &backups).into_iter().filter_map(|(label, value)| {
         let value = value.filter(|value| !value.is_empty())?;
         Some(format!("{label:<14}{}\n", terminal::escape_name(&value)))
     });
 
-    let value = StatusWithNames { status: &status, names: &network.names };
+    let value = StatusWithNames { status: &status, names: &network.names, backups: &backups };
     print(client, &value, &with_table(lines.collect(), &status.instances))
 }
 
@@ -109,7 +114,11 @@ fn rebalancing(rebalance: &Rebalance) -> String {
     }
 }
 
-fn facts(status: &AppStatus, network: &NetworkStatus) -> Vec<(&'static str, Option<String>)> {
+fn facts(
+    status: &AppStatus,
+    network: &NetworkStatus,
+    backups: &[SetBackups],
+) -> Vec<(&'static str, Option<String>)> {
     let AppStatus { app, deployment, last_run, last_failure, .. } = status;
     let job = JobRow::new(status);
     let state = match job {
@@ -158,6 +167,9 @@ fn facts(status: &AppStatus, network: &NetworkStatus) -> Vec<(&'static str, Opti
         let problem = route.problem.as_ref().map(|problem| format!("{}: {problem}", route.url));
         facts.push(("Problem:", problem));
     }
+
+    facts.push(("Backups:", app.mezzo.backup.as_ref().map(ToString::to_string)));
+    facts.extend(backup_facts::facts(backups).into_iter().map(|(label, text)| (label, Some(text))));
 
     facts.extend([
         ("Schedule:", job.as_ref().and_then(|job| job.schedule.clone())),

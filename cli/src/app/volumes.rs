@@ -8,15 +8,16 @@ use std::future::pending;
 use std::io::{self, IsTerminal, Read};
 
 use hyper::Method;
-use mezzo_apps_model::PathId;
 use mezzo_apps_model::api::{PREFIX, StartTransfer, Volume, VolumeState};
+use mezzo_apps_model::{PathId, Timestamp};
+use serde::Serialize;
 use serde_json::json;
 
 use self::names::Names;
 use super::client::{Client, RequestError};
 use super::defaults::{Defaults, RelativeId};
-use super::list::{or_dash, word};
-use super::{holds, show};
+use super::list::{or_dash, relative, word};
+use super::{backup_facts, holds, show};
 use crate::output::failure::{Failure, note, warn};
 use crate::output::{self, Row};
 use crate::platform::interrupt::Interrupts;
@@ -119,7 +120,14 @@ pub(super) async fn of_project(client: &Client, id: &PathId) -> Result<Vec<Volum
 
 async fn print_list(client: &Client, id: &PathId) -> Result<(), Failure> {
     let volumes = list(client, id).await?;
-    output::print(client.global.output, &volumes)?;
+    let sets = backup_facts::fetch(client, id).await?;
+
+    let rows = volumes.iter().map(|volume| {
+        let backups = sets.iter().find(|backups| backups.set.contains(volume));
+        let last_backup = backups.and_then(|backups| backups.last_backup.as_ref());
+        VolumeRow { volume, last_backup_at: last_backup.map(|backup| backup.time) }
+    });
+    output::print(client.global.output, &Vec::from_iter(rows))?;
 
     for Volume { app, name, growth_refusal, .. } in &volumes {
         if let Some(reason) = growth_refusal {
@@ -243,7 +251,27 @@ async fn remove(client: &Client, arguments: RemoveArguments) -> Result<(), Failu
     }
 
     let lines = volumes.iter().map(|volume| deletion(volume) + "\n");
-    show::print(client, &volumes, &String::from_iter(lines))
+    show::print(client, &volumes, &String::from_iter(lines))?;
+
+    // The deletion is stored in any case, and the caller may have no access to the agents.
+    let _ = warn_about_inactive_agents(client, &volumes).await;
+    Ok(())
+}
+
+/// A deletion needs an offer of the volume.
+async fn warn_about_inactive_agents(client: &Client, volumes: &[Volume]) -> Result<(), Failure> {
+    for agent in client.global.connect().await?.agents().await?.agents {
+        let host = &agent.agent_info.hostname;
+        let is_inactive = agent.deactivated == Some(true) || agent.drain_info.is_some();
+
+        if is_inactive && volumes.iter().any(|volume| volume.host == *host) {
+            warn(&format!(
+                "{host} is drained or deactivated, so its volumes keep their files and their quota \
+                 until `mezzo reactivate {host}`"
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Returns the named volumes, or the replaced volumes if there are no names.
@@ -304,25 +332,46 @@ fn index_of(volume: &Volume) -> Option<u32> {
     (volume.per_replica || !volume.of_project).then_some(volume.index)
 }
 
-impl Row for Volume {
-    const HEADINGS: &'static [&'static str] =
-        &["OWNER", "VOLUME", "INDEX", "ID", "USED", "LIMIT", "STATE", "HOST", "USERS"];
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct VolumeRow<'a> {
+    #[serde(flatten)]
+    volume: &'a Volume,
+    last_backup_at: Option<Timestamp>,
+}
+
+impl Row for VolumeRow<'_> {
+    const HEADINGS: &'static [&'static str] = &[
+        "OWNER",
+        "VOLUME",
+        "INDEX",
+        "ID",
+        "USED",
+        "LIMIT",
+        "STATE",
+        "HOST",
+        "USERS",
+        "LAST BACKUP",
+    ];
+    const OPTIONAL_HEADINGS: &'static [&'static str] = &["LAST BACKUP"];
 
     fn cells(&self) -> Vec<String> {
+        let volume = self.volume;
         let amount = |mb: f64| mezzo_text::bytes((mb * f64::from(1 << 20)) as u64);
-        let users = self.users.iter().filter_map(|user| user.segments().next_back());
+        let users = volume.users.iter().filter_map(|user| user.segments().next_back());
         let users = Vec::from_iter(users).join(",");
 
         vec![
-            self.app.to_string(),
-            self.name.clone(),
-            or_dash(index_of(self).map(|index| index.to_string())),
-            or_dash(self.of_project.then(|| self.short_id.clone())),
-            or_dash(self.used_mb.map(amount)),
-            or_dash((!self.grows).then(|| amount(self.size_mb))),
-            word(self.state),
-            self.host.clone(),
+            volume.app.to_string(),
+            volume.name.clone(),
+            or_dash(index_of(volume).map(|index| index.to_string())),
+            or_dash(volume.of_project.then(|| volume.short_id.clone())),
+            or_dash(volume.used_mb.map(amount)),
+            or_dash((!volume.grows).then(|| amount(volume.size_mb))),
+            word(volume.state),
+            volume.host.clone(),
             or_dash((!users.is_empty()).then_some(users)),
+            self.last_backup_at.map(relative).unwrap_or_default(),
         ]
     }
 }

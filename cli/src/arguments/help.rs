@@ -8,7 +8,7 @@ use clap::Command;
 /// Title and commands of each group, in the order of the help. Commands that a build lacks are
 /// skipped.
 const GROUPS: &[(&str, &[&str])] = &[
-    ("Basic", &["dev", "app", "run", "job", "service", "secret", "notify", "ui"]),
+    ("Basic", &["dev", "app", "run", "job", "service", "secret", "backup", "notify", "ui"]),
     ("Task", &["ps", "logs", "top", "stats", "resize", "kill"]),
     ("Debugging", &["events", "explain", "exec", "debug", "attach", "port-forward", "fs", "cp"]),
     ("Cluster", &["cluster", "status", "doctor", "agents", "masters", "frameworks", "plugins"]),

@@ -1,6 +1,7 @@
 //! Operator commands for agents, machines and roles.
 
 mod agents;
+mod evacuation;
 mod maintenance;
 mod pinned;
 mod quotas;

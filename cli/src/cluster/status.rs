@@ -7,7 +7,9 @@ mod cluster;
 pub(super) mod schedulers;
 
 use mezzo_health::secrets::{self, MissingVersions};
-use mezzo_health::{Conditions, Level, Owner, agents, masters, memory, releases, tunnel, volumes};
+use mezzo_health::{
+    Conditions, Level, Owner, agents, backups, masters, memory, releases, tunnel, volumes,
+};
 use mezzo_sdk::OperatorError;
 
 use crate::arguments::Global;
@@ -71,6 +73,8 @@ pub(crate) async fn status(global: &Global) -> Result<u8, Failure> {
     if !services.items.is_empty() {
         findings.extend(schedulers::service_secrets(global, &master).await);
     }
+    findings.extend(schedulers::backups(global, &listed).await);
+    findings.extend(backups::unmanaged_data(&definitions));
     volumes.set_projects(listed);
     findings.extend(volumes.findings(|volume| {
         Owner::find(
@@ -80,6 +84,7 @@ pub(crate) async fn status(global: &Global) -> Result<u8, Failure> {
         )
     }));
     findings.extend(masters::certificate(&metrics));
+    findings.extend(schedulers::masters_backup(global, &frameworks).await);
 
     findings::print(global.output, &findings)
 }

@@ -241,7 +241,7 @@ fn virtual_path(task: &Task, path: &str) -> String {
     }
 }
 
-fn request(task: &Task, path: &str) -> FileRequest {
+pub(crate) fn request(task: &Task, path: &str) -> FileRequest {
     FileRequest {
         framework_id: task.framework_id.clone(),
         task_id: task.task_id.clone(),

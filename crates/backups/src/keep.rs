@@ -81,6 +81,9 @@ pub struct Keep {
 pub struct KeepError(String);
 
 impl Keep {
+    /// The setting that keeps the most snapshots.
+    pub const MAX: Keep = Keep { counts: [COUNT_MAX; Period::ALL.len()] };
+
     /// Returns the times to keep of a plain series of snapshots, in milliseconds since the Unix
     /// epoch. Volumes need the rule of [`expired`](crate::expired) instead.
     pub fn retained(self, times_ms: &[u64]) -> BTreeSet<u64> {
@@ -93,6 +96,11 @@ impl Keep {
             retained.extend(last_of_period.into_values().rev().take(count));
         }
         retained
+    }
+
+    /// Returns the setting that keeps each snapshot that either setting keeps.
+    pub fn union(self, other: Keep) -> Keep {
+        Keep { counts: std::array::from_fn(|period| self.counts[period].max(other.counts[period])) }
     }
 
     /// Returns the periods whose count is positive.

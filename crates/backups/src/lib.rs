@@ -21,7 +21,7 @@ mod volume;
 pub use keep::{Keep, KeepError};
 pub use outcome::{ErrorKind, Outcome, Report, StepError, printable};
 pub use repository::{Repository, RepositoryError};
-pub use retention::expired;
+pub use retention::{SHRINK_FACTOR_MAX, expired};
 pub use snapshot::{Kind, Listing, Origin, SavedVolume, Snapshot, SnapshotId, SnapshotIdError};
 pub use step::{Action, Pass, Step};
 pub use storage::{Storage, StorageError};

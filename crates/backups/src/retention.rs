@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use crate::{Keep, Kind, SavedVolume, Snapshot, SnapshotId};
 
 /// A volume that shrinks by more than this factor counts as emptied.
-const SHRINK_FACTOR_MAX: u64 = 10;
+pub const SHRINK_FACTOR_MAX: u64 = 10;
 
 /// Returns the snapshots that expire now that `newest` exists. `snapshots` are all snapshots of the
 /// repository, including `newest`; those of other sets never expire.

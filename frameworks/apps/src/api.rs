@@ -6,6 +6,7 @@
 
 mod acme;
 mod apps;
+mod backups;
 mod breakage;
 mod call;
 mod certificates;
@@ -20,6 +21,7 @@ mod holds;
 mod images;
 mod info;
 mod journal;
+mod masters_backup;
 mod native;
 mod network;
 mod notifications;
@@ -87,9 +89,13 @@ impl Api for Node {
         self.metrics.observe(state.map(|state| &state.core));
         let statuses = state.map(|state| state.certificates.statuses(state.now().into(), |_| true));
         self.metrics.observe_certificates(&statuses.unwrap_or_default());
-        state
-            .map(|state| series::collect(&state.core, state.now(), &self.routers))
-            .unwrap_or_default()
+
+        let Some(state) = state else { return Families::default() };
+        let mut families = series::collect(&state.core, state.now(), &self.routers);
+        if let Some(backup) = state.masters_backup.get() {
+            series::add_masters_backup(&mut families, backup, state.now());
+        }
+        families
     }
 
     fn may_view_series(caller: &Caller, labels: &Labels) -> bool {

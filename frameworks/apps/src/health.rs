@@ -4,6 +4,7 @@
 mod cluster;
 mod disks;
 mod drained_agents;
+mod masters_backup;
 mod pace;
 mod services;
 mod volumes;
@@ -23,6 +24,7 @@ use tokio::time::{sleep, timeout};
 
 use self::cluster::ClusterChecks;
 pub(crate) use self::drained_agents::DrainedAgents;
+pub(crate) use self::masters_backup::MastersBackupRecord;
 use self::pace::Pace;
 use self::services::ServiceChecks;
 use self::volumes::VolumeChecks;

@@ -114,6 +114,7 @@ impl Framework for Apps {
 
         self.update_recovery(state);
         state.drained_agents.store(term).await?;
+        state.masters_backup.store(term).await?;
         state.update_certificates(term).await?;
         state.notify(term).await?;
         state.finish_round();

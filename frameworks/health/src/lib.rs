@@ -7,12 +7,14 @@
 //!   and ends the problems of the journal.
 
 pub mod agents;
+pub mod backups;
 mod conditions;
 mod debounce;
 mod finding;
 pub mod https;
 pub mod machines;
 pub mod masters;
+pub mod masters_backup;
 pub mod memory;
 pub mod notifications;
 mod problems;

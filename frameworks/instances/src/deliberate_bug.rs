@@ -14,6 +14,12 @@ pub enum Bug {
     ForgetsVolumesOfLostAgents,
     /// Deletes a project's volume when no definition mounts it any more.
     DeletesUnmountedVolumes,
+    /// Gives a set its new volumes while its tasks still run on the old volumes.
+    SwitchesWithoutStop,
+    /// Starts a set again after the last pass of a move, as after that of a backup.
+    RestartsBeforeSwitch,
+    /// Takes a finished task as proof that its agent has paused the writers.
+    AssumesPause,
 }
 
 #[cfg(feature = "deliberate-bugs")]

@@ -179,8 +179,10 @@ fn prometheus_discovers_instances_and_scrapes_scheduler() {
     let of_router = include_str!("../../../router/daemon/src/catalog.tsv");
     for row in catalog.lines() {
         // A family with labels exists only while it has a subject, such as a job.
-        if let [name, kind, _, "-", ..] = Vec::from_iter(row.split('\t'))[..] {
-            assert!(metrics.contains(&format!("# TYPE {name} {kind}")), "{name} is not exported");
+        if let [name, kind, _, "-", condition, ..] = Vec::from_iter(row.split('\t'))[..] {
+            let is_exported = metrics.contains(&format!("# TYPE {name} {kind}"));
+            let needs_backup = condition.starts_with("After the first");
+            assert_eq!(is_exported, !needs_backup, "{name} has the condition {condition:?}");
         }
     }
     for family in exported {

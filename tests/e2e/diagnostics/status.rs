@@ -49,6 +49,8 @@ fn shows_unplaced_app_full_volume_dead_scheduler_and_lost_agent() -> Result<()> 
         "90% full: 9.0 MiB of 10.0 MiB",
         "mezzo app update /db --persistent-volume data:20M",
     );
+    until(&mut cluster, "backups", "warning", "of /db (no backup)")?;
+    succeeded(&cluster.mezzo(&["status"])?);
 
     drop(scheduler);
     until(&mut cluster, "apps", "error", "could not talk to the app scheduler")?;

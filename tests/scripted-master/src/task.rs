@@ -1,6 +1,7 @@
 //! A launched task.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use mezzo_proto::v1::{self, TaskState, TaskStatus};
 use mezzo_types::Resources;
@@ -25,6 +26,8 @@ pub struct Task {
     pub pod: Option<String>,
     pub resources: Resources,
     pub views: Vec<View>,
+    /// The time after which the agent ends the task.
+    pub time_limit: Option<Duration>,
     pub discovery: Option<v1::DiscoveryInfo>,
     pub networks: Vec<v1::NetworkInfo>,
     /// The answer to RECONCILE, and the basis of the next update.
@@ -57,6 +60,7 @@ impl Task {
             pod: None,
             resources: Resources::from_proto(&info.resources).unwrap(),
             views: volumes.filter_map(View::of).collect(),
+            time_limit: info.max_completion_time.map(duration),
             discovery: info.discovery.clone(),
             networks: info.container.iter().flat_map(|it| it.network_infos.clone()).collect(),
             status: status(
@@ -93,16 +97,27 @@ pub struct View {
     /// The path in the container.
     pub path: String,
     pub is_writable: bool,
+    /// True if the view shows the volume's whole directory.
+    pub is_whole: bool,
+    /// Maximum time for which the volume's writers are frozen.
+    pub pause: Option<Duration>,
 }
 
 impl View {
     fn of(volume: &v1::Volume) -> Option<View> {
+        let view = volume.source.as_ref()?.view.as_ref()?;
         Some(View {
-            volume: volume.source.as_ref()?.view.as_ref()?.persistence_id.clone(),
+            volume: view.persistence_id.clone(),
             path: volume.container_path.clone(),
             is_writable: volume.mode() == v1::volume::Mode::Rw,
+            is_whole: view.whole(),
+            pause: view.pause.map(duration),
         })
     }
+}
+
+fn duration(time: v1::DurationInfo) -> Duration {
+    Duration::from_nanos(time.nanoseconds as u64)
 }
 
 fn value_of(variable: &v1::environment::Variable) -> String {

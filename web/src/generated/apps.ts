@@ -143,6 +143,24 @@ export type AutoscaleTarget = {
   runQueueDelay?: number;
 };
 
+export type Backup = {
+  id: string;
+  time: Timestamp;
+  bytes: number;
+  addedBytes: number;
+  warning: string | null;
+};
+
+export type BackupMode = "pause" | "stop";
+
+export type BackupPolicy = {
+  cron: string;
+  timeZone: string;
+  keep: string;
+  mode: BackupMode;
+  maxPause: Seconds;
+};
+
 export type Cause = {
   phrase: string;
   remedy: string | null;
@@ -157,6 +175,12 @@ export type Check = {
   intervalSeconds: number;
   timeoutSeconds: number;
   delaySeconds: number;
+};
+
+export type ClientCopy = {
+  source: StepTask;
+  target: StepTask;
+  paths: Array<string>;
 };
 
 export type CommandLine = { "shell": string } | { "argv": Array<string> };
@@ -179,6 +203,14 @@ export type Container = {
 };
 
 export type CurrentAction = { readinessCheckResults: Array<ReadinessResult> } & ({ action: string, app: PathId } | { action: string, pod: PathId });
+
+export type DataSet = {
+  owner: PathId;
+  ofProject: boolean;
+  role: string;
+  volumes: Array<string>;
+  apps: Array<PathId>;
+};
 
 export type DeclaredImage = {
   image: string;
@@ -294,6 +326,7 @@ export type Extensions = {
   files?: Array<ConfigFile>;
   volumes?: Array<ProjectMount>;
   imageVolumes?: ImageVolumes;
+  backup?: BackupPolicy;
   secretFileModes?: { [key in string]: string };
   fileOwners?: { [key in string]: FileOwner };
   progressDeadline?: Seconds;
@@ -323,6 +356,11 @@ export type ExternalVolume = {
   provider: string;
   options?: { [key in string]: string };
   shared: boolean;
+};
+
+export type FailedBackup = {
+  time: Timestamp;
+  reason: string;
 };
 
 export type FieldChange = {
@@ -474,6 +512,25 @@ export type OneOff = {
   transfer?: Transfer;
 };
 
+export type Operation = {
+  id: string;
+  kind: OperationKind;
+  set: DataSet;
+  phase: Phase;
+  startedAt: Timestamp;
+  endedAt: Timestamp | null;
+  from: string | null;
+  to: string | null;
+  task: StepTask | null;
+  waiting: string | null;
+  copy: ClientCopy | null;
+  error: string | null;
+  backup: Backup | null;
+  downtime: Seconds | null;
+};
+
+export type OperationKind = "check" | "inspect" | "forget" | "backup" | "restore" | "move";
+
 export type Outcome = "running" | "succeeded" | "returned" | "partly returned" | "failed" | "replaced";
 
 export type Overlap = "forbid" | "allow" | "replace";
@@ -492,6 +549,8 @@ export type PersistentVolume = {
   profileName?: string;
   constraints: Array<Array<string>>;
 };
+
+export type Phase = "queued" | "accessing" | "reserving" | "uploading" | "prefilling" | "stopping" | "snapshotting" | "committing" | "restoring" | "copying" | "starting" | "succeeded" | "failed";
 
 export type PinnedInstance = {
   app: PathId;
@@ -767,7 +826,21 @@ export type SecretUse = {
   kind: SecretUseKind;
 };
 
-export type SecretUseKind = "pinned" | "explicit" | "earlier" | "login" | "certificate";
+export type SecretUseKind = "pinned" | "explicit" | "earlier" | "login" | "certificate" | "backupStorage";
+
+export type SetBackups = {
+  set: DataSet;
+  agentId: string;
+  host: string;
+  policy: BackupPolicy | null;
+  hasStorage: boolean;
+  refusal: string | null;
+  lastBackup: Backup | null;
+  lastFailure: FailedBackup | null;
+  nextBackupAt: Timestamp | null;
+  overdue: boolean;
+  operation: Operation | null;
+};
 
 export type SilentAgent = {
   host: string;
@@ -777,6 +850,11 @@ export type SilentAgent = {
 export type Stay = {
   summary: string;
   needsAttention: boolean;
+};
+
+export type StepTask = {
+  taskId: string;
+  agentId: string;
 };
 
 export type TaskFailure = {

@@ -162,6 +162,31 @@ tests:
           - exp_labels: {project: /shop, role: shop, volume: v, severity: page}
             exp_annotations: {summary: "A volume of /shop is 90% full. Run: mezzo status"}
 
+  - name: MezzoBackupFailing gives the age, lasts through a failover, and ends with a good backup
+    interval: 1m
+    input_series:
+      - series: mezzo_marathon_elected{instance="a"}
+        values: 1+0x2 stale
+      - series: mezzo_marathon_elected{instance="b"}
+        values: 0+0x4 1
+      - series: mezzo_marathon_backup_failing{instance="a",owner="/shop",volumes="data"}
+        values: 0 1 1 stale
+      - series: mezzo_marathon_backup_success_timestamp_seconds{instance="a",owner="/shop",volumes="data"}
+        values: 30+0x2 stale
+      - series: mezzo_marathon_backup_failing{instance="a",owner="/db",volumes="data[0]"}
+        values: 1+0x2 stale
+      - series: mezzo_marathon_backup_failing{instance="b",owner="/shop",volumes="data"}
+        values: _x5 0
+    alert_rule_test:
+      - alertname: MezzoBackupFailing
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: {owner: /shop, volumes: data, severity: warning}
+            exp_annotations: {summary: "The backup of data of /shop failed or is overdue. The last good backup is 3m 30s old. Run: mezzo status"}
+          - exp_labels: {owner: /db, volumes: "data[0]", severity: warning}
+            exp_annotations: {summary: "The backup of data[0] of /db failed or is overdue. No backup exists. Run: mezzo status"}
+      - {alertname: MezzoBackupFailing, eval_time: 5m, exp_alerts: []}
+
   - name: MezzoNoScheduler fires only for a scheduler without a leader
     interval: 1m
     input_series:
@@ -177,6 +202,22 @@ tests:
         exp_alerts:
           - exp_labels: {job: mezzo-apps, severity: page}
             exp_annotations: {summary: "No copy of mezzo-apps leads, so failed tasks are not replaced. Run: mezzo status"}
+
+  - name: MezzoMastersBackupOverdue lasts through a failover, and ends with a good backup
+    interval: 1m
+    input_series:
+      - series: mezzo_marathon_masters_backup_overdue{instance="a"}
+        values: 0 1 stale
+      - series: mezzo_marathon_masters_backup_overdue{instance="b"}
+        values: _x4 0
+    alert_rule_test:
+      - {alertname: MezzoMastersBackupOverdue, eval_time: 0m, exp_alerts: []}
+      - alertname: MezzoMastersBackupOverdue
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations: {summary: "The backup of the masters' state is overdue. Run: mezzo status"}
+      - {alertname: MezzoMastersBackupOverdue, eval_time: 4m, exp_alerts: []}
 
   - name: MezzoTunnelBroken fires only for a fault that lasts
     interval: 1m

@@ -126,6 +126,10 @@ impl Draft {
         self.unless_unset("mezzo.autoscale").is_some_and(|app| app.mezzo.autoscale.is_some())
     }
 
+    pub(super) fn has_stored_backup(&self) -> bool {
+        self.unless_unset("mezzo.backup").is_some_and(|app| app.mezzo.backup.is_some())
+    }
+
     pub(super) fn fetches_files(&self) -> bool {
         let stored = self.unless_unset("fetch").map(|app| &app.fetch);
         !changed_or_stored(&self.changes.fetch, stored).is_empty()

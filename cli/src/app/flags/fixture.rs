@@ -4,7 +4,7 @@ use clap::Parser as _;
 use mezzo_apps_model::api::ApplyMode;
 use mezzo_apps_model::{App, AppDefinition, Parser, Patch, Settings};
 
-use super::{Draft, NetworkFlags, ServiceFlags, TaskFlags};
+use super::{BackupFlags, Draft, NetworkFlags, ServiceFlags, TaskFlags};
 
 #[derive(clap::Parser)]
 struct Flags {
@@ -14,6 +14,8 @@ struct Flags {
     network: NetworkFlags,
     #[command(flatten)]
     service: ServiceFlags,
+    #[command(flatten)]
+    backup: BackupFlags,
 }
 
 /// Returns the app that the flags produce where the cluster network is on, or `None` if they
@@ -33,6 +35,7 @@ pub(super) fn define(old: Option<App>, line: &str) -> Option<App> {
     flags.network.write(&mut draft);
     draft.defaults_to_cluster = draft.prefers_cluster_network();
     flags.service.write(&mut draft);
+    flags.backup.write(&mut draft).ok()?;
     flags.network.check_update(&draft).ok()?;
 
     Parser::new(&Settings::default(), &old).apply(draft.into_json(), mode).ok()?.apps.pop()

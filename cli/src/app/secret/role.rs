@@ -173,6 +173,11 @@ impl<'a> RoleSecrets<'a> {
 
         match app_names(&uses) {
             None => Ok(()),
+            Some(_) if uses.iter().any(|entry| entry.kind == SecretUseKind::BackupStorage) => {
+                let flag = role_flag(&self.role);
+                Err(Failure::new(format!("{secret} opens the backups of the role {}", self.role))
+                    .hint(format!("first run `mezzo backup storage rm {flag}`")))
+            }
             Some(apps) if uses.iter().all(|entry| entry.kind == SecretUseKind::Certificate) => {
                 Err(Failure::new(format!("{secret} is the certificate of the routes of {apps}"))
                     .hint("change or remove these routes first; with --force they keep serving a copy"))

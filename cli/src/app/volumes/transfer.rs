@@ -8,8 +8,7 @@ use hyper::Method;
 use mezzo_apps_model::api::{PREFIX, StartTransfer};
 use mezzo_apps_model::{Direction, PathId, Transfer};
 use mezzo_sdk::Agent;
-use mezzo_sdk::v1::agent::start_session::{Exec, Kind};
-use mezzo_sdk::v1::{CommandInfo, Task};
+use mezzo_sdk::v1::Task;
 use serde_json::json;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
@@ -19,7 +18,7 @@ use crate::app::client::Client;
 use crate::app::{progress, run};
 use crate::client::find;
 use crate::output::failure::{Failure, note};
-use crate::task::session::archive::{Pipe, exchange};
+use crate::task::session::archive::{Pipe, command, exchange};
 
 /// Time to wait for the job's task. A user of the volume that crashes cannot restart meanwhile.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
@@ -85,13 +84,6 @@ pub(super) async fn export(
     let end = job.attend(copy, interrupt).await?;
 
     io::stdout().write_all(&end).and_then(|()| io::stdout().flush()).map_err(unwritable)
-}
-
-fn command(words: &[&str]) -> Kind {
-    let arguments = Vec::from_iter(words.iter().copied().map(str::to_owned));
-    let value = arguments.first().cloned();
-    let command = CommandInfo { shell: Some(false), value, arguments, ..CommandInfo::default() };
-    Kind::Exec(Exec { command: Some(command), ..Exec::default() })
 }
 
 /// The job that locks and mounts the volume.

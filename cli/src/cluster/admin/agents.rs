@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
+use mezzo_sdk::v1::AgentId;
 use mezzo_sdk::v1::master::{Call, call};
 
 use super::call_of;
+use super::evacuation::Evacuation;
 use super::pinned::Pinned;
 use crate::app::warn_about_quota_limits;
 use crate::arguments::Global;
@@ -25,6 +27,11 @@ pub(crate) struct DrainArguments {
     #[arg(long, value_name = "TIME", default_value = "10m", requires = "graceful", value_parser = positive_duration)]
     deadline: Duration,
 
+    /// First move the volumes of apps to other agents, and wait for that. If a move fails, exit
+    /// with 1 and kill no task.
+    #[arg(long, requires = "graceful")]
+    move_volumes: bool,
+
     /// Maximum time between the stop signal and SIGKILL; overrides longer grace periods of tasks.
     #[arg(long, value_name = "TIME", value_parser = positive_duration)]
     max_grace: Option<Duration>,
@@ -39,12 +46,24 @@ pub(crate) struct DrainArguments {
 }
 
 pub(crate) async fn drain(global: &Global, arguments: DrainArguments) -> Result<(), Failure> {
-    let DrainArguments { agent, graceful, deadline, max_grace, mark_gone, dry_run } = arguments;
+    let DrainArguments { agent, graceful, deadline, move_volumes, max_grace, mark_gone, dry_run } =
+        arguments;
     let master = global.connect().await?;
     let agent_id = find::agent_id(&master, &agent).await?;
     let id = agent_id.value.clone();
 
-    let pinned = Pinned::fetch(global, &master, &id).await;
+    let mut moving = Vec::new();
+    if move_volumes {
+        let evacuation = Evacuation::open(global, &master, &agent_id).await?;
+        if dry_run {
+            moving = evacuation.preview().await?;
+        } else {
+            evacuation.run().await?;
+        }
+    }
+
+    let mut pinned = Pinned::fetch(global, &master, &id).await;
+    pinned.omit_apps(&moving);
     if dry_run {
         return pinned.print(global.output);
     }
@@ -72,9 +91,7 @@ pub(crate) async fn deactivate(global: &Global, agent: &str) -> Result<(), Failu
     let master = global.connect().await?;
     let agent_id = find::agent_id(&master, agent).await?;
     let id = agent_id.value.clone();
-    let request = call::DeactivateAgent { agent_id };
-    let call = Call { deactivate_agent: Some(request), ..call_of(call::Type::DeactivateAgent) };
-    master.invoke(call).await?;
+    master.invoke(deactivation(agent_id)).await?;
     note(&format!("agent {id} gets no new tasks; its current tasks keep running"));
     Ok(())
 }
@@ -83,9 +100,17 @@ pub(crate) async fn reactivate(global: &Global, agent: &str) -> Result<(), Failu
     let master = global.connect().await?;
     let agent_id = find::agent_id(&master, agent).await?;
     let id = agent_id.value.clone();
-    let request = call::ReactivateAgent { agent_id };
-    let call = Call { reactivate_agent: Some(request), ..call_of(call::Type::ReactivateAgent) };
-    master.invoke(call).await?;
+    master.invoke(reactivation(agent_id)).await?;
     note(&format!("agent {id} is reactivated and can receive new tasks"));
     Ok(())
+}
+
+pub(super) fn deactivation(agent_id: AgentId) -> Call {
+    let request = call::DeactivateAgent { agent_id };
+    Call { deactivate_agent: Some(request), ..call_of(call::Type::DeactivateAgent) }
+}
+
+pub(super) fn reactivation(agent_id: AgentId) -> Call {
+    let request = call::ReactivateAgent { agent_id };
+    Call { reactivate_agent: Some(request), ..call_of(call::Type::ReactivateAgent) }
 }

@@ -2,6 +2,7 @@
 //! another agent.
 
 use mezzo_access::SchedulerKind;
+use mezzo_apps_model::PathId;
 use mezzo_apps_model::api::{PREFIX, PinnedInstance};
 use mezzo_sdk::Master;
 use mezzo_sdk::v1::master::response::GetFrameworks;
@@ -53,6 +54,12 @@ impl Pinned {
             }
         }
         pinned
+    }
+
+    /// Removes the instances of apps that move with their volumes.
+    pub(super) fn omit_apps(&mut self, apps: &[PathId]) {
+        let moves = |name: &str| apps.iter().any(|app| app.as_str() == name);
+        self.rows.retain(|row| row.kind != "app" || !moves(&row.name));
     }
 
     /// Prints the list on stderr, before a drain.

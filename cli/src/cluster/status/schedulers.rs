@@ -2,18 +2,19 @@
 
 use hyper::StatusCode;
 use mezzo_access::SchedulerKind;
-use mezzo_apps_model::SAVE_ANONYMOUS_VOLUMES;
 use mezzo_apps_model::api::{AppStatus, Held, PREFIX, Volume};
+use mezzo_apps_model::masters_backup::{MastersBackup, PATH as MASTERS_BACKUP_PATH};
 use mezzo_apps_model::routing::RouterStatus;
+use mezzo_apps_model::{PathId, SAVE_ANONYMOUS_VOLUMES};
 use mezzo_apps_notifications::api::TARGETS_PATH;
 use mezzo_health::secrets::MissingVersions;
-use mezzo_health::{Check, Finding, Level, Tally, https, notifications, routers};
+use mezzo_health::{Check, Finding, Level, Tally, backups, https, notifications, routers};
 use mezzo_sdk::Master;
 use mezzo_sdk::v1::master::response::GetFrameworks;
 use mezzo_services_core::api::{ServiceState, ServiceStatus};
 use serde::de::DeserializeOwned;
 
-use crate::app::{AppRow, readiness};
+use crate::app::{AppRow, backup_facts, now, readiness};
 use crate::arguments::Global;
 use crate::client::scheduler::{Client, RequestError, candidates};
 use crate::cluster::client;
@@ -109,6 +110,38 @@ pub(in crate::cluster) async fn volumes(
     let check = Check("volumes");
     let path = format!("{PREFIX}/volumes/");
     ask(global, frameworks, check, SchedulerKind::APPS, &path, |_| check.ok("listed")).await.items
+}
+
+/// Returns no finding if the scheduler has listed no `volumes`.
+pub(super) async fn backups(global: &Global, volumes: &[Volume]) -> Vec<Finding> {
+    if volumes.is_empty() {
+        return Vec::new();
+    }
+
+    let request = async {
+        let client = Client::new(global, SchedulerKind::APPS, None).await?;
+        Ok(backup_facts::fetch(&client, &PathId::root()).await?)
+    };
+    match in_time("the app scheduler", request).await {
+        Ok(sets) => backups::findings(&sets, now()),
+        Err(failure) => {
+            vec![backups::CHECK.failed(Level::Error, &failure, "see the scheduler's log")]
+        }
+    }
+}
+
+/// Returns `None` if the caller may not see the age. The finding for apps reports a scheduler that
+/// does not answer.
+pub(super) async fn masters_backup(global: &Global, frameworks: &GetFrameworks) -> Option<Finding> {
+    let kind = SchedulerKind::APPS;
+    if candidates(kind, frameworks).is_empty() {
+        return None;
+    }
+
+    let request =
+        async { Ok(Client::new(global, kind, None).await?.get(MASTERS_BACKUP_PATH).await?) };
+    let backup: Option<MastersBackup> = in_time("the app scheduler", request).await.ok()?;
+    Some(mezzo_health::masters_backup::finding(backup.as_ref(), now()))
 }
 
 /// Lists the Compose services whose tasks have outlasted the first file after an upgrade.

@@ -10,8 +10,8 @@ use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf, is_separator};
 
 use mezzo_sdk::Agent;
-use mezzo_sdk::v1::Task;
-use mezzo_sdk::v1::agent::start_session::{Archive, Kind};
+use mezzo_sdk::v1::agent::start_session::{Archive, Exec, Kind};
+use mezzo_sdk::v1::{CommandInfo, Task};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::runtime::Handle;
@@ -92,6 +92,14 @@ fn print_first_entry(archive: &mut Pipe) -> io::Result<()> {
         }
         _ => Err(io::Error::other("the source is not a regular file")),
     }
+}
+
+/// Returns the session that runs a program with its arguments, without a shell.
+pub(crate) fn command(words: &[&str]) -> Kind {
+    let arguments = Vec::from_iter(words.iter().copied().map(str::to_owned));
+    let value = arguments.first().cloned();
+    let command = CommandInfo { shell: Some(false), value, arguments, ..CommandInfo::default() };
+    Kind::Exec(Exec { command: Some(command), ..Exec::default() })
 }
 
 /// Connects a session to `work`, which may block. Returns the results of the task's side and of

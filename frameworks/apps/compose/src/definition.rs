@@ -6,7 +6,7 @@ use serde_json::Value;
 
 /// The label of the services of `--no-start`. Its removal makes their start a new release, which
 /// waits for its dependencies as mere scaling would not.
-const UNSTARTED_LABEL: &str = "MEZZO_NOT_STARTED";
+pub const UNSTARTED_LABEL: &str = "MEZZO_NOT_STARTED";
 
 /// The definition of a service, merged with its `x-mezzo`.
 ///
@@ -38,6 +38,13 @@ impl ServiceDefinition {
     /// Merges the user's settings into the key `mezzo`.
     pub(crate) fn merge_settings(&mut self, settings: Value) {
         merge(&mut self.json["mezzo"], settings);
+    }
+
+    /// Removes a schedule of backups that is null or an empty string.
+    pub(crate) fn remove_blank_backup(&mut self) {
+        if let Some(Value::Object(settings)) = self.json.get_mut("mezzo") {
+            settings.retain(|key, value| key != "backup" || !is_blank(value));
+        }
     }
 
     /// Removes the settings of routes whose value is an empty string.
@@ -110,6 +117,10 @@ impl ServiceDefinition {
     fn volumes(&self) -> impl Iterator<Item = &Value> {
         self.json["container"]["volumes"].as_array().into_iter().flatten()
     }
+}
+
+pub(crate) fn is_blank(value: &Value) -> bool {
+    value.is_null() || value == ""
 }
 
 /// Returns the `routes` of `settings`. The scheduler reports invalid routes.

@@ -60,7 +60,7 @@ mod volume;
 mod yaml;
 
 pub use default_files::DefaultFiles;
-pub use definition::ServiceDefinition;
+pub use definition::{ServiceDefinition, UNSTARTED_LABEL};
 pub use loader::is_remote;
 pub use path_volume::Import;
 pub use project::{Options, is_compose, translate};

@@ -13,7 +13,7 @@ use crate::document::Document;
 use crate::merge::merge;
 use crate::node::Node;
 use crate::path_name::PathName;
-use crate::report::Report;
+use crate::report::{EXTENSION, Report};
 use crate::variables::Variables;
 use crate::{env_file, local, yaml_documents};
 
@@ -264,6 +264,11 @@ impl<'a> Loader<'a> {
 /// Adds the services, volumes and other entries of an included project to `sections`.
 fn import(sections: &mut Map<String, Value>, project: &Value, origin: &Node<'_>) -> Option<()> {
     for (key, section) in (Node { value: project, ..origin.clone() }).entries() {
+        if key == EXTENSION && section.is_set() {
+            return origin.fail(format!(
+                "has a top-level {EXTENSION}; move its settings to the main file, or to the services"
+            ));
+        }
         if matches!(key.as_str(), "name" | "version") || key.starts_with("x-") {
             continue;
         }

@@ -18,7 +18,7 @@ use crate::local::{self, Tree};
 use crate::network::ProjectNetwork;
 use crate::node::Node;
 use crate::path_name::PathName;
-use crate::report::Report;
+use crate::report::{EXTENSION, Report};
 use crate::variables::{Scope, Variables};
 use crate::volume::NamedVolume;
 use crate::{Messages, Routing, Translation, env_file, service};
@@ -92,6 +92,8 @@ pub(crate) struct Project<'a> {
     pub volumes: BTreeMap<String, NamedVolume<'a>>,
     pub secrets: BTreeMap<String, Content<'a>>,
     pub configs: BTreeMap<String, Content<'a>>,
+    /// The file's own `x-mezzo.backup`.
+    pub backup: &'a Value,
 }
 
 /// Returns whether a document is a Compose file, and not a definition in Marathon's notation.
@@ -135,6 +137,7 @@ pub fn translate(documents: Vec<Value>, options: &Options) -> Translation {
         volumes: section(&root.get("volumes"), NamedVolume::read),
         secrets: section(&root.get("secrets"), Content::read),
         configs: section(&root.get("configs"), Content::read),
+        backup: root.get(EXTENSION).get("backup").value,
         options,
         name,
         variables,

@@ -154,7 +154,7 @@ impl Report {
                 let path = child_path(&parent, key);
                 match similar_key(key, read.iter().copied()) {
                     _ if key == EXTENSION => {
-                        self.error(&path, "is allowed only in a service or a top-level volume");
+                        self.error(&path, "is allowed only at the top level, in a service or in a top-level volume");
                     }
                     Some(EXTENSION) if key.starts_with("x-") => {
                         self.warn(&path, format!("has no effect; did you mean '{EXTENSION}'?"));

@@ -21,10 +21,12 @@ use crate::peerings::Peerings;
 use crate::project_volumes::ProjectVolumes;
 use crate::quota::QuotaReading;
 use crate::reservation_id::ReservationId;
+use crate::retired_reservations::RetiredReservations;
 use crate::rooms::Rooms;
 use crate::store::Store;
 use crate::timers::{Timer, Timers};
 use crate::volume_growth::VolumeGrowth;
+use crate::volume_history::VolumeHistories;
 use crate::volume_writers::VolumeWriters;
 use crate::{Config, Effect, Event, InstanceId, VolumeId};
 
@@ -51,7 +53,11 @@ pub(crate) struct Context {
     pub has_all_agents: bool,
     pub last_restore: LastRestore,
     pub kept: KeptVolumes,
+    pub retired: RetiredReservations,
     pub volumes: ProjectVolumes,
+    pub histories: VolumeHistories,
+    /// The apps and indexes of the instances whose persistent volumes an operation has locked.
+    pub locked_instances: BTreeSet<(PathId, u32)>,
     pub growth: VolumeGrowth,
     pub rooms: Rooms,
     pub census: Census,
@@ -97,7 +103,10 @@ impl Context {
             has_all_agents: false,
             last_restore: LastRestore::default(),
             kept: KeptVolumes::default(),
+            retired: RetiredReservations::default(),
             volumes: ProjectVolumes::default(),
+            histories: VolumeHistories::default(),
+            locked_instances: BTreeSet::new(),
             growth: VolumeGrowth::default(),
             rooms: Rooms::default(),
             census: Census::default(),
@@ -132,6 +141,12 @@ impl Context {
 
     pub fn is_subscribed(&self) -> bool {
         self.engine.is_subscribed()
+    }
+
+    /// Returns whether a transfer or an operation keeps an instance of `app` from starting.
+    pub fn locks_out(&self, app: &App) -> bool {
+        let indexes = (app.id.clone(), 0)..=(app.id.clone(), u32::MAX);
+        self.volumes.locks_out(app) || self.locked_instances.range(indexes).next().is_some()
     }
 
     /// Returns whether an agent is draining or shutting down.

@@ -6,7 +6,7 @@ use mezzo_limits::Excess;
 use mezzo_toolkit::master_limits::{ROLE_LIST_BYTES_MAX, ROLES_MAX, SizeError};
 use mezzo_types::TaskId;
 
-use crate::{DeploymentId, DomainError, InstanceId, TransferError, VolumeId};
+use crate::{DeploymentId, DomainError, InstanceId, OperationError, TransferError, VolumeId};
 
 /// The reason why a request was refused. The request changed nothing.
 #[derive(Debug, thiserror::Error)]
@@ -65,6 +65,8 @@ pub enum Error {
     Volume(#[from] VolumeError),
     #[error(transparent)]
     Transfer(#[from] TransferError),
+    #[error(transparent)]
+    Operation(#[from] OperationError),
     #[error("App '{0}' has no kept volumes")]
     NoKeptVolumes(PathId),
     #[error("'{0}' is held; `mezzo app explain {0}` shows why, and how to end the hold")]
@@ -126,6 +128,11 @@ pub enum VolumeError {
     NoCandidate(VolumeKey),
     #[error("the current volume {0} belongs to another role; only that role can give it up")]
     OtherRole(VolumeKey),
+    #[error(
+        "the users of {key} could not start, because {host} is drained; first run \
+         `mezzo reactivate {host}`"
+    )]
+    Drained { key: VolumeKey, host: String },
     #[error("the name {0} can have only one volume; give only one of its IDs")]
     ChosenTwice(VolumeKey),
     #[error(
@@ -142,7 +149,7 @@ pub enum Immovable {
     Job,
     #[error("it already has one instance on each agent")]
     PerAgent,
-    #[error("its instances write to volumes, so they stay on their agents")]
+    #[error("its instances write to volumes, so only `mezzo app move` takes them to other agents")]
     Volumes,
     #[error("a deployment is changing it; wait until the deployment ends")]
     Deploying,

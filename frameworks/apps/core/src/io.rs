@@ -133,6 +133,14 @@ pub enum Command {
     KeepAlive(PathId),
     /// Removes the job of a successful transfer. An imported volume becomes current.
     FinishTransfer(PathId),
+    /// Forgets the backup storage of a role. Its snapshots stay, and running operations continue.
+    RemoveBackupStorage(String),
+    /// Reports that the client of the move with this id still copies the data.
+    ContinueCopy(String),
+    /// Confirms that the client has copied and synced all data. The move then switches the volumes.
+    ConfirmCopy(String),
+    /// Ends the operation with this id. Before its switch, the apps continue on their old volumes.
+    CancelOperation(String),
     /// Stops the active runs of a job.
     StopRuns(PathId),
     /// Lets only a role and its sub-roles add routes for a TCP port, or in a domain and its

@@ -25,10 +25,13 @@
 //! | `sets` | The apps that mount those volumes; places, creates and deletes the volumes |
 //! | `rooms` | The CPUs and the memory that each project reserves beside its volumes |
 //! | `transfers` | None; locks a volume during an import or an export |
+//! | `operations` | Backups, restores and moves, with their tasks; the schedules, and the storage of each role |
+//! | `volume_history` | The last backup of each volume, and the origin of its data |
 //! | `census` | The unknown tasks that may use those volumes after a restore |
 //! | `volume_writers` | Instances by the external volumes to which they write |
 //! | `volume_deletions` | None; stores the engine's requests to delete volumes |
 //! | `kept_volumes` | Volumes that wait for their app to return |
+//! | `retired_reservations` | Kept volumes whose reservations must still give up CPUs and memory |
 //! | `last_restore` | The marker of the instances that are newer than the last restore |
 //! | `store` | Changed records, and the stored bytes of each `tenant` |
 
@@ -48,6 +51,7 @@ mod kept_volumes;
 mod last_restore;
 mod missing_agents;
 mod offer;
+mod operations;
 mod peerings;
 mod plan;
 mod project_volumes;
@@ -56,6 +60,7 @@ mod queue;
 mod quota;
 mod request;
 mod reservation_id;
+mod retired_reservations;
 mod rooms;
 mod scheduler;
 mod sets;
@@ -67,6 +72,7 @@ mod transfers;
 mod trial;
 mod volume_deletions;
 mod volume_growth;
+mod volume_history;
 mod volume_writers;
 mod workload;
 mod workloads;
@@ -85,6 +91,7 @@ pub use event::Event;
 pub use instance::{ContainerTask, Goal, Health, Instance, InstanceId, Task};
 pub use io::{Batch, Change, Command, Effect, Input, Pull};
 pub use mezzo_toolkit::AgentProfile;
+pub use operations::{OperationError, OperationPlan, OperationRequest};
 pub use plan::{
     Action, ActionKind, DeploymentId, FoundImage, FoundImages, FoundSecrets, GroupTransition,
     ImageQuery, ImageQuestion, Plan, SecretQuery, Transition,

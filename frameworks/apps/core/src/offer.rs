@@ -188,6 +188,11 @@ impl Offer {
         Ok(allocation)
     }
 
+    /// Takes the resources for a task that belongs to no instance.
+    pub fn take_free(&mut self, demand: &Demand) -> Result<Allocation, Vec<Mismatch>> {
+        self.pool.take(demand)
+    }
+
     /// Takes the reservation of an instance, enlarged to `demand`. Returns `None` if a volume must
     /// grow first.
     pub fn take_grown(

@@ -10,6 +10,7 @@ mod wait;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use mezzo_apps_model::backup::OperationKind;
 use mezzo_apps_model::{App, Direction, PathId, ProjectMount, VolumeKey};
 use mezzo_toolkit::AgentProfile;
 use mezzo_types::{AgentId, Resource};
@@ -36,6 +37,8 @@ pub(crate) struct ProjectVolumes {
     by_agent: BTreeMap<AgentId, BTreeSet<VolumeId>>,
     /// The locks of the running transfers, by job.
     locks: BTreeMap<PathId, Lock>,
+    /// The names whose volumes no task may get, because an operation needs them unused.
+    standstills: BTreeMap<VolumeKey, OperationKind>,
     /// The store's keys of the unreadable records.
     unreadable: BTreeMap<VolumeKey, Vec<String>>,
     /// The projects whose apps must be examined again, and may have a use for declined offers.
@@ -59,8 +62,8 @@ impl ProjectVolumes {
         volumes
     }
 
-    /// Distrusts the records of a backup. Each volume may have got data since, each import may
-    /// have succeeded, and a user may have returned to each replaced volume.
+    /// Distrusts the records of a backup. Each volume may have got data since, each import,
+    /// restore or move may have succeeded, and a user may have returned to each replaced volume.
     pub fn distrust(&mut self, store: &mut Store) {
         for volume in Vec::from_iter(self.within(&PathId::root()).cloned()) {
             // If such a volume exists, its id brings it back.
@@ -70,7 +73,10 @@ impl ProjectVolumes {
             }
 
             self.edit(&volume.id, store, |volume| volume.stage = Stage::Used);
-            if matches!(volume.standing, VolumeStanding::Incoming(_) | VolumeStanding::Replaced) {
+            if matches!(
+                volume.standing,
+                VolumeStanding::Incoming(_) | VolumeStanding::Prepared | VolumeStanding::Replaced
+            ) {
                 self.demote(&volume.key, &VolumeStanding::Rival, store);
                 self.set_standing(&volume.id, VolumeStanding::Rival, store);
             }
@@ -101,6 +107,11 @@ impl ProjectVolumes {
 
     pub fn current(&self, key: &VolumeKey) -> Option<&ProjectVolume> {
         self.named(key).find(|volume| volume.standing == VolumeStanding::Current)
+    }
+
+    /// Returns the volume that a restore or a move is filling for a key.
+    pub fn prepared(&self, key: &VolumeKey) -> Option<&ProjectVolume> {
+        self.named(key).find(|volume| volume.standing == VolumeStanding::Prepared)
     }
 
     /// Returns whether a project may have `count` more volumes.
@@ -161,6 +172,10 @@ impl ProjectVolumes {
 
         let mut first: Option<&ProjectVolume> = None;
         for mount in app.mounts() {
+            if let Some(wait) = self.standstill(&app.volume_key(mount, index)) {
+                return Err(wait);
+            }
+
             let volume = self.resolve(app, mount, index)?;
             if volume.is_unconfirmed() {
                 let host = volume.agent.hostname.clone();
@@ -190,10 +205,27 @@ impl ProjectVolumes {
         within(&self.locks, id)
     }
 
-    /// Returns whether a transfer keeps an instance of `app` from starting.
+    /// Returns whether a transfer or an operation keeps an instance of `app` from starting.
     pub fn locks_out(&self, app: &App) -> bool {
-        self.locks(&app.volume_project())
-            .any(|lock| lock.excludes(app, lock.key.index.unwrap_or(0)))
+        let mounts = |key: &VolumeKey| app.volume_keys(key.index.unwrap_or(0)).contains(key);
+        let mut locks = self.locks(&app.volume_project());
+
+        self.standstills.keys().any(mounts)
+            || locks.any(|lock| lock.excludes(app, lock.key.index.unwrap_or(0)))
+    }
+
+    /// Returns the wait for the operation that needs the volume of a key unused.
+    pub fn standstill(&self, key: &VolumeKey) -> Option<VolumeWait> {
+        Some(VolumeWait::Standstill { kind: *self.standstills.get(key)?, key: key.clone() })
+    }
+
+    /// Keeps new tasks away from a name during an operation. `None` ends that.
+    pub fn set_standstill(&mut self, key: &VolumeKey, operation: Option<OperationKind>) {
+        match operation {
+            Some(kind) => self.standstills.insert(key.clone(), kind),
+            None => self.standstills.remove(key),
+        };
+        self.changed.insert(key.project.clone());
     }
 
     pub fn lock(&mut self, lock: &Lock) {

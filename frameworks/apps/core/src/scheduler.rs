@@ -20,6 +20,7 @@ mod views;
 mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use mezzo_apps_model::PathId;
 use mezzo_instances::{Doubt, Standing};
@@ -35,6 +36,7 @@ use crate::deployments::Deployments;
 use crate::instance::condition_of;
 use crate::last_restore::LastRestore;
 use crate::offer::Offer;
+use crate::operations::{Operations, Parts, View};
 use crate::plan::{Basis, CarryOver, Draft};
 use crate::project_volumes::ProjectVolumes;
 use crate::projects::Projects;
@@ -42,11 +44,12 @@ use crate::queue::Queue;
 use crate::sets::{self, Sets};
 use crate::store::{Store, Table};
 use crate::timers::Timer;
+use crate::volume_history::VolumeHistories;
 use crate::workload::{Progress, Workload};
 use crate::workloads::Workloads;
 use crate::{
-    Catalog, Config, Effect, Event, Input, InstanceId, RestoreError, Violation, calls, transfers,
-    volume_deletions,
+    Catalog, Config, Effect, Event, Input, InstanceId, RestoreError, Violation, calls,
+    retired_reservations, transfers, volume_deletions,
 };
 
 /// The state of the leading scheduler.
@@ -57,6 +60,7 @@ pub struct Scheduler {
     workloads: Workloads,
     queue: Queue,
     sets: Sets,
+    operations: Operations,
     measured: Measured,
     /// Apps whose demands are computed at the end of the round, so that several changes cost one
     /// computation.
@@ -86,7 +90,9 @@ impl Scheduler {
         let mut cx = Context::new(config, now, seed, store, snapshot.journal(), engine);
         volume_deletions::restore(&mut snapshot, &mut cx);
         cx.kept.restore(&mut snapshot);
+        retired_reservations::restore(&mut snapshot, &mut cx);
         cx.volumes = ProjectVolumes::restore(&mut snapshot, &mut cx.store);
+        cx.histories = VolumeHistories::restore(&mut snapshot, &mut cx.store);
         cx.last_restore = LastRestore::read(&mut snapshot);
         for app in snapshot.read::<PathId>(Table::Holds) {
             cx.engine.hold(now, &app, Doubt::Backup);
@@ -106,6 +112,7 @@ impl Scheduler {
             catalog,
             queue: Queue::default(),
             sets: Sets::restore(&mut cx),
+            operations: Operations::restore(&mut snapshot, &mut cx),
             measured: Measured::default(),
             stale_demands: BTreeSet::new(),
             unreadable: Vec::new(),
@@ -226,6 +233,16 @@ impl Scheduler {
         Ok(())
     }
 
+    fn view(&self) -> View<'_> {
+        View { sets: &self.sets, workloads: &self.workloads, cx: &self.cx }
+    }
+
+    /// Returns the operations, and the parts on which they act.
+    fn operations_mut(&mut self) -> (&mut Operations, Parts<'_>) {
+        let Scheduler { operations, sets, workloads, cx, .. } = self;
+        (operations, Parts { sets, workloads, cx })
+    }
+
     /// Fires timers and examines changed apps until nothing changes.
     fn settle(&mut self) {
         if self.cx.engine.search.start_if_due(self.cx.now) {
@@ -251,6 +268,10 @@ impl Scheduler {
                 if self.sets.review(&mut self.workloads, &mut self.cx) {
                     continue;
                 }
+                let (operations, mut parts) = self.operations_mut();
+                if operations.review(&mut parts) {
+                    continue;
+                }
                 return;
             };
             let is_held = self.review_hold(&id);
@@ -274,6 +295,7 @@ impl Scheduler {
             self.queue.set(&id, need, cx);
             transfers::review(&id, &self.catalog, &mut self.workloads, cx);
             self.sets.update(&id, self.workloads.get(&id), is_held);
+            self.operations.note_app(&id, self.catalog.app(&id).map(Arc::as_ref));
             self.stale_demands.insert(id.clone());
 
             self.workloads.notify_of_start(&id, &mut self.cx);
@@ -292,7 +314,7 @@ impl Scheduler {
             && workload.take_new_completion()
         {
             let stored = Draft::new(&self.catalog, &self.cx.config, self.cx.time());
-            let basis = Basis::of(id, &stored, &self.cx.volumes);
+            let basis = Basis::of(id, &stored, &self.cx);
             workload.set_basis(basis, &mut self.cx);
         }
     }
@@ -363,6 +385,8 @@ impl Scheduler {
             Timer::Outage(id) => self.review_outage(&id),
             Timer::Claim(claim, role) => self.catalog.routes.ledger.remove(&claim, &role, cx),
             Timer::NewVolume(id) => sets::end_creation(&id, cx),
+            Timer::Operations(owner) => self.operations.handle_timeout(owner, cx),
+            Timer::Backups(owner) => self.operations.handle_schedule(owner),
             Timer::Quotas => self.ask_for_quotas(),
             Timer::Requests => self.ask_for_requests(),
             Timer::Usage => self.ask_for_usage(),
@@ -390,6 +414,7 @@ impl Scheduler {
         for workload in self.workloads.iter_mut() {
             workload.reconcile(&mut self.cx);
         }
+        self.operations.subscription_changed(&mut self.cx);
         let former = self.cx.engine.reset_conditions();
         self.conditions_changed(&former);
     }
@@ -400,7 +425,7 @@ impl Scheduler {
         }
         self.settle();
 
-        let Scheduler { catalog, workloads, queue, sets, cx, .. } = self;
+        let Scheduler { catalog, workloads, queue, sets, operations, cx, .. } = self;
         let mut by_role: BTreeMap<String, Vec<Offer>> = BTreeMap::new();
         for message in messages {
             let mut offer = Offer::receive(message, cx);
@@ -420,6 +445,8 @@ impl Scheduler {
         sets.review(workloads, cx);
         for (role, mut offers) in by_role {
             sets.use_offers(&role, &mut offers, workloads, cx);
+            retired_reservations::use_offers(&role, &mut offers, cx);
+            operations.use_offers(&role, &mut offers, &mut Parts { sets, workloads, cx });
             queue.for_each_due(&role, |need, statistics| {
                 let group = need.app.id.top_level_group().and_then(|id| catalog.group(&id));
                 let enforce_role = group.is_some_and(|group| group.settings.enforce_role);
@@ -443,7 +470,10 @@ impl Scheduler {
         let id = InstanceId::parse(&status.task_id.value);
         let (app, standing) = match &id {
             Some(id) => (id.app.clone(), self.update_instance(id, &status)),
-            None => (PathId::root(), Standing::Obsolete),
+            None => {
+                let (operations, mut parts) = self.operations_mut();
+                (PathId::root(), operations.update(&status, &mut parts))
+            }
         };
 
         let cx = &mut self.cx;

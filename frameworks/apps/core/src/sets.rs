@@ -18,7 +18,9 @@ use mezzo_apps_model::{App, PathId, VolumeKey};
 use mezzo_types::AgentId;
 
 use creation::CREATION_TIMEOUT;
-pub(crate) use creation::{Creation, Placements, check_agent};
+pub(crate) use creation::{
+    Creation, INITIAL_SIZE_MB, Placements, check_agent, check_member, check_share, request_volume,
+};
 use project::Project;
 pub(crate) use report::Report;
 pub(crate) use set::VolumeSet;
@@ -187,6 +189,30 @@ impl Sets {
             _ => volume.claims_name(),
         });
         users
+    }
+
+    /// Returns the sets of a project.
+    pub fn of_project(&self, project: &PathId) -> &[VolumeSet] {
+        self.projects.get(project).map_or(&[], Project::sets)
+    }
+
+    /// Returns the sets of a project that have one of `keys`.
+    pub fn touching<'a>(
+        &'a self,
+        project: &PathId,
+        keys: &'a BTreeSet<VolumeKey>,
+    ) -> impl Iterator<Item = &'a VolumeSet> + use<'a> {
+        self.of_project(project).iter().filter(|set| !set.volumes.is_disjoint(keys))
+    }
+
+    /// Returns the constraints of a project's apps, with the agents of the sets that lack `keys`.
+    pub fn placements_without(
+        &self,
+        project: &PathId,
+        keys: &BTreeSet<VolumeKey>,
+        cx: &Context,
+    ) -> Placements {
+        self.projects.get(project).map(|own| own.placements_without(keys, cx)).unwrap_or_default()
     }
 
     /// Returns `None` unless the workload mounts volumes.

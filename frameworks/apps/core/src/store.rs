@@ -50,6 +50,10 @@ pub(crate) enum Table {
     Handovers,
     Projects,
     Volumes,
+    VolumeHistories,
+    Operations,
+    BackupStorages,
+    RetiredReservations,
 }
 
 impl Table {
@@ -76,6 +80,10 @@ impl Table {
             Table::Handovers => "handover",
             Table::Projects => "project",
             Table::Volumes => "volume",
+            Table::VolumeHistories => "history",
+            Table::Operations => "operation",
+            Table::BackupStorages => "storage",
+            Table::RetiredReservations => "retired",
         };
         format!("{table}:{name}")
     }

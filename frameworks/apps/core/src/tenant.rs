@@ -5,6 +5,7 @@
 //! group are one more tenant, `/`.
 
 use mezzo_apps_model::PathId;
+use mezzo_apps_model::backup::DataSet;
 
 use crate::Plan;
 
@@ -14,6 +15,10 @@ pub(crate) fn of_app(app: &PathId) -> PathId {
 
 pub(crate) fn of_group(group: &PathId) -> PathId {
     group.top_level_group().unwrap_or_else(|| group.clone())
+}
+
+pub(crate) fn of_set(set: &DataSet) -> PathId {
+    if set.of_project { of_group(&set.owner) } else { of_app(&set.owner) }
 }
 
 /// Returns the root group for a plan that changes the apps of several tenants.

@@ -25,6 +25,10 @@ pub(crate) enum Timer {
     Claim(Claim, String),
     /// The end of the wait for an offer that shows a new volume.
     NewVolume(VolumeId),
+    /// The next deadline among the operations of a project or app.
+    Operations(PathId),
+    /// The next comparison of the sets of a project or app with their schedules.
+    Backups(PathId),
     /// The next check of the quota limits.
     Quotas,
     /// The next measurement of autoscaled apps by the routers.

@@ -28,12 +28,16 @@ pub(crate) fn restore(snapshot: &mut Snapshot, cx: &mut Context) {
 
 /// Deletes the volumes of a former instance, with their data.
 pub(crate) fn request(kept: KeptReservation, cx: &mut Context) {
+    for disk in &kept.disks {
+        cx.histories.forget(&VolumeId::of_instance(&kept.instance, &disk.name), &mut cx.store);
+    }
     add(&ReservationId::Instance(kept.instance), kept.role, kept.agent.id, cx);
 }
 
 /// Deletes the volume of a project, with its record and its data.
 pub(crate) fn request_for_volume(id: &VolumeId, cx: &mut Context) {
     if let Some(volume) = cx.volumes.remove(id, &mut cx.store) {
+        cx.histories.forget(id, &mut cx.store);
         add(&id.into(), volume.role, volume.agent.id, cx);
     }
 }

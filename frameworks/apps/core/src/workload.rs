@@ -585,7 +585,7 @@ impl Workload {
                     || !self.releases.conditions.after.is_empty()
                     || !cx.is_subscribed()
                     || self.awaits_silent_agents()
-                    || cx.volumes.locks_out(self.app())
+                    || cx.locks_out(self.app())
                     || self.resize.as_ref().is_some_and(resize::Attempt::awaits_agents)
                     || self.instances.counts().unconfirmed > 0
                     || self.instances.count(Mark::Done)

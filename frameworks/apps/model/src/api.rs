@@ -28,6 +28,19 @@
 //! | `POST /import/GROUP`, `POST /export/GROUP` with [`StartTransfer`] | The id of the [job](crate::Transfer), which needs `keep-alive` |
 //! | `GET /transfers/ID` | List of the apps whose tasks must end before the copying begins |
 //! | `POST /transfers/ID` | 204; confirms that the archive was complete, and removes the job |
+//! | `GET /backup-storage?role=ROLE` | [`RoleStorage`](crate::backup::RoleStorage), or `null` |
+//! | `PUT /backup-storage` with that storage | List with the [`Operation`](crate::backup::Operation) that tests the storage, and then sets it |
+//! | `DELETE /backup-storage?role=ROLE` | 204; the snapshots stay |
+//! | `POST /backup-storage/inspect` with [`InspectBackups`](crate::backup::InspectBackups) | List with the operation whose task prints the answer |
+//! | `POST /backup-storage/forget` with [`ForgetBackups`](crate::backup::ForgetBackups) | List with the operation that deletes the snapshots |
+//! | `GET /backups/GROUP` | List of [`SetBackups`](crate::backup::SetBackups) in a group, or of one app |
+//! | `POST /backups/GROUP` with [`StartBackup`](crate::backup::StartBackup) | List of the started operations. With `?dryRun=true`, list of their [`DataSet`](crate::backup::DataSet)s |
+//! | `POST /restore/GROUP` with [`StartRestore`](crate::backup::StartRestore) | The same |
+//! | `POST /move/GROUP` with [`StartMove`](crate::backup::StartMove) | The same |
+//! | `GET /operations/GROUP` | List of the running and recent operations |
+//! | `GET /operation/OPERATION_ID` | That operation |
+//! | `DELETE /operation/OPERATION_ID` | That operation, which is now cancelled |
+//! | `POST /operation/OPERATION_ID/keep-alive`, `POST /operation/OPERATION_ID/confirm` | That operation, whose [`ClientCopy`](crate::backup::ClientCopy) continues or is complete |
 //! | `GET /pinned/AGENT_ID` | List of [`PinnedInstance`] on an agent |
 //! | `GET /held` | List of [`Held`] |
 //! | `POST /adopt/ID` with [`Adopt`] | [`Plan`] |
@@ -241,6 +254,8 @@ pub enum SecretUseKind {
     Login,
     /// The secret is the certificate of a route. A new version needs no restart.
     Certificate,
+    /// The secret is a key of the role's backup storage.
+    BackupStorage,
 }
 
 /// The scheduler's values for fields that a definition omits.
@@ -450,7 +465,7 @@ pub enum VolumeState {
     /// volume returns to an app with the same id, role and names of volumes, unless a user has
     /// [replaced](Replace) the instance.
     Kept,
-    /// An import fills the volume.
+    /// An import, a restore or a move fills the volume.
     Incoming,
     /// Another volume has taken the name, after an import or a [replacement](Replace).
     Replaced,

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    AllowFrom, Autoscale, ConfigFile, DockerCheck, FileMode, FileOwner, ImageVolumes, Job,
-    Lifecycle, PathId, ProjectMount, Route, Seconds,
+    AllowFrom, Autoscale, BackupPolicy, ConfigFile, DockerCheck, FileMode, FileOwner, ImageVolumes,
+    Job, Lifecycle, PathId, ProjectMount, Route, Seconds,
 };
 
 /// The key `mezzo` of an app. With the default value, the app behaves as in Marathon.
@@ -54,6 +54,9 @@ pub struct Extensions {
     pub volumes: Vec<ProjectMount>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub image_volumes: Option<ImageVolumes>,
+    /// A request without this field keeps the stored schedule; `"off"` removes it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backup: Option<BackupPolicy>,
     /// Permissions of secret volumes by their paths in the container. Marathon's volumes have no
     /// field for them.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]

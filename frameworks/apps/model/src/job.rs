@@ -1,6 +1,5 @@
 //! Jobs and their schedules.
 
-use jiff::tz::{TimeZone, TimeZoneDatabase};
 use mezzo_toolkit::next_cron_time;
 use serde::{Deserialize, Serialize};
 
@@ -78,11 +77,6 @@ impl Schedule {
             return None;
         }
         next_cron_time(&self.cron, &self.time_zone, time.unix_ms()).map(Timestamp::from_unix_ms)
-    }
-
-    /// Looks the zone up in the built-in database, so that all copies of the scheduler agree.
-    pub(crate) fn zone(&self) -> Option<TimeZone> {
-        TimeZoneDatabase::bundled().get(&self.time_zone).ok()
     }
 }
 

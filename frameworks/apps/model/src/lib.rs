@@ -16,6 +16,8 @@
 pub mod api;
 mod app;
 mod autoscale;
+pub mod backup;
+mod backup_policy;
 mod carry_over;
 pub mod certificates;
 mod change;
@@ -36,6 +38,7 @@ mod images;
 mod invalid;
 mod job;
 mod lifecycle;
+pub mod masters_backup;
 mod names;
 mod network;
 mod one_off;
@@ -62,6 +65,7 @@ mod vip;
 
 pub use app::{App, Labels, VersionInfo, subject_of};
 pub use autoscale::{Autoscale, AutoscaleTarget, LoadMetric};
+pub use backup_policy::{BackupMode, BackupPolicy};
 pub use carry_over::{COMPOSE_SERVICE_LABEL, SAVE_ANONYMOUS_VOLUMES};
 pub use change::{AppChange, ChangeKind, FieldChange};
 pub use check::{
@@ -73,8 +77,8 @@ pub use container::{
     PersistentVolume, Seccomp, Volume, VolumeMode, persistent_volume_name,
 };
 pub use definition::{
-    AppDefinition, AutoscaleFields, ContainerFields, DockerFields, ExtensionFields, JobFields,
-    LimitFields, Patch, ScheduleFields, TargetFields, UpgradeFields, apply_merge_patch,
+    AppDefinition, AutoscaleFields, BackupFields, ContainerFields, DockerFields, ExtensionFields,
+    JobFields, LimitFields, Patch, ScheduleFields, TargetFields, UpgradeFields, apply_merge_patch,
 };
 pub use deployment::{
     CurrentAction, DeploymentAction, DeploymentPlan, DeploymentStep, ReadinessResult,

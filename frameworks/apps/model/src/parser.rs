@@ -1,5 +1,6 @@
 //! Turns requests into complete and valid definitions.
 
+mod backup_notation;
 mod defaults;
 mod findings;
 mod group;
@@ -113,7 +114,8 @@ impl<'a> Parser<'a> {
     }
 
     /// Reads a whole app. `id`, from the URL, overrides the id in the body. An existing app keeps
-    /// its service ports, its role and its key `mezzo`, unless the body sets them.
+    /// its service ports, its role, its key `mezzo` and its schedule of backups, unless the body
+    /// sets them.
     pub fn replace(&self, id: Option<&PathId>, body: Value) -> Result<App, Invalid> {
         self.app(&PathId::root(), id, body, Merge::Nothing)
     }
@@ -167,6 +169,7 @@ impl<'a> Parser<'a> {
         body["dependencies"] = Value::Array(Vec::new());
 
         findings.take(route_urls::expand(&mut body));
+        backup_notation::expand(&mut body, old.and_then(|old| old.mezzo.backup.as_ref()), merge);
         let mut app: App = findings.read(&mut body)?;
         findings.take(json::reject_arrays_for_objects(&body, &app.to_json(true).into()));
         let old_notation: OldNotation = findings.read(&mut body)?;

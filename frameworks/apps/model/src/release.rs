@@ -172,9 +172,13 @@ impl App {
 
     /// Returns whether the tasks write to a volume that outlasts them.
     pub fn has_data(&self) -> bool {
-        self.is_resident()
-            || self.writes_mounts()
-            || self.writes_outside_sandbox()
+        self.is_resident() || self.writes_mounts() || self.has_unmanaged_data()
+    }
+
+    /// Returns whether the tasks write to a host path, a named volume or an external volume.
+    /// Backups and moves do not cover such data.
+    pub fn has_unmanaged_data(&self) -> bool {
+        self.writes_outside_sandbox()
             || self.plugin_volumes().iter().any(|volume| volume.access != VolumeAccess::Reader)
     }
 }
@@ -260,6 +264,7 @@ fn join_extensions(release: &Extensions, settings: &Extensions) -> Extensions {
         overlap_writers: settings.overlap_writers,
         await_only_start: settings.await_only_start.clone(),
         image_volumes: settings.image_volumes.clone(),
+        backup: settings.backup.clone(),
         job: settings.job.clone(),
     }
 }

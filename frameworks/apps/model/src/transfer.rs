@@ -12,8 +12,6 @@ use crate::{
     ProjectMount, ResourceLimits, UnreachableStrategy, VolumeKey,
 };
 
-/// The image that each agent assembles from the programs of its machine.
-const IMAGE: &str = "builtin://tar";
 /// The request is small, so that a transfer fits on a busy agent.
 const CPUS: f64 = 0.01;
 const MEMORY_MB: f64 = 32.0;
@@ -48,6 +46,8 @@ impl fmt::Display for Direction {
 }
 
 impl Transfer {
+    /// The image that each agent assembles from the programs of its machine.
+    pub const IMAGE: &str = "builtin://tar";
     /// The path of the volume in the job's task.
     pub const PATH: &str = "/volume";
 
@@ -75,7 +75,7 @@ impl Transfer {
         let parameters = [("network", "none"), ("read-only", "true")]
             .map(|(key, value)| Parameter { key: key.to_owned(), value: value.to_owned() });
         let docker = Docker {
-            image: IMAGE.to_owned(),
+            image: Transfer::IMAGE.to_owned(),
             // The machine's tar may have been updated.
             force_pull_image: true,
             parameters: parameters.into(),

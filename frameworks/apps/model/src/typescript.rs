@@ -2,7 +2,7 @@
 
 use mezzo_tests_typescript::Declarations;
 
-use crate::{DeploymentPlan, Detail, api, project, routing};
+use crate::{DeploymentPlan, Detail, api, backup, project, routing};
 
 /// Stands for [`crate::RouteProtocol`], whose crate does not derive `TS`.
 #[derive(ts_rs::TS)]
@@ -42,6 +42,7 @@ fn generated_file_is_current() {
         .with::<api::Rollback>()
         .with::<api::SecretUse>()
         .with::<api::Volume>()
+        .with::<backup::SetBackups>()
         .with::<project::Project>()
         .with::<routing::TrafficHistory>()
         .with::<DeploymentPlan>()

@@ -103,6 +103,22 @@ impl App {
         self.vip_labels().filter_map(|label| label.vip.ok())
     }
 
+    /// Removes the labels `VIP_n` from all ports.
+    pub fn remove_vips(&mut self) {
+        let containers = self.container.iter_mut();
+        let mappings =
+            containers.flat_map(|container| container.port_mappings.iter_mut().flatten());
+        let endpoints = self.containers.iter_mut().flat_map(|container| &mut container.endpoints);
+        let defined = self.port_definitions.iter_mut().flatten().map(|port| &mut port.labels);
+
+        let all = defined
+            .chain(mappings.map(|port| &mut port.labels))
+            .chain(endpoints.map(|port| &mut port.labels));
+        for labels in all {
+            labels.retain(|key, _| !is_vip_key(key));
+        }
+    }
+
     fn check_vip_port(&self, port: &Port<'_>) -> Result<(), VipError> {
         if port.protocol == Protocol::Udp {
             return Err(VipError::Udp);

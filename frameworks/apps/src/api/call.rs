@@ -122,6 +122,12 @@ impl Call {
         Ok(self.body.take().or_else(parse_again).transpose()?.unwrap_or_default())
     }
 
+    /// Like [`take_body`](Self::take_body), but reads an empty body as `null`.
+    pub(super) fn take_optional_body(&mut self) -> Result<Value, ApiError> {
+        let is_empty = self.text.as_ref().is_none_or(|text| text.bytes.is_empty());
+        if is_empty { Ok(Value::Null) } else { self.take_body() }
+    }
+
     /// Carries out a command in the caller's name.
     pub(super) fn execute(&self, state: &mut State, command: Command) -> Result<(), Error> {
         let apps = state.core.execute(state.now(), command, self.caller.name())?;

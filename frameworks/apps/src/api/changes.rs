@@ -221,6 +221,15 @@ pub(super) fn check_run(state: &State, call: &Call, app: &App) -> Result<(), Api
     Ok(())
 }
 
+/// Like [`check_run`], for the steps of backups, restores and moves in `role`.
+pub(super) fn check_steps(state: &State, call: &Call, role: &str) -> Result<(), ApiError> {
+    call.caller.check_steps(role)?;
+    if let Some(scheduler) = scheduler(state) {
+        scheduler.check_steps(role)?;
+    }
+    Ok(())
+}
+
 /// Plans and starts a deployment, with the request's parameter `force`.
 pub(super) fn deploy(
     state: &mut State,

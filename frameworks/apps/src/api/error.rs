@@ -7,7 +7,7 @@ use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use http::header::ALLOW;
 use mezzo_apps_certificates::{Harm, NothingToReissue, Obstacle, SecretId, SettingsError};
-use mezzo_apps_core::{DomainError, Error, ImageQuery, SecretQuery};
+use mezzo_apps_core::{DomainError, Error, ImageQuery, OperationError, SecretQuery};
 use mezzo_apps_model::{Detail, Invalid, PathId, TimestampError};
 use mezzo_apps_notifications::TargetError;
 use mezzo_authorization::AccessDenied;
@@ -179,6 +179,7 @@ fn core_status(error: &Error) -> StatusCode {
         | Error::UnknownVersion(..)
         | Error::UnknownDeployment(_)
         | Error::NoKeptVolumes(_)
+        | Error::Operation(OperationError::Unknown(_))
         | Error::Domain(DomainError::Unassigned(_) | DomainError::Unclaimed(_))
         | Error::UnknownInstance(_) => StatusCode::NOT_FOUND,
         Error::Domain(DomainError::InUse { .. } | DomainError::Displaces { .. }) => {
@@ -194,6 +195,7 @@ fn core_status(error: &Error) -> StatusCode {
         | Error::NotReplaceable { .. }
         | Error::Volume(_)
         | Error::Transfer(_)
+        | Error::Operation(_)
         | Error::NotRebalanceable(..)
         | Error::NothingToPromote(_)
         | Error::NothingToRollBack(_)

@@ -33,6 +33,10 @@ pub(crate) trait Permissions {
     /// framework. The role also decides which secrets and named volumes the app gets.
     fn check_run(&self, app: &App, default_user: &str) -> Result<(), AccessDenied>;
 
+    /// Like [`check_run`](Self::check_run), for the tasks and volumes of backups, restores and
+    /// moves.
+    fn check_steps(&self, role: &str) -> Result<(), AccessDenied>;
+
     /// Checks that the caller may read the passwords of the services that `app` refers to.
     fn check_services(&self, app: &App) -> Result<(), AccessDenied>;
 }
@@ -96,10 +100,12 @@ impl Permissions for Caller {
             None => self.check_on(Action::RunTasks, Object::new("root", &app.role))?,
         }
 
-        for &action in SchedulerKind::role_actions(app.is_resident() || app.has_mounts()) {
-            self.check(action, Some(&app.role))?;
-        }
-        Ok(())
+        check_role(self, &app.role, app.is_resident() || app.has_mounts())
+    }
+
+    fn check_steps(&self, role: &str) -> Result<(), AccessDenied> {
+        self.check_on(Action::RunTasks, Object::new("root", role).unprivileged(true))?;
+        check_role(self, role, true)
     }
 
     fn check_services(&self, app: &App) -> Result<(), AccessDenied> {
@@ -109,6 +115,13 @@ impl Permissions for Caller {
         }
         Ok(())
     }
+}
+
+fn check_role(caller: &Caller, role: &str, has_volumes: bool) -> Result<(), AccessDenied> {
+    for &action in SchedulerKind::role_actions(has_volumes) {
+        caller.check(action, Some(role))?;
+    }
+    Ok(())
 }
 
 fn group_object(group: &PathId) -> String {

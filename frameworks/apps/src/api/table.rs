@@ -2,14 +2,16 @@
 //! which axum's router cannot express.
 
 use http::Method;
+use mezzo_apps_model::masters_backup::PATH as MASTERS_BACKUP_PATH;
 use mezzo_apps_notifications::api::{NETWORKS_PATH, TARGETS_PATH};
 use mezzo_http_server::percent_decoded;
 use mezzo_router_protocol::{ENDPOINTS_PATH, REPORTS_PATH};
 
 use self::Handler::{Explain, Read, Stream, Write};
 use super::{
-    ApiError, Call, Reply, acme, apps, certificates, deployments, difference, domains, groups,
-    holds, info, native, notifications, pods, projects, routes, secrets, streams, tasks, volumes,
+    ApiError, Call, Reply, acme, apps, backups, certificates, deployments, difference, domains,
+    groups, holds, info, masters_backup, native, notifications, pods, projects, routes, secrets,
+    streams, tasks, volumes,
 };
 use crate::leader::State;
 
@@ -116,6 +118,20 @@ const ENDPOINTS: &[(&str, &str, Handler)] = &[
     ("POST", "/mezzo/v1/export/GROUP", Write(volumes::export)),
     ("GET", "/mezzo/v1/transfers/APP", Read(volumes::awaited_apps)),
     ("POST", "/mezzo/v1/transfers/APP", Write(volumes::finish_transfer)),
+    ("GET", "/mezzo/v1/backup-storage", Read(backups::show_storage)),
+    ("PUT", "/mezzo/v1/backup-storage", Write(backups::set_storage)),
+    ("DELETE", "/mezzo/v1/backup-storage", Write(backups::remove_storage)),
+    ("POST", "/mezzo/v1/backup-storage/inspect", Write(backups::inspect)),
+    ("POST", "/mezzo/v1/backup-storage/forget", Write(backups::forget)),
+    ("GET", "/mezzo/v1/backups/GROUP", Read(backups::list)),
+    ("POST", "/mezzo/v1/backups/GROUP", Write(backups::back_up)),
+    ("POST", "/mezzo/v1/restore/GROUP", Write(backups::restore)),
+    ("POST", "/mezzo/v1/move/GROUP", Write(backups::move_sets)),
+    ("GET", "/mezzo/v1/operations/GROUP", Read(backups::operations)),
+    ("GET", "/mezzo/v1/operation/ITEM", Read(backups::operation)),
+    ("DELETE", "/mezzo/v1/operation/ITEM", Write(backups::cancel)),
+    ("POST", "/mezzo/v1/operation/ITEM/keep-alive", Stream(backups::continue_copy)),
+    ("POST", "/mezzo/v1/operation/ITEM/confirm", Write(backups::confirm_copy)),
     ("GET", "/mezzo/v1/pinned/ITEM", Read(native::pinned)),
     ("GET", "/mezzo/v1/held", Read(holds::list)),
     ("DELETE", "/mezzo/v1/held/APP", Write(holds::discard)),
@@ -151,6 +167,9 @@ const ENDPOINTS: &[(&str, &str, Handler)] = &[
     ("GET", NETWORKS_PATH, Read(notifications::networks)),
     ("PUT", NETWORKS_PATH, Write(notifications::allow)),
     ("DELETE", NETWORKS_PATH, Write(notifications::disallow)),
+    ("GET", MASTERS_BACKUP_PATH, Read(masters_backup::show)),
+    ("POST", MASTERS_BACKUP_PATH, Write(masters_backup::report)),
+    ("DELETE", MASTERS_BACKUP_PATH, Write(masters_backup::forget)),
     ("GET", "/mezzo/v1/journal", Handler::Journal),
     ("GET", "/mezzo/v1/changes", Stream(streams::changes)),
     ("GET", ENDPOINTS_PATH, Stream(streams::endpoints)),

@@ -7,7 +7,7 @@ use std::time::Instant;
 use mezzo_apps_model::routing::RouterStatus;
 use mezzo_apps_model::{App, PathId};
 use mezzo_health::secrets::{self, MissingVersions};
-use mezzo_health::{Survey, https, machines, masters, notifications, routers, tunnel};
+use mezzo_health::{Survey, backups, https, machines, masters, notifications, routers, tunnel};
 use mezzo_router_protocol::BrokenPath;
 use mezzo_sdk::Master;
 use mezzo_sdk::v1::master::response::GetAgents;
@@ -37,6 +37,10 @@ impl Checks for ClusterChecks {
         let apps = fetch(leader.read(apps_with_secrets)).await?;
 
         let mut survey = fetch(leader.read(survey_certificates)).await?;
+        let backup = leader.read(|state| (state.masters_backup.get().cloned(), state.now()));
+        let (backup, now) = fetch(backup).await?;
+        mezzo_health::masters_backup::survey(&mut survey, backup.as_ref(), now.into());
+
         let absent_hosts = machines::survey(&mut survey, &members, &agents, &drained);
         if let Some(metrics) = fetch(master.metrics()).await {
             masters::survey(&mut survey, &members, &metrics);
@@ -54,6 +58,13 @@ impl Checks for ClusterChecks {
 
         let targets = leader.read(|state| state.notifier.statuses(&*state.node, |_| true));
         notifications::survey(&mut survey, &fetch(targets).await?);
+
+        let sets = leader.read(|state| {
+            let now = state.now();
+            (state.core.set_backups(now, &PathId::root()), now)
+        });
+        let (sets, now) = fetch(sets).await?;
+        backups::survey(&mut survey, &sets, now.into());
 
         survey_secrets(&mut survey, master, &apps).await;
         Some(survey)

@@ -20,7 +20,7 @@ use super::pulls::Puller;
 use super::subscribers::Subscribers;
 use super::usage::UsageReader;
 use crate::endpoints;
-use crate::health::DrainedAgents;
+use crate::health::{DrainedAgents, MastersBackupRecord};
 use crate::notifications::Sender;
 use crate::routers::Fleet;
 use crate::server::Node;
@@ -37,6 +37,7 @@ pub(crate) struct State {
     pub(super) usage_reader: UsageReader,
     pub(super) puller: Puller,
     pub(crate) drained_agents: DrainedAgents,
+    pub(crate) masters_backup: MastersBackupRecord,
     pub(crate) settings: Settings,
     /// `host:port` of the master while the scheduler is subscribed.
     pub(crate) master: Option<String>,
@@ -70,6 +71,7 @@ impl State {
         let (certificate_driver, certificates) =
             Driver::restore(&mut entries, disk_shortage.as_deref());
         let drained_agents = DrainedAgents::restore(&mut entries);
+        let masters_backup = MastersBackupRecord::restore(&mut entries);
         let targets = Sender::take_records(&mut entries);
 
         let flags = &node.flags;
@@ -120,6 +122,7 @@ impl State {
             usage_reader: UsageReader::default(),
             puller: Puller::new(),
             drained_agents,
+            masters_backup,
             verified_hosts: BTreeSet::new(),
             node,
             settings,

@@ -6,7 +6,9 @@ use std::collections::BTreeMap;
 use mezzo_access::Caller;
 use mezzo_apps_core::Scheduler;
 use mezzo_apps_model::api::RunState;
+use mezzo_apps_model::masters_backup::MastersBackup;
 use mezzo_apps_model::{App, PathId};
+use mezzo_health::backups::State as BackupState;
 use mezzo_journal::{Entry, Journal, Kind, SubjectKind, time_of};
 use mezzo_router_protocol::{LATENCY_BOUNDS_MS, Report};
 use mezzo_telemetry::{Families, Labels};
@@ -19,6 +21,8 @@ use crate::routers::{Routers, Totals};
 /// The label with the id of an app or job. Prometheus uses the label `job` itself.
 const APP: &str = "app";
 const PROJECT: &str = "project";
+/// The label with the id of the project or app that owns a set of volumes.
+const OWNER: &str = "owner";
 
 /// Time for which a failed release is exported after its end. An automatic rollback often ends the
 /// problem between two scrapes.
@@ -34,6 +38,7 @@ pub(crate) fn collect(core: &Scheduler, now: Now, routers: &Routers) -> Families
     }
 
     add_volumes(&mut families, core);
+    add_backups(&mut families, core, now);
     add_problems(&mut families, core.journal(), now);
     add_routers(&mut families, &routers.read(|fleet| fleet.routers(Instant::now())));
     families
@@ -41,14 +46,25 @@ pub(crate) fn collect(core: &Scheduler, now: Now, routers: &Routers) -> Families
 
 /// Returns whether `caller` may view the app or the project that `labels` name, if any.
 pub(crate) fn may_view(caller: &Caller, labels: &Labels) -> bool {
-    labels.get(APP).is_none_or(|app| app.parse().is_ok_and(|id| caller.may_view(&id)))
-        && labels
-            .get(PROJECT)
-            .is_none_or(|id| id.parse().is_ok_and(|id| caller.may_view_group(&id)))
+    let allows = |label, may_view: fn(&Caller, &PathId) -> bool| {
+        labels.get(label).is_none_or(|id| id.parse().is_ok_and(|id| may_view(caller, &id)))
+    };
+    allows(APP, |caller, id| caller.may_view(id))
+        && allows(PROJECT, |caller, id| caller.may_view_group(id))
+        && allows(OWNER, |caller, id| caller.may_view(id) || caller.may_view_group(id))
 }
 
 fn labels_of(app: &App, extra: Option<(&'static str, &str)>) -> Labels {
     Labels::new([(APP, app.id.as_str()), ("role", &app.role)].into_iter().chain(extra))
+}
+
+pub(crate) fn add_masters_backup(families: &mut Families, backup: &MastersBackup, now: Now) {
+    let labels = &Labels::default();
+    families.gauge("marathon_masters_backup_overdue", labels, backup.is_overdue(now.into()).into());
+    if let Some(time) = backup.last_success {
+        let seconds = time.unix_ms() as f64 / 1e3;
+        families.gauge("marathon_masters_backup_success_timestamp_seconds", labels, seconds);
+    }
 }
 
 fn add_app(families: &mut Families, core: &Scheduler, now: Now, app: &App) {
@@ -84,6 +100,26 @@ fn add_volumes(families: &mut Families, core: &Scheduler) {
         let is_refused = is_mounted && volume.growth_refusal.is_some();
         families.gauge("marathon_volume_capacity_bytes", labels, capacity);
         families.gauge("marathon_volume_growth_refused", labels, is_refused.into());
+    }
+}
+
+fn add_backups(families: &mut Families, core: &Scheduler, now: Now) {
+    for backups in core.set_backups(now, &PathId::root()) {
+        let set = &backups.set;
+        let volumes = set.volumes.join(",");
+        let labels = &Labels::new([
+            (OWNER, set.owner.as_str()),
+            ("role", set.role.as_str()),
+            ("volumes", volumes.as_str()),
+        ]);
+
+        let is_failing = BackupState::of(&backups).is_failing();
+        families.gauge("marathon_backup_scheduled", labels, backups.policy.is_some().into());
+        families.gauge("marathon_backup_failing", labels, is_failing.into());
+        if let Some(backup) = &backups.last_backup {
+            let seconds = backup.time.unix_ms() as f64 / 1e3;
+            families.gauge("marathon_backup_success_timestamp_seconds", labels, seconds);
+        }
     }
 }
 

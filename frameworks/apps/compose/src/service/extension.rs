@@ -6,13 +6,15 @@ use serde_json::Value;
 use super::Service;
 use super::volumes::TEMPORARY;
 use crate::ServiceDefinition;
+use crate::definition::is_blank;
 use crate::report::EXTENSION;
 
 /// The settings that belong below the definition's key `mezzo`. Users need not repeat that key.
-const SETTINGS: [&str; 19] = [
+const SETTINGS: [&str; 20] = [
     "aliases",
     "allowFrom",
     "autoscale",
+    "backup",
     "canary",
     "files",
     "job",
@@ -57,7 +59,15 @@ pub(super) fn merge(service: &Service<'_>) -> ServiceDefinition {
         }
     }
 
+    // A service's own schedule replaces that of the file as a whole.
+    let mut mounts = service.definition.mezzo.volumes.iter().flatten();
+    let has_own_backup = !is_blank(service.extension("backup"));
+    if !has_own_backup && mounts.any(|mount| !mount.read_only) {
+        definition.merge_settings(Value::from_iter([("backup", service.project.backup.clone())]));
+    }
+
     // A variable cannot remove a key, so an empty value stands for the default.
+    definition.remove_blank_backup();
     definition.remove_empty_route_settings();
 
     // Routers reach only host ports.

@@ -495,3 +495,22 @@ fn unstarted_services_exclude_jobs_and_running_services() {
     assert_eq!((unstarted[0].id.as_str(), unstarted[0].instances), ("/shop/b", 0));
     assert!(!unstarted[0].same_release(&started[1]));
 }
+
+#[test]
+fn schedule_of_the_file_reaches_the_writers_without_their_own() {
+    let translation = read(
+        "x-mezzo: {backup: {cron: '@daily', keep: 3d}}
+volumes: {data: }
+services:
+  exempt: {image: a, volumes: ['data:/a'], x-mezzo: {backup: off}}
+  own: {image: a, volumes: ['data:/a'], x-mezzo: {backup: '@hourly'}}
+  reader: {image: a, volumes: ['data:/a:ro']}
+  stateless: {image: a, x-mezzo: {backup: ''}}
+  writer: {image: a, volumes: ['data:/a']}",
+    );
+    let schedules = apps(&translation).into_iter().filter_map(|app| {
+        let policy = app.mezzo.backup?;
+        Some(format!("{} {}", app.id, policy.cron))
+    });
+    assert_eq!(Vec::from_iter(schedules), ["/shop/own @hourly", "/shop/writer @daily"]);
+}

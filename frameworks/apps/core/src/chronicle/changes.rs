@@ -139,9 +139,16 @@ fn describe(transition: &Transition, plan: &Plan) -> Option<(Kind, String)> {
 }
 
 fn describe_settings(old: &App, new: &App) -> String {
-    if old.instances == new.instances {
-        "settings changed".to_owned()
-    } else {
-        format!("scaled from {} to {}", old.instances, new.instances)
+    let mut phrases = Vec::new();
+    if old.instances != new.instances {
+        phrases.push(format!("scaled from {} to {}", old.instances, new.instances));
     }
+    if old.mezzo.backup != new.mezzo.backup {
+        phrases.push(match &new.mezzo.backup {
+            Some(policy) => format!("backups scheduled at {policy}"),
+            None => "backups no longer scheduled".to_owned(),
+        });
+    }
+
+    if phrases.is_empty() { "settings changed".to_owned() } else { phrases.join(" and ") }
 }

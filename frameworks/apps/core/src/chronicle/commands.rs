@@ -49,7 +49,12 @@ impl Description {
             Command::Rebalance(id) => one(id, "rebalancing started"),
             Command::StartRun(id) => one(id, "run started"),
             Command::StopRuns(id) => one(id, "runs stopped"),
-            Command::KeepAlive(_) => Description::Apps(BTreeMap::new()),
+            // An operation records the commands that concern it.
+            Command::KeepAlive(_)
+            | Command::RemoveBackupStorage(_)
+            | Command::ContinueCopy(_)
+            | Command::ConfirmCopy(_)
+            | Command::CancelOperation(_) => Description::Apps(BTreeMap::new()),
             Command::Assign { name, role: Some(role), .. } => {
                 Description::Routing(format!("{name} assigned to the role {role}"))
             }

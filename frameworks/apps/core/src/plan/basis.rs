@@ -9,10 +9,10 @@ use mezzo_apps_model::{App, PathId};
 use serde::{Deserialize, Serialize};
 
 use super::{Draft, order};
-use crate::project_volumes::ProjectVolumes;
+use crate::VolumeId;
+use crate::context::Context;
 use crate::workload::Workload;
 use crate::workloads::Workloads;
-use crate::{ProjectVolume, VolumeId};
 
 /// Maximum numbers of apps in a basis, and of volumes for each app. Each write of a workload's
 /// record repeats its basis.
@@ -30,23 +30,24 @@ pub(crate) struct Basis {
 struct Part {
     app: PathId,
     code: String,
+    /// The lineages of the volumes, which a move does not change.
     volumes: Vec<VolumeId>,
 }
 
 impl Basis {
     /// Describes the present state. `stored` is a draft without changes.
-    pub fn of(id: &PathId, stored: &Draft, volumes: &ProjectVolumes) -> Basis {
+    pub fn of(id: &PathId, stored: &Draft, cx: &Context) -> Basis {
         let apps = involved_apps(id, stored).into_iter().filter_map(|id| stored.app(id));
-        Basis { parts: apps.map(|app| Part::of(app, volumes)).collect() }
+        Basis { parts: apps.map(|app| Part::of(app, cx)).collect() }
     }
 
     /// Gives a new release to each app of a file whose basis no longer exists.
-    pub fn repeat_outdated(draft: &mut Draft, workloads: &Workloads, volumes: &ProjectVolumes) {
+    pub fn repeat_outdated(draft: &mut Draft, workloads: &Workloads, cx: &Context) {
         let parsed = draft.apps.values().flatten().filter(|app| app.version_info.is_none());
         let outdated = parsed.filter(|app| {
             let basis = workloads.get(&app.id).and_then(Workload::basis);
             app.repeats_after_changes()
-                && basis.is_some_and(|basis| !basis.exists(&app.id, draft, volumes))
+                && basis.is_some_and(|basis| !basis.exists(&app.id, draft, cx))
         });
 
         for id in Vec::from_iter(outdated.map(|app| app.id.clone())) {
@@ -56,27 +57,31 @@ impl Basis {
     }
 
     /// The app's own code is left out, because a new release runs anyway.
-    fn exists(&self, id: &PathId, draft: &Draft, volumes: &ProjectVolumes) -> bool {
+    fn exists(&self, id: &PathId, draft: &Draft, cx: &Context) -> bool {
         let involved = involved_apps(id, draft);
         let mut parts = self.parts.iter().filter(|part| involved.contains(&part.app));
-        parts.all(|part| part.has_volumes(volumes) && (part.app == *id || part.has_code(draft)))
+        parts.all(|part| part.has_volumes(cx) && (part.app == *id || part.has_code(draft)))
     }
 }
 
 impl Part {
-    fn of(app: &App, volumes: &ProjectVolumes) -> Part {
-        let mounted = volumes.of_project(&app.volume_project()).filter(|volume| {
+    fn of(app: &App, cx: &Context) -> Part {
+        let mounted = cx.volumes.of_project(&app.volume_project()).filter(|volume| {
             volume.claims_name() && app.mounts().iter().any(|mount| mount.name == volume.key.name)
         });
+        let lineages = mounted.map(|volume| cx.histories.lineage(&volume.id).clone());
         Part {
             app: app.id.clone(),
             code: app.code_hash(),
-            volumes: mounted.take(VOLUMES_MAX).map(|volume| volume.id.clone()).collect(),
+            volumes: lineages.take(VOLUMES_MAX).collect(),
         }
     }
 
-    fn has_volumes(&self, volumes: &ProjectVolumes) -> bool {
-        self.volumes.iter().all(|id| volumes.get(id).is_some_and(ProjectVolume::claims_name))
+    fn has_volumes(&self, cx: &Context) -> bool {
+        self.volumes.iter().all(|lineage| {
+            let mut volumes = cx.volumes.of_project(lineage.project());
+            volumes.any(|own| own.claims_name() && cx.histories.lineage(&own.id) == lineage)
+        })
     }
 
     /// Returns whether the app stays, and keeps its code. A restart, more memory or a new version

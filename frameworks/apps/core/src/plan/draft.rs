@@ -397,6 +397,11 @@ impl<'a> Draft<'a> {
             }
         }
 
+        // No earlier version may end the backups, or shorten their retention.
+        if !is_parsed && let Some(old) = old {
+            app.mezzo.backup.clone_from(&old.mezzo.backup);
+        }
+
         let mut app = self.stamp(app, old, stable);
         let rule = if self.restarts.contains(&app.id) {
             SecretRule::Latest

@@ -53,8 +53,7 @@ pub(crate) enum MountError {
     Split(String, String),
     #[error(
         "instance {index} of {app} must run with its volumes on {host}, where the {cause}; allow \
-         that agent, or mount new names, and copy the data with `mezzo app volumes export` and \
-         `import`"
+         that agent, or first move the volumes with `mezzo app move {app} --to HOST`"
     )]
     Excluded { app: PathId, index: u32, host: String, cause: String },
     #[error(

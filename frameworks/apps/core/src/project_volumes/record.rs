@@ -38,6 +38,8 @@ pub enum VolumeStanding {
     Current,
     /// This job fills the volume with an import.
     Incoming(PathId),
+    /// A restore or a move fills the volume. No app gets it before that operation is complete.
+    Prepared,
     /// The volume has lost its name, and stays until a user deletes it.
     Replaced,
     /// The volume may be the current volume, but only a user can tell.

@@ -1,6 +1,7 @@
 //! The reasons why an instance cannot get its volumes.
 
 use mezzo_apps_model::VolumeKey;
+use mezzo_apps_model::backup::OperationKind;
 
 use super::Lock;
 
@@ -14,6 +15,11 @@ pub(crate) enum VolumeWait {
         .0.direction, .0.key, .0.job
     )]
     Locked(Lock),
+    #[error(
+        "a {kind} has locked the volume {key}; `mezzo app backups {}` shows its progress",
+        .key.project
+    )]
+    Standstill { key: VolumeKey, kind: OperationKind },
     #[error("the volume {key} is being created on {host}")]
     Unconfirmed { key: VolumeKey, host: String },
     #[error(

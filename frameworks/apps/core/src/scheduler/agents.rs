@@ -40,6 +40,7 @@ impl Scheduler {
         if self.cx.engine.conditions().have_problems_changed(former) {
             self.review_demands();
         }
+        self.operations.note_agents();
         for (agent, former) in former {
             self.condition_changed(agent, former);
         }
@@ -81,6 +82,9 @@ impl Scheduler {
         self.queue.forget_agent(agent);
         self.review_demands();
         self.for_instances_on(agent, Workload::agent_lost);
+
+        let (operations, mut parts) = self.operations_mut();
+        operations.agent_lost(agent, &mut parts);
     }
 
     /// Notes a sign of life, which may be the end of an outage.

@@ -6,7 +6,7 @@ use mezzo_apps_model::{App, PathId, PluginVolume};
 use super::Scheduler;
 use crate::plan::{VolumeEffects, separations};
 use crate::workload::{Workload, counted, volumes_to_reclaim};
-use crate::{Instance, Plan};
+use crate::{Instance, OperationError, Plan};
 
 impl Scheduler {
     /// Returns one sentence for each effect. Apart from those about lost access, the sentences name
@@ -85,6 +85,7 @@ impl Scheduler {
                     effects.extend(app.template_warning().map(|text| format!("warning: {text}")));
                 }
                 effects.extend(self.network_warnings(transition.old.as_deref(), app));
+                effects.extend(self.backup_warning(transition.old.as_deref(), app));
             }
         }
 
@@ -98,6 +99,35 @@ impl Scheduler {
             effects.push(format!("warning: {warning}"));
         }
         effects
+    }
+
+    /// Warns of a new schedule that leaves data without a backup.
+    fn backup_warning(&self, old: Option<&App>, app: &App) -> Option<String> {
+        let App { id, role, mezzo, .. } = app;
+        if mezzo.backup.is_none() || old.is_some_and(|old| old.mezzo.backup == mezzo.backup) {
+            return None;
+        }
+
+        if !app.has_mounts() && !app.is_resident() {
+            Some(format!(
+                "warning: the schedule of backups has no effect, because {id} has neither persistent volumes nor volumes of its project"
+            ))
+        } else if !app.has_user_namespace() {
+            Some(format!(
+                "warning: each backup will fail: {}",
+                OperationError::HostOwners(id.clone())
+            ))
+        } else if self.backup_storage(role).is_none() {
+            Some(format!(
+                "warning: {id} gets no backups until the role {role} has a storage; run `mezzo backup storage set`"
+            ))
+        } else if app.has_unmanaged_data() {
+            Some(format!(
+                "warning: the backups of {id} omit its host paths, named volumes and external volumes"
+            ))
+        } else {
+            None
+        }
     }
 
     fn effects_on_project(&self, plan: &Plan, force: bool) -> Vec<String> {

@@ -128,6 +128,9 @@ impl Scheduler {
         for workload in self.workloads.iter_mut() {
             workload.distrust(cx);
         }
+
+        let (operations, mut parts) = self.operations_mut();
+        operations.distrust(&mut parts);
     }
 
     /// Holds the apps that lack a record. Fails only if the framework's id is unreadable, because

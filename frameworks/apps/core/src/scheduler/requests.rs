@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use mezzo_apps_model::backup::Operation;
 use mezzo_apps_model::project::Outcome;
 use mezzo_apps_model::{App, Definitions, Invalid, PathId};
 use mezzo_types::Now;
@@ -16,7 +17,7 @@ use crate::projects::Record;
 use crate::workload::Workload;
 use crate::{
     Change, Command, Deployment, DeploymentId, Error, Event, Goal, Immovable, Instance, InstanceId,
-    Plan, Request, Source, Transition,
+    OperationPlan, OperationRequest, Plan, Request, Source, Transition,
 };
 use crate::{sets, transfers};
 
@@ -87,7 +88,9 @@ impl Scheduler {
                     "{}/{direction}",
                     project.as_str().trim_end_matches('/')
                 ))?;
-                draft.put(transfers::plan_job(id, direction, transfer, &self.workloads, &self.cx)?);
+                let job = transfers::plan_job(id, direction, transfer, &self.workloads, &self.cx)?;
+                self.operations.check_transfer(&job)?;
+                draft.put(job);
             }
             Change::KillAndScale(ids) => victims = self.scale_down(&mut draft, ids)?,
             Change::RemoveRoutes(claim) => draft.remove_routes(&claim)?,
@@ -99,7 +102,7 @@ impl Scheduler {
         CarryOver::keep_per_replica(&mut draft, &self.cx.volumes);
         let images = ImageChoice::make(&mut draft, request, &release.pruned, &self.workloads)?;
         if request.source == Source::File {
-            Basis::repeat_outdated(&mut draft, &self.workloads, &self.cx.volumes);
+            Basis::repeat_outdated(&mut draft, &self.workloads, &self.cx);
         }
         let stays = Vec::from_iter(release.stayed.values().cloned());
         let plan = self.finish(draft, release)?;
@@ -338,6 +341,18 @@ impl Scheduler {
                 transfers::finish(&id, &mut self.workloads, &mut self.cx)?;
                 self.remove_apps([id].into());
             }
+            Command::RemoveBackupStorage(role) => {
+                self.operations.remove_storage(&role, author, &mut self.cx)?;
+            }
+            Command::ContinueCopy(id) => self.operations.continue_copy(&id)?,
+            Command::ConfirmCopy(id) => {
+                let (operations, mut parts) = self.operations_mut();
+                operations.confirm_copy(&id, &mut parts)?;
+            }
+            Command::CancelOperation(id) => {
+                let (operations, mut parts) = self.operations_mut();
+                operations.cancel(&id, author, &mut parts)?;
+            }
             Command::StopRuns(id) => {
                 self.command(&id, Workload::stop_runs)?.ok_or(Error::NotAJob(id.clone()))??;
                 self.cx.engine.kill_strays(&id);
@@ -347,6 +362,26 @@ impl Scheduler {
         let apps = description.record(author, &self.catalog, &mut self.cx);
         self.settle();
         Ok(apps)
+    }
+
+    /// Validates a request for backups, restores or moves, without changing anything.
+    pub fn plan_operations(&self, request: OperationRequest) -> Result<OperationPlan, Error> {
+        self.operations.plan(request, self.view())
+    }
+
+    /// Starts the operations of a plan, and returns them. The scheduler must not have changed since
+    /// [`plan_operations`](Self::plan_operations).
+    pub fn start_operations(
+        &mut self,
+        now: Now,
+        plan: OperationPlan,
+        author: Option<&str>,
+    ) -> Vec<Operation> {
+        self.cx.now = now;
+        let ids = self.operations.start(plan, author, &mut self.cx);
+
+        self.settle();
+        ids.iter().filter_map(|id| self.operations.describe(id)).collect()
     }
 
     /// Lowers `instances` by one for each index, and returns the instances that are not already

@@ -11,9 +11,9 @@ use super::Scheduler;
 
 impl Scheduler {
     /// Returns the secrets of a role that apps run with, or may launch with before a user changes
-    /// the apps again.
+    /// the apps again, and the keys of the role's backup storage.
     pub fn secret_uses(&self, role: &str) -> BTreeSet<SecretUse> {
-        let mut uses = BTreeSet::new();
+        let mut uses = BTreeSet::from_iter(self.operations.secret_uses(role));
         for current in self.catalog.apps(&PathId::root()) {
             let own = uses_of(current, role);
             let before = self.definition_before_release(&current.id);

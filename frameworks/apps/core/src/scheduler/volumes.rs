@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 
 use mezzo_apps_model::api::{Volume, VolumeState};
+use mezzo_apps_model::backup::{Operation, RoleStorage, SetBackups};
 use mezzo_apps_model::{App, Invalid, PathId, Timestamp};
 use mezzo_toolkit::{Operator, OwnedVolume, Placement};
+use mezzo_types::Now;
 
 use super::Scheduler;
 use crate::kept_volumes::KeptReservation;
@@ -62,6 +64,7 @@ impl Scheduler {
             VolumeStanding::Current if is_in_use => VolumeState::Used,
             VolumeStanding::Current => VolumeState::Idle,
             VolumeStanding::Incoming(_) if !users.is_empty() => VolumeState::Incoming,
+            VolumeStanding::Prepared => VolumeState::Incoming,
             VolumeStanding::Replaced => VolumeState::Replaced,
             VolumeStanding::Rival => VolumeState::Contested,
             VolumeStanding::Incoming(_) | VolumeStanding::Deleted => return None,
@@ -104,6 +107,31 @@ impl Scheduler {
         group: &PathId,
     ) -> impl Iterator<Item = &ProjectVolume> + use<'_> {
         self.cx.volumes.within(group)
+    }
+
+    /// Returns the state of the backups of the sets that the app `id` uses, or of all sets in the
+    /// group `id`. A volume that no app mounts is a set of its own.
+    pub fn set_backups(&self, now: Now, id: &PathId) -> Vec<SetBackups> {
+        self.operations.set_backups(id, now.into(), self.view())
+    }
+
+    /// Returns an operation that waits, runs, or has ended within the last hour.
+    pub fn operation(&self, id: &str) -> Option<Operation> {
+        self.operations.describe(id)
+    }
+
+    /// Returns such operations for the sets of the app `id`, or for all sets in the group `id`.
+    pub fn operations(&self, id: &PathId) -> Vec<Operation> {
+        self.operations.describe_within(id)
+    }
+
+    pub fn backup_storage(&self, role: &str) -> Option<&RoleStorage> {
+        self.operations.storage(role)
+    }
+
+    /// Returns the storages of all roles.
+    pub fn backup_storages(&self) -> impl Iterator<Item = &RoleStorage> {
+        self.operations.storages()
     }
 
     pub(super) fn delete_kept_volumes(&mut self, app: &PathId) -> Result<(), Error> {
@@ -226,7 +254,7 @@ impl Scheduler {
         {
             if let Some(mismatch) = placement.check(agent, app.instances).first() {
                 let rule = format!(
-                    "the volumes of instance {index} are on {}, where the {}; allow that agent, or create a new app",
+                    "the volumes of instance {index} are on {}, where the {}; allow that agent, or first move the volumes with `mezzo app move`",
                     agent.hostname,
                     mismatch.cause()
                 );

@@ -22,7 +22,7 @@ use crate::workload::check_machine;
 use crate::{ProjectVolume, VolumeId, VolumeStanding, tenant};
 
 /// Size of a new volume without a hard limit.
-const INITIAL_SIZE_MB: u64 = 256;
+pub(crate) const INITIAL_SIZE_MB: u64 = 256;
 /// Time after which a new volume that no offer has shown is given up, and placed again.
 pub(super) const CREATION_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -123,7 +123,8 @@ impl<'a> Creation<'a> {
 
     pub fn ban(&self, cx: &Context) -> Option<Ban> {
         let starts_empty = self.volumes.values().any(|new| new.standing == VolumeStanding::Current);
-        if let Some(doubt) = self.set.doubt(&cx.volumes) {
+        let standstill = self.set.volumes.iter().find_map(|key| cx.volumes.standstill(key));
+        if let Some(doubt) = self.set.doubt(&cx.volumes).or(standstill) {
             Some(Ban::Doubt(doubt))
         } else if starts_empty && cx.last_restore.lacks_agents() {
             Some(Ban::Restore)
@@ -228,23 +229,13 @@ impl<'a> Creation<'a> {
 
         let labels = cx.engine.labels(&(&room).into());
         match offer.pool().select_reservable(&demand, &labels) {
-            Ok(_) => mismatches.extend(self.check_share(offer, cx)),
+            Ok(_) => {
+                let new_mb = self.volumes.values().map(NewVolume::size_mb).sum();
+                mismatches.extend(check_share(&self.app.role, new_mb, offer, cx));
+            }
             Err(shortage) => mismatches.extend(shortage),
         }
         mismatches
-    }
-
-    /// Checks that the volumes stay within their team's share of the agent's disk.
-    fn check_share(&self, offer: &Offer, cx: &Context) -> Option<Mismatch> {
-        let agent = &offer.agent().id;
-        let role = &self.app.role;
-        let is_of_team = |other: &str| top_level_role(other) == top_level_role(role);
-        let held = cx.volumes.on_agent(agent).filter(|volume| is_of_team(&volume.role));
-        let held_mb = held.map(|volume| volume.size_mb).sum();
-
-        let new_mb = self.volumes.values().map(NewVolume::size_mb).sum();
-        let free = offer.pool().remaining().filter(|resource| resource.reservations.is_empty());
-        cx.growth.check_share(agent, role, held_mb, new_mb, free.disk_mb().to_f64() as u64)
     }
 
     /// Creates the volumes in an offer that fits, and reserves the room of a new set. The volumes
@@ -259,12 +250,9 @@ impl<'a> Creation<'a> {
             let mut volume = ProjectVolume::new(id, key, &self.app.role, &agent, new.size_mb());
             volume.standing = new.standing;
             volume.fixed_mb = new.fixed_mb;
-            volume.stage = Stage::Requested;
-            volume.missing_since_ns = Some(cx.now.mono_ns);
 
-            if !offer.is_full() && offer.create_volume(&volume, cx).is_ok() {
-                cx.set_timer(Timer::NewVolume(volume.id.clone()), Some(CREATION_TIMEOUT));
-                cx.volumes.insert(volume, &mut cx.store);
+            if !offer.is_full() {
+                _ = request_volume(volume, offer, cx);
             }
         }
         if self.home.is_some() {
@@ -280,6 +268,37 @@ impl<'a> Creation<'a> {
         }
         offer.adjust_room(&id, cx);
     }
+}
+
+/// Creates a volume in an offer, and records it. A volume that no offer shows in time is given up.
+pub(crate) fn request_volume(
+    mut volume: ProjectVolume,
+    offer: &mut Offer,
+    cx: &mut Context,
+) -> Result<(), Vec<Mismatch>> {
+    volume.stage = Stage::Requested;
+    volume.missing_since_ns = Some(cx.now.mono_ns);
+    offer.create_volume(&volume, cx)?;
+
+    cx.set_timer(Timer::NewVolume(volume.id.clone()), Some(CREATION_TIMEOUT));
+    cx.volumes.insert(volume, &mut cx.store);
+    Ok(())
+}
+
+/// Checks that new volumes stay within their team's share of the agent's disk.
+pub(crate) fn check_share(
+    role: &str,
+    new_mb: u64,
+    offer: &Offer,
+    cx: &Context,
+) -> Option<Mismatch> {
+    let agent = &offer.agent().id;
+    let is_of_team = |other: &str| top_level_role(other) == top_level_role(role);
+    let held = cx.volumes.on_agent(agent).filter(|volume| is_of_team(&volume.role));
+    let held_mb = held.map(|volume| volume.size_mb).sum();
+
+    let free = offer.pool().remaining().filter(|resource| resource.reservations.is_empty());
+    cx.growth.check_share(agent, role, held_mb, new_mb, free.disk_mb().to_f64() as u64)
 }
 
 /// Checks that the offer's agent may get a further instance of `app`, whatever its resources are.
@@ -300,7 +319,12 @@ pub(crate) fn check_agent(
 }
 
 /// Checks that an instance of `app` could start on the offer's agent, given its room.
-fn check_member(app: &App, offer: &Offer, placements: &Placements, cx: &Context) -> Vec<Mismatch> {
+pub(crate) fn check_member(
+    app: &App,
+    offer: &Offer,
+    placements: &Placements,
+    cx: &Context,
+) -> Vec<Mismatch> {
     let agent = offer.agent();
     let mut mismatches = check_agent(app, &app.task_network(), offer, placements, cx);
 

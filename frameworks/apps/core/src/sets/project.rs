@@ -47,6 +47,10 @@ impl Project {
         &self.users
     }
 
+    pub fn sets(&self) -> &[VolumeSet] {
+        &self.sets
+    }
+
     /// Returns the set of a volume, if a definition mounts that volume.
     pub fn set_of(&self, key: &VolumeKey) -> Option<&VolumeSet> {
         self.sets.iter().find(|set| set.volumes.contains(key))
@@ -158,6 +162,11 @@ impl Project {
     }
 
     fn placements(&self, cx: &Context) -> Placements {
+        self.placements_without(&BTreeSet::new(), cx)
+    }
+
+    /// Returns the constraints of the apps, with the agents of the sets that lack `keys`.
+    pub fn placements_without(&self, keys: &BTreeSet<VolumeKey>, cx: &Context) -> Placements {
         let mut placements = Placements::new();
         for app in self.users.values().filter_map(|user| user.releases.first()) {
             let constraints = [app.plain_constraints(), app.pattern_constraints()].concat();
@@ -165,7 +174,7 @@ impl Project {
         }
 
         // The sets of an earlier release must not keep its successor from their agents.
-        for set in &self.sets {
+        for set in self.sets.iter().filter(|set| set.volumes.is_disjoint(keys)) {
             let Some(home) = set.home(&cx.volumes) else { continue };
             for (app, _) in &set.members {
                 if self.is_newest(app)
@@ -214,7 +223,10 @@ impl Project {
             VolumeStanding::Current if is_on(Bug::DeletesUnmountedVolumes) => {
                 self.set_of(&volume.key).is_none()
             }
-            VolumeStanding::Current | VolumeStanding::Replaced | VolumeStanding::Rival => false,
+            VolumeStanding::Current
+            | VolumeStanding::Prepared
+            | VolumeStanding::Replaced
+            | VolumeStanding::Rival => false,
         };
 
         let abandoned = cx.volumes.of_project(&self.id).filter(is_abandoned);
@@ -227,11 +239,16 @@ impl Project {
         // An instance gets room for its largest release, so that an update and its rollback fit.
         let mut sizes: BTreeMap<(Site, &PathId, u32), Size> = BTreeMap::new();
         for set in &self.sets {
-            let Some(home) = set.home(&cx.volumes) else { continue };
-            for (app, index) in &set.members {
-                let site = (app.role.clone(), home.id.clone());
-                let size = sizes.entry((site, &app.id, *index)).or_default();
-                *size = size.max(room_for(app));
+            // A set that moves has room on both agents, so that it can start on either.
+            let prepared = set.volumes.iter().find_map(|key| cx.volumes.prepared(key));
+            let agents = set.home(&cx.volumes).into_iter().chain(prepared.map(|new| &new.agent));
+
+            for agent in agents {
+                for (app, index) in &set.members {
+                    let site = (app.role.clone(), agent.id.clone());
+                    let size = sizes.entry((site, &app.id, *index)).or_default();
+                    *size = size.max(room_for(app));
+                }
             }
         }
 

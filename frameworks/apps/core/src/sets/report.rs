@@ -181,8 +181,8 @@ impl<'a> Report<'a> {
         let is_up = self.cx.growth.has_agent(&home.id) && condition.suspicion.is_none();
         match self.replaceable_instance(index) {
             Some((app, index)) if !is_up => format!(
-                "{wait}; if that machine is lost, `mezzo app replace {app}.{index}` starts the \
-                 instance without its data"
+                "{wait}; if that machine is lost, `mezzo app restore {app}` gets its last backup, \
+                 and `mezzo app replace {app}.{index}` starts the instance without its data"
             ),
             _ => wait,
         }

@@ -43,6 +43,7 @@ pub(crate) fn keep(
     }
     for volume in chosen.values() {
         check_neighbours(volume, &chosen, sets, cx)?;
+        check_agent(volume, cx)?;
     }
 
     for ProjectVolume { id, key, agent, .. } in chosen.into_values() {
@@ -66,6 +67,18 @@ fn candidate<'a>(id: &VolumeId, cx: &'a Context) -> Result<&'a ProjectVolume, Er
         return Err(VolumeError::OtherRole(key).into());
     }
     Ok(volume)
+}
+
+/// Refuses to take apps from their current volume to a drained agent. A user may choose an agent
+/// that is cut off, because its tasks may still be writing the newest data.
+fn check_agent(volume: &ProjectVolume, cx: &Context) -> Result<(), VolumeError> {
+    let ProjectVolume { key, agent, .. } = volume;
+    let moves_apps = cx.volumes.current(key).is_some_and(|current| current.agent.id != agent.id);
+
+    if moves_apps && cx.engine.conditions().get(&agent.id).deactivated {
+        return Err(VolumeError::Drained { key: key.clone(), host: agent.hostname.clone() });
+    }
+    Ok(())
 }
 
 /// Refuses to split a working set. A set that cannot start anyway may be repaired in steps.

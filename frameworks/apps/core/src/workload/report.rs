@@ -526,8 +526,10 @@ impl Workload {
 /// Names the command that ends the wait for the machine of an instance with volumes.
 pub(super) fn replacement_suffix(Instance { id, index, agent, .. }: &Instance) -> String {
     format!(
-        "; if {} is lost, `mezzo app replace {}.{index}` starts the instance without its data",
-        agent.hostname, id.app
+        "; if {} is lost, `mezzo app restore {app}` gets its last backup, and \
+         `mezzo app replace {app}.{index}` starts the instance without its data",
+        agent.hostname,
+        app = id.app
     )
 }
 

@@ -17,6 +17,7 @@ use super::{RunNews, Workload, resize, rollout, scale_order};
 use crate::chronicle::failures::report_crash;
 use crate::context::Context;
 use crate::instance::{Phase, VolumeState, message_of};
+use crate::kept_volumes::KeptReservation;
 use crate::plan::CarriedService;
 use crate::{Error, Event, Goal, Instance, InstanceId, Irreplaceable};
 
@@ -270,6 +271,25 @@ impl Workload {
         // The old data may have caused the failures, and has ruled out the offers of other agents.
         self.reset_failures(cx);
         cx.engine.demands.revive(&self.app().role);
+    }
+
+    /// Gives an index the persistent volumes `new`. The instance `old` must have no task, and its
+    /// volumes are kept. Without such an instance, the volumes wait until the app is scaled up.
+    pub fn switch_volumes(
+        &mut self,
+        old: Option<&InstanceId>,
+        new: KeptReservation,
+        cx: &mut Context,
+    ) {
+        let old = old.and_then(|id| self.instances.get(id)).cloned();
+        let mut instance = new.into_instance(old.as_ref().map_or(self.app(), |old| &old.app));
+        instance.goal = old.as_ref().map_or(Goal::Stopped, |old| old.goal);
+
+        if let Some(old) = old {
+            instance.precedence = old.precedence;
+            self.instances.stop(&old.id, Goal::Replaced, Stop::Requested, cx);
+        }
+        self.instances.launch(instance, cx);
     }
 
     /// Stops the tasks that mount `keys`, because a user has given these names to other volumes,

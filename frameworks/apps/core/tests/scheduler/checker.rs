@@ -200,6 +200,12 @@ impl Checker {
         self.former_instances.push(instance);
     }
 
+    /// Lets an index continue on the copy of a volume. That volume must stay.
+    pub fn leave(&mut self, volume: &str) {
+        let data = self.data.extract_if(.., |_, known| known == volume);
+        self.former_data.extend(data.map(|(_, volume)| volume));
+    }
+
     /// Allows the ids of ended tasks again, because a scheduler cannot know them after a restore.
     pub fn forget_task_ids(&mut self, cluster: &Cluster) {
         self.launched.retain(|id, _| cluster.tasks.contains_key(id));

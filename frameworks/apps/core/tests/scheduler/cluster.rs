@@ -8,12 +8,16 @@
 //! | `exit` | Finishes after two seconds |
 //! | `hang` | Never starts |
 //! | `picky` | Fails on the first agent, and works on the others |
+//! | `/bin/mezzo-backup` | Runs a [step](crate::steps) |
 //! | any other | Becomes healthy, and keeps running |
 
 use mezzo_apps_core::{Input, QuotaUsage, Quotas};
+use mezzo_backups::Step;
 use mezzo_proto::v1::TaskState::{
     self, TaskFailed, TaskFinished, TaskKilled, TaskKilling, TaskRunning, TaskStaging,
 };
+use mezzo_proto::v1::TaskStatus;
+use mezzo_proto::v1::task_status::{Reason, Source};
 use mezzo_tests_scripted_master::{Event, Master, Settings, Task};
 use mezzo_types::Resources;
 
@@ -99,11 +103,22 @@ fn translate(event: Event) -> Option<Input> {
         Event::Offers(offers) => Input::Offers(offers),
         Event::InverseOffers(offers) => Input::InverseOffers(offers),
         Event::InverseRescinded(id) => Input::InverseRescinded(id),
-        Event::Update(status) => Input::Update(status),
+        Event::Update(status) => Input::Update(without_stored_result(status)),
         Event::AgentConditions(event) => Input::AgentConditions(event),
         Event::AgentRemoved(agent) => Input::AgentRemoved(agent),
         Event::OperationUpdate(_) => return None,
     })
+}
+
+/// Removes the result of a step from an answer to RECONCILE. Only the agent's own update has it.
+fn without_stored_result(mut status: TaskStatus) -> TaskStatus {
+    if status.uuid.is_none() && (status.data.is_some() || status.pause.is_some()) {
+        status.data = None;
+        status.pause = None;
+        status.set_source(Source::Master);
+        status.set_reason(Reason::Reconciliation);
+    }
+    status
 }
 
 /// Returns a task's next state, and schedules the step after it.
@@ -114,6 +129,7 @@ fn step(task: &mut Task, now_ms: u64) -> Option<TaskState> {
         (TaskStaging, "hang") => return None,
         (TaskStaging, "exit") => task.next_step_ms = Some(now_ms + 2000),
         (TaskStaging, _) => task.next_step_ms = Some(now_ms + 200),
+        (_, Step::PROGRAM) => return None,
         (_, "crash") => return Some(TaskFailed),
         (_, "picky") if task.agent == 0 => return Some(TaskFailed),
         (_, "exit") => return Some(TaskFinished),

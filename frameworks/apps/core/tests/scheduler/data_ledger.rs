@@ -15,6 +15,7 @@ use mezzo_proto::v1::scheduler::Call;
 use mezzo_tests_scripted_master::{Task, View, volume_ids};
 
 use crate::cluster::Cluster;
+use crate::steps::is_of_operation;
 use crate::world::id;
 
 pub const PROJECT: &str = "/shop";
@@ -24,6 +25,11 @@ pub const PER_REPLICA: [&str; 2] = ["data", "logs"];
 pub fn key(name: &str, index: u32) -> VolumeKey {
     let index = PER_REPLICA.contains(&name).then_some(index);
     VolumeKey { project: id(PROJECT), name: name.to_owned(), index }
+}
+
+/// Returns the key under which the ledger knows the persistent volume of an instance.
+pub fn key_in(volume: &str, index: u32) -> VolumeKey {
+    key(volume.split_once('#').unwrap().1, index)
 }
 
 /// Volumes are given by their persistence ids.
@@ -92,10 +98,12 @@ impl Ledger {
                 continue;
             }
 
-            for (key, view) in named_views(task).filter(|(_, view)| view.is_writable) {
-                self.written.insert(view.volume.clone());
-                if !self.retired.contains(&view.volume) {
-                    self.data.entry(key).or_insert(view.volume.clone());
+            let views = named_views(task).filter(|(_, view)| view.is_writable);
+            let held = task.volume().map(|volume| (key_in(volume, task.index), volume));
+            for (key, volume) in views.map(|(key, view)| (key, view.volume.as_str())).chain(held) {
+                self.written.insert(volume.to_owned());
+                if !self.retired.contains(volume) {
+                    self.data.entry(key).or_insert(volume.to_owned());
                 }
             }
         }
@@ -122,6 +130,11 @@ impl Ledger {
     }
 
     fn check_creation(&self, volume: &str, agent: usize, definitions: &Catalog, cluster: &Cluster) {
+        // The switch and the launches show whether such a volume may be on another agent.
+        if !volume.starts_with("volume@") {
+            return;
+        }
+
         let (_, name) = volume.split_once('#').unwrap();
         let (name, index) = name.split_once('@').unwrap_or((name, "0"));
         let created = key(name, index.parse().unwrap());
@@ -140,6 +153,12 @@ impl Ledger {
     }
 
     fn check_launch(&self, task: &Task, cluster: &Cluster) {
+        if is_of_operation(task) {
+            let mut originals = task.views.iter().filter(|view| !view.is_writable);
+            let stale = originals.find(|view| self.retired.contains(&view.volume));
+            assert_eq!(stale, None, "one-volume: {} copies former data", task.id);
+        }
+
         let volumes = cluster.volumes();
         for (key, View { volume, is_writable, .. }) in named_views(task) {
             // The launch fails. A backup can name a volume that was deleted since.
@@ -168,8 +187,10 @@ impl Ledger {
     }
 }
 
-/// Returns the views of a task with their names. The client of a transfer checks its own view.
+/// Returns the views of a task with their names. The client of a transfer checks its own view,
+/// and the disks check the copies of an operation.
 fn named_views(task: &Task) -> impl Iterator<Item = (VolumeKey, &View)> {
-    let views = task.views.iter().filter(|view| view.path != Transfer::PATH);
+    let views =
+        task.views.iter().filter(|view| view.path != Transfer::PATH && !is_of_operation(task));
     views.map(|view| (key(view.path.trim_start_matches('/'), task.index), view))
 }

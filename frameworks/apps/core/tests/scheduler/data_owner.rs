@@ -204,7 +204,7 @@ impl Owner {
         let writer = world
             .cluster
             .live_tasks()
-            .find(|task| task.writes_to(&old) && !task.app.contains("transfer"));
+            .find(|task| task.writes_to(&old) && !task.app.contains("/import-"));
         assert!(writer.is_none(), "transfer-alone: {writer:?}");
         if direction == Direction::Import {
             world.ledger().retire(&old);
@@ -237,6 +237,7 @@ pub fn delete(world: &mut World, volume: &ProjectVolume) -> bool {
 
 pub fn keep(world: &mut World, volume: &ProjectVolume) -> bool {
     allow_stops(world);
+    world.disks.choose(volume.id.as_str());
     let is_kept = world.execute(Command::KeepVolumes(vec![volume.id.clone()])).is_ok()
         && is_current(world, volume.id.as_str());
     if is_kept {
@@ -339,7 +340,7 @@ fn draw_mounts(world: &mut World) -> Value {
     names.into_iter().map(|name| mount(name, world.below(4) == 0)).collect()
 }
 
-fn mount(name: &str, read_only: bool) -> Value {
+pub fn mount(name: &str, read_only: bool) -> Value {
     json!({
         "name": name, "path": format!("/{name}"), "readOnly": read_only,
         "perReplica": PER_REPLICA.contains(&name), "size": (name == "fixed").then_some(100),

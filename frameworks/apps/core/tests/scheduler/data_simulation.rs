@@ -14,14 +14,18 @@ use mezzo_instances::deliberate_bug::{Bug, switch};
 use serde_json::json;
 
 use crate::cluster::{ClusterExt, ROLE};
+use crate::data_custodian::{Custodian, Success, has_resident};
 use crate::data_ledger::{Ledger, PROJECT};
 use crate::data_owner::{ACTIONS, Action, INSTANCES_MAX, Owner, delete, keep, replace, volumes};
+use crate::operations::assert_no_remains;
 use crate::simulation::{AGENTS, check_final_state, chosen_seed, end_faults, fault, pick};
 use crate::world::{Records, World, id};
 
 const STEPS: usize = 24;
 /// Number of seeds within which each action must succeed.
 const SEEDS: u64 = 40;
+/// Number of seeds within which each kind of operation must succeed.
+const OPERATION_SEEDS: u64 = 12;
 /// Number of seeds within which each deliberate bug must be found. In most seeds, a lost volume
 /// breaks `one-agent` before a task can break `one-volume`.
 const BUG_SEEDS: u64 = 200;
@@ -30,9 +34,18 @@ const DISK_MB: u64 = 1_000_000;
 
 #[test]
 fn data_is_safe_through_every_action() {
-    let completed = simulate_all(0..SEEDS);
+    let completed = simulate_all(0..SEEDS, simulate);
     if chosen_seed().is_none() {
         assert_eq!(completed, ACTIONS.map(|(action, _)| action).into());
+    }
+}
+
+#[test]
+fn data_is_safe_through_backups_restores_and_moves() {
+    let successes = simulate_all(0..OPERATION_SEEDS, simulate_operations);
+    if chosen_seed().is_none() {
+        let all = [Success::Backup, Success::Restore, Success::Move, Success::MoveByClient];
+        assert_eq!(successes, all.into());
     }
 }
 
@@ -40,28 +53,42 @@ fn data_is_safe_through_every_action() {
 mod thousand_seeds {
     #[test]
     fn data_is_safe_for_seeds_0_to_999() {
-        super::simulate_all(0..1000);
+        super::simulate_all(0..1000, super::simulate);
+    }
+
+    #[test]
+    fn operations_are_safe_for_seeds_0_to_299() {
+        super::simulate_all(0..300, super::simulate_operations);
+    }
+
+    #[test]
+    fn each_deliberate_bug_of_operations_breaks_its_invariant() {
+        use super::{Bug, assert_found, simulate_operations};
+
+        assert_found(Bug::SwitchesWithoutStop, "one-copy", simulate_operations);
+        assert_found(Bug::RestartsBeforeSwitch, "no-write-lost", simulate_operations);
+        assert_found(Bug::AssumesPause, "paused-state", simulate_operations);
     }
 }
 
 #[test]
 fn each_deliberate_bug_breaks_its_invariant() {
-    for (bug, invariant) in [
-        (Bug::SplitsSets, "one-agent"),
-        (Bug::ForgetsVolumesOfLostAgents, "one-volume: a task gets"),
-        (Bug::DeletesUnmountedVolumes, "only-requested"),
-    ] {
-        switch(Some(bug));
-        let mut panics = (0..BUG_SEEDS).filter_map(|seed| catch_unwind(|| simulate(seed)).err());
-        let is_found = panics.any(|panic| {
-            panic.downcast_ref::<String>().is_some_and(|message| message.contains(invariant))
-        });
-        assert!(is_found, "no seed finds {bug:?}");
-    }
+    assert_found(Bug::SplitsSets, "one-agent", simulate);
+    assert_found(Bug::ForgetsVolumesOfLostAgents, "one-volume: a task gets", simulate);
+    assert_found(Bug::DeletesUnmountedVolumes, "only-requested", simulate);
 }
 
-/// Returns the actions that have succeeded in any seed.
-fn simulate_all(seeds: Range<u64>) -> BTreeSet<Action> {
+fn assert_found<T>(bug: Bug, invariant: &str, simulate: fn(u64) -> T) {
+    switch(Some(bug));
+    let mut panics = (0..BUG_SEEDS).filter_map(|seed| catch_unwind(|| simulate(seed)).err());
+    let is_found = panics.any(|panic| {
+        panic.downcast_ref::<String>().is_some_and(|message| message.contains(invariant))
+    });
+    assert!(is_found, "no seed finds {bug:?}");
+}
+
+/// Returns the requests that have succeeded in any seed.
+fn simulate_all<T: Ord>(seeds: Range<u64>, simulate: fn(u64) -> BTreeSet<T>) -> BTreeSet<T> {
     let mut completed = BTreeSet::new();
     let mut failed = Vec::new();
     for seed in chosen_seed().map_or(seeds, |seed| seed..seed + 1) {
@@ -78,40 +105,60 @@ fn simulate_all(seeds: Range<u64>) -> BTreeSet<Action> {
 }
 
 fn simulate(seed: u64) -> BTreeSet<Action> {
-    let config = Config { batch_bytes_max: 3000, versions_max: 2, ..Config::default() };
-    let mut world = World::with(AGENTS, seed, config);
-    world.is_traced = chosen_seed().is_some();
-    world.ledger = Some(Ledger::default());
-    world.cluster.add_disk(DISK_MB);
-    world.cluster.add_ports();
-
-    let owner = Owner::begin(&mut world, seed % 4 == 3);
-    let mut run = Run { world, owner, backup: None, is_restored: false };
-    let backup_at = run.world.below(2 * STEPS);
-    for step in 0..STEPS {
-        run.pause();
-        if step == backup_at {
-            run.backup = Some(run.world.records.clone());
-        }
-        run.step();
-    }
-
-    run.heal();
-    check_final_state(&run.world);
-    check_indexes(&run.world);
-    check_growth(&mut run.world);
-    check_removal(&mut run.world);
+    let mut run = Run::new(seed);
+    run.play();
     run.owner.completed
+}
+
+/// Lets a [`Custodian`] act before every second step.
+fn simulate_operations(seed: u64) -> BTreeSet<Success> {
+    let mut run = Run::new(seed);
+    run.custodian = Some(Custodian::begin(&mut run.world, seed % 4 == 1));
+    run.play();
+    run.custodian.unwrap().successes
 }
 
 struct Run {
     world: World,
     owner: Owner,
+    custodian: Option<Custodian>,
+    /// A backup of the masters.
     backup: Option<Records>,
     is_restored: bool,
 }
 
 impl Run {
+    fn new(seed: u64) -> Run {
+        let config = Config { batch_bytes_max: 3000, versions_max: 2, ..Config::default() };
+        let mut world = World::with(AGENTS, seed, config);
+        world.is_traced = chosen_seed().is_some();
+        world.ledger = Some(Ledger::default());
+        world.cluster.add_disk(DISK_MB);
+        world.cluster.add_ports();
+
+        let owner = Owner::begin(&mut world, seed % 4 == 3);
+        Run { world, owner, custodian: None, backup: None, is_restored: false }
+    }
+
+    /// Takes random steps, and then checks the final state.
+    fn play(&mut self) {
+        let backup_at = self.world.below(2 * STEPS);
+        for step in 0..STEPS {
+            self.pause();
+            // A backup of the masters may bring a former persistent volume back into use.
+            if step == backup_at && !has_resident(&self.world) {
+                self.backup = Some(self.world.records.clone());
+            }
+            self.step();
+        }
+
+        self.heal();
+        check_final_state(&self.world);
+        check_indexes(&self.world);
+        check_growth(&mut self.world);
+        check_removal(&mut self.world);
+    }
+
     /// Lets time pass, or delivers only a few of the messages that are on their way.
     fn pause(&mut self) {
         let world = &mut self.world;
@@ -121,10 +168,17 @@ impl Run {
         }
         world.scheduler.check_invariants().unwrap();
         self.owner.continue_transfer(world);
+        if let Some(custodian) = &mut self.custodian {
+            custodian.attend(world);
+        }
     }
 
     fn step(&mut self) {
         let world = &mut self.world;
+        if self.custodian.is_some() && world.below(2) == 0 {
+            Custodian::act(world);
+        }
+
         match world.below(32) {
             0..=8 => fault(world),
             9 => end_faults(world),
@@ -184,6 +238,10 @@ impl Run {
     /// Ends the faults, repairs the commands, and replaces only the sets that cannot run any more.
     fn heal(&mut self) {
         end_faults(&mut self.world);
+        if let Some(custodian) = &mut self.custodian {
+            custodian.end(&mut self.world);
+        }
+
         self.world.run(70.0);
         for _ in 0..if self.is_restored { 3 } else { 1 } {
             self.recover();
@@ -288,27 +346,17 @@ fn check_growth(world: &mut World) {
 /// Checks `no-leak`: the cluster reserves only the tasks and the listed volumes, while the project
 /// runs, after its removal, and after the deletion of its volumes.
 fn check_removal(world: &mut World) {
-    check_reservations(world);
+    assert_no_remains(world);
     for app in apps(world) {
         world.change(Change::RemoveApp(app.id.clone()));
     }
     world.run(30.0);
-    check_reservations(world);
+    assert_no_remains(world);
 
     for volume in volumes(world) {
         assert!(delete(world, &volume), "no-leak: {volume:?} stays");
     }
     world.run(30.0);
-    check_reservations(world);
+    assert_no_remains(world);
     assert_eq!(world.cluster.live_tasks().count(), 0);
-}
-
-fn check_reservations(world: &World) {
-    let listed = Vec::from_iter(volumes(world).into_iter().map(|volume| volume.id));
-    for agent in world.cluster.agents.iter().filter(|agent| !agent.is_gone) {
-        for resource in agent.free.without(&agent.free.unreserved()).iter() {
-            let is_listed = listed.iter().any(|id| resource.persistence_id() == Some(id.as_str()));
-            assert!(is_listed, "no-leak: {} has {resource}", agent.hostname);
-        }
-    }
 }

@@ -6,15 +6,22 @@
 
 use std::collections::BTreeSet;
 
-use mezzo_apps_core::{Change, Command};
+use mezzo_apps_core::{Change, Command, OperationRequest};
 use mezzo_apps_model::api::{DeploymentState, RunCommand};
+use mezzo_apps_model::backup::{ForgetBackups, InspectBackups, StartMove};
+use mezzo_backups::ErrorKind;
 use serde_json::{Value, json};
 
-use crate::cluster::ClusterExt;
+use crate::cluster::{ClusterExt, ROLE};
+use crate::images::with_image;
+use crate::operations::{
+    self, DB, await_failure, back_up, finish, restore, run_until_step, start, succeed, writer,
+};
 use crate::projects;
+use crate::steps::{Fault, Work};
 use crate::world::{Records, World, app, id, job, resident};
 
-const SAMPLES: [&str; 12] = [
+const SAMPLES: [&str; 13] = [
     include_str!("records/1.tsv"),
     include_str!("records/2.tsv"),
     include_str!("records/3.tsv"),
@@ -27,6 +34,7 @@ const SAMPLES: [&str; 12] = [
     include_str!("records/10.tsv"),
     include_str!("records/11.tsv"),
     include_str!("records/12.tsv"),
+    include_str!("records/13.tsv"),
 ];
 /// Fields that are still read, but no longer written.
 const FORMER_FIELDS: [&str; 2] = ["step", "workload/hold/Paused"];
@@ -115,6 +123,7 @@ fn scenario() -> Records {
         .chain(records_of_project())
         .chain(crate::carry_over::records())
         .chain(crate::lifecycle::records())
+        .chain(records_of_operations())
         .chain(crate::segments::records())
         .chain(crate::sets::records());
     special.chain(records_of_replacement()).chain(world.records).chain(backup).collect()
@@ -220,6 +229,65 @@ fn records_of_project() -> Records {
     world.change(Change::Run(id("/shop/db"), command));
     world.records.retain(|key, _| key.starts_with("project:") || key.contains("-run-"));
     world.records
+}
+
+/// Returns the records of a storage, of each kind of operation, and of the volumes' histories.
+fn records_of_operations() -> Records {
+    let mut db = writer(DB, &["data", "fixed"]);
+    db["mezzo"]["backup"] = json!("@daily");
+    let old = with_image(resident("/old", 1), "db:1");
+    let mut world = operations::running(&[db, old, writer("/blog/db", &["files"])]);
+    world.ledger = None;
+    let move_app = |app, to: Option<&str>| {
+        let request = StartMove { to: to.map(str::to_owned), ..StartMove::default() };
+        OperationRequest::Move(id(app), request)
+    };
+
+    let mut storage = operations::storage("bucket");
+    storage.storage.endpoint = Some("https://s3.example.com".to_owned());
+    storage.storage.region = Some("eu".to_owned());
+    storage.storage.ca_certificate = Some("-----BEGIN CERTIFICATE-----".to_owned());
+    succeed(&mut world, OperationRequest::SetStorage(storage));
+    succeed(&mut world, move_app(DB, None));
+
+    // The old reservation keeps its CPUs while its agent makes no offers.
+    let moved = start(&mut world, move_app("/old", None));
+    let source = world.volumes("/old")[0].0;
+    run_until_step(&mut world, Work::Restore);
+    world.cluster.set_deactivated(source, true);
+    finish(&mut world, &moved);
+    let mut retired = world.records.clone();
+    retired.retain(|key, _| key.starts_with("retired:"));
+    world.cluster.set_deactivated(source, false);
+
+    world.steps.faults.insert(Work::Commit, Fault::Fails(ErrorKind::Denied));
+    let failed = start(&mut world, back_up());
+    await_failure(&mut world, &failed);
+
+    // The remaining operations wait in their last step, or in the queue.
+    world.steps.faults = [(Work::Restore, Fault::Hangs)].into();
+    let (repository, snapshot) = world.steps.snapshots().remove(0);
+    let role = ROLE.to_owned();
+    let definitions_of = Some(snapshot.id.clone());
+    let ids = vec![snapshot.id.clone()];
+    for request in [
+        restore(DB, (repository.clone(), snapshot)),
+        move_app("/old", None),
+        move_app("/blog", Some("host2")),
+        OperationRequest::Inspect(InspectBackups {
+            role: role.clone(),
+            repository: repository.clone(),
+            definitions_of,
+        }),
+        OperationRequest::Forget(ForgetBackups { role, repository, ids }),
+    ] {
+        start(&mut world, request);
+    }
+    world.run(30.0);
+
+    let tables = ["storage:", "operation:", "history:", "volume:/blog"];
+    world.records.retain(|key, _| tables.iter().any(|table| key.starts_with(table)));
+    world.records.into_iter().chain(retired).collect()
 }
 
 /// Returns the paths of all values, such as `instance/task/state`.

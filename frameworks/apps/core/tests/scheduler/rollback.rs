@@ -233,3 +233,27 @@ fn scaling_promotes_no_update() {
         );
     }
 }
+
+#[test]
+fn schedule_of_backups_restarts_nothing_and_outlasts_earlier_versions() {
+    let mut world = World::new(1);
+    let first = world.put(&[resident("/db", 1)]);
+    world.run(30.0);
+    let tasks = world.ids("/db");
+
+    let change = world.define(&[json!({"id": "/db", "mezzo": {"backup": "@yearly"}})]);
+    let plan = world.scheduler.plan(world.now(), change.clone()).unwrap();
+    let effects = world.scheduler.effects(&plan, false).concat();
+    assert!(
+        effects.contains("each backup will fail: /db is privileged or has no image"),
+        "{effects}"
+    );
+    world.change(change);
+    world.run(30.0);
+    assert_eq!(world.ids("/db"), tasks);
+
+    world.update("/db", json!({"cmd": "v2"}));
+    world.change(world.put_version("/db", &first));
+    let app = world.scheduler.catalog().app(&id("/db")).unwrap();
+    assert_eq!((app.cmd.as_deref(), app.mezzo.backup.is_some()), (Some("v1"), true));
+}

@@ -6,11 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_apps_core::{
-    Change, Command, Config, Effect, Error, Event, FoundSecrets, Goal, Input, InstanceId, Plan,
-    Request, Scheduler, Source,
+    Change, Command, Config, Effect, Error, Event, FoundSecrets, Goal, Input, InstanceId,
+    OperationRequest, Plan, Request, Scheduler, Source, VolumeStanding,
 };
 use mezzo_apps_model::api::{DeploymentState, Progress};
-use mezzo_apps_model::{Definitions, Parser, PathId, Seconds, Settings};
+use mezzo_apps_model::backup::{Operation, Phase};
+use mezzo_apps_model::{Definitions, Parser, PathId, Seconds, Settings, VolumeKey};
 use mezzo_proto::v1::TaskState;
 use mezzo_proto::v1::scheduler::Call;
 use mezzo_proto::v1::task_status::Reason;
@@ -21,9 +22,11 @@ use serde_json::{Value, json};
 use crate::autoscaling::Load;
 use crate::checker::Checker;
 use crate::cluster::{Cluster, ClusterExt, ROLE, empty_cluster};
-use crate::data_ledger::Ledger;
+use crate::data_ledger::{Ledger, key_in};
+use crate::disks::Disks;
 use crate::https::Site;
 use crate::registry::Registry;
+use crate::steps::Steps;
 
 /// 2027-01-01T00:00:00Z.
 pub const START: Now = Now { mono_ns: 0, unix_ns: 1_798_761_600_000_000_000 };
@@ -70,6 +73,8 @@ pub struct World {
     pub checker: Checker,
     /// Set in the simulation of a project's volumes.
     pub ledger: Option<Ledger>,
+    pub disks: Disks,
+    pub steps: Steps,
     pub load: Load,
     pub registry: Registry,
     pub site: Site,
@@ -104,6 +109,8 @@ impl World {
             cluster: empty_cluster(),
             checker: Checker::default(),
             ledger: None,
+            disks: Disks::default(),
+            steps: Steps::default(),
             load: Load::default(),
             registry: Registry::default(),
             site: Site::default(),
@@ -267,6 +274,21 @@ impl World {
         result
     }
 
+    /// Starts backups, restores or moves, or the test of a storage.
+    pub fn operate(&mut self, request: OperationRequest) -> Result<Vec<Operation>, Error> {
+        self.trace(&request);
+        if let OperationRequest::Restore(_, restore) = &request {
+            self.steps.requested.insert(restore.snapshot.id.clone());
+        }
+
+        let now = self.now();
+        let plan = self.scheduler.plan_operations(request);
+        let result = plan.map(|plan| self.scheduler.start_operations(now, plan, Some("ann")));
+        self.trace(&result);
+        self.finish_round();
+        result
+    }
+
     pub fn kill(&mut self, task: &str, wipe: bool) -> Result<(), Error> {
         let instance = InstanceId::parse(task).unwrap();
         if let Some(found) = self.scheduler.instance(&instance) {
@@ -361,6 +383,7 @@ impl World {
     pub fn restore(&mut self, backup: &Records) {
         self.records = backup.clone();
         self.checker.forget_task_ids(&self.cluster);
+        self.disks.forget_switches();
         self.site = Site::default();
         self.start_leader(true);
     }
@@ -406,7 +429,9 @@ impl World {
                 self.scheduler.poll_timeout().map(|deadline| deadline.div_ceil(1_000_000));
             let next =
                 timeout.into_iter().chain(self.cluster.next_deadline_ms()).fold(end_ms, u64::min);
+            self.disks.write(&self.cluster, &self.steps.frozen(&self.cluster));
             self.cluster.advance_to(next);
+            self.steps.advance(&mut self.cluster, &mut self.disks);
             if let Some(ledger) = &mut self.ledger {
                 ledger.observe(&self.cluster);
             }
@@ -470,6 +495,45 @@ impl World {
             self.crash_after = self.crash_after.map(|count| count - 1);
             self.carry_out(effect);
         }
+        self.follow_switches();
+    }
+
+    /// Checks the copies that have taken the places of volumes, and notes where the data is now.
+    fn follow_switches(&mut self) {
+        for copy in Vec::from_iter(self.disks.copies().cloned()) {
+            let Some(key) = self.current_name(&copy) else { continue };
+            let former = self.ledger.as_ref().and_then(|ledger| ledger.volume_of(&key));
+            let former = self.disks.switch(&copy, former, &self.cluster);
+
+            if let Some(former) = &former {
+                self.checker.leave(former);
+            }
+            if let Some(ledger) = &mut self.ledger {
+                ledger.assign(&key, &copy);
+            }
+        }
+    }
+
+    /// Returns the name under which tasks now get a volume of a project or of an instance.
+    fn current_name(&self, volume: &str) -> Option<VolumeKey> {
+        let (owner, _) = volume.split_once('#')?;
+        let instance = InstanceId::parse(owner).and_then(|id| self.scheduler.instance(&id));
+        if let Some(instance) = instance.filter(|instance| instance.app.is_resident()) {
+            return Some(key_in(volume, instance.index));
+        }
+
+        let mut all = self.scheduler.project_volumes(&PathId::root());
+        let found = all.find(|found| found.id.as_str() == volume)?;
+        (found.standing == VolumeStanding::Current).then(|| found.key.clone())
+    }
+
+    /// Exempts the tasks that an operation stops from the minimum health.
+    fn excuse_standstill(&mut self, app: &PathId) {
+        let operations = self.scheduler.operations(&app.parent().unwrap_or_default());
+        if operations.iter().any(|operation| operation.phase == Phase::Stopping) {
+            let stopping = self.scheduler.instances(app).filter(|instance| instance.task.stopping);
+            self.checker.killed.extend(stopping.map(|instance| instance.task_id().to_string()));
+        }
     }
 
     fn carry_out(&mut self, effect: Effect) {
@@ -485,6 +549,7 @@ impl World {
             }
             Effect::Call(call) => {
                 self.trace(&call);
+                self.follow_switches();
                 if let Some(ledger) = &self.ledger {
                     ledger.check(&call, self.scheduler.catalog(), &self.cluster);
                 }
@@ -493,6 +558,7 @@ impl World {
             }
             Effect::Roles { suppressed, .. } => self.cluster.is_suppressed = !suppressed.is_empty(),
             Effect::EndpointsChanged(app) | Effect::EndpointsEnded(app) => {
+                self.excuse_standstill(&app);
                 self.site.publish(self.scheduler.catalog(), &app);
                 let definition = self.scheduler.catalog().app(&app).map(Arc::as_ref);
                 self.checker.definition(app.as_str(), definition, true);

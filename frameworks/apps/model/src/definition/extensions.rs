@@ -2,12 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use mezzo_backups::Keep;
 use serde::Serialize;
 
 use super::{Patch, is_default};
 use crate::{
-    AllowFrom, ConfigFile, DockerCheck, FileMode, FileOwner, ImageVolumes, Instances, Lifecycle,
-    OnFailure, Overlap, PathId, PreStop, ProjectMount, Promote, RestartPolicy, Route, Seconds,
+    AllowFrom, BackupMode, ConfigFile, DockerCheck, FileMode, FileOwner, ImageVolumes, Instances,
+    Lifecycle, OnFailure, Overlap, PathId, PreStop, ProjectMount, Promote, RestartPolicy, Route,
+    Seconds,
 };
 
 /// The fields of the [`Extensions`](crate::Extensions) that a request sets.
@@ -38,6 +40,8 @@ pub struct ExtensionFields {
     pub volumes: Option<Vec<ProjectMount>>,
     #[serde(skip_serializing_if = "is_default")]
     pub image_volumes: Option<ImageVolumes>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub backup: Patch<BackupFields>,
     /// `None` removes the stored mode of a path.
     #[serde(skip_serializing_if = "is_default")]
     pub secret_file_modes: BTreeMap<String, Option<FileMode>>,
@@ -104,6 +108,22 @@ pub struct TargetFields {
     pub concurrency: Patch<f64>,
     #[serde(skip_serializing_if = "is_default")]
     pub run_queue_delay: Patch<f64>,
+}
+
+/// The fields of a [`BackupPolicy`](crate::BackupPolicy) that a request sets.
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct BackupFields {
+    #[serde(skip_serializing_if = "is_default")]
+    pub cron: Option<String>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub time_zone: Option<String>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub keep: Option<Keep>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub mode: Option<BackupMode>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub max_pause: Option<Seconds>,
 }
 
 /// The fields of a [`Job`](crate::Job) that a request sets.

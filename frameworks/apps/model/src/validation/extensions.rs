@@ -1,9 +1,12 @@
 //! Rules for the key `mezzo`.
 
 use croner::Cron;
+use jiff::tz::TimeZoneDatabase;
+use mezzo_toolkit::next_cron_time;
+use mezzo_types::PAUSE_MAX;
 
 use super::{INSTANCES_MAX, in_range, text};
-use crate::{App, Invalid, Job, Schedule, Timestamp};
+use crate::{App, BackupPolicy, Invalid, Job, Schedule};
 
 /// Maximum length of a cron expression, which is parsed again for each run.
 const CRON_BYTES_MAX: usize = 512;
@@ -14,6 +17,9 @@ pub(super) fn validate(app: &App, errors: &mut Invalid) {
         conflicts(app, errors);
         if let Some(line) = app.mezzo.pre_stop_command() {
             text(errors, "/preStop/command", line);
+        }
+        if let Some(policy) = &app.mezzo.backup {
+            errors.within("/backup", |errors| backup(policy, errors));
         }
         if let Some(settings) = &app.mezzo.job {
             errors.within("/job", |errors| job(settings, errors));
@@ -73,21 +79,28 @@ fn job(job: &Job, errors: &mut Invalid) {
     in_range(errors, "/completions", job.completions, 1.0..=INSTANCES_MAX);
     in_range(errors, "/parallelism", job.parallelism, 1.0..=INSTANCES_MAX);
 
-    let Some(schedule) = &job.schedule else { return };
-    let Schedule { cron, time_zone, .. } = schedule;
-    if schedule.zone().is_none() {
+    if let Some(Schedule { cron, time_zone, suspended, .. }) = &job.schedule {
+        errors.within("/schedule", |errors| schedule(cron, time_zone, *suspended, errors));
+    }
+}
+
+fn backup(policy: &BackupPolicy, errors: &mut Invalid) {
+    schedule(&policy.cron, &policy.time_zone, false, errors);
+    in_range(errors, "/maxPause", policy.max_pause.0.as_secs_f64(), 1.0..=PAUSE_MAX.as_secs_f64());
+}
+
+fn schedule(cron: &str, time_zone: &str, is_suspended: bool, errors: &mut Invalid) {
+    // All copies of the scheduler agree on the built-in database.
+    if TimeZoneDatabase::bundled().get(time_zone).is_err() {
         errors.add(
-            "/schedule/timeZone",
+            "/timeZone",
             format!("'{time_zone}' is unknown; use a name such as UTC or Europe/Berlin"),
         );
     } else if cron.len() > CRON_BYTES_MAX || !cron.is_ascii() {
-        errors.add("/schedule/cron", format!("may have at most {CRON_BYTES_MAX} ASCII characters"));
+        errors.add("/cron", format!("may have at most {CRON_BYTES_MAX} ASCII characters"));
     } else if let Err(error) = cron.parse::<Cron>() {
-        errors.add(
-            "/schedule/cron",
-            format!("'{cron}' is not a schedule such as '30 2 * * *': {error}"),
-        );
-    } else if !schedule.suspended && schedule.next_after(Timestamp::default()).is_none() {
-        errors.add("/schedule/cron", format!("'{cron}' matches no date"));
+        errors.add("/cron", format!("'{cron}' is not a schedule such as '30 2 * * *': {error}"));
+    } else if !is_suspended && next_cron_time(cron, time_zone, 0).is_none() {
+        errors.add("/cron", format!("'{cron}' matches no date"));
     }
 }

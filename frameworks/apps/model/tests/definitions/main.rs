@@ -15,6 +15,7 @@ mod tasks;
 
 use std::collections::BTreeMap;
 
+use mezzo_apps_model::api::ApplyMode;
 use mezzo_apps_model::{App, Invalid, Parser, Settings, VersionInfo, requested_version};
 use serde_json::{Value, json};
 
@@ -112,10 +113,45 @@ fn only_changes_of_the_release_restart() {
         (json!({ "instances": 5 }), false),
         (json!({ "mezzo": { "routes": ["web"], "preStop": { "wait": 5 } } }), false),
         (json!({ "mezzo": { "preStop": { "command": "flush" } } }), true),
+        (json!({ "mezzo": { "backup": "@daily" } }), false),
         (json!({ "labels": { "a": "b" } }), true),
         (json!({ "killSelection": "OLDEST_FIRST" }), false),
     ] {
         assert_eq!(update(&old, &change).unwrap().same_release(&old), !restarts, "{change}");
+    }
+}
+
+#[test]
+fn schedule_of_backups_ends_only_on_request() {
+    let policy = json!({ "cron": "@daily", "keep": "3d" });
+    let old = define(&json!({ "mezzo": { "backup": policy } }), &Value::Null).unwrap();
+    let body = |settings: Value| json!({ "id": old.id, "cmd": "serve", "mezzo": settings });
+    let patch = |settings: Value| {
+        let parsed = Parser::new(&self::settings(), &Some(old.clone()))
+            .apply(body(settings), ApplyMode::Update);
+        parsed.unwrap().apps.remove(0)
+    };
+
+    for (settings, expected) in [
+        (json!({ "canary": 1 }), old.mezzo.backup.as_ref()),
+        (json!({ "backup": "off" }), None),
+        (json!({ "backup": false }), None),
+    ] {
+        let replaced = replace(Some(&old), body(settings.clone())).unwrap();
+        let updated = update(&old, &body(settings.clone())).unwrap();
+        for app in [replaced, updated, patch(settings.clone())] {
+            assert_eq!(app.mezzo.backup.as_ref(), expected, "{settings}");
+        }
+    }
+    assert_eq!(patch(json!({ "backup": null })).mezzo.backup, None);
+
+    // A new time does not expire any snapshot.
+    for policy in [json!("@hourly"), json!({ "cron": "@hourly" })] {
+        let settings = json!({ "backup": policy });
+        for app in [replace(Some(&old), body(settings.clone())).unwrap(), patch(settings)] {
+            let policy = app.mezzo.backup.unwrap();
+            assert_eq!((&*policy.cron, &*policy.keep.to_string()), ("@hourly", "3d"));
+        }
     }
 }
 

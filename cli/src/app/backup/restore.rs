@@ -1,0 +1,279 @@
+//! `mezzo app restore`.
+
+use std::collections::BTreeMap;
+
+use hyper::Method;
+use mezzo_apps_model::api::PREFIX;
+use mezzo_apps_model::backup::{DataSet, Operation, StartRestore};
+use mezzo_apps_model::{App, PathId};
+use mezzo_backups::{Repository, SnapshotId};
+use serde::de::DeserializeOwned;
+use serde_json::json;
+
+use super::archive::Archive;
+use super::definitions::{Definitions, awaits_restore};
+use super::history::History;
+use super::scope::Scope;
+use super::selection::{Choice, Selection};
+use super::{RoleFlag, moves, operations};
+use crate::app::client::{Client, RequestError};
+use crate::app::defaults::RelativeId;
+use crate::app::deploy::WaitFlags;
+use crate::app::{Name, progress, show, volumes};
+use crate::output::failure::{Failure, note, warn};
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+The apps keep running until the new volumes are complete, and then restart on them. If NAME has no \
+apps, they are created from the definitions in the snapshot.
+
+Examples:
+  mezzo app restore shop/db --wait
+  mezzo app restore shop/db --snapshot 3f2a --wait
+  mezzo app restore staging --from shop --wait")]
+pub(in crate::app) struct RestoreArguments {
+    #[command(flatten)]
+    app: Name,
+
+    /// ID of a snapshot, or its beginning; may be repeated for different volumes [default: the
+    /// newest snapshot of each set of volumes]
+    #[arg(long = "snapshot", value_name = "ID")]
+    snapshots: Vec<SnapshotId>,
+
+    /// App or project whose snapshots to restore [default: NAME]
+    #[arg(long, value_name = "NAME")]
+    from: Option<RelativeId>,
+
+    /// Host or id of the agent for the new volumes [default: the current agent, unless it is gone]
+    #[arg(long, value_name = "AGENT")]
+    to: Option<String>,
+
+    /// Create no apps. Apps that you apply later get the restored volumes.
+    #[arg(long)]
+    volumes_only: bool,
+
+    /// Restore the newest snapshot even if an earlier snapshot has much more data, or if other
+    /// snapshots are damaged. Restore several replicas while they run.
+    #[arg(long)]
+    force: bool,
+
+    /// Show the snapshots that would be restored, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+
+    #[command(flatten)]
+    role: RoleFlag,
+
+    #[command(flatten)]
+    wait: WaitFlags,
+}
+
+pub(super) async fn run(client: &Client, arguments: RestoreArguments) -> Result<(), Failure> {
+    let RestoreArguments { app, snapshots, from, to, volumes_only, force, dry_run, role, wait } =
+        arguments;
+    let target = Scope::fetch(client, app.id.find_project(client).await?).await?;
+    let source = Scope::fetch(client, from.unwrap_or(app.id).find_project(client).await?).await?;
+    let to = moves::destination(client, to.as_deref()).await?;
+
+    let archive = Archive::open(client, &target, role.role).await?;
+    let histories = archive.histories(&source).await?;
+    if let Some(damage) = histories.iter().find_map(History::damage)
+        && snapshots.is_empty()
+    {
+        let doubt = Failure::new(format!("{damage}, so the newest snapshot may be missing"))
+            .hint("choose from `mezzo app backups` with --snapshot, or confirm with --force");
+        overrule(Err(doubt), force)?;
+    }
+
+    let selection = Selection::new(&histories, &source, &target, &snapshots)?;
+    if selection.choices.is_empty() {
+        return Err(Failure::new(archive.absence(&source))
+            .hint("--from names the app or project of the backups, and --role their role"));
+    }
+
+    overrule(selection.check_for_replicas(&target), force)?;
+    if snapshots.is_empty() {
+        overrule(selection.check_for_loss(), force)?;
+        selection.warn_about_replacements();
+    }
+    for choice in &selection.choices {
+        note(&choice.to_string());
+    }
+
+    let restores = Restores { client, choices: &selection.choices, role: archive.role(), to };
+    if !volumes_only && target.apps.iter().all(awaits_restore) {
+        let definitions = stored_definitions(client, &archive, &selection, &target).await?;
+        if !definitions.is_empty() && !dry_run {
+            return restores.with_apps(definitions, &wait).await;
+        }
+    }
+
+    // A refusal of the second set must not leave the first set restored.
+    let sets = restores.plan(dry_run).await?;
+    if dry_run {
+        show::print(client, &sets, "")?;
+        note("dry run: nothing was changed");
+        return Ok(());
+    }
+
+    let undo_commands = undo_commands(client, &sets).await?;
+    operations::finish(client, restores.start().await?, &wait).await?;
+    for command in undo_commands {
+        note(&format!("the former data is kept, and `{command}` returns to it"));
+    }
+    Ok(())
+}
+
+/// With `force`, turns a refusal into a warning. The user may have confirmed another refusal.
+fn overrule(verdict: Result<(), Failure>, force: bool) -> Result<(), Failure> {
+    match verdict {
+        Err(refusal) if force => {
+            warn(&refusal.without_hint());
+            Ok(())
+        }
+        verdict => verdict,
+    }
+}
+
+/// Returns the commands that return to the current volumes. Only a project's volumes can return.
+async fn undo_commands(client: &Client, sets: &[DataSet]) -> Result<Vec<String>, Failure> {
+    let mut commands = Vec::new();
+    for set in sets {
+        let mut current = volumes::of_project(client, &set.owner).await?;
+        current.retain(|volume| set.contains(volume));
+
+        let ids = Vec::from_iter(current.into_iter().map(|volume| volume.short_id));
+        if !ids.is_empty() {
+            commands.push(format!("mezzo app volumes keep {} {}", set.owner, ids.join(" ")));
+        }
+    }
+    Ok(commands)
+}
+
+/// Reads, adapts, checks and announces the apps that the restore creates.
+async fn stored_definitions(
+    client: &Client,
+    archive: &Archive<'_>,
+    selection: &Selection<'_>,
+    target: &Scope,
+) -> Result<Definitions, Failure> {
+    let stored = stored_apps(archive, &selection.choices).await.map_err(|failure| {
+        failure.hint("--volumes-only restores the data without the stored definitions")
+    })?;
+    let mut definitions = Definitions::new(stored, &selection.renaming, archive.role())?;
+
+    // A single app brings the other apps of its sets, but replaces no existing app.
+    let neighbours = client.statuses(&selection.renaming.to).await?;
+    let exists = |id: &PathId| {
+        neighbours.iter().any(|status| status.app.id == *id && !awaits_restore(&status.app))
+    };
+    definitions.retain(|app| {
+        (app.id.is_within(&target.id) || selection.has_user(&app.id)) && !exists(&app.id)
+    });
+    definitions.hold_back(|owner, name, index| selection.has_volume(owner, name, index));
+
+    if definitions.is_empty() {
+        note("no app is created; apply your own definitions after the restore");
+    } else {
+        definitions.check(client).await.map_err(|failure| {
+            failure.hint(
+                "backups contain no secrets, so set any missing secret with `mezzo secret set`; or \
+                 restore with --volumes-only, and then apply your own definitions",
+            )
+        })?;
+    }
+    definitions.announce();
+    Ok(definitions)
+}
+
+/// The newest snapshot of each owner decides which apps exist. An app with data gets the definition
+/// from the snapshot of its data, because another version may be unable to read that data.
+async fn stored_apps(archive: &Archive<'_>, choices: &[Choice<'_>]) -> Result<Vec<App>, Failure> {
+    let mut apps = BTreeMap::new();
+    let mut known_owners = Vec::new();
+
+    for Choice { history, snapshot, .. } in choices.iter().rev() {
+        let is_newest = !known_owners.contains(&&history.owner);
+        known_owners.push(&history.owner);
+
+        for app in archive.definitions(&history.owner, snapshot).await? {
+            let is_user = snapshot.origin.apps.iter().any(|id| id == app.id.as_str());
+            let is_wanted = if apps.contains_key(&app.id) { is_user } else { is_newest };
+            if is_wanted {
+                apps.insert(app.id.clone(), app);
+            }
+        }
+    }
+    Ok(apps.into_values().collect())
+}
+
+/// The requests to the scheduler, one for each snapshot.
+struct Restores<'a> {
+    client: &'a Client,
+    choices: &'a [Choice<'a>],
+    role: &'a str,
+    to: Option<String>,
+}
+
+impl Restores<'_> {
+    /// Creates the apps without instances, restores their volumes, and then starts the apps.
+    async fn with_apps(&self, definitions: Definitions, wait: &WaitFlags) -> Result<(), Failure> {
+        let client = self.client;
+        note("the apps start after the restore; if this command is interrupted, repeat it");
+        definitions.define(client).await?;
+
+        self.plan(false).await?;
+        let ended = operations::follow(client, self.start().await?).await?;
+        operations::conclude(client, &ended).map_err(|failure| {
+            failure.hint("the apps stay stopped until you repeat the command")
+        })?;
+
+        let plan = definitions.start(client).await?;
+        wait.run(progress::plan(client, plan)).await
+    }
+
+    /// Returns the sets that would get new volumes, if the scheduler accepts all requests.
+    /// `may_lack_apps` skips the apps with persistent volumes that do not exist yet.
+    async fn plan(&self, may_lack_apps: bool) -> Result<Vec<DataSet>, Failure> {
+        let mut sets = Vec::new();
+        for choice in self.choices {
+            let is_missing = may_lack_apps
+                && choice.is_of_app()
+                && self.client.statuses(&choice.target).await?.is_empty();
+            if !is_missing {
+                sets.extend(self.submit::<DataSet>(choice, true).await?);
+            }
+        }
+        Ok(sets)
+    }
+
+    async fn start(&self) -> Result<Vec<Operation>, Failure> {
+        let mut started = Vec::new();
+        for choice in self.choices {
+            match self.submit::<Operation>(choice, false).await {
+                Ok(operations) => started.extend(operations),
+                Err(error) if started.is_empty() => return Err(error.into()),
+                Err(error) => {
+                    return Err(Failure::from(error)
+                        .hint("other restores have started; see `mezzo app operations`"));
+                }
+            }
+        }
+        Ok(started)
+    }
+
+    async fn submit<T: DeserializeOwned>(
+        &self,
+        choice: &Choice<'_>,
+        dry_run: bool,
+    ) -> Result<Vec<T>, RequestError> {
+        let request = StartRestore {
+            repository: Repository::of(choice.history.owner.as_str()),
+            snapshot: choice.snapshot.clone(),
+            role: Some(self.role.to_owned()),
+            to: self.to.clone(),
+        };
+        let path = format!("{PREFIX}/restore{}?dryRun={dry_run}", choice.target);
+        self.client.call(Method::POST, &path, Some(json!(request))).await
+    }
+}

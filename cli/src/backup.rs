@@ -1,0 +1,33 @@
+//! `mezzo backup`, which chooses where backups go. The commands that make and restore the backups
+//! of volumes belong to `mezzo app`.
+
+mod flags;
+
+pub(crate) use self::flags::{StorageFlags, generate_password, read_secret_key};
+use crate::app::{StorageArguments, backup_storage};
+use crate::arguments::Global;
+use crate::output::failure::Failure;
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  mezzo backup storage set s3://bucket/shop --endpoint URL --access-key ID < secret-key.txt
+  mezzo app update shop/db --backup '30 2 * * *' --keep 7d,4w
+  mezzo app backup shop/db --wait
+  mezzo app restore shop/db --wait")]
+pub(crate) struct BackupArguments {
+    #[command(subcommand)]
+    command: BackupCommand,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum BackupCommand {
+    /// Set, show or remove the bucket for the backups of a role's volumes.
+    Storage(Box<StorageArguments>),
+}
+
+pub(crate) async fn backup(global: &Global, arguments: BackupArguments) -> Result<(), Failure> {
+    match arguments.command {
+        BackupCommand::Storage(arguments) => backup_storage(global, *arguments).await,
+    }
+}

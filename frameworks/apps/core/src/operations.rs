@@ -1,0 +1,480 @@
+//! Backups, restores and moves of volumes.
+//!
+//! An *operation* is a stored sequence of phases. The phases that touch data run as *steps*: tasks
+//! of the set's role, which belong to no app. Each phase is stored before its task starts, and each
+//! step can be repeated, so a new leader continues where its predecessor has stopped.
+//!
+//! The operations of one project or app take turns. A repository thus has one writer, and the
+//! replicas of an app stop one after the other.
+
+mod data;
+mod destination;
+mod error;
+mod operation;
+mod parts;
+mod plan;
+mod restoration;
+mod schedules;
+mod selector;
+mod set_work;
+mod standstill;
+mod step_run;
+mod storages;
+mod task_spec;
+mod turns;
+mod wait;
+mod work;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use mezzo_apps_model::api::{SecretUse, SecretUseKind};
+use mezzo_apps_model::backup::{self, DataSet, OperationKind, Phase, RoleStorage, SetBackups};
+use mezzo_apps_model::{App, PathId, Timestamp};
+use mezzo_backups::Kind;
+use mezzo_instances::Standing;
+use mezzo_proto::v1::TaskStatus;
+use mezzo_types::AgentId;
+
+use self::data::{Data, check_availability};
+pub use self::error::OperationError;
+use self::operation::Operation;
+pub(crate) use self::parts::{Parts, View};
+pub use self::plan::{OperationPlan, OperationRequest};
+use self::plan::{Order, Planner, settings_of};
+use self::schedules::{Record, Schedules};
+use self::selector::Selector;
+use self::set_work::{Purpose, SetWork};
+use self::storages::Storages;
+use self::turns::Turns;
+use self::wait::Wait;
+use self::work::Work;
+use crate::Error;
+use crate::catalog::within;
+use crate::chronicle::operations as chronicle;
+use crate::context::Context;
+use crate::offer::Offer;
+use crate::store::{Snapshot, Table};
+use crate::timers::Timer;
+
+/// Time for which clients can read the result of an operation.
+const RETENTION: Duration = Duration::from_secs(3600);
+/// Maximum number of an owner's ended operations.
+const ENDED_MAX: usize = 200;
+
+#[derive(Default)]
+pub(crate) struct Operations {
+    /// The operations of each project or app, oldest first.
+    by_owner: BTreeMap<PathId, Vec<Operation>>,
+    /// The owner of each operation, by the operation's id.
+    owners: BTreeMap<String, PathId>,
+    /// The owners that have an [active](Operation::is_active) operation.
+    active: BTreeSet<PathId>,
+    /// The owners whose operations must be reviewed.
+    changed: BTreeSet<PathId>,
+    storages: Storages,
+    schedules: Schedules,
+}
+
+impl Operations {
+    /// Reads the records, and locks the volumes that were locked.
+    pub fn restore(snapshot: &mut Snapshot, cx: &mut Context) -> Operations {
+        let mut operations =
+            Operations { storages: Storages::restore(snapshot), ..Operations::default() };
+
+        let mut stored = snapshot.read::<Operation>(Table::Operations);
+        stored.sort_by_key(Operation::sequence);
+        for mut operation in stored {
+            operation.resume(cx);
+            operations.insert(operation);
+        }
+        operations
+    }
+
+    /// Ends all operations after a restore of the masters.
+    pub fn distrust(&mut self, parts: &mut Parts) {
+        let operations = self.by_owner.values_mut().flatten();
+        for operation in operations.filter(|operation| !operation.phase().has_ended()) {
+            operation.distrust(parts);
+        }
+    }
+
+    // Requests
+
+    pub fn plan(&self, request: OperationRequest, view: View) -> Result<OperationPlan, Error> {
+        Planner { operations: self, view }.plan(request)
+    }
+
+    /// Queues the operations of a plan, and returns their ids.
+    pub fn start(
+        &mut self,
+        plan: OperationPlan,
+        author: Option<&str>,
+        cx: &mut Context,
+    ) -> Vec<String> {
+        let mut ids = Vec::new();
+        for Order { set, work, joins } in plan.orders {
+            ids.push(joins.unwrap_or_else(|| self.enqueue(set, work, author, cx)));
+        }
+        ids
+    }
+
+    fn enqueue(
+        &mut self,
+        set: DataSet,
+        work: Work,
+        author: Option<&str>,
+        cx: &mut Context,
+    ) -> String {
+        if work.is_exclusive() && !work.is_routine() {
+            chronicle::record_request(work.kind(), &set, "started", author, cx);
+        }
+
+        let last = self.by_owner.get(&set.owner).and_then(|operations| operations.last());
+        let sequence = last.map_or(0, |last| last.sequence() + 1);
+        let operation = Operation::new(sequence, set, work, author, cx);
+        let id = operation.id().to_owned();
+        self.insert(operation);
+        id
+    }
+
+    fn insert(&mut self, operation: Operation) {
+        let owner = operation.set().owner.clone();
+        self.owners.insert(operation.id().to_owned(), owner.clone());
+        self.active.insert(owner.clone());
+        self.changed.insert(owner.clone());
+        self.by_owner.entry(owner).or_default().push(operation);
+    }
+
+    /// Ends an operation as a failure would. After the switch, only the wait for the apps ends.
+    pub fn cancel(
+        &mut self,
+        id: &str,
+        author: Option<&str>,
+        parts: &mut Parts,
+    ) -> Result<(), Error> {
+        let (operation, _) = self.change(id)?;
+        if operation.phase().has_ended() {
+            return Err(OperationError::Ended(id.to_owned()).into());
+        }
+
+        chronicle::record_request(operation.kind(), operation.set(), "cancelled", author, parts.cx);
+        operation.fail(&OperationError::Cancelled.into(), parts);
+        Ok(())
+    }
+
+    /// Notes that the client of a move still copies.
+    pub fn continue_copy(&mut self, id: &str) -> Result<(), Error> {
+        let (operation, _) = self.change(id)?;
+        Ok(operation.continue_copy()?)
+    }
+
+    pub fn confirm_copy(&mut self, id: &str, parts: &mut Parts) -> Result<(), Error> {
+        let (operation, storages) = self.change(id)?;
+        Ok(operation.confirm_copy(storages, parts)?)
+    }
+
+    pub fn remove_storage(
+        &mut self,
+        role: &str,
+        author: Option<&str>,
+        cx: &mut Context,
+    ) -> Result<(), Error> {
+        self.storages.remove(role, &mut cx.store)?;
+        chronicle::record_removed_storage(role, author, cx);
+        Ok(())
+    }
+
+    /// Refuses an import or an export of a volume on which an operation works.
+    pub fn check_transfer(&self, job: &App) -> Result<(), OperationError> {
+        let selector =
+            Selector::Project { project: job.volume_project(), keys: job.volume_keys(0) };
+        match self.working_on(&selector).next() {
+            Some(other) => {
+                Err(OperationError::Busy { kind: other.kind(), id: other.id().to_owned() })
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Returns an operation, and marks it as changed.
+    fn change(&mut self, id: &str) -> Result<(&mut Operation, &mut Storages), OperationError> {
+        let unknown = || OperationError::Unknown(id.to_owned());
+        let owner = self.owners.get(id).ok_or_else(unknown)?;
+        self.changed.insert(owner.clone());
+
+        let mut operations = self.by_owner.get_mut(owner).into_iter().flatten();
+        let operation = operations.find(|operation| operation.id() == id).ok_or_else(unknown)?;
+        Ok((operation, &mut self.storages))
+    }
+
+    // Events
+
+    /// Takes note of an app that has been examined. `app` is `None` if the app was removed.
+    pub fn note_app(&mut self, id: &PathId, app: Option<&App>) {
+        self.schedules.update(id, app);
+        if self.active.is_empty() {
+            return;
+        }
+
+        let owners = id.parent().into_iter().chain([id.clone()]);
+        self.changed.extend(owners.filter(|owner| self.active.contains(owner)));
+    }
+
+    /// Reacts to a change in the agents' conditions.
+    pub fn note_agents(&mut self) {
+        self.changed.extend(self.active.iter().cloned());
+    }
+
+    /// Reacts to an agent that is unreachable or gone.
+    pub fn agent_lost(&mut self, agent: &AgentId, parts: &mut Parts) {
+        for owner in &self.active {
+            for operation in self.by_owner.get_mut(owner).into_iter().flatten() {
+                operation.agent_lost(agent, parts);
+            }
+        }
+        self.note_agents();
+    }
+
+    /// Reacts to the start or end of a subscription.
+    pub fn subscription_changed(&mut self, cx: &mut Context) {
+        for owner in &self.active {
+            for operation in self.by_owner.get_mut(owner).into_iter().flatten() {
+                operation.restart_wait();
+                operation.reconcile(cx);
+            }
+        }
+        self.note_agents();
+    }
+
+    pub fn handle_timeout(&mut self, owner: PathId, cx: &mut Context) {
+        for operation in self.by_owner.get(&owner).into_iter().flatten() {
+            operation.reconcile(cx);
+        }
+        self.changed.insert(owner);
+    }
+
+    pub fn handle_schedule(&mut self, owner: PathId) {
+        self.schedules.wake(owner);
+    }
+
+    /// Applies the status of a task that belongs to no app.
+    pub fn update(&mut self, status: &TaskStatus, parts: &mut Parts) -> Standing {
+        let Some(id) = Operation::id_in(&status.task_id.value) else { return Standing::Obsolete };
+        match self.change(id) {
+            Ok((operation, storages)) => operation.update(status, storages, parts),
+            Err(_) => Standing::Obsolete,
+        }
+    }
+
+    /// Uses the offers to a role for new volumes and for steps, before any app gets them.
+    pub fn use_offers(&mut self, role: &str, offers: &mut [Offer], parts: &mut Parts) {
+        for owner in &self.active {
+            for operation in self.by_owner.get_mut(owner).into_iter().flatten() {
+                if operation.set().role == role && operation.use_offers(offers, parts) {
+                    self.changed.insert(owner.clone());
+                }
+            }
+        }
+    }
+
+    /// Reviews one owner's schedules or operations. All apps and sets must have been reviewed.
+    /// Returns false if nothing had changed.
+    pub fn review(&mut self, parts: &mut Parts) -> bool {
+        if let Some(owner) = self.changed.pop_first() {
+            self.review_operations(&owner, parts);
+            self.drop_ended(&owner, parts.cx);
+        } else if let Some(owner) = self.schedules.pop_due(parts.cx) {
+            for selector in Selector::of_owner(&owner, parts.view()) {
+                self.follow_schedule(selector, parts);
+            }
+        } else {
+            return false;
+        }
+        true
+    }
+
+    fn review_operations(&mut self, owner: &PathId, parts: &mut Parts) {
+        let mut turns = Turns::of(self.by_owner.get(owner).map_or(&[], Vec::as_slice));
+        // A cause that keeps one replica down would take the other replicas down too.
+        let mut culprits: Vec<(String, DataSet)> = Vec::new();
+        let mut is_active = false;
+
+        let operations = self.by_owner.get_mut(owner).into_iter().flatten();
+        for operation in operations.filter(|operation| !operation.is_settled()) {
+            if operation.phase() == Phase::Queued
+                && operation.work().interrupts_apps()
+                && let Some((id, _)) =
+                    culprits.iter().find(|(_, set)| share_app(set, operation.set()))
+            {
+                operation.fail(&OperationError::EarlierFailure(id.clone()).into(), parts);
+            }
+
+            if turns.excuses(operation) {
+                operation.restart_wait();
+            }
+            let has_turn = turns.admits(operation);
+            operation.review(has_turn, &mut self.storages, parts);
+            turns.add(operation);
+
+            if operation.leaves_apps_down(parts.view()) {
+                culprits.push((operation.id().to_owned(), operation.set().clone()));
+            }
+            is_active |= operation.is_active();
+        }
+
+        if !is_active {
+            self.active.remove(owner);
+        }
+    }
+
+    fn drop_ended(&mut self, owner: &PathId, cx: &mut Context) {
+        let Some(operations) = self.by_owner.get_mut(owner) else { return };
+        let ended = operations.iter().filter(|operation| !operation.is_active());
+        let mut excess = ended.count().saturating_sub(ENDED_MAX);
+
+        operations.retain(|operation| {
+            let (false, Some(ended_at)) = (operation.is_active(), operation.ended_at()) else {
+                return true;
+            };
+            let remaining = RETENTION.saturating_sub(cx.time().since(ended_at));
+            if excess == 0 && !remaining.is_zero() {
+                cx.ensure_timer(Timer::Operations(owner.clone()), remaining);
+                return true;
+            }
+
+            excess = excess.saturating_sub(1);
+            self.owners.remove(operation.id());
+            cx.store.delete(Table::Operations, operation.id());
+            false
+        });
+
+        if operations.is_empty() {
+            self.by_owner.remove(owner);
+        }
+    }
+
+    /// Starts the backup of a set if its time has come. While the backup could only fail for a
+    /// passing reason, the next review tries again.
+    fn follow_schedule(&mut self, selector: Selector, parts: &mut Parts) {
+        let data = Data::of(&selector, parts.view());
+        self.schedules.note_set(&data, parts.cx);
+        let Some(policy) = self.schedules.policy(&data) else { return };
+
+        let view = parts.view();
+        let time = view.cx.time();
+        if Record::of(&data, time, view.cx).next_time(&policy).is_none_or(|next| next > time) {
+            return;
+        }
+
+        let set = data.describe(&selector);
+        let storage = self.storages.get(&set.role).cloned();
+        let must_wait = !view.cx.is_subscribed()
+            || view.cx.config.no_launches
+            || storage.is_none()
+            || self.working_on(&selector).next().is_some()
+            || data.home().is_some_and(|home| Wait::for_agent(home, view.cx).is_some())
+            || data.silent_home(&selector, view).is_some()
+            || check_availability(&selector, view).is_err();
+        if !must_wait {
+            let purpose = Purpose::Backup(settings_of(Some(&policy), Kind::Scheduled));
+            self.enqueue(set, Work::Set(SetWork::new(purpose, selector, storage)), None, parts.cx);
+        }
+    }
+
+    // Views
+
+    pub fn storage(&self, role: &str) -> Option<&RoleStorage> {
+        self.storages.get(role)
+    }
+
+    pub fn storages(&self) -> impl Iterator<Item = &RoleStorage> {
+        self.storages.iter()
+    }
+
+    /// Returns the secrets of a role's storage, and of the storages that operations still use.
+    pub fn secret_uses(&self, role: &str) -> Vec<SecretUse> {
+        let in_use = self.running().filter_map(|operation| operation.work().storage());
+        let storages = in_use.filter(|storage| storage.role == role).chain(self.storage(role));
+
+        let secrets = storages.flat_map(|storage| {
+            [
+                (RoleStorage::PASSWORD_SECRET, storage.password_version),
+                (RoleStorage::SECRET_KEY_SECRET, storage.secret_key_version),
+            ]
+        });
+        let uses = secrets.map(|(name, version)| SecretUse {
+            name: name.to_owned(),
+            app: None,
+            version: Some(version),
+            kind: SecretUseKind::BackupStorage,
+        });
+        uses.collect()
+    }
+
+    pub fn describe(&self, id: &str) -> Option<backup::Operation> {
+        let mut operations = self.by_owner.get(self.owners.get(id)?)?.iter();
+        operations.find(|operation| operation.id() == id).map(Operation::describe)
+    }
+
+    /// Describes the operations on the sets of the app `id`, or on all sets in the group `id`.
+    pub fn describe_within(&self, id: &PathId) -> Vec<backup::Operation> {
+        let of_project = id.parent().and_then(|project| self.by_owner.get(&project));
+        let of_app = of_project.into_iter().flatten().filter(|own| own.set().apps.contains(id));
+        of_app.chain(within(&self.by_owner, id).flatten()).map(Operation::describe).collect()
+    }
+
+    /// Describes the backups of the sets of the app `id`, or of all sets in the group `id`.
+    pub fn set_backups(&self, id: &PathId, time: Timestamp, view: View) -> Vec<SetBackups> {
+        let selectors = Selector::within(id, view).into_iter();
+        selectors.filter_map(|selector| self.backups_of(&selector, time, view)).collect()
+    }
+
+    fn backups_of(&self, selector: &Selector, time: Timestamp, view: View) -> Option<SetBackups> {
+        let data = Data::of(selector, view);
+        let home = data.home()?;
+        let set = data.describe(selector);
+        let policy = self.schedules.policy(&data);
+        let policy = policy.as_ref();
+        let record = Record::of(&data, time, view.cx);
+
+        // The first upload of a large set can take hours, so a backup counts from its start.
+        let operation = self.working_on(selector).next();
+        let running_backup = operation
+            .filter(|own| own.kind() == OperationKind::Backup && own.phase() != Phase::Queued);
+        let judged_at = running_backup.map_or(time, Operation::started_at);
+
+        Some(SetBackups {
+            agent_id: home.id.to_string(),
+            host: home.hostname.clone(),
+            policy: policy.cloned(),
+            has_storage: self.storage(&set.role).is_some(),
+            refusal: data.check_owners().err().map(|error| error.to_string()),
+            last_backup: record.last_backup().cloned(),
+            last_failure: record.last_failure().cloned(),
+            next_backup_at: policy.and_then(|policy| record.next_time(policy)),
+            overdue: policy.is_some_and(|policy| record.is_overdue(policy, judged_at)),
+            operation: operation.map(Operation::describe),
+            set,
+        })
+    }
+
+    /// Returns the operations that have not ended.
+    fn running(&self) -> impl Iterator<Item = &Operation> {
+        let operations = self.active.iter().filter_map(|owner| self.by_owner.get(owner)).flatten();
+        operations.filter(|operation| !operation.phase().has_ended())
+    }
+
+    /// Returns the operations that have not ended, and concern one of the selected volumes.
+    fn working_on<'a, 's>(
+        &'a self,
+        selector: &'s Selector,
+    ) -> impl Iterator<Item = &'a Operation> + use<'a, 's> {
+        let operations = self.by_owner.get(selector.owner()).into_iter().flatten();
+        operations.filter(|own| !own.phase().has_ended() && own.work().overlaps(selector))
+    }
+}
+
+fn share_app(first: &DataSet, second: &DataSet) -> bool {
+    first.apps.iter().any(|app| second.apps.contains(app))
+}

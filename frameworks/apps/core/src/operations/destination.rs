@@ -1,0 +1,339 @@
+//! The new volumes of a restore or a move, and the choice of their agent.
+
+mod instance_volumes;
+mod project_copies;
+
+use std::cmp::Reverse;
+
+use mezzo_apps_model::VolumeKey;
+use mezzo_proto::v1::scheduler;
+use mezzo_toolkit::{AgentProfile, Demand, Mismatch, Rejections, Statement};
+use mezzo_types::NetworkMode;
+use serde::{Deserialize, Serialize};
+
+use self::instance_volumes::InstanceVolumes;
+use self::project_copies::ProjectCopies;
+use super::data::{Data, check_agent_of};
+use super::selector::Selector;
+use super::wait::{Wait, no_offer_phrase};
+use super::{OperationError, Parts, View};
+use crate::context::Context;
+use crate::offer::Offer;
+use crate::sets::{Placements, check_member};
+use crate::{VolumeId, retired_reservations};
+
+/// A volume to create.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct NewVolume {
+    pub key: VolumeKey,
+    pub size_mb: u64,
+    pub fixed_mb: Option<u64>,
+}
+
+/// The agents that may get the new volumes.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) enum Choice {
+    /// The agent with this id or name.
+    Named(String),
+    Only(AgentProfile),
+    Except(AgentProfile),
+    Any,
+}
+
+impl Choice {
+    pub fn allows(&self, agent: &AgentProfile) -> bool {
+        match self {
+            Choice::Named(name) => is_named(agent, name),
+            Choice::Only(only) => only.id == agent.id,
+            Choice::Except(other) => other.id != agent.id,
+            Choice::Any => true,
+        }
+    }
+}
+
+pub(super) fn is_named(agent: &AgentProfile, name: &str) -> bool {
+    agent.id.as_str() == name || agent.has_name(name)
+}
+
+#[derive(Serialize, Deserialize)]
+enum Volumes {
+    Project(ProjectCopies),
+    Instance(InstanceVolumes),
+}
+
+/// Volumes that no app can get before the [switch](Self::switch).
+#[derive(Serialize, Deserialize)]
+pub(super) struct Destination {
+    role: String,
+    choice: Choice,
+    agent: Option<AgentProfile>,
+    volumes: Volumes,
+    /// True once the volumes may have data, so that they are never created again.
+    is_sealed: bool,
+    #[serde(skip)]
+    rejections: Rejections,
+}
+
+impl Destination {
+    pub fn new(
+        selector: &Selector,
+        role: &str,
+        volumes: Vec<NewVolume>,
+        choice: Choice,
+        cx: &mut Context,
+    ) -> Destination {
+        let volumes = match selector {
+            Selector::Project { .. } => Volumes::Project(ProjectCopies::new(volumes)),
+            Selector::Instance { app, index } => {
+                Volumes::Instance(InstanceVolumes::new(app, *index, volumes, cx))
+            }
+        };
+        let rejections = Rejections::default();
+        Destination {
+            role: role.to_owned(),
+            choice,
+            agent: None,
+            volumes,
+            is_sealed: false,
+            rejections,
+        }
+    }
+
+    pub fn agent(&self) -> Option<&AgentProfile> {
+        self.agent.as_ref()
+    }
+
+    /// Returns the ids in the order of the [`NewVolume`]s; `None` if a volume is missing.
+    pub fn ids(&self, cx: &Context) -> Option<Vec<VolumeId>> {
+        match &self.volumes {
+            Volumes::Project(copies) => copies.ids(cx),
+            Volumes::Instance(volumes) => volumes.ids(),
+        }
+    }
+
+    pub fn seal(&mut self) {
+        self.is_sealed = true;
+    }
+
+    /// Lets the new volumes grow with the volumes whose data they will get.
+    pub fn follow(&mut self, data: &Data) {
+        if let Volumes::Project(copies) = &mut self.volumes {
+            copies.follow(&data.volumes);
+        }
+    }
+
+    /// Returns `None` once the volumes and the room for their apps are reserved.
+    pub fn wait(&self, data: &Data, cx: &Context) -> Option<Wait> {
+        let cause = |host: Option<&str>| {
+            self.rejections.summary().unwrap_or_else(|| no_offer_phrase(host, &self.role))
+        };
+        let Some(agent) = &self.agent else {
+            return Some(Wait::Place(match &self.choice {
+                Choice::Named(name) => cause(Some(name)),
+                Choice::Only(only) => cause(Some(&only.hostname)),
+                Choice::Except(_) | Choice::Any => cause(None),
+            }));
+        };
+
+        let is_reserved = match &self.volumes {
+            Volumes::Project(copies) => copies.are_reserved(data, agent, cx),
+            Volumes::Instance(volumes) => volumes.ids().is_some(),
+        };
+        let host = &agent.hostname;
+        (!is_reserved).then(|| Wait::Reservation { host: host.clone(), cause: cause(Some(host)) })
+    }
+
+    /// Returns the demand for the search for an agent. It never preempts, because only offers show
+    /// whether an agent suits the apps.
+    pub fn statement(&self, data: &Data) -> Option<scheduler::Demand> {
+        if self.agent.is_some() {
+            return None;
+        }
+
+        let stays = matches!(self.choice, Choice::Only(_));
+        let mut statement = Statement::new(&self.demand(data, stays))?;
+        match &self.choice {
+            Choice::Only(only) => statement.require_agent(&only.id),
+            Choice::Except(other) => statement.exclude_agents([&other.id]),
+            Choice::Named(_) | Choice::Any => {}
+        }
+        statement.into_message(false)
+    }
+
+    /// Returns the volumes and, unless the set `stays` on its agent, the resources of its apps.
+    fn demand(&self, data: &Data, stays: bool) -> Demand {
+        match &self.volumes {
+            Volumes::Project(copies) => copies.demand(&self.role, data, stays),
+            Volumes::Instance(volumes) => volumes.demand(data, stays),
+        }
+    }
+
+    /// Chooses the agent, and creates or enlarges the volumes.
+    pub fn use_offers(&mut self, selector: &Selector, offers: &mut [Offer], parts: &mut Parts) {
+        let data = Data::of(selector, parts.view());
+        if self.agent.is_none() {
+            self.agent = self.choose(selector, &data, offers, parts.view());
+        }
+
+        let Some(agent) = &self.agent else { return };
+        let Some(offer) = offers.iter_mut().find(|offer| offer.agent().id == agent.id) else {
+            return;
+        };
+        let demand = self.demand(&data, is_home(agent, &data));
+        let outcome = match &mut self.volumes {
+            Volumes::Project(copies) => copies.reserve(offer, !self.is_sealed, parts.cx),
+            Volumes::Instance(volumes) => volumes.reserve(&demand, offer, parts.cx),
+        };
+        if let Err(mismatches) = outcome {
+            self.rejections.record(agent, mismatches);
+        }
+    }
+
+    /// Prefers the agent of the old volumes, and otherwise spreads sets as their apps would spread.
+    fn choose(
+        &mut self,
+        selector: &Selector,
+        data: &Data,
+        offers: &[Offer],
+        view: View,
+    ) -> Option<AgentProfile> {
+        let placements = selector.placements(view);
+        let first = data.members.first().and_then(|(app, _)| placements.get(&app.id));
+
+        let mut candidates = Vec::from_iter(offers);
+        candidates.retain(|offer| !offer.is_full() && self.choice.allows(offer.agent()));
+        candidates.sort_by_cached_key(|offer| {
+            let agent = offer.agent();
+            let crowding = first.map(|placement| placement.crowding(agent));
+            let (_, mem_mb) = offer.room();
+            (
+                !is_home(agent, data),
+                view.cx.is_short_of_memory(&agent.id),
+                crowding,
+                Reverse(mem_mb),
+            )
+        });
+
+        for offer in candidates {
+            let mismatches = self.check(offer, data, &placements, view.cx);
+            if mismatches.is_empty() {
+                self.rejections.clear();
+                return Some(AgentProfile::clone(offer.agent()));
+            }
+            self.rejections.record(offer.agent(), mismatches);
+        }
+        None
+    }
+
+    fn check(
+        &self,
+        offer: &Offer,
+        data: &Data,
+        placements: &Placements,
+        cx: &Context,
+    ) -> Vec<Mismatch> {
+        let stays = is_home(offer.agent(), data);
+        let mut mismatches = Vec::from_iter(offer.pool().check_volume_views());
+        if !matches!(self.choice, Choice::Only(_)) {
+            mismatches.extend(offer.check_maintenance(cx));
+            mismatches.extend(cx.engine.conditions().check(&offer.agent().id, &NetworkMode::None));
+        }
+
+        let demand = self.demand(data, stays);
+        let mut further = match &self.volumes {
+            Volumes::Project(copies) => copies.check(demand, stays, offer, cx),
+            Volumes::Instance(volumes) => volumes.check(&demand, offer, cx),
+        };
+        if !stays {
+            let apps = data.apps().into_iter();
+            further.extend(apps.flat_map(|app| check_member(app, offer, placements, cx)));
+        }
+
+        for mismatch in further {
+            if !mismatches.contains(&mismatch) {
+                mismatches.push(mismatch);
+            }
+        }
+        mismatches
+    }
+
+    /// Checks that the apps could start on the new volumes. Their definitions may have changed
+    /// since the agent was chosen.
+    pub fn check_switch(&self, selector: &Selector, view: View) -> Result<(), OperationError> {
+        let data = Data::of(selector, view);
+        let Some(agent) = &self.agent else { return Err(OperationError::Changed) };
+        check_agent_of(&data.neighbours, agent)?;
+
+        let apps = data.apps();
+        let fits = match &self.volumes {
+            Volumes::Project(_) => true,
+            Volumes::Instance(volumes) => apps.first().is_some_and(|app| volumes.fit(app)),
+        };
+        if !fits || apps.iter().any(|app| app.role != self.role) {
+            return Err(OperationError::Changed);
+        }
+        if is_home(agent, &data) {
+            return Ok(());
+        }
+
+        if let Some(obstacle) = Wait::for_agent(agent, view.cx) {
+            return Err(OperationError::Unavailable(obstacle.to_string()));
+        }
+
+        let placements = selector.placements(view);
+        for app in apps {
+            let Some(placement) = placements.get(&app.id) else { continue };
+            if let Some(mismatch) = placement.check(agent, app.instances).first() {
+                let host = agent.hostname.clone();
+                return Err(OperationError::Excluded {
+                    app: app.id.clone(),
+                    host,
+                    cause: mismatch.cause(),
+                });
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives the new volumes their names, and keeps the old volumes. No task may have the old
+    /// volumes.
+    pub fn switch(self, selector: &Selector, parts: &mut Parts) {
+        match (self.volumes, self.agent) {
+            (Volumes::Project(copies), _) => copies.make_current(parts.cx),
+            (Volumes::Instance(volumes), Some(agent)) => {
+                let old = selector.instance(parts.view()).map(|old| old.id.clone());
+                let new = volumes.reservation(self.role.clone(), agent);
+                let cx = &mut *parts.cx;
+
+                parts
+                    .workloads
+                    .change(selector.owner(), |own| own.switch_volumes(old.as_ref(), new, cx));
+                if let Some(old) = old {
+                    retired_reservations::add(old, self.role, cx);
+                }
+            }
+            (Volumes::Instance(_), None) => {}
+        }
+    }
+
+    /// Deletes the volumes, on which no app has run.
+    pub fn discard(self, cx: &mut Context) {
+        match (self.volumes, self.agent) {
+            (Volumes::Project(copies), _) => copies.discard(cx),
+            (Volumes::Instance(volumes), Some(agent)) => volumes.discard(self.role, agent, cx),
+            (Volumes::Instance(_), None) => {}
+        }
+    }
+
+    /// Keeps the volumes after a restore of the masters, because apps may have run on them since.
+    /// The projects' volumes have become rivals already.
+    pub fn keep(self, cx: &mut Context) {
+        if let (Volumes::Instance(volumes), Some(agent)) = (self.volumes, self.agent) {
+            cx.kept.keep(volumes.reservation(self.role, agent), &mut cx.store);
+        }
+    }
+}
+
+fn is_home(agent: &AgentProfile, data: &Data) -> bool {
+    data.home().is_some_and(|home| home.id == agent.id)
+}

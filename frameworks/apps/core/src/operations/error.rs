@@ -1,0 +1,138 @@
+//! The reasons why an operation is refused, or fails.
+
+use std::time::Duration;
+
+use mezzo_apps_model::backup::OperationKind;
+use mezzo_apps_model::{PathId, VolumeKey, role_flag};
+use mezzo_backups::{StepError, StorageError};
+use mezzo_toolkit::mark_gone_advice;
+use mezzo_types::RoleError;
+
+use super::data::VOLUMES_MAX;
+
+/// The reason why a backup, a restore, a move or an access to a storage cannot begin or continue.
+/// No current volume has changed.
+#[derive(Debug, thiserror::Error)]
+pub enum OperationError {
+    #[error(
+        "the operation {0:.64} does not exist; operations are kept for an hour after their end"
+    )]
+    Unknown(String),
+    #[error("the operation {0} has ended")]
+    Ended(String),
+    #[error("the operation {0} is not waiting for a copy; repeat the command")]
+    NotCopying(String),
+    #[error("too many operations are running; wait until some of them have ended")]
+    TooMany,
+    #[error("launches are off, so no task can run the operation; see `mezzo status`")]
+    LaunchesOff,
+
+    #[error(transparent)]
+    InvalidRole(#[from] RoleError),
+    #[error(transparent)]
+    InvalidStorage(#[from] StorageError),
+    #[error(
+        "the role '{0}' has no backup storage; set it with `mezzo backup storage set URL {flag}`",
+        flag = role_flag(.0)
+    )]
+    NoStorage(String),
+
+    #[error("found no matching volumes of {0}; check the names with `mezzo app volumes ls`")]
+    NoVolumes(PathId),
+    #[error("the {kind} {id} already works on these volumes; wait until it ends, or cancel it")]
+    Busy { kind: OperationKind, id: String },
+    /// A volume is locked, contested or being created, or its new agent cannot start tasks.
+    #[error("{0}")]
+    Unavailable(String),
+    #[error(
+        "{0} is privileged or has no image, so the files in its volumes belong to users of the \
+         agent's machine; copy them with tar and `mezzo app exec {0}` instead"
+    )]
+    HostOwners(PathId),
+    #[error(
+        "{0} still runs a task of Mezzo 0.2, which may keep files outside its volumes; first run \
+         `mezzo app restart {0}`"
+    )]
+    OldTask(PathId),
+    #[error(
+        "{0} is a service of Mezzo 0.2; first apply its Compose file, which passes its volumes to \
+         the project"
+    )]
+    NotCarriedOver(PathId),
+    #[error(
+        "the set has {0} volumes, but a task can copy at most {VOLUMES_MAX}; let fewer apps share \
+         volumes"
+    )]
+    TooManyVolumes(usize),
+    #[error(
+        "the volume {key} is on {host}, and must be on one agent with the other volumes of its \
+         set; choose that agent, or give the set new volumes with `mezzo app replace`"
+    )]
+    Split { key: VolumeKey, host: String },
+    #[error(
+        "{0}, which has the volumes, does not answer; start its agent again, or if that machine is \
+         lost, get the last backup with `mezzo app restore`"
+    )]
+    SilentSource(String),
+    #[error("the volumes are already on {0}; choose another agent")]
+    AlreadyThere(String),
+    #[error("{app} cannot run on {host}, where the {cause}; choose another agent")]
+    Excluded { app: PathId, host: String, cause: String },
+
+    #[error(
+        "{app} may still be writing on {host}, which does not answer; if that machine is lost, {}",
+        mark_gone_advice(.host)
+    )]
+    MayStillWrite { app: PathId, host: String },
+    #[error("the snapshot is invalid; choose an entry of `mezzo app backups`")]
+    InvalidSnapshot,
+    #[error(
+        "the snapshot has the persistent volumes {0} of one instance; restore it to an app that \
+         defines exactly these persistent volumes"
+    )]
+    NeedsPersistentVolumes(String),
+    #[error(
+        "the snapshot has volumes of a project, but {0} has persistent volumes; name a project"
+    )]
+    NeedsProject(PathId),
+    #[error(
+        "the snapshot and {project} disagree on whether each replica has its own volume {name}; \
+         change the mounts, or restore into another project"
+    )]
+    PerReplica { project: PathId, name: String },
+    #[error("the volume {0} belongs to another role; restore into another project")]
+    OtherRole(VolumeKey),
+    #[error(
+        "the volume {key} has {size_mb} MiB, but the snapshot needs {needed_mb}; raise its size"
+    )]
+    TooSmall { key: VolumeKey, size_mb: u64, needed_mb: u64 },
+    #[error("{0} has too many volumes; delete unused volumes with `mezzo app volumes rm`")]
+    ProjectFull(PathId),
+
+    #[error(transparent)]
+    Step(StepError),
+    #[error("the task {task} ended without a result: {message}")]
+    NoResult { task: String, message: String },
+    #[error(
+        "the last changes took longer to upload than the longest pause; raise --backup-max-pause, or use \
+         --backup-mode stop"
+    )]
+    PauseTooShort,
+    #[error("the apps did not stay paused; try again, or use --backup-mode stop")]
+    PauseBroken,
+    #[error("{0} has become unreachable; try again when it has returned")]
+    Unreachable(String),
+    #[error("gave up after {} s: {wait}", .limit.as_secs())]
+    TimedOut { limit: Duration, wait: String },
+    #[error("the volumes or the apps that use them have changed meanwhile; try again")]
+    Changed,
+    #[error("the masters were restored from a backup; check the volumes, and try again")]
+    MastersRestored,
+    #[error(
+        "the operation {0} has left an instance down, so no further instance is stopped; repair \
+         that instance, and try again"
+    )]
+    EarlierFailure(String),
+    #[error("a user has cancelled the operation")]
+    Cancelled,
+}

@@ -1,0 +1,532 @@
+//! One operation, from its place in the queue to its end.
+
+use std::mem::discriminant;
+use std::time::Duration;
+
+use mezzo_apps_model::backup::{self, ClientCopy, DataSet, OperationKind, Phase, StepTask};
+use mezzo_apps_model::{PathId, Timestamp};
+use mezzo_backups::SnapshotId;
+use mezzo_instances::Standing;
+use mezzo_proto::v1::TaskStatus;
+use mezzo_types::{AgentId, TaskId};
+use serde::{Deserialize, Serialize};
+
+use super::step_run::{StepResult, StepRun, Verdict};
+use super::storages::Storages;
+use super::wait::{AGENT_LIMIT, Wait};
+use super::work::Work;
+use super::{OperationError, Parts, View};
+use crate::chronicle::operations as chronicle;
+use crate::context::Context;
+use crate::offer::Offer;
+use crate::store::{Store, Table, encode};
+use crate::timers::Timer;
+use crate::{Error, tenant};
+
+/// The start of the ids of the steps' tasks, which continue with `OPERATION.NUMBER`.
+const TASK_PREFIX: &str = "operation-";
+/// Interval at which the master is asked about a task that does not run yet, in case its ACCEPT was
+/// lost.
+const LAUNCH_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Operation {
+    /// Also the id of the snapshot that the operation makes.
+    id: SnapshotId,
+    /// The position among the operations of the set's owner.
+    sequence: u64,
+    set: DataSet,
+    author: Option<String>,
+    work: Work,
+    phase: Phase,
+    started_at: Timestamp,
+    ended_at: Option<Timestamp>,
+    error: Option<String>,
+    /// The steps of the phase.
+    steps: Vec<StepRun>,
+    /// The steps whose tasks are being killed.
+    leftovers: Vec<StepRun>,
+    launches: u32,
+    last_task: Option<StepTask>,
+    /// The present wait, and its start in monotonic nanoseconds.
+    #[serde(skip)]
+    wait: Option<(Wait, u64)>,
+    /// True while the engine counts the operation as a waiter for offers.
+    #[serde(skip)]
+    awaits_offers: bool,
+    #[serde(skip)]
+    is_settled: bool,
+    /// The record as it was last stored.
+    #[serde(skip)]
+    stored: Vec<u8>,
+}
+
+impl Operation {
+    pub fn new(
+        sequence: u64,
+        set: DataSet,
+        work: Work,
+        author: Option<&str>,
+        cx: &mut Context,
+    ) -> Operation {
+        Operation {
+            id: SnapshotId::from_random(cx.ids.next_u64()),
+            sequence,
+            set,
+            author: author.map(str::to_owned),
+            work,
+            phase: Phase::Queued,
+            started_at: cx.time(),
+            ended_at: None,
+            error: None,
+            steps: Vec::new(),
+            leftovers: Vec::new(),
+            launches: 0,
+            last_task: None,
+            wait: None,
+            awaits_offers: false,
+            is_settled: false,
+            stored: Vec::new(),
+        }
+    }
+
+    /// Returns the id of the operation to which a task belongs.
+    pub fn id_in(task: &str) -> Option<&str> {
+        Some(task.strip_prefix(TASK_PREFIX)?.rsplit_once('.')?.0)
+    }
+
+    pub fn id(&self) -> &str {
+        self.id.as_str()
+    }
+
+    pub fn sequence(&self) -> u64 {
+        self.sequence
+    }
+
+    pub fn set(&self) -> &DataSet {
+        &self.set
+    }
+
+    pub fn work(&self) -> &Work {
+        &self.work
+    }
+
+    pub fn phase(&self) -> Phase {
+        self.phase
+    }
+
+    pub fn started_at(&self) -> Timestamp {
+        self.started_at
+    }
+
+    pub fn ended_at(&self) -> Option<Timestamp> {
+        self.ended_at
+    }
+
+    /// Returns whether the operation has yet to end, or one of its tasks may still run.
+    pub fn is_active(&self) -> bool {
+        !self.phase.has_ended() || !self.leftovers.is_empty()
+    }
+
+    /// Returns whether a review has found that nothing is left to do.
+    pub fn is_settled(&self) -> bool {
+        self.is_settled
+    }
+
+    /// Returns whether the operation has failed, and an instance that it has stopped is still down.
+    pub fn leaves_apps_down(&self, view: View) -> bool {
+        self.phase == Phase::Failed
+            && matches!(&self.work, Work::Set(work) if work.leaves_apps_down(view))
+    }
+
+    /// Continues an operation of a former leader.
+    pub fn resume(&mut self, cx: &mut Context) {
+        if let Work::Set(work) = &mut self.work {
+            work.resume(cx);
+        }
+        self.is_settled = !self.is_active();
+        self.stored = encode(&*self);
+        self.charge(&mut cx.store);
+    }
+
+    /// Acts on the changes since the last call. A queued operation begins if it `has_turn`.
+    pub fn review(&mut self, has_turn: bool, storages: &mut Storages, parts: &mut Parts) {
+        let is_queued = self.phase == Phase::Queued;
+        if is_queued && !has_turn && !self.stored.is_empty() {
+            return;
+        }
+
+        if is_queued && let Work::Set(work) = &mut self.work {
+            work.lock_missing_volumes(parts);
+        }
+        if is_queued && has_turn {
+            let begun = self.begin(storages, parts);
+            self.fail_on(begun, parts);
+        }
+
+        // A failure can lead to the phase `Starting`, which needs its own review.
+        while self.phase != Phase::Queued
+            && let Err(error) = self.advance(storages, parts)
+        {
+            self.fail(&error, parts);
+        }
+
+        // The master refuses to destroy a mounted volume, and then drops the rest of that ACCEPT.
+        self.expire_leftovers(parts.cx);
+        if let Work::Set(work) = &mut self.work
+            && self.error.is_some()
+            && self.leftovers.is_empty()
+        {
+            work.discard_destination(parts.cx);
+        }
+
+        self.ask_for_offers(parts);
+        self.save(&mut parts.cx.store);
+        self.is_settled = !self.is_active();
+    }
+
+    fn begin(&mut self, storages: &Storages, parts: &mut Parts) -> Result<(), Error> {
+        self.started_at = parts.cx.time();
+        if let Work::Set(work) = &mut self.work {
+            work.begin(&mut self.set, storages, parts)?;
+        }
+        self.enter_next_phase(parts.cx);
+        Ok(())
+    }
+
+    /// Passes all phases whose work is done, and times the wait that follows.
+    fn advance(&mut self, storages: &mut Storages, parts: &mut Parts) -> Result<(), Error> {
+        while !self.phase.has_ended() {
+            let own_wait = match &mut self.work {
+                Work::Set(work) => work.review(self.phase, parts)?,
+                Work::Access(_) => None,
+            };
+            if let Some(wait) = own_wait.or_else(|| self.wait_for_steps(parts.cx)) {
+                return self.time_wait(wait, parts.cx);
+            }
+            self.complete_phase(StepResult::default(), storages, parts)?;
+        }
+        Ok(())
+    }
+
+    fn wait_for_steps(&self, cx: &Context) -> Option<Wait> {
+        let waits = self.steps.iter().map(|step| step.wait(&self.set.role, cx));
+        waits.min_by_key(Wait::is_work)
+    }
+
+    /// Fails if a wait has lasted too long. The time without a master does not count.
+    fn time_wait(&mut self, wait: Wait, cx: &mut Context) -> Result<(), Error> {
+        let since_ns = match &self.wait {
+            Some((old, since_ns)) if discriminant(old) == discriminant(&wait) => *since_ns,
+            _ => cx.now.mono_ns,
+        };
+
+        if let Some(mut limit) = wait.limit(cx)
+            && cx.is_subscribed()
+        {
+            // The user is waiting for the cause of the failure.
+            if self.error.is_some() {
+                limit = limit.min(AGENT_LIMIT);
+            }
+            let mut delay = limit.saturating_sub(cx.now.since(since_ns));
+            if delay.is_zero() {
+                return Err(OperationError::TimedOut { limit, wait: wait.to_string() }.into());
+            }
+
+            if matches!(wait, Wait::Launch(_)) {
+                delay = delay.min(LAUNCH_CHECK_INTERVAL);
+            }
+            cx.ensure_timer(Timer::Operations(self.set.owner.clone()), delay);
+        }
+
+        self.wait = Some((wait, since_ns));
+        Ok(())
+    }
+
+    fn complete_phase(
+        &mut self,
+        result: StepResult,
+        storages: &mut Storages,
+        parts: &mut Parts,
+    ) -> Result<(), Error> {
+        match &mut self.work {
+            Work::Set(work) => work.complete(&self.id, self.phase, result, parts)?,
+            Work::Access(access) => access.complete(&self.set.owner, storages, parts),
+        }
+        self.enter_next_phase(parts.cx);
+        Ok(())
+    }
+
+    /// Completes a phase through its steps. A result counts only if the set is still as it was.
+    fn complete_steps(
+        &mut self,
+        result: StepResult,
+        storages: &mut Storages,
+        parts: &mut Parts,
+    ) -> Result<(), Error> {
+        if let Work::Set(work) = &mut self.work {
+            work.review(self.phase, parts)?;
+        }
+        self.complete_phase(result, storages, parts)
+    }
+
+    fn enter_next_phase(&mut self, cx: &mut Context) {
+        let phases = self.work.phases();
+        let next = phases.iter().position(|phase| *phase == self.phase).map_or(0, |own| own + 1);
+
+        match phases.get(next) {
+            _ if self.error.is_some() => self.enter(Phase::Failed, cx),
+            Some(phase) => self.enter(*phase, cx),
+            None => self.enter(Phase::Succeeded, cx),
+        }
+    }
+
+    fn enter(&mut self, phase: Phase, cx: &mut Context) {
+        for mut step in self.steps.drain(..) {
+            step.kill(cx);
+            self.leftovers.push(step);
+        }
+        self.leftovers.retain(StepRun::has_task);
+
+        self.phase = phase;
+        self.wait = None;
+        self.steps = self.work.sites(phase).into_iter().map(StepRun::new).collect();
+        cx.engine.demands.revive(&self.set.role);
+
+        if phase.has_ended() {
+            self.ended_at = Some(cx.time());
+            let is_routine = self.work.is_routine();
+            chronicle::record_end(&self.describe(), is_routine, self.author.as_deref(), cx);
+        }
+    }
+
+    fn fail_on(&mut self, outcome: Result<(), Error>, parts: &mut Parts) {
+        if let Err(error) = outcome {
+            self.fail(&error, parts);
+        }
+    }
+
+    /// Ends the operation. If it has stopped apps, it first waits for their start, so that the next
+    /// operation does not stop a further replica.
+    pub fn fail(&mut self, error: &Error, parts: &mut Parts) {
+        let mut reason = error.to_string();
+        let mut awaits_start = false;
+        if self.phase == Phase::Starting {
+            reason = format!("the {} is complete, and stays in effect; {reason}", self.kind());
+        } else if let Work::Set(work) = &mut self.work {
+            awaits_start = work.abort(self.phase, error, parts);
+        }
+
+        self.error.get_or_insert(reason);
+        self.enter(if awaits_start { Phase::Starting } else { Phase::Failed }, parts.cx);
+    }
+
+    /// Fails at once if the remaining phases need an agent that has left the cluster.
+    pub fn agent_lost(&mut self, id: &AgentId, parts: &mut Parts) {
+        if !self.phase.has_ended()
+            && let Work::Set(work) = &self.work
+            && let Some(agent) = work.needed_agent(self.phase, id)
+        {
+            let error = OperationError::Unreachable(agent.hostname.clone());
+            self.fail(&error.into(), parts);
+        }
+    }
+
+    /// Ends an operation that a backup of the masters has brought back.
+    pub fn distrust(&mut self, parts: &mut Parts) {
+        if let Work::Set(work) = &mut self.work {
+            work.distrust(parts);
+        }
+        self.error = Some(OperationError::MastersRestored.to_string());
+        self.enter(Phase::Failed, parts.cx);
+    }
+
+    /// Stops waiting for killed tasks whose agents do not answer. Such a task is killed when it
+    /// returns, like any unknown task.
+    fn expire_leftovers(&mut self, cx: &mut Context) {
+        self.leftovers.retain(StepRun::has_task);
+        let Some(ended_at) = self.ended_at else { return };
+        if self.leftovers.is_empty() {
+            return;
+        }
+
+        let remaining = AGENT_LIMIT.saturating_sub(cx.time().since(ended_at));
+        if remaining.is_zero() {
+            self.leftovers.clear();
+        } else {
+            cx.ensure_timer(Timer::Operations(self.set.owner.clone()), remaining);
+        }
+    }
+
+    fn ask_for_offers(&mut self, parts: &mut Parts) {
+        let role = &self.set.role;
+        let mut demands = Vec::from_iter(self.steps.iter().filter_map(|step| step.demand(role)));
+        let further = match &self.work {
+            Work::Set(work) => work.demands(self.phase, parts.view()),
+            Work::Access(_) => None,
+        };
+        // Only offers show which agents suit a set, or are new enough for a step.
+        let needs_all_offers =
+            further.is_some() || demands.iter().any(|own| own.agent_id.is_none());
+        demands.extend(further.into_iter().flatten());
+
+        let cx = &mut *parts.cx;
+        let origin = PathId::root().join(&format!("{TASK_PREFIX}{}", self.id)).unwrap_or_default();
+        let awaits_offers = needs_all_offers || !demands.is_empty();
+        if awaits_offers {
+            cx.engine.demands.state(cx.now, &origin, role, demands, needs_all_offers);
+        } else {
+            cx.engine.demands.withdraw(&origin);
+        }
+
+        match (std::mem::replace(&mut self.awaits_offers, awaits_offers), awaits_offers) {
+            (false, true) => cx.engine.demands.add_waiter(role),
+            (true, false) => cx.engine.demands.remove_waiter(role),
+            _ => {}
+        }
+    }
+
+    /// Uses the offers to the operation's role. Returns false if it has no use for offers.
+    pub fn use_offers(&mut self, offers: &mut [Offer], parts: &mut Parts) -> bool {
+        if !self.awaits_offers || parts.cx.config.no_launches {
+            return false;
+        }
+        if let Work::Set(work) = &mut self.work {
+            work.use_offers(self.phase, offers, parts);
+        }
+
+        for site in 0..self.steps.len() {
+            for offer in &mut *offers {
+                self.launch(site, offer, parts);
+            }
+        }
+        true
+    }
+
+    fn launch(&mut self, site: usize, offer: &mut Offer, parts: &Parts) {
+        let Some(step) = self.steps.get_mut(site).filter(|step| step.wants(offer)) else { return };
+        let Some(spec) = self.work.task_spec(&self.id, &self.set, (self.phase, site), parts.view())
+        else {
+            return;
+        };
+
+        let id = TaskId::from(format!("{TASK_PREFIX}{}.{}", self.id, self.launches + 1));
+        let name = format!("{} ({})", self.work.kind(), self.set.owner);
+        if step.launch(&spec, (id, name), offer, parts.cx) {
+            self.launches += 1;
+            self.last_task = step.task();
+        }
+    }
+
+    /// Applies a status of a task that the operation has launched.
+    pub fn update(
+        &mut self,
+        status: &TaskStatus,
+        storages: &mut Storages,
+        parts: &mut Parts,
+    ) -> Standing {
+        let mut steps = self.steps.iter_mut().chain(&mut self.leftovers);
+        let Some(step) = steps.find(|step| step.is_about(status)) else {
+            return Standing::Obsolete;
+        };
+
+        let (standing, verdict) = step.update(status);
+        match verdict {
+            Verdict::Open => {}
+            Verdict::Repeat => parts.cx.engine.demands.revive(&self.set.role),
+            Verdict::Failed(error) => self.fail(&error.into(), parts),
+            Verdict::Succeeded(result) => {
+                let completed = self.complete_steps(result, storages, parts);
+                self.fail_on(completed, parts);
+            }
+        }
+        standing
+    }
+
+    /// Asks the master about the tasks.
+    pub fn reconcile(&self, cx: &mut Context) {
+        for step in self.steps.iter().chain(&self.leftovers) {
+            step.reconcile(cx);
+        }
+    }
+
+    /// Lets the limit of the present wait begin again.
+    pub fn restart_wait(&mut self) {
+        self.wait = None;
+    }
+
+    /// Notes that the client still copies. Fails unless both tasks of the copy run.
+    pub fn continue_copy(&mut self) -> Result<(), OperationError> {
+        if self.client_copy().is_none() {
+            return Err(OperationError::NotCopying(self.id.to_string()));
+        }
+        self.restart_wait();
+        Ok(())
+    }
+
+    /// Switches to the volumes that the client has filled.
+    pub fn confirm_copy(
+        &mut self,
+        storages: &mut Storages,
+        parts: &mut Parts,
+    ) -> Result<(), OperationError> {
+        self.continue_copy()?;
+
+        let completed = self.complete_steps(StepResult::default(), storages, parts);
+        self.fail_on(completed, parts);
+        Ok(())
+    }
+
+    fn client_copy(&self) -> Option<ClientCopy> {
+        match (&self.work, &self.steps[..], &self.wait) {
+            (Work::Set(work), [source, target], Some((Wait::Client, _))) => Some(ClientCopy {
+                source: source.task()?,
+                target: target.task()?,
+                paths: work.paths(),
+            }),
+            _ => None,
+        }
+    }
+
+    pub fn kind(&self) -> OperationKind {
+        self.work.kind()
+    }
+
+    pub fn describe(&self) -> backup::Operation {
+        let wait = self.wait.as_ref().map(|(wait, _)| wait).filter(|wait| !wait.is_work());
+        let mut operation = backup::Operation {
+            id: self.id.to_string(),
+            kind: self.kind(),
+            set: self.set.clone(),
+            phase: self.phase,
+            started_at: self.started_at,
+            ended_at: self.ended_at,
+            from: None,
+            to: None,
+            task: self.last_task.clone(),
+            waiting: wait.map(Wait::to_string),
+            copy: self.client_copy(),
+            error: self.error.clone(),
+            backup: None,
+            downtime: None,
+        };
+
+        if let Work::Set(work) = &self.work {
+            work.describe(&mut operation);
+        }
+        operation
+    }
+
+    fn save(&mut self, store: &mut Store) {
+        let record = encode(&*self);
+        if record != self.stored {
+            store.put(Table::Operations, &self.id, &*self);
+            self.charge(store);
+            self.stored = record;
+        }
+    }
+
+    fn charge(&self, store: &mut Store) {
+        store.assign(Table::Operations, &self.id, tenant::of_set(&self.set));
+    }
+}

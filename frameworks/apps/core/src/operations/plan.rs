@@ -1,0 +1,262 @@
+//! The validation of the requests that start operations.
+
+use mezzo_apps_model::backup::{
+    DataSet, ForgetBackups, InspectBackups, Phase, RoleStorage, StartBackup, StartMove,
+    StartRestore,
+};
+use mezzo_apps_model::{BackupPolicy, PathId};
+use mezzo_backups::{Action, Keep, Kind, Repository};
+use mezzo_types::{top_level_role, validate_role};
+
+use super::data::Data;
+use super::destination::is_named;
+use super::restoration::Restoration;
+use super::selector::Selector;
+use super::set_work::{BackupSettings, Purpose, SetWork, choice_for_move};
+use super::work::{Access, Work};
+use super::{OperationError, Operations, View};
+use crate::{Error, tenant};
+
+/// Maximum number of a team's running operations that have no volumes. The number of volumes limits
+/// the other operations.
+const ACCESSES_MAX: usize = 16;
+/// Maximum number of snapshots that one request removes. Their ids must fit into a variable.
+const FORGOTTEN_MAX: usize = 1000;
+
+/// A request that starts operations; see
+/// [`Scheduler::plan_operations`](crate::Scheduler::plan_operations).
+#[derive(Clone, Debug)]
+pub enum OperationRequest {
+    /// Tests a storage, and then makes it the storage of its role.
+    SetStorage(RoleStorage),
+    Inspect(InspectBackups),
+    Forget(ForgetBackups),
+    /// Backs up the sets of an app, or all sets in a group.
+    BackUp(PathId, StartBackup),
+    /// Restores a snapshot to a project or an app.
+    Restore(PathId, StartRestore),
+    /// Moves the sets of an app, or all sets in a group.
+    Move(PathId, StartMove),
+}
+
+/// The operations of a valid request.
+pub struct OperationPlan {
+    pub(super) orders: Vec<Order>,
+}
+
+/// One operation of a plan.
+pub(super) struct Order {
+    pub set: DataSet,
+    pub work: Work,
+    /// The id of the existing operation that already does this work.
+    pub joins: Option<String>,
+}
+
+impl OperationPlan {
+    /// Returns the set of each operation, whose role and apps the caller must be allowed to change.
+    pub fn sets(&self) -> impl Iterator<Item = &DataSet> {
+        self.orders.iter().map(|order| &order.set)
+    }
+}
+
+pub(super) struct Planner<'a> {
+    pub operations: &'a Operations,
+    pub view: View<'a>,
+}
+
+impl Planner<'_> {
+    pub fn plan(&self, request: OperationRequest) -> Result<OperationPlan, Error> {
+        let orders = match request {
+            OperationRequest::SetStorage(storage) => vec![self.check_storage(storage)?],
+            OperationRequest::Inspect(request) => vec![self.inspect(request)?],
+            OperationRequest::Forget(request) => vec![self.forget(request)?],
+            OperationRequest::BackUp(id, request) => self.back_up(&id, &request)?,
+            OperationRequest::Restore(id, request) => vec![self.restore(&id, request)?],
+            OperationRequest::Move(id, request) => self.move_sets(&id, &request)?,
+        };
+
+        let cx = self.view.cx;
+        for order in &orders {
+            if cx.config.no_launches {
+                return Err(OperationError::LaunchesOff.into());
+            }
+            let group = tenant::of_set(&order.set);
+            cx.check_ceilings(&group, 0, 0).map_err(|excess| Error::StoreFull { group, excess })?;
+        }
+        Ok(OperationPlan { orders })
+    }
+
+    fn check_storage(&self, storage: RoleStorage) -> Result<Order, OperationError> {
+        validate_role(&storage.role)?;
+        storage.storage.validate()?;
+
+        let access = Access { storage, repository: Repository::catalog(), action: Action::Check };
+        self.access(PathId::root(), access)
+    }
+
+    fn inspect(&self, request: InspectBackups) -> Result<Order, OperationError> {
+        let InspectBackups { role, repository, definitions_of } = request;
+        let storage = self.operations.storages.require(&role)?.clone();
+
+        let action = definitions_of.map_or(Action::List, |id| Action::Definitions { id });
+        self.access(PathId::root(), Access { storage, repository, action })
+    }
+
+    fn forget(&self, request: ForgetBackups) -> Result<Order, OperationError> {
+        let ForgetBackups { role, repository, ids } = request;
+        let storage = self.operations.storages.require(&role)?.clone();
+
+        // The operations of the repository's owner take turns with this operation.
+        let owner = repository.owner().and_then(|owner| owner.parse().ok());
+        match owner {
+            Some(owner) if (1..=FORGOTTEN_MAX).contains(&ids.len()) => {
+                self.access(owner, Access { storage, repository, action: Action::Forget { ids } })
+            }
+            _ => Err(OperationError::InvalidSnapshot),
+        }
+    }
+
+    fn access(&self, owner: PathId, access: Access) -> Result<Order, OperationError> {
+        let role = access.storage.role.clone();
+        let of_team = self.operations.running().filter(|other| {
+            other.set().volumes.is_empty()
+                && top_level_role(&other.set().role) == top_level_role(&role)
+        });
+        if of_team.count() >= ACCESSES_MAX {
+            return Err(OperationError::TooMany);
+        }
+
+        let set = DataSet { owner, of_project: true, role, ..DataSet::default() };
+        Ok(Order { set, work: Work::Access(access), joins: None })
+    }
+
+    fn back_up(&self, id: &PathId, request: &StartBackup) -> Result<Vec<Order>, Error> {
+        let mut orders = Vec::new();
+        for (selector, data) in self.select(id, request.volume.as_deref()) {
+            let policy = self.operations.schedules.policy(&data);
+            let mut settings = settings_of(policy.as_ref(), Kind::Manual);
+            settings.mode = request.mode.unwrap_or(settings.mode);
+
+            orders.push(self.order_backup(selector, &data, settings)?);
+        }
+
+        if orders.is_empty() {
+            return Err(OperationError::NoVolumes(id.clone()).into());
+        }
+        Ok(orders)
+    }
+
+    fn order_backup(
+        &self,
+        selector: Selector,
+        data: &Data,
+        settings: BackupSettings,
+    ) -> Result<Order, Error> {
+        let set = data.describe(&selector);
+        self.operations.storages.require(&set.role)?;
+        self.check_source(&selector, data)?;
+
+        self.order(set, Purpose::Backup(settings), selector)
+    }
+
+    fn restore(&self, id: &PathId, request: StartRestore) -> Result<Order, Error> {
+        let (restoration, selector, set) = Restoration::plan(id, request, self.view)?;
+        self.operations.storages.require(&set.role)?;
+
+        self.order(set, Purpose::Restore(restoration), selector)
+    }
+
+    fn move_sets(&self, id: &PathId, request: &StartMove) -> Result<Vec<Order>, Error> {
+        let StartMove { volume, from, to } = request;
+        let is_on = |data: &Data, name: &str| data.home().is_some_and(|home| is_named(home, name));
+
+        let mut sets = self.select(id, volume.as_deref());
+        if let Some(from) = from {
+            sets.retain(|(_, data)| is_on(data, from));
+        } else if sets.is_empty() {
+            return Err(OperationError::NoVolumes(id.clone()).into());
+        }
+        // A request that has partly succeeded can be repeated.
+        if let Some(to) = to
+            && !sets.iter().all(|(_, data)| is_on(data, to))
+        {
+            sets.retain(|(_, data)| !is_on(data, to));
+        }
+
+        let mut orders = Vec::new();
+        for (selector, data) in sets {
+            self.check_source(&selector, &data)?;
+            choice_for_move(to.as_deref(), &data, &selector, self.view.cx)?;
+            orders.push(self.order(
+                data.describe(&selector),
+                Purpose::Move(to.clone()),
+                selector,
+            )?);
+        }
+        Ok(orders)
+    }
+
+    /// Refuses a silent agent at once. An operation that is already queued waits for such an agent.
+    fn check_source(&self, selector: &Selector, data: &Data) -> Result<(), Error> {
+        data.check_source(selector, self.view)?;
+        match data.silent_home(selector, self.view) {
+            Some(home) => Err(OperationError::SilentSource(home.hostname.clone()).into()),
+            None => Ok(()),
+        }
+    }
+
+    fn select(&self, id: &PathId, volume: Option<&str>) -> Vec<(Selector, Data)> {
+        let mut sets = Vec::new();
+        for selector in Selector::within(id, self.view) {
+            let data = Data::of(&selector, self.view);
+            if volume.is_none_or(|name| data.volumes.iter().any(|own| own.key.to_string() == name))
+            {
+                sets.push((selector, data));
+            }
+        }
+        sets
+    }
+
+    /// Allows a set one further operation of each kind. A repeated request joins that operation.
+    fn order(&self, set: DataSet, purpose: Purpose, selector: Selector) -> Result<Order, Error> {
+        let mut joins = None;
+        for other in self.operations.working_on(&selector) {
+            let is_same = match (other.work().purpose(), &purpose) {
+                // The data of a backup that has begun may be older than the request.
+                (Some(Purpose::Backup(theirs)), Purpose::Backup(own))
+                    if other.phase() == Phase::Queued && theirs.kind == own.kind =>
+                {
+                    theirs.mode == own.mode
+                }
+                (Some(Purpose::Move(theirs)), Purpose::Move(own))
+                    if other.phase() != Phase::Starting =>
+                {
+                    // Two clients must not copy into one volume.
+                    other.work().storage().is_some() && (own.is_none() || own == theirs)
+                }
+                (Some(Purpose::Restore(_)), Purpose::Restore(_))
+                    if other.phase() != Phase::Starting =>
+                {
+                    false
+                }
+                _ => continue,
+            };
+
+            let id = other.id().to_owned();
+            if !is_same || other.set().role != set.role {
+                return Err(OperationError::Busy { kind: other.kind(), id }.into());
+            }
+            joins = Some(id);
+        }
+
+        let storage = self.operations.storages.get(&set.role).cloned();
+        Ok(Order { set, work: Work::Set(SetWork::new(purpose, selector, storage)), joins })
+    }
+}
+
+/// A backup of a set without a policy lets no earlier snapshot expire.
+pub(super) fn settings_of(policy: Option<&BackupPolicy>, kind: Kind) -> BackupSettings {
+    let fallback = BackupPolicy { keep: Keep::MAX, ..BackupPolicy::default() };
+    let BackupPolicy { mode, max_pause, keep, .. } = *policy.unwrap_or(&fallback);
+    BackupSettings { kind, mode, max_pause, keep }
+}

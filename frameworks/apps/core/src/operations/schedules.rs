@@ -1,0 +1,205 @@
+//! The times at which sets are backed up.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use mezzo_apps_model::backup::{Backup, FailedBackup};
+use mezzo_apps_model::{App, BackupPolicy, PathId, Timestamp};
+
+use super::data::Data;
+use crate::catalog::within;
+use crate::context::Context;
+use crate::timers::Timer;
+use crate::volume_history::VolumeHistory;
+
+/// Longest time between two reviews of a schedule. Timers are monotonic, the wall clock can jump,
+/// and a set can appear or become available at any time.
+const REVIEW_INTERVAL: Duration = Duration::from_secs(60);
+/// Time after which a backup is repeated that has failed before it paused or stopped an app.
+const RETRY_DELAY: Duration = Duration::from_secs(15 * 60);
+/// Time for which a scheduled backup may wait or fail before it counts as overdue.
+const OVERDUE_DELAY: Duration = Duration::from_secs(3600);
+/// A stored time that is further in the future than this comes from a wrong clock.
+const CLOCK_TOLERANCE: Duration = Duration::from_secs(60);
+
+/// The setting `mezzo.backup` of all apps.
+#[derive(Default)]
+pub(super) struct Schedules {
+    /// The owner of the app's volumes and the app's policy, by app.
+    policies: BTreeMap<PathId, (PathId, BackupPolicy)>,
+    /// The owners whose sets must be compared with their schedules.
+    due: BTreeSet<PathId>,
+}
+
+impl Schedules {
+    /// Takes note of an app's definition, or of its removal.
+    pub fn update(&mut self, id: &PathId, app: Option<&App>) {
+        let entry = app.and_then(|app| {
+            let policy = app.mezzo.backup.clone()?;
+            Some((if app.is_resident() { id.clone() } else { app.volume_project() }, policy))
+        });
+        if self.policies.get(id) == entry.as_ref() {
+            return;
+        }
+
+        self.due.extend(self.policies.remove(id).map(|(owner, _)| owner));
+        if let Some((owner, policy)) = entry {
+            self.due.insert(owner.clone());
+            self.policies.insert(id.clone(), (owner, policy));
+        }
+    }
+
+    pub fn wake(&mut self, owner: PathId) {
+        self.due.insert(owner);
+    }
+
+    /// Returns an owner whose sets must be reviewed, and sets the timer of its next review.
+    pub fn pop_due(&mut self, cx: &mut Context) -> Option<PathId> {
+        let owner = self.due.pop_first()?;
+        let time = cx.time();
+
+        let policies = within(&self.policies, &owner).filter(|(other, _)| *other == owner);
+        let delays = policies.filter_map(|(_, policy)| Some(policy.next_after(time)?.since(time)));
+        let delay = delays.min().map(|delay| delay.min(REVIEW_INTERVAL));
+        cx.set_timer(Timer::Backups(owner.clone()), delay);
+        Some(owner)
+    }
+
+    /// Returns the policy of the first of a set's apps that has a policy. It keeps the snapshots
+    /// that any of the apps wants to keep.
+    pub fn policy(&self, data: &Data) -> Option<BackupPolicy> {
+        let entries = data.apps().into_iter().filter_map(|app| self.policies.get(&app.id));
+        let policies = entries.map(|(_, policy)| policy.clone());
+        policies.reduce(|first, other| BackupPolicy { keep: first.keep.union(other.keep), ..first })
+    }
+
+    /// Stores the time since which a set has had a schedule. Earlier times were not missed.
+    pub fn note_set(&self, data: &Data, cx: &mut Context) {
+        let time = cx.time();
+        let is_scheduled = self.policy(data).is_some();
+
+        for volume in &data.volumes {
+            cx.histories.edit(&volume.id, &mut cx.store, |history| {
+                let since = history.scheduled_since.map_or(time, |since| since.min(time));
+                history.scheduled_since = is_scheduled.then_some(since);
+            });
+        }
+    }
+}
+
+/// The backups of a set, as the histories of its volumes show them.
+pub(super) struct Record {
+    histories: Vec<VolumeHistory>,
+    time: Timestamp,
+}
+
+impl Record {
+    pub fn of(data: &Data, time: Timestamp, cx: &Context) -> Record {
+        let histories = data.volumes.iter().map(|volume| cx.histories.get(&volume.id));
+        Record { histories: histories.collect(), time }
+    }
+
+    /// Returns the oldest of the volumes' last backups; `None` if a volume has no backup.
+    pub fn last_backup(&self) -> Option<&Backup> {
+        let backups = self.histories.iter().map(|history| history.last_backup.as_ref());
+        backups.min_by_key(|backup| backup.map(|backup| backup.time))?
+    }
+
+    pub fn last_failure(&self) -> Option<&FailedBackup> {
+        self.failed_history()?.last_failure.as_ref()
+    }
+
+    fn failed_history(&self) -> Option<&VolumeHistory> {
+        let failure_time =
+            |history: &&VolumeHistory| history.last_failure.as_ref().map(|own| own.time);
+        self.histories.iter().max_by_key(failure_time)
+    }
+
+    /// Returns the first scheduled time that no backup has followed.
+    fn first_open_time(&self, policy: &BackupPolicy) -> Option<Timestamp> {
+        let covered_until = self.histories.iter().map(|history| {
+            let backup_time = history.last_backup.as_ref().map(|backup| backup.time);
+            let since = history.scheduled_since.unwrap_or(self.time);
+            backup_time.filter(|time| self.is_credible(*time)).map_or(since, |time| time.max(since))
+        });
+        policy.next_after(covered_until.min()?)
+    }
+
+    /// Returns the time of the next backup. Times that have passed result in one late backup.
+    pub fn next_time(&self, policy: &BackupPolicy) -> Option<Timestamp> {
+        let open = self.first_open_time(policy)?;
+        let Some(failure) = self.last_failure().filter(|own| self.is_credible(own.time)) else {
+            return Some(open);
+        };
+
+        let mut next = policy.next_after(failure.time)?;
+        if self.failed_history().is_some_and(|history| history.may_retry) {
+            next = next.min(failure.time.plus(RETRY_DELAY));
+        }
+        Some(next.max(open))
+    }
+
+    pub fn is_overdue(&self, policy: &BackupPolicy, time: Timestamp) -> bool {
+        self.first_open_time(policy).is_some_and(|open| time.since(open) > OVERDUE_DELAY)
+    }
+
+    fn is_credible(&self, stored: Timestamp) -> bool {
+        stored.since(self.time) <= CLOCK_TOLERANCE
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mezzo_backups::SnapshotId;
+
+    use super::*;
+
+    fn at(time: &str) -> Timestamp {
+        format!("2026-03-{time}:00Z").parse().unwrap()
+    }
+
+    fn nightly() -> BackupPolicy {
+        BackupPolicy { cron: "30 2 * * *".to_owned(), ..BackupPolicy::default() }
+    }
+
+    fn backed_up(time: &str) -> VolumeHistory {
+        let id = SnapshotId::from_random(1);
+        let backup = Backup { id, time: at(time), bytes: 0, added_bytes: 0, warning: None };
+        let scheduled_since = Some(at("01T12:00"));
+        VolumeHistory { scheduled_since, last_backup: Some(backup), ..VolumeHistory::default() }
+    }
+
+    #[test]
+    fn missed_times_result_in_one_late_backup() {
+        let missed = Record { histories: vec![backed_up("02T02:31")], time: at("05T12:00") };
+        assert_eq!(missed.next_time(&nightly()), Some(at("03T02:30")));
+        assert!(missed.is_overdue(&nightly(), missed.time));
+
+        let late = Record { histories: vec![backed_up("05T12:00")], time: at("05T12:01") };
+        assert_eq!(late.next_time(&nightly()), Some(at("06T02:30")));
+        assert!(!late.is_overdue(&nightly(), late.time));
+    }
+
+    #[test]
+    fn only_a_backup_that_disturbed_no_app_is_repeated_early() {
+        for (may_retry, next) in [(true, "03T02:46"), (false, "04T02:30")] {
+            let last_failure = Some(FailedBackup { time: at("03T02:31"), reason: String::new() });
+            let history = VolumeHistory { last_failure, may_retry, ..backed_up("02T02:31") };
+            let record = Record { histories: vec![history], time: at("03T02:32") };
+
+            assert_eq!(record.next_time(&nightly()), Some(at(next)));
+        }
+    }
+
+    #[test]
+    fn set_with_a_new_volume_has_no_last_backup() {
+        let histories = vec![backed_up("02T02:31"), VolumeHistory::default()];
+        assert_eq!(Record { histories, time: at("02T12:00") }.last_backup(), None);
+    }
+
+    #[test]
+    fn backup_from_a_wrong_clock_delays_no_backup() {
+        let record = Record { histories: vec![backed_up("30T02:31")], time: at("02T12:00") };
+        assert_eq!(record.next_time(&nightly()), Some(at("02T02:30")));
+    }
+}

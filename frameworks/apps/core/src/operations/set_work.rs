@@ -1,0 +1,606 @@
+//! The phases of a backup, a restore or a move.
+//!
+//! A task of an app can write either to the old volumes or to the new volumes, never to both: the
+//! switch needs a set without tasks, and is stored in one batch with the end of the standstill.
+
+use mezzo_apps_model::backup::{
+    Backup, DataSet, FailedBackup, Operation, OperationKind, Phase, RoleStorage,
+};
+use mezzo_apps_model::{App, BackupMode, ConfigFile, Seconds, Timestamp};
+use mezzo_backups::{Action, Keep, Kind, Origin, Pass, Repository, SnapshotId, Volume};
+use mezzo_instances::deliberate_bug::{Bug, is_on};
+use mezzo_proto::v1::scheduler;
+use mezzo_toolkit::AgentProfile;
+use mezzo_types::AgentId;
+use serde::{Deserialize, Serialize};
+
+use super::data::Data;
+use super::destination::{Choice, Destination, NewVolume};
+use super::restoration::Restoration;
+use super::selector::Selector;
+use super::standstill::Standstill;
+use super::step_run::StepResult;
+use super::storages::Storages;
+use super::task_spec::TaskSpec;
+use super::wait::Wait;
+use super::{OperationError, Parts, View};
+use crate::context::Context;
+use crate::offer::Offer;
+use crate::store::encode;
+use crate::{Error, VolumeId};
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) enum Purpose {
+    Backup(BackupSettings),
+    Restore(Restoration),
+    /// Has the name or id of the new agent, if a user has chosen that agent.
+    Move(Option<String>),
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct BackupSettings {
+    pub kind: Kind,
+    pub mode: BackupMode,
+    pub max_pause: Seconds,
+    pub keep: Keep,
+}
+
+/// The volumes that a backup or a move reads.
+#[derive(Serialize, Deserialize)]
+struct Source {
+    agent: AgentProfile,
+    ids: Vec<VolumeId>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct SetWork {
+    purpose: Purpose,
+    selector: Selector,
+    /// `None` for a move that leaves the copying to its client.
+    storage: Option<RoleStorage>,
+    /// In the order of the ids of the source and of the destination.
+    volumes: Vec<Volume>,
+    source: Option<Source>,
+    /// `None` again after the switch.
+    destination: Option<Destination>,
+    standstill: Standstill,
+    upload: Pass,
+    snapshot: Pass,
+    /// The start of the last pass.
+    snapshot_time: Option<Timestamp>,
+    from: Option<String>,
+    to: Option<String>,
+    backup: Option<Backup>,
+    downtime: Option<Seconds>,
+}
+
+impl SetWork {
+    pub fn new(purpose: Purpose, selector: Selector, storage: Option<RoleStorage>) -> SetWork {
+        SetWork {
+            purpose,
+            selector,
+            storage,
+            volumes: Vec::new(),
+            source: None,
+            destination: None,
+            standstill: Standstill::default(),
+            upload: Pass::default(),
+            snapshot: Pass::default(),
+            snapshot_time: None,
+            from: None,
+            to: None,
+            backup: None,
+            downtime: None,
+        }
+    }
+
+    pub fn purpose(&self) -> &Purpose {
+        &self.purpose
+    }
+
+    pub fn selector(&self) -> &Selector {
+        &self.selector
+    }
+
+    pub fn storage(&self) -> Option<&RoleStorage> {
+        self.storage.as_ref()
+    }
+
+    pub fn kind(&self) -> OperationKind {
+        match self.purpose {
+            Purpose::Backup(_) => OperationKind::Backup,
+            Purpose::Restore(_) => OperationKind::Restore,
+            Purpose::Move(_) => OperationKind::Move,
+        }
+    }
+
+    /// Returns the phases that follow [`begin`](Self::begin).
+    pub fn phases(&self) -> &'static [Phase] {
+        use Phase::{
+            Committing, Copying, Prefilling, Reserving, Restoring, Snapshotting, Starting,
+            Stopping, Uploading,
+        };
+
+        match &self.purpose {
+            Purpose::Backup(settings) if settings.mode == BackupMode::Pause => {
+                &[Uploading, Snapshotting, Committing]
+            }
+            Purpose::Backup(_) => &[Uploading, Stopping, Snapshotting, Committing, Starting],
+            Purpose::Restore(_) => &[Reserving, Restoring, Stopping, Starting],
+            Purpose::Move(_) if self.storage.is_none() => &[Reserving, Stopping, Copying, Starting],
+            Purpose::Move(_) => &[
+                Reserving,
+                Uploading,
+                Prefilling,
+                Stopping,
+                Snapshotting,
+                Committing,
+                Restoring,
+                Starting,
+            ],
+        }
+    }
+
+    /// Keeps the apps that arrive during a restore, or before its turn, from starting on empty
+    /// volumes.
+    pub fn lock_missing_volumes(&mut self, parts: &mut Parts) {
+        if self.kind() == OperationKind::Restore
+            && Data::of(&self.selector, parts.view()).volumes.is_empty()
+        {
+            self.standstill.lock(&self.selector, OperationKind::Restore, parts.cx);
+        }
+    }
+
+    /// Takes the volumes and the storage that the set has now, and updates its description.
+    pub fn begin(
+        &mut self,
+        set: &mut DataSet,
+        storages: &Storages,
+        parts: &mut Parts,
+    ) -> Result<(), Error> {
+        let data = Data::of(&self.selector, parts.view());
+        self.from = data.home().map(|home| home.hostname.clone());
+        // Without its storage, a move would stop the set for a client that does not exist.
+        if self.storage.is_some() {
+            self.storage = Some(storages.require(&set.role)?.clone());
+        }
+
+        let Purpose::Restore(restoration) = &self.purpose else {
+            return self.begin_reading(data, set, parts);
+        };
+        let (volumes, choice) = restoration.prepare(&self.selector, &set.role, parts.view())?;
+        let saved = restoration.snapshot.volumes.iter().map(|saved| saved.volume.clone());
+        self.volumes = saved
+            .zip(&volumes)
+            .map(|(volume, new)| Volume { fixed_mb: new.fixed_mb, ..volume })
+            .collect();
+        self.destination =
+            Some(Destination::new(&self.selector, &set.role, volumes, choice, parts.cx));
+        Ok(())
+    }
+
+    fn begin_reading(
+        &mut self,
+        queued: Data,
+        set: &mut DataSet,
+        parts: &mut Parts,
+    ) -> Result<(), Error> {
+        // The set may have grown while the operation was queued.
+        if let Selector::Project { keys, .. } = &mut self.selector {
+            keys.extend(queued.neighbours.into_iter().map(|volume| volume.key));
+        }
+        let data = Data::of(&self.selector, parts.view());
+        data.check_source(&self.selector, parts.view())?;
+
+        // The request was authorized for one role.
+        if data.volumes.iter().any(|volume| volume.role != set.role) {
+            return Err(OperationError::Changed.into());
+        }
+
+        let home = data.home().ok_or(OperationError::Changed)?;
+        *set = data.describe(&self.selector);
+        self.volumes = data.volumes.iter().map(|volume| volume.describe(parts.cx)).collect();
+        self.source = Some(Source { agent: home.clone(), ids: data.ids() });
+
+        if let Purpose::Move(to) = &self.purpose {
+            let choice = choice_for_move(to.as_deref(), &data, &self.selector, parts.cx)?;
+            let volumes = data.volumes.iter().map(|old| NewVolume {
+                key: old.key.clone(),
+                size_mb: old.size_mb,
+                fixed_mb: old.fixed_mb,
+            });
+            self.destination = Some(Destination::new(
+                &self.selector,
+                &set.role,
+                volumes.collect(),
+                choice,
+                parts.cx,
+            ));
+        }
+        Ok(())
+    }
+
+    /// Continues the work of a former leader.
+    pub fn resume(&mut self, cx: &mut Context) {
+        let kind = self.kind();
+        self.standstill.resume(&self.selector, kind, cx);
+    }
+
+    /// Returns the agent of each task that a phase needs.
+    pub fn sites(&self, phase: Phase) -> Vec<AgentProfile> {
+        let [source, target] = self.agents();
+        let sites = match phase {
+            Phase::Uploading | Phase::Snapshotting | Phase::Committing => [source, None],
+            Phase::Prefilling | Phase::Restoring => [target, None],
+            Phase::Copying => [source, target],
+            _ => [None, None],
+        };
+        sites.into_iter().flatten().cloned().collect()
+    }
+
+    /// Returns the agents of the source and of the destination.
+    fn agents(&self) -> [Option<&AgentProfile>; 2] {
+        let source = self.source.as_ref().map(|source| &source.agent);
+        [source, self.destination.as_ref().and_then(Destination::agent)]
+    }
+
+    /// Describes the task for one of the phase's [sites](Self::sites).
+    pub fn task_spec(
+        &self,
+        id: &SnapshotId,
+        set: &DataSet,
+        (phase, site): (Phase, usize),
+        view: View,
+    ) -> Option<TaskSpec> {
+        let is_target = site > 0 || matches!(phase, Phase::Prefilling | Phase::Restoring);
+        let ids = if is_target {
+            self.destination.as_ref()?.ids(view.cx)?
+        } else {
+            self.source.as_ref()?.ids.clone()
+        };
+        let Some(storage) = &self.storage else {
+            return Some(TaskSpec::idle(&self.volumes, ids, is_target));
+        };
+
+        let repository = match &self.purpose {
+            Purpose::Restore(restoration) => restoration.repository.clone(),
+            _ => Repository::of(set.owner.as_str()),
+        };
+        let mut spec = TaskSpec::step(storage, repository, self.action(id, set, phase)?, ids);
+        spec.is_standstill = self.standstill.is_in_effect();
+
+        if let (Phase::Snapshotting, Purpose::Backup(settings)) = (phase, &self.purpose)
+            && settings.mode == BackupMode::Pause
+        {
+            spec.pause = Some(settings.max_pause.0);
+        }
+        if phase == Phase::Committing {
+            spec.definitions = definitions(set, view);
+        }
+        Some(spec)
+    }
+
+    fn action(&self, id: &SnapshotId, set: &DataSet, phase: Phase) -> Option<Action> {
+        let id = id.clone();
+        let volumes = self.volumes.clone();
+        let upload = self.upload.clone();
+
+        Some(match (phase, &self.purpose) {
+            (Phase::Uploading, _) => Action::Upload { id, volumes },
+            (Phase::Prefilling, _) => Action::Prefill { volumes, upload },
+            (Phase::Snapshotting, _) => Action::Snapshot { id, volumes, upload },
+            (Phase::Restoring, Purpose::Restore(restoration)) => {
+                Action::Restore { id: restoration.snapshot.id.clone(), volumes, prefill: None }
+            }
+            (Phase::Restoring, _) => Action::Restore { id, volumes, prefill: Some(upload) },
+            (Phase::Committing, purpose) => {
+                let (kind, keep) = match purpose {
+                    Purpose::Backup(settings) => (settings.kind, Some(settings.keep)),
+                    _ => (Kind::Move, None),
+                };
+                let origin = Origin {
+                    time_ms: self.snapshot_time?.unix_ms().unsigned_abs(),
+                    kind,
+                    role: set.role.clone(),
+                    apps: set.apps.iter().map(ToString::to_string).collect(),
+                };
+                Action::Commit { id, volumes, pass: self.snapshot.clone(), origin, keep }
+            }
+            _ => return None,
+        })
+    }
+
+    /// Does the work of a phase that needs no task. Returns `None` if that work is done.
+    pub fn review(&mut self, phase: Phase, parts: &mut Parts) -> Result<Option<Wait>, Error> {
+        if phase == Phase::Starting {
+            return Ok(self.standstill.wait_for_start(parts.view()));
+        }
+
+        let data = Data::of(&self.selector, parts.view());
+        self.verify(phase, &data, parts.view())?;
+        if let (Some(destination), Some(_)) = (&mut self.destination, &self.source) {
+            destination.follow(&data);
+        }
+
+        match phase {
+            Phase::Reserving => Ok(self.wait_for_destination(&data, parts.cx)),
+            Phase::Stopping if is_on(Bug::SwitchesWithoutStop) => Ok(None),
+            Phase::Stopping => self.stop(&data, parts),
+            Phase::Snapshotting => {
+                self.snapshot_time.get_or_insert(parts.cx.time());
+                Ok(None)
+            }
+            _ => Ok(None),
+        }
+    }
+
+    /// Checks that no other request has taken the operation's volumes.
+    fn verify(&self, phase: Phase, data: &Data, view: View) -> Result<(), Error> {
+        self.selector.check_holds(view)?;
+
+        let has_source = self.source.as_ref().is_none_or(|source| source.ids == data.ids());
+        let has_destination = phase == Phase::Reserving
+            || self.destination.as_ref().is_none_or(|new| new.ids(view.cx).is_some());
+        let has_intruder = phase != Phase::Stopping
+            && self.standstill.is_in_effect()
+            && !self.selector.tasks(view).is_empty();
+
+        if has_source && has_destination && !has_intruder {
+            return Ok(());
+        }
+        Err(OperationError::Changed.into())
+    }
+
+    fn wait_for_destination(&self, data: &Data, cx: &Context) -> Option<Wait> {
+        self.destination.as_ref()?.wait(data, cx)
+    }
+
+    /// Stops the set, unless that would be in vain, or the apps could not start again.
+    fn stop(&mut self, data: &Data, parts: &mut Parts) -> Result<Option<Wait>, Error> {
+        let view = parts.view();
+        let tasks = self.selector.tasks(view);
+        if let Some(silent) = tasks.iter().find(|user| user.is_suspect() || user.is_out_of_touch())
+        {
+            return Ok(Some(Wait::Silent(silent.agent.hostname.clone())));
+        }
+
+        if !self.standstill.has_begun() {
+            let obstacle =
+                self.agents().iter().find_map(|agent| Wait::for_agent((*agent)?, view.cx));
+            if let Some(wait) = obstacle.or_else(|| self.wait_for_destination(data, view.cx)) {
+                return Ok(Some(wait));
+            }
+            data.check_access(&self.selector, view)?;
+            if let Some(destination) = &self.destination {
+                destination.check_switch(&self.selector, view)?;
+            }
+
+            // Only a restore should repair an instance that was down before.
+            let awaited = if self.kind() == OperationKind::Restore {
+                data.members.iter().map(|(app, index)| (app.id.clone(), *index)).collect()
+            } else {
+                let ready = tasks.iter().filter(|user| user.is_ready());
+                ready.map(|user| (user.id.app.clone(), user.index)).collect()
+            };
+            let kind = self.kind();
+            self.standstill.lock(&self.selector, kind, parts.cx);
+            self.standstill.begin(awaited, parts.cx.time());
+        }
+
+        Ok(Standstill::stop_tasks(&self.selector, parts))
+    }
+
+    /// Returns the demands for the new volumes; `None` if the phase needs no offers for them.
+    pub fn demands(&self, phase: Phase, view: View) -> Option<Vec<scheduler::Demand>> {
+        let destination = self.destination.as_ref()?;
+        if !self.is_reserving(phase) {
+            return None;
+        }
+        Some(Vec::from_iter(destination.statement(&Data::of(&self.selector, view))))
+    }
+
+    fn is_reserving(&self, phase: Phase) -> bool {
+        phase == Phase::Reserving || (phase == Phase::Stopping && !self.standstill.has_begun())
+    }
+
+    pub fn use_offers(&mut self, phase: Phase, offers: &mut [Offer], parts: &mut Parts) {
+        if self.is_reserving(phase)
+            && let Some(destination) = &mut self.destination
+        {
+            destination.use_offers(&self.selector, offers, parts);
+        }
+    }
+
+    /// Takes the result of a phase that has ended.
+    pub fn complete(
+        &mut self,
+        id: &SnapshotId,
+        phase: Phase,
+        result: StepResult,
+        parts: &mut Parts,
+    ) -> Result<(), Error> {
+        let StepResult { report, pause } = result;
+        match phase {
+            Phase::Reserving => {
+                if let Some(destination) = &mut self.destination {
+                    destination.seal();
+                    self.to = destination.agent().map(|agent| agent.hostname.clone());
+                }
+            }
+            Phase::Uploading => self.upload = report.pass.unwrap_or_default(),
+            Phase::Snapshotting => {
+                self.snapshot = report.pass.unwrap_or_default();
+                if self.kind() == OperationKind::Backup || is_on(Bug::RestartsBeforeSwitch) {
+                    self.downtime = self.standstill.end(&self.selector, parts).or(pause);
+                }
+            }
+            Phase::Committing => {
+                let backup = Backup {
+                    id: id.clone(),
+                    time: self.snapshot_time.unwrap_or_default(),
+                    bytes: report.bytes,
+                    added_bytes: report.added_bytes,
+                    warning: report.warning,
+                };
+                self.record_backup(backup, parts.cx);
+            }
+            _ => {}
+        }
+
+        if self.phases().ends_with(&[phase, Phase::Starting]) {
+            self.switch(parts)?;
+        }
+        Ok(())
+    }
+
+    fn record_backup(&mut self, backup: Backup, cx: &mut Context) {
+        for id in self.source.iter().flat_map(|source| &source.ids) {
+            cx.histories.edit(id, &mut cx.store, |history| {
+                history.last_backup = Some(backup.clone());
+                history.last_failure = None;
+            });
+        }
+        self.backup = Some(backup);
+    }
+
+    /// Gives the apps the new volumes, if there are any. No way leads back from here.
+    fn switch(&mut self, parts: &mut Parts) -> Result<(), Error> {
+        let Some(destination) = &self.destination else { return Ok(()) };
+        destination.check_switch(&self.selector, parts.view())?;
+        let ids = destination.ids(parts.cx).ok_or(OperationError::Changed)?;
+
+        let cx = &mut *parts.cx;
+        for (old, new) in self.source.iter().flat_map(|source| &source.ids).zip(&ids) {
+            cx.histories.pass_on(old, new, &mut cx.store);
+        }
+        if let Purpose::Restore(restoration) = &self.purpose {
+            self.backup = Some(restoration.backup());
+            // The snapshots of another project are no backups of this project.
+            if restoration.repository == Repository::of(self.selector.owner().as_str()) {
+                for id in &ids {
+                    cx.histories
+                        .edit(id, &mut cx.store, |new| new.last_backup = self.backup.clone());
+                }
+            }
+        }
+
+        if let Some(destination) = self.destination.take() {
+            destination.switch(&self.selector, parts);
+        }
+        self.downtime = self.standstill.end(&self.selector, parts);
+
+        // The former data or machine may have caused the failures.
+        for app in Data::of(&self.selector, parts.view()).app_ids() {
+            parts.workloads.change(&app, |workload| workload.reset_failures(parts.cx));
+        }
+        Ok(())
+    }
+
+    /// Deletes the new volumes of a work that has failed before the switch.
+    pub fn discard_destination(&mut self, cx: &mut Context) {
+        if let Some(destination) = self.destination.take() {
+            destination.discard(cx);
+        }
+    }
+
+    /// Gives the work up before the switch. Returns true if stopped apps must start again.
+    pub fn abort(&mut self, phase: Phase, error: &Error, parts: &mut Parts) -> bool {
+        self.downtime = self.standstill.end(&self.selector, parts).or(self.downtime);
+
+        // A user who cancels a further backup has lost no backup.
+        let is_cancelled = matches!(error, Error::Operation(OperationError::Cancelled));
+        if let Purpose::Backup(settings) = &self.purpose
+            && (settings.kind == Kind::Scheduled || !is_cancelled)
+        {
+            let failure = FailedBackup { time: parts.cx.time(), reason: error.to_string() };
+            for id in Data::of(&self.selector, parts.view()).ids() {
+                parts.cx.histories.edit(&id, &mut parts.cx.store, |history| {
+                    history.last_failure = Some(failure.clone());
+                    history.may_retry = phase == Phase::Uploading && !is_cancelled;
+                });
+            }
+        }
+        self.standstill.has_begun()
+    }
+
+    /// Returns the agent with this id if the remaining phases need that agent. Once the snapshot
+    /// of a move is complete, the move can do without its source.
+    pub fn needed_agent(&self, phase: Phase, id: &AgentId) -> Option<&AgentProfile> {
+        let [source, target] = self.agents();
+        let needed = match phase {
+            Phase::Starting => [None, None],
+            Phase::Restoring => [None, target],
+            _ => [source, target],
+        };
+        needed.into_iter().flatten().find(|agent| agent.id == *id)
+    }
+
+    /// Returns whether an instance that this work has stopped is not ready again.
+    pub fn leaves_apps_down(&self, view: View) -> bool {
+        self.standstill.wait_for_start(view).is_some()
+    }
+
+    /// Gives up work that a backup of the masters has brought back. That work may have continued
+    /// since, so no volume is deleted.
+    pub fn distrust(&mut self, parts: &mut Parts) {
+        if let Some(destination) = self.destination.take() {
+            destination.keep(parts.cx);
+        }
+        self.standstill.end(&self.selector, parts);
+    }
+
+    /// Adds the figures of this work to the description of its operation.
+    pub fn describe(&self, operation: &mut Operation) {
+        let [_, chosen] = self.agents();
+        operation.from = self.from.clone();
+        operation.to = self.to.clone().or(chosen.map(|agent| agent.hostname.clone()));
+        operation.backup = self.backup.clone();
+        operation.downtime = self.downtime;
+    }
+
+    /// Returns the path of each volume in the tasks.
+    pub fn paths(&self) -> Vec<String> {
+        self.volumes.iter().map(Volume::path).collect()
+    }
+}
+
+/// Returns the agents to which a set may move.
+pub(super) fn choice_for_move(
+    to: Option<&str>,
+    data: &Data,
+    selector: &Selector,
+    cx: &Context,
+) -> Result<Choice, OperationError> {
+    let home = data.home().ok_or(OperationError::Changed)?;
+    if let Selector::Project { project, keys } = selector
+        && !cx.volumes.has_room_for(project, keys.len())
+    {
+        return Err(OperationError::ProjectFull(project.clone()));
+    }
+
+    let choice = to.map_or_else(|| Choice::Except(home.clone()), |to| Choice::Named(to.to_owned()));
+    if choice.allows(home) {
+        return Err(OperationError::AlreadyThere(home.hostname.clone()));
+    }
+    Ok(choice)
+}
+
+/// Returns the definitions that a snapshot keeps: those of the role in the whole project or, if
+/// these are too large for a file, those that use the volumes.
+fn definitions(set: &DataSet, view: View) -> Option<Vec<u8>> {
+    let defined = view.workloads.within(&set.owner).filter(|workload| !workload.is_removed());
+    let mut apps: Vec<&App> = defined.map(|workload| workload.app().as_ref()).collect();
+    apps.retain(|app| {
+        let is_own = app.id == set.owner || app.volume_project() == set.owner;
+        is_own && app.role == set.role && app.one_off().is_none()
+    });
+
+    let fits = |json: &Vec<u8>| json.len() <= ConfigFile::BYTES_MAX;
+    let whole = encode(&apps);
+    if fits(&whole) {
+        return Some(whole);
+    }
+
+    apps.retain(|app| set.apps.contains(&app.id));
+    Some(encode(&apps)).filter(fits)
+}

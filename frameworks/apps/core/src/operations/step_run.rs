@@ -1,0 +1,283 @@
+//! The tasks that run one step, until one of them succeeds.
+
+use std::time::Duration;
+
+use mezzo_apps_model::backup::StepTask;
+use mezzo_apps_model::{PathId, Seconds};
+use mezzo_backups::{ErrorKind, Outcome, Report, printable};
+use mezzo_instances::deliberate_bug::{Bug, is_on};
+use mezzo_instances::{Standing, Stop, has_ended};
+use mezzo_proto::v1::task_status::{Reason, pause};
+use mezzo_proto::v1::{TaskState, TaskStatus, scheduler};
+use mezzo_toolkit::{AgentProfile, Mismatch, Rejections, Statement};
+use mezzo_types::{NetworkMode, TaskId};
+use serde::{Deserialize, Serialize};
+
+use super::OperationError;
+use super::task_spec::TaskSpec;
+use super::wait::{Wait, no_offer_phrase};
+use crate::context::Context;
+use crate::offer::Offer;
+
+/// Maximum number of tasks for one step.
+const ATTEMPTS_MAX: u32 = 3;
+
+/// The result of a step that has succeeded.
+#[derive(Default)]
+pub(super) struct StepResult {
+    pub report: Report,
+    pub pause: Option<Seconds>,
+}
+
+/// A step of an operation. A further task starts only when the previous task is known to have
+/// ended, so a step never runs twice at the same time.
+#[derive(Serialize, Deserialize)]
+pub(super) struct StepRun {
+    /// The agent of the step's volumes; `None` if any agent will do.
+    site: Option<AgentProfile>,
+    /// The task that may still run.
+    task: Option<Launched>,
+    attempts: u32,
+    #[serde(skip)]
+    rejections: Rejections,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Launched {
+    id: String,
+    agent: AgentProfile,
+    state: State,
+    is_idle: bool,
+    pauses: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
+enum State {
+    Staging,
+    Running,
+    /// An answer to RECONCILE has overtaken the update that has the result.
+    AwaitingResult,
+    /// The operation no longer needs the task.
+    Killed,
+}
+
+/// The effect of a task's status on its step.
+pub(super) enum Verdict {
+    Open,
+    /// The step needs a further task.
+    Repeat,
+    Succeeded(StepResult),
+    Failed(OperationError),
+}
+
+impl StepRun {
+    pub fn new(site: Option<AgentProfile>) -> StepRun {
+        StepRun { site, task: None, attempts: 0, rejections: Rejections::default() }
+    }
+
+    pub fn has_task(&self) -> bool {
+        self.task.is_some()
+    }
+
+    pub fn is_about(&self, status: &TaskStatus) -> bool {
+        self.task.as_ref().is_some_and(|task| task.id == status.task_id.value)
+    }
+
+    pub fn task(&self) -> Option<StepTask> {
+        let Launched { id, agent, .. } = self.task.as_ref()?;
+        Some(StepTask { task_id: id.clone(), agent_id: agent.id.to_string() })
+    }
+
+    /// Returns the demand for the next task, if the step needs a task.
+    pub fn demand(&self, role: &str) -> Option<scheduler::Demand> {
+        if self.has_task() {
+            return None;
+        }
+
+        let mut statement = Statement::new(&TaskSpec::demand(role))?;
+        if let Some(site) = &self.site {
+            statement.require_agent(&site.id);
+        }
+        statement.into_message(false)
+    }
+
+    /// Returns whether the step needs a task, and may run on the offer's agent.
+    pub fn wants(&self, offer: &Offer) -> bool {
+        let is_site = self.site.as_ref().is_none_or(|site| site.id == offer.agent().id);
+        !self.has_task() && is_site && !offer.is_full()
+    }
+
+    /// Launches the next task if the offer fits. Returns false otherwise.
+    pub fn launch(
+        &mut self,
+        spec: &TaskSpec,
+        (id, name): (TaskId, String),
+        offer: &mut Offer,
+        cx: &Context,
+    ) -> bool {
+        let agent = AgentProfile::clone(offer.agent());
+        let demand = TaskSpec::demand(offer.role());
+        let taken = match self.check_agent(offer, cx) {
+            Some(mismatch) => Err(vec![mismatch]),
+            None => offer.take_free(&demand),
+        };
+
+        let allocation = match taken {
+            Ok(allocation) => allocation,
+            Err(mismatches) => {
+                self.rejections.record(&agent, mismatches);
+                return false;
+            }
+        };
+        offer.launch(spec.task_info(name, &id, &agent.id, &allocation));
+
+        self.attempts += 1;
+        self.task = Some(Launched {
+            id: id.to_string(),
+            agent,
+            state: State::Staging,
+            is_idle: spec.is_idle(),
+            pauses: spec.pause.is_some() && !is_on(Bug::AssumesPause),
+        });
+        true
+    }
+
+    /// A step with volumes has no other agent, so the agent's problems do not apply.
+    fn check_agent(&self, offer: &Offer, cx: &Context) -> Option<Mismatch> {
+        let too_old = offer.pool().check_volume_views();
+        if self.site.is_some() {
+            return too_old;
+        }
+        too_old.or_else(|| cx.engine.conditions().check(&offer.agent().id, &NetworkMode::Host))
+    }
+
+    /// Applies a status of the step's [task](Self::is_about).
+    pub fn update(&mut self, status: &TaskStatus) -> (Standing, Verdict) {
+        let Some(task) = &mut self.task else { return (Standing::Obsolete, Verdict::Open) };
+        let state = status.state();
+
+        if task.state == State::Killed {
+            if has_ended(state) {
+                self.task = None;
+            }
+            return (Standing::Obsolete, Verdict::Open);
+        }
+
+        let verdict = match state {
+            TaskState::TaskRunning if task.state == State::Staging => {
+                task.state = State::Running;
+                Verdict::Open
+            }
+            TaskState::TaskUnreachable => {
+                Verdict::Failed(OperationError::Unreachable(task.agent.hostname.clone()))
+            }
+            _ if !has_ended(state) => Verdict::Open,
+            _ if !task.is_idle && lacks_result(status) => {
+                task.state = State::AwaitingResult;
+                Verdict::Open
+            }
+            _ => {
+                let verdict = task.judge(status, self.attempts < ATTEMPTS_MAX);
+                self.task = None;
+                verdict
+            }
+        };
+        (Standing::Recorded, verdict)
+    }
+
+    pub fn wait(&self, role: &str, cx: &Context) -> Wait {
+        let Some(task) = &self.task else {
+            let site = self.site.as_ref();
+            return site.and_then(|site| Wait::for_agent(site, cx)).unwrap_or_else(|| {
+                let no_offer = || no_offer_phrase(site.map(|site| &*site.hostname), role);
+                Wait::Offer(self.rejections.summary().unwrap_or_else(no_offer))
+            });
+        };
+
+        let host = task.agent.hostname.clone();
+        match task.state {
+            _ if cx.engine.conditions().get(&task.agent.id).suspicion.is_some() => {
+                Wait::Silent(host)
+            }
+            State::Staging => Wait::Launch(host),
+            State::Running if task.is_idle => Wait::Client,
+            State::Running | State::Killed => Wait::Task,
+            State::AwaitingResult => Wait::Result(host),
+        }
+    }
+
+    /// Asks the master about the task, whose launch or status may have been lost.
+    pub fn reconcile(&self, cx: &mut Context) {
+        if let Some(task) = self.task.as_ref().filter(|task| task.state != State::AwaitingResult)
+            && cx.is_subscribed()
+        {
+            cx.engine.reconcile(cx.now, task.id.as_str().into(), task.agent.id.clone());
+        }
+    }
+
+    /// Kills the task. Each further status of that task repeats the kill.
+    pub fn kill(&mut self, cx: &mut Context) {
+        self.task.take_if(|task| task.state == State::AwaitingResult);
+        if let Some(task) = &mut self.task {
+            task.state = State::Killed;
+            cx.engine.kill(&PathId::root(), task.id.as_str().into(), Stop::Retire);
+        }
+    }
+}
+
+impl Launched {
+    /// Judges the status with which the task has ended.
+    fn judge(&self, status: &TaskStatus, may_repeat: bool) -> Verdict {
+        let (error, is_transient) = match self.result(status) {
+            Ok(result) => return Verdict::Succeeded(result),
+            Err(failure) => failure,
+        };
+        if is_transient && may_repeat { Verdict::Repeat } else { Verdict::Failed(error) }
+    }
+
+    /// An error comes with true if another task may succeed.
+    fn result(&self, status: &TaskStatus) -> Result<StepResult, (OperationError, bool)> {
+        let pause = status.pause.as_ref();
+        if let Some(pause) = pause.filter(|pause| pause.failure.is_some()) {
+            return Err(match pause.failure() {
+                pause::Failure::TimeOver => (OperationError::PauseTooShort, false),
+                failure => (OperationError::PauseBroken, failure == pause::Failure::Interrupted),
+            });
+        }
+
+        match (status.state(), Outcome::parse(status.data())) {
+            // An agent that ignores the request for a pause reports no pause.
+            (TaskState::TaskFinished, Some(_)) if self.pauses && pause.is_none() => {
+                Err((OperationError::PauseBroken, false))
+            }
+            (TaskState::TaskFinished, Some(Outcome::Succeeded(report))) if !self.is_idle => {
+                let nanoseconds =
+                    pause.and_then(|pause| pause.duration).map(|time| time.nanoseconds);
+                let pause = nanoseconds.map(|count| Duration::from_nanos(count.unsigned_abs()));
+                Ok(StepResult { report, pause: pause.map(Seconds) })
+            }
+            // The step has already waited for an unreachable storage.
+            (_, Some(Outcome::Failed(error))) => {
+                let is_transient =
+                    error.kind.is_transient() && error.kind != ErrorKind::Unreachable;
+                Err((OperationError::Step(error), is_transient))
+            }
+            (state, _) => {
+                let text = status.message.as_deref().unwrap_or(state.as_str_name());
+                let error =
+                    OperationError::NoResult { task: self.id.clone(), message: printable(text) };
+
+                // A client's copy cannot continue in another task.
+                let has_client = self.is_idle && self.state != State::Staging;
+                Err((error, !has_client && status.reason() != Reason::MaxCompletionTimeReached))
+            }
+        }
+    }
+}
+
+/// Returns whether a status has only the final state of a task whose last update will follow.
+fn lacks_result(status: &TaskStatus) -> bool {
+    matches!(status.state(), TaskState::TaskFinished | TaskState::TaskFailed)
+        && status.uuid.is_none()
+        && status.reason() == Reason::Reconciliation
+}

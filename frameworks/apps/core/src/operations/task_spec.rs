@@ -1,0 +1,218 @@
+//! The translation of a step into a task.
+
+use std::time::Duration;
+
+use mezzo_apps_model::Transfer;
+use mezzo_apps_model::backup::RoleStorage;
+use mezzo_backups::{Action, Repository, Step, Volume};
+use mezzo_proto::v1;
+use mezzo_toolkit::{Allocation, Demand};
+use mezzo_types::{AgentId, Scalar, TaskId};
+use v1::container_info::{DockerInfo, docker_info};
+use v1::environment::{Variable, variable};
+use v1::volume::{Mode, Source, source};
+
+use crate::VolumeId;
+use crate::store::encode;
+
+/// The request is small, so that a step fits on a busy agent.
+const CPUS: f64 = 0.05;
+const MEMORY_MB: u32 = 32;
+/// restic keeps the index of the whole repository in memory.
+const MEMORY_LIMIT_MB: f64 = 4096.0;
+/// Limit on a step during which the apps run. It ends a step that a storage stalls.
+const TIME_LIMIT: Duration = Duration::from_secs(24 * 3600);
+/// Limit on a step during which the apps are stopped.
+const STANDSTILL_LIMIT: Duration = Duration::from_secs(3600);
+
+/// The description of a task, without its agent.
+pub(super) struct TaskSpec {
+    /// `None` for a task that only waits, so that a client can run tar in it.
+    step: Option<(Step, RoleStorage)>,
+    mounts: Vec<(Volume, VolumeId)>,
+    mode: Mode,
+    pub pause: Option<Duration>,
+    /// The content of [`Step::DEFINITIONS_PATH`].
+    pub definitions: Option<Vec<u8>>,
+    /// True if the apps are stopped until the task ends.
+    pub is_standstill: bool,
+}
+
+impl TaskSpec {
+    /// Describes a step. `ids` belong to the [mounts](Action::mounts) of `action`.
+    pub fn step(
+        storage: &RoleStorage,
+        repository: Repository,
+        action: Action,
+        ids: Vec<VolumeId>,
+    ) -> TaskSpec {
+        let idle = TaskSpec::idle(action.mounts(), ids, action.writes_volumes());
+        let step = Step { storage: storage.storage.clone(), repository, action };
+        TaskSpec { step: Some((step, storage.clone())), ..idle }
+    }
+
+    /// Describes a task that waits with `volumes` mounted.
+    pub fn idle(volumes: &[Volume], ids: Vec<VolumeId>, writes: bool) -> TaskSpec {
+        TaskSpec {
+            step: None,
+            mounts: volumes.iter().cloned().zip(ids).collect(),
+            mode: if writes { Mode::Rw } else { Mode::Ro },
+            pause: None,
+            definitions: None,
+            is_standstill: false,
+        }
+    }
+
+    pub fn demand(role: &str) -> Demand {
+        Demand {
+            role: role.to_owned(),
+            cpus: Scalar::from_f64(CPUS).unwrap_or(Scalar::MAX),
+            mem_mb: Scalar::from_units(MEMORY_MB),
+            ..Demand::default()
+        }
+    }
+
+    pub fn is_idle(&self) -> bool {
+        self.step.is_none()
+    }
+
+    pub fn task_info(
+        &self,
+        name: String,
+        id: &TaskId,
+        agent: &AgentId,
+        allocation: &Allocation,
+    ) -> v1::TaskInfo {
+        let limits = [("cpus", f64::INFINITY), ("mem", MEMORY_LIMIT_MB)]
+            .map(|(name, value)| (name.to_owned(), v1::value::Scalar { value }));
+        let time_limit = if self.is_standstill { STANDSTILL_LIMIT } else { TIME_LIMIT };
+
+        let mut task = v1::TaskInfo {
+            name,
+            task_id: id.to_proto(),
+            agent_id: agent.to_proto(),
+            resources: allocation.resources.to_proto(),
+            limits: limits.into_iter().collect(),
+            command: Some(self.command()),
+            container: Some(self.container()),
+            ..v1::TaskInfo::default()
+        };
+        if !self.is_idle() {
+            task.max_completion_time = Some(duration(time_limit));
+            task.lifecycle.get_or_insert_default().termination_message = Some(true);
+        }
+        task
+    }
+
+    fn command(&self) -> v1::CommandInfo {
+        let (arguments, variables) = match &self.step {
+            Some((step, storage)) => (vec![Step::PROGRAM], variables(step, storage)),
+            None => (vec!["/bin/sleep", "infinity"], Vec::new()),
+        };
+        v1::CommandInfo {
+            shell: Some(false),
+            arguments: arguments.into_iter().map(str::to_owned).collect(),
+            environment: Some(v1::Environment { variables }),
+            // In the container's user namespace, root can keep the owners of all files.
+            user: Some("root".to_owned()),
+            ..v1::CommandInfo::default()
+        }
+    }
+
+    fn container(&self) -> v1::ContainerInfo {
+        let parameter =
+            |key: &str, value: &str| v1::Parameter { key: key.to_owned(), value: value.to_owned() };
+        let mut docker = DockerInfo {
+            image: Step::IMAGE.to_owned(),
+            network: Some(docker_info::Network::Host as i32),
+            parameters: vec![parameter("read-only", "true")],
+            // The programs of the agent's machine may have been updated.
+            force_pull_image: Some(true),
+            ..DockerInfo::default()
+        };
+        if self.is_idle() {
+            docker.image = Transfer::IMAGE.to_owned();
+            docker.parameters.push(parameter("network", "none"));
+        }
+
+        let views = self.mounts.iter().map(|(volume, id)| self.view(volume, id));
+        v1::ContainerInfo {
+            r#type: v1::container_info::Type::Docker as i32,
+            docker: Some(docker),
+            volumes: views.chain(self.definitions.clone().map(definitions_file)).collect(),
+            ..v1::ContainerInfo::default()
+        }
+    }
+
+    fn view(&self, volume: &Volume, id: &VolumeId) -> v1::Volume {
+        let view = source::View {
+            persistence_id: id.to_string(),
+            whole: Some(true),
+            pause: self.pause.map(duration),
+            overdraft: Some(volume.fixed_mb.is_none()),
+            ..source::View::default()
+        };
+        let source = Source {
+            r#type: Some(source::Type::View as i32),
+            view: Some(view),
+            ..Source::default()
+        };
+
+        v1::Volume {
+            mode: self.mode as i32,
+            container_path: volume.path(),
+            source: Some(source),
+            ..v1::Volume::default()
+        }
+    }
+}
+
+/// The master resolves the secrets, so the scheduler never sees their values.
+fn variables(step: &Step, storage: &RoleStorage) -> Vec<Variable> {
+    let secret = |variable: &str, name: &str, version: u64| {
+        let reference = v1::secret::Reference { name: format!("{name}@{version}"), key: None };
+        Variable {
+            name: variable.to_owned(),
+            r#type: Some(variable::Type::Secret as i32),
+            value: None,
+            secret: Some(v1::Secret {
+                r#type: Some(v1::secret::Type::Reference as i32),
+                reference: Some(reference),
+                value: None,
+            }),
+        }
+    };
+
+    let json = String::from_utf8_lossy(&encode(step)).into_owned();
+    let RoleStorage { password_version, secret_key_version, .. } = *storage;
+    vec![
+        Variable { name: Step::VARIABLE.to_owned(), value: Some(json), ..Variable::default() },
+        secret(Step::PASSWORD_VARIABLE, RoleStorage::PASSWORD_SECRET, password_version),
+        secret(Step::SECRET_KEY_VARIABLE, RoleStorage::SECRET_KEY_SECRET, secret_key_version),
+    ]
+}
+
+/// The file travels as a secret volume, whose content neither masters nor agents keep.
+fn definitions_file(content: Vec<u8>) -> v1::Volume {
+    let secret = v1::Secret {
+        r#type: Some(v1::secret::Type::Value as i32),
+        value: Some(v1::secret::Value { data: content.into() }),
+        reference: None,
+    };
+    let source = Source {
+        r#type: Some(source::Type::Secret as i32),
+        secret: Some(secret),
+        ..Source::default()
+    };
+
+    v1::Volume {
+        mode: Mode::Ro as i32,
+        container_path: Step::DEFINITIONS_PATH.to_owned(),
+        source: Some(source),
+        ..v1::Volume::default()
+    }
+}
+
+fn duration(duration: Duration) -> v1::DurationInfo {
+    v1::DurationInfo { nanoseconds: duration.as_nanos().try_into().unwrap_or(i64::MAX) }
+}

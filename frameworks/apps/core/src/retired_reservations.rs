@@ -1,0 +1,57 @@
+//! The reservations of the instances whose data a restore or a move has superseded.
+//!
+//! Such a reservation keeps its volumes until a user deletes them, but gives up its CPUs, memory
+//! and ports. After a restore on the same agent, the new instance needs exactly these resources.
+
+use std::collections::BTreeMap;
+
+use crate::InstanceId;
+use crate::context::Context;
+use crate::offer::Offer;
+use crate::store::{Snapshot, Table};
+
+/// The role of each reservation that may still have more than its volumes.
+#[derive(Default)]
+pub(crate) struct RetiredReservations {
+    roles: BTreeMap<InstanceId, String>,
+}
+
+pub(crate) fn restore(snapshot: &mut Snapshot, cx: &mut Context) {
+    for (id, role) in snapshot.read(Table::RetiredReservations) {
+        track(id, role, cx);
+    }
+}
+
+/// Frees the resources beside the kept volumes of a former instance, once they are offered.
+pub(crate) fn add(id: InstanceId, role: String, cx: &mut Context) {
+    cx.store.put(Table::RetiredReservations, &id, &(&id, &role));
+    track(id, role, cx);
+}
+
+/// Needs no demand, because the master offers each agent that has unused reservations of the role.
+fn track(id: InstanceId, role: String, cx: &mut Context) {
+    cx.engine.demands.add_waiter(&role);
+    cx.retired.roles.insert(id, role);
+}
+
+/// Shrinks the offered reservations. A later offer shows that nothing is left to free.
+pub(crate) fn use_offers(role: &str, offers: &mut [Offer], cx: &mut Context) {
+    let of_role = cx.retired.roles.iter().filter(|(_, own)| *own == role);
+    for id in Vec::from_iter(of_role.map(|(id, _)| id.clone())) {
+        // A user may have deleted the volumes, or adopted a task that has them.
+        let mut is_done = cx.kept.get(&id).is_none();
+
+        if !is_done && let Some(offer) = offers.iter_mut().find(|own| own.owners().contains(&id)) {
+            let reservation = cx.reservation(&id);
+            let unused = reservation.unused(offer.pool());
+            is_done = unused == unused.persistent_volumes();
+            offer.change_reservation(|pool| reservation.free(pool));
+        }
+
+        if is_done {
+            cx.retired.roles.remove(&id);
+            cx.store.delete(Table::RetiredReservations, &id);
+            cx.engine.demands.remove_waiter(role);
+        }
+    }
+}

@@ -1,0 +1,281 @@
+//! Storages, backups and their schedules.
+
+use mezzo_apps_core::{Command, OperationRequest};
+use mezzo_apps_model::BackupMode;
+use mezzo_apps_model::backup::{ForgetBackups, Phase, StartBackup};
+use mezzo_backups::{Action, ErrorKind, Kind};
+use serde_json::json;
+
+use crate::cluster::ROLE;
+use crate::data_ledger::PROJECT;
+use crate::data_owner::replace;
+use crate::disks::Content;
+use crate::operations::{
+    DB, WEB, add_storage, assert_no_remains, await_failure, back_up, backups, finish, history,
+    home, latest_snapshot, operation, places, refusal, run_until, run_until_step, running, shop,
+    start, storage, succeed, tasks, writer,
+};
+use crate::steps::Fault;
+use crate::steps::Work::{Check, Commit, Snapshot, Upload};
+use crate::world::{World, id};
+
+const HOUR_SECONDS: f64 = 3600.0;
+
+pub fn back_up_with_stop() -> OperationRequest {
+    let request = StartBackup { mode: Some(BackupMode::Stop), ..StartBackup::default() };
+    OperationRequest::BackUp(id(DB), request)
+}
+
+/// Returns the shop shortly after midnight, with a backup at each full hour.
+fn hourly_shop() -> World {
+    let mut world = shop();
+    let mut db = writer(DB, &["files"]);
+    db["mezzo"]["backup"] = json!({"cron": "0 * * * *", "keep": "7d,4w"});
+    world.update(DB, db);
+    world
+}
+
+#[test]
+fn storage_takes_effect_only_if_its_test_succeeds() {
+    let mut world = shop();
+    world.steps.faults.insert(Check, Fault::Fails(ErrorKind::WrongPassword));
+
+    let test = start(&mut world, OperationRequest::SetStorage(storage("other")));
+    assert!(await_failure(&mut world, &test).contains("the password does not open"));
+
+    world.fail_over();
+    assert_eq!(world.scheduler.backup_storage(ROLE), Some(&storage("bucket")));
+}
+
+#[test]
+fn snapshot_that_is_removed_or_in_a_former_storage_is_no_backup() {
+    let mut world = shop();
+    succeed(&mut world, back_up());
+    succeed(&mut world, OperationRequest::SetStorage(storage("bucket")));
+    assert!(backups(&world).last_backup.is_some());
+
+    let (repository, snapshot) = latest_snapshot(&world);
+    let forget = ForgetBackups { role: ROLE.to_owned(), repository, ids: vec![snapshot.id] };
+    succeed(&mut world, OperationRequest::Forget(forget));
+    assert_eq!(backups(&world).last_backup, None);
+
+    succeed(&mut world, back_up());
+    succeed(&mut world, OperationRequest::SetStorage(storage("other")));
+    assert_eq!(backups(&world).last_backup, None);
+}
+
+#[test]
+fn step_gets_the_pinned_versions_of_its_secrets() {
+    let mut world = shop();
+    start(&mut world, back_up());
+
+    let mut secrets = run_until_step(&mut world, Upload).secrets;
+    secrets.sort();
+    assert_eq!(secrets, ["backup-password@1", "backup-secret-key@2"]);
+}
+
+#[test]
+fn refuses_a_role_without_storage_and_files_of_the_machines_users() {
+    let mut world = shop();
+    world.execute(Command::RemoveBackupStorage(ROLE.to_owned())).unwrap();
+    assert!(refusal(&mut world, back_up()).contains("mezzo backup storage set"));
+
+    let mut privileged = writer(DB, &["files"]);
+    privileged["container"] = json!({"docker": {"image": "db", "privileged": true}});
+    let mut world = running(&[privileged]);
+    add_storage(&mut world);
+    assert!(refusal(&mut world, back_up()).contains("privileged"));
+}
+
+#[test]
+fn backup_pauses_the_whole_set_and_restarts_nothing() {
+    let mut world = shop();
+    let before = tasks(&world);
+
+    let ended = succeed(&mut world, back_up());
+
+    let (_, snapshot) = latest_snapshot(&world);
+    assert_eq!(history(&world), [Upload, Snapshot, Commit]);
+    assert!(matches!(
+        world.steps.contents(&snapshot.id)[..],
+        [Content::After(_), Content::After(_)]
+    ));
+    assert_eq!(snapshot.origin.apps, [DB, WEB]);
+    assert_eq!(ended.downtime.unwrap().0.as_secs(), 1);
+    assert_eq!(tasks(&world), before);
+    assert_no_remains(&world);
+
+    world.fail_over();
+    assert_eq!(backups(&world).last_backup.unwrap().id, snapshot.id);
+}
+
+#[test]
+fn backup_with_a_stop_starts_the_apps_before_it_commits() {
+    let mut world = shop();
+    let before = places(&world);
+    world.steps.faults.insert(Commit, Fault::Hangs);
+    let backup = start(&mut world, back_up_with_stop());
+
+    run_until_step(&mut world, Upload);
+    assert_eq!(places(&world), before);
+    run_until_step(&mut world, Snapshot);
+    assert_eq!(places(&world), []);
+    run_until_step(&mut world, Commit);
+    world.run(5.0);
+    assert_eq!(places(&world), before);
+
+    world.steps.faults.clear();
+    assert_eq!(finish(&mut world, &backup).phase, Phase::Succeeded);
+}
+
+#[test]
+fn pass_whose_pause_has_not_held_is_never_committed() {
+    for fault in [Fault::Hangs, Fault::LosesPause, Fault::IgnoresPause] {
+        let mut world = shop();
+        world.steps.faults.insert(Snapshot, fault);
+
+        let backup = start(&mut world, back_up());
+
+        let error = await_failure(&mut world, &backup);
+        assert!(error.contains("pause"), "{fault:?}: {error}");
+        assert!(!history(&world).contains(&Commit), "{fault:?}");
+    }
+}
+
+#[test]
+fn failed_backup_leaves_the_apps_running_and_the_last_good_backup_listed() {
+    for work in [Upload, Snapshot, Commit] {
+        for request in [back_up(), back_up_with_stop()] {
+            let mut world = shop();
+            let before = places(&world);
+            let good = succeed(&mut world, back_up()).backup;
+            world.steps.faults.insert(work, Fault::Fails(ErrorKind::Unreachable));
+
+            let backup = start(&mut world, request);
+
+            let error = await_failure(&mut world, &backup);
+            assert!(error.contains("could not reach the backup storage"), "{error}");
+            assert_eq!(backups(&world).last_backup, good);
+            assert!(backups(&world).last_failure.is_some());
+            assert_eq!(places(&world), before);
+            assert_no_remains(&world);
+        }
+    }
+}
+
+#[test]
+fn killed_step_is_repeated() {
+    for work in [Upload, Snapshot, Commit] {
+        let mut world = shop();
+        world.steps.faults.insert(work, Fault::Crashes);
+        let backup = start(&mut world, back_up());
+
+        run_until_step(&mut world, work);
+        world.steps.faults.clear();
+
+        assert_eq!(finish(&mut world, &backup).phase, Phase::Succeeded, "{work:?}");
+        assert_eq!(world.steps.snapshots().len(), 1);
+    }
+}
+
+#[test]
+fn backup_survives_an_answer_that_overtakes_the_result_of_its_step() {
+    for work in [Upload, Snapshot, Commit] {
+        let mut world = shop();
+        let backup = start(&mut world, back_up());
+
+        // The result waits behind the unacknowledged TASK_RUNNING.
+        let task = run_until_step(&mut world, work);
+        world.cluster.events.clear();
+        run_until(&mut world, |world| !world.cluster.tasks.contains_key(&task.id));
+        world.reconnect();
+
+        assert_eq!(finish(&mut world, &backup).phase, Phase::Succeeded, "{work:?}");
+    }
+}
+
+#[test]
+fn sets_of_one_repository_take_turns() {
+    let mut world = running(&[writer(DB, &["files"]), writer(WEB, &["cache"])]);
+    add_storage(&mut world);
+
+    let started = world.operate(OperationRequest::BackUp(id(PROJECT), StartBackup::default()));
+    world.run(60.0);
+
+    for backup in started.unwrap() {
+        assert_eq!(operation(&world, &backup.id).phase, Phase::Succeeded);
+    }
+    assert_eq!(history(&world), [[Upload, Snapshot, Commit]; 2].concat());
+}
+
+#[test]
+fn lost_agent_does_not_block_the_backups_of_other_sets() {
+    let mut db = writer(DB, &["data"]);
+    db["instances"] = json!(2);
+    let mut world = running(&[db]);
+    add_storage(&mut world);
+    let backups = world.operate(back_up()).unwrap();
+
+    let task = run_until_step(&mut world, Upload);
+    world.cluster.set_unreachable(task.agent, true);
+
+    let phases = Vec::from_iter(backups.iter().map(|backup| finish(&mut world, &backup.id).phase));
+    assert!(phases.contains(&Phase::Failed) && phases.contains(&Phase::Succeeded), "{phases:?}");
+}
+
+#[test]
+fn schedule_survives_a_failover_and_an_apply_that_names_none() {
+    let mut world = hourly_shop();
+    world.apply(&[writer(DB, &["files"])]).unwrap();
+    world.run(HOUR_SECONDS);
+    world.fail_over();
+    world.run(HOUR_SECONDS);
+
+    let snapshots = world.steps.snapshots();
+    let kinds = Vec::from_iter(snapshots.iter().map(|(_, snapshot)| snapshot.origin.kind));
+    assert_eq!(kinds, [Kind::Scheduled; 2]);
+    let Action::Commit { keep, .. } = &world.steps.history.last().unwrap().action else { panic!() };
+    assert_eq!(*keep, "7d,4w".parse().ok());
+    assert!(!backups(&world).overdue);
+}
+
+#[test]
+fn times_that_pass_without_a_scheduler_give_one_late_backup() {
+    let mut world = hourly_shop();
+
+    world.cluster.now_ms += 5 * 3_600_000;
+    world.fail_over();
+    world.run(300.0);
+
+    assert_eq!(world.steps.snapshots().len(), 1);
+}
+
+#[test]
+fn set_is_overdue_while_its_agent_is_lost() {
+    let mut world = hourly_shop();
+    let agent = home(&world);
+
+    world.cluster.set_unreachable(agent, true);
+    world.run(4.0 * HOUR_SECONDS);
+    assert!(backups(&world).overdue, "{:#?}", backups(&world));
+
+    world.cluster.set_unreachable(agent, false);
+    world.run(HOUR_SECONDS);
+    let state = backups(&world);
+    assert!(!state.overdue && state.last_failure.is_none(), "{state:#?}");
+}
+
+#[test]
+fn backup_of_an_old_volume_does_not_count_for_its_empty_successor() {
+    let mut world = shop();
+    succeed(&mut world, back_up());
+    let (_, first) = latest_snapshot(&world);
+
+    assert!(replace(&mut world, &id(DB), 0));
+    world.run(30.0);
+    assert_eq!(backups(&world).last_backup, None);
+
+    succeed(&mut world, back_up());
+    let (_, second) = latest_snapshot(&world);
+    assert_ne!(first.volumes[0].volume.lineage, second.volumes[0].volume.lineage);
+}

@@ -1,0 +1,325 @@
+//! Messages of the API for backups, restores and moves.
+//!
+//! Each of them is an [`Operation`] on a [`DataSet`]. The id of an app selects the sets of its
+//! instances, and the id of a group selects all sets in the group.
+
+use std::fmt;
+
+use mezzo_backups::{Repository, Snapshot, SnapshotId, Storage};
+use serde::{Deserialize, Serialize};
+
+use crate::api::{Volume, VolumeState};
+use crate::{BackupMode, BackupPolicy, PathId, Seconds, Timestamp};
+
+/// The storage for the backups of a role. The role's secrets hold its keys.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RoleStorage {
+    pub role: String,
+    pub storage: Storage,
+    /// The version of the secret [`PASSWORD_SECRET`](Self::PASSWORD_SECRET).
+    pub password_version: u64,
+    /// The version of the secret [`SECRET_KEY_SECRET`](Self::SECRET_KEY_SECRET).
+    pub secret_key_version: u64,
+}
+
+impl RoleStorage {
+    /// The name of the secret that holds the password of the backups.
+    pub const PASSWORD_SECRET: &str = "backup-password";
+    /// The name of the secret that holds the secret key of the storage.
+    pub const SECRET_KEY_SECRET: &str = "backup-secret-key";
+
+    /// Returns whether both storages hold the same snapshots, whatever their keys are.
+    pub fn has_place_of(&self, other: &RoleStorage) -> bool {
+        let [own, other] = [&self.storage, &other.storage];
+        own.endpoint_or_default() == other.endpoint_or_default()
+            && (&own.bucket, &own.prefix) == (&other.bucket, &other.prefix)
+    }
+}
+
+/// Volumes that are backed up and moved together: a set of a project's volumes, or the persistent
+/// volumes of one instance.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(rename_all = "camelCase")]
+pub struct DataSet {
+    /// The project, or else the app. [`Repository::of`] this id holds the snapshots.
+    pub owner: PathId,
+    /// True if the volumes belong to a project.
+    pub of_project: bool,
+    pub role: String,
+    /// Names such as `data`, or `data[1]` if each replica has its own volume.
+    pub volumes: Vec<String>,
+    /// The apps and jobs that mount the volumes.
+    pub apps: Vec<PathId>,
+}
+
+impl DataSet {
+    /// Returns whether `volume` has the current data of one of the set's names.
+    pub fn contains(&self, volume: &Volume) -> bool {
+        let Volume { app, of_project, name, per_replica, index, state, .. } = volume;
+        // An instance's kept volume shares its name with the volume of a later instance.
+        let is_current = state.is_current() && (*of_project || *state != VolumeState::Kept);
+        let entry = if *per_replica { format!("{name}[{index}]") } else { name.clone() };
+
+        is_current
+            && (app, *of_project) == (&self.owner, self.of_project)
+            && self.volumes.contains(&entry)
+    }
+}
+
+/// Writes `data, wal of /shop`.
+impl fmt::Display for DataSet {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{} of {}", self.volumes.join(", "), self.owner)
+    }
+}
+
+/// The state of a set's backups.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(rename_all = "camelCase")]
+pub struct SetBackups {
+    pub set: DataSet,
+    pub agent_id: String,
+    pub host: String,
+    /// The schedule of the first of the set's apps that has one, with the retention of all apps.
+    pub policy: Option<BackupPolicy>,
+    /// True if the role has a storage.
+    pub has_storage: bool,
+    /// The reason why the set can have no backups, and the alternative.
+    pub refusal: Option<String>,
+    /// The latest snapshot of all volumes of the set.
+    pub last_backup: Option<Backup>,
+    /// The latest backup, if it has failed.
+    pub last_failure: Option<FailedBackup>,
+    pub next_backup_at: Option<Timestamp>,
+    /// True if a scheduled time has passed long ago without a good backup.
+    pub overdue: bool,
+    /// The operation that waits or runs.
+    pub operation: Option<Operation>,
+}
+
+/// A snapshot that an operation has made or restored.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(rename_all = "camelCase")]
+pub struct Backup {
+    #[cfg_attr(test, ts(type = "string"))]
+    pub id: SnapshotId,
+    /// The time of the data.
+    pub time: Timestamp,
+    pub bytes: u64,
+    /// Number of bytes by which the backup grew the repository.
+    pub added_bytes: u64,
+    /// A problem that leaves the snapshot usable, such as a failed cleanup.
+    pub warning: Option<String>,
+}
+
+/// A backup that has made no snapshot.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub struct FailedBackup {
+    pub time: Timestamp,
+    /// The cause, and the next step.
+    pub reason: String,
+}
+
+/// A backup, a restore, a move or an access to a storage, while it runs and for a while afterwards.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(rename_all = "camelCase")]
+pub struct Operation {
+    pub id: String,
+    pub kind: OperationKind,
+    /// Has neither volumes nor apps if the operation concerns only the storage.
+    pub set: DataSet,
+    pub phase: Phase,
+    pub started_at: Timestamp,
+    pub ended_at: Option<Timestamp>,
+    /// The host that had the volumes at the start.
+    pub from: Option<String>,
+    /// The host of the new volumes, once it is chosen.
+    pub to: Option<String>,
+    /// The task of the latest step, whose log has the details.
+    pub task: Option<StepTask>,
+    /// The reason why the phase does not advance.
+    pub waiting: Option<String>,
+    /// The work of the client in [`Phase::Copying`].
+    pub copy: Option<ClientCopy>,
+    /// The cause of a failure, and the next step.
+    pub error: Option<String>,
+    /// The snapshot that was made or restored.
+    pub backup: Option<Backup>,
+    /// Time for which the set's tasks were paused or stopped, without their start.
+    pub downtime: Option<Seconds>,
+}
+
+/// The purpose of an [`Operation`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(rename_all = "camelCase")]
+pub enum OperationKind {
+    /// Tests a [`RoleStorage`], which takes effect only if the test succeeds.
+    Check,
+    /// Leaves its answer in the standard output of [`Operation::task`].
+    Inspect,
+    /// Removes snapshots.
+    Forget,
+    Backup,
+    Restore,
+    Move,
+}
+
+impl fmt::Display for OperationKind {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(match self {
+            OperationKind::Check => "storage test",
+            OperationKind::Inspect => "listing of backups",
+            OperationKind::Forget => "removal of snapshots",
+            OperationKind::Backup => "backup",
+            OperationKind::Restore => "restore",
+            OperationKind::Move => "move",
+        })
+    }
+}
+
+/// The progress of an [`Operation`]. Each kind passes through some of the phases, in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(rename_all = "camelCase")]
+pub enum Phase {
+    /// An earlier operation uses the set or the repository.
+    Queued,
+    /// The only step of an operation that has no volumes.
+    Accessing,
+    /// The new volumes are being created.
+    Reserving,
+    /// The bulk of the data is sent while the apps run.
+    Uploading,
+    /// The bulk of the data is written to the new volumes while the apps run.
+    Prefilling,
+    /// The set's tasks are being stopped. A restore does this after [`Phase::Restoring`].
+    Stopping,
+    /// The remaining changes are sent while the apps are paused or stopped.
+    Snapshotting,
+    Committing,
+    Restoring,
+    /// The client copies the data, because the role has no storage.
+    Copying,
+    /// The apps start again: on the new volumes, or on the old volumes after a failure.
+    Starting,
+    Succeeded,
+    Failed,
+}
+
+impl Phase {
+    /// Returns whether the operation has succeeded or failed.
+    pub fn has_ended(self) -> bool {
+        matches!(self, Phase::Succeeded | Phase::Failed)
+    }
+}
+
+impl fmt::Display for Phase {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(match self {
+            Phase::Queued => "waiting for another operation",
+            Phase::Accessing => "accessing the storage",
+            Phase::Reserving => "creating the new volumes",
+            Phase::Uploading => "uploading",
+            Phase::Prefilling => "filling the new volumes",
+            Phase::Stopping => "stopping the apps",
+            Phase::Snapshotting => "uploading the last changes",
+            Phase::Committing => "completing the snapshot",
+            Phase::Restoring => "restoring",
+            Phase::Copying => "copying",
+            Phase::Starting => "starting the apps",
+            Phase::Succeeded => "succeeded",
+            Phase::Failed => "failed",
+        })
+    }
+}
+
+/// A task that runs one step of an [`Operation`]. It belongs to no app.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(rename_all = "camelCase")]
+pub struct StepTask {
+    pub task_id: String,
+    pub agent_id: String,
+}
+
+/// Two running tasks between which the client pipes tar. The client reports at intervals that it
+/// still copies, runs `sync` in the target, and then confirms the copy.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub struct ClientCopy {
+    pub source: StepTask,
+    pub target: StepTask,
+    /// The path of each volume, which is the same in both tasks.
+    pub paths: Vec<String>,
+}
+
+/// A request to back sets up now.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+pub struct StartBackup {
+    /// Selects only the set that has this entry in [`DataSet::volumes`].
+    pub volume: Option<String>,
+    /// The default is the mode of the set's schedule, or else `pause`.
+    pub mode: Option<BackupMode>,
+}
+
+/// A request to give the volumes of a snapshot to a project or app.
+///
+/// A project needs no apps for that. An app with persistent volumes must exist, but needs no
+/// instances.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct StartRestore {
+    pub repository: Repository,
+    /// An entry of the repository's [`Listing`](mezzo_backups::Listing).
+    pub snapshot: Snapshot,
+    /// The role of volumes that do not exist, and that no definition mounts.
+    #[serde(default)]
+    pub role: Option<String>,
+    /// The host name or id of the agent for the new volumes. The default is the agent of the
+    /// current volumes, or any suitable agent if that agent is gone.
+    #[serde(default)]
+    pub to: Option<String>,
+}
+
+/// A request to move sets to other agents.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+pub struct StartMove {
+    /// Selects only the set that has this entry in [`DataSet::volumes`].
+    pub volume: Option<String>,
+    /// Selects only the sets on the agent with this host name or id. That may be no set.
+    pub from: Option<String>,
+    /// The host name or id of the new agent. The default is any suitable agent.
+    pub to: Option<String>,
+}
+
+/// A request for a task that prints a repository's [`Listing`](mezzo_backups::Listing), or the
+/// definitions of a snapshot as a JSON list of apps.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct InspectBackups {
+    /// The role whose storage is read.
+    pub role: String,
+    pub repository: Repository,
+    /// The snapshot whose definitions are printed instead of the listing.
+    #[serde(default)]
+    pub definitions_of: Option<SnapshotId>,
+}
+
+/// A request to remove snapshots, and to free their space.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct ForgetBackups {
+    /// The role whose storage is changed.
+    pub role: String,
+    pub repository: Repository,
+    pub ids: Vec<SnapshotId>,
+}

@@ -1,0 +1,68 @@
+//! Reports the age of the last good backup of the masters' state.
+
+use mezzo_apps_model::Timestamp;
+use mezzo_apps_model::masters_backup::MastersBackup;
+use mezzo_journal::Subject;
+use mezzo_text::age;
+
+use crate::{Check, Finding, Survey};
+
+pub const CHECK: Check = Check("state");
+
+const TIMER_REMEDY: &str = "on a master, run `mezzo backup masters run`, and check `systemctl \
+                            status mezzo-backup.timer`";
+
+/// Judges the attempts that the timer has reported. Only an overdue backup is an error.
+pub fn finding(backup: Option<&MastersBackup>, now: Timestamp) -> Finding {
+    let Some(backup) = backup else {
+        return CHECK
+            .skipped("the masters' state has no backup; see `mezzo backup masters --help`");
+    };
+
+    let last = match backup.last_success {
+        Some(time) => format!("the last good backup is {} old", age(now.since(time).as_secs_f64())),
+        None => "no backup has succeeded".to_owned(),
+    };
+    match &backup.problem {
+        problem if backup.is_overdue(now) => CHECK.error(
+            format!("the backup of the masters' state is overdue: {last}"),
+            problem.as_deref().unwrap_or(TIMER_REMEDY),
+        ),
+        Some(problem) => CHECK.warning(
+            format!("the latest backup of the masters' state had a problem; {last}"),
+            problem,
+        ),
+        None => CHECK.ok(format!("the masters' state is backed up; {last}")),
+    }
+}
+
+/// Records a backup that fails or is overdue.
+pub fn survey(survey: &mut Survey, backup: Option<&MastersBackup>, now: Timestamp) {
+    survey.pass("masters-backup", "a backup has succeeded, or is no longer scheduled");
+    if backup.is_some() {
+        let subject = Subject::cluster("masters");
+        survey.add("masters-backup/age", subject, finding(backup, now), "mezzo status");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Level;
+
+    #[test]
+    fn only_an_overdue_backup_is_an_error() {
+        let at = Timestamp::from_unix_ms;
+        assert_eq!(finding(None, at(0)).level, Level::Skipped);
+
+        for (problem, now, level) in [
+            (None, 999, Level::Ok),
+            (Some("no route"), 999, Level::Warning),
+            (None, 1000, Level::Error),
+        ] {
+            let problem = problem.map(str::to_owned);
+            let backup = MastersBackup { last_success: Some(at(0)), overdue_at: at(1000), problem };
+            assert_eq!(finding(Some(&backup), at(now)).level, level);
+        }
+    }
+}
