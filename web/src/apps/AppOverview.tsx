@@ -3,6 +3,7 @@ import { Stat, Stats } from "../components/Stats";
 import { Time } from "../components/Time";
 import { AppExplanation } from "../explain/AppExplanation";
 import { capitalize, formatMebibytes, formatNumber } from "../format";
+import { Backups } from "../volumes/Backups";
 import { ProjectVolumes } from "../volumes/ProjectVolumes";
 import type { AppProps } from "./api";
 import { Configuration } from "./Configuration";
@@ -44,6 +45,7 @@ export function AppOverview(props: AppProps) {
         <div className="stack">
           <Instances {...props} usage={usage.byInstance} />
           {app.mezzo.volumes && <ProjectVolumes id={app.id} />}
+          {(app.mezzo.volumes || app.residency) && <Backups id={app.id} />}
           <Scaling status={status} />
         </div>
         <Configuration {...props} />

@@ -8,7 +8,7 @@ import { formatCount, formatDuration, formatMebibytes } from "../format";
 import { rolePath, taskPath } from "../paths";
 import { Addresses } from "./Addresses";
 import type { AppProps } from "./api";
-import { amountOf, commandOf, containersOf, type HealthCheck } from "./model";
+import { amountOf, type BackupPolicy, commandOf, containersOf, type HealthCheck } from "./model";
 import { Variables } from "./Variables";
 
 /** The narrow column of an app's or job's overview. */
@@ -36,6 +36,7 @@ export function Configuration(props: AppProps) {
             {app.constraints?.map((words) => words.join(":")).join(", ")}
           </Fact>
           <Fact label="Files">{app.mezzo.files?.map(({ path }) => path).join(", ")}</Fact>
+          <Fact label="Backups">{app.mezzo.backup && describePolicy(app.mezzo.backup)}</Fact>
           <Fact label="User">{app.user}</Fact>
           <Fact label="Role">
             <Link href={rolePath(app.role)}>{app.role}</Link>
@@ -45,6 +46,10 @@ export function Configuration(props: AppProps) {
       <Variables app={app} />
     </div>
   );
+}
+
+function describePolicy({ cron, timeZone, keep }: BackupPolicy): string {
+  return `${cron} (${timeZone}), keep ${keep}`;
 }
 
 function describeCheck({ protocol, path = "", intervalSeconds }: HealthCheck): string {

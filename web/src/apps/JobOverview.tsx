@@ -9,6 +9,7 @@ import { Time } from "../components/Time";
 import { AppExplanation } from "../explain/AppExplanation";
 import { formatDuration } from "../format";
 import { useNow } from "../hooks/useNow";
+import { Backups } from "../volumes/Backups";
 import { ProjectVolumes } from "../volumes/ProjectVolumes";
 import { type AppProps, useScheduler } from "./api";
 import { Configuration } from "./Configuration";
@@ -44,6 +45,7 @@ export function JobOverview({ job, ...props }: AppProps & { job: Job }) {
         <div className="stack">
           {instances.length > 0 && <JobInstances {...props} />}
           {app.mezzo.volumes && <ProjectVolumes id={app.id} />}
+          {app.mezzo.volumes && <Backups id={app.id} />}
           <Runs id={app.id} completions={job.completions} />
         </div>
         <Configuration {...props} />

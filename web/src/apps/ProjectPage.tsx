@@ -6,6 +6,7 @@ import { useQueryParameter } from "../hooks/useQueryParameter";
 import { useShortcuts } from "../hooks/useShortcuts";
 import { Journal } from "../journal/Journal";
 import { OpenProblems } from "../journal/OpenProblems";
+import { Backups } from "../volumes/Backups";
 import { ProjectVolumes } from "../volumes/ProjectVolumes";
 import { GroupActions } from "./actions/GroupActions";
 import { NewApp, NoApps } from "./AppList";
@@ -74,6 +75,7 @@ function Overview({ group, kind }: { group: string; kind: Kind }) {
             <Members group={group} kind="app" apps={apps} />
             <Members group={group} kind="job" apps={apps} />
             <ProjectVolumes id={group} />
+            <Backups id={group} isGroup />
             <ReleaseList group={group} />
           </>
         )}

@@ -46,6 +46,11 @@ export async function removeSecret(
     const uses = (await usesOf(secret)).filter(
       (use) => version === undefined || (use.version ?? latest) === version,
     );
+    if (uses.some((use) => use.kind === "backupStorage")) {
+      throw new Error(
+        `${name} opens the backups of ${secret.role}. Run \`mezzo backup storage rm\` first.`,
+      );
+    }
     const apps = new Set(uses.map(({ app }) => app ?? "an app that you cannot view"));
     if (apps.size > 0) {
       throw new Error(`${name} is used by ${[...apps].join(", ")}. Update these apps first.`);

@@ -48,10 +48,14 @@ export function ProjectVolumeState({ state }: { state: VolumeState }) {
   return <Badge tone={STATES[state].tone}>{STATES[state].label}</Badge>;
 }
 
+/** Follows the volumes in the group `id`, or those that the app `id` owns or mounts. */
+export function useVolumes(id: string): InstanceVolume[] {
+  return useScheduler<InstanceVolume[]>(`/mezzo/v1/volumes${id}`).data ?? [];
+}
+
 /** Follows the volumes of the projects in the group `id`, or those that the app `id` mounts. */
 export function useProjectVolumes(id: string): InstanceVolume[] {
-  const { data = [] } = useScheduler<InstanceVolume[]>(`/mezzo/v1/volumes${id}`);
-  return data.filter(({ ofProject }) => ofProject);
+  return useVolumes(id).filter(({ ofProject }) => ofProject);
 }
 
 export function ProjectVolumes({ id }: { id: string }) {

@@ -1,6 +1,6 @@
 import { HardDrive } from "lucide-react";
 import type { VolumeRow } from "../api/protocol";
-import type { InstanceVolume } from "../apps/model";
+import type { InstanceVolume, SetBackups } from "../apps/model";
 import { groupPath } from "../apps/paths";
 import { LinkButton } from "../components/Button";
 import { ListFilter } from "../components/ListFilter";
@@ -10,14 +10,19 @@ import { Time } from "../components/Time";
 import { type WindowColumn, WindowTable } from "../components/WindowTable";
 import { formatMebibytes } from "../format";
 import { agentPath } from "../paths";
+import { LastBackup, useBackups } from "./Backups";
+import { setOf } from "./backupState";
 import { DestroyVolume } from "./DestroyVolume";
-import { nameOf, ProjectVolumeState, useProjectVolumes } from "./ProjectVolumes";
+import { nameOf, ProjectVolumeState, useVolumes } from "./ProjectVolumes";
 import { VolumeState } from "./VolumeState";
 
 /** Finds a row's volume among those of the projects. The master sees only running users. */
 type Lookup = (row: VolumeRow) => InstanceVolume | undefined;
 
-function columnsOf(inProject: Lookup): WindowColumn<VolumeRow>[] {
+function columnsOf(
+  inProject: Lookup,
+  backupsOf: (row: VolumeRow) => SetBackups | undefined,
+): WindowColumn<VolumeRow>[] {
   function name(row: VolumeRow) {
     const volume = inProject(row);
     return volume ? `${nameOf(volume)} of ${volume.app}` : row.name;
@@ -27,6 +32,11 @@ function columnsOf(inProject: Lookup): WindowColumn<VolumeRow>[] {
     const volume = inProject(row);
     if (volume) return <ProjectVolumeState state={volume.state} />;
     return <VolumeState isInUse={row.state === "used"} />;
+  }
+
+  function lastBackup(row: VolumeRow) {
+    const backups = backupsOf(row);
+    return backups && <LastBackup backups={backups} />;
   }
 
   return [
@@ -47,6 +57,7 @@ function columnsOf(inProject: Lookup): WindowColumn<VolumeRow>[] {
       width: 120,
       cell: (row) => ((inProject(row) ?? row).state === "used" ? "Now" : lastUse(row)),
     },
+    { title: "Last backup", width: 120, from: "medium", cell: lastBackup },
     {
       title: "Action",
       width: 120,
@@ -61,8 +72,18 @@ function lastUse({ lastUsedAt }: VolumeRow) {
 }
 
 export function VolumesPage() {
-  const byId = new Map(useProjectVolumes("/").map((volume) => [volume.id, volume]));
-  const inProject: Lookup = (row) => byId.get(row.name);
+  const byId = new Map(useVolumes("/").map((volume) => [volume.id, volume]));
+  const sets = useBackups("/");
+
+  function inProject(row: VolumeRow) {
+    const volume = byId.get(row.name);
+    return volume?.ofProject ? volume : undefined;
+  }
+
+  function backupsOf(row: VolumeRow) {
+    const volume = byId.get(row.name);
+    return volume && setOf(volume, sets);
+  }
 
   function pathOf(row: VolumeRow) {
     const volume = inProject(row);
@@ -82,7 +103,7 @@ export function VolumesPage() {
             label="Volumes"
             table="volumes"
             filter={filter}
-            columns={columnsOf(inProject)}
+            columns={columnsOf(inProject, backupsOf)}
             href={pathOf}
             empty={
               <Empty icon={HardDrive} title="No persistent volumes in this view">

@@ -1,1 +1,0 @@
-import{Bt as e,_t as n}from"./index-1Ow2J7HZ.js";import{t}from"./Journal-K9T3rfvt.js";var r=e();function i(){return r.jsx(n,{title:`Events`,command:`mezzo events`,children:r.jsx(t,{})})}export{i as default};
