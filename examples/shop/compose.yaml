@@ -75,6 +75,9 @@ services:
     # A limit alone keeps no room, and does not protect the database on a full machine.
     mem_reservation: 256m
     mem_limit: 256m
+    x-mezzo:
+      # A schedule such as "30 2 * * *". docs/apps/backups.md explains the storage that it needs.
+      backup: ${DB_BACKUP:-}
 
 volumes:
   data:

@@ -13,6 +13,7 @@ mod full_disks;
 mod imports;
 mod instances;
 mod metrics;
+mod moves;
 mod notifications;
 mod offers;
 mod pods;

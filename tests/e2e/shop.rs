@@ -23,6 +23,7 @@ mod steps {
     mod release;
     mod restarts;
     mod restore;
+    mod retirement;
     mod rollback;
 }
 

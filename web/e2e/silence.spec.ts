@@ -46,6 +46,7 @@ test("no screen is green while an agent is silent", async ({ page, user }) => {
   await test.step("an instance starts with a new volume, and its old volume is kept", async () => {
     await user.openScreen("Apps");
     await user.openRow("Apps", "db");
+    await expect(user.rows("Backups", "data[0]")).toContainText(/No schedule.*Never/);
     await user.activate(user.button("Replace"));
     await user.dialog.getByRole("combobox").selectOption("0");
     await expect(user.dialog).toContainText("/db loses the data in its volume 'data'");

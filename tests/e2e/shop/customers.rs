@@ -74,6 +74,13 @@ impl Customers {
         Ok(())
     }
 
+    /// Withdraws the confirmations since `mark`, because a restore has undone these orders.
+    pub(super) fn write_off_since(&self, Mark(start): Mark) {
+        for order in &mut self.orders.lock()[start..] {
+            order.error = Some(format!("order {} was placed after the backup", order.number));
+        }
+    }
+
     /// Returns the numbers of the confirmed orders.
     pub(super) fn confirmed(&self) -> Vec<u64> {
         let orders = self.orders.lock();

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, ensure};
-use mezzo_tests_harness::{HttpsSite, JoinedCluster, Machine, Visitors};
+use mezzo_tests_harness::{BackupTools, HttpsSite, JoinedCluster, Machine, Visitors};
 use serde_json::Value;
 
 use super::customers::{Customers, HOST};
@@ -34,7 +34,9 @@ impl Shop {
     /// Returns when all routers confirm orders.
     pub(super) fn open() -> Result<Self> {
         let images = Images::publish()?;
-        let mut machines = Machines::join(JoinedCluster::init(&[])?)?;
+        let mut cluster = JoinedCluster::init(&[])?;
+        BackupTools::install()?.supply(&mut cluster);
+        let mut machines = Machines::join(cluster)?;
         for agent in &machines.agents {
             images.registry.serve_to(agent)?;
         }
@@ -88,6 +90,14 @@ impl Shop {
     pub(super) fn task_ids(&self, app: &str) -> Result<BTreeSet<String>> {
         let rows = self.tasks(app)?;
         Ok(rows.iter().filter_map(|row| row["task_id"].as_str()).map(str::to_owned).collect())
+    }
+
+    /// Returns the position of the database's machine among the agents.
+    pub(super) fn agent_of_database(&self) -> Result<usize> {
+        let database = self.task_ids("db")?;
+        let runs_database =
+            |agent: &Machine| agent.inits().iter().any(|init| database.contains(&init.task));
+        self.machines.agents.iter().position(runs_database).context("no agent runs the database")
     }
 
     /// Returns the finding of the developer's `mezzo status` for `check` that has this `level`.

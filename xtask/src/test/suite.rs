@@ -170,7 +170,11 @@ impl Suite {
                 prebuilt::require_manager().context("install micromamba first")?;
                 host::prepare_to_test(&[DOCKER, COMPOSE])
             }
-            Suite::Alerts | Suite::Backups | Suite::Shop => {
+            Suite::Backups => {
+                prebuilt::require_manager().context("install micromamba first")?;
+                host::prepare_to_test(&[SQLITE])
+            }
+            Suite::Alerts | Suite::Shop => {
                 prebuilt::require_manager().context("install micromamba first")?;
                 host::prepare_to_test(&[])
             }

@@ -1,8 +1,8 @@
 //! Machines lose power. Orders can fail meanwhile, because a router never repeats a POST; a static
 //! page must not fail.
 
-use anyhow::{Context, Result, ensure};
-use mezzo_tests_harness::{Machine, retry};
+use anyhow::{Result, ensure};
+use mezzo_tests_harness::retry;
 
 use crate::shop::fixture::Shop;
 use crate::shop::run_step;
@@ -12,10 +12,7 @@ fn power_loss_of_agents_fails_no_page_and_loses_no_order() -> Result<()> {
     run_step(|shop| {
         let visitors = shop.start_visitors(shop.machines.routers())?;
         let database = shop.task_ids("db")?;
-        let runs_database =
-            |agent: &Machine| agent.inits().iter().any(|init| database.contains(&init.task));
-        let with_database = shop.machines.agents.iter().position(runs_database);
-        let with_database = with_database.context("no agent runs the database")?;
+        let with_database = shop.agent_of_database()?;
         let without_database = (with_database + 1) % shop.machines.agents.len();
 
         shop.machines.agents[without_database].power_off()?;
