@@ -351,6 +351,7 @@ impl Command {
             | Self::Doctor(_)
             | Self::Certs(_)
             | Self::HashSecret => false,
+            Self::Backup(arguments) => arguments.uses_context(),
             Self::Context(_) | Self::Login(_) | Self::Completion(_) | Self::Version => false,
             _ => true,
         }

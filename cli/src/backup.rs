@@ -6,6 +6,8 @@ mod flags;
 pub(crate) use self::flags::{StorageFlags, generate_password, read_secret_key};
 use crate::app::{StorageArguments, backup_storage};
 use crate::arguments::Global;
+#[cfg(feature = "daemons")]
+use crate::daemon::masters_backup::{self, MastersArguments};
 use crate::output::failure::Failure;
 
 #[derive(Debug, clap::Args)]
@@ -24,10 +26,22 @@ pub(crate) struct BackupArguments {
 enum BackupCommand {
     /// Set, show or remove the bucket for the backups of a role's volumes.
     Storage(Box<StorageArguments>),
+    /// Back up the masters' state to a bucket, from a master's machine.
+    #[cfg(feature = "daemons")]
+    Masters(Box<MastersArguments>),
+}
+
+impl BackupArguments {
+    /// Returns whether the command calls the cluster of the current context.
+    pub(crate) fn uses_context(&self) -> bool {
+        matches!(self.command, BackupCommand::Storage(_))
+    }
 }
 
 pub(crate) async fn backup(global: &Global, arguments: BackupArguments) -> Result<(), Failure> {
     match arguments.command {
         BackupCommand::Storage(arguments) => backup_storage(global, *arguments).await,
+        #[cfg(feature = "daemons")]
+        BackupCommand::Masters(arguments) => masters_backup::run(global, *arguments).await,
     }
 }

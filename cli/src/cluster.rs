@@ -42,7 +42,7 @@ use mezzo_enrollment::{Client, EnrollmentError};
 pub(crate) use self::login::{LoginArguments, login};
 pub(crate) use self::logins::{LoginsCommand, logins};
 #[cfg(feature = "daemons")]
-pub(crate) use self::machine::{DEFAULT_PATH, Daemon, SavedKeys, environment};
+pub(crate) use self::machine::{DEFAULT_PATH, Daemon, SavedKeys, environment, systemd};
 pub(crate) use self::users::{UsersCommand, users};
 pub(crate) use self::whoami::whoami;
 use crate::arguments::Global;

@@ -9,6 +9,7 @@
 //! | `signals`, `variables` | signal handling, and environment variables for flags |
 //! | `repair` | `mezzo master repair`, `mezzo agent repair` |
 //! | `registry` | `mezzo log`: inspection, backup and restore of the replicated log |
+//! | `masters_backup` | `mezzo backup masters`: such backups in a bucket |
 //! | `certs`, `secret` | `mezzo certs`, `mezzo hash-secret` |
 //! | `doctor` | `mezzo doctor`, the checks of this machine |
 
@@ -18,6 +19,7 @@ pub(crate) mod dev;
 mod dev_ports;
 pub(crate) mod doctor;
 pub(crate) mod master;
+pub(crate) mod masters_backup;
 pub(crate) mod registry;
 mod repair;
 mod rootless;

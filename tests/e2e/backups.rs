@@ -11,6 +11,7 @@ mod errors;
 mod fixture;
 mod kills;
 mod ledgers;
+mod masters;
 mod moves;
 mod restores;
 mod running_step;

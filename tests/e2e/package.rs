@@ -163,6 +163,7 @@ fn install_package(machine: &Machine) {
         assert_eq!(property(machine, unit, "UnitFileState"), "disabled");
     }
     assert_eq!(machine.run_ok(&["systemd-analyze", "verify", SHUTDOWN]), "");
+    assert_eq!(machine.run_ok(&["systemd-analyze", "verify", "mezzo-backup.timer"]), "");
 
     machine.run_ok(&["ldd", "/usr/bin/mezzo-backup", "/usr/lib/mezzo/libmezzo_jni.so"]);
 }

@@ -29,7 +29,7 @@ pub(super) mod reset;
 pub(super) mod reset_step;
 mod router;
 mod saved_keys;
-mod systemd;
+pub(crate) mod systemd;
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! `mezzo log`: inspects, verifies, backs up and restores a master's replicated log.
 
-mod backup;
+pub(super) mod backup;
 
 use std::path::PathBuf;
 

@@ -27,6 +27,8 @@ const BINARIES: &[(&str, &str)] = &[
 /// Files of the repository, and where they are installed.
 const FILES: &[(&str, &str)] = &[
     ("packaging/mezzo-agent.service", "usr/lib/systemd/system/mezzo-agent.service"),
+    ("packaging/mezzo-backup.service", "usr/lib/systemd/system/mezzo-backup.service"),
+    ("packaging/mezzo-backup.timer", "usr/lib/systemd/system/mezzo-backup.timer"),
     ("packaging/mezzo-marathon.service", "usr/lib/systemd/system/mezzo-marathon.service"),
     ("packaging/mezzo-master.service", "usr/lib/systemd/system/mezzo-master.service"),
     ("packaging/mezzo-router.service", "usr/lib/systemd/system/mezzo-router.service"),

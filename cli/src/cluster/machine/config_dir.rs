@@ -8,6 +8,7 @@
 //! | `acls.json` | the ACLs of all daemons |
 //! | `DAEMON.env` | a daemon's [`Settings`], one `NAME=value` per line |
 //! | `DAEMON/`, `admin/` | the key and certificate of a daemon, or of root's commands |
+//! | `masters-backup.json` | the keys and the password of `mezzo backup masters` |
 //! | `saved-keys-N/` | [`SavedKeys`] of an earlier cluster |
 
 use std::fs::{self, DirBuilder, Permissions, TryLockError};
@@ -29,6 +30,7 @@ use super::lock::Lock;
 use super::node::Node;
 use super::saved_keys::SavedKeys;
 use crate::daemon::certs::replaceable_message;
+use crate::daemon::masters_backup::SETTINGS_FILE;
 use crate::output::failure::{Failure, warn};
 
 /// The directory that the packaged systemd units read.
@@ -185,6 +187,7 @@ impl ConfigDir {
 
         remove(&self.router_socket_path())?;
         remove(&self.acls_path())?;
+        remove(&self.backup_settings_path())?;
         remove(&self.path.join(INHERITED))?;
         remove(&self.path.join(RECORD))
     }
@@ -192,7 +195,7 @@ impl ConfigDir {
     /// Copies the keys of `node` and the ACLs, which `mezzo cluster init` needs to continue the
     /// cluster.
     pub(super) fn save_keys(&self, node: &Node) -> Result<SavedKeys, Failure> {
-        let mut sources = vec![self.acls_path()];
+        let mut sources = vec![self.acls_path(), self.backup_settings_path()];
         sources.extend(node.holders().map(|holder| self.identity(holder).path().to_owned()));
         SavedKeys::create(&self.path, &sources)
             .map_err(|error| file_failure("save the keys in", &self.path, &error))
@@ -248,6 +251,10 @@ impl ConfigDir {
 
     pub(super) fn acls_path(&self) -> PathBuf {
         self.path.join("acls.json")
+    }
+
+    pub(super) fn backup_settings_path(&self) -> PathBuf {
+        self.path.join(SETTINGS_FILE)
     }
 
     /// Writes the ACLs, unless the operator has a file.

@@ -120,6 +120,12 @@ impl Reset {
         }
 
         print_text(&format!("  - deletes the keys, ACLs and generated settings in {path}\n"))?;
+        if self.config.backup_settings_path().exists() {
+            print_text(
+                "  - ends this machine's backups of the masters' state, and deletes its copy of \
+                 their password\n",
+            )?;
+        }
         if node.is_master {
             let condition = if self.is_last_master() {
                 ""

@@ -11,7 +11,7 @@ use super::environment;
 use crate::output::failure::{Failure, note};
 
 /// Checks that this process can start the units, and that they read `config_dir`.
-pub(super) fn check_available(config_dir: &Path) -> Result<(), Failure> {
+pub(crate) fn check_available(config_dir: &Path) -> Result<(), Failure> {
     // sd_booted(3) uses the same test.
     if !Path::new("/run/systemd/system").is_dir() {
         return Err(Failure::new(
@@ -106,7 +106,8 @@ fn property(daemon: Daemon, name: &str) -> Result<String, Failure> {
     systemctl(&["show", "--value", "--property", name, &unit(daemon)])
 }
 
-fn systemctl(arguments: &[&str]) -> Result<String, Failure> {
+/// Runs `systemctl`, and returns its output.
+pub(crate) fn systemctl(arguments: &[&str]) -> Result<String, Failure> {
     let output = Command::new("systemctl").args(arguments).output();
     let output = output.map_err(|error| Failure::from_error("could not run systemctl", &error))?;
     if !output.status.success() {

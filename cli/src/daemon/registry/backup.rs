@@ -45,19 +45,35 @@ fn write_failure(path: &Path, error: &std::io::Error) -> Failure {
     Failure::from_error(format!("could not write {}", path.display()), error)
 }
 
-pub(super) async fn from_leader(global: &Global, path: &Path) -> Result<(), Failure> {
+/// Writes the state of the running leader to `path`.
+pub(crate) async fn fetch(global: &Global, path: &Path) -> Result<BackupHeader, Failure> {
     let mut chunks = global.connect().await?.backup().await?;
     let mut file = TemporaryFile::create(path)?;
     while let Some(chunk) = chunks.next().await? {
         file.out.write_all(&chunk).map_err(|error| write_failure(&file.temporary, &error))?;
     }
-    report_written(path, &file.finish()?)
+    file.finish()
+}
+
+/// Lets `write` fill a backup file, which appears at `path` only if it is complete.
+pub(crate) fn write_verified(
+    path: &Path,
+    write: impl FnOnce(&mut BufWriter<Draft>) -> Result<(), Failure>,
+) -> Result<BackupHeader, Failure> {
+    let mut file = TemporaryFile::create(path)?;
+    write(&mut file.out)?;
+    file.finish()
+}
+
+pub(super) async fn from_leader(global: &Global, path: &Path) -> Result<(), Failure> {
+    report_written(path, &fetch(global, path).await?)
 }
 
 pub(super) fn from_work_dir(work_dir: &Path, path: &Path) -> Result<(), Failure> {
-    let mut file = TemporaryFile::create(path)?;
-    mezzo_master::back_up(work_dir, &mut file.out).map_err(|error| Failure::of(&error))?;
-    report_written(path, &file.finish()?)
+    let header = write_verified(path, |file| {
+        mezzo_master::back_up(work_dir, file).map(drop).map_err(|error| Failure::of(&error))
+    })?;
+    report_written(path, &header)
 }
 
 fn report_written(path: &Path, header: &BackupHeader) -> Result<(), Failure> {

@@ -1,0 +1,314 @@
+//! `mezzo backup masters`: sends the masters' state to a bucket.
+//!
+//! The state lets its holder pose as a master. It therefore passes through no task, and the
+//! storage's keys stay in a file of root on this machine.
+//!
+//! - `settings`: that file
+//! - `archive`: the snapshots in the bucket
+//! - `timer`: the systemd timer that calls `run`
+
+mod archive;
+mod settings;
+mod timer;
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use hyper::Method;
+use mezzo_access::SchedulerKind;
+use mezzo_apps_model::Seconds;
+use mezzo_apps_model::masters_backup::{Attempt, PATH};
+use mezzo_backups::{Keep, Storage};
+use mezzo_enrollment::Directory;
+use mezzo_restic::Source;
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use self::archive::Archive;
+pub(crate) use self::settings::SETTINGS_FILE;
+use self::settings::Settings;
+use crate::arguments::values::positive_duration;
+use crate::arguments::{DEFAULT_MASTER, Global};
+use crate::backup::{StorageFlags, generate_password, read_secret_key};
+use crate::client::context::renew_certificate;
+use crate::client::scheduler::Client;
+use crate::cluster::DEFAULT_PATH;
+use crate::daemon::registry::backup::fetch;
+use crate::output::failure::{Failure, note, warn};
+use crate::output::findings::in_time;
+use crate::output::{self, Row, print_text};
+
+/// Lets two runs of the hourly timer fail.
+const DEFAULT_MAX_AGE: Duration = Duration::from_hours(3);
+/// The plain count keeps the next run from replacing a manual backup of the same hour.
+const DEFAULT_KEEP: &str = "24,24h,7d,4w";
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Run these commands as root on a master. They ignore contexts.
+
+Examples:
+  mezzo backup masters storage set s3://bucket/masters --endpoint URL --access-key ID < secret-key.txt
+  mezzo backup masters ls
+  mezzo backup masters download state.backup")]
+pub(crate) struct MastersArguments {
+    #[command(subcommand)]
+    command: MastersCommand,
+
+    /// Directory with this machine's keys and settings.
+    #[arg(long, value_name = "DIR", global = true)]
+    #[arg(env = "MEZZO_CONFIG_DIR", default_value = DEFAULT_PATH)]
+    config_dir: PathBuf,
+
+    /// Directory for restic and for temporary files.
+    #[arg(long, value_name = "DIR", global = true)]
+    #[arg(env = "MEZZO_BACKUP_CACHE_DIR", default_value = "/var/cache/mezzo-backup")]
+    cache_dir: PathBuf,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum MastersCommand {
+    /// Set, show or remove the bucket for the masters' state.
+    #[command(subcommand)]
+    Storage(StorageCommand),
+    /// Back up the masters' state now, and remove expired snapshots.
+    Run,
+    /// List the snapshots.
+    #[command(alias = "list")]
+    Ls,
+    /// Write a snapshot to a file for `mezzo log restore`.
+    Download {
+        /// Backup file to write. An existing file is replaced.
+        file: PathBuf,
+
+        /// ID of the snapshot, as `ls` shows it [default: the latest]
+        #[arg(long, value_name = "ID")]
+        snapshot: Option<String>,
+    },
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum StorageCommand {
+    /// Test a bucket, and start this machine's hourly backups to it.
+    ///
+    /// Use keys that only administrators hold. The first command prints the password that encrypts
+    /// the backups. Keep it outside the cluster. Later commands never replace the password.
+    Set(Box<SetArguments>),
+    /// Show the storage. The secret key and the password are never shown.
+    Show,
+    /// End this machine's backups, and delete its copy of the password. The backups stay in the
+    /// bucket.
+    #[command(alias = "remove", alias = "delete")]
+    Rm,
+}
+
+#[derive(Debug, clap::Args)]
+struct SetArguments {
+    #[command(flatten)]
+    storage: StorageFlags,
+
+    /// Snapshots to keep: a number of the latest, and one for each recent hour, day or week
+    /// [default: the current setting, or else 24,24h,7d,4w]
+    #[arg(long, value_name = "LIST")]
+    keep: Option<Keep>,
+
+    /// Age of the last good backup at which `mezzo status` fails [default: the current setting, or
+    /// else 3h]
+    #[arg(long, value_name = "TIME", value_parser = positive_duration)]
+    max_age: Option<Duration>,
+
+    /// URL or path of restic's package, or path of the program [default: the current setting, or
+    /// else download the package from conda-forge]
+    #[arg(long, value_name = "URL|FILE", env = "MEZZO_RESTIC", hide_env_values = true)]
+    restic: Option<Source>,
+}
+
+/// The settings without their secrets.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct StorageRow {
+    storage: Storage,
+    keep: Keep,
+    max_age_seconds: Seconds,
+}
+
+impl Row for StorageRow {
+    const HEADINGS: &'static [&'static str] =
+        &["STORAGE", "ENDPOINT", "ACCESS KEY", "KEEP", "MAX AGE"];
+
+    fn cells(&self) -> Vec<String> {
+        vec![
+            self.storage.to_string(),
+            self.storage.endpoint_or_default().to_owned(),
+            self.storage.access_key.clone(),
+            self.keep.to_string(),
+            mezzo_types::format_duration(self.max_age_seconds.0),
+        ]
+    }
+}
+
+pub(crate) async fn run(global: &Global, arguments: MastersArguments) -> Result<(), Failure> {
+    let MastersArguments { command, config_dir, cache_dir } = arguments;
+    let machine = Machine { global: as_administrator(global, &config_dir), config_dir, cache_dir };
+
+    match command {
+        MastersCommand::Storage(StorageCommand::Set(flags)) => machine.set_storage(*flags).await,
+        MastersCommand::Storage(StorageCommand::Show) => {
+            let Settings { storage, keep, max_age_seconds, .. } = machine.settings()?;
+            output::print(global.output, &[StorageRow { storage, keep, max_age_seconds }])
+        }
+        MastersCommand::Storage(StorageCommand::Rm) => machine.remove_storage().await,
+        MastersCommand::Run => machine.back_up_and_report().await,
+        MastersCommand::Ls => output::print(global.output, &machine.archive().await?.list()?),
+        MastersCommand::Download { file, snapshot } => {
+            machine.archive().await?.download(snapshot.as_deref(), &file)
+        }
+    }
+}
+
+/// Uses root's certificate from `mezzo cluster init` or `join`, unless the flags name the masters.
+/// A context would not do, because root may select another cluster at any time.
+fn as_administrator(global: &Global, config_dir: &Path) -> Global {
+    let mut global = global.clone();
+    let admin = Directory::new(config_dir.join("admin"));
+    if admin.is_enrolled() && global.master == DEFAULT_MASTER {
+        global.master = Directory::new(config_dir.join("master")).master_flag();
+        global.identity = admin.identity_flags();
+    }
+    global
+}
+
+/// This machine's directories, and its connection to the cluster.
+struct Machine {
+    global: Global,
+    config_dir: PathBuf,
+    cache_dir: PathBuf,
+}
+
+impl Machine {
+    fn settings(&self) -> Result<Settings, Failure> {
+        Settings::read(&self.config_dir)?.ok_or_else(|| {
+            Failure::new("this machine has no storage for the masters' state")
+                .hint("run `mezzo backup masters storage set`")
+        })
+    }
+
+    async fn archive(&self) -> Result<Archive, Failure> {
+        Archive::open(&self.settings()?, &self.cache_dir).await
+    }
+
+    /// Needs no running master, so that it also works on the machine for a restore.
+    async fn set_storage(&self, flags: SetArguments) -> Result<(), Failure> {
+        let storage = flags.storage.storage()?;
+        let current = Settings::read(&self.config_dir)?;
+        let current = current.as_ref();
+        let known_password = choose_password(flags.storage.password()?, current)?;
+        let is_generated = known_password.is_none();
+
+        let keep = match flags.keep.or(current.map(|current| current.keep)) {
+            Some(keep) => keep,
+            None => DEFAULT_KEEP.parse::<Keep>().map_err(|error| Failure::of(&error))?,
+        };
+        let max_age = flags.max_age.or(current.map(|current| current.max_age_seconds.0));
+        let restic = flags.restic.map(|source| source.to_string());
+        let settings = Settings {
+            storage,
+            secret_key: read_secret_key().await?,
+            password: known_password.unwrap_or_else(generate_password),
+            keep,
+            max_age_seconds: Seconds(max_age.unwrap_or(DEFAULT_MAX_AGE)),
+            restic: restic.or_else(|| current?.restic.clone()),
+        };
+
+        let archive = Archive::open(&settings, &self.cache_dir).await?;
+        // The test creates the repository, even if it fails later, so the password comes first.
+        if is_generated {
+            print_text(&format!("{}\n", settings.password))?;
+        }
+        archive.test()?;
+        settings.write(&self.config_dir)?;
+
+        note(&format!("the masters' state now goes to {}", settings.storage));
+        if is_generated {
+            warn("keep the printed password outside the cluster; the backups need it");
+        }
+        note(&format!(
+            "the backups lack the CA's key; also keep a copy of {} outside the cluster",
+            self.config_dir.display()
+        ));
+        timer::start(&self.config_dir)
+    }
+
+    async fn remove_storage(&self) -> Result<(), Failure> {
+        let storage = self.settings()?.storage;
+        timer::stop(&self.config_dir)?;
+        Settings::remove(&self.config_dir)?;
+        self.tell_scheduler(Method::DELETE, None).await;
+        print_text(&format!(
+            "ended this machine's backups; the earlier backups stay in {storage}\n"
+        ))
+    }
+
+    async fn back_up_and_report(&self) -> Result<(), Failure> {
+        let settings = self.settings()?;
+        renew_certificate(&self.global).await;
+        let outcome = self.back_up(&settings).await;
+
+        let attempt = match &outcome {
+            Ok(cleanup_failure) => Attempt::Succeeded {
+                max_age: settings.max_age_seconds,
+                warning: cleanup_failure.as_ref().map(Failure::without_hint),
+            },
+            Err(failure) => Attempt::Failed { reason: failure.without_hint() },
+        };
+        self.tell_scheduler(Method::POST, Some(json!(attempt))).await;
+
+        if let Some(failure) = outcome? {
+            warn(&failure.without_hint());
+        }
+        Ok(())
+    }
+
+    /// Returns the failure of the cleanup, which leaves the new backup usable.
+    async fn back_up(&self, settings: &Settings) -> Result<Option<Failure>, Failure> {
+        let archive = Archive::open(settings, &self.cache_dir).await?;
+        let file = archive.scratch_path();
+        let header = fetch(&self.global, &file).await?;
+        let id = archive.upload(&file, &header.cluster_id)?;
+
+        print_text(&format!(
+            "stored the snapshot {id} in {}: cluster {} up to log entry {}\n",
+            settings.storage, header.cluster_id, header.index
+        ))?;
+        Ok(archive.remove_expired(&header.cluster_id, settings.keep).err())
+    }
+
+    /// A failure is only a warning, because a cluster need not have an app scheduler.
+    async fn tell_scheduler(&self, method: Method, body: Option<Value>) {
+        let request = async {
+            let client = Client::new(&self.global, SchedulerKind::APPS, None).await?;
+            Ok(client.call::<()>(method, PATH, body).await?)
+        };
+        if let Err(failure) = in_time("the app scheduler", request).await {
+            let reason = failure.without_hint();
+            warn(&format!("`mezzo status` and the alerts do not learn of this command: {reason}"));
+        }
+    }
+}
+
+/// Returns `None` if a new password is needed. Refuses to replace the current password.
+fn choose_password(
+    given: Option<String>,
+    current: Option<&Settings>,
+) -> Result<Option<String>, Failure> {
+    match (given, current) {
+        (Some(given), Some(current)) if given != current.password => {
+            Err(Failure::new("the backups of the masters' state have another password").hint(
+                "leave out --password-file; to give up that password, first run `mezzo backup \
+                 masters storage rm`",
+            ))
+        }
+        (_, Some(current)) => Ok(Some(current.password.clone())),
+        (given, None) => Ok(given),
+    }
+}
