@@ -288,6 +288,10 @@ impl StartFlags {
         node: &Node,
         announce: impl Future<Output = Result<(), Failure>>,
     ) -> Result<(), Failure> {
+        if node.is_master {
+            admin::restore_context(config);
+        }
+
         if !self.foreground {
             config.use_systemd()?;
             start_daemons(config, node, async |daemon| systemd::start(config, daemon)).await?;

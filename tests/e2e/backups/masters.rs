@@ -69,6 +69,7 @@ fn state_reaches_the_bucket_and_returns_with_only_the_password_and_the_keys() ->
     // All masters lose their state, and a machine outside the cluster fetches it.
     master.stop()?;
     fs::remove_dir_all(master.master_work_dir())?;
+    fs::remove_file(master.directory().join("contexts.yaml"))?;
     assert_contains(&format!("{:#}", spare.script(&set).unwrap_err()), "password does not open");
     fs::write(spare.directory().join("password"), password)?;
     spare

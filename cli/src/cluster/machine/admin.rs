@@ -11,7 +11,7 @@ use super::node::Node;
 use crate::client::context::{Context, ContextName, ContextsFile};
 use crate::cluster::login;
 use crate::cluster::tokens::command_for;
-use crate::output::failure::Failure;
+use crate::output::failure::{Failure, warn};
 use crate::output::print_text;
 use crate::output::quantity::age;
 
@@ -29,6 +29,17 @@ pub(super) fn save_context(config: &ConfigDir) -> Result<(), Failure> {
     };
     let name = NAME.parse::<ContextName>().map_err(|error| Failure::of(&error))?;
     login::save_context(&ContextsFile::locate()?, &name, context)
+}
+
+/// Saves the context again for a user without any, such as root on a machine that was rebuilt from
+/// a copy of `/etc/mezzo`. A failure must not keep the daemons from starting.
+pub(super) fn restore_context(config: &ConfigDir) {
+    let stored = ContextsFile::locate().and_then(|file| file.read());
+    if stored.is_ok_and(|stored| stored.contexts.is_empty())
+        && let Err(failure) = save_context(config)
+    {
+        warn(&failure.without_hint());
+    }
 }
 
 /// Removes the calling user's contexts that use this machine's key.
