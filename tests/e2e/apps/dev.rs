@@ -25,7 +25,7 @@ impl Dev {
         Dev::spawn(command.arg(directory))
     }
 
-    pub(super) fn spawn(command: &mut Command) -> Dev {
+    pub fn spawn(command: &mut Command) -> Dev {
         command.env("MEZZO_IMAGE_DISK_HEADROOM", "0").stdout(Stdio::piped());
         let mut dev = Dev(command.spawn().expect("the process should start"));
         assert!(

@@ -1,39 +1,56 @@
 //! The README's commands for the shop, on `mezzo dev`.
 
+use std::fs;
+use std::net::Ipv4Addr;
+use std::os::unix::fs::symlink;
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use mezzo_tests_harness::{binary, output};
+use mezzo_tests_harness::{BackupTools, S3Server, binary, output};
 
 use super::images::Images;
-use crate::apps::dev::Dev;
+use crate::apps::dev::{Dev, mezzo};
 use crate::images::succeeded;
 
 const README: &str = include_str!("../../../README.md");
+const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples");
+const COUNT_ORDERS: &str =
+    "mezzo exec /shop/db -- psql -U postgres -Atc 'select count(*) from orders'";
 
 #[test]
-fn commands_store_an_order() -> Result<()> {
+fn commands_store_an_order_and_restore_it() -> Result<()> {
     let (_, rest) = README.split_once("## Run a shop").context("the README has no shop")?;
     let section = rest.lines().take_while(|line| !line.starts_with('#'));
     let commands = section.filter_map(|line| line.strip_prefix("    "));
-    let images = Images::publish()?;
-    let directory = tempfile::tempdir()?;
-    let _dev = Dev::start(&directory.path().join("dev"));
 
-    let mut transcript = String::new();
-    for command in commands {
+    let images = Images::publish()?;
+    let tools = BackupTools::install()?;
+    let s3 = S3Server::start(&tools, Ipv4Addr::LOCALHOST)?;
+    let storage = format!("--endpoint {} --access-key {}", s3.endpoint(), S3Server::ACCESS_KEY);
+
+    let directory = tempfile::tempdir()?;
+    symlink(EXAMPLES, directory.path().join("examples"))?;
+    fs::write(directory.path().join("secret-key.txt"), S3Server::SECRET_KEY)?;
+    let mut dev = mezzo(&["dev", "--resources=cpus:8;mem:4096;disk:4096", "--data-dir"]);
+    dev.arg(directory.path().join("dev")).env("MEZZO_RESTIC", tools.restic_package());
+    let _dev = Dev::spawn(&mut dev);
+
+    let run = |command: &str| -> Result<String> {
+        let command = command.replace("--endpoint URL --access-key ID", &storage);
         let mut shell = Command::new("bash");
         shell.arg("-c").arg(format!(r#"mezzo() {{ "$0" "$@"; }}; {command}"#));
-        shell.arg(binary("mezzo")?);
-        shell.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."));
+        shell.arg(binary("mezzo")?).current_dir(&directory);
         shell.env("DB_IMAGE", &images.database);
         shell.env("CLIENT_IMAGE", &images.web);
         shell.env("WEB_IMAGE", &images.web);
         shell.env("no_proxy", "*");
-        transcript.push_str(&succeeded(&output(&mut shell)?));
-    }
+        Ok(succeeded(&output(&mut shell)?))
+    };
 
-    assert!(transcript.contains("confirmed 42"), "{transcript}");
-    assert!(transcript.ends_with("(1 row)"), "{transcript}");
+    let transcript = commands.map(run).collect::<Result<String>>()?;
+    for expected in ["confirmed 42", "(1 row)", "restored data of /shop"] {
+        assert!(transcript.contains(expected), "{transcript}");
+    }
+    assert_eq!(run(COUNT_ORDERS)?, "1");
     Ok(())
 }
