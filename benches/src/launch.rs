@@ -50,6 +50,8 @@ pub struct Sizes {
     pub recoveries: usize,
     /// Duration of the fixed-rate measurements and of the idle agent's measurement, in seconds.
     pub seconds: u32,
+    /// Size of the data that the benchmark `backups` backs up, in MiB.
+    pub backup_mib: u64,
 }
 
 impl Sizes {
@@ -64,6 +66,7 @@ impl Sizes {
         concurrent_tasks: 1000,
         recoveries: 5,
         seconds: 20,
+        backup_mib: 2048,
     };
 
     /// Small sizes, to check quickly whether a change helped.
@@ -77,6 +80,7 @@ impl Sizes {
         concurrent_tasks: 100,
         recoveries: 2,
         seconds: 3,
+        backup_mib: 128,
     };
 }
 

@@ -8,6 +8,7 @@
 //! - `allocator`: the cost of allocation.
 //! - `api`: a master under load.
 //! - `apps`: the app scheduler.
+//! - `backups`: the downtime and the upload of a backup, against tar and rclone.
 //! - `control_plane`: the CPU time of master and scheduler per task, against Kubernetes.
 //! - `default_app`: an app with an image on a secure cluster, against Nomad and Docker Swarm.
 //! - `launch`: the latency and cost of tasks.
@@ -40,6 +41,7 @@ mod administrator;
 mod allocator;
 mod api;
 mod apps;
+mod backups;
 mod baseline;
 mod conditions;
 mod control_plane;
@@ -81,7 +83,7 @@ use self::scheduling::lending;
 type Bench = fn(&Sizes, &mut dyn FnMut(Measurement)) -> Result<()>;
 
 /// All benchmarks. The argument `api` selects every name that starts with `api/`.
-const BENCHES: [(&str, Bench); 59] = [
+const BENCHES: [(&str, Bench); 60] = [
     ("allocator", allocator::run),
     ("api/state", api::state),
     ("api/watchers", api::watchers),
@@ -97,6 +99,7 @@ const BENCHES: [(&str, Bench); 59] = [
     ("apps/wake", apps::wake::run),
     ("apps/notify", apps::notify::run),
     ("apps/volume", apps::volume::run),
+    ("backups", backups::run),
     ("control-plane", control_plane::run),
     ("default-app", default_app::run),
     ("disks", disks::run),
@@ -145,6 +148,8 @@ const BENCHES: [(&str, Bench); 59] = [
 
 /// The flag that selects smaller sizes and fewer rounds.
 const QUICK: &str = "--quick";
+/// The flag that sets [`Sizes::backup_mib`], followed by a number.
+const BACKUP_MIB: &str = "--backup-mib=";
 
 /// The same memory allocator as the daemons use.
 #[global_allocator]
@@ -194,10 +199,14 @@ fn compare(other: &Path, names: &[String]) -> Result<()> {
 
 fn run(arguments: &[String]) -> Result<()> {
     let (flags, names): (Vec<_>, Vec<_>) = arguments.iter().partition(|word| word.starts_with('-'));
-    if let Some(unknown) = flags.iter().find(|flag| **flag != QUICK) {
-        bail!("unknown flag `{unknown}`; the only flag is {QUICK}");
+    let mut sizes =
+        if flags.iter().any(|flag| *flag == QUICK) { Sizes::QUICK } else { Sizes::FULL };
+    for flag in flags.into_iter().filter(|flag| *flag != QUICK) {
+        match flag.strip_prefix(BACKUP_MIB).map(str::parse::<u64>) {
+            Some(Ok(size @ 1..)) => sizes.backup_mib = size,
+            _ => bail!("invalid flag `{flag}`; the flags are {QUICK} and {BACKUP_MIB}NUMBER"),
+        }
     }
-    let sizes = if flags.is_empty() { Sizes::FULL } else { Sizes::QUICK };
 
     let known_names = BENCHES.map(|(name, _)| name);
     let selects = |argument: &str, name: &str| {

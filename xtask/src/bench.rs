@@ -13,7 +13,7 @@ use anyhow::{Context, Result, bail};
 use serde_json::Value;
 
 use crate::packages::{
-    ALERTING, BENCHMARKS, BROWSER, CLIENTS, DOCKER, EXAMPLES, IMAGES, LIBMESOS, PODMAN,
+    ALERTING, ARCHIVING, BENCHMARKS, BROWSER, CLIENTS, DOCKER, EXAMPLES, IMAGES, LIBMESOS, PODMAN,
 };
 use crate::{cargo, host, provenance, web};
 
@@ -50,6 +50,10 @@ pub struct Options {
     /// `router`
     #[arg(long, value_name = "PROGRAM", conflicts_with = "quick")]
     against: Option<PathBuf>,
+    /// Size of the data in the benchmark `backups`, in MiB; the results are only printed [default:
+    /// 2048]
+    #[arg(long, value_name = "NUMBER", conflicts_with = "against")]
+    backup_mib: Option<u64>,
     /// Also write the results to this file as JSON Lines
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
@@ -58,7 +62,7 @@ pub struct Options {
 /// # Errors
 /// When building or a bench fails, or a result cannot be read or written.
 pub fn run(options: &Options) -> Result<()> {
-    let Options { names, quick, release, against, json } = options;
+    let Options { names, quick, release, against, backup_mib, json } = options;
     let runs = |bench: &str| {
         against.is_none() && (names.is_empty() || names.iter().any(|name| name == bench))
     };
@@ -67,6 +71,9 @@ pub fn run(options: &Options) -> Result<()> {
     }
     if runs("apps") || runs("apps/notify") {
         host::prepare(&[ALERTING])?;
+    }
+    if runs("backups") {
+        host::prepare(&[ARCHIVING])?;
     }
     if runs("web") {
         host::prepare_to_test(&[PODMAN, LIBMESOS, BENCHMARKS, CLIENTS, BROWSER])?;
@@ -100,6 +107,7 @@ pub fn run(options: &Options) -> Result<()> {
         Some(other) => benches.arg("against").arg(std::path::absolute(other)?).args(names),
         None => benches.args(quick.then_some("--quick")).args(names),
     };
+    benches.args(backup_mib.map(|size| format!("--backup-mib={size}")));
     benches.env("MEZZO_BENCH_PROFILE", profile).stdout(Stdio::piped());
 
     let program_path = program.display();
@@ -123,7 +131,7 @@ pub fn run(options: &Options) -> Result<()> {
     if let Some(file) = json {
         write(file, &json_lines(&results))?;
     }
-    if !quick && against.is_none() {
+    if !quick && against.is_none() && backup_mib.is_none() {
         store_results(results)?;
     }
     if !status.success() {

@@ -225,6 +225,9 @@ pub const ALERTING: &[Package] = &[
     program("prometheus-alertmanager", "prometheus-alertmanager", "sends the alerts of Prometheus"),
 ];
 
+/// Packages for the benchmark `backups`.
+pub const ARCHIVING: &[Package] = &[program("rclone", "rclone", "is the baseline of backups")];
+
 pub const DOCKER: &[Package] = &[program("docker.io", "dockerd", "runs containers for comparison")];
 
 pub const SQLITE: &[Package] = &[program("sqlite3", "sqlite3", "writes databases into volumes")];
