@@ -29,6 +29,9 @@ use crate::offer::Offer;
 use crate::store::encode;
 use crate::{Error, VolumeId};
 
+/// Size of a set below which a loss causes no warning, because a few files decide that size.
+const LOSS_BYTES_MIN: u64 = 1 << 20;
+
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) enum Purpose {
     Backup(BackupSettings),
@@ -454,7 +457,12 @@ impl SetWork {
     }
 
     fn record_backup(&mut self, backup: Backup, cx: &mut Context) {
-        for id in self.source.iter().flat_map(|source| &source.ids) {
+        let ids = self.source.as_ref().map_or(&[][..], |source| &source.ids[..]);
+        let earlier = ids.iter().filter_map(|id| cx.histories.get(id).last_backup);
+        let loss = earlier.max_by_key(|old| old.bytes).and_then(|old| loss_warning(&old, &backup));
+        let backup = Backup { warning: loss.or(backup.warning), ..backup };
+
+        for id in ids {
             cx.histories.edit(id, &mut cx.store, |history| {
                 history.last_backup = Some(backup.clone());
                 history.last_failure = None;
@@ -562,6 +570,17 @@ impl SetWork {
     pub fn paths(&self) -> Vec<String> {
         self.volumes.iter().map(Volume::path).collect()
     }
+}
+
+/// Warns if a set has lost most of its data between two backups.
+fn loss_warning(earlier: &Backup, latest: &Backup) -> Option<String> {
+    if earlier.bytes < LOSS_BYTES_MIN || latest.bytes >= earlier.bytes / 10 {
+        return None;
+    }
+    Some(format!(
+        "the data has shrunk to less than a tenth; if that is a loss, restore the snapshot {}",
+        earlier.id
+    ))
 }
 
 /// Returns the agents to which a set may move.
