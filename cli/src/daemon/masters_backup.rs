@@ -89,7 +89,7 @@ enum MastersCommand {
 
 #[derive(Debug, clap::Subcommand)]
 enum StorageCommand {
-    /// Test a bucket, and start this machine's hourly backups to it.
+    /// Test a bucket, make the first backup, and start this machine's hourly backups.
     ///
     /// Use keys that only administrators hold. The first command prints the password that encrypts
     /// the backups. Keep it outside the cluster. Later commands never replace the password.
@@ -197,7 +197,7 @@ impl Machine {
         Archive::open(&self.settings()?, &self.cache_dir).await
     }
 
-    /// Needs no running master, so that it also works on the machine for a restore.
+    /// Needs no running master if the bucket has backups, so that it also works for a restore.
     async fn set_storage(&self, flags: SetArguments) -> Result<(), Failure> {
         let storage = flags.storage.storage()?;
         let current = Settings::read(&self.config_dir)?;
@@ -236,7 +236,21 @@ impl Machine {
             "the backups lack the CA's key; also keep a copy of {} outside the cluster",
             self.config_dir.display()
         ));
-        timer::start(&self.config_dir)
+        timer::start(&self.config_dir)?;
+
+        // Until the scheduler has heard of a backup, it cannot report that backups are overdue.
+        if !archive.list()?.is_empty() {
+            return Ok(());
+        }
+
+        // The backup would wait for this archive's lock.
+        drop(archive);
+        self.back_up_and_report().await.map_err(|failure| {
+            failure.hint(
+                "the storage is set, but has no backup; run `mezzo backup masters run` as root on \
+                 a master with these settings",
+            )
+        })
     }
 
     async fn remove_storage(&self) -> Result<(), Failure> {
@@ -276,10 +290,10 @@ impl Machine {
         let header = fetch(&self.global, &file).await?;
         let id = archive.upload(&file, &header.cluster_id)?;
 
-        print_text(&format!(
-            "stored the snapshot {id} in {}: cluster {} up to log entry {}\n",
+        note(&format!(
+            "stored the snapshot {id} in {}: cluster {} up to log entry {}",
             settings.storage, header.cluster_id, header.index
-        ))?;
+        ));
         Ok(archive.remove_expired(&header.cluster_id, settings.keep).err())
     }
 

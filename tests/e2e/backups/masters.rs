@@ -47,6 +47,7 @@ fn state_reaches_the_bucket_and_returns_with_only_the_password_and_the_keys() ->
 
     master.run(&["app", "create", "kept", "--instances=0", "--", "true"])?;
     let password = master.script(&set)?;
+    assert_contains(&verdict(master)?, "ok the masters' state is backed up");
     let settings = master.config_dir().join("masters-backup.json");
     assert_eq!(settings.metadata()?.mode() & 0o777, 0o600);
     assert_eq!(master.script(&set)?, "", "a second command should keep the password");

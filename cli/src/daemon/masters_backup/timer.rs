@@ -15,7 +15,7 @@ pub(super) fn start(config_dir: &Path) -> Result<(), Failure> {
     }
 
     systemd::systemctl(&["enable", "--now", TIMER])?;
-    note(&format!("started {TIMER}; `mezzo backup masters run` makes a backup at once"));
+    note(&format!("started {TIMER}"));
     Ok(())
 }
 
