@@ -1,6 +1,6 @@
 //! `mezzo app restore`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use hyper::Method;
 use mezzo_apps_model::api::PREFIX;
@@ -116,7 +116,8 @@ pub(super) async fn run(client: &Client, arguments: RestoreArguments) -> Result<
         return Ok(());
     }
 
-    let undo_commands = undo_commands(client, &sets).await?;
+    // The advice needs further permissions, whose lack must not prevent the restore.
+    let undo_commands = undo_commands(client, &sets).await.unwrap_or_default();
     operations::finish(client, restores.start().await?, &wait).await?;
     for command in undo_commands {
         note(&format!("the former data is kept, and `{command}` returns to it"));
@@ -135,12 +136,16 @@ fn overrule(verdict: Result<(), Failure>, force: bool) -> Result<(), Failure> {
     }
 }
 
-/// Returns the commands that return to the current volumes. Only a project's volumes can return.
+/// Returns the commands that return to the current volumes. Only a project's volumes can return,
+/// and only if their agent still exists.
 async fn undo_commands(client: &Client, sets: &[DataSet]) -> Result<Vec<String>, Failure> {
+    let agents = client.global.connect().await?.agents().await?.agents;
+    let hosts = BTreeSet::from_iter(agents.into_iter().map(|agent| agent.agent_info.hostname));
+
     let mut commands = Vec::new();
     for set in sets {
         let mut current = volumes::of_project(client, &set.owner).await?;
-        current.retain(|volume| set.contains(volume));
+        current.retain(|volume| set.contains(volume) && hosts.contains(&volume.host));
 
         let ids = Vec::from_iter(current.into_iter().map(|volume| volume.short_id));
         if !ids.is_empty() {
