@@ -7,7 +7,9 @@ use mezzo_apps_model::backup::{
     Backup, DataSet, FailedBackup, Operation, OperationKind, Phase, RoleStorage,
 };
 use mezzo_apps_model::{App, BackupMode, ConfigFile, Seconds, Timestamp};
-use mezzo_backups::{Action, Keep, Kind, Origin, Pass, Repository, SnapshotId, Volume};
+use mezzo_backups::{
+    Action, Keep, Kind, Origin, Pass, Repository, SHRINK_FACTOR_MAX, SnapshotId, Volume,
+};
 use mezzo_instances::deliberate_bug::{Bug, is_on};
 use mezzo_proto::v1::scheduler;
 use mezzo_toolkit::AgentProfile;
@@ -574,7 +576,7 @@ impl SetWork {
 
 /// Warns if a set has lost most of its data between two backups.
 fn loss_warning(earlier: &Backup, latest: &Backup) -> Option<String> {
-    if earlier.bytes < LOSS_BYTES_MIN || latest.bytes >= earlier.bytes / 10 {
+    if earlier.bytes < LOSS_BYTES_MIN || latest.bytes >= earlier.bytes / SHRINK_FACTOR_MAX {
         return None;
     }
     Some(format!(
