@@ -20,7 +20,15 @@ impl PidFd {
         let number = unsafe { libc::syscall(libc::SYS_pidfd_open, pid, 0) };
         // SAFETY: pidfd_open has just created this descriptor (close-on-exec), so it has no other
         // owner.
-        unsafe { owned_fd(number) }.map(PidFd)
+        let opened = unsafe { owned_fd(number) };
+
+        // A thread of another process may have taken the number. Kernels differ in their error.
+        opened.map(PidFd).map_err(|error| match error.raw_os_error() {
+            Some(libc::ENOENT | libc::EINVAL) if pid > 0 => {
+                io::Error::from_raw_os_error(libc::ESRCH)
+            }
+            _ => error,
+        })
     }
 
     /// Opens the process with this pid and start time. Returns `None` if there is no such process.
@@ -35,6 +43,7 @@ impl PidFd {
             Ok(ticks) if ticks == start_time_ticks => Ok(Some(pidfd)),
             Ok(_) => Ok(None),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(error) if error.raw_os_error() == Some(libc::ESRCH) => Ok(None),
             Err(error) => Err(error),
         }
     }
@@ -108,6 +117,13 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+
+    #[test]
+    fn pid_that_a_thread_has_taken_counts_as_ended() {
+        let thread = std::thread::spawn(|| PidFd::open_started(nix::unistd::gettid().as_raw(), 0));
+
+        assert!(thread.join().expect("join").expect("open").is_none());
+    }
 
     #[test]
     fn waits_signals_and_checks_start_time() {
