@@ -2,6 +2,7 @@
 //! running task must survive every step.
 
 mod archive;
+mod backup;
 mod cluster;
 mod machine;
 mod reboot;

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 
 use anyhow::{Context, Result, bail, ensure};
-use mezzo_tests_harness::eventually;
+use mezzo_tests_harness::{Host, eventually};
 use tempfile::TempDir;
 
 /// A container that runs systemd. Dropping it stops the container.
@@ -141,6 +141,11 @@ impl Machine {
             machine.run_ok(&["ip", "route", "add", "default", "dev", "wire"]);
         }
         Ok(())
+    }
+
+    /// Returns the machine's network namespace.
+    pub fn host(&self) -> Result<Host> {
+        Host::of_process(self.init)
     }
 
     /// Copies a file from the host into the machine.

@@ -38,7 +38,7 @@ impl Host {
         })
     }
 
-    pub(crate) fn of_process(pid: i32) -> Result<Host> {
+    pub fn of_process(pid: i32) -> Result<Host> {
         let path = format!("/proc/{pid}/ns/net");
         Ok(Host { namespace: File::open(&path).with_context(|| format!("cannot open {path}"))? })
     }

@@ -162,7 +162,10 @@ impl Suite {
                 vm::prepare()?;
                 host::prepare_to_test(&[])
             }
-            Suite::Package => host::prepare_to_test(&[PACKAGING, SYSTEMD, MUSL]),
+            Suite::Package => {
+                prebuilt::require_manager().context("install micromamba first")?;
+                host::prepare_to_test(&[PACKAGING, SYSTEMD, MUSL])
+            }
             Suite::Volumes => host::prepare_to_test(&[DOCKER, SQLITE]),
             Suite::Costs => host::prepare_to_test(&[VALGRIND]),
             Suite::Network => host::prepare_to_test(&[NETWORK]),

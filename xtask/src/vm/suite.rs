@@ -60,6 +60,7 @@ const SELECTIONS: &[TestSelection] = &[
             "tasks::resize::cgroups_",
             "exec::commands::command_has_the_context",
             "images::cgroups::",
+            "images::views::pauses::",
             "pods::exceeded_memory_limit",
             "nested::confinement::limits_of_the_task",
             "nested::lifecycle::nested_containers",

@@ -5,18 +5,21 @@ use std::time::Duration;
 
 use mezzo_sdk::HealthCheck;
 use mezzo_sdk::v1::task_status::pause::Failure;
+use mezzo_tests_harness::scaled_timeout;
 use nix::sys::signal::Signal;
 
 use super::*;
 
 const WRITE: &str = "trap 'exit 0' TERM; while :; do echo >>data/log; sleep 0.02; done";
+/// The longest pause that the master accepts.
+const LONG: Duration = Duration::from_mins(10);
 
-/// Returns a task that pauses the volume `data` for at most `seconds`, and sees it at `in`.
-fn reader(id: &str, seconds: i64, script: &str) -> Task {
+/// Returns a task that pauses the volume `data` for at most `limit`, and sees it at `in`.
+fn reader(id: &str, limit: Duration, script: &str) -> Task {
     let view = View {
         persistence_id: "data".to_owned(),
         whole: Some(true),
-        pause: Some(v1::DurationInfo { nanoseconds: seconds * 1_000_000_000 }),
+        pause: Some(v1::DurationInfo { nanoseconds: limit.as_nanos() as i64 }),
         ..View::default()
     };
     in_sandbox(task(id).user("root").volume(Volume::view(view, "in").read_only()), script)
@@ -37,7 +40,7 @@ async fn start_writer(cluster: &Cluster, probe: &mut Probe, writer: Task) -> Pat
 async fn until_grown(probe: &mut Probe, log: &Path) {
     let size = || log.metadata().map_or(0, |metadata| metadata.len());
     let before = size();
-    probe.until_seen("the writer to continue", || size() > before + 1).await;
+    probe.until_seen(&format!("{log:?} to grow"), || size() > before + 1).await;
 }
 
 fn failure(status: &TaskStatus) -> Option<Failure> {
@@ -51,28 +54,31 @@ async fn pause_holds_until_its_task_ends_its_time_is_over_or_a_writer_stops() ->
     create_volumes(&cluster).await?;
     let mut probe = connect(&cluster, "ann", "db").await;
     let image = || Image::named(&busybox);
-    let check = HealthCheck::shell("true")
+    let check = HealthCheck::shell("echo >>$MESOS_SANDBOX/data/checks")
         .delay(Duration::ZERO)
         .grace(Duration::ZERO)
         .interval(Duration::from_millis(100))
-        .timeout(Duration::from_secs(2))
+        .timeout(scaled_timeout(2))
         .consecutive_failures(1);
     let writer = task("writer").image(image()).user("70").health_check(check);
     let log = start_writer(&cluster, &mut probe, writer.kill_grace(Duration::from_mins(5))).await;
+    let checks = log.with_file_name("checks");
+    until_grown(&mut probe, &checks).await;
 
     let compare = "cp in/log copy && sleep 0.3 && cmp in/log copy";
-    let status = probe.run(reader("quick", 300, compare).image(image())).await;
+    let status = probe.run(reader("quick", LONG, compare).image(image())).await;
     assert_eq!((status.state(), failure(&status)), (TaskState::TaskFinished, None), "{status:?}");
     until_grown(&mut probe, &log).await;
 
     // This pause outlasts the timeout of the health check.
-    let status = probe.run(reader("slow", 3, "sleep 1000").image(image())).await;
+    let status = probe.run(reader("slow", scaled_timeout(3), "sleep 1000").image(image())).await;
     assert_ended(&status, TaskState::TaskFailed, "allow a longer pause");
     assert_eq!(failure(&status), Some(Failure::TimeOver));
     until_grown(&mut probe, &log).await;
+    until_grown(&mut probe, &checks).await;
     assert!(probe.updates["writer"].iter().all(|status| status.healthy != Some(false)));
 
-    probe.launch(reader("stopped", 300, "sleep 1000").image(image()));
+    probe.launch(reader("stopped", LONG, "sleep 1000").image(image()));
     probe.until_running("stopped").await;
     probe.calls.kill(v1::TaskId { value: "writer".to_owned() }, None, None).await?;
     assert_eq!(failure(&probe.until_ended("stopped").await), Some(Failure::Interrupted));
@@ -87,7 +93,7 @@ async fn writer_continues_if_the_agent_hangs_or_dies_during_a_pause() -> Result<
     let mut probe = connect(&cluster, "ann", "db").await;
     let log = start_writer(&cluster, &mut probe, task("writer")).await;
 
-    probe.launch(reader("hang", 3, "sleep 1000"));
+    probe.launch(reader("hang", scaled_timeout(3), "sleep 1000"));
     probe.until_running("hang").await;
     cluster.signal_agent(Signal::SIGSTOP)?;
     until_grown(&mut probe, &log).await;
@@ -96,7 +102,7 @@ async fn writer_continues_if_the_agent_hangs_or_dies_during_a_pause() -> Result<
 
     // This reader exits with 0 once it has seen a write.
     let wait = "cp in/log copy; while cmp -s in/log copy; do sleep 0.02; done";
-    probe.launch(reader("crash", 600, wait));
+    probe.launch(reader("crash", LONG, wait));
     probe.until_running("crash").await;
     cluster.kill_agent()?;
     until_grown(&mut probe, &log).await;
