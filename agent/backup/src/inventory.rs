@@ -229,7 +229,7 @@ mod tests {
     }
 
     fn set(lineage: &str) -> Vec<Volume> {
-        vec![Volume { name: "data".into(), index: None, lineage: lineage.into(), fixed_mb: None }]
+        vec![Volume { name: "data".into(), lineage: lineage.into(), ..Volume::default() }]
     }
 
     /// Adds the snapshots `NAME-live`, `NAME-base` and `NAME-paused`.

@@ -109,7 +109,7 @@ mod tests {
         symlink("/", path.join("root")).unwrap();
         File::create(path.join("sparse")).unwrap().set_len(1 << 30).unwrap();
         fs::DirBuilder::new().mode(0o000).create(path.join(STAGING)).unwrap();
-        let volume = Volume { name: "v".into(), index: None, lineage: "l".into(), fixed_mb: None };
+        let volume = Volume { name: "v".into(), ..Volume::default() };
 
         let saved = Mount { volume, path }.measure().unwrap();
 

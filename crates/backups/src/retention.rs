@@ -100,7 +100,7 @@ mod tests {
         fn back_up(&mut self, day: u64, hour: u64, kind: Kind, volumes: &[(&str, u64)]) {
             let saved = |&(lineage, bytes): &(&str, u64)| {
                 let name = "data".to_owned();
-                let volume = Volume { name, index: None, lineage: lineage.into(), fixed_mb: None };
+                let volume = Volume { name, lineage: lineage.into(), ..Volume::default() };
                 SavedVolume { volume, bytes, files: bytes.min(1) }
             };
             let time_ms = (day * 24 + hour) * HOUR_MS;

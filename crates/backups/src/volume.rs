@@ -9,7 +9,7 @@ use crate::storage::is_name;
 const PLAIN_NAME_BYTES_MAX: usize = 200;
 
 /// A volume of a set.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Volume {
     /// The name in the project, or the path in the container for Marathon's volumes.
@@ -20,6 +20,10 @@ pub struct Volume {
     /// Identifies the history of the data. A move keeps the lineage; a restore, an import and a
     /// replacement start a new lineage.
     pub lineage: String,
+    /// True if a user has chosen the data, by a restore or by `mezzo app volumes keep`. Any other
+    /// lineage may follow a loss: it began empty, or with local files that `apply` has imported.
+    #[serde(default)]
+    pub chosen: bool,
     /// The hard limit in MiB, if the volume has a fixed size.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fixed_mb: Option<u64>,
@@ -57,7 +61,7 @@ mod tests {
     use super::*;
 
     fn path(name: &str, index: Option<u32>) -> String {
-        Volume { name: name.to_owned(), index, lineage: String::new(), fixed_mb: None }.path()
+        Volume { name: name.to_owned(), index, ..Volume::default() }.path()
     }
 
     #[test]

@@ -218,7 +218,7 @@ fn id(number: u64) -> SnapshotId {
 }
 
 fn volumes() -> Vec<Volume> {
-    vec![Volume { name: "data".to_owned(), index: None, lineage: "a".to_owned(), fixed_mb: None }]
+    vec![Volume { name: "data".to_owned(), lineage: "a".to_owned(), ..Volume::default() }]
 }
 
 /// Returns a commit that keeps only the latest snapshot.

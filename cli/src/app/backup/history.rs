@@ -1,18 +1,17 @@
 //! The snapshots of one project, or of one app with Marathon's volumes.
 
 use std::collections::BTreeSet;
+use std::fmt;
 
 use mezzo_apps_model::{PathId, Timestamp};
 use mezzo_backups::{SHRINK_FACTOR_MAX, SavedVolume, Snapshot, SnapshotId};
 
 use super::scope::Scope;
+use crate::app::list::relative;
 use crate::output::failure::Failure;
 
-/// Like [`SHRINK_FACTOR_MAX`], for a volume that was replaced. A database fills a new volume with
-/// files of its own.
-const REPLACED_SHRINK_FACTOR_MAX: u64 = 2;
-/// Time after which a volume's smaller size counts as intended. Retention keeps the snapshots from
-/// before a loss without a limit.
+/// Time after which a new volume, or a smaller size, counts as intended. Retention keeps the
+/// snapshots from before a loss without a limit.
 const LOSS_AGE_MAX_MS: u64 = 14 * 24 * 3600 * 1000;
 
 pub(super) struct History {
@@ -26,8 +25,24 @@ pub(super) struct History {
 /// A volume that had other data in an earlier snapshot.
 pub(super) struct Loss<'a> {
     pub earlier: &'a Snapshot,
-    pub before: &'a SavedVolume,
-    pub after: &'a SavedVolume,
+    before: &'a SavedVolume,
+    after: &'a SavedVolume,
+}
+
+impl fmt::Display for Loss<'_> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Loss { earlier, before, after } = self;
+        let change = if is_created_anew(before, after) { "was created anew" } else { "has shrunk" };
+        write!(
+            formatter,
+            "the volume {} {change}: it has {} in its newest snapshot, and had {} in the snapshot \
+             from {}",
+            volume_name(after),
+            mezzo_text::bytes(after.bytes),
+            mezzo_text::bytes(before.bytes),
+            relative(time_of(earlier)),
+        )
+    }
 }
 
 impl History {
@@ -60,14 +75,10 @@ impl History {
         newest
     }
 
-    /// Finds the latest recent snapshot in which a volume of `snapshot` had much more data.
+    /// Finds the latest recent snapshot in which a volume of `snapshot` had much more data, or else
+    /// the last snapshot before that volume was created anew.
     pub fn loss<'a>(&'a self, snapshot: &'a Snapshot) -> Option<Loss<'a>> {
-        self.change(snapshot, is_emptied)
-    }
-
-    /// Finds the latest recent snapshot in which another volume had a name of `snapshot`.
-    pub fn replacement<'a>(&'a self, snapshot: &'a Snapshot) -> Option<Loss<'a>> {
-        self.change(snapshot, |before, after| before.volume.lineage != after.volume.lineage)
+        self.change(snapshot, is_emptied).or_else(|| self.change(snapshot, is_created_anew))
     }
 
     fn change<'a>(
@@ -138,9 +149,12 @@ pub(super) fn key(saved: &SavedVolume) -> (&str, Option<u32>) {
 }
 
 fn is_emptied(before: &SavedVolume, after: &SavedVolume) -> bool {
-    let is_replaced = before.volume.lineage != after.volume.lineage;
-    let factor = if is_replaced { REPLACED_SHRINK_FACTOR_MAX } else { SHRINK_FACTOR_MAX };
-    before.files > 0 && (after.files == 0 || after.bytes < before.bytes / factor)
+    before.files > 0 && (after.files == 0 || after.bytes < before.bytes / SHRINK_FACTOR_MAX)
+}
+
+/// The size proves nothing here, because a database fills an empty volume with files of its own.
+fn is_created_anew(before: &SavedVolume, after: &SavedVolume) -> bool {
+    before.files > 0 && before.volume.lineage != after.volume.lineage && !after.volume.chosen
 }
 
 #[cfg(test)]
@@ -154,9 +168,9 @@ mod tests {
         let saved = |&(name, lineage, bytes): &(&str, &str, u64)| SavedVolume {
             volume: Volume {
                 name: name.to_owned(),
-                index: None,
                 lineage: lineage.to_owned(),
-                fixed_mb: None,
+                chosen: lineage == "restored",
+                ..Volume::default()
             },
             bytes,
             files: bytes.min(1),
@@ -190,7 +204,7 @@ mod tests {
             history.loss(&history.snapshots[3]).map(|loss| loss.earlier.id.to_string())
         };
 
-        for (lineage, bytes) in [("a", 0), ("a", 9), ("replaced", 40)] {
+        for (lineage, bytes) in [("a", 0), ("a", 9), ("restored", 9), ("replaced", 200)] {
             assert_eq!(last_with_data(lineage, bytes).as_deref(), Some("1"), "{lineage} {bytes}");
         }
         assert_eq!(last_with_data("a", 40), None);

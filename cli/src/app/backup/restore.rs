@@ -52,7 +52,7 @@ pub(in crate::app) struct RestoreArguments {
     #[arg(long)]
     volumes_only: bool,
 
-    /// Restore the newest snapshot even if an earlier snapshot has much more data, or if other
+    /// Restore the newest snapshot even if a volume has shrunk or was created anew, or if other
     /// snapshots are damaged. Restore several replicas while they run.
     #[arg(long)]
     force: bool,
@@ -94,7 +94,6 @@ pub(super) async fn run(client: &Client, arguments: RestoreArguments) -> Result<
     overrule(selection.check_for_replicas(&target), force)?;
     if snapshots.is_empty() {
         overrule(selection.check_for_loss(), force)?;
-        selection.warn_about_replacements();
     }
     for choice in &selection.choices {
         note(&choice.to_string());

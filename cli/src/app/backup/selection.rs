@@ -6,7 +6,7 @@ use std::fmt;
 use mezzo_apps_model::{App, PathId};
 use mezzo_backups::{Snapshot, SnapshotId};
 
-use super::history::{History, Loss, find, key, time_of, volume_name};
+use super::history::{History, find, key, time_of, volume_name};
 use super::scope::{Scope, mounts_any};
 use crate::app::list::relative;
 use crate::output::failure::{Failure, warn};
@@ -66,42 +66,27 @@ impl<'a> Selection<'a> {
         Ok(Selection { choices, renaming })
     }
 
-    /// Refuses a snapshot that was probably made after the loss that the user wants to undo.
+    /// Refuses to choose if a snapshot may be from after the loss that the user wants to undo.
     pub fn check_for_loss(&self) -> Result<(), Failure> {
+        let mut losses = Vec::new();
+        // The flags also name the other sets, which `--snapshot` would otherwise leave out.
+        let mut flags = BTreeSet::new();
         for Choice { history, snapshot, .. } in &self.choices {
-            if let Some(Loss { earlier, before, after }) = history.loss(snapshot) {
-                return Err(Failure::new(format!(
-                    "the volume {} has only {} in its newest \
-                     snapshot, but had {} in the snapshot from {}",
-                    volume_name(after),
-                    mezzo_text::bytes(after.bytes),
-                    mezzo_text::bytes(before.bytes),
-                    relative(time_of(earlier)),
-                ))
-                .hint(format!(
-                    "--force restores the newest snapshots; --snapshot {} restores only the \
-                     volumes of that earlier snapshot",
-                    earlier.id
-                )));
-            }
+            let loss = history.loss(snapshot);
+            let before_loss = loss.as_ref().map_or(*snapshot, |loss| loss.earlier);
+            flags.insert(format!("--snapshot {}", before_loss.id));
+            losses.extend(loss.map(|loss| loss.to_string()));
         }
-        Ok(())
-    }
+        if losses.is_empty() {
+            return Ok(());
+        }
 
-    /// Names the snapshots from before a volume was replaced. That is no refusal, because each
-    /// restore replaces volumes too.
-    pub fn warn_about_replacements(&self) {
-        for Choice { history, snapshot, .. } in &self.choices {
-            if let Some(Loss { earlier, after, .. }) = history.replacement(snapshot) {
-                warn(&format!(
-                    "the volume {} was created anew, imported or restored after its snapshot from \
-                     {}; if that lost data, repeat this command with --snapshot {}",
-                    volume_name(after),
-                    relative(time_of(earlier)),
-                    earlier.id
-                ));
-            }
-        }
+        Err(Failure::new(losses.join("\n")).hint(format!(
+            "choose the earlier data with {}, or the newest data with --force; `mezzo app backups \
+             {}` lists all snapshots",
+            Vec::from_iter(flags).join(" "),
+            self.renaming.from
+        )))
     }
 
     /// Refuses to restore several replicas of a running app. They would switch one after the other,
@@ -329,6 +314,41 @@ mod tests {
         assert!(!is_accepted(2, &[]));
         assert!(is_accepted(0, &[]));
         assert!(is_accepted(2, &["1".parse().unwrap()]));
+    }
+
+    /// Returns the refusal to restore the newest snapshots. The volume `data` had the lineage `a`
+    /// in the snapshot `a1`, and `volume` describes it in the snapshot `a2`.
+    fn doubt(volume: Value, bytes: u64) -> Option<String> {
+        let mut snapshots = vec![
+            snapshot("a1", "/shop/db", "data"),
+            snapshot("a2", "/shop/db", "data"),
+            snapshot("b1", "/shop/web", "uploads"),
+        ];
+        snapshots[0].volumes[0].bytes = 100;
+        snapshots[1].volumes[0].bytes = bytes;
+        snapshots[1].volumes[0].volume = serde_json::from_value(volume).unwrap();
+        let histories = [History::new("/shop".parse().unwrap(), snapshots, 0)];
+        let shop = scope("/shop", json!([]));
+
+        let selection = Selection::new(&histories, &shop, &shop, &[]).unwrap();
+        selection.check_for_loss().err().map(|failure| format!("{failure:?}"))
+    }
+
+    #[test]
+    fn refuses_to_choose_between_a_new_volume_and_its_predecessor() {
+        let refusal = doubt(json!({ "name": "data", "lineage": "new" }), 100).unwrap();
+
+        assert!(refusal.contains("--snapshot a1 --snapshot b1"), "{refusal}");
+        assert!(refusal.contains("--force"), "{refusal}");
+    }
+
+    #[test]
+    fn accepts_the_newest_snapshot_after_a_move_or_a_restore() {
+        let moved = json!({ "name": "data", "lineage": "a" });
+        let restored = json!({ "name": "data", "lineage": "new", "chosen": true });
+
+        assert_eq!(doubt(moved, 40), None);
+        assert_eq!(doubt(restored, 40), None);
     }
 
     #[test]

@@ -15,6 +15,8 @@ use crate::{VolumeId, tenant};
 pub(crate) struct VolumeHistory {
     /// The volume that had the data before its first move.
     pub origin: Option<VolumeId>,
+    /// True if a user has restored the data, or has returned to the volume.
+    pub is_chosen: bool,
     /// The time at which the volume was first seen with its schedule.
     pub scheduled_since: Option<Timestamp>,
     pub last_backup: Option<Backup>,

@@ -55,6 +55,7 @@ impl CurrentVolume {
             name: self.key.name.clone(),
             index: self.key.index,
             lineage: cx.histories.lineage(&self.id).short(),
+            chosen: cx.histories.get(&self.id).is_chosen,
             fixed_mb: self.fixed_mb,
         }
     }

@@ -486,11 +486,12 @@ impl SetWork {
         if let Purpose::Restore(restoration) = &self.purpose {
             self.backup = Some(restoration.backup());
             // The snapshots of another project are no backups of this project.
-            if restoration.repository == Repository::of(self.selector.owner().as_str()) {
-                for id in &ids {
-                    cx.histories
-                        .edit(id, &mut cx.store, |new| new.last_backup = self.backup.clone());
-                }
+            let is_own = restoration.repository == Repository::of(self.selector.owner().as_str());
+            for id in &ids {
+                cx.histories.edit(id, &mut cx.store, |new| {
+                    new.is_chosen = true;
+                    new.last_backup = is_own.then(|| restoration.backup());
+                });
             }
         }
 

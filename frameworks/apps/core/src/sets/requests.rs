@@ -48,6 +48,7 @@ pub(crate) fn keep(
 
     for ProjectVolume { id, key, agent, .. } in chosen.into_values() {
         cx.volumes.make_current(&id, Stage::Reinstated, &mut cx.store);
+        cx.histories.edit(&id, &mut cx.store, |history| history.is_chosen = true);
         stop_users(&[key].into(), Some(&agent), sets, workloads, cx);
     }
     // The search takes the inventory.

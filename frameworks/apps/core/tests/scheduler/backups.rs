@@ -278,4 +278,5 @@ fn backup_of_an_old_volume_does_not_count_for_its_empty_successor() {
     succeed(&mut world, back_up());
     let (_, second) = latest_snapshot(&world);
     assert_ne!(first.volumes[0].volume.lineage, second.volumes[0].volume.lineage);
+    assert!(!second.volumes[0].volume.chosen);
 }

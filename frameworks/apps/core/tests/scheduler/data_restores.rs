@@ -223,4 +223,5 @@ fn restored_data_begins_a_new_lineage() {
 
     let (_, second) = latest_snapshot(&world);
     assert_ne!(first.volumes[0].volume.lineage, second.volumes[0].volume.lineage);
+    assert!(!first.volumes[0].volume.chosen && second.volumes[0].volume.chosen);
 }

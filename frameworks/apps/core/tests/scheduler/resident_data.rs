@@ -38,6 +38,9 @@ fn restore_gives_the_instance_new_volumes_with_the_paused_state() {
     );
     assert_eq!(finish(&mut world, &operation).phase, Phase::Succeeded);
     assert_eq!(world.cluster.volumes().len(), 2);
+
+    succeed(&mut world, back_up());
+    assert!(latest_snapshot(&world).1.volumes[0].volume.chosen);
     assert_no_remains(&world);
 }
 

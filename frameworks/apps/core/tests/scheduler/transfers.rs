@@ -8,6 +8,7 @@ use mezzo_apps_model::api::{DeploymentState, StartTransfer};
 use mezzo_proto::v1::TaskState;
 use serde_json::{Value, json};
 
+use crate::operations::{add_storage, back_up, latest_snapshot, succeed};
 use crate::volumes::states;
 use crate::world::{World, app, id};
 
@@ -91,6 +92,18 @@ fn import_keeps_its_lock_through_a_failover_and_keeps_the_former_data() {
     assert_eq!([&world.views(DB), &world.views(READER)], [&new; 2]);
     assert_eq!((states(&world), world.cluster.volumes().len()), (vec![Used, Replaced], 2));
     assert_eq!(journal_of_import(&world), ["started", "completed"]);
+}
+
+#[test]
+fn snapshot_of_imported_data_is_not_chosen_because_apply_imports_by_itself() {
+    let mut world = shop();
+    add_storage(&mut world);
+    let job = start(&mut world, Import, stopping());
+    finish(&mut world, &job).unwrap();
+
+    succeed(&mut world, back_up());
+
+    assert!(!latest_snapshot(&world).1.volumes[0].volume.chosen);
 }
 
 #[test]
