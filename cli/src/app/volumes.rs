@@ -18,6 +18,7 @@ use super::client::{Client, RequestError};
 use super::defaults::{Defaults, RelativeId};
 use super::list::{or_dash, relative, word};
 use super::{backup_facts, holds, show};
+use crate::client::find;
 use crate::output::failure::{Failure, note, warn};
 use crate::output::{self, Row};
 use crate::platform::interrupt::Interrupts;
@@ -262,9 +263,7 @@ async fn remove(client: &Client, arguments: RemoveArguments) -> Result<(), Failu
 async fn warn_about_inactive_agents(client: &Client, volumes: &[Volume]) -> Result<(), Failure> {
     for agent in client.global.connect().await?.agents().await?.agents {
         let host = &agent.agent_info.hostname;
-        let is_inactive = agent.deactivated == Some(true) || agent.drain_info.is_some();
-
-        if is_inactive && volumes.iter().any(|volume| volume.host == *host) {
+        if find::is_inactive(&agent) && volumes.iter().any(|volume| volume.host == *host) {
             warn(&format!(
                 "{host} is drained or deactivated, so its volumes keep their files and their quota \
                  until `mezzo reactivate {host}`"

@@ -22,6 +22,11 @@ pub(crate) const QUERIED_AGENTS_MAX: usize = 2000;
 /// Maximum number of matches that an error lists.
 const LISTED_MAX: usize = 8;
 
+/// Returns whether an operator has drained or deactivated an agent.
+pub(crate) fn is_inactive(agent: &get_agents::Agent) -> bool {
+    agent.deactivated() || agent.drain_info.is_some()
+}
+
 /// Finds a task by id, name or id prefix. Prefers an active task, then the most recently ended
 /// task. Ids are unique only within a framework, so two active tasks may have the same id. Fails if
 /// the tasks of [several owners](check_one_owner) match.

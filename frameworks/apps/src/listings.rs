@@ -1,4 +1,4 @@
-//! The master's lists of agents and quotas, for the trials of plans.
+//! The master's lists of agents and quotas, for the trials of plans and the choice of volumes.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;

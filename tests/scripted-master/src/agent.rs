@@ -101,7 +101,7 @@ impl Agent {
         }
     }
 
-    fn info(&self) -> v1::AgentInfo {
+    pub(crate) fn info(&self) -> v1::AgentInfo {
         let writable = |path: &str| v1::AllowedHostPath { path: path.to_owned(), read_only: None };
         v1::AgentInfo {
             id: Some(self.id.clone()),

@@ -139,7 +139,7 @@ impl<I> Master<I> {
         let mut state = GetState::default();
         let missing = self.agents.iter().filter(|agent| agent.is_unreachable);
         state.get_agents.get_or_insert_default().recovered_agents =
-            vec![Default::default(); missing.count()];
+            missing.map(Agent::info).collect();
 
         for (index, agent) in self.agents.iter().enumerate() {
             if agent.is_unreachable || agent.is_gone {

@@ -94,7 +94,7 @@ pub(super) async fn destination(
 
     let agents = master.agents().await?.agents;
     let agent = agents.iter().find(|agent| agent.agent_info.id.as_ref() == Some(&id));
-    if agent.is_some_and(|agent| agent.deactivated == Some(true) || agent.drain_info.is_some()) {
+    if agent.is_some_and(find::is_inactive) {
         return Err(Failure::new(format!("{name} is drained or deactivated"))
             .hint(format!("choose another agent, or run `mezzo reactivate {name}`")));
     }

@@ -10,6 +10,7 @@ use mezzo_sdk::v1::AgentId;
 use super::agents::{deactivation, reactivation};
 use crate::app::AgentSets;
 use crate::arguments::Global;
+use crate::client::find;
 use crate::output::failure::{Failure, note, warn};
 
 /// Maximum number of times that the sets are moved. Each further round is for the sets that were
@@ -42,7 +43,7 @@ impl<'a> Evacuation<'a> {
         Ok(Evacuation {
             master,
             agent_id,
-            was_active: agent.deactivated != Some(true) && agent.drain_info.is_none(),
+            was_active: !find::is_inactive(&agent),
             host: agent.agent_info.hostname,
             sets: AgentSets::open(global, &agent_id.value).await?,
         })

@@ -133,6 +133,11 @@ pub enum VolumeError {
          `mezzo reactivate {host}`"
     )]
     Drained { key: VolumeKey, host: String },
+    #[error(
+        "the users of {key} could not start, because {host} has left the cluster; let that machine \
+         join again with its disk, or get the data with `mezzo app restore`"
+    )]
+    Departed { key: VolumeKey, host: String },
     #[error("the name {0} can have only one volume; give only one of its IDs")]
     ChosenTwice(VolumeKey),
     #[error(

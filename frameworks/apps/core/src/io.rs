@@ -11,7 +11,8 @@ use mezzo_proto::v1;
 use mezzo_types::{AgentId, FrameworkId, OfferId};
 
 use crate::{
-    Claim, DeploymentId, DiskReading, Event, InstanceId, Quotas, RequestLoad, Usage, VolumeId,
+    Claim, DeploymentId, DiskReading, Event, InstanceId, Listing, Quotas, RequestLoad, Usage,
+    VolumeId,
 };
 
 /// An event of the subscription. The framework needs the capabilities `PARTITION_AWARE`,
@@ -115,8 +116,8 @@ pub enum Command {
     /// Destroys volumes of projects that no app mounts. No other request deletes such a volume.
     DeleteVolumes(Vec<VolumeId>),
     /// Makes rival or replaced volumes current, keeps the other volumes of their names, and
-    /// restarts the tasks that mount the names.
-    KeepVolumes(Vec<VolumeId>),
+    /// restarts the tasks that mount the names. Only a fresh listing shows which agents are gone.
+    KeepVolumes(Vec<VolumeId>, Arc<Listing>),
     /// Ends the hold of an app. A deployment then replaces the instances that the records lacked.
     Adopt(PathId),
     /// Ends the hold of an app that has no definition: kills its tasks, and keeps its volumes.

@@ -80,6 +80,8 @@ pub(crate) enum ApiError {
     /// Never reaches the client.
     #[error("the agents are not listed yet")]
     ListingNeeded,
+    #[error("could not list the agents, so nothing was changed: {0}; try again")]
+    NoListing(String),
     #[error("{0}; to make the change anyway, use --force")]
     Breakage(Box<Breakage>),
     /// Reaches the client only if the secrets differ after each lookup.
@@ -147,6 +149,7 @@ impl ApiError {
             | Self::ImagesNeeded(_)
             | Self::SecretsNeeded(_)
             | Self::ListingNeeded
+            | Self::NoListing(_)
             | Self::Secrets(_) => StatusCode::SERVICE_UNAVAILABLE,
             Self::CertificatesNeeded(_) | Self::CertificateStorage(_) | Self::AccountNeeded(_) => {
                 StatusCode::SERVICE_UNAVAILABLE

@@ -8,6 +8,7 @@ use mezzo_apps_core::{Change, Command, ProjectVolume, VolumeError, VolumeId};
 use mezzo_apps_model::api::{StartTransfer, VolumeState};
 use mezzo_apps_model::{Direction, Invalid, PathId};
 use mezzo_authorization::Action;
+use mezzo_telemetry::chain;
 
 use super::changes::{self, Force};
 use super::{ApiError, Call, Permissions, Reply, response};
@@ -51,7 +52,11 @@ pub(super) fn keep(state: &mut State, call: &mut Call) -> Reply {
         ids.push(volume.id.clone());
     }
 
-    call.execute(state, Command::KeepVolumes(ids))?;
+    let listing = match call.listing.as_ref().ok_or(ApiError::ListingNeeded)? {
+        Ok(listing) => listing.clone(),
+        Err(error) => return Err(ApiError::NoListing(chain(error).to_string())),
+    };
+    call.execute(state, Command::KeepVolumes(ids, listing))?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 

@@ -38,7 +38,7 @@ impl Description {
             }
             Command::DeleteKeptVolumes(id) => one(id, "kept volumes deleted"),
             Command::DeleteVolumes(ids) => Description::of_volumes(ids, "deleted", volumes),
-            Command::KeepVolumes(ids) => Description::of_volumes(ids, "made current", volumes),
+            Command::KeepVolumes(ids, _) => Description::of_volumes(ids, "made current", volumes),
             Command::FinishTransfer(job) => {
                 Description::of_transfer(volumes.locks(job), "completed")
             }

@@ -295,8 +295,8 @@ impl Scheduler {
             Command::Discard(id) => self.discard(&id)?,
             Command::DeleteKeptVolumes(id) => self.delete_kept_volumes(&id)?,
             Command::DeleteVolumes(ids) => sets::requests::delete(&ids, &self.sets, &mut self.cx)?,
-            Command::KeepVolumes(ids) => {
-                sets::requests::keep(&ids, &self.sets, &mut self.workloads, &mut self.cx)?
+            Command::KeepVolumes(ids, listing) => {
+                sets::requests::keep(&ids, &listing, &self.sets, &mut self.workloads, &mut self.cx)?
             }
             Command::Replace { app, index } => self.replace(&app, index)?,
             Command::Kill { instances, wipe } => {

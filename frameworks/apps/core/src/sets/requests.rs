@@ -9,7 +9,7 @@ use super::Sets;
 use crate::context::Context;
 use crate::project_volumes::Stage;
 use crate::workloads::Workloads;
-use crate::{Error, Irreplaceable, ProjectVolume, VolumeError, VolumeId, VolumeStanding};
+use crate::{Error, Irreplaceable, Listing, ProjectVolume, VolumeError, VolumeId, VolumeStanding};
 
 /// Deletes volumes with their data, once their stopping tasks have ended.
 pub(crate) fn delete(ids: &[VolumeId], sets: &Sets, cx: &mut Context) -> Result<(), Error> {
@@ -30,6 +30,7 @@ pub(crate) fn delete(ids: &[VolumeId], sets: &Sets, cx: &mut Context) -> Result<
 /// Gives volumes their names, and restarts the tasks that mount the names.
 pub(crate) fn keep(
     ids: &[VolumeId],
+    listing: &Listing,
     sets: &Sets,
     workloads: &mut Workloads,
     cx: &mut Context,
@@ -43,7 +44,7 @@ pub(crate) fn keep(
     }
     for volume in chosen.values() {
         check_neighbours(volume, &chosen, sets, cx)?;
-        check_agent(volume, cx)?;
+        check_agent(volume, listing, cx)?;
     }
 
     for ProjectVolume { id, key, agent, .. } in chosen.into_values() {
@@ -70,14 +71,23 @@ fn candidate<'a>(id: &VolumeId, cx: &'a Context) -> Result<&'a ProjectVolume, Er
     Ok(volume)
 }
 
-/// Refuses to take apps from their current volume to a drained agent. A user may choose an agent
-/// that is cut off, because its tasks may still be writing the newest data.
-fn check_agent(volume: &ProjectVolume, cx: &Context) -> Result<(), VolumeError> {
+/// Refuses to take apps from a usable volume to an agent that is drained or gone. A user may choose
+/// an agent that is cut off, because its tasks may still be writing the newest data.
+fn check_agent(volume: &ProjectVolume, listing: &Listing, cx: &Context) -> Result<(), VolumeError> {
     let ProjectVolume { key, agent, .. } = volume;
-    let moves_apps = cx.volumes.current(key).is_some_and(|current| current.agent.id != agent.id);
+    let moves_apps = cx.volumes.named(key).any(|other| {
+        other.claims_name() && other.agent.id != agent.id && !listing.has_left(&other.agent.id)
+    });
+    if !moves_apps {
+        return Ok(());
+    }
 
-    if moves_apps && cx.engine.conditions().get(&agent.id).deactivated {
-        return Err(VolumeError::Drained { key: key.clone(), host: agent.hostname.clone() });
+    let host = agent.hostname.clone();
+    if listing.has_left(&agent.id) {
+        return Err(VolumeError::Departed { key: key.clone(), host });
+    }
+    if cx.engine.conditions().get(&agent.id).deactivated {
+        return Err(VolumeError::Drained { key: key.clone(), host });
     }
     Ok(())
 }

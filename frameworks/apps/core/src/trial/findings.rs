@@ -69,7 +69,7 @@ impl Findings {
             obstacles: Vec::new(),
             is_incomplete: false,
             changed: changed.map(|service| service.app.id.clone()).collect(),
-            absent_count: listing.absent_count,
+            absent_count: listing.absent.len(),
             may_preempt: cx.config.preempt,
         }
     }

@@ -1,7 +1,7 @@
 //! The agents and quotas on which a trial runs.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_proto::v1::master::response::GetAgents;
 use mezzo_toolkit::ListedAgent;
@@ -15,8 +15,8 @@ pub struct Listing {
     /// The registered agents, by descending free memory, so that most searches end soon.
     pub(super) agents: Vec<ListedAgent>,
     positions: BTreeMap<AgentId, usize>,
-    /// Number of agents that are unreachable, or have not returned since a failover of the masters.
-    pub(super) absent_count: usize,
+    /// The agents that are unreachable, or have not returned since a failover of the masters.
+    pub(super) absent: BTreeSet<AgentId>,
     pub(super) quotas: Quotas,
 }
 
@@ -26,12 +26,20 @@ impl Listing {
         let mut agents = Vec::from_iter(listed.agents.into_iter().filter_map(ListedAgent::new));
         agents.sort_by_cached_key(|agent| Reverse(agent.free.unreserved().mem_mb()));
 
+        let unreachable = listed.unreachable_agents.iter().map(|away| &away.agent_info);
+        let absent = unreachable.chain(&listed.recovered_agents);
+
         Listing {
             positions: agents.iter().map(|agent| agent.id.clone()).zip(0..).collect(),
             agents,
-            absent_count: listed.recovered_agents.len() + listed.unreachable_agents.len(),
+            absent: absent.filter_map(|info| Some(AgentId::from(info.id.as_ref()?))).collect(),
             quotas,
         }
+    }
+
+    /// Returns whether an agent is neither registered nor expected to return.
+    pub(crate) fn has_left(&self, id: &AgentId) -> bool {
+        self.position(id).is_none() && !self.absent.contains(id)
     }
 
     pub(super) fn position(&self, id: &AgentId) -> Option<usize> {

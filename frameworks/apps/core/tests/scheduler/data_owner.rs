@@ -238,8 +238,8 @@ pub fn delete(world: &mut World, volume: &ProjectVolume) -> bool {
 pub fn keep(world: &mut World, volume: &ProjectVolume) -> bool {
     allow_stops(world);
     world.disks.choose(volume.id.as_str());
-    let is_kept = world.execute(Command::KeepVolumes(vec![volume.id.clone()])).is_ok()
-        && is_current(world, volume.id.as_str());
+    let is_kept =
+        world.keep(vec![volume.id.clone()]).is_ok() && is_current(world, volume.id.as_str());
     if is_kept {
         for other in volumes(world).iter().filter(|other| other.key == volume.key) {
             world.ledger().retire(other.id.as_str());

@@ -348,6 +348,6 @@ fn apps_do_not_return_to_their_old_volumes_on_a_deactivated_agent() {
     world.cluster.set_deactivated(source, true);
     world.run(5.0);
 
-    let error = world.execute(Command::KeepVolumes(old)).unwrap_err();
+    let error = world.keep(old).unwrap_err();
     assert!(error.to_string().contains("mezzo reactivate"), "{error}");
 }

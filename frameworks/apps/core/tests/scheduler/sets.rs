@@ -57,6 +57,11 @@ fn force(world: &mut World, command: Command) -> Result<(), Error> {
     Ok(())
 }
 
+fn force_keep(world: &mut World, ids: Vec<VolumeId>) -> Result<(), Error> {
+    let command = Command::KeepVolumes(ids, world.listing());
+    force(world, command)
+}
+
 fn replace_db(world: &mut World) {
     force(world, Command::Replace { app: id(DB), index: 0 }).unwrap();
 }
@@ -348,9 +353,9 @@ fn replace_starts_the_whole_set_anew_and_keep_returns_to_the_old_data() {
     assert_eq!((world.cluster.volumes().len(), room_mb(&world, home)), (4, 0.0));
 
     let old = volumes(&world, &VolumeStanding::Replaced);
-    let partial = world.execute(Command::KeepVolumes(old[..1].to_vec()));
+    let partial = world.keep(old[..1].to_vec());
     assert!(matches!(partial, Err(Error::Volume(VolumeError::Split { .. }))));
-    force(&mut world, Command::KeepVolumes(old)).unwrap();
+    force_keep(&mut world, old).unwrap();
     assert_eq!(world.views(WEB), before);
 }
 
@@ -369,7 +374,7 @@ fn return_to_the_volume_of_a_cut_off_agent_waits_for_its_old_task() {
 
         replace_db(&mut world);
         let old = volumes(&world, &VolumeStanding::Replaced);
-        force(&mut world, Command::KeepVolumes(old)).unwrap();
+        force_keep(&mut world, old).unwrap();
         world.cluster.set_unreachable(home, true);
         world.run(5.0);
         if fails_over {
@@ -384,6 +389,23 @@ fn return_to_the_volume_of_a_cut_off_agent_waits_for_its_old_task() {
         assert_eq!(world.views(DB), before);
         assert_ne!(world.ids(DB), [old_task]);
     }
+}
+
+#[test]
+fn apps_do_not_return_to_a_volume_whose_agent_is_gone() {
+    let mut world = World::running(2, &[user(DB, 100, &["data"])]);
+    let home = agent_of(&world, DB);
+    world.cluster.set_unreachable(home, true);
+    world.run(5.0);
+    replace_db(&mut world);
+    world.cluster.mark_gone(home);
+    world.run(5.0);
+    let tasks = world.ids(DB);
+
+    let old = volumes(&world, &VolumeStanding::Replaced);
+    let error = force_keep(&mut world, old).unwrap_err().to_string();
+    assert!(error.contains("has left the cluster"), "{error}");
+    assert_eq!(world.ids(DB), tasks);
 }
 
 #[test]
@@ -431,7 +453,7 @@ fn unreadable_record_gives_no_empty_volume() {
     world.cluster.rejoin(before[0].0);
     world.run(60.0);
     let found = volumes(&world, &VolumeStanding::Rival).remove(0);
-    force(&mut world, Command::KeepVolumes(vec![found])).unwrap();
+    force_keep(&mut world, vec![found]).unwrap();
     world.fail_over();
     assert_eq!(world.views(DB), before);
     assert!(world.scheduler.unreadable_records().is_empty());
@@ -469,17 +491,14 @@ fn two_volumes_of_one_name_wait_for_a_choice() {
 
     world.restore(&backup);
     world.run(60.0);
-    assert!(matches!(
-        world.execute(Command::KeepVolumes(vec![newer.clone()])),
-        Err(Error::Held(_))
-    ));
+    assert!(matches!(world.keep(vec![newer.clone()]), Err(Error::Held(_))));
     world.execute(Command::Adopt(id(DB))).unwrap();
     world.run(60.0);
     assert_eq!(world.ids(DB), task);
     assert!(world.scheduler.needs_attention(&id(DB)));
     assert_explains(&world, DB, "`mezzo app volumes keep /shop ID`");
 
-    force(&mut world, Command::KeepVolumes(vec![newer.clone()])).unwrap();
+    force_keep(&mut world, vec![newer.clone()]).unwrap();
     assert_eq!(world.views(DB), [(0, vec![newer.to_string()])]);
     assert_eq!(world.cluster.volumes().len(), 2);
 }

@@ -1,6 +1,6 @@
 //! The trial that precedes the release of a Compose file.
 
-use mezzo_apps_core::{Listing, Plan, Request, Source};
+use mezzo_apps_core::{Plan, Request, Source};
 use mezzo_apps_model::api::DeploymentState;
 use mezzo_proto::v1;
 use mezzo_proto::v1::r_limit_info::{RLimit, r_limit};
@@ -43,7 +43,7 @@ fn try_out(world: &World, apps: &[Value], force: bool) -> Result<Plan, String> {
     let request = Request { must_start: true, ..by_ann(Source::File) };
     let mut plan = world.plan(file(world, apps), request).map_err(|error| error.to_string())?;
 
-    let listing = Listing::new(world.cluster.state().get_agents.unwrap(), world.cluster.quotas());
+    let listing = world.listing();
     let outcome = world.scheduler.try_out(&mut plan, &listing, force, &|_| true);
     outcome.map(|()| plan).map_err(|error| error.to_string())
 }
@@ -205,7 +205,7 @@ fn quota_counts_only_the_growth() {
     assert_waits(&world, &apps("v1", 3), "the quota limit for cpus of the role 'apps'");
 
     let mut plan = world.plan(file(&world, &apps("v1", 3)), by_ann(Source::File)).unwrap();
-    let listing = Listing::new(world.cluster.state().get_agents.unwrap(), world.cluster.quotas());
+    let listing = world.listing();
     let error = world.scheduler.try_out(&mut plan, &listing, false, &|_| false).unwrap_err();
     assert!(error.to_string().contains("would wait: a quota limit for cpus leaves"), "{error}");
 }

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_apps_core::{
-    Change, Command, Config, Effect, Error, Event, FoundSecrets, Goal, Input, InstanceId,
-    OperationRequest, Plan, Request, Scheduler, Source, VolumeStanding,
+    Change, Command, Config, Effect, Error, Event, FoundSecrets, Goal, Input, InstanceId, Listing,
+    OperationRequest, Plan, Request, Scheduler, Source, VolumeId, VolumeStanding,
 };
 use mezzo_apps_model::api::{DeploymentState, Progress};
 use mezzo_apps_model::backup::{Operation, Phase};
@@ -264,6 +264,16 @@ impl World {
         let plan = self.put(&[fields]);
         self.run(30.0);
         plan
+    }
+
+    /// Returns the master's current agents and quotas.
+    pub fn listing(&self) -> Arc<Listing> {
+        Arc::new(Listing::new(self.cluster.state().get_agents.unwrap(), self.cluster.quotas()))
+    }
+
+    /// Does the same as `mezzo app volumes keep`.
+    pub fn keep(&mut self, ids: Vec<VolumeId>) -> Result<(), Error> {
+        self.execute(Command::KeepVolumes(ids, self.listing()))
     }
 
     pub fn execute(&mut self, command: Command) -> Result<(), Error> {
