@@ -1,6 +1,6 @@
 //! The steps.
 
-use std::fs;
+use std::env;
 use std::io::{self, Write};
 use std::path::Path;
 
@@ -180,7 +180,7 @@ impl<'a> Worker<'a> {
             let commit = Commit { snapshot: snapshot.clone(), revision, data_id, base_id };
             let label = Label::Commit(commit);
             let stored =
-                self.client.save_bytes(DEFINITIONS_FILE, &definitions()?, &label.to_tags()?)?;
+                self.client.save_bytes(DEFINITIONS_FILE, &definitions(), &label.to_tags()?)?;
             inventory.add(stored.snapshot_id, Timestamp::now(), label);
         }
 
@@ -287,13 +287,9 @@ fn inventory_if_exists(client: &Client<'_>) -> Result<Option<Inventory>, StepErr
 }
 
 /// Returns JSON's `null` if the task has no definitions, because restic refuses an empty input.
-fn definitions() -> Result<Vec<u8>, StepError> {
-    let path = Path::new(Step::DEFINITIONS_PATH);
-
-    match fs::read(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(b"null".to_vec()),
-        content => content.map_err(io_failure("read", path)),
-    }
+fn definitions() -> Vec<u8> {
+    let json = Step::join_definitions(|name| env::var(name).ok());
+    if json.is_empty() { b"null".to_vec() } else { json.into_bytes() }
 }
 
 fn print_json(listing: &Listing) -> io::Result<()> {

@@ -4,6 +4,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Keep, Origin, Repository, SnapshotId, Storage, Volume};
 
+/// Linux allows 128 KiB for a variable with its name.
+const PART_BYTES_MAX: usize = 120 << 10;
+
 /// The input of a task that runs [`Step::PROGRAM`] as root in the image [`Step::IMAGE`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -26,8 +29,30 @@ impl Step {
     pub const PASSWORD_VARIABLE: &str = "MEZZO_BACKUP_PASSWORD";
     /// The variable that holds the secret key of the storage.
     pub const SECRET_KEY_VARIABLE: &str = "MEZZO_BACKUP_SECRET_KEY";
-    /// The file in which [`Action::Commit`] expects the definitions of the set's apps.
-    pub const DEFINITIONS_PATH: &str = "/definitions.json";
+    /// Maximum size of the definitions that [`Action::Commit`] stores. They travel as secret
+    /// variables, of which a task can have 512 KiB.
+    pub const DEFINITIONS_BYTES_MAX: usize = 480 << 10;
+
+    /// Returns the names and values of the variables that give `definitions` to a commit.
+    pub fn split_definitions(mut definitions: &str) -> Vec<(String, &str)> {
+        let mut variables = Vec::new();
+        while !definitions.is_empty() {
+            let end = definitions.floor_char_boundary(PART_BYTES_MAX);
+            let (part, rest) = definitions.split_at(end);
+            variables.push((part_variable(variables.len()), part));
+            definitions = rest;
+        }
+        variables
+    }
+
+    /// Undoes [`split_definitions`](Self::split_definitions). `read` returns a variable's value.
+    pub fn join_definitions(read: impl Fn(&str) -> Option<String>) -> String {
+        (0..usize::MAX).map_while(|number| read(&part_variable(number))).collect()
+    }
+}
+
+fn part_variable(number: usize) -> String {
+    format!("MEZZO_BACKUP_DEFINITIONS_{number}")
 }
 
 /// A copy of volumes in a repository, which users cannot restore. The scheduler hands it from the

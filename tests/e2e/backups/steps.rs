@@ -23,8 +23,7 @@ const IMAGE: &str = r#"mkdir -p bin dev proc/sys/kernel/random sandbox volumes/d
     cp "$1" "$2" bin/
     ldd "$1" | grep -o '/[^ ]*' | xargs cp --dereference --parents --target-directory=.
     touch dev/null
-    echo "$3" >proc/sys/kernel/random/boot_id
-    echo '["definitions"]' >definitions.json"#;
+    echo "$3" >proc/sys/kernel/random/boot_id"#;
 
 /// Copies each line of its input to a mapped file. After the line `busy`, it keeps the page dirty.
 const MAPPED_WRITER: &str = "
@@ -104,6 +103,7 @@ impl Root {
         let step = Step { storage: self.storage.clone(), repository, action };
         let mut command = self.command(Step::PROGRAM);
         command.env(Step::VARIABLE, serde_json::to_string(&step)?).env("MESOS_SANDBOX", "/sandbox");
+        command.envs(Step::split_definitions(&definitions()));
         command.env(Step::PASSWORD_VARIABLE, self.password);
         command.env(Step::SECRET_KEY_VARIABLE, S3Server::SECRET_KEY);
 
@@ -217,6 +217,11 @@ fn id(number: u64) -> SnapshotId {
     SnapshotId::from_random(number)
 }
 
+/// Returns the longest text that a commit can store.
+fn definitions() -> String {
+    "€x".repeat(Step::DEFINITIONS_BYTES_MAX / 4)
+}
+
 fn volumes() -> Vec<Volume> {
     vec![Volume { name: "data".to_owned(), lineage: "a".to_owned(), ..Volume::default() }]
 }
@@ -318,7 +323,8 @@ fn cleanup_passes_only_the_locks_of_its_own_machine() -> Result<()> {
     let listing = root.list()?;
     assert_eq!(Vec::from_iter(listing.snapshots.into_iter().map(|kept| kept.id)), [id(2)]);
     assert_eq!(listing.repositories, [Repository::of("/shop")]);
-    assert_eq!(root.try_run(Action::Definitions { id: id(2) })?.1, b"[\"definitions\"]\n");
+    let stored = root.try_run(Action::Definitions { id: id(2) })?.1;
+    assert!(stored == definitions().as_bytes(), "{} bytes", stored.len());
     Ok(())
 }
 

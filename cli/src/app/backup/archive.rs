@@ -65,8 +65,7 @@ impl<'a> Archive<'a> {
         Ok(histories)
     }
 
-    /// Returns the apps and jobs that were stored with a snapshot. Very large definitions are not
-    /// stored.
+    /// Returns the apps and jobs that were stored with a snapshot.
     pub async fn definitions(
         &self,
         owner: &PathId,

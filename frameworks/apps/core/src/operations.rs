@@ -14,6 +14,7 @@ mod operation;
 mod parts;
 mod plan;
 mod restoration;
+mod saved_definitions;
 mod schedules;
 mod selector;
 mod set_work;

@@ -6,7 +6,7 @@
 use mezzo_apps_model::backup::{
     Backup, DataSet, FailedBackup, Operation, OperationKind, Phase, RoleStorage,
 };
-use mezzo_apps_model::{App, BackupMode, ConfigFile, Seconds, Timestamp};
+use mezzo_apps_model::{BackupMode, Seconds, Timestamp};
 use mezzo_backups::{
     Action, Keep, Kind, Origin, Pass, Repository, SHRINK_FACTOR_MAX, SnapshotId, Volume,
 };
@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use super::data::Data;
 use super::destination::{Choice, Destination, NewVolume};
 use super::restoration::Restoration;
+use super::saved_definitions::SavedDefinitions;
 use super::selector::Selector;
 use super::standstill::Standstill;
 use super::step_run::StepResult;
@@ -28,7 +29,6 @@ use super::wait::Wait;
 use super::{OperationError, Parts, View};
 use crate::context::Context;
 use crate::offer::Offer;
-use crate::store::encode;
 use crate::{Error, VolumeId};
 
 /// Size of a set below which a loss causes no warning, because a few files decide that size.
@@ -280,7 +280,7 @@ impl SetWork {
             spec.pause = Some(settings.max_pause.0);
         }
         if phase == Phase::Committing {
-            spec.definitions = definitions(set, view);
+            spec.definitions = SavedDefinitions::of(set, view).to_json();
         }
         Some(spec)
     }
@@ -420,6 +420,7 @@ impl SetWork {
     pub fn complete(
         &mut self,
         id: &SnapshotId,
+        set: &DataSet,
         phase: Phase,
         result: StepResult,
         parts: &mut Parts,
@@ -447,7 +448,8 @@ impl SetWork {
                     added_bytes: report.added_bytes,
                     warning: report.warning,
                 };
-                self.record_backup(backup, parts.cx);
+                let omission = SavedDefinitions::of(set, parts.view()).warning();
+                self.record_backup(backup, omission, parts.cx);
             }
             _ => {}
         }
@@ -458,11 +460,13 @@ impl SetWork {
         Ok(())
     }
 
-    fn record_backup(&mut self, backup: Backup, cx: &mut Context) {
+    fn record_backup(&mut self, mut backup: Backup, omission: Option<String>, cx: &mut Context) {
         let ids = self.source.as_ref().map_or(&[][..], |source| &source.ids[..]);
         let earlier = ids.iter().filter_map(|id| cx.histories.get(id).last_backup);
         let loss = earlier.max_by_key(|old| old.bytes).and_then(|old| loss_warning(&old, &backup));
-        let backup = Backup { warning: loss.or(backup.warning), ..backup };
+
+        let warnings = Vec::from_iter([loss, backup.warning, omission].into_iter().flatten());
+        backup.warning = (!warnings.is_empty()).then(|| warnings.join("; "));
 
         for id in ids {
             cx.histories.edit(id, &mut cx.store, |history| {
@@ -605,24 +609,4 @@ pub(super) fn choice_for_move(
         return Err(OperationError::AlreadyThere(home.hostname.clone()));
     }
     Ok(choice)
-}
-
-/// Returns the definitions that a snapshot keeps: those of the role in the whole project or, if
-/// these are too large for a file, those that use the volumes.
-fn definitions(set: &DataSet, view: View) -> Option<Vec<u8>> {
-    let defined = view.workloads.within(&set.owner).filter(|workload| !workload.is_removed());
-    let mut apps: Vec<&App> = defined.map(|workload| workload.app().as_ref()).collect();
-    apps.retain(|app| {
-        let is_own = app.id == set.owner || app.volume_project() == set.owner;
-        is_own && app.role == set.role && app.one_off().is_none()
-    });
-
-    let fits = |json: &Vec<u8>| json.len() <= ConfigFile::BYTES_MAX;
-    let whole = encode(&apps);
-    if fits(&whole) {
-        return Some(whole);
-    }
-
-    apps.retain(|app| set.apps.contains(&app.id));
-    Some(encode(&apps)).filter(fits)
 }

@@ -32,8 +32,8 @@ pub(super) struct TaskSpec {
     mounts: Vec<(Volume, VolumeId)>,
     mode: Mode,
     pub pause: Option<Duration>,
-    /// The content of [`Step::DEFINITIONS_PATH`].
-    pub definitions: Option<Vec<u8>>,
+    /// The JSON that a commit stores; empty for other steps.
+    pub definitions: String,
     /// True if the apps are stopped until the task ends.
     pub is_standstill: bool,
 }
@@ -58,7 +58,7 @@ impl TaskSpec {
             mounts: volumes.iter().cloned().zip(ids).collect(),
             mode: if writes { Mode::Rw } else { Mode::Ro },
             pause: None,
-            definitions: None,
+            definitions: String::new(),
             is_standstill: false,
         }
     }
@@ -106,7 +106,9 @@ impl TaskSpec {
 
     fn command(&self) -> v1::CommandInfo {
         let (arguments, variables) = match &self.step {
-            Some((step, storage)) => (vec![Step::PROGRAM], variables(step, storage)),
+            Some((step, storage)) => {
+                (vec![Step::PROGRAM], variables(step, storage, &self.definitions))
+            }
             None => (vec!["/bin/sleep", "infinity"], Vec::new()),
         };
         v1::CommandInfo {
@@ -139,7 +141,7 @@ impl TaskSpec {
         v1::ContainerInfo {
             r#type: v1::container_info::Type::Docker as i32,
             docker: Some(docker),
-            volumes: views.chain(self.definitions.clone().map(definitions_file)).collect(),
+            volumes: views.collect(),
             ..v1::ContainerInfo::default()
         }
     }
@@ -167,49 +169,41 @@ impl TaskSpec {
     }
 }
 
-/// The master resolves the secrets, so the scheduler never sees their values.
-fn variables(step: &Step, storage: &RoleStorage) -> Vec<Variable> {
-    let secret = |variable: &str, name: &str, version: u64| {
-        let reference = v1::secret::Reference { name: format!("{name}@{version}"), key: None };
-        Variable {
-            name: variable.to_owned(),
-            r#type: Some(variable::Type::Secret as i32),
-            value: None,
-            secret: Some(v1::Secret {
-                r#type: Some(v1::secret::Type::Reference as i32),
-                reference: Some(reference),
-                value: None,
-            }),
-        }
+/// The master resolves the secrets of the storage, so the scheduler never sees their values. The
+/// definitions are secrets too, because neither masters nor agents keep the value of a secret.
+fn variables(step: &Step, storage: &RoleStorage, definitions: &str) -> Vec<Variable> {
+    let stored = |name: &str, version: u64| v1::Secret {
+        r#type: Some(v1::secret::Type::Reference as i32),
+        reference: Some(v1::secret::Reference { name: format!("{name}@{version}"), key: None }),
+        value: None,
     };
+    let password = stored(RoleStorage::PASSWORD_SECRET, storage.password_version);
+    let secret_key = stored(RoleStorage::SECRET_KEY_SECRET, storage.secret_key_version);
 
     let json = String::from_utf8_lossy(&encode(step)).into_owned();
-    let RoleStorage { password_version, secret_key_version, .. } = *storage;
-    vec![
+    let mut variables = vec![
         Variable { name: Step::VARIABLE.to_owned(), value: Some(json), ..Variable::default() },
-        secret(Step::PASSWORD_VARIABLE, RoleStorage::PASSWORD_SECRET, password_version),
-        secret(Step::SECRET_KEY_VARIABLE, RoleStorage::SECRET_KEY_SECRET, secret_key_version),
-    ]
+        secret_variable(Step::PASSWORD_VARIABLE, password),
+        secret_variable(Step::SECRET_KEY_VARIABLE, secret_key),
+    ];
+
+    for (name, part) in Step::split_definitions(definitions) {
+        let secret = v1::Secret {
+            r#type: Some(v1::secret::Type::Value as i32),
+            value: Some(v1::secret::Value { data: part.as_bytes().to_vec().into() }),
+            reference: None,
+        };
+        variables.push(secret_variable(&name, secret));
+    }
+    variables
 }
 
-/// The file travels as a secret volume, whose content neither masters nor agents keep.
-fn definitions_file(content: Vec<u8>) -> v1::Volume {
-    let secret = v1::Secret {
-        r#type: Some(v1::secret::Type::Value as i32),
-        value: Some(v1::secret::Value { data: content.into() }),
-        reference: None,
-    };
-    let source = Source {
-        r#type: Some(source::Type::Secret as i32),
+fn secret_variable(name: &str, secret: v1::Secret) -> Variable {
+    Variable {
+        name: name.to_owned(),
+        r#type: Some(variable::Type::Secret as i32),
+        value: None,
         secret: Some(secret),
-        ..Source::default()
-    };
-
-    v1::Volume {
-        mode: Mode::Ro as i32,
-        container_path: Step::DEFINITIONS_PATH.to_owned(),
-        source: Some(source),
-        ..v1::Volume::default()
     }
 }
 

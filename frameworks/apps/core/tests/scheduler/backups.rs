@@ -1,10 +1,10 @@
 //! Storages, backups and their schedules.
 
 use mezzo_apps_core::{Command, OperationRequest};
-use mezzo_apps_model::BackupMode;
 use mezzo_apps_model::backup::{ForgetBackups, Phase, StartBackup};
-use mezzo_backups::{Action, ErrorKind, Kind};
-use serde_json::json;
+use mezzo_apps_model::{App, BackupMode};
+use mezzo_backups::{Action, ErrorKind, Kind, Step};
+use serde_json::{Value, json};
 
 use crate::cluster::ROLE;
 use crate::data_ledger::PROJECT;
@@ -17,7 +17,7 @@ use crate::operations::{
 };
 use crate::steps::Fault;
 use crate::steps::Work::{Check, Commit, Snapshot, Upload};
-use crate::world::{World, id};
+use crate::world::{World, app, id};
 
 const HOUR_SECONDS: f64 = 3600.0;
 
@@ -107,6 +107,47 @@ fn backup_pauses_the_whole_set_and_restarts_nothing() {
 
     world.fail_over();
     assert_eq!(backups(&world).last_backup.unwrap().id, snapshot.id);
+}
+
+/// Returns an app of the project with a definition of over 200 kB.
+fn large_app(name: &str) -> Value {
+    let text = "ä".repeat(50_000);
+    app(name, 0, json!({"env": {"FIRST": text, "SECOND": text}}))
+}
+
+/// Makes a backup, and returns the ids of the apps that its commit has got, and its warning.
+fn saved_apps(world: &mut World) -> (Vec<String>, Option<String>) {
+    let backup = start(world, back_up());
+    let variables = run_until_step(world, Commit).env;
+    let json = Step::join_definitions(|name| variables.get(name).cloned());
+    let apps: Vec<App> = serde_json::from_str(&json).unwrap();
+
+    finish(world, &backup);
+    let ids = apps.iter().map(|app| app.id.to_string()).collect();
+    (ids, backups(world).last_backup.unwrap().warning)
+}
+
+#[test]
+fn snapshot_gets_large_definitions() {
+    let mut world = shop();
+    world.put(&[large_app("/shop/a"), large_app("/shop/b")]);
+
+    let (ids, warning) = saved_apps(&mut world);
+
+    assert_eq!(ids, ["/shop/a", "/shop/b", DB, WEB]);
+    assert_eq!(warning, None);
+}
+
+#[test]
+fn backup_names_the_definitions_that_do_not_fit() {
+    let mut world = shop();
+    world.put(&["/shop/a", "/shop/b", "/shop/c"].map(large_app));
+
+    let (ids, warning) = saved_apps(&mut world);
+
+    let warning = warning.expect("the backup should warn");
+    assert!(warning.contains("lacks the definitions of /shop/c,"), "{warning}");
+    assert_eq!(ids, ["/shop/a", "/shop/b", DB, WEB]);
 }
 
 #[test]
