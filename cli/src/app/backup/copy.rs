@@ -12,7 +12,7 @@ use mezzo_sdk::v1::Task;
 use tokio::time::sleep;
 
 use super::operations;
-use crate::app::client::Client;
+use crate::app::client::{Client, RequestError};
 use crate::app::progress;
 use crate::output::failure::Failure;
 use crate::task::session::archive::{Pipe, command, exchange};
@@ -76,13 +76,17 @@ async fn copy_and_confirm(
 }
 
 async fn keep_alive(client: &Client, id: &str) -> Infallible {
-    let path = format!("{}/keep-alive", operations::path(id));
     loop {
         sleep(KEEP_ALIVE_INTERVAL).await;
-        if client.call::<Operation>(Method::POST, &path, None).await.is_err() {
+        if report_presence(client, id).await.is_err() {
             client.relocate().await;
         }
     }
+}
+
+/// Tells the scheduler that this client is there to copy the data of the move `id`.
+pub(super) async fn report_presence(client: &Client, id: &str) -> Result<Operation, RequestError> {
+    client.call(Method::POST, &format!("{}/keep-alive", operations::path(id)), None).await
 }
 
 async fn copy_volume(

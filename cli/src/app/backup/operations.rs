@@ -152,6 +152,11 @@ pub(super) async fn attend(
     while !tracker.have_ended() {
         let watching = progress::watch(client, async |client| {
             tracker.refresh(client).await?;
+            for operation in tracker.operations.iter().filter(|own| own.phase == Phase::Stopping) {
+                // The scheduler stops no set for an absent client. The next round tries again.
+                let _ = copy::report_presence(client, &operation.id).await;
+            }
+
             let work = tracker.take_copy();
             Ok((work.is_some() || tracker.have_ended()).then_some(work))
         });

@@ -136,7 +136,7 @@ pub enum Command {
     FinishTransfer(PathId),
     /// Forgets the backup storage of a role. Its snapshots stay, and running operations continue.
     RemoveBackupStorage(String),
-    /// Reports that the client of the move with this id still copies the data.
+    /// Reports that the client of the move with this id is ready to copy the data, or still copies.
     ContinueCopy(String),
     /// Confirms that the client has copied and synced all data. The move then switches the volumes.
     ConfirmCopy(String),

@@ -164,7 +164,7 @@ impl Operations {
         Ok(())
     }
 
-    /// Notes that the client of a move still copies.
+    /// Notes that the client of a move is ready to copy, or still copies.
     pub fn continue_copy(&mut self, id: &str) -> Result<(), Error> {
         let (operation, _) = self.change(id)?;
         Ok(operation.continue_copy()?)

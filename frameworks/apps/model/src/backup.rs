@@ -251,6 +251,8 @@ pub struct StepTask {
 
 /// Two running tasks between which the client pipes tar. The client reports at intervals that it
 /// still copies, runs `sync` in the target, and then confirms the copy.
+///
+/// The set is stopped only after the first such report, which must come in [`Phase::Stopping`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 pub struct ClientCopy {

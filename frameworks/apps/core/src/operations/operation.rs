@@ -455,13 +455,22 @@ impl Operation {
         self.wait = None;
     }
 
-    /// Notes that the client still copies. Fails unless both tasks of the copy run.
+    /// Notes that the client is ready for the stop of the set, or still copies.
     pub fn continue_copy(&mut self) -> Result<(), OperationError> {
-        if self.client_copy().is_none() {
-            return Err(OperationError::NotCopying(self.id.to_string()));
+        if let (Work::Set(work), Phase::Stopping) = (&mut self.work, self.phase) {
+            work.note_client();
+            return Ok(());
         }
+
+        self.check_copying()?;
         self.restart_wait();
         Ok(())
+    }
+
+    /// Fails unless both tasks of the copy run.
+    fn check_copying(&self) -> Result<(), OperationError> {
+        let copy = self.client_copy();
+        copy.map(drop).ok_or_else(|| OperationError::NotCopying(self.id.to_string()))
     }
 
     /// Switches to the volumes that the client has filled.
@@ -470,7 +479,7 @@ impl Operation {
         storages: &mut Storages,
         parts: &mut Parts,
     ) -> Result<(), OperationError> {
-        self.continue_copy()?;
+        self.check_copying()?;
 
         let completed = self.complete_steps(StepResult::default(), storages, parts);
         self.fail_on(completed, parts);

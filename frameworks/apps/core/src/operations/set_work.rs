@@ -77,6 +77,9 @@ pub(super) struct SetWork {
     to: Option<String>,
     backup: Option<Backup>,
     downtime: Option<Seconds>,
+    /// True from a sign of the client until the next review.
+    #[serde(skip)]
+    has_client: bool,
 }
 
 impl SetWork {
@@ -96,6 +99,7 @@ impl SetWork {
             to: None,
             backup: None,
             downtime: None,
+            has_client: false,
         }
     }
 
@@ -360,8 +364,14 @@ impl SetWork {
         self.destination.as_ref()?.wait(data, cx)
     }
 
+    /// Notes that the client is ready to copy the data now.
+    pub fn note_client(&mut self) {
+        self.has_client = true;
+    }
+
     /// Stops the set, unless that would be in vain, or the apps could not start again.
     fn stop(&mut self, data: &Data, parts: &mut Parts) -> Result<Option<Wait>, Error> {
+        let has_client = std::mem::take(&mut self.has_client);
         let view = parts.view();
         let tasks = self.selector.tasks(view);
         if let Some(silent) = tasks.iter().find(|user| user.is_suspect() || user.is_out_of_touch())
@@ -378,6 +388,9 @@ impl SetWork {
             data.check_access(&self.selector, view)?;
             if let Some(destination) = &self.destination {
                 destination.check_switch(&self.selector, view)?;
+            }
+            if self.storage.is_none() && !has_client {
+                return Ok(Some(Wait::ClientArrival));
             }
 
             // Only a restore should repair an instance that was down before.

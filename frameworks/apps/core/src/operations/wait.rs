@@ -32,6 +32,8 @@ pub(super) enum Wait {
     Result(String),
     #[error("the client has not reported that it still copies the data")]
     Client,
+    #[error("the client that must copy the data has not answered; if it has ended, move again")]
+    ClientArrival,
     #[error("{0} does not answer")]
     Silent(String),
     #[error("{0} is shutting down")]
@@ -66,7 +68,7 @@ impl Wait {
         match self {
             Wait::Task => None,
             Wait::Place(_) => Some(PLACE_LIMIT),
-            Wait::Client => Some(RunCommand::CLIENT_TIMEOUT),
+            Wait::Client | Wait::ClientArrival => Some(RunCommand::CLIENT_TIMEOUT),
             Wait::Launch(_) | Wait::Start(_) => Some(cx.config.launch_timeout),
             Wait::Stop { grace, .. } => Some(AGENT_LIMIT.saturating_add(*grace)),
             Wait::Reservation { .. }

@@ -13,7 +13,9 @@ use serde_json::json;
 use crate::cluster::ROLE;
 use crate::data_ledger::PROJECT;
 use crate::images::with_image;
-use crate::operations::{DB, add_storage, back_up, copy, run_until, storage, unfinished};
+use crate::operations::{
+    DB, add_storage, back_up, copy, report_clients, run_until, storage, unfinished,
+};
 use crate::simulation::{AGENTS, end_faults, pick};
 use crate::steps::{Fault, Work};
 use crate::world::{World, id, resident};
@@ -87,6 +89,7 @@ impl Custodian {
 
     /// Notes the successes, and sometimes copies for a move that waits for its client.
     pub fn attend(&mut self, world: &mut World) {
+        report_clients(world);
         for operation in world.scheduler.operations(&PathId::root()) {
             if can_copy(world, &operation) && world.below(3) > 0 {
                 _ = copy(world, &operation);
@@ -164,7 +167,9 @@ fn start_operation(world: &mut World) {
 
 fn run_briefly(world: &mut World, is_done: impl Fn(&World) -> bool) {
     let end_ms = world.cluster.now_ms + 10_000;
-    while !is_done(world) && world.step(end_ms) {}
+    while !is_done(world) && world.step(end_ms) {
+        report_clients(world);
+    }
 }
 
 fn draw_request(world: &mut World) -> OperationRequest {

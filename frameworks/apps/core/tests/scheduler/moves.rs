@@ -10,8 +10,8 @@ use serde_json::json;
 use crate::data_owner::volumes;
 use crate::operations::{
     DB, WEB, add_storage, assert_no_remains, await_failure, back_up, backups, copy, finish,
-    history, home, latest_snapshot, move_db, operation, places, run_until, run_until_step, running,
-    shop, start, succeed, tasks, unfinished, writer,
+    history, home, latest_snapshot, move_db, operation, places, report_clients, run_until,
+    run_until_step, running, shop, start, succeed, tasks, unfinished, writer,
 };
 use crate::steps::Fault;
 use crate::steps::Work::{self, Commit, Prefill, Restore, Snapshot, Upload};
@@ -33,6 +33,8 @@ fn other_agent(world: &World) -> usize {
 fn await_copy() -> (World, Operation) {
     let mut world = running(&[writer(DB, &["files"]), writer(WEB, &["cache", "files"])]);
     let id = start(&mut world, move_db());
+    run_until(&mut world, |world| operation(world, &id).phase == Phase::Stopping);
+    report_clients(&mut world);
     run_until(&mut world, |world| operation(world, &id).copy.is_some());
 
     let copying = operation(&world, &id);
@@ -334,6 +336,19 @@ fn set_starts_on_its_old_volumes_if_the_client_dies() {
 
     assert!(world.execute(Command::ConfirmCopy(copying.id)).is_err());
     assert_eq!(states(&world), [Used, Used]);
+    assert_no_remains(&world);
+}
+
+#[test]
+fn move_without_a_storage_stops_no_task_if_its_client_is_gone() {
+    let mut world = running(&[writer(DB, &["files"]), writer(WEB, &["cache", "files"])]);
+    let before = tasks(&world);
+
+    let id = start(&mut world, move_db());
+
+    let error = await_failure(&mut world, &id);
+    assert!(error.contains("client"), "{error}");
+    assert_eq!(tasks(&world), before);
     assert_no_remains(&world);
 }
 

@@ -3,7 +3,7 @@
 use mezzo_apps_core::{Command, Error, OperationRequest};
 use mezzo_apps_model::PathId;
 use mezzo_apps_model::backup::{
-    Operation, Phase, RoleStorage, SetBackups, StartBackup, StartMove, StartRestore,
+    Operation, OperationKind, Phase, RoleStorage, SetBackups, StartBackup, StartMove, StartRestore,
 };
 use mezzo_backups::{Repository, Snapshot, Storage};
 use mezzo_tests_scripted_master::Task;
@@ -139,6 +139,15 @@ pub fn await_failure(world: &mut World, id: &str) -> String {
     let ended = finish(world, id);
     assert_eq!(ended.phase, Phase::Failed, "{ended:#?}");
     ended.error.unwrap()
+}
+
+/// Reports the presence of its client to each move that is about to stop its set.
+pub fn report_clients(world: &mut World) {
+    for operation in unfinished(world) {
+        if operation.kind == OperationKind::Move && operation.phase == Phase::Stopping {
+            _ = world.execute(Command::ContinueCopy(operation.id));
+        }
+    }
 }
 
 /// Does the work of the client of a move without a storage.
