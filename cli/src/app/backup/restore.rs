@@ -91,7 +91,6 @@ pub(super) async fn run(client: &Client, arguments: RestoreArguments) -> Result<
             .hint("--from names the app or project of the backups, and --role their role"));
     }
 
-    overrule(selection.check_for_replicas(&target), force)?;
     if snapshots.is_empty() {
         overrule(selection.check_for_loss(), force)?;
     }
@@ -99,7 +98,7 @@ pub(super) async fn run(client: &Client, arguments: RestoreArguments) -> Result<
         note(&choice.to_string());
     }
 
-    let restores = Restores { client, choices: &selection.choices, role: archive.role(), to };
+    let mut restores = Restores::new(client, &selection.choices, archive.role(), to);
     if !volumes_only && target.apps.iter().all(awaits_restore) {
         let definitions = stored_definitions(client, &archive, &selection, &target).await?;
         if !definitions.is_empty() && !dry_run {
@@ -107,8 +106,16 @@ pub(super) async fn run(client: &Client, arguments: RestoreArguments) -> Result<
         }
     }
 
-    // A refusal of the second set must not leave the first set restored.
-    let sets = restores.plan(dry_run).await?;
+    // A refusal of the second project must not leave the first project restored.
+    let sets = match restores.plan(dry_run).await {
+        Err(refusal) if force => {
+            restores.force = true;
+            let sets = restores.plan(dry_run).await?;
+            warn(&refusal.without_hint());
+            sets
+        }
+        sets => sets?,
+    };
     if dry_run {
         show::print(client, &sets, "")?;
         note("dry run: nothing was changed");
@@ -211,15 +218,30 @@ async fn stored_apps(archive: &Archive<'_>, choices: &[Choice<'_>]) -> Result<Ve
     Ok(apps.into_values().collect())
 }
 
-/// The requests to the scheduler, one for each snapshot.
+/// The requests to the scheduler, one for each project or app.
 struct Restores<'a> {
     client: &'a Client,
-    choices: &'a [Choice<'a>],
+    /// The snapshots of each target, which are all in one repository.
+    choices: BTreeMap<&'a PathId, Vec<&'a Choice<'a>>>,
     role: &'a str,
     to: Option<String>,
+    force: bool,
 }
 
-impl Restores<'_> {
+impl<'a> Restores<'a> {
+    fn new(
+        client: &'a Client,
+        all: &'a [Choice<'a>],
+        role: &'a str,
+        to: Option<String>,
+    ) -> Restores<'a> {
+        let mut choices: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for choice in all {
+            choices.entry(&choice.target).or_default().push(choice);
+        }
+        Restores { client, choices, role, to, force: false }
+    }
+
     /// Creates the apps without instances, restores their volumes, and then starts the apps.
     async fn with_apps(&self, definitions: Definitions, wait: &WaitFlags) -> Result<(), Failure> {
         let client = self.client;
@@ -240,12 +262,12 @@ impl Restores<'_> {
     /// `may_lack_apps` skips the apps with persistent volumes that do not exist yet.
     async fn plan(&self, may_lack_apps: bool) -> Result<Vec<DataSet>, Failure> {
         let mut sets = Vec::new();
-        for choice in self.choices {
+        for (target, choices) in &self.choices {
             let is_missing = may_lack_apps
-                && choice.is_of_app()
-                && self.client.statuses(&choice.target).await?.is_empty();
+                && choices.iter().any(|choice| choice.is_of_app())
+                && self.client.statuses(target).await?.is_empty();
             if !is_missing {
-                sets.extend(self.submit::<DataSet>(choice, true).await?);
+                sets.extend(self.submit::<DataSet>(choices, true).await?);
             }
         }
         Ok(sets)
@@ -253,8 +275,8 @@ impl Restores<'_> {
 
     async fn start(&self) -> Result<Vec<Operation>, Failure> {
         let mut started = Vec::new();
-        for choice in self.choices {
-            match self.submit::<Operation>(choice, false).await {
+        for choices in self.choices.values() {
+            match self.submit::<Operation>(choices, false).await {
                 Ok(operations) => started.extend(operations),
                 Err(error) if started.is_empty() => return Err(error.into()),
                 Err(error) => {
@@ -268,16 +290,18 @@ impl Restores<'_> {
 
     async fn submit<T: DeserializeOwned>(
         &self,
-        choice: &Choice<'_>,
+        choices: &[&Choice<'_>],
         dry_run: bool,
     ) -> Result<Vec<T>, RequestError> {
+        let Some(Choice { history, target, .. }) = choices.first() else { return Ok(Vec::new()) };
         let request = StartRestore {
-            repository: Repository::of(choice.history.owner.as_str()),
-            snapshot: choice.snapshot.clone(),
+            repository: Repository::of(history.owner.as_str()),
+            snapshots: choices.iter().map(|choice| choice.snapshot.clone()).collect(),
             role: Some(self.role.to_owned()),
             to: self.to.clone(),
+            force: self.force,
         };
-        let path = format!("{PREFIX}/restore{}?dryRun={dry_run}", choice.target);
+        let path = format!("{PREFIX}/restore{target}?dryRun={dry_run}");
         self.client.call(Method::POST, &path, Some(json!(request))).await
     }
 }

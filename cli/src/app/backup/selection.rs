@@ -89,27 +89,6 @@ impl<'a> Selection<'a> {
         )))
     }
 
-    /// Refuses to restore several replicas of a running app. They would switch one after the other,
-    /// and each could copy the newer data from the remaining replicas.
-    pub fn check_for_replicas(&self, target: &Scope) -> Result<(), Failure> {
-        let running = target.apps.iter().filter(|app| app.mezzo.job.is_none() && app.instances > 1);
-        for app in running {
-            let count = self.choices.iter().filter(|choice| choice.is_replica_of(app)).count();
-            if count > 1 {
-                let id = &app.id;
-                return Err(Failure::new(format!(
-                    "{count} replicas of {id} would be restored one \
-                     by one, and could copy the newer data from each other"
-                ))
-                .hint(format!(
-                    "first run `mezzo app scale {id} 0`, or choose one replica with --snapshot; \
-                     for replicas that do not exchange data, confirm with --force"
-                )));
-            }
-        }
-        Ok(())
-    }
-
     /// Returns whether `owner` gets the volume with this name and index.
     pub fn has_volume(&self, owner: &PathId, name: &str, index: Option<u32>) -> bool {
         let choices = self.choices.iter().filter(|choice| choice.target == *owner);
@@ -175,10 +154,6 @@ impl Choice<'_> {
             return app.id == self.target;
         }
         app.volume_project() == self.target && mounts_any(app, self.snapshot)
-    }
-
-    fn is_replica_of(&self, app: &App) -> bool {
-        self.is_for(app) && self.snapshot.volumes.iter().any(|saved| saved.volume.index.is_some())
     }
 
     fn check_target(&self, named: &Scope) -> Result<(), Failure> {
@@ -293,27 +268,6 @@ mod tests {
         assert_eq!(select("/shop/db", "/shop/copy", json!([]), &[]), None);
         assert_eq!(select("/shop/db", "/test/cache", cache.clone(), &[]), None);
         assert_eq!(select("/shop", "/test/cache", cache, &[]), None);
-    }
-
-    #[test]
-    fn refuses_several_replicas_only_while_the_app_runs() {
-        let snapshots = [0, 1].map(|index: u32| {
-            let mut replica = snapshot(&index.to_string(), "/shop/db", "data");
-            replica.volumes[0].volume.index = Some(index);
-            replica
-        });
-        let histories = [History::new("/shop".parse().unwrap(), snapshots.into(), 0)];
-
-        let is_accepted = |instances: u32, prefixes: &[SnapshotId]| {
-            let mut target = scope("/shop/db", json!([mounting("/shop/db", "data")]));
-            target.apps[0].instances = instances;
-            let selection = Selection::new(&histories, &target, &target, prefixes).unwrap();
-            selection.check_for_replicas(&target).is_ok()
-        };
-
-        assert!(!is_accepted(2, &[]));
-        assert!(is_accepted(0, &[]));
-        assert!(is_accepted(2, &["1".parse().unwrap()]));
     }
 
     /// Returns the refusal to restore the newest snapshots. The volume `data` had the lineage `a`

@@ -272,7 +272,7 @@ pub struct StartBackup {
     pub mode: Option<BackupMode>,
 }
 
-/// A request to give the volumes of a snapshot to a project or app.
+/// A request to give the volumes of snapshots to a project or app. Each snapshot gets an operation.
 ///
 /// A project needs no apps for that. An app with persistent volumes must exist, but needs no
 /// instances.
@@ -280,8 +280,8 @@ pub struct StartBackup {
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct StartRestore {
     pub repository: Repository,
-    /// An entry of the repository's [`Listing`](mezzo_backups::Listing).
-    pub snapshot: Snapshot,
+    /// Entries of the repository's [`Listing`](mezzo_backups::Listing) that have no common volume.
+    pub snapshots: Vec<Snapshot>,
     /// The role of volumes that do not exist, and that no definition mounts.
     #[serde(default)]
     pub role: Option<String>,
@@ -289,6 +289,9 @@ pub struct StartRestore {
     /// current volumes, or any suitable agent if that agent is gone.
     #[serde(default)]
     pub to: Option<String>,
+    /// Allows the restore of several replicas of a running app.
+    #[serde(default)]
+    pub force: bool,
 }
 
 /// A request to move sets to other agents.

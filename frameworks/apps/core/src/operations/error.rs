@@ -9,6 +9,7 @@ use mezzo_toolkit::mark_gone_advice;
 use mezzo_types::RoleError;
 
 use super::data::VOLUMES_MAX;
+use super::plan::SNAPSHOTS_MAX;
 
 /// The reason why a backup, a restore, a move or an access to a storage cannot begin or continue.
 /// No current volume has changed.
@@ -86,6 +87,16 @@ pub enum OperationError {
     MayStillWrite { app: PathId, host: String },
     #[error("the snapshot is invalid; choose an entry of `mezzo app backups`")]
     InvalidSnapshot,
+    #[error("the request has {0} snapshots, but must have 1 to {SNAPSHOTS_MAX}")]
+    SnapshotCount(usize),
+    #[error("two snapshots would replace volumes among {0}; give one snapshot for each set")]
+    RestoredTwice(String),
+    #[error(
+        "{count} replicas of {app} would be restored one by one, and could copy the newer data \
+         from each other; first run `mezzo app scale {app} 0`, or choose one replica with \
+         --snapshot; for replicas that do not exchange data, confirm with --force"
+    )]
+    RunningReplicas { app: PathId, count: usize },
     #[error(
         "the snapshot has the persistent volumes {0} of one instance; restore it to an app that \
          defines exactly these persistent volumes"

@@ -1,5 +1,7 @@
 //! The validation of the requests that start operations.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use mezzo_apps_model::backup::{
     DataSet, ForgetBackups, InspectBackups, Phase, RoleStorage, StartBackup, StartMove,
     StartRestore,
@@ -20,8 +22,9 @@ use crate::{Error, tenant};
 /// Maximum number of a team's running operations that have no volumes. The number of volumes limits
 /// the other operations.
 const ACCESSES_MAX: usize = 16;
-/// Maximum number of snapshots that one request removes. Their ids must fit into a variable.
-const FORGOTTEN_MAX: usize = 1000;
+/// Maximum number of snapshots that one request restores or removes. The ids of a removal must fit
+/// into a variable.
+pub(super) const SNAPSHOTS_MAX: usize = 1000;
 
 /// A request that starts operations; see
 /// [`Scheduler::plan_operations`](crate::Scheduler::plan_operations).
@@ -33,7 +36,7 @@ pub enum OperationRequest {
     Forget(ForgetBackups),
     /// Backs up the sets of an app, or all sets in a group.
     BackUp(PathId, StartBackup),
-    /// Restores a snapshot to a project or an app.
+    /// Restores snapshots to a project or an app.
     Restore(PathId, StartRestore),
     /// Moves the sets of an app, or all sets in a group.
     Move(PathId, StartMove),
@@ -71,7 +74,7 @@ impl Planner<'_> {
             OperationRequest::Inspect(request) => vec![self.inspect(request)?],
             OperationRequest::Forget(request) => vec![self.forget(request)?],
             OperationRequest::BackUp(id, request) => self.back_up(&id, &request)?,
-            OperationRequest::Restore(id, request) => vec![self.restore(&id, request)?],
+            OperationRequest::Restore(id, request) => self.restore(&id, &request)?,
             OperationRequest::Move(id, request) => self.move_sets(&id, &request)?,
         };
 
@@ -109,7 +112,7 @@ impl Planner<'_> {
         // The operations of the repository's owner take turns with this operation.
         let owner = repository.owner().and_then(|owner| owner.parse().ok());
         match owner {
-            Some(owner) if (1..=FORGOTTEN_MAX).contains(&ids.len()) => {
+            Some(owner) if (1..=SNAPSHOTS_MAX).contains(&ids.len()) => {
                 self.access(owner, Access { storage, repository, action: Action::Forget { ids } })
             }
             _ => Err(OperationError::InvalidSnapshot),
@@ -159,11 +162,51 @@ impl Planner<'_> {
         self.order(set, Purpose::Backup(settings), selector)
     }
 
-    fn restore(&self, id: &PathId, request: StartRestore) -> Result<Order, Error> {
-        let (restoration, selector, set) = Restoration::plan(id, request, self.view)?;
-        self.operations.storages.require(&set.role)?;
+    fn restore(&self, id: &PathId, request: &StartRestore) -> Result<Vec<Order>, Error> {
+        if !(1..=SNAPSHOTS_MAX).contains(&request.snapshots.len()) {
+            return Err(OperationError::SnapshotCount(request.snapshots.len()).into());
+        }
 
-        self.order(set, Purpose::Restore(restoration), selector)
+        let mut orders: Vec<Order> = Vec::new();
+        for snapshot in &request.snapshots {
+            let (restoration, selector, set) = Restoration::plan(id, request, snapshot, self.view)?;
+            self.operations.storages.require(&set.role)?;
+            if orders.iter().any(|earlier| earlier.work.overlaps(&selector)) {
+                return Err(OperationError::RestoredTwice(set.to_string()).into());
+            }
+
+            orders.push(self.order(set, Purpose::Restore(restoration), selector)?);
+        }
+
+        if !request.force {
+            self.check_replicas(&orders)?;
+        }
+        Ok(orders)
+    }
+
+    /// Refuses to restore several replicas of a running app. They would switch one after the other,
+    /// and each could copy the newer data from the remaining replicas.
+    fn check_replicas(&self, orders: &[Order]) -> Result<(), OperationError> {
+        let ordered = orders.iter().map(|order| (&order.set, &order.work));
+        let earlier = self.operations.running().map(|other| (other.set(), other.work()));
+
+        let mut restored: BTreeMap<&PathId, BTreeSet<u32>> = BTreeMap::new();
+        for (set, work) in ordered.chain(earlier) {
+            for app in &set.apps {
+                restored.entry(app).or_default().extend(work.restored_replica());
+            }
+        }
+
+        for app in orders.iter().flat_map(|order| &order.set.apps) {
+            let count = restored.get(app).map_or(0, BTreeSet::len);
+            let runs_replicas = self.view.workloads.get(app).is_some_and(|workload| {
+                workload.app().mezzo.job.is_none() && workload.desired() > 1
+            });
+            if count > 1 && runs_replicas {
+                return Err(OperationError::RunningReplicas { app: app.clone(), count });
+            }
+        }
+        Ok(())
     }
 
     fn move_sets(&self, id: &PathId, request: &StartMove) -> Result<Vec<Order>, Error> {

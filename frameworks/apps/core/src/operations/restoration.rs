@@ -29,14 +29,18 @@ pub(super) struct Restoration {
 }
 
 impl Restoration {
-    /// Finds the volumes of the project or app `id` that the snapshot replaces.
+    /// Finds the volumes of the project or app `id` that one of the request's snapshots replaces.
     pub fn plan(
         id: &PathId,
-        request: StartRestore,
+        request: &StartRestore,
+        snapshot: &Snapshot,
         view: View,
     ) -> Result<(Restoration, Selector, DataSet), Error> {
-        let StartRestore { repository, snapshot, role, to } = request;
-        let restoration = Restoration { repository, snapshot, to };
+        let restoration = Restoration {
+            repository: request.repository.clone(),
+            snapshot: snapshot.clone(),
+            to: request.to.clone(),
+        };
         let selector = restoration.select(id, view)?;
 
         let data = Data::of(&selector, view);
@@ -44,7 +48,8 @@ impl Restoration {
         set.volumes = restoration.keys(selector.owner()).map(|key| key.to_string()).collect();
         if data.volumes.is_empty() {
             let defined = data.members.first().map(|(app, _)| app.role.clone());
-            set.role = defined.or(role).unwrap_or_else(|| view.cx.config.default_role.clone());
+            let role = defined.or_else(|| request.role.clone());
+            set.role = role.unwrap_or_else(|| view.cx.config.default_role.clone());
         }
 
         restoration.prepare(&selector, &set.role, view)?;

@@ -97,6 +97,14 @@ impl Selector {
         }
     }
 
+    /// Returns the lowest index of a replica that has a selected volume for itself.
+    pub fn index(&self) -> Option<u32> {
+        match self {
+            Selector::Project { keys, .. } => keys.iter().filter_map(|key| key.index).min(),
+            Selector::Instance { index, .. } => Some(*index),
+        }
+    }
+
     /// Returns whether both selectors name a common volume.
     pub fn overlaps(&self, other: &Selector) -> bool {
         match (self, other) {

@@ -98,6 +98,14 @@ impl Work {
         }
     }
 
+    /// Returns the index of the replica whose own volumes the work restores.
+    pub fn restored_replica(&self) -> Option<u32> {
+        match self {
+            Work::Set(work) if work.kind() == OperationKind::Restore => work.selector().index(),
+            _ => None,
+        }
+    }
+
     pub fn purpose(&self) -> Option<&Purpose> {
         match self {
             Work::Access(_) => None,

@@ -14,7 +14,7 @@ use crate::cluster::ROLE;
 use crate::data_ledger::PROJECT;
 use crate::images::with_image;
 use crate::operations::{
-    DB, add_storage, back_up, copy, report_clients, run_until, storage, unfinished,
+    DB, add_storage, back_up, copy, report_clients, restore_of, run_until, storage, unfinished,
 };
 use crate::simulation::{AGENTS, end_faults, pick};
 use crate::steps::{Fault, Work};
@@ -186,7 +186,9 @@ fn draw_request(world: &mut World) -> OperationRequest {
         3..=5 if !snapshots.is_empty() => {
             let (repository, snapshot) = pick(world, &snapshots);
             let owner = id(&repository.owner().unwrap());
-            OperationRequest::Restore(owner, StartRestore { repository, snapshot, role: None, to })
+            let request =
+                StartRestore { to, force: true, ..restore_of(repository, vec![snapshot]) };
+            OperationRequest::Restore(owner, request)
         }
         6 => {
             let request = StartMove { from: Some(agent), ..StartMove::default() };

@@ -2,15 +2,15 @@
 
 use mezzo_apps_core::{Change, OperationRequest};
 use mezzo_apps_model::api::VolumeState::{Kept, Replaced, Used};
-use mezzo_apps_model::backup::{Phase, StartBackup};
+use mezzo_apps_model::backup::{Phase, StartBackup, StartRestore};
 use mezzo_backups::ErrorKind;
 use serde_json::json;
 
 use crate::disks::Content;
 use crate::operations::{
     DB, WEB, add_storage, assert_no_remains, await_failure, back_up, finish, home, latest_snapshot,
-    operation, places, refusal, restore, run_until, run_until_step, running, shop, start, succeed,
-    tasks, writer,
+    operation, places, refusal, restore, restore_of, run_until, run_until_step, running, shop,
+    start, succeed, tasks, unfinished, writer,
 };
 use crate::steps::{Fault, Work};
 use crate::volumes::states;
@@ -211,6 +211,47 @@ fn restore_does_not_wait_for_an_app_that_may_need_its_data() {
     let [web, db] = requests.map(|request| start(&mut world, request));
     assert_eq!(finish(&mut world, &db).phase, Phase::Succeeded);
     assert_eq!(operation(&world, &web).phase, Phase::Starting);
+}
+
+/// Returns two running replicas, each with a backup of its own volume.
+fn saved_replicas() -> World {
+    let mut db = writer(DB, &["data"]);
+    db["instances"] = json!(2);
+    let mut world = running(&[db]);
+    add_storage(&mut world);
+
+    world.operate(back_up()).unwrap();
+    world.run(60.0);
+    world
+}
+
+#[test]
+fn refuses_to_restore_a_second_replica_while_the_app_runs() {
+    let mut world = saved_replicas();
+    let [first, second] = world.steps.snapshots().try_into().unwrap();
+    world.steps.faults.insert(Work::Restore, Fault::Hangs);
+    start(&mut world, restore(DB, first));
+
+    let error = refusal(&mut world, restore(DB, second.clone()));
+    assert!(error.contains("mezzo app scale /shop/db 0"), "{error}");
+
+    world.update(DB, json!({"instances": 0}));
+    start(&mut world, restore(DB, second));
+}
+
+#[test]
+fn request_for_several_running_replicas_starts_nothing_without_force() {
+    let mut world = saved_replicas();
+    let [(repository, first), (_, second)] = world.steps.snapshots().try_into().unwrap();
+    let both = restore_of(repository, vec![first, second]);
+
+    let error = refusal(&mut world, OperationRequest::Restore(id(DB), both.clone()));
+    assert!(error.contains("2 replicas"), "{error}");
+    assert_eq!(unfinished(&world), []);
+
+    let forced = OperationRequest::Restore(id(DB), StartRestore { force: true, ..both });
+    let [first, second] = world.operate(forced).unwrap().try_into().unwrap();
+    assert_eq!([first, second].map(|own| finish(&mut world, &own.id).phase), [Phase::Succeeded; 2]);
 }
 
 #[test]

@@ -67,8 +67,11 @@ pub fn move_db() -> OperationRequest {
 }
 
 pub fn restore(target: &str, (repository, snapshot): (Repository, Snapshot)) -> OperationRequest {
-    let request = StartRestore { repository, snapshot, role: None, to: None };
-    OperationRequest::Restore(id(target), request)
+    OperationRequest::Restore(id(target), restore_of(repository, vec![snapshot]))
+}
+
+pub fn restore_of(repository: Repository, snapshots: Vec<Snapshot>) -> StartRestore {
+    StartRestore { repository, snapshots, role: None, to: None, force: false }
 }
 
 pub fn latest_snapshot(world: &World) -> (Repository, Snapshot) {

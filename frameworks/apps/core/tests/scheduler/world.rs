@@ -288,7 +288,7 @@ impl World {
     pub fn operate(&mut self, request: OperationRequest) -> Result<Vec<Operation>, Error> {
         self.trace(&request);
         if let OperationRequest::Restore(_, restore) = &request {
-            self.steps.requested.insert(restore.snapshot.id.clone());
+            self.steps.requested.extend(restore.snapshots.iter().map(|saved| saved.id.clone()));
         }
 
         let now = self.now();
