@@ -242,7 +242,7 @@ async fn downloads_restic_once() -> Result<()> {
     let tools = BackupTools::install()?;
     let package = fs::read(tools.restic_package())?;
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
-    let source = Source::Url(format!("http://{}/restic.conda", listener.local_addr()?));
+    let source: Source = format!("http://{}/restic.conda", listener.local_addr()?).parse()?;
     let directory = tempfile::tempdir()?;
 
     // The server ends after one request.
@@ -257,7 +257,8 @@ async fn downloads_restic_once() -> Result<()> {
     let program = source.install(directory.path()).await?;
 
     assert_eq!(source.install(directory.path()).await?, program);
-    assert_eq!(Source::File(program.clone()).install(directory.path()).await?, program);
+    let installed: Source = program.to_string_lossy().parse()?;
+    assert_eq!(installed.install(directory.path()).await?, program);
     Ok(())
 }
 
