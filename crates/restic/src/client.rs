@@ -2,6 +2,8 @@
 
 use std::fs::File;
 use std::io::{self, BufRead, Read, Write};
+use std::thread;
+use std::time::Duration;
 
 use mezzo_backups::{ErrorKind, Repository, StepError};
 use serde::de::DeserializeOwned;
@@ -17,6 +19,8 @@ const OUTPUT_BYTES_MAX: u64 = 64 << 20;
 const EXAMINED_LOCKS_MAX: usize = 32;
 /// The wait for a lock whose holder may be alive.
 const LOCK_WAIT: &str = "--retry-lock=15s";
+/// Time in which a running `init` has either written its second file, or has given up.
+const CREATION_TIME_MAX: Duration = Duration::from_secs(30);
 
 const TEST_FILE: &str = "test";
 const TEST_CONTENT: &[u8] = b"Mezzo can write to this storage.\n";
@@ -46,8 +50,36 @@ impl<'a> Client<'a> {
     }
 
     /// Creates the repository, and its bucket if necessary. Fails if the repository exists.
+    ///
+    /// restic writes the key before the file `config`, and refuses to continue if it was killed in
+    /// between. Such a key protects no data, so it is deleted.
     pub fn init(&self) -> Result<(), StepError> {
-        self.run(&Call::query(&["init"]), ignore).map(drop)
+        let create = || self.run(&Call::query(&["init"]), ignore).map(drop);
+        let refusal = match create() {
+            Err(error) if error.kind == ErrorKind::Damaged => error,
+            result => return result,
+        };
+        let Some(keys) = self.lone_keys()? else { return Err(refusal) };
+
+        // No lock shows whether another process is about to complete the repository.
+        thread::sleep(CREATION_TIME_MAX);
+        if self.lone_keys()?.as_ref() != Some(&keys) {
+            return self.snapshots().map(drop);
+        }
+
+        for key in keys {
+            self.restic.bucket().delete(&format!("{}/{key}", self.repository))?;
+        }
+        create()
+    }
+
+    /// Returns the paths of the repository's keys, unless it has any other file.
+    fn lone_keys(&self) -> Result<Option<Vec<String>>, StepError> {
+        let is_key = |path: &String| {
+            path.strip_prefix("keys/").is_some_and(|id| !id.is_empty() && hex::decode(id).is_ok())
+        };
+        let files = self.restic.bucket().list(self.repository.as_str())?;
+        Ok(files.filter(|files| files.iter().all(is_key)))
     }
 
     /// Opens or creates the bucket and the repository, and then writes, reads and deletes a test

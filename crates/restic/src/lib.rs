@@ -9,6 +9,7 @@
 //! failures. This crate therefore reads its standard error while it runs, and turns each failure
 //! into a [`StepError`](mezzo_backups::StepError) with a remedy.
 
+mod bucket;
 mod call;
 mod client;
 mod diagnosis;

@@ -9,6 +9,7 @@ use std::{env, thread};
 use mezzo_backups::{ErrorKind, Repository, StepError, Storage};
 use tempfile::{NamedTempFile, TempDir};
 
+use crate::bucket::Bucket;
 use crate::client::Client;
 use crate::diagnosis::io_failure;
 
@@ -97,6 +98,10 @@ impl Restic {
             Ok(file)
         };
         write().map_err(io_failure("write a file in", directory))
+    }
+
+    pub(crate) fn bucket(&self) -> Bucket<'_> {
+        Bucket::new(&self.storage, &self.secret_key)
     }
 
     pub(crate) fn sole_writer(&self) -> Option<&str> {

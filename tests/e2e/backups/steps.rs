@@ -364,3 +364,23 @@ fn failures_name_their_cause() -> Result<()> {
     assert_ne!(root.list()?.unreadable, 0);
     Ok(())
 }
+
+#[test]
+fn interrupted_creation_is_repeated_but_the_key_of_backups_stays() -> Result<()> {
+    let (tools, s3) = start()?;
+    let root = Root::new(&tools, &s3, "a")?;
+    root.script("echo text >file")?;
+
+    // restic writes the key first, and then the file `config`.
+    let abandoned = format!("team/shop/keys/{}", "1".repeat(64));
+    s3.write(&abandoned, b"{}")?;
+    root.run(commit(1, root.copy(1)?))?;
+    let key = keys(&s3, "keys")?;
+    assert!(key.len() == 1 && key[0] != abandoned, "{key:?}");
+
+    s3.delete("team/shop/config")?;
+    let upload = Action::Upload { id: id(2), volumes: volumes() };
+    assert_eq!(root.failure(upload)?, ErrorKind::Damaged);
+    assert_eq!(keys(&s3, "keys")?, key);
+    Ok(())
+}
