@@ -110,7 +110,7 @@ impl<'a> OpenMount<'a> {
         }
 
         forbid_at(source.as_fd(), MountRestriction::Privileges)?;
-        if mount.read_only {
+        if mount.read_only && !matches!(mount.source, Some(MountSource::Overlay(_))) {
             seal_read_only(source.as_fd())?;
         }
         Ok(OpenMount { mount, source: Some(source) })
@@ -174,14 +174,23 @@ impl<'a> OpenMount<'a> {
         mount_tmpfs_at(&self.open_target(true, owners)?, flags, &options.join(","))
     }
 
-    /// Makes a tmpfs read-only if that was requested. Call it after all volumes are attached,
-    /// because their mount points may have to be created in the tmpfs.
+    /// Makes a tmpfs or an image read-only if that was requested. Call it after all volumes are
+    /// attached, because their mount points may have to be created in this volume.
     pub fn finish(&self) -> io::Result<()> {
-        if !self.mount.read_only || !matches!(self.mount.source, Some(MountSource::Tmpfs(_))) {
+        if !self.mount.read_only {
             return Ok(());
         }
-        let tmpfs = open_path(self.target(), ResolveFlag::RESOLVE_NO_MAGICLINKS)?;
-        forbid_only_at(tmpfs.as_fd(), MountRestriction::Writing)
+
+        match (&self.mount.source, &self.source) {
+            (Some(MountSource::Tmpfs(_)), _) => {
+                let tmpfs = open_path(self.target(), ResolveFlag::RESOLVE_NO_MAGICLINKS)?;
+                forbid_only_at(tmpfs.as_fd(), MountRestriction::Writing)
+            }
+            (Some(MountSource::Overlay(_)), Some(overlay)) => {
+                forbid_only_at(overlay.as_fd(), MountRestriction::Writing)
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Mounts the source over a file of the host, if that file exists. A symbolic link is covered

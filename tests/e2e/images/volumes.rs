@@ -242,6 +242,10 @@ fn named_volumes_outlive_tasks_and_image_volumes_do_not() {
         assert_eq!(fixture.shell(&["-v", &writable, "-v", &read_only], script), "tool\ntool");
     }
 
+    let nested = ["-v", &read_only, "-v", "./out:/b/new/out"];
+    let script = "touch /b/new/out/file && ! touch /b/new/file 2>/dev/null && ls /b/new/out";
+    assert_eq!(fixture.shell(&nested, script), "file");
+
     let in_sandbox = format!("image://{tools}:tools");
     assert_eq!(
         fixture.mezzo(&["run", "--user=nobody", "-v", &in_sandbox, "--", "cat", "tools/tool"]),
