@@ -35,6 +35,12 @@ impl Image {
         self
     }
 
+    /// Names the agents that keep a built image (`mezzo://…`), as `HOST:PORT`.
+    pub fn holders(mut self, holders: Vec<String>) -> Self {
+        self.0.holders = holders;
+        self
+    }
+
     /// Makes the image's files read-only. The sandbox and the volumes stay writable.
     pub fn read_only(self) -> Self {
         self.option("read-only", "true")

@@ -33,6 +33,7 @@ pub struct Task {
     demand: Demand,
     is_revocable: bool,
     cpu_limit: Option<f64>,
+    mem_limit_mb: Option<f64>,
     io_limits: IoLimits,
     command: v1::CommandInfo,
     kill_grace: Option<Duration>,
@@ -42,6 +43,7 @@ pub struct Task {
     image: Option<Image>,
     terminal: Option<v1::TtyInfo>,
     open_stdin: bool,
+    has_termination_message: bool,
     network: NetworkSettings,
     /// Volumes to mount. Each file added with `secret_file` is a volume too.
     volumes: Vec<v1::Volume>,
@@ -62,6 +64,7 @@ impl Task {
             demand: Demand::default(),
             is_revocable: false,
             cpu_limit: None,
+            mem_limit_mb: None,
             io_limits: IoLimits::default(),
             command: v1::CommandInfo::default(),
             kill_grace: None,
@@ -71,6 +74,7 @@ impl Task {
             image: None,
             terminal: None,
             open_stdin: false,
+            has_termination_message: false,
             network: NetworkSettings::default(),
             volumes: Vec::new(),
             resources: Vec::new(),
@@ -114,6 +118,13 @@ impl Task {
     /// Megabytes of memory.
     pub fn mem(mut self, mem_mb: f64) -> Self {
         self.demand.mem_mb = mem_mb;
+        self
+    }
+
+    /// Sets the maximum megabytes of memory that the task may use, which must be at least its
+    /// request. Infinity means no limit. By default the request is the limit.
+    pub fn mem_limit(mut self, mem_mb: f64) -> Self {
+        self.mem_limit_mb = Some(mem_mb);
         self
     }
 
@@ -327,6 +338,13 @@ impl Task {
         self
     }
 
+    /// Lets the task return a result: its terminal status has in `data` the first 16 KiB of the
+    /// file `.termination-log` in its sandbox. A Mezzo extension.
+    pub fn termination_message(mut self) -> Self {
+        self.has_termination_message = true;
+        self
+    }
+
     /// Sets a health check. The agent kills the task if the check fails repeatedly.
     pub fn health_check(mut self, check: HealthCheck) -> Self {
         self.health_check = Some(check);
@@ -371,10 +389,15 @@ impl Task {
             labels: (!self.labels.is_empty()).then(|| v1::Labels { labels: self.labels.clone() }),
             health_check: self.health_check.as_ref().map(|check| check.message(&ports)),
             check: self.check.as_ref().map(|check| check.message(&ports)),
-            limits: self
-                .cpu_limit
-                .map(|value| ("cpus".to_owned(), v1::value::Scalar { value }))
+            lifecycle: self.has_termination_message.then(|| {
+                let termination_message = Some(true);
+                Box::new(v1::task_info::Lifecycle { termination_message, ..Default::default() })
+            }),
+            limits: [("cpus", self.cpu_limit), ("mem", self.mem_limit_mb)]
                 .into_iter()
+                .filter_map(|(name, limit)| {
+                    Some((name.to_owned(), v1::value::Scalar { value: limit? }))
+                })
                 .collect(),
             ..Default::default()
         }

@@ -34,6 +34,7 @@ const PURE: &[&str] = &[
     "mezzo-types",
     "mezzo-authorization",
     "mezzo-backups",
+    "mezzo-builds",
     "mezzo-free-text",
     "mezzo-limits",
     "mezzo-text",

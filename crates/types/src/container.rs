@@ -118,6 +118,8 @@ pub struct ImageRequest {
     pub always_pull: bool,
     /// A Docker configuration file with credentials for the registry.
     pub credentials: Option<v1::Secret>,
+    /// The agents that keep a built image, as `HOST:PORT`.
+    pub holders: Vec<String>,
 }
 
 /// The seccomp profile that a container asks for.
@@ -263,10 +265,7 @@ impl ContainerRequest {
     /// Returns all images of the container: first that of the root file system, then those of the
     /// volumes in order.
     pub fn images(&self) -> impl Iterator<Item = &ImageRequest> {
-        let volumes = self.volumes.iter().filter_map(|volume| match &volume.source {
-            VolumeSource::Image(image) => Some(image),
-            _ => None,
-        });
+        let volumes = self.volumes.iter().filter_map(|volume| volume.source.image());
         self.image.iter().chain(volumes)
     }
 
@@ -294,6 +293,12 @@ impl ContainerRequest {
 /// Maximum length of an image name, which may contain the path of an archive.
 const IMAGE_NAME_BYTES_MAX: usize = 4096;
 
+/// Maximum number of holders that a request names for an image. An agent may have to try them all.
+pub const IMAGE_HOLDERS_MAX: usize = 8;
+
+/// Maximum length of a holder: the longest host name, a colon and a port.
+const HOLDER_BYTES_MAX: usize = 253 + 6;
+
 impl ImageRequest {
     /// Validates the message of an image. Only agents check the syntax of the name.
     ///
@@ -319,7 +324,17 @@ impl ImageRequest {
                  pass a Docker configuration file in docker.config";
             return Err(ContainerError::new("docker.credential of an image", rule));
         }
-        ImageRequest::new(&docker.name, !image.cached(), docker.config.as_ref())
+        ImageRequest::new(&docker.name, !image.cached(), docker.config.as_ref())?
+            .with_holders(&image.holders)
+    }
+
+    fn with_holders(self, holders: &[String]) -> Result<Self, ContainerError> {
+        let is_too_long = |holder: &String| holder.len() > HOLDER_BYTES_MAX;
+        if holders.len() > IMAGE_HOLDERS_MAX || holders.iter().any(is_too_long) {
+            let rule = format!("name at most {IMAGE_HOLDERS_MAX} agents, each as HOST:PORT");
+            return Err(ContainerError::new("the holders of an image", rule));
+        }
+        Ok(ImageRequest { holders: holders.to_vec(), ..self })
     }
 
     fn new(
@@ -332,6 +347,11 @@ impl ImageRequest {
                 format!("it must have 1 to {IMAGE_NAME_BYTES_MAX} bytes and no control characters");
             return Err(ContainerError::with_value("the image name", name, rule));
         }
-        Ok(ImageRequest { name: name.to_owned(), always_pull, credentials: credentials.cloned() })
+        Ok(ImageRequest {
+            name: name.to_owned(),
+            always_pull,
+            credentials: credentials.cloned(),
+            holders: Vec::new(),
+        })
     }
 }

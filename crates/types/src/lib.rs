@@ -76,12 +76,12 @@ pub use cluster_range::{
 pub use container::{
     ALLOWED_HOST_PATHS_MAX, AllowFrom, BRIDGE_NETWORK, CLUSTER_NETWORK, CapabilityRequest,
     CommandOverrides, ContainerError, ContainerRequest, DELIVERED_FILES_MAX, DeliveredFile,
-    DeliveryRequest, DnsRequest, ExternalVolumeRequest, FileRequest, HOST_NETWORK, ImageRequest,
-    IoLimits, LogRequest, NO_NETWORK, NetworkMode, NetworkRequest, PAUSE_MAX, PortMapping,
-    PortProtocol, Rlimit, SEGMENT_BYTES_MAX, SeccompRequest, Segments, TmpfsRequest,
-    VOLUME_DRIVERS_MAX, ViewRequest, VolumeRequest, VolumeSource, allows_host_path, capability_bit,
-    is_cluster_network, is_container_sysctl, is_time_zone_file, parse_stop_signal, segment_keys,
-    validate_volume_name, viewed_volume_ids,
+    DeliveryRequest, DnsRequest, ExternalVolumeRequest, FileRequest, HOST_NETWORK,
+    IMAGE_HOLDERS_MAX, ImageRequest, IoLimits, LogRequest, NO_NETWORK, NetworkMode, NetworkRequest,
+    PAUSE_MAX, PortMapping, PortProtocol, Rlimit, SEGMENT_BYTES_MAX, SeccompRequest, Segments,
+    TmpfsRequest, VOLUME_DRIVERS_MAX, ViewRequest, VolumeRequest, VolumeSource, allows_host_path,
+    capability_bit, is_cluster_network, is_container_sysctl, is_time_zone_file, parse_stop_signal,
+    segment_keys, validate_volume_name, viewed_volume_ids,
 };
 pub use container::{ContainerNeed, UnmetNeed};
 pub use dns_label::dns_label;
@@ -110,7 +110,7 @@ pub use principal::Principal;
 pub use quantities::Quantities;
 pub use ranges::{RangeError, Ranges};
 pub use registry_host::{
-    DOCKER_HUB, normalize_registry_host, registry_digest, split_registry_host,
+    DOCKER_HUB, is_image_digest, normalize_registry_host, registry_digest, split_registry_host,
 };
 pub use resource::{
     DiskInfo, DiskKind, DiskSource, Labels, Persistence, Reservation, ReservationKind,

@@ -24,6 +24,12 @@ pub fn normalize_registry_host(host: &str) -> String {
     }
 }
 
+/// Returns whether `text` is `sha256:` and 64 lowercase hexadecimal digits.
+pub fn is_image_digest(text: &str) -> bool {
+    let Some(hex) = text.strip_prefix("sha256:") else { return false };
+    hex.len() == 64 && hex.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'))
+}
+
 /// Returns the digest in a task's status if the image came from a registry, so that any agent can
 /// pull it by that digest. Agents report such an image with the registry's host.
 pub fn registry_digest(image: &ResolvedImage) -> Option<&str> {

@@ -1,5 +1,6 @@
 //! The agent's operator API.
 
+mod built_images;
 mod containers;
 mod images;
 mod logs;

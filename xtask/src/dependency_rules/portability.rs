@@ -18,6 +18,7 @@ const PORTABLE: &[&str] = &[
     "mezzo-atomic-file",
     "mezzo-authorization",
     "mezzo-backups",
+    "mezzo-builds",
     "mezzo-discovery",
     "mezzo-enrollment",
     "mezzo-health",

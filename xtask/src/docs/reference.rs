@@ -16,7 +16,7 @@ const APIS: [(&str, &[&str]); 4] = [
         "Master operator API",
         &["master_service", "master", "masters_service", "allocation_service", "images_service"],
     ),
-    ("Agent operator API", &["agent_service", "agent_session", "agent"]),
+    ("Agent operator API", &["agent_service", "agent_session", "built_images_service", "agent"]),
 ];
 
 /// Returns the `--help` of the subcommand `path` and of all subcommands below it.

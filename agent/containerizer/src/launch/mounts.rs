@@ -56,6 +56,8 @@ enum SourceError {
     DeviceNotAllowed(String),
     #[error("the volume's image was not pulled")]
     NoImage,
+    #[error("the top layer of the volume's image has no regular file '{0}'")]
+    NoImageFile(String),
     #[error("the volume's plugin has not mounted it")]
     NotAttached,
     #[error("only a command task outside a pod can have a view")]
@@ -163,6 +165,7 @@ impl Sources<'_> {
                 VolumeSource::Anonymous => Ok(MountSource::RootfsPath(path_bytes(target))),
                 VolumeSource::Device(path) => self.device(path),
                 VolumeSource::Image(_) => self.image(images.next()),
+                VolumeSource::ImageFile { name, .. } => self.image_file(images.next(), name),
                 VolumeSource::Tmpfs(tmpfs) => {
                     mounts.push(self.tmpfs(tmpfs, target, read_only));
                     continue;
@@ -460,6 +463,23 @@ impl Sources<'_> {
         let (number, image) = image.ok_or(SourceError::NoImage)?;
         let id = &self.spec.container_id;
         Ok(MountSource::Overlay(self.provisioner.volume_overlay(id, number, image, self.owner)?))
+    }
+
+    fn image_file(
+        &self,
+        image: Option<(usize, &Image)>,
+        name: &str,
+    ) -> Result<MountSource, BoxError> {
+        let (_, image) = image.ok_or(SourceError::NoImage)?;
+        let missing = || SourceError::NoImageFile(name.to_owned());
+        let layer = self.layers(image).pop().ok_or_else(missing)?;
+        let path = layer.canonicalize()?.join(name);
+
+        // A link would lead to a file of the host. Layers never change after this check.
+        if !path.symlink_metadata().is_ok_and(|metadata| metadata.is_file()) {
+            return Err(missing().into());
+        }
+        Ok(MountSource::Path(path_bytes(path)))
     }
 }
 

@@ -11,6 +11,7 @@ use hyper_util::rt::TokioIo;
 use mezzo_net::{RequestBody, start_http1};
 use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
+use tokio_rustls::rustls::ClientConfig;
 use tokio_util::either::Either;
 use tonic::transport::{Channel, Endpoint};
 use tower::service_fn;
@@ -219,6 +220,12 @@ impl Identity {
     /// Returns whether connections use TLS, so that servers are authenticated by certificate.
     pub fn is_encrypted(&self) -> bool {
         self.tls.is_some()
+    }
+
+    /// Returns the TLS settings for an HTTP client that verifies host names, or `None` without TLS.
+    /// The settings keep the current certificate, so ask again for later connections.
+    pub fn client_config(&self) -> Option<ClientConfig> {
+        self.tls.as_ref().map(|tls| ClientConfig::clone(&tls.client_config()))
     }
 
     /// Returns the gRPC endpoint for a server at `host:port`.

@@ -219,9 +219,12 @@ impl Tls {
     ) -> io::Result<TlsStream<TcpStream>> {
         let name = self.expected_name(server, address).to_owned();
         let name = ServerName::try_from(name).map_err(io::Error::other)?;
+        TlsConnector::from(self.client_config()).connect(name, stream).await
+    }
+
+    pub(crate) fn client_config(&self) -> Arc<ClientConfig> {
         let material = self.current();
-        let config = if self.is_anonymous { &material.anonymous_client } else { &material.client };
-        TlsConnector::from(Arc::clone(config)).connect(name, stream).await
+        Arc::clone(if self.is_anonymous { &material.anonymous_client } else { &material.client })
     }
 }
 

@@ -50,7 +50,8 @@ impl ContainerRequest {
     pub(super) fn read_docker_info(&mut self, docker: &DockerInfo) -> Result<(), ContainerError> {
         self.is_docker = true;
         let always_pull = docker.force_pull_image();
-        self.image = Some(ImageRequest::new(&docker.image, always_pull, docker.config.as_ref())?);
+        let image = ImageRequest::new(&docker.image, always_pull, docker.config.as_ref())?;
+        self.image = Some(image.with_holders(&docker.holders)?);
         self.privileged = docker.privileged();
         let driver = docker.parameters.iter().rfind(|parameter| parameter.key == "volume-driver");
         let driver = driver.map_or(docker.volume_driver(), |parameter| &parameter.value);

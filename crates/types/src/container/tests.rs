@@ -39,6 +39,30 @@ fn volume(target: &str, host_path: &str) -> v1::Volume {
     }
 }
 
+#[test]
+fn image_file_is_read_only_and_stays_in_its_image() {
+    use v1::volume::Mode;
+
+    let parse = |name: &str, mode: Mode| {
+        let docker = v1::image::Docker { name: "tools".into(), ..Default::default() };
+        let r#type = v1::image::Type::Docker as i32;
+        let volume = v1::Volume {
+            mode: mode as i32,
+            container_path: "/a".into(),
+            image: Some(v1::Image { r#type, docker: Some(docker), ..Default::default() }),
+            image_file: Some(name.into()),
+            ..Default::default()
+        };
+        VolumeRequest::parse(&volume, "")
+    };
+
+    assert!(parse("file", Mode::Ro).unwrap().source.image().is_some());
+    assert!(parse("file", Mode::Rw).is_err());
+    for name in ["", "..", "/etc", "link/passwd"] {
+        assert!(parse(name, Mode::Ro).is_err(), "{name}");
+    }
+}
+
 /// Regression test: one task made the agent create 100,000 directories, while other launches
 /// waited.
 #[test]

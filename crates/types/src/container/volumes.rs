@@ -54,6 +54,8 @@ pub enum VolumeSource {
     /// The file system of an image. Writes to it are visible only in this container, and are lost
     /// when the container ends.
     Image(ImageRequest),
+    /// A regular file in the root directory of an image's top layer. It is always read-only.
+    ImageFile { image: ImageRequest, name: String },
     /// An empty file system in memory. Without a size, only the container's memory limit applies.
     Tmpfs(TmpfsRequest),
     /// An in-memory file that contains the secret's value.
@@ -108,6 +110,16 @@ impl VolumeRequest {
     pub(super) fn parse(volume: &v1::Volume, driver: &str) -> Result<Self, ContainerError> {
         let target = &volume.container_path;
         let invalid = |rule: &str| ContainerError::with_value("the volume at", target, rule);
+        let read_only = volume.mode == v1::volume::Mode::Ro as i32;
+        if let Some(name) = &volume.image_file {
+            if volume.image.is_none() || !read_only {
+                return Err(invalid("image_file needs an image, and the mode RO"));
+            }
+            if name.contains(['/', '\0']) || matches!(name.as_str(), "" | "." | "..") {
+                return Err(invalid("image_file must be a plain name, without a directory"));
+            }
+        }
+
         let source = match (&volume.host_path, &volume.image, &volume.source) {
             (Some(name), None, None) if !is_local_driver(driver) && !name.starts_with('/') => {
                 VolumeSource::of_driver(driver, name, BTreeMap::new(), false)?
@@ -116,18 +128,32 @@ impl VolumeRequest {
                 VolumeSource::SandboxPath(".".to_owned())
             }
             (Some(path), None, None) => VolumeSource::path(path)?,
-            (None, Some(image), None) => VolumeSource::Image(ImageRequest::parse(image)?),
+            (None, Some(image), None) => {
+                let image = ImageRequest::parse(image)?;
+                match volume.image_file.clone() {
+                    Some(name) => VolumeSource::ImageFile { image, name },
+                    None => VolumeSource::Image(image),
+                }
+            }
             (None, None, Some(source)) => VolumeSource::parse(source, driver, invalid)?,
             // For a volume without a source, Mesos' Docker containerizer creates an anonymous
             // volume.
             (None, None, None) => VolumeSource::anonymous(target)?,
             _ => return Err(invalid("set only one of host_path, image and source")),
         };
-        VolumeRequest::new(target, source, volume.mode == v1::volume::Mode::Ro as i32)
+        VolumeRequest::new(target, source, read_only)
     }
 }
 
 impl VolumeSource {
+    /// Returns the image that the volume needs.
+    pub(super) fn image(&self) -> Option<&ImageRequest> {
+        match self {
+            VolumeSource::Image(image) | VolumeSource::ImageFile { image, .. } => Some(image),
+            _ => None,
+        }
+    }
+
     /// Returns a path of the host if `path` is absolute, and a path in the sandbox otherwise.
     pub(super) fn path(path: &str) -> Result<Self, ContainerError> {
         if path.starts_with('/') && has_no_names(path) {
@@ -231,7 +257,7 @@ fn has_no_names(path: &str) -> bool {
 
 impl ContainerRequest {
     pub(super) fn add_volume(&mut self, volume: VolumeRequest) -> Result<(), ContainerError> {
-        let is_image = |volume: &VolumeRequest| matches!(volume.source, VolumeSource::Image(_));
+        let is_image = |volume: &VolumeRequest| volume.source.image().is_some();
         let images = self.volumes.iter().chain([&volume]).filter(|volume| is_image(volume)).count();
         let rule = if self.volumes.len() >= VOLUMES_MAX {
             format!("a container may have at most {VOLUMES_MAX} volumes")

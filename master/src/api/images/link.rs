@@ -8,6 +8,7 @@ use mezzo_master_core::Refusal;
 use mezzo_proto::internal::v1::{ImagePrepared, PrepareImage};
 use mezzo_proto::v1::master::PrepareImageResponse;
 use mezzo_proto::v1::master::prepare_image_response::Outcome;
+use mezzo_types::is_image_digest;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
@@ -170,9 +171,4 @@ fn validate(response: &PrepareImageResponse) -> Answer {
             Err(PrepareError::Reported { outcome, message })
         }
     }
-}
-
-fn is_image_digest(text: &str) -> bool {
-    let Some(hex) = text.strip_prefix("sha256:") else { return false };
-    hex.len() == 64 && hex.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'))
 }

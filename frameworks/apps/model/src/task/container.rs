@@ -93,7 +93,7 @@ pub(crate) fn image(app: &App, docker: &Docker) -> v1::Image {
             ..Default::default()
         }),
         cached: Some(!forces_pull(app, docker)),
-        appc: None,
+        ..Default::default()
     }
 }
 
@@ -196,7 +196,7 @@ fn volume(app: &App, volume: &Volume) -> v1::Volume {
         container_path: volume.container_path.clone(),
         host_path: volume.host_path.clone(),
         source: of_secret.or(named),
-        image: None,
+        ..v1::Volume::default()
     }
 }
 
